@@ -6,7 +6,7 @@
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 # .ci/setup links a newer Go here if the system's Go is too old.
 export PATH := $(abspath $(TARGET))/tools/bin:$(PATH)
-NPM := npm --prefix src/dashboard/web
+NPM := npm --prefix src/interfaces/dashboard/web
 DENY_VERSION := 0.20.2
 DENY := $(TARGET)/tools/cargo-deny-$(DENY_VERSION)/bin/cargo-deny
 FUZZ_VERSION := 0.13.2
@@ -73,7 +73,7 @@ test: test-build
 	$(NPM) test
 
 web-tools:
-	src/dashboard/web/scripts/install.sh
+	src/interfaces/dashboard/web/scripts/install.sh
 
 test-dashboard: web-tools
 	tests/interop/build.sh supervisor collector
@@ -147,7 +147,7 @@ CORE_VERSION ?= v0.164.0
 CONTRIB_VERSION ?= v0.164.1
 CONTRIB_STABLE_VERSION ?= v1.3.1
 collector-settings:
-	cd src/collector/settings/derive && GOWORK=off go run . $(CORE_VERSION) $(CONTRIB_VERSION) $(CONTRIB_STABLE_VERSION) ../table.json
+	cd src/domain/collector/settings/derive && GOWORK=off go run . $(CORE_VERSION) $(CONTRIB_VERSION) $(CONTRIB_STABLE_VERSION) ../table.json
 
 # Runs real nodes in network namespaces with ten thousand agents, and partitions the network. Takes a few minutes and
 # needs root on Linux with iproute2 and nftables. Prints a table of results.

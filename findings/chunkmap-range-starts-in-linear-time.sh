@@ -4,7 +4,7 @@
 # In version 2.1.5, the iterator descends into a left subtree even if the parent already lies before the range. The results
 # are correct. The script counts the comparisons that it takes to get the middle key, with `get` and with `range`.
 #
-# Ampora finds the start itself, in raft/src/fleet/ranges.rs.
+# Ampora finds the start itself, in src/domain/fleet/state/ranges.rs.
 #
 # Output seen:
 #   10000 keys: get compares 22 times, range 208 times

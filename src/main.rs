@@ -9,7 +9,7 @@ use std::{
 
 use ampora::serve::LocalServer;
 use ampora_api::Dashboard;
-use ampora_base::telemetry::logs::StderrInfo;
+use ampora_base::observability::logs::StderrInfo;
 use ampora_cli::{
     ProcessContext,
     args::{self, Cli},

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use ampora_api::Dashboard;
 use ampora_base::config::{self, Config, Sources};
+use ampora_base::observability::logs::{Logs, StderrInfo};
 use ampora_base::process;
-use ampora_base::telemetry::logs::{Logs, StderrInfo};
 use ampora_cli::{CliError, Server};
 use futures_util::future::LocalBoxFuture;
 use tokio::signal::unix::{SignalKind, signal};

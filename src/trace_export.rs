@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ampora_base::telemetry::traces;
+use ampora_base::observability::traces;
 use anyhow::{Context, bail, ensure};
 use opentelemetry::KeyValue;
 use opentelemetry::trace::TracerProvider;

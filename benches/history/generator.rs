@@ -1,7 +1,7 @@
 //! Generates events with a realistic mix of kinds: mostly health, some configuration statuses, and few others.
 
-use ampora_raft::ids::{Fence, InstanceUid};
-use ampora_storage::history::event::{Event, EventKind, SpooledEvent};
+use ampora_ids::{Fence, InstanceUid};
+use ampora_storage_history::event::{Event, EventKind, SpooledEvent};
 use ampora_time::WallTime;
 
 /// Kinds of events in their usual proportions.

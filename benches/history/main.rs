@@ -13,7 +13,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use ampora_storage::postgres::{Observer, Options, Postgres, ServerRole};
+use ampora_storage_history::postgres::{Observer, Options, Postgres, ServerRole};
 use ampora_time::WallTime;
 use clap::Parser;
 use serde_json::json;

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use ampora_raft::ids::InstanceUid;
-use ampora_storage::history::event::EventKind;
-use ampora_storage::history::query::Query;
-use ampora_storage::postgres::PooledConnection;
-use ampora_storage::postgres::days::DAY_MS;
-use ampora_storage::postgres::read::{fleet_at, history};
+use ampora_ids::InstanceUid;
+use ampora_storage_history::event::EventKind;
+use ampora_storage_history::postgres::PooledConnection;
+use ampora_storage_history::postgres::days::DAY_MS;
+use ampora_storage_history::postgres::read::{fleet_at, history};
+use ampora_storage_history::query::Query;
 use ampora_time::WallTime;
 use serde_json::{Value, json};
 

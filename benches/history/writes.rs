@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
-use ampora_raft::ids::{InstanceUid, NodeId};
-use ampora_storage::history::event::{EventKind, SpooledEvent, StreamId};
-use ampora_storage::history::export::Batch;
-use ampora_storage::history::spool::Stream;
-use ampora_storage::postgres::PooledConnection;
-use ampora_storage::postgres::days::DAY_MS;
-use ampora_storage::postgres::export::write_events;
-use ampora_storage::postgres::latest::write_latest;
+use ampora_ids::{InstanceUid, NodeId};
+use ampora_storage_history::event::{EventKind, SpooledEvent, StreamId};
+use ampora_storage_history::export::Batch;
+use ampora_storage_history::postgres::PooledConnection;
+use ampora_storage_history::postgres::days::DAY_MS;
+use ampora_storage_history::postgres::export::write_events;
+use ampora_storage_history::postgres::latest::write_latest;
+use ampora_storage_history::spool::Stream;
 use ampora_time::WallTime;
 use serde_json::{Value, json};
 use tokio_postgres::binary_copy::BinaryCopyInWriter;
@@ -207,7 +207,7 @@ SELECT instance_uid, max(at), 1, 'health', jsonb_object_agg(kind, state) FROM (
 GROUP BY instance_uid ON CONFLICT (instance_uid) DO UPDATE SET state = excluded.state";
 
 async fn create_partition(client: &Client, at: WallTime) -> anyhow::Result<()> {
-    let day = ampora_storage::postgres::days::Day::of(at);
+    let day = ampora_storage_history::postgres::days::Day::of(at);
     let (name, next) = (day.partition_name(), day.after(1));
     let sql = format!(
         "CREATE TABLE IF NOT EXISTS {name} PARTITION OF agent_status_history \

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use ampora_raft::fleet::Fleet;
-use ampora_raft::fleet::limits::OPS_MAX;
-use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
-use ampora_raft::outcome::{OpOutcome, Outcome};
-use ampora_raft::proposal::{Entry, Initialize, NodeBatch, Origin, Proposal, RegisterNode, SessionOp};
-use ampora_raft::records::{AgentUpdate, Description, Health, Label, Transport};
+use ampora_fleet::outcome::{OpOutcome, Outcome};
+use ampora_fleet::proposal::{Entry, Initialize, NodeBatch, Origin, Proposal, RegisterNode, SessionOp};
+use ampora_fleet::records::{AgentUpdate, Description, Health, Label, Transport};
+use ampora_fleet::state::Fleet;
+use ampora_fleet::state::limits::OPS_MAX;
+use ampora_ids::{Epoch, InstanceUid, NodeId};
 use ampora_time::{FleetTime, WallTime};
 
 /// Number of agents in the fleet.

@@ -7,9 +7,9 @@ use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ampora_api_types::groups::SHOW_GROUP;
+use ampora_api_types::tokens::LIST_TOKENS;
 use ampora_base::clock::SystemClock;
-use ampora_rest::groups::SHOW_GROUP;
-use ampora_rest::tokens::LIST_TOKENS;
 use ampora_simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
 use ampora_test_kit::postgres::{self, Listen, Version};
 use ampora_test_kit::requests;

@@ -7,11 +7,11 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-use ampora_rest::agents::ConfigCondition;
-use ampora_rest::cluster::{NodeRole, SHOW_CLUSTER};
-use ampora_rest::endpoint::Call;
-use ampora_rest::join::{CREATE_JOIN_TOKEN, NewJoinToken};
-use ampora_rest::summary::SHOW_SUMMARY;
+use ampora_api_types::agents::ConfigCondition;
+use ampora_api_types::cluster::{NodeRole, SHOW_CLUSTER};
+use ampora_api_types::endpoint::Call;
+use ampora_api_types::join::{CREATE_JOIN_TOKEN, NewJoinToken};
+use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_simulate::{Profile, SimulatedFleet, SimulationPlan};
 use ampora_test_kit::{Wait, requests, within};
 use anyhow::Context;

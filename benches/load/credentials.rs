@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_api_types::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
 use ampora_base::entropy;
 use ampora_credentials::AgentSecret;
 use ampora_credentials::issuance::{self, Issued, NewProof, Request};
 use ampora_proto::capabilities::agent::REPORTS_STATUS;
 use ampora_proto::wire;
-use ampora_rest::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
 use anyhow::{Context, ensure};
 use clap::Args;
 use futures_util::{SinkExt, StreamExt, TryStreamExt, stream};

@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ampora_api_types::agents::{AgentRow, PUT_LABELS, ServerLabels};
+use ampora_api_types::paging::LIMIT_MAX;
+use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_base::clock::SystemClock;
-use ampora_rest::agents::{AgentRow, PUT_LABELS, ServerLabels};
-use ampora_rest::paging::LIMIT_MAX;
-use ampora_rest::summary::SHOW_SUMMARY;
 use ampora_test_kit::requests;
 use anyhow::{Context, ensure};
 use clap::Args;

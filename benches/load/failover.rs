@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 
+use ampora_api_types::cluster::SHOW_CLUSTER;
+use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_base::clock::SystemClock;
-use ampora_base::telemetry::names;
-use ampora_rest::cluster::SHOW_CLUSTER;
-use ampora_rest::summary::SHOW_SUMMARY;
+use ampora_base::observability::names;
 use ampora_simulate::SimulatedFleet;
 use ampora_test_kit::postgres::{self, Listen, Version};
 use ampora_test_kit::{Output, Program};

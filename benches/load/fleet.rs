@@ -6,20 +6,20 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ampora_raft::consensus::RowStore;
-use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
-use ampora_raft::records::{
-    AgentRecord, ConfigState, ConfigStatus, Description, FleetMeta, Health, Interner, Label, TEAM_LABEL,
-};
-use ampora_raft::rows::{Row, RowKey};
-use ampora_rest::agents::{
+use ampora_api_types::agents::{
     AgentListQuery, AgentRowList, COUNT_AGENTS, CountsQuery, PUT_LABELS, SUGGEST_FILTERS, SuggestionsQuery,
 };
-use ampora_rest::changes::ChangeQuery;
-use ampora_rest::endpoint::{Call, Request};
-use ampora_rest::groups::{LIST_GROUPS, PREVIEW_GROUP, Pace, PutGroup};
-use ampora_rest::summary::SHOW_SUMMARY;
+use ampora_api_types::changes::ChangeQuery;
+use ampora_api_types::endpoint::{Call, Request};
+use ampora_api_types::groups::{LIST_GROUPS, PREVIEW_GROUP, Pace, PutGroup};
+use ampora_api_types::summary::SHOW_SUMMARY;
+use ampora_fleet::records::{
+    AgentRecord, ConfigState, ConfigStatus, Description, FleetMeta, Health, Interner, Label, TEAM_LABEL,
+};
+use ampora_fleet::rows::{Row, RowKey};
+use ampora_fleet::state::Fleet;
+use ampora_ids::{BodyHash, InstanceUid, NodeId};
+use ampora_raft::RowStore;
 use ampora_storage::store::{Store, StoreOptions};
 use ampora_test_kit::memory_bytes;
 use ampora_test_kit::requests::{self, list_agents, list_rows, put_group, select_agents};
@@ -290,12 +290,12 @@ pub(super) fn agent_record(n: u128) -> AgentRecord {
             status: ConfigStatus::Applied,
             ..ConfigState::default()
         },
-        course: Arc::default(),
+        rollout_history: Arc::default(),
         effective: Some(BodyHash([2; 32])),
         components_hash: Some([3; 32].into()),
         components: Some(BodyHash([3; 32])),
         packages: None,
-        home: NodeId(1),
+        body_node: NodeId(1),
         session: None,
         released: None,
         first_seen: WallTime::from_ms(1),

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_api_types::flow::{SHOW_FLOW, Telemetry};
+use ampora_api_types::groups::PutGroup;
 use ampora_base::clock::SystemClock;
 use ampora_proto::capabilities::agent::{ACCEPTS_REMOTE_CONFIG, REPORTS_OWN_METRICS, REPORTS_STATUS};
 use ampora_proto::wire;
-use ampora_rest::flow::{SHOW_FLOW, Telemetry};
-use ampora_rest::groups::PutGroup;
 use ampora_test_kit::{Stopwatch, requests, source};
 use ampora_time::Clock;
 use anyhow::{Context, ensure};
@@ -84,7 +84,7 @@ impl Flow {
         ensure!(credentials.len() == self.agents, "only {} agents were asked for their metrics", credentials.len());
         let exports = Exports {
             url: format!("http://{}/v1/metrics", server.agents_address()?),
-            captured: std::fs::read(source("src/flow/fixtures/three-pipelines.bin"))?,
+            captured: std::fs::read(source("src/domain/flow/fixtures/three-pipelines.bin"))?,
             started_ms: (SystemClock.wall_time() - 60_000).as_ms(),
             http: reqwest::Client::new(),
         };

@@ -6,8 +6,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ampora_api_types::tokens::Role;
 use ampora_base::clock::SystemClock;
-use ampora_rest::tokens::Role;
 use ampora_test_kit::requests;
 use clap::Args;
 use serde_json::{Value, json};

@@ -5,10 +5,10 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ampora_rest::client::{CallError, Client};
-use ampora_rest::endpoint::Call;
-use ampora_rest::summary::SHOW_SUMMARY;
-use ampora_rest::tokens::Role;
+use ampora_api_types::client::{CallError, Client};
+use ampora_api_types::endpoint::Call;
+use ampora_api_types::summary::SHOW_SUMMARY;
+use ampora_api_types::tokens::Role;
 use ampora_test_kit::{client, requests};
 use anyhow::{Context, ensure};
 use serde::Serialize;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use ampora_base::telemetry::names::RAFT_LAST_LOG_INDEX;
-use ampora_rest::groups::{Part, PutGroup, SHOW_GROUP};
+use ampora_api_types::groups::{Part, PutGroup, SHOW_GROUP};
+use ampora_base::observability::names::RAFT_LAST_LOG_INDEX;
 use ampora_simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
 use ampora_test_kit::requests;
 use anyhow::ensure;

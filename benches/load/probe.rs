@@ -6,12 +6,12 @@ use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ampora_api_types::client::Client;
+use ampora_api_types::endpoint::{Call, Request};
+use ampora_api_types::summary::SHOW_SUMMARY;
+use ampora_api_types::tokens::LIST_TOKENS;
 use ampora_base::clock::SystemClock;
-use ampora_raft::fleet::limits::VERSIONS_MAX;
-use ampora_rest::client::Client;
-use ampora_rest::endpoint::{Call, Request};
-use ampora_rest::summary::SHOW_SUMMARY;
-use ampora_rest::tokens::LIST_TOKENS;
+use ampora_fleet::state::limits::VERSIONS_MAX;
 use ampora_test_kit::{client, requests, within};
 use anyhow::Context;
 use serde::de::IgnoredAny;

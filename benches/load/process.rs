@@ -6,11 +6,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
+use ampora_api_types::client::Client;
+use ampora_api_types::endpoint::{Call, Request};
+use ampora_api_types::events::{EventsQuery, STREAM_EVENTS};
+use ampora_api_types::probes::METRICS;
 use ampora_base::clock::SystemClock;
-use ampora_rest::client::Client;
-use ampora_rest::endpoint::{Call, Request};
-use ampora_rest::events::{EventsQuery, STREAM_EVENTS};
-use ampora_rest::probes::METRICS;
 use ampora_test_kit::{Node, Process, Program, Signal, TIMEOUT, client, memory_bytes, sample, within};
 use anyhow::Context;
 use serde::de::{DeserializeOwned, IgnoredAny};

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ampora_api_types::audit::VERIFY_AUDIT;
+use ampora_api_types::cluster::{NewFeatureLevel, REMOVE_MEMBER, SET_FEATURE_LEVEL};
 use ampora_base::clock::SystemClock;
-use ampora_rest::audit::VERIFY_AUDIT;
-use ampora_rest::cluster::{NewFeatureLevel, REMOVE_MEMBER, SET_FEATURE_LEVEL};
 use ampora_simulate::SimulatedFleet;
 use anyhow::{Context, ensure};
 use clap::Args;

@@ -4,11 +4,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ampora_api_types::agents::AgentListQuery;
+use ampora_api_types::endpoint::Request;
+use ampora_api_types::groups::PREVIEW_GROUP;
+use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_base::clock::SystemClock;
-use ampora_rest::agents::AgentListQuery;
-use ampora_rest::endpoint::Request;
-use ampora_rest::groups::PREVIEW_GROUP;
-use ampora_rest::summary::SHOW_SUMMARY;
 use ampora_test_kit::{Wait, requests, within};
 use anyhow::ensure;
 use clap::Args;

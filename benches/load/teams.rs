@@ -1,13 +1,13 @@
 //! Compares two fleets of the same size and with the same number of groups: one that an administrator watches without
 //! teams, and one that is divided into teams which watch their own parts. Each has a node of its own.
 
+use ampora_api_types::agents::{PUT_LABELS, ServerLabels};
+use ampora_api_types::endpoint::{Call, Request};
+use ampora_api_types::groups::PutGroup;
+use ampora_api_types::summary::SHOW_SUMMARY;
+use ampora_api_types::teams::{PUT_TEAM, PutTeam};
+use ampora_api_types::tokens::{CREATE_TOKEN, NewToken, Role};
 use ampora_base::clock::SystemClock;
-use ampora_rest::agents::{PUT_LABELS, ServerLabels};
-use ampora_rest::endpoint::{Call, Request};
-use ampora_rest::groups::PutGroup;
-use ampora_rest::summary::SHOW_SUMMARY;
-use ampora_rest::teams::{PUT_TEAM, PutTeam};
-use ampora_rest::tokens::{CREATE_TOKEN, NewToken, Role};
 use ampora_test_kit::{client, requests};
 use anyhow::{Context, ensure};
 use clap::Args;

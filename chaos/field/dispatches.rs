@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use ampora_base::timestamp::parse_rfc3339;
-use ampora_rest::OrOther;
-use ampora_rest::client::CallError;
-use ampora_rest::dispatches::{Delivery, DeliveryState, Dispatch, LIST_DISPATCHES, SHOW_DISPATCH};
+use ampora_api_types::OrOther;
+use ampora_api_types::client::CallError;
+use ampora_api_types::dispatches::{Delivery, DeliveryState, Dispatch, LIST_DISPATCHES, SHOW_DISPATCH};
 use ampora_test_kit::{Stopwatch, requests};
+use ampora_time::timestamp::parse_rfc3339;
 use anyhow::Context;
 use futures_util::{StreamExt, stream};
 use tokio::sync::watch;

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_rest::client::{CallError, Client, Reply};
-use ampora_rest::cluster::{Cluster, SHOW_CLUSTER};
-use ampora_rest::endpoint::{Call, Request};
-use ampora_rest::groups::Group;
-use ampora_rest::paging::LIMIT_MAX;
-use ampora_rest::probes::METRICS;
+use ampora_api_types::client::{CallError, Client, Reply};
+use ampora_api_types::cluster::{Cluster, SHOW_CLUSTER};
+use ampora_api_types::endpoint::{Call, Request};
+use ampora_api_types::groups::Group;
+use ampora_api_types::paging::LIMIT_MAX;
+use ampora_api_types::probes::METRICS;
 use ampora_test_kit::{client, requests};
 use reqwest::Method;
 use serde::de::DeserializeOwned;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ampora_rest::cluster::{Cluster, NodeRole};
-use ampora_rest::join::{CREATE_JOIN_TOKEN, NewJoinToken};
+use ampora_api_types::cluster::{Cluster, NodeRole};
+use ampora_api_types::join::{CREATE_JOIN_TOKEN, NewJoinToken};
 use ampora_simulate::SimulatedFleet;
 use ampora_test_kit::{Node, Signal, Stopwatch, requests};
 use anyhow::Context;

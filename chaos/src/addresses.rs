@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ampora_cluster::peer::{KeyHash, MemberAddress};
 use ampora_cluster::rendezvous::{Directory, Recipient};
-use ampora_raft::ids::NodeId;
+use ampora_ids::NodeId;
 use parking_lot::Mutex;
 
 /// The addresses of all nodes. Clones share them.

@@ -59,7 +59,7 @@ impl Clocks {
 
 impl Clock for Clocks {
     fn boot_time(&self) -> BootTime {
-        let us = if ampora_raft::mutants::is_active(ampora_raft::mutants::Mutant::MonotonicTime) {
+        let us = if ampora_fleet::mutants::is_active(ampora_fleet::mutants::Mutant::MonotonicTime) {
             &self.monotonic_us
         } else {
             &self.boot_us

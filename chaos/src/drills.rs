@@ -5,7 +5,7 @@
 //! another node is down can lose entries. Each run therefore has one drill, after it has recovered from the random
 //! faults.
 
-use ampora_raft::consensus::MemberStep;
+use ampora_raft::MemberStep;
 use ampora_storage::kv::CrashKv;
 
 use crate::cluster::start_copy;

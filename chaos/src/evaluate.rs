@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_raft::consensus::{RowStore, View};
-use ampora_raft::ids::NodeId;
+use ampora_ids::NodeId;
+use ampora_raft::{RowStore, View};
 use ampora_time::Clock;
 
 use crate::handle::NodeHandle;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use ampora_agents::duties::leases::LeaseGuard;
 use ampora_agents::server::AgentServer;
-use ampora_raft::consensus::{Committed, Consensus, MemberStep, ProposeError, View};
-use ampora_raft::ids::{InstanceUid, NodeId};
-use ampora_raft::proposal::{Origin, Proposal};
+use ampora_fleet::proposal::{Origin, Proposal};
+use ampora_ids::{InstanceUid, NodeId};
+use ampora_raft::{Committed, Consensus, MemberStep, ProposeError, View};
 use ampora_storage::kv::CrashKv;
 use ampora_storage::rows::Rows;
 use bytes::Bytes;

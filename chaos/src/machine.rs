@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use ampora_raft::ids::NodeId;
+use ampora_ids::NodeId;
 use ampora_storage::kv::CrashKv;
 use ampora_time::WallTime;
 use tokio::runtime::{Builder, Runtime};

@@ -3,12 +3,12 @@
 //! Any violation shows that something is wrong. Only a violation of the expected invariant proves that this invariant's
 //! check works.
 
-use ampora_raft::mutants::Mutant;
+use ampora_fleet::mutants::Mutant;
 
 /// Returns the invariant that must detect the bug, or two invariants if either may detect it first.
 ///
 /// The list is empty for a bug that needs previews of changes, or groups with different plans. The simulation skips
-/// those, because the model in `src/rollouts` detects them.
+/// those, because the model in `src/domain/rollouts` detects them.
 pub fn expected(mutant: Mutant) -> &'static [&'static str] {
     match mutant {
         Mutant::WallClock | Mutant::FullTtl | Mutant::MonotonicTime => &["no_early_expiry"],

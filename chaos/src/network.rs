@@ -11,8 +11,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_raft::consensus::{PeerNetwork, RaftRequest, RaftResponse};
-use ampora_raft::ids::NodeId;
+use ampora_ids::NodeId;
+use ampora_raft::{PeerNetwork, RaftRequest, RaftResponse};
 use ampora_storage::codec::{self, EnvelopeKind};
 use bytes::Bytes;
 use futures_util::FutureExt;

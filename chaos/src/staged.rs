@@ -1,7 +1,7 @@
 //! Runs a staged rollout under a second series of faults, after the cluster has recovered from the first.
 
 use ampora_agents::duties::leases;
-use ampora_raft::ids::ConfigHash;
+use ampora_ids::ConfigHash;
 use tokio::sync::oneshot;
 
 use crate::clients::{assign_quarantined, roll_out_by_percent, roll_out_to_canaries};

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use ampora_raft::mutants::Mutant;
+use ampora_fleet::mutants::Mutant;
 use anyhow::Context;
 use clap::Args;
 use strum::VariantArray;
@@ -38,7 +38,7 @@ pub fn activate(name: &str) -> anyhow::Result<()> {
     let mutant: Mutant = name.parse().ok().with_context(|| format!("there is no bug {name}"))?;
     #[cfg(feature = "mutants")]
     {
-        ampora_raft::mutants::activate(mutant);
+        ampora_fleet::mutants::activate(mutant);
         Ok(())
     }
     #[cfg(not(feature = "mutants"))]

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ampora_base::tasks::Tasks;
-use ampora_raft::consensus::{BootstrapMode, MemberStep};
-use ampora_raft::ids::NodeId;
+use ampora_ids::NodeId;
+use ampora_raft::{BootstrapMode, MemberStep};
 use ampora_time::WallTime;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;

@@ -16,7 +16,7 @@ const crates = [...tree.matchAll(/^(\S+) v([^ |]+)\|(.*)\|/gm)].map(([, name, ve
   licenses: license ? [{ expression: license.replace(/ ?\/ ?/g, " OR ") }] : [],
 }));
 
-const web = run("npm --prefix src/dashboard/web sbom --package-lock-only --omit dev --sbom-format cyclonedx");
+const web = run("npm --prefix src/interfaces/dashboard/web sbom --package-lock-only --omit dev --sbom-format cyclonedx");
 const components = new Map();
 for (const { name, version, purl, licenses } of [...crates, ...JSON.parse(web).components]) {
   components.set(purl, { type: "library", name, version, purl, licenses });

@@ -19,7 +19,7 @@
 //!
 //! # Rules
 //!
-//! The first rule that matches a message determines the [`Verdict`].
+//! The first rule that matches a message determines the [`UidAction`].
 //!
 //! 1. A newcomer, recognized by its socket or its fingerprint, gets a uid of its own (`NewUid`, C-276).
 //! 2. If no connection holds the uid, the sender becomes the holder (`Serve`).
@@ -65,7 +65,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ampora_time::{BootTime, WallTime};
 use uuid::Uuid;
 
-pub use self::holder::{Holder, OTHER_NODE, POLLS, Sender, Verdict};
+pub use self::holder::{Holder, OTHER_NODE, POLLS, Sender, UidAction};
 use crate::InstanceUid;
 use crate::session::ConnectionKey;
 

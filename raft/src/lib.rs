@@ -1,30 +1,42 @@
-//! The *fleet* is the state that all nodes replicate: agents, groups, configurations and more. This crate contains its
-//! pure state machine and the adapter for openraft.
+//! Consensus: accepts proposals, replicates them, and applies committed entries to the fleet.
 //!
-//! - [`fleet`] is the state machine. `apply` is a function of the state and a log entry.
-//! - [`proposal`], [`outcome`], [`effect`] and [`records`] are its inputs, outputs and data.
-//! - [`selector`] is the language that selects agents.
-//! - [`time`] timestamps entries and measures how long leases are valid.
-//! - [`consensus`] is the only module that uses openraft.
+//! This crate is the adapter for openraft. [`Consensus`] does not expose its types.
 //!
-//! The crate does not depend on OpAMP, HTTP or sled.
+//! ```text
+//! propose ─▶ stamp ─▶ openraft ─▶ log (ampora-storage, flushed) ─▶ machine: Fleet::apply
+//!                                        view ◀─ published ◀────────┤ rows staged for the store
+//!                                        sink ◀─ effects ◀──────────┘ then the response
+//! ```
 
-pub mod bulk;
-pub mod consensus;
-pub mod effect;
-pub mod fleet;
-pub mod ids;
-pub mod mutants;
-pub mod outcome;
-pub mod proposal;
-pub mod records;
-pub mod selector;
-pub mod time;
+mod agreement;
+mod clocks;
+mod handle;
+mod log_limits;
+mod machine;
+mod member_state;
+mod members;
+mod network;
+mod note_progress;
+mod offload;
+mod ports;
+mod propose;
+mod reads;
+mod renewals;
+mod serve;
+mod settings;
+mod snapshot;
+mod status;
+pub mod type_config;
+mod wire;
 
-/// Rows: the key-value pairs in which the fleet is stored on disk.
-///
-/// Keys are ordered bytes, and values are typed records. Implementations of [`consensus::RowStore`] define how values
-/// are encoded and stored.
-pub mod rows {
-    pub use crate::fleet::tables::{Row, RowKey, RowKind};
-}
+pub use clocks::ClockComparison;
+pub use handle::{BootstrapMode, Consensus, ConsensusConfig, StartError, View, last_index};
+pub use log_limits::LogLimits;
+pub use machine::StateMachine;
+pub use members::MembershipBasis;
+pub use ports::{AppliedState, EffectSink, EntryChanges, LoadedState, NoPeers, PeerNetwork, RowStore, Timings};
+pub use snapshot::SnapshotData;
+pub use status::{CONTACT_MAX_MS, RaftStatus};
+pub use wire::{
+    Committed, MESSAGE_BYTES_MAX, MemberState, MemberStep, Progress, ProposeError, RaftRequest, RaftResponse,
+};

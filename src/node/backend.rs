@@ -8,33 +8,33 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ampora_agents::homes;
+use ampora_agents::body_nodes;
+use ampora_agents::flow;
 use ampora_agents::server::AgentServer;
-use ampora_agents::telemetry;
 use ampora_api::http::backend::{
     Backend, ClusterError, ClusterUsage, Committed, LastSeen, MemberStep, NodeHealth, Now, Presence, Progress,
     ProposeError, RaftStatus, ReportedBodyRef, ReportedFile, ReportedKind, View,
 };
 use ampora_base::config::Config;
 use ampora_base::entropy;
+use ampora_base::observability::metrics::Metrics;
 use ampora_base::tasks::heavy;
-use ampora_base::telemetry::metrics::Metrics;
 use ampora_cluster::token::DecodedJoinToken;
 use ampora_cluster::{JoinError, JoiningNode, KeySharing, Peering, PendingMove};
+use ampora_fleet::proposal::{Origin, Proposal};
+use ampora_fleet::records::{AuditRecord, MemberRole};
+use ampora_fleet::rows::{Row, RowKey};
 use ampora_history::reader::HistoryReader;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
-use ampora_live::flow::{Answer, Board, Question};
+use ampora_history::reported;
+use ampora_ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
+use ampora_index::flow::{Answer, Board, Question};
 use ampora_proto::wire;
-use ampora_raft::consensus::{Consensus, RowStore};
-use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
-use ampora_raft::proposal::{Origin, Proposal};
-use ampora_raft::records::{AuditRecord, MemberRole};
-use ampora_raft::rows::{Row, RowKey};
+use ampora_raft::{Consensus, RowStore};
 use ampora_secrets::Vault;
-use ampora_storage::history::query::Query;
 use ampora_storage::store::Store;
+use ampora_storage_history::query::Query;
 use ampora_time::{Clock, WallTime};
-use ampora_view::reported;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use serde_json::Value;
@@ -158,7 +158,7 @@ impl NodeBackend {
         if let Some(body) = heavy(move || bodies.get(reported.hash)).await?? {
             return Ok(Some(body));
         }
-        Ok(homes::fetch(server, reported.hash, reported.home).await.map(Vec::from))
+        Ok(body_nodes::fetch(server, reported.hash, reported.body_node).await.map(Vec::from))
     }
 
     /// Opens the peer listener and announces its address to the cluster.
@@ -285,7 +285,7 @@ impl Backend for NodeBackend {
     }
 
     fn ask_owner(&self, owner: NodeId, question: Question) -> BoxFuture<'_, Option<Answer>> {
-        async move { telemetry::ask(self.server.get()?, owner, question).await }.boxed()
+        async move { flow::ask(self.server.get()?, owner, question).await }.boxed()
     }
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), ProposeError>> {

@@ -39,7 +39,7 @@ pub fn print(running: &RunningNode, config: &Config) {
         node = running.node_id,
         opamp = running.opamp_address,
         data = data_dir.display(),
-        token = ampora_base::access::admin_token::path(data_dir).display(),
+        token = ampora_base::config::admin_token_path(data_dir).display(),
         dashboard = command_line(config, "dashboard"),
         onboard = command_line(config, "agents onboard"),
     );

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
-use ampora_raft::consensus::{Consensus, ProposeError};
+use ampora_raft::{Consensus, ProposeError};
 use ampora_time::{BootTime, Clock};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;

@@ -11,9 +11,9 @@ use ampora_agents::server::AgentServer;
 use ampora_agents::transitions;
 use ampora_base::config::Config;
 use ampora_cluster::origin;
-use ampora_raft::consensus::{Consensus, MemberStep};
-use ampora_raft::proposal::{DrainNode, LeaveNode};
-use ampora_raft::records::{ReleaseReason, Transport};
+use ampora_fleet::proposal::{DrainNode, LeaveNode};
+use ampora_fleet::records::{ReleaseReason, Transport};
+use ampora_raft::{Consensus, MemberStep};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::backend::NodeBackend;

@@ -16,7 +16,7 @@ use ampora_agents::duties::retention::{audit, fleet};
 use ampora_agents::duties::rollout;
 use ampora_agents::server::AgentServer;
 use ampora_agents::wall_time;
-use ampora_agents::{batches, delivery, homes, liveness, reconcile, revocation, silence, sweep, telemetry, timers};
+use ampora_agents::{batches, body_nodes, delivery, flow, liveness, reconcile, revocation, silence, sweep, timers};
 use ampora_base::config::Config;
 use ampora_base::tasks::Tasks;
 use ampora_history::postgres::PostgresHandle;
@@ -40,7 +40,7 @@ pub(super) fn start(
     background.spawn(timers::drive(server.clone(), background.stopping()));
     background.spawn(silence::drive(server.clone(), background.stopping()));
     background.spawn(revocation::drive(server.clone(), background.stopping()));
-    background.spawn(homes::drive(server.clone(), background.stopping()));
+    background.spawn(body_nodes::drive(server.clone(), background.stopping()));
     background.spawn(sweep::drive(server.clone(), background.stopping()));
     background.spawn(delivery::drive_deliveries(server.clone(), background.stopping()));
     background.spawn(delivery::drive_marks(server.clone(), background.stopping()));
@@ -51,7 +51,7 @@ pub(super) fn start(
     // This task takes turns with the sockets, so the busier they are, the larger and cheaper its batches become.
     final_tasks.spawn_on(opamp_runtime, batches::drive(server.clone(), final_tasks.stopping()));
     // The drain waits for this task, which saves the series of the data flow when it stops.
-    final_tasks.spawn(telemetry::drive(server.clone(), config.node.data_dir.clone(), final_tasks.stopping()));
+    final_tasks.spawn(flow::drive(server.clone(), config.node.data_dir.clone(), final_tasks.stopping()));
     server.changes.check_all();
     let duties = background.child_group();
     let export_progress = ExportProgress::new(config.postgres.url.is_some());
@@ -83,6 +83,7 @@ pub(super) fn start_backups(config: &Config, server: &Arc<AgentServer>, store: &
 
 /// Starts the duties that every cluster needs: rollouts, notifications, deliveries and retention.
 fn start_cluster_duties(config: &Config, server: &Arc<AgentServer>, export_progress: &ExportProgress, duties: &Tasks) {
+    rollout::register_metrics();
     let lock_delay = config.dispatch.leader_lease;
     let lease_arguments = |name| (server.clone(), name, lock_delay, duties.stopping());
     let (agent_server, name, delay, stop) = lease_arguments(leases::ROLLOUT);

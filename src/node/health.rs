@@ -8,8 +8,8 @@ use ampora_agents::server::AgentServer;
 use ampora_api::http::backend::{NodeHealth, SubsystemHealth, SubsystemState};
 use ampora_base::net::DateProblem;
 use ampora_cluster::explain_no_leader;
-use ampora_raft::consensus::RaftStatus;
-use ampora_raft::ids::{KeyId, NodeId};
+use ampora_ids::{KeyId, NodeId};
+use ampora_raft::RaftStatus;
 use ampora_storage::disk::DiskState;
 
 /// Computes the node's health from the state of its parts.

@@ -16,10 +16,10 @@ use ampora_history::postgres::watcher;
 use ampora_history::queue::HistoryQueue;
 use ampora_history::reader::HistoryReader;
 use ampora_history::writer::{self, EventSink, FlushWatch, TrimResult};
-use ampora_raft::ids::NodeId;
+use ampora_ids::NodeId;
 use ampora_storage::disk::Disk;
-use ampora_storage::history::event::{Document, Event, StreamId};
-use ampora_storage::history::spool::{DiskDirectory, ShrinkPolicy, Spool, SpoolLimits};
+use ampora_storage_history::event::{Document, Event, StreamId};
+use ampora_storage_history::spool::{DiskDirectory, ShrinkPolicy, Spool, SpoolLimits};
 use ampora_time::{Clock, WallTime};
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -174,8 +174,8 @@ impl EventSink for SpoolSink {
 
 #[cfg(test)]
 mod tests {
-    use ampora_raft::ids::{Fence, InstanceUid};
-    use ampora_storage::history::event::EventKind;
+    use ampora_ids::{Fence, InstanceUid};
+    use ampora_storage_history::event::EventKind;
 
     use super::*;
 

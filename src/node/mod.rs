@@ -3,6 +3,7 @@
 //!
 //! All other modules are wired together here.
 
+mod admin_token;
 mod api_settings;
 mod backend;
 pub mod banner;

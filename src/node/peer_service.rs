@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
+use ampora_agents::flow;
 use ampora_agents::server::AgentServer;
-use ampora_agents::telemetry;
 use ampora_agents::{forward, probe};
 use ampora_api::http::backend::ClusterUsage;
 use ampora_cluster::Peering;
@@ -12,15 +12,15 @@ use ampora_cluster::peer::{
     MemberAddress, NodeUsage, PeerHandler, PeerIdentity, ProbeResult,
 };
 use ampora_cluster::{KeySharing, origin, seeds};
+use ampora_fleet::outcome::{JoinGrant, Rejection};
+use ampora_fleet::proposal::RedeemJoinToken;
+use ampora_fleet::records::Peer;
+use ampora_fleet::state::{FEATURE_LEVEL, Fleet};
 use ampora_history::reader::HistoryReader;
-use ampora_raft::consensus::{Consensus, ProposeError, RaftRequest, RaftResponse};
-use ampora_raft::fleet::{FEATURE_LEVEL, Fleet};
-use ampora_raft::ids::{BodyHash, InstanceUid, KeyId, NodeId};
-use ampora_raft::outcome::{Admission, Rejection};
-use ampora_raft::proposal::RedeemJoinToken;
-use ampora_raft::records::Peer;
+use ampora_ids::{BodyHash, InstanceUid, KeyId, NodeId};
+use ampora_raft::{Consensus, ProposeError, RaftRequest, RaftResponse};
 use ampora_secrets::Key;
-use ampora_storage::history::query::{PartialPage, Query};
+use ampora_storage_history::query::{PartialPage, Query};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -134,7 +134,7 @@ impl PeerService {
         };
         let proposed = consensus.propose(origin::of_node(node), proposal).await;
         let (code, message) = match proposed {
-            Ok(Ok(Admission { node, lineage })) => {
+            Ok(Ok(JoinGrant { node, lineage })) => {
                 // Trust the new node's key before responding.
                 peering.clone().sync_now(consensus.clone()).await;
                 tracing::info!(
@@ -282,7 +282,7 @@ impl PeerHandler for PeerService {
     }
 
     fn telemetry(&self, from: NodeId, message: Bytes) -> BoxFuture<'_, Option<Bytes>> {
-        async move { telemetry::serve(self.server.get()?, from, message).await }.boxed()
+        async move { flow::serve(self.server.get()?, from, message).await }.boxed()
     }
 
     fn fetch_key(&self, id: KeyId) -> Option<Key> {

@@ -10,7 +10,7 @@ use ampora_base::clock::SystemClock;
 use ampora_base::config::Config;
 use ampora_cluster::identity::NodeIdentity;
 use ampora_cluster::{Peering, PendingMove, RestartCheck, Superseded, rebuild, rendezvous};
-use ampora_raft::consensus::{Consensus, last_index};
+use ampora_raft::{Consensus, last_index};
 use ampora_storage::store::Store;
 use ampora_time::Clock;
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use ampora_base::telemetry::traces;
-use ampora_raft::consensus::{Committed, Consensus, EffectSink, ProposeError};
-use ampora_raft::effect::Effect;
-use ampora_raft::proposal::{Entry, Origin, Proposal};
+use ampora_base::observability::traces;
+use ampora_fleet::effect::Effect;
+use ampora_fleet::proposal::{Entry, Origin, Proposal};
+use ampora_raft::{Committed, Consensus, EffectSink, ProposeError};
 use tracing::{Span, field, info_span};
 
 /// Submits a proposal. If its origin is traced, a span covers the wait, and the entry carries that span's context.

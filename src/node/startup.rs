@@ -7,24 +7,24 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_base::access::admin_token;
 use ampora_base::config::Config;
 use ampora_base::entropy;
-use ampora_base::telemetry::names;
+use ampora_base::observability::names;
 use ampora_cluster::identity::NodeIdentity;
 use ampora_cluster::origin;
 use ampora_cluster::{Bootstrap, Peering};
-use ampora_raft::consensus::{Consensus, ConsensusConfig, EffectSink, ProposeError, Timings};
-use ampora_raft::fleet::FEATURE_LEVEL;
-use ampora_raft::ids::{Epoch, NodeId};
-use ampora_raft::outcome::Rejection;
-use ampora_raft::proposal::{
+use ampora_fleet::outcome::Rejection;
+use ampora_fleet::proposal::{
     Command, Initialize, Origin, PutPeer, PutRolloutRules, PutToken, RegisterNode, SetFeatureLevel,
 };
-use ampora_raft::records::{HashKey, RolloutRules};
+use ampora_fleet::records::{HashKey, RolloutRules};
+use ampora_fleet::state::FEATURE_LEVEL;
+use ampora_ids::{Epoch, NodeId};
+use ampora_raft::{Consensus, ConsensusConfig, EffectSink, LogLimits, ProposeError, Timings};
 use ampora_storage::store::Store;
 use ampora_time::Clock;
 
+use super::admin_token;
 use super::listeners::BoundListeners;
 use super::run::RunError;
 use super::runtime::{DedicatedRuntime, take_precedence};
@@ -107,7 +107,7 @@ pub(super) fn consensus_config(
         node: bootstrap.identity.node,
         address: listeners.opamp_address.to_string(),
         seed: entropy::number(),
-        log: config.cluster.log,
+        log: LogLimits { bytes: config.cluster.log_max_bytes, entries: config.cluster.log_max_entries },
         begin: bootstrap.mode,
         liveness_ttl: config.dispatch.ownership_ttl,
         network: Arc::new(peering.peers.clone()),

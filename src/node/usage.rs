@@ -10,9 +10,9 @@ use ampora_api::http::backend::ClusterUsage;
 use ampora_base::config::Config;
 use ampora_base::tasks::Tasks;
 use ampora_cluster::peer::{NodeUsage, PeerAnswer, PeerCall, Reading};
+use ampora_fleet::records::Peer;
 use ampora_history::reader::HistoryReader;
-use ampora_raft::consensus::RaftStatus;
-use ampora_raft::records::Peer;
+use ampora_raft::RaftStatus;
 use ampora_storage::disk::Disk;
 use futures_util::future::join_all;
 use tokio::runtime::Handle;
@@ -108,7 +108,7 @@ impl UsageMeter {
             (disk.used_bytes, size.saturating_sub(disk.watermark_bytes))
         });
         let report_lag_seconds = server.batches.lag_ms(server.clock.boot_time()) / 1000;
-        let entries_max = config.cluster.log.entries;
+        let entries_max = config.cluster.log_max_entries;
         // Each reading has a name and, if available, the amount used and its limit.
         let readings = [
             ("sessions", Some((server.registry.connection_count() as u64, config.opamp.max_connections.into()))),

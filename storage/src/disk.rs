@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-use ampora_raft::fleet::FIRST_LEVEL;
+use ampora_fleet::state::FIRST_LEVEL;
 
 use crate::format;
 
@@ -99,13 +99,13 @@ impl DiskState {
 }
 
 /// Creates a directory that only this user can read, with any missing parents.
-pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
+pub fn create_private_dir(dir: &Path) -> io::Result<()> {
     let mut builder = std::fs::DirBuilder::new();
     builder.recursive(true).mode(0o700).create(dir)
 }
 
 /// Removes a file. It is not an error if the file does not exist.
-pub(crate) fn remove_file(path: &Path) -> io::Result<()> {
+pub fn remove_file(path: &Path) -> io::Result<()> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),

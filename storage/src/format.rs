@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 
-use ampora_raft::fleet::{FEATURE_LEVEL, first_version};
+use ampora_fleet::state::{FEATURE_LEVEL, first_version};
 
 /// The text with which the file starts.
 const PREFIX: &str = "ampora data";

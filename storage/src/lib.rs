@@ -1,5 +1,4 @@
-//! Durable storage of a node: the Raft log, the replicated state (the *fleet*), reported configuration bodies, and
-//! agent history.
+//! Durable storage of a node: the Raft log, the replicated state (the *fleet*), and reported configuration bodies.
 //!
 //! [`kv`] is the interface to the key-value store (sled, or an in-memory model for tests). [`codec`] encodes all
 //! stored values. [`log`] and [`rows`] implement what consensus needs, and [`store`] opens everything in one
@@ -12,14 +11,11 @@ pub mod codec;
 pub mod disk;
 pub mod flush;
 mod format;
-pub mod history;
 pub mod kv;
 pub mod log;
 mod log_thread;
 pub mod parts;
-pub mod postgres;
 pub mod replay;
 pub mod restore;
 pub mod rows;
 pub mod store;
-pub mod timestamp;

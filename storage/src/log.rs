@@ -8,11 +8,11 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_raft::consensus::AppliedState;
-use ampora_raft::consensus::type_config::TypeConfig;
-use ampora_raft::ids::NodeId;
-use ampora_raft::mutants::{self, Mutant};
-use ampora_raft::proposal;
+use ampora_fleet::mutants::{self, Mutant};
+use ampora_fleet::proposal;
+use ampora_ids::NodeId;
+use ampora_raft::AppliedState;
+use ampora_raft::type_config::TypeConfig;
 use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
@@ -370,7 +370,7 @@ impl RaftLogStorage<TypeConfig> for Log {
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use ampora_raft::proposal::{Origin, Proposal, SweepTokens};
+    use ampora_fleet::proposal::{Origin, Proposal, SweepTokens};
     use ampora_time::{FleetTime, WallTime};
 
     use super::*;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use ampora_raft::consensus::RowStore;
-use ampora_raft::fleet::Fleet;
-use ampora_raft::rows::{Row, RowKey};
+use ampora_fleet::rows::{Row, RowKey};
+use ampora_fleet::state::Fleet;
+use ampora_raft::RowStore;
 
 use crate::backup::{self, Header};
 use crate::log::LogEnd;

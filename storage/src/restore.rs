@@ -8,10 +8,10 @@ use std::io::{self, BufReader, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ampora_raft::consensus::AppliedState;
-use ampora_raft::fleet::{Fleet, LoadError, Restore};
-use ampora_raft::ids::{ConfigHash, NodeId};
-use ampora_raft::rows::{Row, RowKey};
+use ampora_fleet::rows::{Row, RowKey};
+use ampora_fleet::state::{Fleet, LoadError, Restore};
+use ampora_ids::{ConfigHash, NodeId};
+use ampora_raft::AppliedState;
 use ampora_time::WallTime;
 
 use crate::backup::{BackupError, Header, Reader, Summary};

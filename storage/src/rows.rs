@@ -9,9 +9,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_raft::consensus::{AppliedState, EntryChanges, LoadedState, RowStore};
-use ampora_raft::fleet::Fleet;
-use ampora_raft::rows::{Row, RowKey};
+use ampora_fleet::rows::{Row, RowKey};
+use ampora_fleet::state::Fleet;
+use ampora_raft::{AppliedState, EntryChanges, LoadedState, RowStore};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::{Condvar, Mutex, RwLock};

@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ampora_raft::fleet::{FEATURE_LEVEL, FIRST_LEVEL};
+use ampora_fleet::state::{FEATURE_LEVEL, FIRST_LEVEL};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 

@@ -1,18 +1,17 @@
 //! Tests that a snapshot transfers the audit records to another node, and that replaying the log recreates them.
-#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_raft::consensus::type_config::Runtime;
-use ampora_raft::consensus::{Consensus, ConsensusConfig, EffectSink, LogLimits, RowStore, StateMachine, Timings};
-use ampora_raft::effect::Effect;
-use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::NodeId;
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Assign, Edit, Origin, Proposal, PutGroup};
-use ampora_raft::rows::RowKey;
-use ampora_raft::selector::Selector;
+use ampora_fleet::effect::Effect;
+use ampora_fleet::outcome::Outcome;
+use ampora_fleet::proposal::{Assign, Edit, Origin, Proposal, PutGroup};
+use ampora_fleet::rows::RowKey;
+use ampora_fleet::selector::Selector;
+use ampora_fleet::state::Fleet;
+use ampora_ids::NodeId;
+use ampora_raft::type_config::Runtime;
+use ampora_raft::{Consensus, ConsensusConfig, EffectSink, LogLimits, RowStore, StateMachine, Timings};
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
@@ -49,7 +48,7 @@ fn open_rows(kv: &CrashKv) -> (Arc<Rows>, Flusher) {
 
 async fn start(kv: &CrashKv) -> Consensus {
     let (rows, flusher) = open_rows(kv);
-    let config = ConsensusConfig::alone(NodeId(1), "a:1".to_owned(), 7, LogLimits::default());
+    let config = ConsensusConfig::alone(NodeId(1), "a:1".to_owned(), 7, LogLimits::NONE);
     let log = Log::new(Arc::new(kv.clone()), flusher);
     let hooks = || Arc::new(NoopHooks);
     let started = Consensus::start(config, log, rows, hooks(), hooks(), hooks()).await;
@@ -78,7 +77,7 @@ fn verify_chain(rows: &Rows) -> u64 {
     let mut previous = [0; 32];
     for seq in 1..=head.last {
         let row = rows.read(&RowKey::Audit(seq)).unwrap();
-        let Some(ampora_raft::rows::Row::Audit(record)) = row else {
+        let Some(ampora_fleet::rows::Row::Audit(record)) = row else {
             panic!("record {seq} is missing: {row:?}");
         };
         assert_eq!((record.seq, record.previous), (seq, previous));

@@ -1,22 +1,19 @@
 //! Consensus tests with three nodes on an in-memory network: elections, reads and writes, membership, snapshots and
 //! liveness.
-#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
-mod cluster {
-    pub(crate) mod network;
-}
+mod network;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_raft::consensus::{BootstrapMode, Consensus, MemberStep, MembershipBasis, ProposeError};
-use ampora_raft::ids::{ConfigHash, Epoch, NodeId};
-use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Assign, Edit, Initialize, Proposal, PutGroup, RegisterNode, StageBody};
-use ampora_raft::selector::Selector;
+use ampora_fleet::outcome::{Outcome, Rejection};
+use ampora_fleet::proposal::{Assign, Edit, Initialize, Proposal, PutGroup, RegisterNode, StageBody};
+use ampora_fleet::selector::Selector;
+use ampora_ids::{ConfigHash, Epoch, NodeId};
+use ampora_raft::{BootstrapMode, Consensus, MemberStep, MembershipBasis, ProposeError};
 use ampora_storage::kv::CrashKv;
-use cluster::network::{Cluster, DEADLINE, Member, eventually};
+use network::{Cluster, DEADLINE, Member, eventually};
 
 fn create_group(name: &str) -> Proposal {
     Proposal::from(Edit::PutGroup(PutGroup {

@@ -1,19 +1,18 @@
 //! Tests that the Raft log of a single node is purged to stay within its limits, and that the node can restart from the
 //! remaining entries.
-#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ampora_raft::consensus::type_config::Runtime;
-use ampora_raft::consensus::{Consensus, ConsensusConfig, EffectSink, LogLimits, Timings};
-use ampora_raft::effect::Effect;
-use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::NodeId;
-use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Assign, Edit, Origin, Proposal, PutGroup};
-use ampora_raft::selector::Selector;
+use ampora_fleet::effect::Effect;
+use ampora_fleet::outcome::{Outcome, Rejection};
+use ampora_fleet::proposal::{Assign, Edit, Origin, Proposal, PutGroup};
+use ampora_fleet::selector::Selector;
+use ampora_fleet::state::Fleet;
+use ampora_ids::NodeId;
+use ampora_raft::type_config::Runtime;
+use ampora_raft::{Consensus, ConsensusConfig, EffectSink, LogLimits, Timings};
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
@@ -95,7 +94,7 @@ fn describe_groups(fleet: &Fleet) -> Vec<String> {
 
 async fn check_growth_and_restart() {
     const ENTRIES: u64 = 1_000;
-    let limits = LogLimits { entries: ENTRIES, ..LogLimits::default() };
+    let limits = LogLimits { entries: ENTRIES, ..LogLimits::NONE };
     let kv = CrashKv::default();
     let consensus = start(&kv, limits).await;
     let fill_and_purge = async {
@@ -127,7 +126,7 @@ async fn check_growth_and_restart() {
 }
 
 async fn check_oversized_entry() {
-    let consensus = start(&CrashKv::default(), LogLimits::default()).await;
+    let consensus = start(&CrashKv::default(), LogLimits::NONE).await;
     let outcome = propose(&consensus, put_group(1, 2_000_000)).await;
     let expected = Outcome::Rejected(Rejection::TooLarge("entry".into()));
     assert_eq!(outcome, expected);

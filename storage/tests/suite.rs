@@ -1,14 +1,13 @@
 //! Runs openraft's storage test suite on the log, the rows and the state machine, once on sled and once on the
 //! in-memory store that simulates crashes.
-#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_raft::consensus::type_config::{Runtime, TypeConfig};
-use ampora_raft::consensus::{EffectSink, StateMachine};
-use ampora_raft::effect::Effect;
+use ampora_fleet::effect::Effect;
+use ampora_raft::type_config::{Runtime, TypeConfig};
+use ampora_raft::{EffectSink, StateMachine};
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv, SledKv};
 use ampora_storage::log::Log;

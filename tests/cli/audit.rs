@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ampora_raft::records::AuditRecord;
-use ampora_raft::rows::{Row, RowKey};
+use ampora_fleet::records::AuditRecord;
+use ampora_fleet::rows::{Row, RowKey};
 use ampora_storage::codec::{EnvelopeKind, decode, encode};
 use ampora_storage::kv::{Kv, Op, SledKv};
 use ampora_storage::parts;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use ampora_rest::configurations::SHOW_VERSION;
+use ampora_api_types::configurations::SHOW_VERSION;
 use ampora_test_kit::{Node, Output, TestProvider, eventually, source};
 use serde_json::json;
 use tempfile::TempDir;

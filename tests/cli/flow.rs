@@ -1,6 +1,6 @@
 //! Tests the commands that show data, with simulated agents that send their own metrics.
 
-use ampora_rest::flow::SHOW_AGENT_LOGS;
+use ampora_api_types::flow::SHOW_AGENT_LOGS;
 use ampora_test_kit::{Node, Process, Signal, eventually};
 
 use super::{assert_contains, command_for, json, run_line, run_with_input};

@@ -1,6 +1,6 @@
 //! Tests that no hash which a node shows can be computed from a guess of the text alone.
 
-use ampora_rest::agents::{HistoryQuery, LIST_AGENT_HISTORY, SHOW_EFFECTIVE_CONFIG};
+use ampora_api_types::agents::{HistoryQuery, LIST_AGENT_HISTORY, SHOW_EFFECTIVE_CONFIG};
 use ampora_test_kit::{Agent, Node};
 
 use crate::AMPORA;

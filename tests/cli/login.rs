@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
 
-use ampora_rest::session::{CREATE_LOGIN_CODE, NewLoginCode};
+use ampora_api_types::session::{CREATE_LOGIN_CODE, NewLoginCode};
 use ampora_test_kit::{Node, Output, Process, eventually, fetch};
 
 use super::assert_contains;

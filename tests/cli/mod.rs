@@ -24,10 +24,10 @@ mod simulate;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
+use ampora_api_types::agents::AgentListQuery;
 use ampora_proto::capabilities::agent::{
     ACCEPTS_REMOTE_CONFIG, ACCEPTS_RESTART_COMMAND, REPORTS_HEALTH, REPORTS_REMOTE_CONFIG, REPORTS_STATUS,
 };
-use ampora_rest::agents::AgentListQuery;
 use ampora_test_kit::{Agent, Node, Output, eventually, requests};
 use serde_json::Value;
 

@@ -1,6 +1,6 @@
 //! `ampora simulate agents` against nodes that admit or refuse its agents.
 
-use ampora_rest::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
+use ampora_api_types::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
 use ampora_test_kit::Signal;
 
 use super::assert_contains;

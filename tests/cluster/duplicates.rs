@@ -1,7 +1,7 @@
 //! Tests that the cluster detects two agents that connect to different nodes with the same instance UID, and assigns
 //! one of them a new UID. One agent that moves between nodes keeps its UID.
 
-use ampora_rest::agents::SHOW_AGENT;
+use ampora_api_types::agents::SHOW_AGENT;
 use ampora_test_kit::{Agent, eventually, label};
 
 use crate::AMPORA;

@@ -4,9 +4,9 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
-use ampora_rest::agents::AgentListQuery;
-use ampora_rest::summary::{ConcernCode, SHOW_SUMMARY};
-use ampora_rest::tokens::{DELETE_TOKEN, LIST_TOKENS, Role};
+use ampora_api_types::agents::AgentListQuery;
+use ampora_api_types::summary::{ConcernCode, SHOW_SUMMARY};
+use ampora_api_types::tokens::{DELETE_TOKEN, LIST_TOKENS, Role};
 use ampora_test_kit::{Agent, Cluster, Node, TIMEOUT, eventually, requests};
 use serde_json::{Value, json};
 

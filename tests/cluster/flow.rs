@@ -5,14 +5,14 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use ampora_proto::capabilities::agent::{REPORTS_OWN_LOGS, REPORTS_OWN_METRICS};
-use ampora_rest::agents::AgentListQuery;
-use ampora_rest::flow::{
+use ampora_api_types::agents::AgentListQuery;
+use ampora_api_types::flow::{
     AgentFlow, FleetFlow, FlowQuery, FlowState, NewLogStream, SHOW_AGENT_FLOW, SHOW_AGENT_LOGS, SHOW_FLOW,
     STREAM_AGENT_LOGS, SilenceCause, Telemetry,
 };
-use ampora_rest::groups::PutGroup;
-use ampora_rest::summary::{ConcernCode, SHOW_SUMMARY};
+use ampora_api_types::groups::PutGroup;
+use ampora_api_types::summary::{ConcernCode, SHOW_SUMMARY};
+use ampora_proto::capabilities::agent::{REPORTS_OWN_LOGS, REPORTS_OWN_METRICS};
 use ampora_test_kit::proxy::cluster::{haproxy, nginx};
 use ampora_test_kit::{Agent, Node, TIMEOUT, eventually, requests, runs_desired, source};
 use flate2::Compression;
@@ -30,7 +30,7 @@ service: {pipelines: {traces: {receivers: [otlp], exporters: [otlp_http/out]}}}
 const PROTOBUF: &str = "Content-Type: application/x-protobuf";
 
 fn captured(name: &str) -> Vec<u8> {
-    std::fs::read(source(&format!("src/flow/fixtures/{name}.bin"))).unwrap()
+    std::fs::read(source(&format!("src/domain/flow/fixtures/{name}.bin"))).unwrap()
 }
 
 fn gzip(body: &[u8]) -> Vec<u8> {

@@ -5,9 +5,9 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
-use ampora_rest::client::CallError;
-use ampora_rest::cluster::SHOW_CLUSTER;
-use ampora_rest::groups::LIST_GROUPS;
+use ampora_api_types::client::CallError;
+use ampora_api_types::cluster::SHOW_CLUSTER;
+use ampora_api_types::groups::LIST_GROUPS;
 use ampora_test_kit::{Api, TIMEOUT, requests, within};
 use serde_json::json;
 

@@ -3,12 +3,12 @@
 //! Requests are recorded in the audit log, can be repeated safely, and stay in effect if the leader fails. Requests
 //! that would lose the quorum are rejected with an explanation.
 
-use ampora_rest::cluster::{
+use ampora_api_types::cluster::{
     MemberRole, Membership, NewFeatureLevel, NewLeader, NodeRole, REMOVE_MEMBER, SET_FEATURE_LEVEL, SET_MEMBER_ROLE,
     TRANSFER_LEADER,
 };
-use ampora_rest::endpoint::Call;
-use ampora_rest::problem::Code;
+use ampora_api_types::endpoint::Call;
+use ampora_api_types::problem::Code;
 use ampora_test_kit::{Cluster, Node, refusal};
 use serde::de::DeserializeOwned;
 use serde_json::json;

@@ -24,9 +24,9 @@ mod versions;
 
 use std::time::Duration;
 
-use ampora_rest::client::CallError;
-use ampora_rest::cluster::NodeRole;
-use ampora_rest::groups::LIST_GROUPS;
+use ampora_api_types::client::CallError;
+use ampora_api_types::cluster::NodeRole;
+use ampora_api_types::groups::LIST_GROUPS;
 use ampora_test_kit::{Cluster, requests, within};
 
 use crate::AMPORA;

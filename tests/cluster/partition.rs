@@ -2,8 +2,8 @@
 //!
 //! Checks how both sides behave, and that the cluster recovers without help.
 
-use ampora_rest::agents::AgentState;
-use ampora_rest::dispatches::SHOW_DISPATCH;
+use ampora_api_types::agents::AgentState;
+use ampora_api_types::dispatches::SHOW_DISPATCH;
 use ampora_test_kit::{Agent, Cluster, eventually, runs};
 use serde_json::json;
 

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use ampora_rest::agents::{self, AgentState};
+use ampora_api_types::agents::{self, AgentState};
 use ampora_test_kit::proxy::cluster::{haproxy, nginx};
 use ampora_test_kit::{Agent, Cluster, Process, TIMEOUT, label, runs};
 use tempfile::TempDir;

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use ampora_api_types::join::{CREATE_JOIN_TOKEN, NewJoinToken};
 use ampora_base::config::Secret;
 use ampora_cluster::token::DecodedJoinToken;
-use ampora_rest::join::{CREATE_JOIN_TOKEN, NewJoinToken};
 use ampora_test_kit::{Cluster, eventually};
 
 use crate::AMPORA;

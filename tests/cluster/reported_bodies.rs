@@ -1,7 +1,7 @@
 //! Any node can return what an agent has reported, and the reports follow the agent to its next node.
 
-use ampora_rest::agents::SHOW_EFFECTIVE_CONFIG;
-use ampora_rest::problem::Code;
+use ampora_api_types::agents::SHOW_EFFECTIVE_CONFIG;
+use ampora_api_types::problem::Code;
 use ampora_test_kit::{Agent, eventually, refusal};
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! Tests nodes that start from a copied data directory: an outdated copy, a copy that runs beside the original, and
 //! copies of all nodes that were taken at different times.
 
-use ampora_rest::groups::LIST_GROUPS;
+use ampora_api_types::groups::LIST_GROUPS;
 use ampora_test_kit::{Api, Cluster, TIMEOUT, eventually};
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! Tests that a running standalone node can join a cluster without a restart.
 
-use ampora_rest::join::{JOIN_CLUSTER, Join};
-use ampora_rest::problem::Code;
+use ampora_api_types::join::{JOIN_CLUSTER, Join};
+use ampora_api_types::problem::Code;
 use ampora_test_kit::refusal;
 
 use crate::AMPORA;

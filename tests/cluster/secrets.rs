@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::Path;
 
+use ampora_api_types::flow::{NewLogStream, SHOW_AGENT_LOGS, STREAM_AGENT_LOGS, Telemetry};
+use ampora_api_types::groups::PutGroup;
+use ampora_api_types::problem::Code;
+use ampora_api_types::secrets::{LIST_SECRETS, PUT_SECRET, PutSecret, ROTATE_SECRETS_KEY, RotateKey, SHOW_SECRETS_KEY};
+use ampora_api_types::summary::{ConcernCode, SHOW_SUMMARY};
 use ampora_proto::capabilities::agent::{REPORTS_OWN_LOGS, REPORTS_OWN_METRICS};
-use ampora_rest::flow::{NewLogStream, SHOW_AGENT_LOGS, STREAM_AGENT_LOGS, Telemetry};
-use ampora_rest::groups::PutGroup;
-use ampora_rest::problem::Code;
-use ampora_rest::secrets::{LIST_SECRETS, PUT_SECRET, PutSecret, ROTATE_SECRETS_KEY, RotateKey, SHOW_SECRETS_KEY};
-use ampora_rest::summary::{ConcernCode, SHOW_SUMMARY};
 use ampora_test_kit::{Agent, Node, eventually, http_client, refusal, requests, runs_desired, send};
 
 use crate::AMPORA;

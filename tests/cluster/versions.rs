@@ -13,8 +13,8 @@ use ampora_cluster::peer::{
     PeerIdentity, PeerListener, TrustedKeys,
 };
 use ampora_cluster::token::DecodedJoinToken;
-use ampora_raft::consensus::{RaftRequest, RaftResponse};
-use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
+use ampora_ids::{BodyHash, InstanceUid, NodeId};
+use ampora_raft::{RaftRequest, RaftResponse};
 use ampora_test_kit::{TIMEOUT, eventually};
 use bytes::Bytes;
 use futures_util::FutureExt;

@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
 
-use ampora_rest::client::{CallError, Reply};
-use ampora_rest::configurations::{CreatedVersion, LIST_CONFIGURATIONS, SHOW_CONFIGURATION, SHOW_VERSION};
-use ampora_rest::probes::{HealthStatus, SubsystemReport};
-use ampora_rest::problem::Code;
+use ampora_api_types::client::{CallError, Reply};
+use ampora_api_types::configurations::{CreatedVersion, LIST_CONFIGURATIONS, SHOW_CONFIGURATION, SHOW_VERSION};
+use ampora_api_types::probes::{HealthStatus, SubsystemReport};
+use ampora_api_types::problem::Code;
 use ampora_test_kit::{Node, Program, TIMEOUT, refusal, within};
 use rustix::io::Errno;
 

@@ -6,11 +6,11 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use ampora_rest::client::{CallError, Reply};
-use ampora_rest::configurations::{CREATE_VERSION, CreatedVersion, SHOW_VERSION};
-use ampora_rest::dispatches::{LIST_DISPATCHES, SHOW_DISPATCH};
-use ampora_rest::groups::{PutGroup, SHOW_GROUP};
-use ampora_rest::problem::Code;
+use ampora_api_types::client::{CallError, Reply};
+use ampora_api_types::configurations::{CREATE_VERSION, CreatedVersion, SHOW_VERSION};
+use ampora_api_types::dispatches::{LIST_DISPATCHES, SHOW_DISPATCH};
+use ampora_api_types::groups::{PutGroup, SHOW_GROUP};
+use ampora_api_types::problem::Code;
 use ampora_test_kit::{Api, Node, requests};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

@@ -8,10 +8,10 @@ use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
 
+use ampora_api_types::flow::Telemetry;
+use ampora_api_types::groups::PutGroup;
+use ampora_api_types::notifications::{PUT_NOTIFICATION, PutNotification};
 use ampora_proto::wire::{AgentDescription, AgentToServer};
-use ampora_rest::flow::Telemetry;
-use ampora_rest::groups::PutGroup;
-use ampora_rest::notifications::{PUT_NOTIFICATION, PutNotification};
 use ampora_test_kit::Signal;
 use ampora_test_kit::postgres::{Listen, Server, Version, sql_at};
 use ampora_test_kit::requests::{assigning_at_once, put_group};

@@ -2,7 +2,7 @@
 #![no_main]
 
 #[expect(dead_code, unused_imports, reason = "this build compiles the loader without the rest of the node")]
-#[path = "../../src/base/config/mod.rs"]
+#[path = "../../src/foundation/base/config/mod.rs"]
 mod config;
 #[path = "targets/config.rs"]
 mod target;

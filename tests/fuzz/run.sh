@@ -33,7 +33,7 @@ unpack_golden() {
 	mkdir -p "$found/golden"
 	while read -r name hex; do
 		tr a-f A-F <<< "$2${hex:18:-8}" | basenc --base16 --decode > "$found/golden/$1-$name"
-	done < "storage/tests/golden/$1.txt"
+	done < "tests/golden/$1.txt"
 }
 
 # The first byte selects the type. A proposal also needs the id of a log entry and the tag of its payload.

@@ -1,7 +1,7 @@
 //! Only the node that holds a lease exports the audit log to Postgres. That node may be paused at any moment without
 //! noticing. Each new holder has a higher fence, a number by which writes of earlier holders are rejected.
 
-use ampora_rest::cluster::{LIST_LEASES, LeaseList, NamedLease};
+use ampora_api_types::cluster::{LIST_LEASES, LeaseList, NamedLease};
 use ampora_simulate::Profile;
 use ampora_test_kit::postgres::{Server, Version};
 use ampora_test_kit::{Cluster, Signal, TIMEOUT, eventually, within};

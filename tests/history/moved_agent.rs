@@ -1,7 +1,7 @@
 //! Without Postgres, each node stores a part of the history. Every node must still return
 //! one complete history for an agent that has moved between them.
 
-use ampora_rest::agents::{AgentState, HistoryItem};
+use ampora_api_types::agents::{AgentState, HistoryItem};
 use ampora_test_kit::{Agent, Cluster, eventually};
 
 use super::setup::history;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ampora_rest::agents::{AgentState, FORGET_AGENT, PastAgent, PastAgentList};
+use ampora_api_types::agents::{AgentState, FORGET_AGENT, PastAgent, PastAgentList};
 use ampora_test_kit::postgres::{Server, Version};
 use ampora_test_kit::{Agent, Cluster, eventually};
 

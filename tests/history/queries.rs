@@ -1,8 +1,8 @@
 //! Tests queries of an agent's history. The results must be the same whether they come from the node's local files (the
 //! spool) or from Postgres.
 
-use ampora_rest::agents::{FORGET_AGENT, HistoryItem, HistoryList, HistoryQuery, SHOW_AGENT};
-use ampora_rest::problem::Code;
+use ampora_api_types::agents::{FORGET_AGENT, HistoryItem, HistoryList, HistoryQuery, SHOW_AGENT};
+use ampora_api_types::problem::Code;
 use ampora_test_kit::postgres::{Server, Version};
 use ampora_test_kit::{Agent, Cluster, TIMEOUT, is_healthy, label, refusal, within};
 use serde_json::json;

@@ -3,10 +3,10 @@
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
-use ampora_rest::agents::{AgentListQuery, HistoryList, HistoryQuery, LIST_AGENT_HISTORY};
-use ampora_rest::dispatches::SHOW_DISPATCH;
-use ampora_rest::endpoint::Call;
-use ampora_rest::probes::{HealthStatus, SubsystemReport};
+use ampora_api_types::agents::{AgentListQuery, HistoryList, HistoryQuery, LIST_AGENT_HISTORY};
+use ampora_api_types::dispatches::SHOW_DISPATCH;
+use ampora_api_types::endpoint::Call;
+use ampora_api_types::probes::{HealthStatus, SubsystemReport};
 use ampora_test_kit::postgres::PASSWORD;
 use ampora_test_kit::{Node, TIMEOUT, eventually, requests, runs, within};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ampora_rest::agents::AgentState;
+use ampora_api_types::agents::AgentState;
 use ampora_test_kit::{Stopwatch, runs_desired, within};
 
 use super::clients::{Supervisor, Transport};

@@ -1,6 +1,6 @@
 //! Tests that a bad version hurts only the first of several real supervisors, and only briefly.
 
-use ampora_rest::groups::Pace;
+use ampora_api_types::groups::Pace;
 use ampora_test_kit::requests::{assigning, put_group};
 use ampora_test_kit::{TIMEOUT, is_healthy};
 
@@ -51,8 +51,8 @@ mod nightly {
     use std::process::Command;
     use std::time::Duration;
 
-    use ampora_rest::rollout_plans::{NewRollout, NewStage};
-    use ampora_rest::rollouts::{RolloutState, START_ROLLOUT, StageState};
+    use ampora_api_types::rollout_plans::{NewRollout, NewStage};
+    use ampora_api_types::rollouts::{RolloutState, START_ROLLOUT, StageState};
     use ampora_test_kit::requests::{stage, version};
     use ampora_test_kit::within;
 

@@ -10,9 +10,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use ampora_api_types::checks::{Finding, Severity};
 use ampora_collector::files::check_files;
 use ampora_proto::config::{File, Files};
-use ampora_rest::checks::{Finding, Severity};
 use serde_json::{Value, json};
 
 use super::clients::build;

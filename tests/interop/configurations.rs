@@ -1,9 +1,9 @@
 //! Tests how a real supervisor receives configurations, including versions that fail and are then corrected or
 //! reverted.
 
-use ampora_rest::agents::{Agent, ConfigCondition, ConfigStatus};
-use ampora_rest::groups::{Pace, PutGroup};
-use ampora_rest::problem::Code;
+use ampora_api_types::agents::{Agent, ConfigCondition, ConfigStatus};
+use ampora_api_types::groups::{Pace, PutGroup};
+use ampora_api_types::problem::Code;
 use ampora_test_kit::requests::{assigning, create_version_as, put_group};
 use ampora_test_kit::{TIMEOUT, eventually, is_healthy, refusal, runs_desired};
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use ampora_rest::agents::{AgentListQuery, SHOW_AGENT_HEALTH, SHOW_COMPONENTS};
+use ampora_api_types::agents::{AgentListQuery, SHOW_AGENT_HEALTH, SHOW_COMPONENTS};
 use ampora_test_kit::{is_healthy, requests};
 use serde_json::Value;
 

@@ -90,7 +90,7 @@ fn opamp_go_requests_a_certificate_and_returns_without_its_token() {
 }
 
 mod nightly {
-    use ampora_rest::agents::AgentState;
+    use ampora_api_types::agents::AgentState;
     use ampora_test_kit::{Process, free_port, is_healthy, proxy, runs_desired};
 
     use super::*;

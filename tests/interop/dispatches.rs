@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use ampora_rest::agents::SHOW_AGENT_HEALTH;
-use ampora_rest::dispatches::{DeliveryState, Dispatch, DispatchQuery, NewDispatch, NewTarget};
-use ampora_rest::endpoint::Call;
+use ampora_api_types::agents::SHOW_AGENT_HEALTH;
+use ampora_api_types::dispatches::{DeliveryState, Dispatch, DispatchQuery, NewDispatch, NewTarget};
+use ampora_api_types::endpoint::Call;
 use ampora_test_kit::TIMEOUT;
 use ampora_test_kit::requests::{agents_of, one_agent, push_config, restart};
 

@@ -1,7 +1,7 @@
 //! Official supervisors that send an enrollment token in a header from their settings file.
 
-use ampora_rest::agents::AgentState;
-use ampora_rest::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, DELETE_ENROLLMENT_TOKEN, NewEnrollmentToken};
+use ampora_api_types::agents::AgentState;
+use ampora_api_types::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, DELETE_ENROLLMENT_TOKEN, NewEnrollmentToken};
 use ampora_test_kit::{eventually, label, requests, within};
 
 use super::clients::{Supervisor, Transport};

@@ -6,7 +6,7 @@
 use std::fs;
 use std::time::Duration;
 
-use ampora_rest::agents::AgentState;
+use ampora_api_types::agents::AgentState;
 use ampora_test_kit::{Cluster, is_healthy, proxy, runs};
 use tempfile::TempDir;
 

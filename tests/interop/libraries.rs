@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ampora_rest::agents::{self, AgentState, ConfigStatus};
+use ampora_api_types::agents::{self, AgentState, ConfigStatus};
 use ampora_test_kit::{Node, Stopwatch, TIMEOUT, eventually, label, sum_of_samples, within};
 
 use super::clients::Transport;

@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ampora_rest::agents;
+use ampora_api_types::agents;
 use ampora_test_kit::{Process, Signal, TIMEOUT, eventually, runs_desired};
 use uuid::Uuid;
 

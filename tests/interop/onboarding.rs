@@ -5,11 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use ampora_rest::agents::{AgentState, ConfigCondition};
-use ampora_rest::enrollment_tokens::{
+use ampora_api_types::agents::{AgentState, ConfigCondition};
+use ampora_api_types::enrollment_tokens::{
     CREATE_ENROLLMENT_TOKEN, DELETE_ENROLLMENT_TOKEN, EnrollmentTokenState, LIST_ENROLLMENT_TOKENS, NewEnrollmentToken,
 };
-use ampora_rest::onboarding::Onboarding;
+use ampora_api_types::onboarding::Onboarding;
 use ampora_test_kit::{Output, eventually};
 use uuid::Uuid;
 

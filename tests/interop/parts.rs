@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
+use ampora_api_types::agents::PUT_LABELS;
+use ampora_api_types::groups::{self, PutGroup};
 use ampora_collector::parts::{Part, merge};
 use ampora_collector::template::Template;
+use ampora_fleet::records::Variables;
 use ampora_proto::config::{File, Files};
-use ampora_raft::records::Variables;
-use ampora_rest::agents::PUT_LABELS;
-use ampora_rest::groups::{self, PutGroup};
 use ampora_test_kit::{TIMEOUT, requests};
 use proptest::prelude::*;
 use serde_json::Value;

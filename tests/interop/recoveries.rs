@@ -1,7 +1,7 @@
 //! Tests two features of newer clients: supervisors that revert a failed configuration themselves, and collectors that
 //! report their original configuration files.
 
-use ampora_rest::agents::{Agent, ConfigCondition, ConfigStatus, SHOW_EFFECTIVE_CONFIG};
+use ampora_api_types::agents::{Agent, ConfigCondition, ConfigStatus, SHOW_EFFECTIVE_CONFIG};
 use ampora_test_kit::is_healthy;
 
 use super::clients::{Collector, Settings, Supervisor, Transport};
@@ -75,8 +75,8 @@ service:
 }
 
 mod nightly {
-    use ampora_rest::rollout_plans::{NewRollout, NewStage};
-    use ampora_rest::rollouts::{RolloutState, START_ROLLOUT, StageState};
+    use ampora_api_types::rollout_plans::{NewRollout, NewStage};
+    use ampora_api_types::rollouts::{RolloutState, START_ROLLOUT, StageState};
     use ampora_test_kit::requests::{stage, version};
 
     use super::*;

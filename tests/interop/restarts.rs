@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 use std::{fs, thread};
 
-use ampora_rest::agents::{Agent, AgentState, ConfigCondition};
+use ampora_api_types::agents::{Agent, AgentState, ConfigCondition};
 use ampora_test_kit::{Node, TIMEOUT};
 use serde_json::{Value, json};
 

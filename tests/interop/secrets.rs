@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use ampora_rest::secrets::{PUT_SECRET, PutSecret};
-use ampora_rest::tokens::Role;
+use ampora_api_types::secrets::{PUT_SECRET, PutSecret};
+use ampora_api_types::tokens::Role;
 use ampora_storage::kv::SledKv;
 use ampora_storage::parts;
 use ampora_test_kit::postgres::{Server, Version, sql_at};

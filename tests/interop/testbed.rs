@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ampora_rest::agents::{Agent, AgentState, ConfigCondition, SHOW_EFFECTIVE_CONFIG};
-use ampora_rest::groups::{Group, PutGroup};
+use ampora_api_types::agents::{Agent, AgentState, ConfigCondition, SHOW_EFFECTIVE_CONFIG};
+use ampora_api_types::groups::{Group, PutGroup};
 use ampora_test_kit::{Node, TIMEOUT, free_port, is_healthy, requests, runs_desired, sum_of_samples};
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -76,7 +76,7 @@ fn one_trace_leads_from_a_request_through_the_log_to_an_offer_on_another_node() 
     cluster.program = exporting_to(port, &["OTEL_BSP_SCHEDULE_DELAY=100", "OTEL_EXPORTER_OTLP_COMPRESSION=gzip"]);
     cluster.join_two();
     let supervisor = Supervisor::start(agent_dir.path(), &cluster[1].opamp_addr.to_string(), Transport::WebSocket);
-    let is_described = |agents: &[ampora_rest::agents::Agent]| agents.iter().any(|it| !it.agent_type.is_empty());
+    let is_described = |agents: &[ampora_api_types::agents::Agent]| agents.iter().any(|it| !it.agent_type.is_empty());
     let uid = cluster[1].until_agents("the agent is described", is_described)[0].instance_uid.to_string();
 
     cluster[2].create_version("edge", &pipeline("traced"));

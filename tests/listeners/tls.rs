@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use ampora_rest::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
+use ampora_api_types::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
 use ampora_test_kit::{TIMEOUT, eventually, within};
 use reqwest::{Identity, Version};
 use rustls::version::{TLS12, TLS13};

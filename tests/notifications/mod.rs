@@ -5,8 +5,8 @@ pub(crate) mod receiver;
 use std::fs;
 use std::process::Command;
 
-use ampora_rest::cluster::LIST_LEASES;
-use ampora_rest::notifications::SHOW_NOTIFICATION;
+use ampora_api_types::cluster::LIST_LEASES;
+use ampora_api_types::notifications::SHOW_NOTIFICATION;
 use ampora_test_kit::{Node, Output, eventually};
 use aws_lc_rs::hmac;
 use base64::Engine;

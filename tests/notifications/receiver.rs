@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use ampora_rest::notifications::{PUT_NOTIFICATION, PutNotification};
+use ampora_api_types::notifications::{PUT_NOTIFICATION, PutNotification};
 use ampora_test_kit::{Node, eventually};
 use axum::{Router, routing::post};
 use http::{HeaderMap, StatusCode};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use ampora_rest::summary::{ConcernCode, SHOW_SUMMARY};
+use ampora_api_types::summary::{ConcernCode, SHOW_SUMMARY};
 use ampora_test_kit::{TIMEOUT, within};
 
 use super::runbook::Runbook;
@@ -54,7 +54,7 @@ fn a_failing_schedule_is_reported_and_a_working_one_keeps_the_newest_backups() {
 }
 
 mod nightly {
-    use ampora_rest::capacity::SHOW_CAPACITY;
+    use ampora_api_types::capacity::SHOW_CAPACITY;
 
     use super::*;
     use crate::operations::capacity::capacity_item;

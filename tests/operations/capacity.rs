@@ -1,6 +1,6 @@
 //! Drives each resource in `GET /capacity` to its limit. The runbook tests cover the disk and the backups.
 
-use ampora_rest::capacity::{Capacity, CapacityItem, SHOW_CAPACITY};
+use ampora_api_types::capacity::{Capacity, CapacityItem, SHOW_CAPACITY};
 use ampora_test_kit::{Cluster, TIMEOUT, within};
 
 use super::{run_local, wait_for};
@@ -45,7 +45,7 @@ fn the_agents_of_a_gateway_count_as_one_session() {
 mod nightly {
     use std::process::Command;
 
-    use ampora_rest::cluster::SHOW_CLUSTER;
+    use ampora_api_types::cluster::SHOW_CLUSTER;
     use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
     use super::*;

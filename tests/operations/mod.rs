@@ -10,7 +10,7 @@ use std::fmt::Debug;
 use std::path::Path;
 use std::process::Command;
 
-use ampora_rest::endpoint::Call;
+use ampora_api_types::endpoint::Call;
 use ampora_test_kit::{Node, Output, TIMEOUT, within};
 use serde::de::DeserializeOwned;
 

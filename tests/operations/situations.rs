@@ -4,9 +4,9 @@
 mod nightly {
     use std::fs;
 
-    use ampora_rest::cluster::SHOW_CLUSTER;
-    use ampora_rest::regions::{LIST_REGIONS, RegionState};
-    use ampora_rest::rollouts::{LIST_ROLLOUTS, OPEN, RolloutListQuery, RolloutState};
+    use ampora_api_types::cluster::SHOW_CLUSTER;
+    use ampora_api_types::regions::{LIST_REGIONS, RegionState};
+    use ampora_api_types::rollouts::{LIST_ROLLOUTS, OPEN, RolloutListQuery, RolloutState};
     use ampora_test_kit::postgres::{Listen, Server, Version, sql_at};
     use ampora_test_kit::{Cluster, TIMEOUT, requests, runs, within};
 

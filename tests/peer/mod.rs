@@ -10,7 +10,7 @@ pub(crate) mod node;
 use std::io;
 
 use ampora_cluster::peer::{CallRefusal, Hello, JoinRequest, JoinResponse, PeerAnswer, PeerCall, RemovalNotice};
-use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
+use ampora_ids::{BodyHash, InstanceUid, NodeId};
 use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
 use ampora_test_kit::TIMEOUT;
 use bytes::Bytes;

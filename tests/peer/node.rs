@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ampora_base::observability::metrics::Metrics;
 use ampora_base::tasks::Tasks;
-use ampora_base::telemetry::metrics::Metrics;
 use ampora_cluster::peer::{
     AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinRequest, JoinResponse, KeyHash, NodeKey, PeerHandler,
     PeerIdentity, PeerListener, TrustedKeys,
 };
-use ampora_raft::consensus::{RaftRequest, RaftResponse};
-use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
+use ampora_ids::{BodyHash, InstanceUid, NodeId};
+use ampora_raft::{RaftRequest, RaftResponse};
 use ampora_test_kit::{TIMEOUT, within};
 use bytes::Bytes;
 use futures_util::FutureExt;

@@ -1,13 +1,13 @@
 //! Tests the flow of data and the data gate across regions.
 
+use ampora_api_types::data_gate::ExpectedDrop;
+use ampora_api_types::flow::{FlowState, SHOW_AGENT_FLOW, SHOW_FLOW, Telemetry};
+use ampora_api_types::groups::PutGroup;
+use ampora_api_types::problem::Code;
+use ampora_api_types::regions::{Grant, NewInvitation};
+use ampora_api_types::rollout_plans::{GroupPlan, NewRollout, RolloutGates};
+use ampora_api_types::rollouts::START_ROLLOUT;
 use ampora_proto::capabilities::agent::REPORTS_OWN_METRICS;
-use ampora_rest::data_gate::ExpectedDrop;
-use ampora_rest::flow::{FlowState, SHOW_AGENT_FLOW, SHOW_FLOW, Telemetry};
-use ampora_rest::groups::PutGroup;
-use ampora_rest::problem::Code;
-use ampora_rest::regions::{Grant, NewInvitation};
-use ampora_rest::rollout_plans::{GroupPlan, NewRollout, RolloutGates};
-use ampora_rest::rollouts::START_ROLLOUT;
 use ampora_test_kit::requests::{assigning_at_once, invitation, put_group, stage, version};
 use ampora_test_kit::{Agent, Cluster};
 use ampora_time::WallTime;

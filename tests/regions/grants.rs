@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
+use ampora_api_types::regions::NewInvitation;
+use ampora_api_types::rollouts::LIST_ROLLOUTS;
 use ampora_cluster::peer::NodeKey;
 use ampora_cluster::token::DecodedJoinToken;
-use ampora_raft::records::Roster;
+use ampora_fleet::records::Roster;
 use ampora_regions::{CallError, Link};
-use ampora_rest::regions::NewInvitation;
-use ampora_rest::rollouts::LIST_ROLLOUTS;
 use ampora_test_kit::{Cluster, TIMEOUT, requests};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;

@@ -5,12 +5,12 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ampora_api_types::problem::Code;
 use ampora_base::config::Secret;
 use ampora_base::net::{HttpLimits, HttpVersion, serve_http};
 use ampora_base::tasks::Tasks;
 use ampora_cluster::peer::{KeyHash, NodeKey, PeerListener, RegionHandler, RegionStream, TrustedKeys};
 use ampora_cluster::token::DecodedJoinToken;
-use ampora_rest::problem::Code;
 use ampora_test_kit::{Cluster, TIMEOUT};
 use axum::body::Body;
 use bytes::Bytes;

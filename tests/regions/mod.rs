@@ -11,12 +11,12 @@ mod rollouts;
 
 use std::fmt::Debug;
 
-use ampora_rest::audit::AuditQuery;
-use ampora_rest::client::{CallError, Reply};
-use ampora_rest::endpoint::Call;
-use ampora_rest::problem::Code;
-use ampora_rest::regions::{ADD_REGION, INVITE_REGION, NewInvitation, NewRegion, Region};
-use ampora_rest::summary::SHOW_SUMMARY;
+use ampora_api_types::audit::AuditQuery;
+use ampora_api_types::client::{CallError, Reply};
+use ampora_api_types::endpoint::Call;
+use ampora_api_types::problem::Code;
+use ampora_api_types::regions::{ADD_REGION, INVITE_REGION, NewInvitation, NewRegion, Region};
+use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_test_kit::{Agent, Cluster, eventually, is_transient, refusal};
 use serde::de::DeserializeOwned;
 

@@ -3,26 +3,26 @@
 //! The request must state how many agents it may affect and stay within the limits of the invitation. Both clusters
 //! must record it in their audit logs.
 
-use ampora_base::clock::SystemClock;
-use ampora_base::timestamp::rfc3339;
-use ampora_proto::capabilities::agent::ACCEPTS_REMOTE_CONFIG;
-use ampora_rest::agents::SHOW_DESIRED_CONFIG;
-use ampora_rest::change_requests::Approval;
-use ampora_rest::changes::ChangeQuery;
-use ampora_rest::configurations::{CREATE_VERSION, SHOW_CONFIGURATION, UploadQuery};
-use ampora_rest::endpoint::Call;
-use ampora_rest::groups::{Part, PutGroup};
-use ampora_rest::problem::Code;
-use ampora_rest::regions::{Grant, NewInvitation};
-use ampora_rest::rollout_plans::{NewRollout, OnGate, RolloutGates};
-use ampora_rest::rollouts::{
+use ampora_api_types::agents::SHOW_DESIRED_CONFIG;
+use ampora_api_types::change_requests::Approval;
+use ampora_api_types::changes::ChangeQuery;
+use ampora_api_types::configurations::{CREATE_VERSION, SHOW_CONFIGURATION, UploadQuery};
+use ampora_api_types::endpoint::Call;
+use ampora_api_types::groups::{Part, PutGroup};
+use ampora_api_types::problem::Code;
+use ampora_api_types::regions::{Grant, NewInvitation};
+use ampora_api_types::rollout_plans::{NewRollout, OnGate, RolloutGates};
+use ampora_api_types::rollouts::{
     LIST_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutListQuery, RolloutPreview, RolloutState,
     START_ROLLOUT,
 };
-use ampora_rest::teams::{PUT_TEAM, PutTeam};
+use ampora_api_types::teams::{PUT_TEAM, PutTeam};
+use ampora_base::clock::SystemClock;
+use ampora_proto::capabilities::agent::ACCEPTS_REMOTE_CONFIG;
 use ampora_test_kit::requests::{self, invitation, put_group, stage};
 use ampora_test_kit::{Agent, Cluster, eventually, is_transient};
 use ampora_time::Clock;
+use ampora_time::timestamp::rfc3339;
 
 use super::{actions_of, agents, assert_prints, assert_refused, connect, try_read};
 use crate::AMPORA;

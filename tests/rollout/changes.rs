@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use ampora_rest::agents::ConfigCondition;
-use ampora_rest::groups::PutGroup;
-use ampora_rest::rollout_plans::NewRollout;
-use ampora_rest::rollouts::{ROLL_BACK_ROLLOUT, RolloutState, START_ROLLOUT};
-use ampora_rest::summary::{ConcernCode, SHOW_SUMMARY};
+use ampora_api_types::agents::ConfigCondition;
+use ampora_api_types::groups::PutGroup;
+use ampora_api_types::rollout_plans::NewRollout;
+use ampora_api_types::rollouts::{ROLL_BACK_ROLLOUT, RolloutState, START_ROLLOUT};
+use ampora_api_types::summary::{ConcernCode, SHOW_SUMMARY};
 use ampora_test_kit::{Agent, Node, requests, runs};
 
 use crate::AMPORA;
@@ -113,9 +113,9 @@ mod nightly {
     use std::thread;
     use std::time::Duration;
 
-    use ampora_rest::apply::{APPLY, ApplyRequest};
-    use ampora_rest::groups::LIST_GROUPS;
-    use ampora_rest::paging::LIMIT_MAX;
+    use ampora_api_types::apply::{APPLY, ApplyRequest};
+    use ampora_api_types::groups::LIST_GROUPS;
+    use ampora_api_types::paging::LIMIT_MAX;
     use ampora_test_kit::TIMEOUT;
 
     use super::*;

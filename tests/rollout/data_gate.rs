@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use ampora_api_types::data_gate::DataVerdict;
+use ampora_api_types::flow::{Signal, Telemetry};
+use ampora_api_types::groups::{Part, PutGroup};
+use ampora_api_types::rollout_plans::{NewRollout, NewStage};
+use ampora_api_types::rollouts::{Gate, Rollout, RolloutState, START_ROLLOUT};
 use ampora_proto::capabilities::agent::REPORTS_OWN_METRICS;
-use ampora_rest::data_gate::DataVerdict;
-use ampora_rest::flow::{Signal, Telemetry};
-use ampora_rest::groups::{Part, PutGroup};
-use ampora_rest::rollout_plans::{NewRollout, NewStage};
-use ampora_rest::rollouts::{Gate, Rollout, RolloutState, START_ROLLOUT};
 use ampora_test_kit::requests::{assigning, assigning_at_once, put_group, stage, version};
 use ampora_test_kit::{Agent, Api, Node, Stopwatch, TIMEOUT, sum_of_samples, within};
 use ampora_time::WallTime;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ampora_rest::groups::{Group, GroupVersion, Pace};
+use ampora_api_types::groups::{Group, GroupVersion, Pace};
 use ampora_simulate::{Profile, SimulationPlan};
 use ampora_test_kit::{Node, Wait, requests, within};
 

@@ -11,9 +11,9 @@ mod telemetry;
 
 use std::time::Duration;
 
-use ampora_rest::agents::ConfigCondition;
-use ampora_rest::changes::ChangeQuery;
-use ampora_rest::groups::{Group, LIFT_QUARANTINE, Pace, PutGroup, REVERT_GROUP};
+use ampora_api_types::agents::ConfigCondition;
+use ampora_api_types::changes::ChangeQuery;
+use ampora_api_types::groups::{Group, LIFT_QUARANTINE, Pace, PutGroup, REVERT_GROUP};
 use ampora_simulate::Profile;
 use ampora_test_kit::requests::{assigning, put_group};
 use fleet::{BAD_CONFIG, Fleet, GOOD_CONFIG};

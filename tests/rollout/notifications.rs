@@ -1,6 +1,6 @@
 //! Tests the messages about a version that fails on its agents.
 
-use ampora_rest::groups::Pace;
+use ampora_api_types::groups::Pace;
 use ampora_simulate::Profile;
 
 use super::fleet::{BAD_CONFIG, Fleet};

@@ -1,7 +1,7 @@
 //! Tests the files that a node renders from parts and labels.
 
-use ampora_rest::agents::ConfigCondition;
-use ampora_rest::groups::{Part, PutGroup};
+use ampora_api_types::agents::ConfigCondition;
+use ampora_api_types::groups::{Part, PutGroup};
 use ampora_test_kit::{Agent, Node, requests, runs_desired};
 
 use crate::AMPORA;

@@ -1,8 +1,8 @@
 //! Tests what becomes of the reports of agents: their kind, their errors and their effective configurations.
 
-use ampora_rest::agents::{AgentListQuery, ConfigCondition};
-use ampora_rest::groups::{Pace, PutGroup};
-use ampora_rest::summary::{ConcernCode, SHOW_SUMMARY};
+use ampora_api_types::agents::{AgentListQuery, ConfigCondition};
+use ampora_api_types::groups::{Pace, PutGroup};
+use ampora_api_types::summary::{ConcernCode, SHOW_SUMMARY};
 use ampora_test_kit::{Agent, Node, eventually, requests};
 
 use crate::AMPORA;

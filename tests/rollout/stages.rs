@@ -1,7 +1,7 @@
 //! Tests rollouts that proceed in stages. The agents themselves count the offers that they receive.
 
-use ampora_rest::rollout_plans::{NewRollout, NewStage};
-use ampora_rest::rollouts::{Gate, LIST_ROLLOUTS, RolloutState, START_ROLLOUT, StageState};
+use ampora_api_types::rollout_plans::{NewRollout, NewStage};
+use ampora_api_types::rollouts::{Gate, LIST_ROLLOUTS, RolloutState, START_ROLLOUT, StageState};
 use ampora_simulate::{Profile, SimulationPlan};
 use ampora_test_kit::{Api, Cluster, requests, within};
 

@@ -1,9 +1,9 @@
 //! Tests of switching telemetry on and off, and of streaming a collector's log.
 
+use ampora_api_types::flow::Telemetry;
+use ampora_api_types::groups::PutGroup;
 use ampora_proto::capabilities::agent::{REPORTS_OWN_LOGS, REPORTS_OWN_METRICS};
 use ampora_proto::wire::TelemetryConnectionSettings;
-use ampora_rest::flow::Telemetry;
-use ampora_rest::groups::PutGroup;
 use ampora_test_kit::requests::put_group;
 use ampora_test_kit::{Agent, runs_desired};
 use serde_json::json;

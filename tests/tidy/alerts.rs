@@ -4,7 +4,7 @@
 use super::tree::Tree;
 
 /// The file that declares the names of metrics.
-const NAMES_FILE: &str = "src/base/telemetry/names.rs";
+const NAMES_FILE: &str = "src/foundation/base/observability/names.rs";
 
 /// The directories of the rules and of the dashboard.
 const QUERY_DIRS: [&str; 2] = ["deploy/prometheus/", "deploy/grafana/"];

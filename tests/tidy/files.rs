@@ -9,7 +9,7 @@ const LINES_MAX: usize = 500;
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Types of the dashboard that are generated from the REST API.
-const GENERATED: &str = "src/dashboard/web/src/api/schema.ts";
+const GENERATED: &str = "src/interfaces/dashboard/web/src/api/schema.ts";
 
 /// Module names that do not describe the content.
 const VAGUE_NAMES: [&str; 7] = ["util", "utils", "helpers", "common", "misc", "manager", "types"];

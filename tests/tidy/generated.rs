@@ -49,7 +49,7 @@ fn rest_reference_is_current() {
 
 #[test]
 fn error_codes_are_current() {
-    check("docs/reference/errors.md", &ampora_rest::problem::reference());
+    check("docs/reference/errors.md", &ampora_api_types::problem::reference());
 }
 
 #[test]

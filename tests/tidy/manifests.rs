@@ -16,10 +16,18 @@ const FORBIDDEN: &[(&str, &[&str], &str)] = &[
         &["ampora", "ampora-base", "ampora-raft", "ampora-simulate", "ampora-storage"],
         "the tests of `storage` use the kit, so it must not depend on the server",
     ),
-    ("src/flow", &["ampora-base", "ampora-raft", "ampora-rest", "tokio"], "the rules of the data flow are pure"),
-    ("src/rest", &["ampora*"], "a client must not need the crates of the server"),
-    ("src/api", &["ampora-agents"], "handlers reach agents only through the backend"),
-    ("src/cli", &["ampora-agents", "ampora-api", "ampora-live"], "commands reach a node only through `rest`"),
+    (
+        "src/domain/flow",
+        &["ampora-base", "ampora-raft", "ampora-api-types", "tokio"],
+        "the rules of the data flow are pure",
+    ),
+    ("src/foundation/api-types", &["ampora*"], "a client must not need the crates of the server"),
+    ("src/interfaces/api", &["ampora-agents"], "handlers reach agents only through the backend"),
+    (
+        "src/interfaces/cli",
+        &["ampora-agents", "ampora-api", "ampora-index"],
+        "commands reach a node only through `rest`",
+    ),
 ];
 
 /// A dependency as written in a manifest.
@@ -123,7 +131,7 @@ fn forbidden_dependencies_and_separate_versions_are_found() {
 #[test]
 fn a_prefix_forbids_every_crate_of_this_repository() {
     let manifest = "[dependencies]\nampora-base.workspace = true\nserde.workspace = true\n";
-    assert_eq!(rule_violations(&Tree::of(&[("src/rest/Cargo.toml", manifest)])).len(), 1);
+    assert_eq!(rule_violations(&Tree::of(&[("src/foundation/api-types/Cargo.toml", manifest)])).len(), 1);
 }
 
 #[test]

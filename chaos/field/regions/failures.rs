@@ -4,20 +4,20 @@
 use std::path::Path;
 use std::time::Duration;
 
+use ampora_api_types::agents::ConfigCondition;
+use ampora_api_types::client::CallError;
+use ampora_api_types::groups::LIST_GROUPS;
+use ampora_api_types::problem::Code;
+use ampora_api_types::regions::{ADD_REGION, Grant, RegionState};
+use ampora_api_types::rollout_plans::{NewRollout, NewStage};
+use ampora_api_types::rollouts::{LIST_ROLLOUTS, OPEN, RolloutListQuery, RolloutState, SHOW_ROLLOUT, START_ROLLOUT};
+use ampora_api_types::summary::{FleetSummary, SHOW_SUMMARY};
 use ampora_base::clock::SystemClock;
-use ampora_base::timestamp::rfc3339;
-use ampora_rest::agents::ConfigCondition;
-use ampora_rest::client::CallError;
-use ampora_rest::groups::LIST_GROUPS;
-use ampora_rest::problem::Code;
-use ampora_rest::regions::{ADD_REGION, Grant, RegionState};
-use ampora_rest::rollout_plans::{NewRollout, NewStage};
-use ampora_rest::rollouts::{LIST_ROLLOUTS, OPEN, RolloutListQuery, RolloutState, SHOW_ROLLOUT, START_ROLLOUT};
-use ampora_rest::summary::{FleetSummary, SHOW_SUMMARY};
 use ampora_simulate::{Profile, SimulatedFleet, SimulationPlan};
 use ampora_test_kit::Stopwatch;
 use ampora_test_kit::requests::{self, create_version, stage};
 use ampora_time::Clock;
+use ampora_time::timestamp::rfc3339;
 use anyhow::ensure;
 use futures_util::future::try_join_all;
 

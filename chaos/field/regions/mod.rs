@@ -10,11 +10,11 @@ use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ampora_rest::client::CallError;
-use ampora_rest::cluster::{NodeRole, SHOW_CLUSTER};
-use ampora_rest::endpoint::Call;
-use ampora_rest::join::{CREATE_JOIN_TOKEN, NewJoinToken};
-use ampora_rest::regions::{
+use ampora_api_types::client::CallError;
+use ampora_api_types::cluster::{NodeRole, SHOW_CLUSTER};
+use ampora_api_types::endpoint::Call;
+use ampora_api_types::join::{CREATE_JOIN_TOKEN, NewJoinToken};
+use ampora_api_types::regions::{
     self, ADD_REGION, Grant, INVITE_REGION, LIST_REGIONS, NewInvitation, NewRegion, RegionState,
 };
 use ampora_test_kit::{Node, Stopwatch, requests};

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use ampora_rest::agents::{AgentListQuery, AgentRowList};
-use ampora_rest::endpoint::Call;
-use ampora_rest::regions::Grant;
-use ampora_rest::summary::SHOW_SUMMARY;
+use ampora_api_types::agents::{AgentListQuery, AgentRowList};
+use ampora_api_types::endpoint::Call;
+use ampora_api_types::regions::Grant;
+use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_simulate::{SimulatedFleet, SimulationPlan};
 use ampora_test_kit::Stopwatch;
 use ampora_test_kit::requests::list_rows;

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use ampora_rest::agents::COUNT_AGENTS;
-use ampora_rest::cluster::REMOVE_MEMBER;
-use ampora_rest::regions::{Grant, LIST_INVITATIONS, REMOVE_REGION, RegionState};
+use ampora_api_types::agents::COUNT_AGENTS;
+use ampora_api_types::cluster::REMOVE_MEMBER;
+use ampora_api_types::regions::{Grant, LIST_INVITATIONS, REMOVE_REGION, RegionState};
 use anyhow::Context;
 
 use super::Region;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use ampora_rest::client::CallError;
-use ampora_rest::groups::{Group, LIST_GROUPS};
+use ampora_api_types::client::CallError;
+use ampora_api_types::groups::{Group, LIST_GROUPS};
 use ampora_test_kit::{Stopwatch, requests};
 use anyhow::Context;
 use tokio::task::JoinSet;

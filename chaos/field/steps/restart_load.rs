@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ampora_rest::cluster::{ClusterNode, NodeRole};
+use ampora_api_types::cluster::{ClusterNode, NodeRole};
 use ampora_test_kit::Stopwatch;
 use anyhow::Context;
 

@@ -6,8 +6,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ampora_ids::NodeId;
 use ampora_proto::wire;
-use ampora_raft::ids::NodeId;
 use bytes::Bytes;
 use prost::Message;
 use tokio::sync::mpsc;

@@ -9,15 +9,15 @@ pub(super) mod staged;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_proto::config::{File, Files, encode_files, hash};
-use ampora_raft::consensus::{Committed, ProposeError, View};
-use ampora_raft::ids::{ConfigHash, InstanceUid};
-use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{
+use ampora_fleet::outcome::{Outcome, Rejection};
+use ampora_fleet::proposal::{
     Assign, Change, CreateDispatch, CreateVersion, Edit, Idempotency, Origin, Proposal, PutGroup, StageBody, StageEdits,
 };
-use ampora_raft::records::{Action, FileMeta, Pace, Synopsis, Target};
-use ampora_raft::selector::Selector;
+use ampora_fleet::records::{Action, FileMeta, Pace, Synopsis, Target};
+use ampora_fleet::selector::Selector;
+use ampora_ids::{ConfigHash, InstanceUid};
+use ampora_proto::config::{File, Files, encode_files, hash};
+use ampora_raft::{Committed, ProposeError, View};
 use tokio::sync::oneshot;
 
 use super::agent::Quality;

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use ampora_agents::duties::leases::LeaseGuard;
-use ampora_raft::proposal::{ExpireDeliveries, Proposal};
+use ampora_fleet::proposal::{ExpireDeliveries, Proposal};
 
 use crate::handle::NodeHandle;
 use crate::invariants::Oracle;

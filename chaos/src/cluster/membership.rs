@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use ampora_base::tasks::Tasks;
 use ampora_cluster::{RestartCheck, drive_members, origin, rebuild, rendezvous, run_restart_checks};
-use ampora_raft::consensus::{self, BootstrapMode, Consensus};
-use ampora_raft::fleet::FEATURE_LEVEL;
-use ampora_raft::ids::NodeId;
-use ampora_raft::proposal::{Proposal, PutPeer};
-use ampora_raft::records::Peer;
+use ampora_fleet::proposal::{Proposal, PutPeer};
+use ampora_fleet::records::Peer;
+use ampora_fleet::state::FEATURE_LEVEL;
+use ampora_ids::NodeId;
+use ampora_raft::{BootstrapMode, Consensus};
 use ampora_storage::flush::Flusher;
 use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
@@ -78,7 +78,7 @@ async fn last_index(disk: &CrashKv) -> io::Result<u64> {
     let kv: Arc<dyn Kv> = Arc::new(disk.after_crash(0));
     let (flusher, _flushes) = Flusher::manual(kv.clone());
     let rows = Rows::manual(kv.clone(), flusher.clone(), None, Arc::new(|_: &io::Error| {}))?;
-    consensus::last_index(Log::new(kv, flusher), &*rows).await
+    ampora_raft::last_index(Log::new(kv, flusher), &*rows).await
 }
 
 fn others(environment: &Environment) -> Vec<NodeId> {

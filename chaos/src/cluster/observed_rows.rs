@@ -3,9 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
-use ampora_raft::consensus::{AppliedState, EntryChanges, LoadedState, RowStore};
-use ampora_raft::ids::NodeId;
-use ampora_raft::rows::{Row, RowKey};
+use ampora_fleet::rows::{Row, RowKey};
+use ampora_ids::NodeId;
+use ampora_raft::{AppliedState, EntryChanges, LoadedState, RowStore};
 use ampora_storage::rows::Rows;
 use futures_util::future::BoxFuture;
 

@@ -1,7 +1,7 @@
 //! Handles messages from other nodes: passes requests to consensus and responses to the waiting calls.
 
 use ampora_base::tasks::Tasks;
-use ampora_raft::consensus::{Consensus, RaftRequest};
+use ampora_raft::{Consensus, RaftRequest};
 use ampora_storage::codec;
 use tokio::sync::mpsc;
 

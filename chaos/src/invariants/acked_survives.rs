@@ -15,9 +15,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_raft::consensus::{RowStore, View};
-use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::{ConfigHash, DispatchId, NodeId};
+use ampora_fleet::state::Fleet;
+use ampora_ids::{ConfigHash, DispatchId, NodeId};
+use ampora_raft::{RowStore, View};
 use ampora_storage::log::durable_index;
 
 use crate::handle::NodeHandle;

@@ -1,7 +1,7 @@
 //! The invariant `all_or_nothing`: no state of the fleet holds only a part of a change, even if the change is staged in
 //! several entries and the leader is killed between them.
 
-use ampora_raft::fleet::Fleet;
+use ampora_fleet::state::Fleet;
 
 use crate::trace::Trace;
 

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use ampora_raft::ids::InstanceUid;
+use ampora_ids::InstanceUid;
 
 use super::Instruction;
 use crate::trace::Trace;

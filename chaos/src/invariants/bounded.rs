@@ -5,7 +5,7 @@
 //! expected for this small fleet under faults, because a one-minute run would never reach the much larger production
 //! limits.
 
-use ampora_raft::ids::NodeId;
+use ampora_ids::NodeId;
 
 use crate::trace::Trace;
 

@@ -13,10 +13,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_raft::consensus::View;
-use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::NodeId;
-use ampora_raft::records::{AgentRecord, DispatchState, Obstacle};
+use ampora_fleet::records::{AgentRecord, DispatchState, Obstacle};
+use ampora_fleet::state::Fleet;
+use ampora_ids::NodeId;
+use ampora_raft::View;
 
 use super::describe;
 use crate::clients::AgentState;

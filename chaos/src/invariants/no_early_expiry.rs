@@ -6,7 +6,7 @@
 //! node that is switched off does not act. A paused or suspended node is judged by what it would do if it resumed at
 //! this moment.
 
-use ampora_raft::rows::Row;
+use ampora_fleet::rows::Row;
 
 use super::RowChange;
 

@@ -7,7 +7,7 @@
 //! The first part is checked in every step of the simulation, by asking all running nodes whether they may act. The
 //! second part is checked in the log: the fences of written entries never decrease.
 
-use ampora_raft::ids::{Fence, NodeId};
+use ampora_ids::{Fence, NodeId};
 
 use crate::handle::NodeHandle;
 use crate::trace::Trace;

@@ -15,9 +15,9 @@
 use std::collections::BTreeMap;
 
 use ampora_agents::server::AgentServer;
-use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::{Fence, InstanceUid};
-use ampora_raft::rows::Row;
+use ampora_fleet::rows::Row;
+use ampora_fleet::state::Fleet;
+use ampora_ids::{Fence, InstanceUid};
 
 use super::RowChange;
 use crate::trace::Trace;

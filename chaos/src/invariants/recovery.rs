@@ -1,8 +1,8 @@
 //! The invariants for restored disks, copied disks, changed addresses and wrong clocks.
 
 use ampora_cluster::RestartCheck;
-use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::NodeId;
+use ampora_fleet::state::Fleet;
+use ampora_ids::NodeId;
 
 use crate::addresses::Addresses;
 use crate::trace::Trace;

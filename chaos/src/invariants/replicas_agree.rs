@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_raft::consensus::{EntryChanges, View};
-use ampora_raft::ids::NodeId;
+use ampora_ids::NodeId;
+use ampora_raft::{EntryChanges, View};
 use ampora_storage::codec::{self, EnvelopeKind};
 
 use crate::trace::Trace;

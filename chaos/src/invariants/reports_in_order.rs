@@ -6,8 +6,8 @@
 //! across all owners and failures. A decrease within one entry is detected at the end, when `liveness` compares the
 //! record with the agent.
 
-use ampora_raft::records::AgentRecord;
-use ampora_raft::rows::Row;
+use ampora_fleet::records::AgentRecord;
+use ampora_fleet::rows::Row;
 
 use super::RowChange;
 

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::{InstanceUid, RolloutId};
-use ampora_raft::records::{AgentRecord, RolloutState};
-use ampora_raft::rows::Row;
+use ampora_fleet::records::{AgentRecord, RolloutState};
+use ampora_fleet::rows::Row;
+use ampora_fleet::state::Fleet;
+use ampora_ids::{InstanceUid, RolloutId};
 
 use super::RowChange;
 

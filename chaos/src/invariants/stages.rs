@@ -9,8 +9,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ampora_raft::records::{Rollout, StageState};
-use ampora_raft::rows::Row;
+use ampora_fleet::records::{Rollout, StageState};
+use ampora_fleet::rows::Row;
 
 use super::RowChange;
 use crate::trace::Trace;

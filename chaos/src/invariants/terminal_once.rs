@@ -8,9 +8,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ampora_raft::ids::InstanceUid;
-use ampora_raft::records::{Action, DeliveryState};
-use ampora_raft::rows::Row;
+use ampora_fleet::records::{Action, DeliveryState};
+use ampora_fleet::rows::Row;
+use ampora_ids::InstanceUid;
 
 use super::{Instruction, RowChange};
 use crate::trace::Trace;

@@ -50,12 +50,12 @@ impl TestCluster {
         agent.sequence += 1;
         let node = agent.node;
         let verdict = self.holders[node].message(sender, self.now);
-        agent.has_own_uid = matches!(verdict, Verdict::NewUid { .. });
-        if matches!(verdict, Verdict::Probe { .. }) {
+        agent.has_own_uid = matches!(verdict, UidAction::NewUid { .. });
+        if matches!(verdict, UidAction::Probe { .. }) {
             self.holders[node].record_probe(sender.connection, Some(true), self.now);
             return;
         }
-        if agent.has_own_uid || verdict == Verdict::Bystander {
+        if agent.has_own_uid || verdict == UidAction::Bystander {
             return;
         }
         self.last_sequence = Some(sender.sequence);

@@ -28,7 +28,7 @@ const RETRY_WINDOW_MS: u64 = 5_000;
 
 /// The action to take for a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum UidAction {
     /// Pass the message to the session.
     Serve,
     /// Pass the message to the session and move the session to this connection. Detach the agent from `displaced`.
@@ -109,20 +109,20 @@ pub struct Holder {
 
 impl Holder {
     /// Decides what to do with a message, by the rules in the [module documentation](super).
-    pub fn message(&mut self, sender: Sender, now: BootTime) -> Verdict {
+    pub fn message(&mut self, sender: Sender, now: BootTime) -> UidAction {
         self.expire_contest(now);
         if let Some(Newcomer { fingerprint, .. }) = self.find_newcomer(sender) {
             self.touch_contest(now);
-            return Verdict::NewUid { fingerprint };
+            return UidAction::NewUid { fingerprint };
         }
         let verdict = match self.connection {
             None => {
                 self.set_holder(sender);
-                Verdict::Serve
+                UidAction::Serve
             }
             Some(holder) if holder == sender.connection => {
                 self.handle_holder_message(sender, now);
-                Verdict::Serve
+                UidAction::Serve
             }
             Some(holder) => self.handle_challenge(holder, sender, now),
         };
@@ -134,18 +134,18 @@ impl Holder {
 
     /// Notes a pong from a socket that carries only this agent. It matters only for displaced agents and newcomers.
     /// See [`Sender::proven_at`] for `proven_at`.
-    pub fn pong(&mut self, connection: ConnectionKey, proven_at: BootTime, now: BootTime) -> Option<Verdict> {
+    pub fn pong(&mut self, connection: ConnectionKey, proven_at: BootTime, now: BootTime) -> Option<UidAction> {
         self.expire_contest(now);
         let sender = Sender::on(connection);
         if let Some(Newcomer { fingerprint, .. }) = self.find_newcomer(sender) {
-            return Some(Verdict::NewUid { fingerprint });
+            return Some(UidAction::NewUid { fingerprint });
         }
         let holder = self.connection.filter(|holder| *holder != connection)?;
         let position = self.find(|agent| agent.connection == connection && proven_at >= agent.at)?;
-        Some(self.handle_sign_of_life(holder, position, None, now)).filter(|verdict| *verdict != Verdict::Bystander)
+        Some(self.handle_sign_of_life(holder, position, None, now)).filter(|verdict| *verdict != UidAction::Bystander)
     }
 
-    /// Ends the probe that [`Verdict::Probe`] started for the agent on `connection`. The result takes effect with that
+    /// Ends the probe that [`UidAction::Probe`] started for the agent on `connection`. The result takes effect with that
     /// agent's next sign of life.
     ///
     /// `is_alive` is `None` if the other node cannot tell yet. The probe is then repeated, until [`CONTEST_MS`] after
@@ -308,11 +308,11 @@ impl Holder {
     }
 
     /// Handles a message from a connection that is not the holder.
-    fn handle_challenge(&mut self, holder: ConnectionKey, sender: Sender, now: BootTime) -> Verdict {
+    fn handle_challenge(&mut self, holder: ConnectionKey, sender: Sender, now: BootTime) -> UidAction {
         // Another node always takes over, because the replicated log has already assigned the session to it.
         if sender.connection != OTHER_NODE {
             if self.may_be_late(sender) {
-                return Verdict::Bystander;
+                return UidAction::Bystander;
             }
             if are_different(sender.fingerprint, self.fingerprint)
                 && let Some(position) =
@@ -328,12 +328,12 @@ impl Holder {
             let alive_index = self.find(|agent| agent.alive_at.is_some_and(|at| is_recent(at, now)));
             let just_displaced_index = self.find(|agent| now < agent.at + TAKEOVER_MS);
             if alive_index.and(just_displaced_index).is_some() {
-                return Verdict::Bystander;
+                return UidAction::Bystander;
             }
         }
         self.displace(holder, now);
         self.set_holder(sender);
-        Verdict::TakeOver { displaced: holder }
+        UidAction::TakeOver { displaced: holder }
     }
 
     /// Returns `true` if a message on a displaced socket may have been sent before the takeover.
@@ -361,11 +361,11 @@ impl Holder {
         position: usize,
         fingerprint: Option<u64>,
         now: BootTime,
-    ) -> Verdict {
+    ) -> UidAction {
         let previous_holder = self.holder_as_displaced(holder, now);
         let contest = self.touch_contest(now);
         let Some(agent) = contest.displaced.get_mut(position) else {
-            return Verdict::Bystander;
+            return UidAction::Bystander;
         };
         agent.fingerprint = fingerprint.or(agent.fingerprint);
         let Displaced { connection, seniority, .. } = *agent;
@@ -373,22 +373,22 @@ impl Holder {
             match agent.probe {
                 Probe::Due => {
                     agent.probe = Probe::Running;
-                    return Verdict::Probe { since: agent.at };
+                    return UidAction::Probe { since: agent.at };
                 }
-                Probe::Running => return Verdict::Bystander,
+                Probe::Running => return UidAction::Bystander,
                 Probe::FoundAlive => {
                     let agent = contest.displaced.remove(position);
-                    return Verdict::NewUid { fingerprint: contest.require_new_uid(&agent, &previous_holder) };
+                    return UidAction::NewUid { fingerprint: contest.require_new_uid(&agent, &previous_holder) };
                 }
                 Probe::FoundSilent => {}
             }
         } else if !are_different(agent.fingerprint, previous_holder.fingerprint) {
             if now < agent.at + GRACE_MS {
-                return Verdict::Bystander;
+                return UidAction::Bystander;
             }
             let last_alive_at = agent.alive_at.replace(now);
             if !last_alive_at.is_some_and(|at| is_recent(at, now)) {
-                return Verdict::Bystander;
+                return UidAction::Bystander;
             }
         }
         self.restore_holder(holder, position, connection, now)
@@ -401,12 +401,12 @@ impl Holder {
         position: usize,
         connection: ConnectionKey,
         now: BootTime,
-    ) -> Verdict {
+    ) -> UidAction {
         let previous_holder = self.holder_as_displaced(holder, now);
         let contest = self.touch_contest(now);
         let mut by_arrival = contest.displaced.split_off(position).into_iter();
         let Some(keeper) = by_arrival.next().map(|agent| Displaced { connection, ..agent }) else {
-            return Verdict::Bystander;
+            return UidAction::Bystander;
         };
         for agent in by_arrival {
             contest.require_new_uid(&agent, &keeper);
@@ -420,7 +420,7 @@ impl Holder {
         self.fingerprint = keeper.fingerprint;
         self.sequence = keeper.sequence;
         self.last_sequence = keeper.last_sequence;
-        Verdict::Keep { newcomer: holder, fingerprint }
+        UidAction::Keep { newcomer: holder, fingerprint }
     }
 }
 

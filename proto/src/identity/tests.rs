@@ -30,7 +30,7 @@ fn out_of_sequence(connection: ConnectionKey, fingerprint: Option<u64>) -> Sende
 }
 
 /// Passes each step `(time in ms, sender, expected verdict)` to the holder and checks the verdict.
-fn assert_verdicts(holder: &mut Holder, steps: &[(u64, Sender, Verdict)]) {
+fn assert_verdicts(holder: &mut Holder, steps: &[(u64, Sender, UidAction)]) {
     for (number, (at_ms, sender, expected)) in steps.iter().enumerate() {
         assert_eq!(holder.message(*sender, BootTime::from_ms(*at_ms)), *expected, "step {number}");
     }
@@ -97,11 +97,11 @@ fn a_reconnect_takes_over_while_the_old_socket_is_silent() {
     assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (9, in_sequence(A, None), Verdict::Serve),
-            (10, in_sequence(B, None), Verdict::TakeOver { displaced: A }),
-            (20, in_sequence(C, FINGERPRINT_A), Verdict::TakeOver { displaced: B }),
-            (ALIAS_MS + 20, out_of_sequence(A, None), Verdict::TakeOver { displaced: C }),
+            (0, out_of_sequence(A, FINGERPRINT_A), UidAction::Serve),
+            (9, in_sequence(A, None), UidAction::Serve),
+            (10, in_sequence(B, None), UidAction::TakeOver { displaced: A }),
+            (20, in_sequence(C, FINGERPRINT_A), UidAction::TakeOver { displaced: B }),
+            (ALIAS_MS + 20, out_of_sequence(A, None), UidAction::TakeOver { displaced: C }),
         ],
     );
 }
@@ -110,17 +110,17 @@ fn a_reconnect_takes_over_while_the_old_socket_is_silent() {
 #[test]
 fn a_live_first_agent_with_another_description_keeps_the_uid() {
     let mut holder = Holder::default();
-    let first_agent_keeps_uid = Verdict::Keep { newcomer: B, fingerprint: FINGERPRINT_B };
+    let first_agent_keeps_uid = UidAction::Keep { newcomer: B, fingerprint: FINGERPRINT_B };
     assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (10, out_of_sequence(B, FINGERPRINT_B), Verdict::TakeOver { displaced: A }),
+            (0, out_of_sequence(A, FINGERPRINT_A), UidAction::Serve),
+            (10, out_of_sequence(B, FINGERPRINT_B), UidAction::TakeOver { displaced: A }),
             (11, out_of_sequence(A, None), first_agent_keeps_uid),
-            (12, in_sequence(A, None), Verdict::Serve),
+            (12, in_sequence(A, None), UidAction::Serve),
             // The second agent reconnects before it has adopted its new uid.
-            (500_000, out_of_sequence(C, FINGERPRINT_B), Verdict::NewUid { fingerprint: FINGERPRINT_B }),
-            (500_001, in_sequence(A, FINGERPRINT_A), Verdict::Serve),
+            (500_000, out_of_sequence(C, FINGERPRINT_B), UidAction::NewUid { fingerprint: FINGERPRINT_B }),
+            (500_001, in_sequence(A, FINGERPRINT_A), UidAction::Serve),
         ],
     );
     assert_eq!(holder.connection(), Some(A));
@@ -133,9 +133,9 @@ fn the_first_agent_is_recognized_by_its_description_on_another_connection() {
     assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (10, out_of_sequence(B, FINGERPRINT_B), Verdict::TakeOver { displaced: A }),
-            (20, out_of_sequence(C, FINGERPRINT_A), Verdict::Keep { newcomer: B, fingerprint: FINGERPRINT_B }),
+            (0, out_of_sequence(A, FINGERPRINT_A), UidAction::Serve),
+            (10, out_of_sequence(B, FINGERPRINT_B), UidAction::TakeOver { displaced: A }),
+            (20, out_of_sequence(C, FINGERPRINT_A), UidAction::Keep { newcomer: B, fingerprint: FINGERPRINT_B }),
         ],
     );
 }
@@ -144,14 +144,14 @@ fn the_first_agent_is_recognized_by_its_description_on_another_connection() {
 #[test]
 fn an_identical_displaced_agent_regains_the_uid_with_two_messages_in_a_minute() {
     let mut holder = Holder::default();
-    let first_agent_keeps_uid = Verdict::Keep { newcomer: B, fingerprint: None };
+    let first_agent_keeps_uid = UidAction::Keep { newcomer: B, fingerprint: None };
     assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (10_000, out_of_sequence(B, FINGERPRINT_A), Verdict::TakeOver { displaced: A }),
-            (10_999, out_of_sequence(A, None), Verdict::Bystander),
-            (11_000, out_of_sequence(A, None), Verdict::Bystander),
+            (0, out_of_sequence(A, FINGERPRINT_A), UidAction::Serve),
+            (10_000, out_of_sequence(B, FINGERPRINT_A), UidAction::TakeOver { displaced: A }),
+            (10_999, out_of_sequence(A, None), UidAction::Bystander),
+            (11_000, out_of_sequence(A, None), UidAction::Bystander),
             (69_999, out_of_sequence(A, None), first_agent_keeps_uid),
         ],
     );
@@ -163,10 +163,10 @@ fn two_messages_more_than_a_minute_apart_do_not_regain_the_uid() {
     assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (10_000, out_of_sequence(B, FINGERPRINT_A), Verdict::TakeOver { displaced: A }),
-            (60_000, out_of_sequence(A, None), Verdict::Bystander),
-            (120_000, out_of_sequence(A, None), Verdict::Bystander),
+            (0, out_of_sequence(A, FINGERPRINT_A), UidAction::Serve),
+            (10_000, out_of_sequence(B, FINGERPRINT_A), UidAction::TakeOver { displaced: A }),
+            (60_000, out_of_sequence(A, None), UidAction::Bystander),
+            (120_000, out_of_sequence(A, None), UidAction::Bystander),
         ],
     );
 }
@@ -177,8 +177,8 @@ fn pongs_on_the_displaced_socket_count_as_messages() {
     assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (10_000, out_of_sequence(B, None), Verdict::TakeOver { displaced: A }),
+            (0, out_of_sequence(A, FINGERPRINT_A), UidAction::Serve),
+            (10_000, out_of_sequence(B, None), UidAction::TakeOver { displaced: A }),
         ],
     );
     assert_eq!(holder.pong(B, RESPONSIVE, BootTime::from_ms(20_000)), None);
@@ -186,7 +186,7 @@ fn pongs_on_the_displaced_socket_count_as_messages() {
     assert_eq!(holder.pong(A, RESPONSIVE, BootTime::from_ms(20_000)), None);
     assert_eq!(
         holder.pong(A, RESPONSIVE, BootTime::from_ms(50_000)),
-        Some(Verdict::Keep { newcomer: B, fingerprint: None })
+        Some(UidAction::Keep { newcomer: B, fingerprint: None })
     );
 }
 
@@ -200,11 +200,11 @@ fn late_messages_and_pongs_on_the_old_socket_prove_nothing() {
         assert_verdicts(
             &mut holder,
             &[
-                (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-                (10_000, out_of_sequence(successor, fingerprint), Verdict::TakeOver { displaced: A }),
-                (12_000, late(1, None), Verdict::Bystander),
-                (13_000, late(2, None), Verdict::Bystander),
-                (14_000, late(3, FINGERPRINT_A), Verdict::Bystander),
+                (0, out_of_sequence(A, FINGERPRINT_A), UidAction::Serve),
+                (10_000, out_of_sequence(successor, fingerprint), UidAction::TakeOver { displaced: A }),
+                (12_000, late(1, None), UidAction::Bystander),
+                (13_000, late(2, None), UidAction::Bystander),
+                (14_000, late(3, FINGERPRINT_A), UidAction::Bystander),
             ],
         );
         for now in [15_000, 16_000] {
@@ -220,12 +220,12 @@ fn an_agent_that_a_gateway_moves_between_its_sockets_keeps_its_uid() {
     assert_verdicts(
         &mut holder,
         &[
-            (0, on(A, 5), Verdict::Serve),
-            (10_000, on(B, 6), Verdict::TakeOver { displaced: A }),
-            (20_000, on(A, 7), Verdict::TakeOver { displaced: B }),
-            (30_000, on(A, 8), Verdict::Serve),
+            (0, on(A, 5), UidAction::Serve),
+            (10_000, on(B, 6), UidAction::TakeOver { displaced: A }),
+            (20_000, on(A, 7), UidAction::TakeOver { displaced: B }),
+            (30_000, on(A, 8), UidAction::Serve),
             // The agent restarts.
-            (40_000, on(B, 0), Verdict::TakeOver { displaced: A }),
+            (40_000, on(B, 0), UidAction::TakeOver { displaced: A }),
         ],
     );
 }
@@ -233,19 +233,19 @@ fn an_agent_that_a_gateway_moves_between_its_sockets_keeps_its_uid() {
 #[test]
 fn an_agent_gives_way_to_another_node_only_if_the_agent_there_is_alive() {
     let (since, soon) = (BootTime::from_ms(10), BootTime::from_ms(2_000));
-    let keep = Verdict::Keep { newcomer: OTHER_NODE, fingerprint: None };
+    let keep = UidAction::Keep { newcomer: OTHER_NODE, fingerprint: None };
     for (is_alive, now, expected) in [
-        (Some(true), soon, Verdict::NewUid { fingerprint: None }),
+        (Some(true), soon, UidAction::NewUid { fingerprint: None }),
         (Some(false), soon, keep),
-        (None, soon, Verdict::Probe { since }),
+        (None, soon, UidAction::Probe { since }),
         (None, since + CONTEST_MS, keep),
     ] {
         let mut holder = Holder::default();
         holder.message(out_of_sequence(A, FINGERPRINT_A), BootTime::ZERO);
         holder.record_remote_takeover(BootTime::ZERO);
         holder.message(Sender::on(OTHER_NODE), since);
-        assert_eq!(holder.pong(A, since, since), Some(Verdict::Probe { since }));
-        assert_eq!(holder.message(in_sequence(A, None), soon), Verdict::Bystander);
+        assert_eq!(holder.pong(A, since, since), Some(UidAction::Probe { since }));
+        assert_eq!(holder.message(in_sequence(A, None), soon), UidAction::Bystander);
         holder.record_probe(A, is_alive, now);
         assert_eq!(holder.pong(A, since, now), Some(expected));
     }
@@ -257,11 +257,11 @@ fn a_contested_uid_moves_at_most_every_five_seconds() {
     assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (10_000, out_of_sequence(B, FINGERPRINT_A), Verdict::TakeOver { displaced: A }),
-            (11_000, out_of_sequence(A, None), Verdict::Bystander),
-            (14_999, out_of_sequence(C, None), Verdict::Bystander),
-            (15_000, out_of_sequence(C, None), Verdict::TakeOver { displaced: B }),
+            (0, out_of_sequence(A, FINGERPRINT_A), UidAction::Serve),
+            (10_000, out_of_sequence(B, FINGERPRINT_A), UidAction::TakeOver { displaced: A }),
+            (11_000, out_of_sequence(A, None), UidAction::Bystander),
+            (14_999, out_of_sequence(C, None), UidAction::Bystander),
+            (15_000, out_of_sequence(C, None), UidAction::TakeOver { displaced: B }),
         ],
     );
 }
@@ -270,9 +270,9 @@ fn a_contested_uid_moves_at_most_every_five_seconds() {
 #[test]
 fn a_closed_connection_is_not_displaced() {
     let mut holder = Holder::default();
-    assert_verdicts(&mut holder, &[(0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve)]);
+    assert_verdicts(&mut holder, &[(0, out_of_sequence(A, FINGERPRINT_A), UidAction::Serve)]);
     holder.connection_gone(A);
-    assert_verdicts(&mut holder, &[(1, out_of_sequence(B, FINGERPRINT_B), Verdict::Serve)]);
+    assert_verdicts(&mut holder, &[(1, out_of_sequence(B, FINGERPRINT_B), UidAction::Serve)]);
     holder.connection_gone(A);
     assert_eq!(holder.connection(), Some(B));
 }
@@ -284,13 +284,13 @@ fn over_http_the_second_agent_gets_a_new_uid_when_the_first_returns() {
     assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (10_000, out_of_sequence(A, FINGERPRINT_B), Verdict::Serve),
-            (20_000, out_of_sequence(A, None), Verdict::Serve),
-            (20_001, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (30_000, out_of_sequence(A, FINGERPRINT_B), Verdict::NewUid { fingerprint: FINGERPRINT_B }),
-            (31_000, out_of_sequence(A, FINGERPRINT_B), Verdict::NewUid { fingerprint: FINGERPRINT_B }),
-            (40_000, in_sequence(A, FINGERPRINT_A), Verdict::Serve),
+            (0, out_of_sequence(A, FINGERPRINT_A), UidAction::Serve),
+            (10_000, out_of_sequence(A, FINGERPRINT_B), UidAction::Serve),
+            (20_000, out_of_sequence(A, None), UidAction::Serve),
+            (20_001, out_of_sequence(A, FINGERPRINT_A), UidAction::Serve),
+            (30_000, out_of_sequence(A, FINGERPRINT_B), UidAction::NewUid { fingerprint: FINGERPRINT_B }),
+            (31_000, out_of_sequence(A, FINGERPRINT_B), UidAction::NewUid { fingerprint: FINGERPRINT_B }),
+            (40_000, in_sequence(A, FINGERPRINT_A), UidAction::Serve),
         ],
     );
 }
@@ -298,10 +298,10 @@ fn over_http_the_second_agent_gets_a_new_uid_when_the_first_returns() {
 #[test]
 fn a_description_can_change_repeatedly_while_the_sequence_continues() {
     let mut holder = Holder::default();
-    assert_verdicts(&mut holder, &[(0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve)]);
+    assert_verdicts(&mut holder, &[(0, out_of_sequence(A, FINGERPRINT_A), UidAction::Serve)]);
     for (step, fingerprint) in [FINGERPRINT_B, FINGERPRINT_A, FINGERPRINT_B, FINGERPRINT_A].into_iter().enumerate() {
         let now = BootTime::from_ms(u64::try_from(step).unwrap());
-        assert_eq!(holder.message(in_sequence(A, fingerprint), now), Verdict::Serve);
+        assert_eq!(holder.message(in_sequence(A, fingerprint), now), UidAction::Serve);
     }
 }
 
@@ -311,11 +311,11 @@ fn a_restart_with_another_description_is_not_a_conflict() {
     assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (10_000, out_of_sequence(A, FINGERPRINT_B), Verdict::Serve),
-            (70_000, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (80_000, in_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (90_000, in_sequence(A, FINGERPRINT_B), Verdict::Serve),
+            (0, out_of_sequence(A, FINGERPRINT_A), UidAction::Serve),
+            (10_000, out_of_sequence(A, FINGERPRINT_B), UidAction::Serve),
+            (70_000, out_of_sequence(A, FINGERPRINT_A), UidAction::Serve),
+            (80_000, in_sequence(A, FINGERPRINT_A), UidAction::Serve),
+            (90_000, in_sequence(A, FINGERPRINT_B), UidAction::Serve),
         ],
     );
 }
@@ -333,7 +333,7 @@ proptest! {
             let fingerprint = if has_description { FINGERPRINT_A } else { None };
             let sender = Sender { connection: ConnectionKey(connection_id), fingerprint, sequence: pause_ms % 3, previous: Some(0), proven_at: now };
             let verdict = holder.message(sender, now);
-            prop_assert!(matches!(verdict, Verdict::Serve | Verdict::TakeOver { .. }), "{:?}", verdict);
+            prop_assert!(matches!(verdict, UidAction::Serve | UidAction::TakeOver { .. }), "{:?}", verdict);
         }
     }
 

@@ -6,9 +6,9 @@
 use std::io;
 use std::sync::Arc;
 
-use ampora_raft::fleet::Fleet;
-use ampora_raft::records::AuditHead;
-use ampora_raft::rows::{Row, RowKey};
+use ampora_fleet::records::AuditHead;
+use ampora_fleet::rows::{Row, RowKey};
+use ampora_fleet::state::Fleet;
 
 use super::{Header, Writer};
 

@@ -20,9 +20,9 @@ mod write;
 use std::collections::BTreeMap;
 use std::io;
 
-use ampora_raft::fleet::{FEATURE_LEVEL, Fleet};
-use ampora_raft::ids::NodeId;
-use ampora_raft::rows::RowKey;
+use ampora_fleet::rows::RowKey;
+use ampora_fleet::state::{FEATURE_LEVEL, Fleet};
+use ampora_ids::NodeId;
 use ampora_time::{FleetTime, WallTime};
 use bytes::Bytes;
 pub use export::{BodyRemoved, export};

@@ -5,9 +5,9 @@
 
 use std::io::{self, Read};
 
-use ampora_raft::fleet::FEATURE_LEVEL;
-use ampora_raft::records::Interner;
-use ampora_raft::rows::{Row, RowKey};
+use ampora_fleet::records::Interner;
+use ampora_fleet::rows::{Row, RowKey};
+use ampora_fleet::state::FEATURE_LEVEL;
 use sha2::{Digest, Sha256};
 
 use super::{

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use ampora_raft::ids::ConfigHash;
-use ampora_raft::records::{AuditHead, FleetMeta};
-use ampora_raft::rows::Row;
+use ampora_fleet::records::{AuditHead, FleetMeta};
+use ampora_fleet::rows::Row;
+use ampora_ids::ConfigHash;
 use ampora_time::{FleetTime, WallTime};
 use proptest::prelude::*;
 

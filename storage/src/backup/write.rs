@@ -2,7 +2,7 @@
 
 use std::io;
 
-use ampora_raft::rows::{Row, RowKey};
+use ampora_fleet::rows::{Row, RowKey};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 

@@ -4,7 +4,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use ampora_raft::ids::BodyHash;
+use ampora_ids::BodyHash;
 use bytes::Bytes;
 use lru::LruCache;
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::SystemTime;
 
-use ampora_raft::ids::BodyHash;
+use ampora_ids::BodyHash;
 
 use super::{BodySweep, create_private_dir, log_damage, remove_file};
 

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use ampora_raft::ids::BodyHash;
+use ampora_ids::BodyHash;
 use parking_lot::Mutex;
 
 pub use self::bases::{BASE_BYTES_MAX, BASE_BYTES_MIN, Base, Bases, CompactBody};

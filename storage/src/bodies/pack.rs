@@ -18,7 +18,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use ampora_raft::ids::BodyHash;
+use ampora_ids::BodyHash;
 use bytes::Bytes;
 
 use super::{BASE_BYTES_MAX, patch, remove_file};

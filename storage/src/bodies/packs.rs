@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ampora_raft::ids::BodyHash;
+use ampora_ids::BodyHash;
 use bytes::Bytes;
 
 use super::pack::{self, Family, Location, PackNumber, PackWriter};

@@ -12,9 +12,9 @@
 
 use std::io;
 
-use ampora_raft::consensus::AppliedState;
-use ampora_raft::fleet::Fleet;
-use ampora_raft::rows::{Row, RowKey};
+use ampora_fleet::rows::{Row, RowKey};
+use ampora_fleet::state::Fleet;
+use ampora_raft::AppliedState;
 use serde::{Deserialize, Serialize};
 
 use super::generations::remove_some;

@@ -1,6 +1,6 @@
 //! The keys under which rows are stored.
 
-use ampora_raft::rows::RowKey;
+use ampora_fleet::rows::RowKey;
 
 use super::ROWS_PREFIX;
 

@@ -4,10 +4,10 @@ mod checkpoints;
 
 use std::sync::mpsc::sync_channel;
 
-use ampora_raft::fleet::{Applied, Fleet};
-use ampora_raft::ids::ConfigHash;
-use ampora_raft::proposal::{CreateVersion, Entry, Origin, Proposal, StageBody};
-use ampora_raft::records::{FileMeta, Synopsis};
+use ampora_fleet::proposal::{CreateVersion, Entry, Origin, Proposal, StageBody};
+use ampora_fleet::records::{FileMeta, Synopsis};
+use ampora_fleet::state::{Applied, Fleet};
+use ampora_ids::ConfigHash;
 use ampora_time::{FleetTime, WallTime};
 
 use super::keys::generation_key;

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ampora_raft::consensus::{
+use ampora_fleet::effect::Effect;
+use ampora_fleet::proposal::{Origin, Proposal};
+use ampora_ids::NodeId;
+use ampora_raft::{
     BootstrapMode, Committed, Consensus, ConsensusConfig, EffectSink, LogLimits, PeerNetwork, ProposeError,
     RaftRequest, RaftResponse, Timings,
 };
-use ampora_raft::effect::Effect;
-use ampora_raft::ids::NodeId;
-use ampora_raft::proposal::{Origin, Proposal};
 use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv};

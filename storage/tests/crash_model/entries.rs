@@ -1,14 +1,14 @@
 //! Generates random log entries: parts of configuration bodies (100 bytes to 1 MiB per body), versions, groups,
 //! sessions and dispatches.
 
-use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::{ConfigHash, InstanceUid, NodeId};
-use ampora_raft::proposal::{
+use ampora_fleet::proposal::{
     Assign, CreateDispatch, CreateVersion, Edit, Entry, NodeBatch, Origin, Proposal, PutGroup, RegisterNode, SessionOp,
     StageBody,
 };
-use ampora_raft::records::{Action, Synopsis, Target, Transport};
-use ampora_raft::selector::Selector;
+use ampora_fleet::records::{Action, Synopsis, Target, Transport};
+use ampora_fleet::selector::Selector;
+use ampora_fleet::state::Fleet;
+use ampora_ids::{ConfigHash, InstanceUid, NodeId};
 use ampora_time::WallTime;
 
 /// A seeded random number generator (`SplitMix64`).

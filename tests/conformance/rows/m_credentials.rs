@@ -96,7 +96,7 @@ pub(crate) const ROWS: &[Row] = &[
         178,
         "derived",
         "Issued certificates have unique serial numbers, an expiry date, and the key usage for clients.",
-        "src/credentials/tests.rs",
+        "src/server/credentials/tests.rs",
         ["certificates_have_their_own_serial_numbers_an_end_and_the_usage_for_clients"]
     ),
     row!(

@@ -29,7 +29,7 @@ pub(crate) const ROWS: &[Row] = &[
         183,
         "SHOULD",
         "The format, signature, key and names of a certificate request are checked.",
-        "src/credentials/tests.rs",
+        "src/server/credentials/tests.rs",
         ["a_request_needs_a_known_type_of_key_its_signature_and_no_other_uid", "weak_requests_are_refused"]
     ),
     row!(184, "SHOULD", "A valid request is answered with a certificate.", c_184_answered_with_a_certificate),

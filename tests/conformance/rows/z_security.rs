@@ -25,7 +25,7 @@ pub(crate) const ROWS: &[Row] = &[
         325,
         "derived",
         "Tenants are separated from each other.",
-        "src/api/router/teams_tests.rs",
+        "src/interfaces/api/router/teams_tests.rs",
         ["no_route_shows_or_changes_anything_outside_the_team"]
     ),
     row!(

@@ -4,7 +4,7 @@
 //! type. If its highest bit is set, the remaining bytes are the body, and the target adds a valid envelope, because
 //! mutations would hardly ever produce a valid checksum.
 
-use ampora_raft::rows::{Row, RowKey};
+use ampora_fleet::rows::{Row, RowKey};
 use ampora_storage::codec::{EnvelopeKind, decode, encode};
 use ampora_storage::log::{Entry, LogId, Vote};
 use serde::Serialize;

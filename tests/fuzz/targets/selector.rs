@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use ampora_raft::ids::{InstanceUid, NodeId};
-use ampora_raft::records::{AgentRecord, ConfigState, Description, Label};
-use ampora_raft::selector::{EncodedNode, Expr, SOURCE_BYTES_MAX, Selector};
+use ampora_fleet::records::{AgentRecord, ConfigState, Description, Label};
+use ampora_fleet::selector::{EncodedNode, Expr, SOURCE_BYTES_MAX, Selector};
+use ampora_ids::{InstanceUid, NodeId};
 use ampora_time::WallTime;
 
 /// Panics if a guarantee is violated.
@@ -71,12 +71,12 @@ fn parse_agent<'a>(lines: impl Iterator<Item = &'a str>) -> AgentRecord {
         custom_capabilities: Box::default(),
         health: None,
         config: ConfigState::default(),
-        course: Arc::default(),
+        rollout_history: Arc::default(),
         effective: None,
         components_hash: None,
         components: None,
         packages: None,
-        home: NodeId(1),
+        body_node: NodeId(1),
         session: None,
         released: None,
         first_seen: WallTime::ZERO,

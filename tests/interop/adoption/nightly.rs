@@ -4,9 +4,9 @@
 use std::fs;
 use std::process::Command;
 
-use ampora_rest::agents::{Adoption, SHOW_ADOPTION};
-use ampora_rest::configurations::{CREATE_VERSION, NewFile, NewVersion};
-use ampora_rest::groups::PutGroup;
+use ampora_api_types::agents::{Adoption, SHOW_ADOPTION};
+use ampora_api_types::configurations::{CREATE_VERSION, NewFile, NewVersion};
+use ampora_api_types::groups::PutGroup;
 use ampora_test_kit::{Output, requests};
 
 use super::wait_for_raw_config;

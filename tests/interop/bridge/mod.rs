@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use ampora_rest::agents::{ConfigCondition, ConfigStatus};
-use ampora_rest::configurations::{CREATE_VERSION, NewFile, NewVersion};
-use ampora_rest::groups::{DELETE_GROUP, PREVIEW_GROUP, PreviewQuery, PutGroup};
+use ampora_api_types::agents::{ConfigCondition, ConfigStatus};
+use ampora_api_types::configurations::{CREATE_VERSION, NewFile, NewVersion};
+use ampora_api_types::groups::{DELETE_GROUP, PREVIEW_GROUP, PreviewQuery, PutGroup};
 use ampora_test_kit::{Agent, Kubernetes, Output, Process, TIMEOUT, eventually, requests, source};
 use serde_json::json;
 

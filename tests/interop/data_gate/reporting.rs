@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use ampora_rest::data_gate::DataVerdict;
-use ampora_rest::flow::{NewLogStream, SHOW_AGENT_LOGS, STREAM_AGENT_LOGS, Signal};
-use ampora_rest::rollouts::{Gate, RolloutState};
+use ampora_api_types::data_gate::DataVerdict;
+use ampora_api_types::flow::{NewLogStream, SHOW_AGENT_LOGS, STREAM_AGENT_LOGS, Signal};
+use ampora_api_types::rollouts::{Gate, RolloutState};
 use ampora_test_kit::{eventually, sum_of_samples};
 
 use super::site::{GROUP, Layout, Route, Site};

@@ -4,9 +4,9 @@ use std::fs;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ampora_rest::agents::{Agent, AgentState};
-use ampora_rest::flow::{FlowState, SHOW_AGENT_FLOW, Telemetry};
-use ampora_rest::groups::PutGroup;
+use ampora_api_types::agents::{Agent, AgentState};
+use ampora_api_types::flow::{FlowState, SHOW_AGENT_FLOW, Telemetry};
+use ampora_api_types::groups::PutGroup;
 use ampora_test_kit::requests::{assigning_at_once, put_group};
 use ampora_test_kit::{Cluster, Node, Process, TIMEOUT, free_port, is_healthy, proxy, runs};
 

@@ -8,10 +8,10 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use ampora_rest::flow::Telemetry;
-use ampora_rest::groups::PutGroup;
-use ampora_rest::rollout_plans::{NewRollout, NewStage};
-use ampora_rest::rollouts::{Gate, RESUME_ROLLOUT, ROLL_BACK_ROLLOUT, RolloutState, SHOW_ROLLOUT, START_ROLLOUT};
+use ampora_api_types::flow::Telemetry;
+use ampora_api_types::groups::PutGroup;
+use ampora_api_types::rollout_plans::{NewRollout, NewStage};
+use ampora_api_types::rollouts::{Gate, RESUME_ROLLOUT, ROLL_BACK_ROLLOUT, RolloutState, SHOW_ROLLOUT, START_ROLLOUT};
 use ampora_test_kit::postgres::{Listen, Server, Version};
 use ampora_test_kit::requests::{assigning_at_once, put_group, stage, version};
 use ampora_test_kit::{Cluster, Node, Output, Process, Stopwatch, memory_bytes, within};

@@ -9,7 +9,7 @@ mod nightly;
 use std::path::Path;
 use std::process::Command;
 
-use ampora_rest::checks::Severity;
+use ampora_api_types::checks::Severity;
 use ampora_test_kit::Process;
 use tempfile::TempDir;
 

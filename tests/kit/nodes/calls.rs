@@ -3,9 +3,9 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use ampora_rest::client::{CallError, Client, ClientOptions, Reply};
-use ampora_rest::endpoint::Call;
-use ampora_rest::problem::{Code, ProblemBody};
+use ampora_api_types::client::{CallError, Client, ClientOptions, Reply};
+use ampora_api_types::endpoint::Call;
+use ampora_api_types::problem::{Code, ProblemBody};
 use reqwest::Method;
 use rustls::{ClientConfig, RootCertStore};
 use serde::de::DeserializeOwned;

@@ -4,15 +4,15 @@
 
 use std::time::Duration;
 
-use ampora_rest::agents::{Agent, ConfigStatus, SHOW_AGENT};
-use ampora_rest::audit::{AuditItem, AuditQuery, AuditRecord, LIST_AUDIT};
-use ampora_rest::cluster::{Cluster, ClusterNode, NodeRole, SHOW_CLUSTER};
-use ampora_rest::dispatches::{Dispatch, DispatchState, SHOW_DISPATCH};
-use ampora_rest::groups::{Group, LIST_GROUPS, PutGroup, SHOW_GROUP};
-use ampora_rest::join::{CREATE_JOIN_TOKEN, NewJoinToken};
-use ampora_rest::paging::LIMIT_MAX;
-use ampora_rest::probes::{HealthReport, READY};
-use ampora_rest::rollouts::{Rollout, SHOW_ROLLOUT};
+use ampora_api_types::agents::{Agent, ConfigStatus, SHOW_AGENT};
+use ampora_api_types::audit::{AuditItem, AuditQuery, AuditRecord, LIST_AUDIT};
+use ampora_api_types::cluster::{Cluster, ClusterNode, NodeRole, SHOW_CLUSTER};
+use ampora_api_types::dispatches::{Dispatch, DispatchState, SHOW_DISPATCH};
+use ampora_api_types::groups::{Group, LIST_GROUPS, PutGroup, SHOW_GROUP};
+use ampora_api_types::join::{CREATE_JOIN_TOKEN, NewJoinToken};
+use ampora_api_types::paging::LIMIT_MAX;
+use ampora_api_types::probes::{HealthReport, READY};
+use ampora_api_types::rollouts::{Rollout, SHOW_ROLLOUT};
 
 use crate::{Api, fetch, requests, within};
 

@@ -1,14 +1,16 @@
 //! Builds the calls and bodies that tests and measurements have in common. Nothing here sends a request.
 
-use ampora_rest::agents::{AgentListQuery, AgentRowList, FullAgentList, LIST_AGENTS};
-use ampora_rest::changes::ChangeQuery;
-use ampora_rest::configurations::{CREATE_VERSION, CreatedVersion, NewFile, NewVersion, UploadQuery};
-use ampora_rest::dispatches::{CREATE_DISPATCH, Dispatch, DispatchQuery, NewAction, NewDispatch, NewTarget, NoOptions};
-use ampora_rest::endpoint::Call;
-use ampora_rest::groups::{Assignment, Group, PUT_GROUP, Pace, PutGroup};
-use ampora_rest::regions::NewInvitation;
-use ampora_rest::rollout_plans::NewStage;
-use ampora_rest::tokens::{CREATE_TOKEN, NewToken, Role, Token};
+use ampora_api_types::agents::{AgentListQuery, AgentRowList, FullAgentList, LIST_AGENTS};
+use ampora_api_types::changes::ChangeQuery;
+use ampora_api_types::configurations::{CREATE_VERSION, CreatedVersion, NewFile, NewVersion, UploadQuery};
+use ampora_api_types::dispatches::{
+    CREATE_DISPATCH, Dispatch, DispatchQuery, NewAction, NewDispatch, NewTarget, NoOptions,
+};
+use ampora_api_types::endpoint::Call;
+use ampora_api_types::groups::{Assignment, Group, PUT_GROUP, Pace, PutGroup};
+use ampora_api_types::regions::NewInvitation;
+use ampora_api_types::rollout_plans::NewStage;
+use ampora_api_types::tokens::{CREATE_TOKEN, NewToken, Role, Token};
 
 /// Lists agents with all their fields.
 pub fn list_agents() -> Call<FullAgentList, AgentListQuery> {

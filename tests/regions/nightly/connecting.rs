@@ -1,10 +1,10 @@
 //! Tests connecting clusters with `regions invite` and `regions add`, including invalid tokens, name clashes, and
 //! disconnecting.
 
-use ampora_rest::client::CallError;
-use ampora_rest::problem::Code;
-use ampora_rest::regions::{INVITE_REGION, InvitationState, LIST_INVITATIONS, NewInvitation, Region};
-use ampora_rest::summary::SHOW_SUMMARY;
+use ampora_api_types::client::CallError;
+use ampora_api_types::problem::Code;
+use ampora_api_types::regions::{INVITE_REGION, InvitationState, LIST_INVITATIONS, NewInvitation, Region};
+use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_test_kit::Cluster;
 use ampora_test_kit::requests::{invitation, list_agents};
 

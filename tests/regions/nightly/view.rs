@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use ampora_rest::agents::{
+use ampora_api_types::agents::{
     AgentListQuery, AgentRowList, BodyQuery, COUNT_AGENTS, CountsQuery, FullAgentList, SHOW_AGENT,
     SHOW_EFFECTIVE_CONFIG,
 };
-use ampora_rest::endpoint::Call;
-use ampora_rest::groups::{LIST_GROUPS, PutGroup, SHOW_GROUP};
-use ampora_rest::problem::Code;
-use ampora_rest::regions::LIST_REGIONS;
-use ampora_rest::rollouts::LIST_ROLLOUTS;
-use ampora_rest::summary::SHOW_SUMMARY;
+use ampora_api_types::endpoint::Call;
+use ampora_api_types::groups::{LIST_GROUPS, PutGroup, SHOW_GROUP};
+use ampora_api_types::problem::Code;
+use ampora_api_types::regions::LIST_REGIONS;
+use ampora_api_types::rollouts::LIST_ROLLOUTS;
+use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_test_kit::requests::{invitation, list_agents, list_rows, put_group};
 use ampora_test_kit::{Cluster, eventually};
 use serde::de::DeserializeOwned;

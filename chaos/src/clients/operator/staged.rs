@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ampora_raft::fleet::Fleet;
-use ampora_raft::ids::{ConfigHash, RolloutId};
-use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Arrival, Assign, Change, Edit, Proposal, PutGroup, RolloutCommand, SetLabels, Start};
-use ampora_raft::records::{Gates, Pace, Stage, StageScope, StageState, StagedPlan};
-use ampora_raft::selector::Selector;
+use ampora_fleet::outcome::Outcome;
+use ampora_fleet::proposal::{Arrival, Assign, Change, Edit, Proposal, PutGroup, RolloutCommand, SetLabels, Start};
+use ampora_fleet::records::{Gates, Pace, Stage, StageScope, StageState, StagedPlan};
+use ampora_fleet::selector::Selector;
+use ampora_fleet::state::Fleet;
+use ampora_ids::{ConfigHash, RolloutId};
 use ampora_rollouts::phase::SOAK_MIN_MS;
 use anyhow::{Context, bail};
 use tokio::sync::oneshot;

@@ -1,7 +1,7 @@
 //! Tests of the journal: checkpoints between segments, crashes, and its size.
 
-use ampora_raft::ids::NodeId;
-use ampora_raft::proposal::{DeleteTeam, PutTeam};
+use ampora_fleet::proposal::{DeleteTeam, PutTeam};
+use ampora_ids::NodeId;
 
 use super::*;
 use crate::rows::keys::position_key;

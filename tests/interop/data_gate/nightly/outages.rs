@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use ampora_rest::agents::AgentListQuery;
+use ampora_api_types::agents::AgentListQuery;
 use ampora_test_kit::requests::{list_rows, put_empty_group};
 use ampora_test_kit::{Signal, eventually, sum_of_samples};
 

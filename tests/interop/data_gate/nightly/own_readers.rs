@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use ampora_rest::flow::{SHOW_AGENT_FLOW, SilenceCause};
+use ampora_api_types::flow::{SHOW_AGENT_FLOW, SilenceCause};
 use ampora_test_kit::{eventually, fetch, free_port};
 
 use super::{GOOD, SHORT};

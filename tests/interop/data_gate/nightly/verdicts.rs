@@ -6,10 +6,10 @@
 use std::thread;
 use std::time::Duration;
 
-use ampora_rest::data_gate::{DataVerdict, ExpectedDrop};
-use ampora_rest::flow::Signal;
-use ampora_rest::rollout_plans::{NewRollout, NewStage, StageAdvance};
-use ampora_rest::rollouts::{Gate, ROLL_BACK_ROLLOUT, Rollout, RolloutState, START_ROLLOUT, StageState};
+use ampora_api_types::data_gate::{DataVerdict, ExpectedDrop};
+use ampora_api_types::flow::Signal;
+use ampora_api_types::rollout_plans::{NewRollout, NewStage, StageAdvance};
+use ampora_api_types::rollouts::{Gate, ROLL_BACK_ROLLOUT, Rollout, RolloutState, START_ROLLOUT, StageState};
 use ampora_test_kit::requests::{stage, version};
 use ampora_test_kit::{Stopwatch, TIMEOUT, eventually, label, within};
 

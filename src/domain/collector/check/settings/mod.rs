@@ -1,0 +1,157 @@
+//! Checks the names, types and values of the settings of components against the [table](crate::settings).
+
+mod scalar;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use ampora_api_types::settings::{SettingKind, SettingType};
+use ampora_redact::REPLACEMENT;
+
+use self::scalar::Scalar;
+use super::advice::advice;
+use super::findings::{Findings, shorten};
+use super::outline::Id;
+use super::{FINDINGS_MAX, Unchecked};
+use crate::components::ComponentKind;
+use crate::settings::TABLE;
+use crate::tree::{YamlNode, YamlValue};
+
+const UNKNOWN_SETTING: &str = "unknown_setting";
+const INVALID_SETTING: &str = "invalid_setting";
+/// The rules whose findings hold for the release of the table, and perhaps not for other collectors.
+pub const SETTING_RULES: [&str; 2] = [UNKNOWN_SETTING, INVALID_SETTING];
+
+/// Checks every component that is defined. Collectors read the settings of unused components too.
+pub(super) fn check(root: &YamlNode, findings: &mut Findings, unchecked: &mut BTreeSet<Unchecked>) {
+    let mut checker = Checker { findings, path: Vec::new(), unknown_count: 0 };
+    for section in ComponentKind::ALL.map(ComponentKind::section) {
+        for (key, settings) in root.get(section).map(YamlNode::entries).unwrap_or_default() {
+            match TABLE.components.get(section).and_then(|known| known.get(Id::of(key).type_name())) {
+                // `wrong_type` reports settings that are not a map.
+                _ if settings.entries().is_empty() => {}
+                None => {
+                    unchecked.insert(Unchecked::OtherComponents);
+                }
+                Some(type_name) => {
+                    checker.path = vec![section, shorten(key.text().unwrap_or_default())];
+                    checker.check(settings, type_name);
+                }
+            }
+        }
+    }
+}
+
+/// Walks through the settings of a component.
+struct Checker<'a> {
+    findings: &'a mut Findings,
+    /// The path of the current value. List items have the path of their list.
+    path: Vec<&'a str>,
+    /// The number of unknown settings so far. It bounds the search for similar names.
+    unknown_count: usize,
+}
+
+impl<'a> Checker<'a> {
+    /// Checks a value and all values in it. The recursion is bounded, because no type of the table contains itself.
+    fn check(&mut self, node: &'a YamlNode, type_name: &str) {
+        let Some(expected) = TABLE.types.get(type_name).filter(|_| is_known(node)) else { return };
+        let inner = expected.of.as_deref().unwrap_or_default();
+        match (&expected.kind, &node.value) {
+            (SettingKind::List, YamlValue::List(items)) => items.iter().for_each(|item| self.check(item, inner)),
+            (SettingKind::Map, YamlValue::Map(entries)) => {
+                entries.iter().for_each(|(key, value)| self.check_entry(key, value, inner));
+            }
+            (SettingKind::Object | SettingKind::ObjectOrString, YamlValue::Map(entries)) => {
+                for (key, value) in entries {
+                    match expected.settings.get(key.text().unwrap_or_default()) {
+                        Some(type_name) => self.check_entry(key, value, type_name),
+                        None => self.report_unknown(key, expected),
+                    }
+                }
+            }
+            _ => {
+                // The message never repeats the value, which may be a secret.
+                if let Some(requirement) = unmet_requirement(node, expected) {
+                    let message = format!("{} must be {requirement}", self.place());
+                    self.findings.warning(INVALID_SETTING, node.location, &self.path, message);
+                }
+            }
+        }
+    }
+
+    fn check_entry(&mut self, key: &'a YamlNode, value: &'a YamlNode, type_name: &str) {
+        let name = key.text().unwrap_or_default();
+        if is_literal_key(name) {
+            self.path.push(shorten(name));
+            self.check(value, type_name);
+            self.path.pop();
+        }
+    }
+
+    fn report_unknown(&mut self, key: &YamlNode, object: &SettingType) {
+        let name = shorten(key.text().unwrap_or_default());
+        if !is_literal_key(name) || self.unknown_count == FINDINGS_MAX {
+            return;
+        }
+        self.unknown_count += 1;
+        let known: Vec<_> = object.settings.keys().map(String::as_str).collect();
+        let advice = advice(name, &known).map_or_else(String::new, |advice| format!(": {advice}"));
+        let message = format!("{} has no setting {name:?}{advice}", self.place());
+        self.findings.warning(UNKNOWN_SETTING, key.location, &[&self.path[..], &[name]].concat(), message);
+    }
+
+    /// Names the current value, and the collector for which a finding about it holds.
+    fn place(&self) -> String {
+        format!("in collector {}, {}", TABLE.release, self.path.join("::"))
+    }
+}
+
+/// Returns whether a value can be judged: it is not null, has no reference, and is not hidden from a viewer.
+fn is_known(node: &YamlNode) -> bool {
+    // Without quotes, the replacement of a secret reads as a list.
+    let is_replacement = matches!(node.items(), [item] if item.text() == Some(REPLACEMENT.trim_matches(['[', ']'])));
+    let has_gap = node.text().is_some_and(|text| text.contains("${") || text.contains(REPLACEMENT));
+    !(node.is_null() || is_replacement || has_gap)
+}
+
+/// Returns whether a key is one name, rather than a variable or a path that was not expanded.
+fn is_literal_key(key: &str) -> bool {
+    !key.contains("${") && !key.contains("::")
+}
+
+/// Says what a value must be, unless it is that. The caller has dealt with lists and maps that are expected.
+fn unmet_requirement(node: &YamlNode, expected: &SettingType) -> Option<String> {
+    let (scalar, text) = (Scalar::of(node), node.text().unwrap_or_default());
+    let is_string = scalar == Some(Scalar::String);
+    if !expected.values.is_empty() {
+        // Many components ignore the case of such values, and some also accept the number of a constant.
+        let is_allowed = expected.values.iter().any(|value| scalar.is_some() && value.eq_ignore_ascii_case(text))
+            || (expected.kind == SettingKind::Scalar && scalar == Some(Scalar::Number))
+            || (is_string && text.is_empty());
+        let named: Vec<_> = expected.values.iter().map(String::as_str).filter(|value| !value.is_empty()).collect();
+        return (!is_allowed).then(|| format!("one of {}", named.join(", ")));
+    }
+    let (is_met, requirement) = match expected.kind {
+        SettingKind::Any | SettingKind::Other(_) => return None,
+        SettingKind::Boolean => (scalar == Some(Scalar::Boolean), "true or false, without quotes"),
+        SettingKind::Duration => (
+            scalar == Some(Scalar::Number) || (is_string && scalar::is_duration(text)),
+            "a duration such as 500ms, 30s or 1h30m",
+        ),
+        SettingKind::List => (is_string && has_single_values(expected), "a list"),
+        SettingKind::Map | SettingKind::Object => (false, "a map"),
+        SettingKind::Number => (scalar == Some(Scalar::Number), "a number, without quotes"),
+        SettingKind::ObjectOrString => (is_string, "a string or a map"),
+        SettingKind::Scalar => (scalar.is_some(), "a single value"),
+        SettingKind::String if scalar.is_some() => (is_string, "a string: put the value in quotes"),
+        SettingKind::String => (false, "a string"),
+    };
+    (!is_met).then(|| requirement.to_owned())
+}
+
+/// Returns whether a list has items that are neither lists nor maps. Collectors split a string into such a list.
+fn has_single_values(list: &SettingType) -> bool {
+    let item = list.of.as_ref().and_then(|name| TABLE.types.get(name));
+    item.is_some_and(|item| matches!(item.kind, SettingKind::String | SettingKind::Scalar))
+}

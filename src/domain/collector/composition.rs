@@ -1,0 +1,183 @@
+//! Makes the files of a release: fills in the variables of the configuration and of each part, and merges them.
+//!
+//! The result is shared by all agents that have the same parts, and only takes the values of each.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use ampora_fleet::records::{AgentRecord, LabelUse, Part, Release, Source, TemporaryPart, UsedSecrets, Variables};
+use ampora_ids::ConfigHash;
+use ampora_proto::config::Files;
+
+use crate::parts::{self, MergeError, Merged, Origin};
+use crate::secrets::{self, HostError, SecretUse, Untraceable};
+use crate::template::{Place, Problem, Template, ValueError, ValueKind};
+use crate::variables;
+
+/// The configuration or one part, with all that is needed to render its stored files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Layer {
+    /// The version as `NAME@NUMBER`.
+    pub name: String,
+    /// The hashes of its files.
+    pub source: Source,
+    /// The values of its variables.
+    pub variables: Variables,
+    /// Whether its values replace different earlier ones.
+    pub overrides: bool,
+}
+
+impl Layer {
+    /// Returns the configuration of a release, followed by the parts that `is_included` accepts by their index.
+    pub fn of_release(release: &Release, is_included: impl Fn(usize, &Part) -> bool) -> Vec<Self> {
+        let Release { reference, variables } = release;
+        let name = format!("{}@{}", reference.configuration, reference.version);
+        let base = Self { name, source: reference.base().into_owned(), variables: variables.clone(), overrides: false };
+        let parts = reference.parts().iter().enumerate().filter(|(index, part)| is_included(*index, part));
+        [base].into_iter().chain(parts.map(|(_, part)| Self::of_part(part, variables))).collect()
+    }
+
+    /// Returns the layers of an agent's files, including its temporary parts.
+    pub fn of_agent(release: &Release, agent: &AgentRecord) -> Vec<Self> {
+        let mut layers = Self::of_release(release, |_, part| part.applies_to(agent));
+        layers.extend(agent.temporary_parts().iter().map(|temporary| Self::of_temporary(temporary)));
+        layers
+    }
+
+    /// Returns a temporary part.
+    pub fn of_temporary(temporary: &TemporaryPart) -> Self {
+        Self::of_part(&temporary.part, &temporary.variables)
+    }
+
+    fn of_part(part: &Part, variables: &Variables) -> Self {
+        let name = format!("{}@{}", part.configuration, part.version);
+        Self { name, source: part.source.clone(), variables: variables.clone(), overrides: part.overrides }
+    }
+}
+
+/// Describes the stored files `template`, which with their variables are `filled` and have the hash `hash`.
+pub fn source(template: ConfigHash, hash: ConfigHash, filled: &Template, secrets: UsedSecrets) -> Source {
+    let mut labels = BTreeMap::new();
+    for reference in filled.references().iter().filter(|it| it.kind == ValueKind::Label) {
+        *labels.entry(&*reference.name).or_insert(true) &= reference.has_default;
+    }
+    let labels = labels.into_iter().map(|(key, has_default)| LabelUse { key: Arc::from(key), has_default });
+    Source { template, hash, labels: labels.collect(), secrets }
+}
+
+/// The reason why files cannot be made. It never contains a value.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CompositionError {
+    /// The parts cannot be merged.
+    #[error(transparent)]
+    Merge(#[from] MergeError),
+    /// The reference at this place cannot be filled.
+    #[error("{0}: {1}")]
+    Value(Origin, Problem),
+    /// The setting at this place could take a secret to a host that it does not allow.
+    #[error("{0}: {1}")]
+    Host(Origin, Box<HostError>),
+    /// The secrets cannot be followed beyond this place.
+    #[error("{0}: {1}")]
+    Untraceable(Origin, Untraceable),
+    /// The agent would report the secret at this place as one of its labels.
+    #[error("{0}: the secret {1} would become a label of the agent, which every reader sees")]
+    SecretAsLabel(Origin, String),
+    /// The label at this place, which only the agent reports, would decide where a secret goes.
+    #[error("{0}: the label {1} decides where a secret goes, so it must come from an enrollment token or an operator")]
+    ReportedEndpoint(Origin, String),
+}
+
+/// The merged files of some layers, in which only labels and secrets remain to be filled in.
+#[derive(Clone, Debug)]
+pub struct Composition {
+    merged: Merged,
+    template: Template,
+    /// The components that hold secrets. They are found when they are first needed.
+    secret_uses: OnceLock<Result<Vec<SecretUse>, Untraceable>>,
+}
+
+impl Composition {
+    /// Composes layers, each with its stored files. The first is the configuration. Parses all files.
+    ///
+    /// # Errors
+    /// Fails if a variable cannot be filled in, or if the layers cannot be merged.
+    pub fn new(layers: &[(Layer, Files)]) -> Result<Self, CompositionError> {
+        let mut filled = Vec::new();
+        for (Layer { name, variables, overrides, .. }, files) in layers {
+            let files = variables::render(files, variables).map_err(|ValueError { place, problem }| {
+                let origin = Origin { source: name.as_str().into(), file: place.file.into(), line: place.line };
+                CompositionError::Value(origin, problem)
+            })?;
+            filled.push((name, files, *overrides));
+        }
+        let all: Vec<_> =
+            filled.iter().map(|(name, files, overrides)| parts::Part { name, files, overrides: *overrides }).collect();
+        let merged = match all.split_first() {
+            Some((base, parts)) => parts::merge(base.name, base.files, parts)?,
+            None => parts::merge("", &Files::default(), &[])?,
+        };
+        let template = Template::new(&merged.files).map_err(|error| locate(&merged, error))?;
+        Ok(Self { merged, template, secret_uses: OnceLock::new() })
+    }
+
+    /// Like [`Self::new`], but a later value replaces an earlier one in every conflict. This is for describing files whose
+    /// values are masked, or whose parts are meant for different agents.
+    ///
+    /// # Errors
+    /// Fails if a variable cannot be filled in, or if a layer is not a collector's YAML.
+    pub fn lenient(mut layers: Vec<(Layer, Files)>) -> Result<Self, CompositionError> {
+        layers.iter_mut().for_each(|(layer, _)| layer.overrides = true);
+        Self::new(&layers)
+    }
+
+    /// Returns the files, in which labels and secrets are still references.
+    pub fn template(&self) -> &Template {
+        &self.template
+    }
+
+    /// Returns the place where a line of the files was written. Filling in values keeps the numbers of all lines.
+    pub fn origin(&self, place: &Place) -> Origin {
+        self.merged.origin(place)
+    }
+
+    /// Checks that each secret can reach only the hosts that `hosts_of` gives for its name, and becomes no label. The first
+    /// call parses the files if they have secrets.
+    ///
+    /// # Errors
+    /// Returns the first setting that could take a secret elsewhere.
+    pub fn check_hosts<'a>(&self, hosts_of: impl Fn(&str) -> &'a [Arc<str>]) -> Result<(), CompositionError> {
+        let uses = self.secret_uses().as_ref();
+        let uses = uses.map_err(|error| CompositionError::Untraceable(self.origin(&error.place), error.clone()))?;
+        if let Some((secret, place)) = uses.iter().find_map(|it| Some((&it.secret, it.as_label.as_ref()?))) {
+            return Err(CompositionError::SecretAsLabel(self.origin(place), secret.clone()));
+        }
+        let checked = uses.iter().try_for_each(|it| it.check_hosts(hosts_of(&it.secret)));
+        checked.map_err(|error| CompositionError::Host(self.origin(&error.place), Box::new(error)))
+    }
+
+    /// Returns the labels in the endpoints of components that hold a secret. Call [`Self::check_hosts`] first.
+    pub fn endpoint_labels(&self) -> impl Iterator<Item = (&str, Origin)> {
+        let labels = self.secret_uses().iter().flatten().flat_map(SecretUse::endpoint_labels);
+        labels.map(|(key, place)| (&**key, self.origin(place)))
+    }
+
+    fn secret_uses(&self) -> &Result<Vec<SecretUse>, Untraceable> {
+        self.secret_uses.get_or_init(|| secrets::uses(self.template.files()))
+    }
+
+    /// Returns the files with the values that `lookup` gives for labels and secrets; see [`Template::fill`].
+    ///
+    /// # Errors
+    /// Fails if a value is missing or refused, or if the files become too large.
+    pub fn fill<V: AsRef<str>>(
+        &self,
+        lookup: impl FnMut(ValueKind, &str) -> Option<V>,
+    ) -> Result<Files, CompositionError> {
+        self.template.fill(lookup).map_err(|error| locate(&self.merged, error))
+    }
+}
+
+fn locate(merged: &Merged, error: ValueError) -> CompositionError {
+    CompositionError::Value(merged.origin(&error.place), error.problem)
+}

@@ -1,0 +1,194 @@
+//! Finds the places to which a configuration sends data: the addresses of the exporters that its pipelines use.
+
+mod routes;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_proto::config::Files;
+
+pub use self::routes::{Route, routes};
+use crate::address::host_and_port;
+use crate::check::{self, SourceFile};
+use crate::own_metrics::{self, Obstacle};
+use crate::tree::{YamlNode, YamlValue};
+use crate::{bridge, synopsis, yaml};
+
+/// The exporters that send nothing over the network. `prometheus` listens at its endpoint.
+const LOCAL_EXPORTERS: [&str; 5] = ["debug", "file", "logging", "nop", "prometheus"];
+
+/// The settings that hold an address or a list of addresses, each with the port of an address that implies none.
+const ADDRESS_SETTINGS: [(&[&str], Option<&str>); 9] = [
+    (&["endpoint"], None),
+    (&["endpoints"], None),
+    (&["url"], None),
+    (&["api_url"], None),
+    (&["ingest_url"], None),
+    (&["brokers"], Some("9092")),
+    (&["resolver", "static", "hostnames"], Some("4317")),
+    (&["resolver", "dns", "hostname"], Some("4317")),
+    (&["resolver", "k8s", "service"], Some("4317")),
+];
+
+/// The maximum number of addresses, and of exporters without one, that are listed for a configuration.
+const LISTED_MAX: usize = 256;
+/// The maximum length of each.
+const TEXT_BYTES_MAX: usize = 512;
+
+/// The places to which a configuration sends data. No text contains credentials.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Destinations {
+    /// The addresses, each as `HOST:PORT`. A reference such as `${env:GATEWAY}` stays as it is written.
+    pub addresses: BTreeSet<String>,
+    /// Each address with each signal that it gets. The name of an unknown signal is empty.
+    pub signals: BTreeSet<(String, &'static str)>,
+    /// The IDs of the exporters that send data to an address which their settings do not state, or not readably.
+    pub unknown: BTreeSet<String>,
+    /// Whether there may be more: a file cannot be read, a reference stands for exporters, or a limit was reached.
+    pub is_incomplete: bool,
+}
+
+/// Returns the destinations of a collector's files, or of all collectors in the files for a bridge. Files for other
+/// agents have none. Takes time in proportion to the size of the files.
+#[must_use]
+pub fn of(files: &Files) -> Destinations {
+    let mut found = Destinations::default();
+    let mut sources = Vec::new();
+    for file in files {
+        match synopsis::parse(&file.body) {
+            Some(root) if bridge::is_resource(&root) => found.add_resource(&root),
+            Some(_) => sources.push(SourceFile { name: &file.name, body: &file.body }),
+            None => {
+                let is_yaml = file.content_type.contains("yaml");
+                found.is_incomplete |= yaml::read(&file.body).map_or(is_yaml, |summary| summary.has_content);
+            }
+        }
+    }
+    if let Some(root) = check::merged(&sources) {
+        found.add_collector(&root);
+    }
+    found
+}
+
+/// The ways by which data and its own metrics leave one collector.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outlets {
+    /// The first address of each exporter, by its ID and the name of the signal.
+    exporters: BTreeMap<String, BTreeMap<&'static str, Arc<str>>>,
+    /// The setting that keeps the collector's own metrics from reaching Ampora.
+    pub obstacle: Option<Obstacle>,
+}
+
+impl Outlets {
+    /// Returns the `HOST:PORT` to which an exporter sends a signal, if its settings name one. It has no credentials.
+    #[must_use]
+    pub fn destination(&self, exporter: &str, signal: &str) -> Option<&Arc<str>> {
+        self.exporters.get(exporter)?.get(signal)
+    }
+}
+
+/// Returns the outlets of a collector's files. Takes time in proportion to their size.
+#[must_use]
+pub fn outlets(files: &Files) -> Outlets {
+    let readable = files.iter().filter(|file| synopsis::parse(&file.body).is_some());
+    let sources: Vec<_> = readable.map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
+    let Some(root) = check::merged(&sources) else { return Outlets::default() };
+    let mut outlets = Outlets { exporters: BTreeMap::new(), obstacle: own_metrics::obstacle(&root).map(|(_, it)| it) };
+    let exporters = components(&root, "exporters");
+    for (id, signal) in Destinations::default().used_exporters(&root).into_iter().take(LISTED_MAX) {
+        let kind = id.split('/').next().unwrap_or_default();
+        let settings = exporters.get(&id).filter(|_| !LOCAL_EXPORTERS.contains(&kind));
+        let first = settings.and_then(|settings| addresses(kind, settings, signal).into_iter().flatten().next());
+        if let Some(address) = first.filter(|address| address.len() <= TEXT_BYTES_MAX) {
+            outlets.exporters.entry(id).or_default().insert(signal, ampora_redact::text(&address).into());
+        }
+    }
+    outlets
+}
+
+impl Destinations {
+    fn add_resource(&mut self, root: &YamlNode) {
+        let Some(config) = root.at(&["spec", "config"]) else { return };
+        // Older resources hold the configuration as text.
+        match config.text().map(|text| synopsis::parse(text.as_bytes())) {
+            None => self.add_collector(config),
+            Some(Some(config)) => self.add_collector(&config),
+            Some(None) => self.is_incomplete = true,
+        }
+    }
+
+    fn add_collector(&mut self, root: &YamlNode) {
+        let [exporters, connectors] = ["exporters", "connectors"].map(|section| components(root, section));
+        for (id, signal) in self.used_exporters(root) {
+            let kind = id.split('/').next().unwrap_or_default();
+            if LOCAL_EXPORTERS.contains(&kind) || connectors.contains_key(&id) {
+                continue;
+            }
+            let addresses = exporters.get(&id).map(|settings| addresses(kind, settings, signal)).unwrap_or_default();
+            if addresses.is_empty() || addresses.contains(&None) {
+                self.is_incomplete |= !insert(&mut self.unknown, &id);
+            }
+            for address in addresses.iter().flatten() {
+                self.is_incomplete |= !insert(&mut self.addresses, address);
+                if !self.is_incomplete {
+                    self.signals.insert((ampora_redact::text(address).into_owned(), signal));
+                }
+            }
+        }
+    }
+
+    /// Returns the IDs of the exporters in pipelines, each with the signals that it gets.
+    fn used_exporters(&mut self, root: &YamlNode) -> BTreeSet<(String, &'static str)> {
+        let is_reference = |node: &YamlNode| node.text().is_some_and(|text| text.contains('$'));
+        let mut used = BTreeSet::new();
+        let pipelines = root.at(&["service", "pipelines"]);
+        self.is_incomplete |= root.get("service").into_iter().chain(pipelines).any(is_reference);
+        for (name, pipeline) in pipelines.map_or(&[][..], YamlNode::entries) {
+            let name = name.text().unwrap_or_default().trim_start();
+            let signal = ["logs", "metrics", "profiles", "traces"].into_iter().find(|signal| name.starts_with(signal));
+            let list = pipeline.get("exporters").unwrap_or(pipeline);
+            self.is_incomplete |= is_reference(list) || list.items().iter().any(is_reference);
+            let ids = list.items().iter().filter(|id| !is_reference(id)).filter_map(component_id);
+            used.extend(ids.map(|id| (id, signal.unwrap_or_default())));
+        }
+        used
+    }
+}
+
+/// Returns the settings of the components in a section, by their IDs.
+fn components<'a>(root: &'a YamlNode, section: &str) -> BTreeMap<String, &'a YamlNode> {
+    let entries = root.get(section).map_or(&[][..], YamlNode::entries).iter();
+    entries.filter_map(|(id, settings)| Some((component_id(id)?, settings))).collect()
+}
+
+/// Returns the ID of a component. Collectors ignore whitespace around its parts.
+fn component_id(node: &YamlNode) -> Option<String> {
+    Some(node.text()?.split_whitespace().collect())
+}
+
+/// Adds a text without its secrets. Returns `false` if the set is full or the text is too long.
+fn insert(set: &mut BTreeSet<String>, text: &str) -> bool {
+    let has_room = set.len() < LISTED_MAX && text.len() <= TEXT_BYTES_MAX;
+    set.extend(has_room.then(|| ampora_redact::text(text).into_owned()));
+    has_room
+}
+
+/// Returns the addresses to which an exporter of the type `kind` sends a signal; `None` for each that is unreadable.
+fn addresses(kind: &str, settings: &YamlNode, signal: &str) -> Vec<Option<String>> {
+    let setting = |path: &[&str]| settings.at(path).filter(|node| !node.is_null() && node.text() != Some(""));
+    let of_signal = setting(&[&format!("{signal}_endpoint")]).or_else(|| setting(&[signal, "endpoint"]));
+    let own_port = setting(&["port"]).or_else(|| setting(&["resolver", "dns", "port"])).and_then(YamlNode::text);
+    let grpc_port = matches!(kind, "otlp" | "otlp_grpc" | "otelarrow").then_some("443");
+    let mut found = Vec::new();
+    for (path, port) in ADDRESS_SETTINGS {
+        let Some(node) = of_signal.filter(|_| path == ["endpoint"]).or_else(|| setting(path)) else { continue };
+        let items = if let YamlValue::List(items) = &node.value { items } else { std::slice::from_ref(node) };
+        found.extend(items.iter().map(|item| host_and_port(item.text()?, own_port.or(port).or(grpc_port))));
+    }
+    if found.is_empty() && kind == "kafka" && settings.text().is_none_or(|text| !text.contains('$')) {
+        found.push(Some("localhost:9092".to_owned()));
+    }
+    found
+}

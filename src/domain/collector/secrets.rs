@@ -1,0 +1,61 @@
+//! Follows secrets through a configuration: the components that hold a stored secret, and the variables from which
+//! settings take one in plain text, as [`redact`] defines it.
+
+mod connections;
+mod holders;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_fleet::records::Variables;
+use ampora_proto::config::Files;
+use ampora_redact::Certainty;
+
+pub use self::connections::HostProblem;
+pub(crate) use self::connections::is_address_setting;
+pub(crate) use self::holders::is_encoded;
+pub use self::holders::{HostError, SecretUse, Untraceable, uses};
+use crate::references::{self, ValueKind};
+use crate::variables;
+
+/// Returns the names of the variables that the files use where a secret of at least the certainty `threshold` stands.
+/// If the files cannot be rendered, these are all variables.
+#[must_use]
+pub fn secret_variables(files: &Files, values: &Variables, threshold: Certainty) -> BTreeSet<Arc<str>> {
+    // The files are rendered with a unique marker in each value. Only the letters and digits of the value stay, because
+    // YAML would read `#abc` or `&abc` as a comment or an anchor.
+    let marker = |index| format!("marker{index}z");
+    let marked_values = values.iter().enumerate().map(|(index, (name, value))| {
+        (Arc::clone(name), (value.replace(|letter: char| !letter.is_ascii_alphanumeric(), "") + &marker(index)).into())
+    });
+    let Ok(marked_files) = variables::render(files, &marked_values.collect()) else {
+        return values.keys().cloned().collect();
+    };
+    let mut secrets = String::new();
+    for file in &marked_files {
+        let text = String::from_utf8_lossy(&file.body);
+        secrets.extend(ampora_redact::secrets(&text, threshold).into_iter().map(|span| &text[span]));
+    }
+    let names = values.keys().enumerate().filter(|(index, _)| secrets.contains(&marker(*index)));
+    names.map(|(_, name)| Arc::clone(name)).collect()
+}
+
+/// Returns the names of the variables whose values are likely secrets in plain text, given their use in the files.
+#[must_use]
+pub fn plain_secret_variables(files: &Files, values: &Variables) -> BTreeSet<Arc<str>> {
+    let mut pending: Vec<_> = secret_variables(files, values, Certainty::Likely).into_iter().collect();
+    let mut names = BTreeSet::new();
+    // A variable can take its value from others.
+    while let Some(name) = pending.pop() {
+        if let Some(value) = values.get(&name)
+            && names.insert(name)
+        {
+            pending
+                .extend(references::scan(value).filter(|it| it.kind == ValueKind::Variable).map(|it| it.name.into()));
+        }
+    }
+    names.retain(|name| values.get(name).is_some_and(|value| ampora_redact::is_plain_credential(value)));
+    names
+}

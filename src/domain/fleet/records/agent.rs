@@ -1,0 +1,382 @@
+//! Agent records: identity, labels, last reported state and session.
+//!
+//! An encoded record has at most [`AgentRecord::BYTES_MAX`] bytes.
+
+use std::sync::Arc;
+
+use ampora_ids::{BodyHash, ConfigHash, Epoch, Fence, InstanceUid, NodeId};
+use ampora_time::{FleetTime, WallTime};
+use serde::{Deserialize, Serialize};
+
+use super::{Attempt, Health, PipelineSet, ReleaseRef, RolloutHistory, TelemetryOffer, Unrenderable};
+
+/// The replicated record of one agent.
+///
+/// Every node keeps all records in memory, so the fields that most agents lack are boxed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgentRecord {
+    /// The agent's uid.
+    pub uid: InstanceUid,
+    /// The agent's description; empty until it sends one.
+    pub description: Arc<Description>,
+    /// Labels given by operators or by the enrollment token, sorted by key. They take precedence over reported labels
+    /// with the same key.
+    pub server_labels: Vec<(Arc<str>, Arc<str>)>,
+    /// The most recent nonzero capability bits that the agent reported.
+    pub capabilities: u64,
+    /// A summary of the agent's health; `None` until it reports any.
+    pub health: Option<Health>,
+    /// The state of the agent's remote configuration.
+    pub config: ConfigState,
+    /// The releases that the agent was given. It does not count toward [`AgentRecord::BYTES_MAX`], and adds less than 8 KiB.
+    pub rollout_history: Arc<RolloutHistory>,
+    /// The hash of the reported effective configuration.
+    pub effective: Option<BodyHash>,
+    /// The agent's own hash of its components: opaque, at most 64 bytes.
+    pub components_hash: Option<Box<[u8]>>,
+    /// The hash of the stored component list, if the agent sent one.
+    pub components: Option<BodyHash>,
+    /// A summary of the agent's package statuses.
+    pub packages: Option<Box<PackageAggregate>>,
+    /// The last node that stored all bodies of the agent. After a move, the owner has the bodies that are newer.
+    pub body_node: NodeId,
+    /// The current session; `None` if no node owns the agent.
+    pub session: Option<SessionRecord>,
+    /// How the last session ended; `None` while there is a session.
+    pub released: Option<Box<Released>>,
+    /// Wall time at which the agent first connected, for display.
+    pub first_seen: WallTime,
+    /// Wall time of the last change, for display. Changes to the session do not count.
+    pub last_change: WallTime,
+    /// Names of the custom capabilities that the agent announced.
+    pub custom_capabilities: Box<[Arc<str>]>,
+}
+
+// With its reference counts, a record fills an allocation of 448 bytes. The allocator's next size is 512.
+const _: () = assert!(size_of::<AgentRecord>() <= 432);
+
+impl AgentRecord {
+    /// The maximum size of an encoded record.
+    pub const BYTES_MAX: usize = 8192;
+
+    /// The last item of `custom_capabilities` if the agent announced more names than fit.
+    pub const MORE_CAPABILITIES: &str = "";
+
+    /// Returns how the last session ended; `None` while there is a session.
+    pub fn released(&self) -> Option<Released> {
+        self.released.as_deref().copied()
+    }
+
+    /// Returns the latest attempt to move the agent to another release.
+    pub fn attempt(&self) -> Option<&Attempt> {
+        self.rollout_history.attempt.as_ref()
+    }
+
+    /// Returns `true` if the agent's last report of its health was bad.
+    pub fn is_unhealthy(&self) -> bool {
+        self.health.as_ref().is_some_and(|health| !health.healthy)
+    }
+
+    /// Returns `true` if the agent accepts remote configuration (OpAMP's capability `AcceptsRemoteConfig`).
+    pub fn accepts_config(&self) -> bool {
+        self.capabilities & 0x2 != 0
+    }
+
+    /// Returns `true` if the agent reports the status of its configuration (`ReportsRemoteConfig`).
+    pub fn reports_status(&self) -> bool {
+        self.capabilities & 0x1000 != 0
+    }
+
+    /// Returns `true` if the agent can send its own metrics (`ReportsOwnMetrics`).
+    pub fn reports_own_metrics(&self) -> bool {
+        self.capabilities & 0x40 != 0
+    }
+
+    /// Returns `true` if the agent can send its own log (`ReportsOwnLogs`).
+    pub fn reports_own_logs(&self) -> bool {
+        self.capabilities & 0x80 != 0
+    }
+
+    /// Returns `true` if the agent can send its own metrics, was asked for them, and that offer has not been withdrawn.
+    pub fn sent_telemetry(&self) -> bool {
+        self.reports_own_metrics() && self.rollout_history.telemetry.is_some()
+    }
+
+    /// Returns what a release offers this agent. The agent cannot tell two releases apart whose offers are equal.
+    pub fn offer_of(&self, release: &ReleaseRef) -> Offer {
+        Offer { hash: self.hash_of(release), telemetry: release.telemetry && self.reports_own_metrics() }
+    }
+
+    /// Returns the files with this hash, together with the telemetry that the agent was offered last.
+    pub(crate) fn offered_with(&self, hash: ConfigHash) -> Offer {
+        Offer { hash, telemetry: self.sent_telemetry() }
+    }
+
+    /// Returns the hash of the configuration that the agent reports as applied. If the agent cannot report it, returns
+    /// the last hash that was sent to the agent.
+    pub fn running_hash(&self) -> Option<ConfigHash> {
+        let config = &self.config;
+        if !self.reports_status() {
+            return config.sent_hash;
+        }
+        // A supervisor reports APPLIED even while its collector crashes with that configuration.
+        config.reported().filter(|hash| config.status == ConfigStatus::Applied && config.failed_hash != Some(*hash))
+    }
+
+    /// Returns `true` if the agent has confirmed the files of a release, and was offered its telemetry. Agents do not
+    /// confirm telemetry.
+    pub fn runs(&self, release: &ReleaseRef) -> bool {
+        self.running_hash().is_some_and(|hash| self.offered_with(hash) == self.offer_of(release))
+    }
+
+    /// Returns `true` if the agent has confirmed files, but does not [run](Self::runs) this release.
+    pub fn runs_other_than(&self, release: &ReleaseRef) -> bool {
+        self.running_hash().is_some() && !self.runs(release)
+    }
+
+    /// Returns `true` if the agent [runs](Self::runs) a release, and has not been sent other files since.
+    pub fn stays_on(&self, release: &ReleaseRef) -> bool {
+        self.config.sent_hash.is_none_or(|sent| Some(sent) == self.running_hash()) && self.runs(release)
+    }
+
+    /// Returns `true` if the agent's files of a release are the last ones that have failed on it.
+    pub fn has_refused(&self, release: &ReleaseRef) -> bool {
+        self.config.failed_hash.is_some_and(|failed| failed == self.hash_of(release))
+    }
+
+    /// The stored names of custom capabilities.
+    pub fn custom_capability_names(&self) -> impl Iterator<Item = &Arc<str>> {
+        let names = self.custom_capabilities.iter();
+        names.filter(|name| ***name != *Self::MORE_CAPABILITIES)
+    }
+
+    /// Returns `true` if the agent announced more custom capabilities than are stored.
+    pub fn has_more_custom_capabilities(&self) -> bool {
+        let last = self.custom_capabilities.last();
+        last.is_some_and(|name| **name == *Self::MORE_CAPABILITIES)
+    }
+
+    /// Returns `true` if the agent may support a custom capability. Only the agent's session has the complete list.
+    pub fn may_support_custom_capability(&self, capability: &Arc<str>) -> bool {
+        self.custom_capabilities.contains(capability) || self.has_more_custom_capabilities()
+    }
+
+    /// Returns `true` if the agent has sent a description.
+    ///
+    /// Without one, the record only holds a session. The agent is then in no group, list or count. Otherwise it would
+    /// match selectors such as `env!=prod` merely because its labels are not known yet.
+    pub fn is_described(&self) -> bool {
+        // The name of a description is never empty: it is the host, the instance or the uid.
+        !self.description.name.is_empty()
+    }
+}
+
+/// The reported description, as selectors match it and the API shows it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Description {
+    /// `host.name`, or else `service.instance.id`, or else the uid.
+    pub name: Arc<str>,
+    /// `service.name`.
+    pub agent_type: Arc<str>,
+    /// `service.version`.
+    pub agent_version: Arc<str>,
+    /// Identifying and non-identifying attributes, merged and sorted by key. Identifying ones take precedence.
+    pub labels: Vec<Label>,
+    /// Whether attributes were *cut*: their values were dropped because the record would have been too large.
+    /// `labels` still contains the keys of the first few of them.
+    pub truncated: bool,
+}
+
+impl Description {
+    /// The labels whose values were not removed to save space.
+    pub fn intact_labels(&self) -> impl Iterator<Item = &Label> {
+        self.labels.iter().filter(|label| !label.is_cut())
+    }
+
+    /// The keys of attributes that were cut. The list is incomplete if many were cut.
+    pub fn cut_keys(&self) -> impl Iterator<Item = &Arc<str>> {
+        let cut_labels = self.labels.iter().filter(|label| label.is_cut());
+        cut_labels.map(|label| &label.key)
+    }
+}
+
+/// A reported attribute.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Label {
+    /// The attribute's key.
+    pub key: Arc<str>,
+    /// The value as text; arrays and maps are JSON.
+    pub value: Arc<str>,
+    /// Whether selectors can match this label. Arrays and maps are only displayed.
+    pub scalar: bool,
+}
+
+impl Label {
+    /// Creates a label that keeps only the key of an attribute.
+    pub fn cut(key: Arc<str>) -> Self {
+        Self { key, value: "".into(), scalar: false }
+    }
+
+    /// Returns `true` if the value was cut.
+    ///
+    /// A cut label is non-scalar and empty. Other non-scalar values are JSON, which is never empty.
+    pub fn is_cut(&self) -> bool {
+        !self.scalar && self.value.is_empty()
+    }
+}
+
+/// The remote configuration status of OpAMP, as stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ConfigStatus {
+    /// No status was reported, or an unknown one.
+    #[default]
+    Unset,
+    /// The configuration is in use.
+    Applied,
+    /// The agent is applying the configuration.
+    Applying,
+    /// The agent could not apply the configuration.
+    Failed,
+}
+
+/// The part of a release that reaches one agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Offer {
+    /// The hash of the files.
+    pub hash: ConfigHash,
+    /// Whether the agent is asked for its own metrics.
+    pub telemetry: bool,
+}
+
+/// The reported and sent remote configurations of an agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigState {
+    /// The last reported hash: opaque, at most 64 bytes.
+    pub reported_hash: Option<Box<[u8]>>,
+    /// The status reported for that hash.
+    pub status: ConfigStatus,
+    /// The hash of the last configuration that failed on this agent. It is not offered again, even if it is desired.
+    pub failed_hash: Option<ConfigHash>,
+    /// The error text of that failure, at most 512 bytes. It is kept when the agent reports a rollback.
+    pub error: Arc<str>,
+    /// The hash of the last offer that was sent to the agent. It is used instead of `reported_hash` if the agent cannot
+    /// report its status.
+    pub sent_hash: Option<ConfigHash>,
+    /// The pipelines of the effective configuration; `None` if they are unknown or were reported before that offer.
+    pub pipelines: Option<PipelineSet>,
+}
+
+impl ConfigState {
+    /// Returns the reported hash, if it has the length of this server's hashes.
+    pub fn reported(&self) -> Option<ConfigHash> {
+        self.reported_hash.as_deref()?.try_into().ok().map(ConfigHash)
+    }
+}
+
+/// A reported remote configuration status.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigReport {
+    /// The hash; empty if the agent has no configuration.
+    pub hash: Vec<u8>,
+    /// The status.
+    pub status: ConfigStatus,
+    /// The error text, at most 512 bytes.
+    pub error: Arc<str>,
+}
+
+/// A summary of the package statuses.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PackageAggregate {
+    /// The hash of the offered packages, as reported by the agent.
+    pub offered_hash: Vec<u8>,
+    /// The number of installed packages.
+    pub installed: u32,
+    /// The number of packages that are being installed.
+    pub pending: u32,
+    /// The number of packages that failed.
+    pub failed: u32,
+}
+
+/// How an agent is connected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Transport {
+    /// An open socket.
+    WebSocket,
+    /// HTTP polling.
+    Http,
+}
+
+/// A session of an agent. It is valid while `node` is live in `epoch`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionRecord {
+    /// The owner of the agent.
+    pub node: NodeId,
+    /// The epoch of the owner.
+    pub epoch: Epoch,
+    /// The fence that all operations for this agent must carry.
+    pub fence: Fence,
+    /// The agent's transport when the session was claimed.
+    pub transport: Transport,
+}
+
+/// Why a session ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReleaseReason {
+    /// The agent sent a disconnect message.
+    Goodbye,
+    /// The connection was lost, or the agent stopped polling.
+    Lost,
+    /// The node shut down, and the agent connects to another one.
+    Drained,
+    /// The owner stopped without releasing the session.
+    OwnerDied,
+    /// The token or credential of the agent's connection had ended.
+    Revoked,
+}
+
+/// How and when the last session ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Released {
+    /// Why the session ended.
+    pub reason: ReleaseReason,
+    /// Fleet time of the end.
+    pub at: FleetTime,
+    /// Wall time of the end, for display.
+    pub wall_time: WallTime,
+    /// The last sequence number received, if the session ended cleanly.
+    pub last_sequence: Option<u64>,
+}
+
+/// Changes to the reported state of an agent. `None` keeps a field; a value replaces it completely.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgentUpdate {
+    /// A new description.
+    pub description: Option<Arc<Description>>,
+    /// New capability bits, never 0.
+    pub capabilities: Option<u64>,
+    /// A new health summary. `apply` keeps the old `since` if `healthy` did not change.
+    pub health: Option<Health>,
+    /// A new remote configuration status.
+    pub config: Option<ConfigReport>,
+    /// The hash of an offer that was sent to the agent.
+    pub sent_hash: Option<ConfigHash>,
+    /// An offer of own telemetry that was sent to the agent, or `Some(None)` for its withdrawal. If it belongs to a
+    /// release, the same update has the release's hash as `sent_hash`, even if the agent had those files already.
+    pub sent_telemetry: Option<Option<Arc<TelemetryOffer>>>,
+    /// An offer that the node could not render.
+    pub unrenderable: Option<Arc<Unrenderable>>,
+    /// A new effective configuration.
+    pub effective: Option<BodyHash>,
+    /// The pipelines of `effective`, if they are known and it was reported after `sent_hash` was sent.
+    pub pipelines: Option<PipelineSet>,
+    /// A new hash of the components. It invalidates the list of the previous hash.
+    pub components_hash: Option<Vec<u8>>,
+    /// The component list for that hash.
+    pub components: Option<BodyHash>,
+    /// New package statuses.
+    pub packages: Option<PackageAggregate>,
+    /// A new list of custom capabilities.
+    pub custom_capabilities: Option<Vec<Arc<str>>>,
+    /// The reporting node stores every body to which the updated record refers, and so becomes the agent's body node.
+    pub moves_body_node: bool,
+}

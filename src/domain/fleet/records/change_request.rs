@@ -1,0 +1,162 @@
+//! Change requests: stored changes that wait for a second person. See `docs/guides/approval.md`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_ids::{ChangeRequestId, RolloutId};
+use ampora_time::{DeadlineTime, WallTime};
+use serde::{Deserialize, Serialize};
+
+use super::PersonName;
+use crate::proposal::{Change, SetLabels};
+
+/// The changes of a group that need approval. A later variant demands more.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Approval {
+    /// No change.
+    #[default]
+    None,
+    /// Those that could take its agents' data or secrets to a new place.
+    Destinations,
+    /// All but pausing and going back.
+    Always,
+}
+
+/// The reason why a change needs approval.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Objection {
+    /// The group that demands approval.
+    pub group: Arc<str>,
+    /// The effect of the change on that group.
+    pub cause: ObjectionCause,
+}
+
+/// An effect on a group that needs approval.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum ObjectionCause {
+    /// The group is deleted, or demands less approval afterwards.
+    Weakening,
+    /// Agents enter or leave the group, or future agents could be kept from it.
+    Members,
+    /// New labels alter the files of a member.
+    Labels,
+    /// The group gets a secret, or a value of one, that it does not have. Or one of its values may go to further hosts.
+    Secret,
+    /// The group gets files that may send data to a new place.
+    Destination,
+    /// The group is edited, and has [`Approval::Always`].
+    Edit,
+}
+
+/// The names of some groups, by the names of their teams.
+pub type GroupsByTeam = BTreeMap<Arc<str>, Vec<Arc<str>>>;
+
+/// A change that waits, or has waited, for approval.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeRequest {
+    /// The id.
+    pub id: ChangeRequestId,
+    /// The team that sees and decides the request: that of the requester, or the one that owns all that it changes.
+    pub team: Option<Arc<str>>,
+    /// The author.
+    pub requester: Requester,
+    /// The change as the requester saw it.
+    pub account: Account,
+    /// The groups that demand approval, sorted.
+    pub groups: Vec<Arc<str>>,
+    /// The teams that own some of these groups but do not see the request. They are told of each step.
+    pub bystanders: GroupsByTeam,
+    /// Whether only an administrator may make the change, and so approve it.
+    pub needs_admin: bool,
+    /// The change, without a basis and with all its edits. It is dropped with the decision, because it may hold secrets.
+    pub change: Option<Change>,
+    /// The state from which the change was planned.
+    pub premises: Premises,
+    /// Wall time of the request, for display.
+    pub requested_at: WallTime,
+    /// Deadline time at which the request expires.
+    pub expires_at: DeadlineTime,
+    /// The decision; `None` while the request is open.
+    pub decision: Option<Decision>,
+}
+
+/// The author of a change request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Requester {
+    /// The actor.
+    pub actor: Arc<str>,
+    /// The team in whose name the change is made.
+    pub team: Option<Arc<str>>,
+    /// The person who made the request, or who is known to be behind the program that did. That person cannot approve.
+    pub person: Option<PersonName>,
+    /// The id of the actor's token, or of whatever takes its place.
+    pub token: Arc<str>,
+}
+
+/// The proposer's account of a change. `apply` cannot read files, so it only stores this.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Account {
+    /// The [fingerprint](Change::fingerprint) of the change.
+    pub fingerprint: [u8; 32],
+    /// The effect in one sentence, at most [`crate::state::limits::DETAIL_BYTES_MAX`] bytes.
+    pub title: Arc<str>,
+    /// The requester's reason, with the same limit.
+    pub comment: Arc<str>,
+    /// All that the approver is shown, as redacted JSON of at most [`crate::state::limits::DESCRIPTION_BYTES_MAX`] bytes.
+    pub description: Arc<str>,
+}
+
+/// The objects on which the effect of a change depends. The request is outdated as soon as one of them changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Premises {
+    /// The groups that the change edits or that demand approval, and those between which it moves agents.
+    pub groups: Vec<Arc<str>>,
+    /// The configurations that get a version.
+    pub configurations: Vec<Arc<str>>,
+    /// The secrets that are set or used, each with its team.
+    pub secrets: Vec<(Option<Arc<str>>, Arc<str>)>,
+    /// The agents that get other labels, with all server labels that they then have.
+    pub agents: Vec<SetLabels>,
+    /// Whether the change alters which agents a group selects. It then depends on the selectors of the other groups.
+    pub alters_membership: bool,
+    /// The digest of all these objects.
+    pub digest: [u8; 32],
+}
+
+/// The end of a change request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Decision {
+    /// The result.
+    pub ending: Ending,
+    /// The actor that decided; `None` if the request became outdated or expired.
+    pub by: Option<Arc<str>>,
+    /// Wall time of the decision, for display.
+    pub at: WallTime,
+    /// The actor's comment, or the reason why the request is outdated. At most
+    /// [`crate::state::limits::DETAIL_BYTES_MAX`] bytes.
+    pub comment: Arc<str>,
+    /// The rollouts that the approval has started.
+    pub rollouts: Vec<RolloutId>,
+}
+
+/// The way in which a change request ends. New variants must be added at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ending {
+    /// It was approved, and has taken effect.
+    Applied,
+    /// An operator has rejected it.
+    Rejected,
+    /// Its author or an administrator has withdrawn it.
+    Withdrawn,
+    /// Its premises have changed.
+    Outdated,
+    /// The request expired without a decision.
+    Expired,
+}
+
+impl ChangeRequest {
+    /// Returns the end of the request at the time `now`, or `None` if it is open. The expiry need not be recorded yet.
+    pub fn ending(&self, now: DeadlineTime) -> Option<Ending> {
+        self.decision.as_ref().map(|decision| decision.ending).or((self.expires_at <= now).then_some(Ending::Expired))
+    }
+}

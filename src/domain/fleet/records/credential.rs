@@ -1,0 +1,145 @@
+//! Credentials that belong to one agent, and the parties as which connections authenticate.
+//! See `docs/guides/identity.md`.
+
+use std::sync::Arc;
+
+use ampora_ids::InstanceUid;
+use ampora_time::WallTime;
+use serde::{Deserialize, Serialize};
+
+/// The way in which a connection proves that it may act for an agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Proof {
+    /// The enrollment token with this id, which other agents may have too.
+    Token(Arc<str>),
+    /// The secret with this SHA-256.
+    Secret([u8; 32]),
+    /// A certificate of the cluster's authority, for the public key with this SHA-256.
+    Key([u8; 32]),
+    /// A certificate of another authority, which an enrollment rule accepts.
+    ForeignCertificate,
+}
+
+/// The token or rule through which an agent got its credential.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CredentialSource {
+    /// The id of an enrollment token. The credential outlives the token.
+    Token(Arc<str>),
+    /// The name of an enrollment rule. The credential ends with the rule.
+    Rule(Arc<str>),
+}
+
+impl CredentialSource {
+    /// Returns the id of the token, unless the source is a rule.
+    pub fn token(&self) -> Option<&Arc<str>> {
+        if let Self::Token(id) = self { Some(id) } else { None }
+    }
+
+    /// Returns the id of the token or the name of the rule.
+    pub fn account(&self) -> &Arc<str> {
+        let (Self::Token(account) | Self::Rule(account)) = self;
+        account
+    }
+}
+
+/// The credential of one agent. While it exists, nothing else opens the uid. It outlives the agent's record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Credential {
+    /// The agent.
+    pub agent: InstanceUid,
+    /// The origin.
+    pub source: CredentialSource,
+    /// The server labels from the source, sorted by key.
+    pub labels: Vec<(Arc<str>, Arc<str>)>,
+    /// The index of the log entry in which the source granted the credential.
+    pub granted: u64,
+    /// The newest proof. It is a token only if an agent without a credential of its own was revoked.
+    pub proof: Proof,
+    /// The proof that the agent had before. It stays valid until the agent has connected with the newest one.
+    pub previous: Option<Box<Proof>>,
+    /// Wall time since which the newest proof is valid, for display.
+    pub issued_at: WallTime,
+    /// The end of the newest certificate that the cluster has issued for the proof.
+    pub expires_at: Option<WallTime>,
+    /// Wall time of the revocation. A revoked credential keeps every connection from using the uid.
+    pub revoked_at: Option<WallTime>,
+}
+
+impl Credential {
+    /// Returns the newest and the previous proof.
+    pub fn proofs(&self) -> impl Iterator<Item = &Proof> {
+        std::iter::once(&self.proof).chain(self.previous.as_deref())
+    }
+}
+
+/// The party as which a connection has authenticated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Principal {
+    /// A holder of the enrollment token with this id.
+    Token(Arc<str>),
+    /// One agent.
+    Agent(Arc<AgentIdentity>),
+}
+
+/// An agent that has presented a credential of its own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgentIdentity {
+    /// The only uid that the connection may use.
+    pub agent: InstanceUid,
+    /// The origin of the credential.
+    pub source: CredentialSource,
+    /// The proof that the agent has presented.
+    pub proof: Proof,
+    /// For a foreign certificate, the verdict of the rule that has accepted it.
+    pub grant: Option<Box<RuleGrant>>,
+}
+
+/// The verdict of an enrollment rule that has accepted a certificate or a JWT.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RuleGrant {
+    /// The name of the rule.
+    pub rule: Arc<str>,
+    /// The revision of the rule. The verdict is void once the rule has another one.
+    pub revision: u64,
+    /// The server labels for the agent, sorted by key.
+    pub labels: Vec<(Arc<str>, Arc<str>)>,
+}
+
+impl Principal {
+    /// Returns the agent, unless the principal is a token.
+    pub fn identity(&self) -> Option<&AgentIdentity> {
+        if let Self::Agent(identity) = self { Some(identity) } else { None }
+    }
+
+    /// Returns the proof that the connection has presented.
+    pub fn proof(&self) -> Proof {
+        match self {
+            Self::Token(id) => Proof::Token(Arc::clone(id)),
+            Self::Agent(identity) => identity.proof.clone(),
+        }
+    }
+
+    /// Returns the id of the enrollment token that the connection uses, or that its credential comes from.
+    pub fn token(&self) -> Option<&Arc<str>> {
+        match self {
+            Self::Token(id) => Some(id),
+            Self::Agent(identity) => identity.source.token(),
+        }
+    }
+
+    /// Returns the id of the token or the name of the rule. All their agents share one part of each limit of a node.
+    pub fn account(&self) -> Arc<str> {
+        let account = match self {
+            Self::Token(id) => id,
+            Self::Agent(identity) => identity.source.account(),
+        };
+        Arc::clone(account)
+    }
+}
+
+impl From<&str> for Principal {
+    /// Returns a holder of the enrollment token with this id.
+    fn from(id: &str) -> Self {
+        Self::Token(id.into())
+    }
+}

@@ -1,0 +1,31 @@
+//! The stored verdict of the data gate, and the drop of data that an operator declares.
+
+use ampora_flow::{Judgment, PerSignal, Verdict};
+use ampora_ids::InstanceUid;
+use ampora_time::{FleetTime, WallTime};
+use serde::{Deserialize, Serialize};
+
+/// The percentage of each signal that a change drops on purpose, up to 100.
+pub type ExpectedDrop = PerSignal<u8>;
+
+/// A verdict of the data gate, with its evidence. The samples behind it never enter the log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataCheck {
+    /// The verdict and the figures of both releases.
+    pub judgment: Judgment,
+    /// Agents on the new release that lose data, at most [`crate::state::limits::FAILURE_EXAMPLES_MAX`].
+    pub examples: Vec<InstanceUid>,
+    /// Wall time of the evidence, for display.
+    pub at: WallTime,
+    /// Fleet time of the evidence.
+    pub at_fleet: FleetTime,
+    /// Set while the verdict is a doubt: the fleet time from which the gate measures its patience.
+    pub doubted_since: Option<FleetTime>,
+}
+
+impl DataCheck {
+    /// Returns `true` if the release loses data, or may do so.
+    pub fn is_objection(&self) -> bool {
+        matches!(self.judgment.verdict, Verdict::Suspect | Verdict::Backend | Verdict::Losing)
+    }
+}

@@ -1,0 +1,47 @@
+//! Enrollment tokens, with which agents authenticate, and the records that bind each agent to its token.
+
+use std::sync::Arc;
+
+use ampora_ids::InstanceUid;
+use ampora_time::{DeadlineTime, WallTime};
+use serde::{Deserialize, Serialize};
+
+/// An enrollment token. Only the hash of its secret is stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EnrollmentToken {
+    /// The id. It is not secret and never reused.
+    pub id: Arc<str>,
+    /// The display name.
+    pub name: Arc<str>,
+    /// SHA-256 of the secret.
+    pub hash: [u8; 32],
+    /// How many agents can enroll; `None` for any number.
+    pub uses: Option<u32>,
+    /// Whether the token can only be exchanged for credentials, and opens no connection itself.
+    pub exchange_only: bool,
+    /// The number of uses that agents with a credential of their own have taken.
+    pub exchanges: u32,
+    /// Deadline time after which no new agents can enroll; `None` for never.
+    pub expires_at: Option<DeadlineTime>,
+    /// The same deadline as wall time, for display.
+    pub expires_at_wall: Option<WallTime>,
+    /// Labels that enrolled agents receive, sorted by key.
+    pub labels: Vec<(Arc<str>, Arc<str>)>,
+    /// Wall time of the creation, for display.
+    pub created_at: WallTime,
+    /// The actor that created the token; set by `apply`.
+    pub created_by: Arc<str>,
+}
+
+/// The enrollment of an agent. The agent cannot use another token while its current token exists.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Enrollment {
+    /// The agent.
+    pub agent: InstanceUid,
+    /// The id of the token. Empty if the token was revoked and the agent has not enrolled with another one yet.
+    pub token: Arc<str>,
+    /// The labels that the agent received. They are removed when it enrolls with another token.
+    pub labels: Vec<(Arc<str>, Arc<str>)>,
+    /// Wall time of the enrollment, for display.
+    pub enrolled_at: WallTime,
+}

@@ -1,0 +1,95 @@
+//! Groups: agents selected by labels, with a priority, a plan and an assigned release.
+
+use std::sync::Arc;
+
+use ampora_ids::{ReleaseId, RolloutId};
+use ampora_time::WallTime;
+use serde::{Deserialize, Serialize};
+
+use super::{Approval, ReleaseRef, StagedPlan, TemporaryPart, Variables};
+use crate::selector::Selector;
+
+/// A group of agents.
+///
+/// An agent belongs to at most one group: the matching one with the highest priority. In a tie, a selector with
+/// conditions takes precedence over `*`, and then the name that sorts first wins.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Group {
+    /// The name, which matches `[a-z0-9][a-z0-9._-]{0,62}`.
+    pub name: Arc<str>,
+    /// The team that owns the group, and whose agents alone can be members. It never changes.
+    pub team: Option<Arc<str>>,
+    /// For a group without a team: the teams whose agents can be members too, sorted; see [`super::ALL_TEAMS`].
+    pub teams: Vec<Arc<str>>,
+    /// Selects the members.
+    pub selector: Selector,
+    /// The priority; higher values take precedence. The default is 0.
+    pub priority: i32,
+    /// The plan of a group without `plan`.
+    pub pace: Pace,
+    /// The standing plan, which has no start time.
+    pub plan: Option<Arc<StagedPlan>>,
+    /// The changes that need a second person.
+    pub approval: Approval,
+    /// The values for later releases.
+    pub variables: Variables,
+    /// Whether the assigned release, and later ones, ask agents for their own metrics.
+    pub telemetry: bool,
+    /// The hosts by which other collectors reach the members, each as `HOST` or `HOST:PORT`.
+    pub addresses: Vec<Arc<str>>,
+    /// The release that an operator assigned last, even if it is in quarantine. With `None` the members are offered
+    /// nothing, even if groups of lower priority match.
+    pub assigned: Option<ReleaseRef>,
+    /// The parts that have an end time. The other parts belong to the assigned release.
+    pub temporary: Vec<Arc<TemporaryPart>>,
+    /// The release for members that no rollout has reached; `None` until a release has settled.
+    pub settled: Option<ReleaseRef>,
+    /// The release that was settled before. A revert returns to it, and clears it.
+    pub previous: Option<ReleaseRef>,
+    /// The release that an operator has reverted, rolled back or cancelled, unless another was assigned since.
+    pub withdrawn: Option<ReleaseId>,
+    /// Which members get the settled release without a rollout.
+    pub admission: Admission,
+    /// The latest rollout, open or not.
+    pub rollout: Option<RolloutId>,
+    /// Wall time of the creation. A team does not see the flow of an earlier group with this name.
+    pub created_at: WallTime,
+    /// The log index of the last change by an operator, used as the HTTP `ETag`.
+    ///
+    /// It always grows, even if the group is deleted and created again. The progress of a rollout does not change it.
+    pub revision: u64,
+    /// Wall time of that change, for display.
+    pub changed_at: WallTime,
+    /// The actor that made the change.
+    pub changed_by: Arc<str>,
+}
+
+impl Group {
+    /// The assigned release, unless it is the settled one.
+    pub fn next(&self) -> Option<&ReleaseRef> {
+        self.assigned.as_ref().filter(|assigned| self.settled.as_ref().is_none_or(|settled| settled.id != assigned.id))
+    }
+}
+
+/// Says which members of a group get its settled release without a rollout. The others keep what they run. Every
+/// release that settles admits all members again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Admission {
+    /// All members.
+    #[default]
+    All,
+    /// Only those that entered by themselves, because an edit of groups has moved others in.
+    Natives,
+    /// Like `Natives`, after a restore. An agent that runs a configuration which the backup does not know is no native.
+    Restored,
+}
+
+/// The plan of a group that has no standing plan.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Pace {
+    /// To ten agents first, then to twice as many each time they work.
+    #[default]
+    SlowStart,
+    /// To all agents at once.
+    AllAtOnce,
+}

@@ -1,0 +1,103 @@
+//! The records of the fleet, stored as rows.
+//!
+//! A released layout must stay readable. To add a field, give the record a new layout and a conversion, as
+//! `docs/adr/2026-11-24-codec-and-versioning.md` describes.
+
+mod agent;
+mod audit;
+mod authority;
+mod browser_session;
+mod bulk;
+mod change_request;
+mod cluster_head;
+mod configuration;
+mod credential;
+mod data_check;
+mod dispatch;
+mod downtime;
+mod enrollment;
+mod enrollment_rule;
+mod group;
+mod hash_key;
+mod health;
+mod idempotency;
+mod interner;
+mod join_token;
+mod kind;
+mod last_backup;
+mod lease;
+mod liveness;
+mod log_progress;
+mod member_note;
+mod node;
+mod notice;
+mod notification;
+mod peer;
+mod person;
+mod recipe;
+mod region;
+mod release;
+mod role_binding;
+mod rollout;
+mod rollout_history;
+mod rollout_plan;
+mod secret;
+mod silence;
+mod synopsis;
+mod team;
+mod telemetry;
+mod token;
+
+pub use agent::{
+    AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Description, Label, Offer, PackageAggregate,
+    ReleaseReason, Released, SessionRecord, Transport,
+};
+pub use audit::{AuditHead, AuditRecord};
+pub use authority::Authority;
+pub use browser_session::{BrowserChange, BrowserSession, BrowserSessions, LoginLink};
+pub use bulk::{Bulk, BulkProgress, Selection, StopReason};
+pub use change_request::{
+    Account, Approval, ChangeRequest, Decision, Ending, GroupsByTeam, Objection, ObjectionCause, Premises, Requester,
+};
+pub use cluster_head::ClusterHead;
+pub use configuration::{BodyMeta, Configuration, FileMeta, Version};
+pub use credential::{AgentIdentity, Credential, CredentialSource, Principal, Proof, RuleGrant};
+pub use data_check::{DataCheck, ExpectedDrop};
+pub use dispatch::{Action, Counts, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, Target};
+pub use downtime::Downtime;
+pub use enrollment::{Enrollment, EnrollmentToken};
+pub use enrollment_rule::{Attestation, EnrollmentRule};
+pub use group::{Admission, Group, Pace};
+pub use hash_key::HashKey;
+pub use health::Health;
+pub use idempotency::IdempotencyRow;
+pub use interner::Interner;
+pub use join_token::JoinToken;
+pub use kind::{AgentKind, ConfigKind};
+pub use last_backup::LastBackup;
+pub use lease::Lease;
+pub use liveness::Liveness;
+pub use log_progress::LogProgress;
+pub use member_note::{MemberNote, MemberRole};
+pub use node::{FleetMeta, Node};
+pub use notice::{GroupLoss, Notice, NoticeKind, Outbox, Subject};
+pub use notification::{MessageFormat, Notification, NotificationSettings, SendFailure};
+pub use peer::Peer;
+pub use person::{Person, PersonName};
+pub use recipe::{LabelUse, Overlay, Part, Recipe, Source, TemporaryPart, Unrenderable};
+pub use region::{Grant, Invitation, Region, Regions, Roster};
+pub use release::{EXITED_MARKER, Quarantined, Quarantines, Release, ReleaseRef, Variables, release_id};
+pub use role_binding::{Claim, RoleBinding};
+pub use rollout::{
+    Obstacle, OpenedStage, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan, RolloutRules, RolloutState,
+    StageProgress, StageState,
+};
+pub use rollout_history::{Attempt, BadHealth, Failure, RolloutHistory};
+pub use rollout_plan::{ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};
+pub use secret::{EncryptedValue, Keyring, Sealed, Secret, SecretValue, UsedSecrets};
+pub use silence::Silence;
+pub use synopsis::{PipelineSet, Synopsis};
+pub(crate) use team::team_in;
+pub use team::{ALL_TEAMS, DEBUG_PART, TEAM_LABEL, Team, debug_part};
+pub use telemetry::{LogStream, TelemetryOffer};
+pub use token::{Role, Token};

@@ -1,0 +1,193 @@
+//! Notices: the events that wait in the fleet until every notification that wants them has delivered them.
+//!
+//! A notice holds facts. The crate `notifications` puts them into words, so a new wording changes no stored byte.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_flow::Signal;
+use ampora_ids::{ChangeRequestId, NodeId, RolloutId};
+use ampora_time::{FleetTime, WallTime};
+use serde::{Deserialize, Serialize};
+
+/// An event that some notification wanted when it happened.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Notice {
+    /// The position among all notices, from 1.
+    pub seq: u64,
+    /// The lineage of the cluster at the time. With `seq`, it identifies the notice across clusters and restores.
+    pub lineage: u128,
+    /// Wall time of the event, for display.
+    pub at: WallTime,
+    /// Fleet time of the event.
+    pub at_fleet: FleetTime,
+    /// The kind.
+    pub kind: NoticeKind,
+    /// The team that the event concerns.
+    pub team: Option<Arc<str>>,
+    /// The group that the event concerns.
+    pub group: Option<Arc<str>>,
+    /// The facts.
+    pub subject: Subject,
+}
+
+impl Notice {
+    /// Returns `true` if the notifications of this team, or those without one, may get the notice.
+    pub(super) fn is_for(&self, team: Option<&Arc<str>>) -> bool {
+        self.team.as_ref() == team
+            || team.is_none() && !matches!(self.subject, Subject::Approval { is_excerpt: true, .. })
+    }
+
+    /// Returns `true` if the event concerns this group. A change can concern several.
+    pub(super) fn concerns(&self, group: &Arc<str>) -> bool {
+        self.group.as_ref() == Some(group)
+            || matches!(&self.subject, Subject::Approval { groups, .. } if groups.contains(group))
+    }
+}
+
+/// Declares [`NoticeKind`] from a list of `Variant = "name"`.
+macro_rules! kinds {
+    ($($(#[$doc:meta])+ $variant:ident = $name:literal,)+) => {
+        /// The kind of a notice. New variants must be added at the end.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        pub enum NoticeKind {
+            $($(#[$doc])+ $variant,)+
+        }
+
+        impl NoticeKind {
+            /// All kinds.
+            pub const ALL: &[Self] = &[$(Self::$variant,)+];
+
+            /// Returns the name in messages and patterns.
+            pub fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)+
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    /// A rollout was created.
+    RolloutStarted = "rollout.started",
+    /// A stage has passed, and waits for an operator.
+    RolloutWaiting = "rollout.waiting",
+    /// An operator, a gate or a restore paused a rollout.
+    RolloutPaused = "rollout.paused",
+    /// A paused rollout continues.
+    RolloutResumed = "rollout.resumed",
+    /// An operator or a gate began a rollback.
+    RolloutRollingBack = "rollout.rolling_back",
+    /// Every connected agent has been restored.
+    RolloutRolledBack = "rollout.rolled_back",
+    /// A rollback left agents without a rollback target.
+    RolloutFailed = "rollout.failed",
+    /// The group runs the release.
+    RolloutSucceeded = "rollout.succeeded",
+    /// A rollout was withdrawn.
+    RolloutCancelled = "rollout.cancelled",
+    /// A later rollout took the place of a rollout.
+    RolloutReplaced = "rollout.replaced",
+    /// Agents of a group lose data.
+    DataLoss = "data_loss",
+    /// The agents of a group no longer report lost data.
+    DataLossEnded = "data_loss.ended",
+    /// A node was declared dead.
+    NodeDown = "node.down",
+    /// Such a node has returned.
+    NodeUp = "node.up",
+    /// A change waits for approval.
+    RequestOpened = "change_request.opened",
+    /// A change request was approved.
+    RequestApplied = "change_request.applied",
+    /// A change request was rejected.
+    RequestRejected = "change_request.rejected",
+    /// A change request was withdrawn.
+    RequestWithdrawn = "change_request.withdrawn",
+    /// The premises of a change request have changed.
+    RequestOutdated = "change_request.outdated",
+    /// A change request has expired without a decision.
+    RequestExpired = "change_request.expired",
+    /// An administrator has made a change without the approval that it needs.
+    Emergency = "change_request.emergency",
+}
+
+impl NoticeKind {
+    /// Returns `true` if `pattern` is `*`, the name of the kind, or the first word of the name followed by `.*`.
+    pub fn matches(self, pattern: &str) -> bool {
+        let name = self.as_str();
+        pattern == "*" || pattern == name || pattern.strip_suffix(".*") == name.split('.').next()
+    }
+}
+
+/// The facts of a notice. New variants must be added at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Subject {
+    /// A rollout.
+    Rollout {
+        /// The id.
+        id: RolloutId,
+        /// The configuration that it rolls out.
+        configuration: Arc<str>,
+        /// The number of the version.
+        version: u32,
+        /// The version with the first parts and secrets that the rollout changes, as in `edge@3+logs@2`.
+        title: Arc<str>,
+        /// The actor that caused the event.
+        actor: Arc<str>,
+        /// See [`Rollout::reason`](super::Rollout::reason). It may quote an agent.
+        reason: Arc<str>,
+        /// The number of agents that ran the release at the last census.
+        confirmed: u32,
+        /// The number of agents that keep the release after a rollback.
+        stranded: u32,
+    },
+    /// A loss of data.
+    Loss(GroupLoss),
+    /// A node.
+    Node {
+        /// The id.
+        id: NodeId,
+        /// The display name.
+        name: Arc<str>,
+    },
+    /// A change that needs approval.
+    Approval {
+        /// The id and the title of its request; `None` in an emergency.
+        request: Option<(ChangeRequestId, Arc<str>)>,
+        /// The first [`crate::state::limits::NOTICE_GROUPS_MAX`] groups that demand approval, and each further one that
+        /// a notification asks for.
+        groups: Vec<Arc<str>>,
+        /// The number of the other groups that demand approval.
+        omitted: u32,
+        /// The actor that caused the event, if any.
+        actor: Option<Arc<str>>,
+        /// The actor's comment, or the reason for the event.
+        comment: Arc<str>,
+        /// Whether this is one team's share of a wider change. Notifications without a team get the whole instead.
+        is_excerpt: bool,
+    },
+}
+
+/// The data that the agents of one group lose.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupLoss {
+    /// The team of the group. The end of the loss goes to it even if the group has been deleted.
+    pub team: Option<Arc<str>>,
+    /// The number of agents at the place where most of them lose data.
+    pub agents: u32,
+    /// The signals.
+    pub signals: BTreeSet<Signal>,
+    /// The destinations, as the agents name them. At most [`crate::state::limits::LOSS_DESTINATIONS_MAX`].
+    pub destinations: BTreeSet<Arc<str>>,
+}
+
+/// The counters of all notices.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outbox {
+    /// The position of the latest notice; 0 before the first.
+    pub last: u64,
+    /// The number of messages that each notification has given up. Notifications without any are omitted.
+    pub dropped: BTreeMap<Arc<str>, u64>,
+}

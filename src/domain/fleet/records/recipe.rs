@@ -1,0 +1,257 @@
+//! Recipes: how the files of a release are made for one agent, from a configuration, parts and the agent's labels.
+//!
+//! The hash of an offer is a hash of these inputs, not of the result. Every node can therefore tell what an agent should
+//! run without reading a file. See `docs/adr/2026-12-27-hashes-of-inputs.md`.
+
+use std::sync::Arc;
+
+use ampora_ids::{ConfigHash, ValueId};
+use ampora_time::WallTime;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::{AgentRecord, HashKey, ReleaseRef, UsedSecrets, Variables};
+use crate::selector::Selector;
+
+/// The inputs of a release whose files differ between agents, or are merged from parts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recipe {
+    /// Keeps the hash of an offer from confirming the guess of a label.
+    pub key: HashKey,
+    /// The files of the group's configuration.
+    pub base: Source,
+    /// The parts, in the order in which they are merged. At most [`crate::state::limits::PARTS_MAX`].
+    pub parts: Vec<Part>,
+}
+
+/// The files of one version with their variables filled in, and the values that they still need.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Source {
+    /// The hash of the stored files.
+    pub template: ConfigHash,
+    /// The hash of the files with their variables filled in.
+    pub hash: ConfigHash,
+    /// The labels to which the files refer, sorted by key.
+    pub labels: Vec<LabelUse>,
+    /// The secrets to which the files refer.
+    pub secrets: UsedSecrets,
+}
+
+/// A label whose value goes into the files.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LabelUse {
+    /// The key.
+    pub key: Arc<str>,
+    /// Whether every reference to it has a default.
+    pub has_default: bool,
+}
+
+/// A version that a group adds to its configuration.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Part {
+    /// The configuration.
+    pub configuration: Arc<str>,
+    /// The number of the version.
+    pub version: u32,
+    /// Its files.
+    pub source: Source,
+    /// Selects the members that get the part; `None` for all.
+    pub selector: Option<Selector>,
+    /// Whether its values replace different earlier ones, instead of conflicting with them.
+    pub overrides: bool,
+}
+
+/// A part with an end time. It belongs to no release; agents get it as an [`Overlay`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TemporaryPart {
+    /// The part.
+    pub part: Part,
+    /// The variables that it uses, with the values that they had when it was added.
+    pub variables: Variables,
+    /// Wall time of its end.
+    pub until: WallTime,
+}
+
+/// The temporary parts that one agent has been given. They are merged into whichever release the agent runs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overlay {
+    /// See [`Recipe::key`].
+    pub key: HashKey,
+    /// The parts, at most [`crate::state::limits::OVERLAY_PARTS_MAX`]. The list is empty from the end of the last one
+    /// until the agent has confirmed files without it.
+    pub parts: Vec<Arc<TemporaryPart>>,
+    /// The error with which the agent has failed while it had the parts. They no longer apply to it.
+    pub failure: Option<Arc<str>>,
+    /// Whether the agent had refused its files before it got the parts, and has confirmed none since. Its failure then
+    /// says nothing about them.
+    pub was_failing: bool,
+    /// The [hashes](Source::hash) of the temporary parts in the files that the agent was sent last.
+    pub sent: Vec<ConfigHash>,
+}
+
+/// An offer that the agent's node could not make, because its parts conflict or a value is refused.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unrenderable {
+    /// The hash of the offer.
+    pub hash: ConfigHash,
+    /// The reason, which contains no value. At most [`crate::state::limits::TEXT_BYTES_MAX`] bytes.
+    pub reason: Arc<str>,
+}
+
+impl Source {
+    /// Describes files that need no further value.
+    pub fn fixed(template: ConfigHash, hash: ConfigHash) -> Self {
+        Self { template, hash, labels: Vec::new(), secrets: UsedSecrets::new() }
+    }
+
+    /// Returns `true` if the files need no further value.
+    pub fn is_fixed(&self) -> bool {
+        self.labels.is_empty() && self.secrets.is_empty()
+    }
+
+    /// Adds all that decides the files, apart from the agent, to a hash.
+    fn add_to(&self, digest: &mut Sha256) {
+        digest.update(self.hash.0);
+        for value in self.secrets.values() {
+            digest.update(value.map_or([0; 16], |id| id.0));
+        }
+    }
+}
+
+impl Part {
+    /// Returns `true` if a member of the group gets the part.
+    pub fn applies_to(&self, agent: &AgentRecord) -> bool {
+        self.selector.as_ref().is_none_or(|selector| selector.matches(agent))
+    }
+
+    /// Returns `true` if both parts do the same to an agent that gets them.
+    pub fn adds_same_as(&self, other: &Self) -> bool {
+        (&self.source, self.overrides) == (&other.source, other.overrides)
+    }
+}
+
+impl Recipe {
+    /// Returns the hash of all inputs, which is the [`ReleaseRef::hash`] of the release.
+    pub(super) fn hash(&self) -> ConfigHash {
+        let mut digest = Sha256::new().chain_update(self.key.0).chain_update("release");
+        self.base.add_to(&mut digest);
+        for part in &self.parts {
+            part.source.add_to(&mut digest);
+            digest.update(part.source.template.0);
+            digest.update([u8::from(part.overrides)]);
+            add_text(&mut digest, part.selector.as_ref().map(|selector| &*selector.source));
+        }
+        ConfigHash(digest.finalize().into())
+    }
+}
+
+impl Overlay {
+    /// Returns the parts that apply to the agent.
+    pub fn active(&self) -> &[Arc<TemporaryPart>] {
+        if self.failure.is_some() { &[] } else { &self.parts }
+    }
+
+    /// Returns `true` if the files that the agent was sent last have a part that no longer applies to it.
+    pub fn has_ended_part(&self) -> bool {
+        self.sent.iter().any(|sent| self.active().iter().all(|it| it.part.source.hash != *sent))
+    }
+}
+
+impl AgentRecord {
+    /// Returns the temporary parts that are merged into the agent's files.
+    pub fn temporary_parts(&self) -> &[Arc<TemporaryPart>] {
+        self.rollout_history.overlay.as_ref().map_or(&[], |overlay| overlay.active())
+    }
+
+    /// Returns the hash under which the agent is offered a release. It changes only with the agent's own inputs: the
+    /// configuration, the parts that apply to it, and the values of the labels and secrets that these use.
+    #[inline]
+    pub fn hash_of(&self, release: &ReleaseRef) -> ConfigHash {
+        if release.recipe.is_none() && self.rollout_history.overlay.is_none() {
+            return release.hash;
+        }
+        self.digest(release, true)
+    }
+
+    /// Like [`Self::hash_of`], without the values of labels. Agents that have the same one share their merged files.
+    pub fn combination_of(&self, release: &ReleaseRef) -> ConfigHash {
+        self.digest(release, false)
+    }
+
+    fn digest(&self, release: &ReleaseRef, has_values: bool) -> ConfigHash {
+        let own_key = || self.rollout_history.overlay.as_ref().map(|overlay| overlay.key);
+        let Some(key) = release.recipe.as_ref().map(|recipe| recipe.key).or_else(own_key) else {
+            return release.hash;
+        };
+        let (base, mut parts) = (release.base(), self.parts_of(release).peekable());
+        if base.is_fixed() && parts.peek().is_none() {
+            return base.hash;
+        }
+        let has_secrets = has_values && self.secrets_of(release).next().is_some();
+        let mut digest = Sha256::new().chain_update(key.0).chain_update("offer");
+        for (source, overrides) in [(&*base, false)].into_iter().chain(parts.map(|it| (&it.source, it.overrides))) {
+            source.add_to(&mut digest);
+            digest.update([u8::from(overrides)]);
+            for label in source.labels.iter().filter(|_| has_values) {
+                add_text(&mut digest, self.label(&label.key).flatten());
+                // Only a label that the agent cannot choose may decide where a secret goes.
+                digest.update([u8::from(has_secrets && self.has_server_label(&label.key))]);
+            }
+        }
+        ConfigHash(digest.finalize().into())
+    }
+
+    /// Returns the parts that are merged into the agent's files, in order: those of the release, then temporary ones.
+    pub fn parts_of<'a>(&'a self, release: &'a ReleaseRef) -> impl Iterator<Item = &'a Part> {
+        let own = release.parts().iter().filter(|part| part.applies_to(self));
+        own.chain(self.temporary_parts().iter().map(|temporary| &temporary.part))
+    }
+
+    /// Returns the secrets in the agent's files of a release, each with its value. A secret may come several times.
+    pub fn secrets_of<'a>(&'a self, release: &'a ReleaseRef) -> impl Iterator<Item = (&'a Arc<str>, Option<ValueId>)> {
+        let parts = release.parts().iter().filter(|part| !part.source.secrets.is_empty() && part.applies_to(self));
+        let sources = release.recipe.iter().map(|recipe| &recipe.base).chain(parts.map(|part| &part.source));
+        sources.flat_map(|source| &source.secrets).map(|(name, value)| (name, *value))
+    }
+
+    /// Returns `true` if an enrollment token or an operator has given the agent this label.
+    pub fn has_server_label(&self, key: &str) -> bool {
+        self.server_labels.iter().any(|(name, _)| **name == *key)
+    }
+
+    /// Returns `true` if the agent has this label by its own word alone.
+    pub fn only_reports(&self, key: &str) -> bool {
+        self.label(key).flatten().is_some() && !self.has_server_label(key)
+    }
+
+    /// Returns the key of a label that the agent lacks, and that its files of a release need.
+    pub fn missing_label<'a>(&self, release: &'a ReleaseRef) -> Option<&'a Arc<str>> {
+        let recipe = release.recipe.as_deref()?;
+        let of_part = |part: &'a Part| self.lacks_for(&part.source).filter(|_| part.applies_to(self));
+        self.lacks_for(&recipe.base).or_else(|| recipe.parts.iter().find_map(of_part))
+    }
+
+    /// Returns the key of a label that these files need. A default does not stand in for a label that may have been cut.
+    pub fn lacks_for<'a>(&self, source: &'a Source) -> Option<&'a Arc<str>> {
+        let is_missing = |it: &&LabelUse| self.label(&it.key).is_none_or(|value| value.is_none() && !it.has_default);
+        source.labels.iter().find(is_missing).map(|label| &label.key)
+    }
+
+    /// Returns the reason why the agent's node could not render a release for it.
+    pub fn render_error(&self, release: &ReleaseRef) -> Option<&Arc<str>> {
+        let known = Some(&self.rollout_history.unrenderable).filter(|known| !known.is_empty())?;
+        let hash = self.hash_of(release);
+        known.iter().find(|it| it.hash == hash).map(|it| &it.reason)
+    }
+
+    /// Returns `true` unless the files of a release are known to be impossible to make for the agent.
+    pub fn can_render(&self, release: &ReleaseRef) -> bool {
+        release.recipe.is_none() || self.missing_label(release).is_none() && self.render_error(release).is_none()
+    }
+}
+
+/// Adds a text or its absence to a hash, so that no two series of texts give the same bytes. UTF-8 has neither marker.
+fn add_text(digest: &mut Sha256, text: Option<&str>) {
+    digest.update(text.unwrap_or_default());
+    digest.update([if text.is_some() { 0xff } else { 0xfe }]);
+}

@@ -1,0 +1,208 @@
+//! Releases: everything that decides what a group runs, and the releases that a group must not get.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use ampora_ids::{ConfigHash, ReleaseId};
+use ampora_time::WallTime;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::{AgentRecord, ConfigKind, Gate, HashKey, Part, Recipe, Source, Synopsis};
+
+/// Part of a supervisor's error when its collector has exited.
+pub const EXITED_MARKER: &str = "exited unexpectedly";
+
+/// The maximum number of bytes of an error that a reason quotes.
+const QUOTED_BYTES_MAX: usize = 160;
+
+/// Values by name.
+pub type Variables = BTreeMap<Arc<str>, Arc<str>>;
+
+/// A version with its parts and the values of their variables, and with or without telemetry. Any node can render the
+/// files from it; they are not stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Release {
+    /// The identity, with the name under which the release was last assigned.
+    pub reference: ReleaseRef,
+    /// The variables that the version and its parts use.
+    pub variables: Variables,
+}
+
+/// Names a release, and holds the facts about it that decisions need. It contains no value of a secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReleaseRef {
+    /// The identity. Versions with equal files have the same one, whatever their names and numbers.
+    pub id: ReleaseId,
+    /// The team of the groups that have the release. It is part of the identity, so teams share no release.
+    pub team: Option<Arc<str>>,
+    /// The configuration.
+    pub configuration: Arc<str>,
+    /// The number of the version.
+    pub version: u32,
+    /// The hash of the stored files.
+    pub template: ConfigHash,
+    /// The hash of the files with their variables replaced, or else of the recipe. An agent is offered the release under
+    /// [`AgentRecord::hash_of`].
+    pub hash: ConfigHash,
+    /// Whether agents are asked for their own metrics.
+    pub telemetry: bool,
+    /// The synopsis of the version.
+    pub synopsis: Synopsis,
+    /// The parts, labels and secrets; `None` if the release has none of them.
+    pub recipe: Option<Arc<Recipe>>,
+}
+
+impl Hash for ReleaseRef {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.id.hash(state);
+    }
+}
+
+/// Returns the identity of the release without a team whose stored files `template` are rendered to the files `hash`.
+/// Both hashes are keyed, so the identity does not allow guessing a value.
+pub fn release_id(template: ConfigHash, hash: ConfigHash, telemetry: bool) -> ReleaseId {
+    let digest =
+        Sha256::new().chain_update(template.0).chain_update(hash.0).chain_update([u8::from(telemetry)]).finalize();
+    ReleaseId(digest.first_chunk().copied().unwrap_or_default())
+}
+
+impl ReleaseRef {
+    /// Returns the release of the same version that has these files and parts. `key` is that of the cluster.
+    #[must_use]
+    pub fn made_of(mut self, base: Source, parts: Vec<Part>, key: HashKey) -> Self {
+        if !parts.is_empty() && self.synopsis.kind == ConfigKind::Other {
+            self.synopsis.kind = ConfigKind::Collector;
+        }
+        let (hash, recipe) = if base.is_fixed() && parts.is_empty() {
+            (base.hash, None)
+        } else {
+            let recipe = Recipe { key: key.for_offers(), base, parts };
+            (recipe.hash(), Some(Arc::new(recipe)))
+        };
+        Self { hash, recipe, ..self }.identified()
+    }
+
+    /// Returns the files of the configuration.
+    pub fn base(&self) -> Cow<'_, Source> {
+        let fixed = || Cow::Owned(Source::fixed(self.template, self.hash));
+        self.recipe.as_ref().map_or_else(fixed, |recipe| Cow::Borrowed(&recipe.base))
+    }
+
+    /// Returns the parts, in the order in which they are merged.
+    pub fn parts(&self) -> &[Part] {
+        self.recipe.as_ref().map_or(&[], |recipe| &recipe.parts)
+    }
+
+    /// Returns the name, the number and the hash of the stored files of each version: the configuration, then the parts.
+    pub fn versions(&self) -> impl Iterator<Item = (&Arc<str>, u32, ConfigHash)> {
+        let parts = self.parts().iter().map(|part| (&part.configuration, part.version, part.source.template));
+        [(&self.configuration, self.version, self.template)].into_iter().chain(parts)
+    }
+
+    /// Returns `true` if the configuration or a part is this version.
+    pub fn uses(&self, configuration: &str, version: u32) -> bool {
+        self.versions().any(|(name, number, _)| **name == *configuration && number == version)
+    }
+
+    /// Returns `true` if both releases are made of the same stored files, whatever their values and selectors.
+    pub fn has_files_of(&self, other: &Self) -> bool {
+        self.versions().map(|(.., template)| template).eq(other.versions().map(|(.., template)| template))
+    }
+
+    /// Returns the release that has the same files, with or without telemetry.
+    #[must_use]
+    pub fn with_telemetry(self, telemetry: bool) -> Self {
+        Self { telemetry, ..self }.identified()
+    }
+
+    /// Returns the release that has the same files, for the groups of a team.
+    #[must_use]
+    pub fn in_team(self, team: Option<Arc<str>>) -> Self {
+        Self { team, ..self }.identified()
+    }
+
+    fn identified(self) -> Self {
+        Self { id: self.id_with(self.telemetry), ..self }
+    }
+
+    fn id_with(&self, telemetry: bool) -> ReleaseId {
+        let id = release_id(self.template, self.hash, telemetry);
+        self.team.as_ref().map_or(id, |team| {
+            let digest = Sha256::new().chain_update(id.0).chain_update(team.as_bytes()).finalize();
+            ReleaseId(digest.first_chunk().copied().unwrap_or_default())
+        })
+    }
+
+    /// Returns `true` unless the release belongs to a team that is not the agent's.
+    pub(crate) fn may_reach(&self, agent: &AgentRecord) -> bool {
+        self.team.is_none() || self.team.as_ref() == agent.team()
+    }
+
+    /// Returns the release that differs from this one only in its telemetry.
+    pub fn twin(&self) -> ReleaseId {
+        self.id_with(!self.telemetry)
+    }
+}
+
+/// The quarantined releases of a group. The row outlives the group, so that deleting a group lifts nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Quarantines {
+    /// The name of the group.
+    pub group: Arc<str>,
+    /// The releases, oldest first. At most [`crate::state::limits::QUARANTINED_MAX`].
+    pub releases: Vec<Quarantined>,
+}
+
+/// A release that no rollout of a group offers until an operator lifts the quarantine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Quarantined {
+    /// The release.
+    pub release: ReleaseRef,
+    /// The release's [twin](ReleaseRef::twin), which is quarantined with it. `None` if the rollout only switched
+    /// telemetry, so that the files are not to blame.
+    pub twin: Option<ReleaseId>,
+    /// The gate that stopped the release.
+    pub gate: Gate,
+    /// The most frequent error of the agents, or the verdict of the data gate. At most 512 bytes.
+    pub message: Arc<str>,
+    /// The number of agents that failed, or lost data.
+    pub failures: u32,
+    /// Wall time of the quarantine, for display.
+    pub since: WallTime,
+}
+
+impl Quarantined {
+    /// Says in one line why the gate stopped the release.
+    pub fn reason(&self) -> String {
+        let agents = format!("{} {}", self.failures, if self.failures == 1 { "agent" } else { "agents" });
+        let problem = match self.gate {
+            Gate::Failed => "failed",
+            Gate::Unhealthy => "became unhealthy for too long or too often",
+            Gate::Disconnected => return format!("{agents} disconnected and did not return"),
+            Gate::Data => return self.message.to_string(),
+        };
+        // The failure of an agent that gave no reason is recorded under the name of its gate.
+        if *self.message == *self.gate.as_str() {
+            format!("{agents} {problem}")
+        } else {
+            format!("{agents} {problem}: {}", gist(&self.message))
+        }
+    }
+}
+
+/// Reduces an error to one line. A supervisor appends its collector's log to the report of a crash. The last line of
+/// that log is the cause, unless it is an ordinary record, as after `kill -9`.
+fn gist(error: &str) -> String {
+    let error = error.trim();
+    let crash = error.split_once('\n').filter(|(first, _)| first.contains(EXITED_MARKER));
+    let cause = crash.map(|(first, log)| log.lines().next_back().filter(|last| !last.ends_with('}')).unwrap_or(first));
+    let mut line = cause.unwrap_or(error).split_whitespace().collect::<Vec<_>>().join(" ");
+    if line.len() > QUOTED_BYTES_MAX {
+        line.truncate(line.floor_char_boundary(QUOTED_BYTES_MAX));
+        line.push('…');
+    }
+    line
+}

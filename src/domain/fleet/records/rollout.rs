@@ -1,0 +1,335 @@
+//! Rollouts: each record holds the whole state of one change of what a group runs.
+//!
+//! Records are kept when their agents and groups are removed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_ids::{InstanceUid, ReleaseId, RolloutId, TraceContext};
+use ampora_time::{FleetTime, WallTime};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Admission, Attempt, DataCheck, ExpectedDrop, Gate, GateAction, Gates, PerGate, ReleaseRef, Stage, StagedPlan,
+};
+
+/// A rollout.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rollout {
+    /// The id, which is higher than that of every earlier rollout.
+    pub id: RolloutId,
+    /// The first of an unbroken series of rollouts of this release that replaced each other. Agents that one of them
+    /// has reached keep the release.
+    pub continues: RolloutId,
+    /// In the first rollout of such a series: the latest one.
+    pub continued_by: Option<RolloutId>,
+    /// The group; it may have been deleted.
+    pub group: Arc<str>,
+    /// The settled release of the group at the start.
+    pub from: Option<ReleaseRef>,
+    /// The new release. It equals `from` if the rollout is only for agents that an edit moved into the group.
+    pub to: ReleaseRef,
+    /// How the release is rolled out.
+    pub plan: RolloutPlan,
+    /// The rollout from which the plan was taken over.
+    pub plan_of: Option<RolloutId>,
+    /// The data that the change is meant to drop.
+    pub expected_drop: ExpectedDrop,
+    /// Whether an operator started it with `revert`.
+    pub is_revert: bool,
+    /// The group's admission at the start, which a rollback restores.
+    pub admission: Admission,
+    /// The releases to which its agents would return, at most [`crate::state::limits::ROLLBACK_TARGETS_MAX`].
+    pub rollback_targets: Vec<ReleaseId>,
+    /// The actor that started it.
+    pub started_by: Arc<str>,
+    /// The invited cluster that started the rollout; `None` for a local one.
+    pub cluster: Option<Arc<str>>,
+    /// Wall time of the start.
+    pub started_at: WallTime,
+    /// The state.
+    pub state: RolloutState,
+    /// The reason for the state, at most [`crate::state::limits::DETAIL_BYTES_MAX`] bytes; may be empty.
+    pub reason: Arc<str>,
+    /// The gate that paused the rollout or rolled it back.
+    pub gate: Option<Gate>,
+    /// Wall time of the last change of state.
+    pub changed_at: WallTime,
+    /// Fleet time of the last change of state.
+    pub changed_at_fleet: FleetTime,
+    /// The log index of the last change other than of `progress`, `failures_seen` and `rollback_targets`.
+    pub revision: u64,
+    /// The number of failures that agents have had. A step forward must have been planned with all of them in view.
+    pub failures_seen: u32,
+    /// Fleet time of the start or of the last resume. The gates ignore earlier failures.
+    pub counted_since: FleetTime,
+    /// Fleet time at which an operator resumed it although it loses data. The data gate ignores agents of earlier offers.
+    pub loss_accepted_at: Option<FleetTime>,
+    /// Fleet time at which offers last began or continued. Agents have the confirmation timeout to answer.
+    pub offering_since: FleetTime,
+    /// Wall time at which the schedule allows offers again; `None` if it allows them now. A rollout with a schedule is
+    /// held until the planner has evaluated it.
+    pub held_until: Option<WallTime>,
+    /// The opened stages. The last one is the current stage. Slow start merges its closed batches into the first.
+    pub stages: Vec<OpenedStage>,
+    /// The index of the current stage, counting merged ones too; -1 before the first. An operator names it in `advance`.
+    pub current_stage: i8,
+    /// Fleet time at which the release became the group's settled one. A rollback clears it.
+    pub settled_at: Option<FleetTime>,
+    /// The latest census.
+    pub progress: Progress,
+    /// The span that proposed it, if the request was traced. The spans of its offers are children of that span.
+    pub trace: Option<TraceContext>,
+}
+
+impl Rollout {
+    /// Returns the secrets that both releases use, with different values.
+    pub fn renewed_secrets(&self) -> BTreeSet<&Arc<str>> {
+        let earlier = |name: &str| self.from.as_ref()?.secret(name);
+        let renewed = self.to.secrets().filter(|(name, value)| earlier(name).is_some_and(|old| Some(old) != *value));
+        renewed.map(|(name, _)| name).collect()
+    }
+
+    /// The operator's plan, unless the rollout has a default plan.
+    pub fn staged_plan(&self) -> Option<&StagedPlan> {
+        match &self.plan {
+            RolloutPlan::Staged(plan) => Some(plan),
+            RolloutPlan::SlowStart | RolloutPlan::AllAtOnce => None,
+        }
+    }
+
+    /// The stage with this index in the operator's plan.
+    pub fn planned_stage(&self, index: usize) -> Option<&Stage> {
+        self.staged_plan()?.stages.get(index)
+    }
+
+    /// The limits of the gates.
+    pub fn gates(&self) -> Gates {
+        self.staged_plan().map(|plan| plan.gates).unwrap_or_default()
+    }
+
+    /// The action when a gate reaches its limit.
+    pub fn on_gate(&self) -> GateAction {
+        self.staged_plan().map(|plan| plan.on_gate).unwrap_or_default()
+    }
+
+    /// Returns `true` if the data gate quarantines the release on this verdict, instead of pausing.
+    pub fn rolls_back_on(&self, check: &DataCheck) -> bool {
+        self.on_gate() == GateAction::RollBack && check.judgment.may_roll_back
+    }
+
+    /// Returns `true` if the rollout has not ended.
+    pub fn is_open(&self) -> bool {
+        self.is_active() || self.state == RolloutState::RollingBack
+    }
+
+    /// Returns `true` if the rollout is open and not rolling back.
+    pub fn is_active(&self) -> bool {
+        matches!(self.state, RolloutState::Running | RolloutState::Paused)
+    }
+
+    /// Returns `true` if the rollout is active and its release has not settled.
+    pub fn is_under_way(&self) -> bool {
+        self.is_active() && self.settled_at.is_none()
+    }
+
+    /// Returns `true` if agents that it has reached must give the release up.
+    pub fn is_withdrawn(&self) -> bool {
+        !self.is_active() && self.settled_at.is_none()
+    }
+
+    /// Returns `true` if neither a pause nor the schedule stops offers.
+    pub fn may_offer(&self) -> bool {
+        self.state == RolloutState::Running && self.held_until.is_none()
+    }
+
+    /// Returns `true` if no stage is in progress, so that the next one may open.
+    pub fn is_between_stages(&self) -> bool {
+        self.stages.last().is_none_or(|stage| matches!(stage.state, StageState::Closed { .. }))
+    }
+
+    /// Returns `true` if the attempt counts as an offer of this rollout. An agent that failed in an earlier rollout of the
+    /// series is tried again.
+    pub fn has_made(&self, attempt: &Attempt) -> bool {
+        attempt.rollout.is_some_and(|id| {
+            let is_inherited = (self.continues..self.id).contains(&id) && attempt.failure.is_none();
+            attempt.release == self.to.id && (id == self.id || is_inherited)
+        })
+    }
+}
+
+/// How a release is rolled out. New variants must be added at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RolloutPlan {
+    /// In computed stages, called batches, which grow as agents work.
+    SlowStart,
+    /// Without stages: the release settles at once.
+    AllAtOnce,
+    /// In the stages that an operator planned.
+    Staged(Arc<StagedPlan>),
+}
+
+/// A stage that has been opened. An agent belongs to the first stage that covers it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenedStage {
+    /// The state.
+    pub state: StageState,
+    /// A stage without a selector covers the agents whose placement is below this value.
+    pub threshold: u64,
+    /// Further agents that it covers, sorted. At most [`crate::state::limits::STAGE_NAMED_MAX`].
+    pub named: Vec<InstanceUid>,
+    /// The number of connected agents that it added when it opened.
+    pub size: u32,
+    /// Wall time at which it was opened.
+    pub opened_at: WallTime,
+    /// The soak time that passed before the current state, in milliseconds.
+    pub soaked_ms: u64,
+}
+
+/// The state of an opened stage. New variants must be added at the end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StageState {
+    /// Its agents have not answered, or none of them works.
+    #[default]
+    Running,
+    /// Its soak time is passing.
+    Soaking {
+        /// Fleet time at which the soak time began or continued.
+        since: FleetTime,
+    },
+    /// It waits for an operator.
+    Waiting,
+    /// The next stage may open.
+    Closed {
+        /// Wall time at which it was closed.
+        closed_at: WallTime,
+    },
+}
+
+/// The state of a rollout. New variants must be added at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RolloutState {
+    /// The release is being offered to agents, or it has settled and the gates still watch it.
+    Running,
+    /// An operator, a gate or a restore paused the rollout. No further offers are made.
+    Paused,
+    /// Agents that were sent the release are offered their rollback target.
+    RollingBack,
+    /// The group runs the release.
+    Succeeded,
+    /// Every connected agent has been restored.
+    RolledBack,
+    /// It was withdrawn before any offer, or its group was deleted or unassigned after the release had settled.
+    Cancelled,
+    /// A later rollout replaced it.
+    Replaced,
+    /// It was rolled back, but some agents could not return.
+    Failed,
+}
+
+/// The result of a census of a rollout's agents. It is stored so that all nodes show the same numbers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// All agents.
+    pub counts: RolloutCounts,
+    /// The agents that each opened stage adds.
+    pub stages: Vec<StageProgress>,
+    /// The errors of failed agents, the most frequent first. At most [`crate::state::limits::FAILURE_MESSAGES_MAX`].
+    pub failures: Vec<RolloutFailure>,
+    /// The reason why the rollout cannot continue by itself at present.
+    pub obstacle: Option<Obstacle>,
+    /// Whether the release changes nothing for any connected member, so that no agent has tried it.
+    pub is_untried: bool,
+    /// The verdict of the data gate; `None` if it has judged no agent.
+    pub data: Option<Arc<DataCheck>>,
+}
+
+/// The progress of one stage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StageProgress {
+    /// Its agents.
+    pub counts: RolloutCounts,
+    /// The number of agents that count toward each gate, in this stage and the earlier ones.
+    pub counted: PerGate,
+    /// The limit of each gate.
+    pub limits: PerGate,
+}
+
+/// The progress of a rollout, as numbers of agents.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolloutCounts {
+    /// Connected members that can run the release, and agents that were sent it and have not left cleanly.
+    pub agents: u32,
+    /// Agents that run the release.
+    pub confirmed: u32,
+    /// Agents that reported a failure.
+    pub failed: u32,
+    /// Agents that were unhealthy for too long or too often.
+    pub unhealthy: u32,
+    /// Agents that were sent the release and neither confirmed nor failed in time.
+    pub silent: u32,
+    /// Agents that keep the release after a rollback.
+    pub stranded: u32,
+}
+
+impl RolloutCounts {
+    /// The number of agents that failed or were unhealthy.
+    pub fn hurt(self) -> u32 {
+        self.failed.saturating_add(self.unhealthy)
+    }
+}
+
+/// The evidence that a rollout lacks. New variants must be added at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Obstacle {
+    /// No agent of the stage is connected.
+    NoAgent,
+    /// No agent of the stage works.
+    NoWorkingAgent,
+    /// The working agents do not outnumber those that failed, are unhealthy, stale or lost.
+    Outnumbered,
+    /// A gate reaches its limit if the agents that are unhealthy or lost stay so.
+    GateAtRisk,
+    /// The data gate has no verdict yet.
+    NoVerdict,
+    /// The data gate has found that the release may lose data.
+    DataInDoubt,
+    /// The data gate has no evidence, and the plan requires some.
+    NoData,
+    /// The release cannot be rendered for the connected agents of the stage.
+    CannotRender,
+}
+
+/// An error message of failed agents. Messages that differ only in details are counted together.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolloutFailure {
+    /// The message of the first agent; empty for the messages that have no item of their own.
+    pub message: Arc<str>,
+    /// The number of agents with this message.
+    pub agents: u32,
+    /// The first agents with this message, at most [`crate::state::limits::FAILURE_EXAMPLES_MAX`].
+    pub examples: Vec<InstanceUid>,
+}
+
+/// The settings that decide when a rollout fails and how long it waits for an agent. They apply to the whole cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolloutRules {
+    /// The lowest limit of a gate (`rollout.quarantine_failures`).
+    pub quarantine_failures: u32,
+    /// How long an agent may take to confirm a release (`rollout.confirm_timeout_seconds`). The gates watch a release
+    /// for the same time after it has settled.
+    pub confirm_timeout_ms: u64,
+}
+
+impl RolloutRules {
+    /// How long an agent may be unhealthy or lost before it counts toward a gate: 30 s, or a shorter timeout.
+    pub fn unhealthy_limit_ms(self) -> u64 {
+        self.confirm_timeout_ms.min(30_000)
+    }
+}
+
+impl Default for RolloutRules {
+    fn default() -> Self {
+        Self { quarantine_failures: 3, confirm_timeout_ms: 60_000 }
+    }
+}

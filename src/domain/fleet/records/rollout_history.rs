@@ -1,0 +1,108 @@
+//! The rollout history of an agent: the release that it was given, the result, and its rollback target.
+
+use std::sync::{Arc, LazyLock};
+
+use ampora_ids::{ConfigHash, ReleaseId, RolloutId};
+use ampora_time::{FleetTime, WallTime};
+use serde::{Deserialize, Serialize};
+
+use super::{Gate, Overlay, TelemetryOffer, Unrenderable};
+
+/// What the fleet has given an agent. It belongs to the agent, and so stays true when the agent changes groups.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolloutHistory {
+    /// The group that last gave the agent a release, or that the agent has entered by itself since.
+    pub group: Option<Arc<str>>,
+    /// Whether the agent entered `group` by itself, as a new agent or because its own labels changed, and has yet to be
+    /// given a release there.
+    pub is_native: bool,
+    /// Whether the record comes from a backup, and the agent has not yet said what it runs.
+    pub is_unverified: bool,
+    /// Whether the agent may still have files that it got after the backup, with secrets that the fleet does not know.
+    pub has_unknown_files: bool,
+    /// Whether the agent may still have files that it got before it changed its team, with the secrets of others.
+    pub has_foreign_files: bool,
+    /// The release that the agent was given last; `None` if it runs none, or an unknown one.
+    pub release: Option<ReleaseId>,
+    /// The latest attempt to move the agent to another release. A return to the rollback target is not an attempt.
+    pub attempt: Option<Attempt>,
+    /// The last offer of own telemetry that was sent to the agent, unless it has been withdrawn.
+    pub telemetry: Option<Arc<TelemetryOffer>>,
+    /// The temporary parts that the agent has, or is being rid of.
+    pub overlay: Option<Arc<Overlay>>,
+    /// The latest offers that could not be rendered, at most [`crate::state::limits::UNRENDERABLE_MAX`].
+    pub unrenderable: Box<[Unrenderable]>,
+    /// Wall time at which the agent got or lost a team. Its team does not see the history before that.
+    pub team_since: WallTime,
+}
+
+impl RolloutHistory {
+    /// Returns the rollout history of an agent that was never given anything. All such agents share it.
+    pub(crate) fn blank() -> &'static Arc<Self> {
+        static BLANK: LazyLock<Arc<RolloutHistory>> = LazyLock::new(Arc::default);
+        &BLANK
+    }
+}
+
+/// An attempt to move an agent to a release.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attempt {
+    /// The release.
+    pub release: ReleaseId,
+    /// The rollout that made the offer; `None` if the release had long settled.
+    pub rollout: Option<RolloutId>,
+    /// The last release that the agent ran before.
+    pub rollback_target: Option<ReleaseId>,
+    /// Fleet time of the offer.
+    pub offered_at: FleetTime,
+    /// Fleet time at which the agent first confirmed the release.
+    pub confirmed_at: Option<FleetTime>,
+    /// The agent's bad health since the offer.
+    pub bad_health: BadHealth,
+    /// Fleet time at which a supervisor reported that its collector was too slow. That can be the fault of the previous
+    /// release, so it is not a failure yet.
+    pub timed_out_at: Option<FleetTime>,
+    /// The failure of the release on this agent.
+    pub failure: Option<Box<Failure>>,
+}
+
+/// The bad health of an agent since an offer, across reconnects.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BadHealth {
+    /// Whether the agent has been unhealthy since before the offer. Nothing is counted until it recovers.
+    pub precedes_offer: bool,
+    /// Whether the agent has been healthy with the release. Until then, bad health is the restart that applies it.
+    pub has_worked: bool,
+    /// Whether an offer of telemetry alone restarts the collector. The next bad health counts only if it lasts.
+    pub expects_restart: bool,
+    /// How often bad health has begun.
+    pub episodes: u8,
+    /// The duration of earlier bad health while the agent was connected, in milliseconds.
+    pub past_ms: u64,
+    /// Fleet time since which the agent has been unhealthy in its current session.
+    pub since: Option<FleetTime>,
+}
+
+/// The failure of a release on one agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    /// [`Gate::Failed`] or [`Gate::Unhealthy`].
+    pub gate: Gate,
+    /// The hash of the offer that failed.
+    pub hash: ConfigHash,
+    /// Fleet time at which the failure was recorded.
+    pub at: FleetTime,
+    /// The agent's error, at most 512 bytes.
+    pub message: Arc<str>,
+}
+
+impl Attempt {
+    /// Returns the fleet time at which the attempt fails if the agent stays as it is, and the gate that then counts it.
+    /// `limit_ms` is [`super::RolloutRules::unhealthy_limit_ms`].
+    pub fn fails_at(&self, limit_ms: u64) -> Option<(FleetTime, Gate)> {
+        let BadHealth { past_ms, since, .. } = self.bad_health;
+        let timeout = self.timed_out_at.map(|at| (at + limit_ms, Gate::Failed));
+        let unhealthy = since.map(|since| (since + limit_ms.saturating_sub(past_ms), Gate::Unhealthy));
+        timeout.or(unhealthy).filter(|_| self.failure.is_none())
+    }
+}

@@ -1,0 +1,30 @@
+//! The own telemetry of agents: what an agent was asked to send, and the streams of its log.
+
+use std::sync::Arc;
+
+use ampora_ids::InstanceUid;
+use ampora_time::{FleetTime, WallTime};
+use serde::{Deserialize, Serialize};
+
+/// An offer that asks an agent for its own metrics. Any other offer restarts the collector, so every node must be able
+/// to repeat this one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TelemetryOffer {
+    /// The URL below which the agent sends, at most [`crate::state::limits::TELEMETRY_URL_BYTES_MAX`] bytes.
+    pub url: Arc<str>,
+    /// Tells the offered credential from the other ones that the agent has had. It is not secret.
+    pub credential_tag: [u8; 4],
+    /// Whether the agent is also asked for its own log.
+    pub has_logs: bool,
+}
+
+/// An operator's request for the own log of an agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogStream {
+    /// The agent.
+    pub agent: InstanceUid,
+    /// Fleet time at which the stream ends.
+    pub until: FleetTime,
+    /// The same instant as wall time, for display.
+    pub until_wall: WallTime,
+}

@@ -1,0 +1,441 @@
+//! Records each agent's offers and their results.
+//!
+//! The functions here only record facts about one agent. The planner counts them, and `desired` sends an agent that has
+//! failed back at once.
+
+use std::sync::Arc;
+
+use ampora_ids::{ConfigHash, InstanceUid, ReleaseId, RolloutId};
+use ampora_time::FleetTime;
+
+use super::desired::Basis;
+use crate::effect::Effect;
+use crate::records::{
+    Admission, AgentRecord, AgentUpdate, Attempt, BadHealth, ConfigStatus, Failure, Gate, Offer, ReleaseRef,
+    Unrenderable,
+};
+use crate::rows::RowKey;
+use crate::state::Fleet;
+use crate::state::context::Context;
+use crate::state::limits::{GROUPS_MAX, ROLLBACK_TARGETS_MAX, TEXT_BYTES_MAX, UNRENDERABLE_MAX};
+
+/// Part of a supervisor's error when its collector did not become healthy in time.
+const APPLY_TIMEOUT: &str = "apply timeout exceeded";
+
+/// The error of an agent that takes a failure back while it is unhealthy. Its collector may still be starting.
+pub(super) const STILL_UNHEALTHY: &str = "the agent is still unhealthy";
+
+/// The period of bad health that is a failure however short it is. The two before it may be the restart that applies the
+/// release, and a reboot.
+const EPISODES_MAX: u8 = 3;
+
+impl Fleet {
+    /// Notes that an agent has entered a group by itself, if its labels differ from those in `before` in such a way.
+    pub fn note_own_move(&self, before: &AgentRecord, agent: &mut AgentRecord) {
+        if before.description == agent.description && before.server_labels == agent.server_labels {
+            return;
+        }
+        let name = |record: &AgentRecord| self.group_of(record).filter(|_| record.is_described()).map(|it| &it.name);
+        if let Some(entered) =
+            name(agent).filter(|entered| Some(*entered) != name(before) || before.team() != agent.team())
+        {
+            let settled = self.groups.get(entered).and_then(|group| group.settled.as_ref());
+            let rollout_history = Arc::make_mut(&mut agent.rollout_history);
+            rollout_history.is_native = settled.is_some_and(|settled| rollout_history.release != Some(settled.id));
+            rollout_history.group = Some(Arc::clone(entered));
+        }
+    }
+
+    /// Updates the rollout history of `agent`, which is the record `before` with `update` merged into it.
+    pub(in crate::state) fn update_rollout_state(
+        &self,
+        now: FleetTime,
+        before: &AgentRecord,
+        update: &AgentUpdate,
+        agent: &mut AgentRecord,
+    ) {
+        self.note_own_move(before, agent);
+        if update.description.is_some() || update.config.is_some() {
+            self.verify_after_restore(now, before, agent);
+        }
+        self.follow_unknown_files(before, update, agent);
+        // A node may die before it records an offer. The agent's answer then stands for the offer.
+        let answered = agent.config.reported().filter(|_| update.config.is_some());
+        let offer = match update.sent_hash {
+            Some(hash) => self.find_offer(before, agent, hash, true),
+            None => answered.and_then(|hash| self.find_offer(before, agent, hash, false)),
+        };
+        let was_unhealthy = before.is_unhealthy();
+        if let Some((release, basis)) = offer {
+            let is_new = self.note_offer(now, agent, (release, basis), was_unhealthy);
+            // An earlier failure of the same files must neither count against this offer nor keep it from being repeated.
+            let fails_again = update.config.as_ref().is_some_and(|report| report.status == ConfigStatus::Failed);
+            if is_new && !fails_again && update.sent_hash.is_some() && agent.config.failed_hash == update.sent_hash {
+                (agent.config.failed_hash, agent.config.error) = (None, Arc::default());
+            }
+        }
+        let keeps_files = update.sent_hash.is_none() || update.sent_hash == before.running_hash();
+        if keeps_files
+            && before.rollout_history.telemetry != agent.rollout_history.telemetry
+            && let Some(attempt) = &mut Arc::make_mut(&mut agent.rollout_history).attempt
+        {
+            attempt.bad_health.expects_restart = true;
+        }
+        if let Some(unrenderable) = &update.unrenderable {
+            self.note_unrenderable(agent, unrenderable);
+        }
+        if agent.rollout_history.overlay.is_some() && (update.config.is_some() || update.sent_hash.is_some()) {
+            self.follow_overlay(agent);
+        }
+        self.follow_foreign_files(agent);
+        if let Some(attempt) = self.judge(now, update, agent, was_unhealthy) {
+            Arc::make_mut(&mut agent.rollout_history).attempt = Some(attempt);
+        }
+    }
+
+    /// Records that the node could not render the release that the agent should run. The agent then does not get it.
+    fn note_unrenderable(&self, agent: &mut AgentRecord, new: &Unrenderable) {
+        let is_current = self.desired(agent).version.is_some_and(|release| agent.hash_of(&release) == new.hash);
+        let reason: Arc<str> = new.reason[..new.reason.floor_char_boundary(TEXT_BYTES_MAX)].into();
+        if is_current && !Self::blame_overlay(agent, Arc::clone(&reason)) {
+            let known = &mut Arc::make_mut(&mut agent.rollout_history).unrenderable;
+            let newest_first = [Unrenderable { hash: new.hash, reason }].into_iter().chain(known.iter().cloned());
+            *known = newest_first.take(UNRENDERABLE_MAX).collect();
+        }
+    }
+
+    /// Notes in the copy of a preview that the node of an agent will be unable to render an offer.
+    pub fn foresee_unrenderable(&mut self, uid: InstanceUid, offer: Unrenderable) {
+        if let Some(mut agent) = self.agents.get(&uid).map(|agent| AgentRecord::clone(agent)) {
+            let known = &mut Arc::make_mut(&mut agent.rollout_history).unrenderable;
+            *known = known.iter().cloned().chain([offer]).collect();
+            self.agents.suppose(uid, agent);
+        }
+    }
+
+    /// Compares the first report after a restore with the backup. An agent that has moved on since is held, unless the
+    /// backup knows its release as that of the group or of the group's unfinished rollout.
+    fn verify_after_restore(&self, now: FleetTime, before: &AgentRecord, agent: &mut AgentRecord) {
+        let entered = || self.group_of(agent).filter(|_| !before.is_described());
+        if !agent.rollout_history.is_unverified && entered().is_none_or(|group| group.admission != Admission::Restored)
+        {
+            return;
+        }
+        let expected = [before.config.reported(), before.config.sent_hash];
+        let unexpected = agent.config.reported().filter(|hash| !expected.contains(&Some(*hash)));
+        let group = self.group_of(agent);
+        let settled = group.and_then(|group| group.settled.as_ref());
+        // The agent may have lost its temporary parts since the backup.
+        let mut known = settled.into_iter().chain(group.and_then(|group| group.assigned.as_ref()));
+        if unexpected.is_some_and(|hash| known.all(|release| agent.hash_of(release) != hash)) {
+            Arc::make_mut(&mut agent.rollout_history).overlay = None;
+        }
+        let settled = settled.filter(|settled| Some(agent.hash_of(settled)) == unexpected).map(|settled| settled.id);
+        let rollout_history = Arc::make_mut(&mut agent.rollout_history);
+        rollout_history.is_unverified = false;
+        if unexpected.is_some() {
+            (rollout_history.release, rollout_history.attempt) = (settled, None);
+            rollout_history.is_native &= settled.is_some();
+        }
+        let latest = group.and_then(|group| self.rollout(group.rollout?));
+        let reached_by = latest
+            .filter(|it| settled.is_none() && it.settled_at.is_none() && Some(agent.hash_of(&it.to)) == unexpected);
+        if let Some(rollout) = reached_by {
+            let rollback_target = self.rollback_target_of(before).or(rollout.from.as_ref().map(|from| from.id));
+            Arc::make_mut(&mut agent.rollout_history).release = rollback_target;
+            self.note_offer(now, agent, (rollout.to.id, Basis::Rollout(rollout.id)), before.is_unhealthy());
+        }
+    }
+
+    /// Finds the release whose files have this hash, and why the agent has it. An offer that `was_sent` may have been
+    /// overtaken by any change on its way to the log.
+    fn find_offer(
+        &self,
+        before: &AgentRecord,
+        agent: &AgentRecord,
+        hash: ConfigHash,
+        was_sent: bool,
+    ) -> Option<(ReleaseId, Basis)> {
+        let current = agent.rollout_history.release.and_then(|id| self.releases.get(&id));
+        if !was_sent && current.is_some_and(|current| agent.hash_of(&current.reference) == hash) {
+            return None;
+        }
+        // The offer was made before the agent answered it.
+        let unanswered = AgentRecord { config: before.config.clone(), ..agent.clone() };
+        let desired = self.desired(&unanswered);
+        // An answer names only the files.
+        let is_meant = |release: &ReleaseRef| {
+            if was_sent { agent.offer_of(release) == agent.offered_with(hash) } else { agent.hash_of(release) == hash }
+        };
+        if let Some(release) = desired.version.filter(is_meant) {
+            return Some((release.id, desired.basis));
+        }
+        if !was_sent {
+            return None;
+        }
+        // The agent may have left the group that made the offer, and that group may have been deleted.
+        let groups = [desired.group.as_ref().map(|group| &group.name), before.rollout_history.group.as_ref()];
+        let recent = || self.rollouts(None).take(GROUPS_MAX).filter(|it| it.to.may_reach(agent) && is_meant(&it.to));
+        let maker = recent().find(|rollout| groups.contains(&Some(&rollout.group))).or_else(|| recent().next())?;
+        Some((maker.to.id, Basis::Rollout(maker.id)))
+    }
+
+    /// Records that the agent was given a release. Returns `true` if that begins an attempt.
+    fn note_offer(
+        &self,
+        now: FleetTime,
+        agent: &mut AgentRecord,
+        offer: (ReleaseId, Basis),
+        is_unhealthy: bool,
+    ) -> bool {
+        let (release, basis) = offer;
+        let rollout = if let Basis::Rollout(id) = basis { Some(id) } else { None };
+        let (has_it, attempt) = (agent.rollout_history.release == Some(release), agent.attempt());
+        let is_made_by =
+            |id: RolloutId| self.rollout(id).zip(attempt).is_some_and(|(it, attempt)| it.has_made(attempt));
+        let is_return =
+            attempt.is_some_and(|it| it.rollback_target == Some(release) && self.is_given_up(it) && rollout.is_none());
+        let is_retry = attempt.is_some_and(|it| it.release == release && self.is_given_up(it));
+        let is_new = match basis {
+            Basis::Kept => false,
+            Basis::Settled => !has_it && !is_return,
+            Basis::Rollout(id) => !has_it || is_retry && !is_made_by(id),
+        };
+        // The agent was not offered the releases that changed nothing for it, but it has run them.
+        let from = rollout.and_then(|id| self.rollout(id)?.from.as_ref());
+        let skipped =
+            from.filter(|from| agent.rollout_history.release.is_some_and(|id| id != from.id) && agent.runs(from));
+        let rollback_target = skipped.filter(|from| from.id != release).map(|from| from.id);
+        let rollback_target = rollback_target
+            .or_else(|| self.rollback_target_of(agent))
+            .filter(|rollback_target| *rollback_target != release);
+        let rollback_target =
+            rollback_target.or(attempt.and_then(|attempt| attempt.rollback_target).filter(|_| has_it));
+        let group = self.group_of(agent).filter(|_| basis != Basis::Kept).map(|group| Arc::clone(&group.name));
+        let rollout_history = Arc::make_mut(&mut agent.rollout_history);
+        rollout_history.release = Some(release);
+        if group.is_some() {
+            (rollout_history.group, rollout_history.is_native) = (group, false);
+        }
+        // An agent that is sent back from a withdrawn rollout keeps that attempt, so that the rollback can count it.
+        let is_withdrawn = rollout_history.attempt.as_ref().is_some_and(|attempt| self.is_rolling_back(attempt));
+        let is_new = is_new && (rollout.is_some() || !is_withdrawn);
+        if is_new {
+            rollout_history.attempt = Some(Attempt {
+                release,
+                rollout,
+                rollback_target,
+                offered_at: now,
+                confirmed_at: None,
+                bad_health: BadHealth { precedes_offer: is_unhealthy, ..BadHealth::default() },
+                timed_out_at: None,
+                failure: None,
+            });
+        }
+        is_new
+    }
+
+    fn is_rolling_back(&self, attempt: &Attempt) -> bool {
+        self.rollout_of(attempt).is_some_and(|rollout| rollout.is_open() && !rollout.is_active())
+    }
+
+    /// Returns the last release that the agent has really run, and that has not been withdrawn from it.
+    pub fn rollback_target_of(&self, agent: &AgentRecord) -> Option<ReleaseId> {
+        let is_unproven = |attempt: &Attempt| {
+            let rollout = self.rollout_of(attempt);
+            // The confirmation may arrive in one update with the next offer.
+            let runs_it = || self.release(attempt.release).is_some_and(|it| agent.runs(&it.reference));
+            let is_confirmed = attempt.confirmed_at.is_some() || agent.reports_status() && runs_it();
+            !is_confirmed || self.is_given_up(attempt) || rollout.is_some_and(|rollout| rollout.is_under_way())
+        };
+        match agent.attempt() {
+            Some(attempt) if agent.rollout_history.release == Some(attempt.release) && is_unproven(attempt) => {
+                attempt.rollback_target
+            }
+            Some(_) | None => agent.rollout_history.release,
+        }
+    }
+
+    /// Returns the offer of the release that the agent was given last.
+    pub fn given_offer(&self, agent: &AgentRecord) -> Option<Offer> {
+        self.offer_to(agent, agent.rollout_history.release)
+    }
+
+    /// Returns `true` if the offer is that of the agent's rollback target, now or when its last attempt began. Offers are compared
+    /// instead of releases, because the rollback target can be a release that changed nothing for the agent.
+    pub fn is_proven_on(&self, agent: &AgentRecord, offer: Option<Offer>) -> bool {
+        let mut rollback_targets =
+            [self.rollback_target_of(agent)].into_iter().chain(agent.attempt().map(|attempt| attempt.rollback_target));
+        rollback_targets.any(|rollback_target| self.offer_to(agent, rollback_target) == offer)
+    }
+
+    fn offer_to(&self, agent: &AgentRecord, release: Option<ReleaseId>) -> Option<Offer> {
+        Some(agent.offer_of(&self.releases.get(&release?)?.reference))
+    }
+
+    /// Returns the attempt as the update leaves it, or `None` if it does not change.
+    fn judge(&self, now: FleetTime, update: &AgentUpdate, agent: &AgentRecord, was_unhealthy: bool) -> Option<Attempt> {
+        let stored = agent.attempt().filter(|attempt| agent.rollout_history.release == Some(attempt.release))?;
+        let is_watched = self.watching_rollout(agent).is_some();
+        if stored.confirmed_at.is_some() && stored.failure.is_none() && !is_watched {
+            return None;
+        }
+        let release = &self.releases.get(&stored.release)?.reference;
+        let (hash, mut attempt) = (agent.hash_of(release), stored.clone());
+        let (config, is_confirmed, is_unhealthy) = (&agent.config, agent.runs(release), agent.is_unhealthy());
+        attempt.confirmed_at = attempt.confirmed_at.or(is_confirmed.then_some(now));
+        if is_confirmed && !is_unhealthy {
+            attempt.failure.take_if(|failure| failure.gate == Gate::Failed);
+        }
+        if !is_unhealthy {
+            attempt.timed_out_at = None;
+        }
+        count_health(&mut attempt.bad_health, now, (was_unhealthy, is_unhealthy), is_confirmed);
+        let has_failed = update.config.is_some() && config.failed_hash == Some(hash);
+        let may_recover = config.error.contains(APPLY_TIMEOUT) || *config.error == *STILL_UNHEALTHY;
+        if has_failed && config.reported() == Some(hash) && may_recover {
+            attempt.timed_out_at = attempt.timed_out_at.or(Some(now)).filter(|_| is_unhealthy);
+        } else if has_failed {
+            fail(&mut attempt, agent, hash, Gate::Failed, now);
+        } else if is_watched && attempt.bad_health.episodes >= EPISODES_MAX {
+            fail(&mut attempt, agent, hash, Gate::Unhealthy, now);
+        }
+        (attempt != *stored).then_some(attempt)
+    }
+
+    /// Returns the active rollout whose gates count the agent's attempt.
+    fn watching_rollout(&self, agent: &AgentRecord) -> Option<RolloutId> {
+        self.rollout_of(agent.attempt()?).filter(|rollout| rollout.is_active()).map(|rollout| rollout.id)
+    }
+
+    /// Stores a changed agent. If it has a new attempt or has just failed, the rollout learns of that.
+    pub(in crate::state) fn put_followed_agent(
+        &mut self,
+        cx: &mut Context<'_>,
+        before: &AgentRecord,
+        mut agent: AgentRecord,
+    ) {
+        let has_failed = |agent: &AgentRecord| agent.attempt().is_some_and(|attempt| attempt.failure.is_some());
+        let is_new_failure = has_failed(&agent) && !has_failed(before);
+        let watching =
+            || self.watching_rollout(&agent).or_else(|| self.watching_rollout(before).filter(|_| is_new_failure));
+        if before.rollout_history != agent.rollout_history
+            && let Some(id) = watching()
+        {
+            let rollback_target = agent.attempt().and_then(|attempt| attempt.rollback_target);
+            let known = self.rollouts.get(&id).map_or(&[][..], |rollout| &rollout.rollback_targets);
+            let rollback_target =
+                rollback_target.filter(|it| !known.contains(it) && known.len() < ROLLBACK_TARGETS_MAX);
+            if (is_new_failure || rollback_target.is_some())
+                && (cx.rows_left() > 1 || cx.is_dirty(&RowKey::Rollout(id)))
+                && let Some(rollout) = self.rollouts.get_mut(cx, &id)
+            {
+                rollout.failures_seen = rollout.failures_seen.wrapping_add(is_new_failure.into());
+                rollout.rollback_targets.extend(rollback_target);
+            }
+            // A failure belongs to the rollout that counts it, even if an earlier one made the offer.
+            if is_new_failure && let Some(attempt) = &mut Arc::make_mut(&mut agent.rollout_history).attempt {
+                attempt.rollout = Some(id);
+            }
+        }
+        let may_change_desired = agent.description != before.description
+            || has_failed(&agent) != has_failed(before)
+            || agent.rollout_history.is_unverified != before.rollout_history.is_unverified
+            || agent.rollout_history.has_unknown_files != before.rollout_history.has_unknown_files
+            || agent.rollout_history.overlay != before.rollout_history.overlay
+            || agent.rollout_history.unrenderable != before.rollout_history.unrenderable
+            || agent.rollout_history.release != before.rollout_history.release;
+        cx.effect(Effect::AgentChanged { uid: agent.uid, may_change_desired });
+        self.put_agent(cx, agent);
+    }
+
+    /// Records the failure of a connected agent whose bad health has reached its limit.
+    pub(in crate::state) fn fail_if_due(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
+        let Some(before) = self.agents.get(&uid).filter(|agent| self.session_valid(agent)).cloned() else {
+            return;
+        };
+        let mut agent = (*before).clone();
+        let Some(attempt) = &mut Arc::make_mut(&mut agent.rollout_history).attempt else {
+            return;
+        };
+        let due = attempt.fails_at(self.rollout_rules().unhealthy_limit_ms()).filter(|(at, _)| *at <= cx.fleet_time);
+        if let Some((_, gate)) = due {
+            let release = self.releases.get(&attempt.release);
+            let hash = release.map_or(ConfigHash([0; 32]), |release| before.hash_of(&release.reference));
+            fail(attempt, &before, hash, gate, cx.fleet_time);
+            self.put_followed_agent(cx, &before, agent);
+        }
+    }
+
+    /// Lets an agent that has failed with a release be offered it again, because an operator pushes the configuration.
+    /// That changes the row of the agent.
+    pub(in crate::state) fn forgive(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
+        // The files may have been refused for the hosts of a secret, which can change without a new release.
+        if let Some(before) =
+            self.agents.get(&uid).filter(|agent| !agent.rollout_history.unrenderable.is_empty()).cloned()
+        {
+            let mut agent = (*before).clone();
+            Arc::make_mut(&mut agent.rollout_history).unrenderable = Box::default();
+            self.put_followed_agent(cx, &before, agent);
+        }
+        if let Some(before) = self.agents.get(&uid).filter(|agent| self.desired(agent).has_failed).cloned() {
+            let mut agent = (*before).clone();
+            let rollback_target = self.rollback_target_of(&agent);
+            let rollout_history = Arc::make_mut(&mut agent.rollout_history);
+            (rollout_history.release, rollout_history.attempt) = (rollback_target, None);
+            self.put_followed_agent(cx, &before, agent);
+        }
+    }
+
+    /// Starts or stops the clock of an agent's bad health, because its session begins or ends. Time without a session
+    /// does not count, and neither does a session that ended with its node at an unknown time.
+    pub(in crate::state) fn time_health(&self, now: FleetTime, agent: &mut AgentRecord, is_connecting: bool) {
+        let Some(stored) =
+            agent.attempt().filter(|attempt| attempt.failure.is_none()).map(|attempt| attempt.bad_health)
+        else {
+            return;
+        };
+        let passed_ms = stored.since.filter(|_| self.session_valid(agent)).map_or(0, |since| now.ms_since(since));
+        let is_counted = agent.is_unhealthy() && !stored.precedes_offer && self.watching_rollout(agent).is_some();
+        let since = (is_connecting && is_counted).then_some(now);
+        let timed = BadHealth { past_ms: stored.past_ms.saturating_add(passed_ms), since, ..stored };
+        if timed != stored
+            && let Some(attempt) = &mut Arc::make_mut(&mut agent.rollout_history).attempt
+        {
+            attempt.bad_health = timed;
+        }
+    }
+
+    /// Forgets how often an agent that shuts down without an error has been unhealthy, because each stop and each start
+    /// counts once. The duration of its bad health still counts.
+    pub(in crate::state) fn excuse_restart(agent: &mut AgentRecord) {
+        if agent.health.as_ref().is_none_or(|health| health.last_error.is_empty())
+            && agent.attempt().is_some_and(|attempt| attempt.failure.is_none() && attempt.bad_health.episodes > 0)
+            && let Some(attempt) = &mut Arc::make_mut(&mut agent.rollout_history).attempt
+        {
+            attempt.bad_health.episodes = 0;
+        }
+    }
+}
+
+fn count_health(it: &mut BadHealth, now: FleetTime, (was_unhealthy, is_unhealthy): (bool, bool), is_confirmed: bool) {
+    if !is_unhealthy {
+        let passed_ms = it.since.take().filter(|_| !it.expects_restart).map_or(0, |since| now.ms_since(since));
+        it.expects_restart &= !was_unhealthy;
+        it.past_ms = if it.has_worked { it.past_ms.saturating_add(passed_ms) } else { 0 };
+        it.precedes_offer = false;
+        it.has_worked |= is_confirmed;
+    } else if !was_unhealthy {
+        it.episodes = it.episodes.saturating_add((!it.expects_restart).into());
+        it.since = Some(now);
+    }
+}
+
+/// Records a failure with the most specific error that the agent has reported, unless the attempt has one already.
+fn fail(attempt: &mut Attempt, agent: &AgentRecord, hash: ConfigHash, gate: Gate, now: FleetTime) {
+    let reported = Some(&agent.config.error).filter(|_| gate == Gate::Failed);
+    let health = agent.health.iter().filter(|health| !health.healthy);
+    let mut texts = reported.into_iter().chain(health.flat_map(|health| [&health.last_error, &health.status]));
+    let message = texts.find(|text| !text.is_empty()).cloned().unwrap_or_else(|| gate.as_str().into());
+    attempt.failure.get_or_insert_with(|| Box::new(Failure { gate, hash, at: now, message }));
+}

@@ -1,0 +1,12 @@
+//! Agents: their sessions, reports and labels, their desired configuration, and the search for them.
+
+mod attempts;
+pub(super) mod desired;
+pub(crate) mod forget_agent;
+pub(crate) mod node_batch;
+pub(crate) mod note_read;
+pub(crate) mod note_silence;
+pub(super) mod postings;
+pub(super) mod search;
+pub(crate) mod stream_logs;
+mod unknown_files;

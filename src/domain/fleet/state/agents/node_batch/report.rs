@@ -1,0 +1,165 @@
+//! Updates an agent's record with a status report, which the node that owns the agent's session has forwarded.
+//!
+//! A report that only repeats stored values changes nothing.
+
+use std::sync::Arc;
+
+use ampora_ids::InstanceUid;
+use ampora_time::WallTime;
+
+use super::Owner;
+use crate::outcome::OpOutcome;
+use crate::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Health};
+use crate::state::Fleet;
+use crate::state::agents::attempts::STILL_UNHEALTHY;
+use crate::state::context::Context;
+use crate::state::limits::{DETAIL_BYTES_MAX, OPAQUE_HASH_BYTES_MAX, TELEMETRY_URL_BYTES_MAX};
+use crate::state::sizes::record_bytes;
+
+impl Fleet {
+    pub(super) fn report(
+        &mut self,
+        cx: &mut Context<'_>,
+        owner: Owner,
+        uid: InstanceUid,
+        update: &AgentUpdate,
+    ) -> OpOutcome {
+        let Some(stored) = self.agents.get(&uid).cloned() else {
+            return OpOutcome::NotOwner;
+        };
+        if !owner.owns(&stored) {
+            return OpOutcome::NotOwner;
+        }
+        let mut agent = (*stored).clone();
+        apply_update(&mut agent, update, cx.wall_time);
+        self.update_rollout_state(cx.fleet_time, &stored, update, &mut agent);
+        if update.moves_body_node {
+            agent.body_node = owner.node;
+        }
+        if agent == *stored {
+            return OpOutcome::Done;
+        }
+        if !is_within_limits(&agent) {
+            return OpOutcome::TooLarge;
+        }
+        agent.last_change = cx.wall_time;
+        self.put_followed_agent(cx, &stored, agent);
+        OpOutcome::Done
+    }
+}
+
+/// Merges the parts that are present in `update` into the record.
+pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_time: WallTime) {
+    if let Some(description) = &update.description {
+        agent.description = Arc::clone(description);
+    }
+    if let Some(capabilities) = update.capabilities.filter(|bits| *bits != 0) {
+        agent.capabilities = capabilities;
+    }
+    if let Some(health) = &update.health {
+        agent.health = Some(merge_health(agent.health.as_ref(), health, wall_time));
+    }
+    // Record the offer before the status: if an update contains both, the offer happened first.
+    if let Some(hash) = update.sent_hash {
+        agent.config.sent_hash = Some(hash);
+        agent.config.pipelines = None;
+    }
+    if let Some(offer) = update.sent_telemetry.as_ref().filter(|offer| **offer != agent.rollout_history.telemetry) {
+        Arc::make_mut(&mut agent.rollout_history).telemetry.clone_from(offer);
+    }
+    let is_unhealthy = agent.is_unhealthy();
+    if let Some(report) = &update.config {
+        apply_config_report(&mut agent.config, report, is_unhealthy);
+    }
+    clear_resolved_failure(&mut agent.config, is_unhealthy);
+    if let Some(effective) = update.effective {
+        agent.effective = Some(effective);
+        agent.config.pipelines = update.pipelines;
+    }
+    if let Some(hash) = &update.components_hash
+        && agent.components_hash.as_deref() != Some(hash)
+    {
+        agent.components_hash = Some(hash.as_slice().into());
+        agent.components = None;
+    }
+    if let Some(components) = update.components {
+        agent.components = Some(components);
+    }
+    if let Some(packages) = &update.packages {
+        agent.packages = Some(Box::new(packages.clone()));
+    }
+    if let Some(names) = &update.custom_capabilities {
+        agent.custom_capabilities = names.as_slice().into();
+    }
+}
+
+/// Combines the reported health with the stored one. `since` only changes when `healthy` changes.
+fn merge_health(stored: Option<&Health>, reported: &Health, wall_time: WallTime) -> Health {
+    let unchanged = stored.filter(|stored| stored.healthy == reported.healthy);
+    Health { since: unchanged.map_or(wall_time, |stored| stored.since), ..reported.clone() }
+}
+
+/// Updates the configuration status.
+///
+/// A failure and its message are kept until the same hash is applied or another hash fails. Applying another hash, for
+/// example after a rollback, does not clear the failure. A hash that cannot be from this server, because its length
+/// differs, is never recorded as failed.
+fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhealthy: bool) {
+    let previous_hash = config.reported();
+    let previous_status = std::mem::replace(&mut config.status, report.status);
+    config.reported_hash = (!report.hash.is_empty()).then(|| report.hash.as_slice().into());
+    let Some(hash) = config.reported() else {
+        return;
+    };
+    let error = match report.status {
+        ConfigStatus::Failed => Arc::clone(&report.error),
+        // A supervisor reports APPLIED for an unchanged hash, even while its collector crashes.
+        ConfigStatus::Applied
+            if is_unhealthy && previous_status == ConfigStatus::Failed && previous_hash == Some(hash) =>
+        {
+            if config.failed_hash == Some(hash) {
+                return;
+            }
+            STILL_UNHEALTHY.into()
+        }
+        // The agent returned to its previous configuration without reporting a result for the newest offer.
+        ConfigStatus::Applied
+            if previous_status == ConfigStatus::Applying
+                && previous_hash.is_some_and(|previous_hash| previous_hash != hash)
+                && previous_hash == config.sent_hash =>
+        {
+            config.failed_hash = previous_hash;
+            config.error = "the agent went back to another configuration".into();
+            return;
+        }
+        ConfigStatus::Applied | ConfigStatus::Applying | ConfigStatus::Unset => return,
+    };
+    config.failed_hash = Some(hash);
+    config.error = error;
+}
+
+/// Clears a failure once the agent has reported both APPLIED for the failed hash and good health, in either order.
+fn clear_resolved_failure(config: &mut ConfigState, is_unhealthy: bool) {
+    let running_hash = config.reported();
+    let is_applied = config.status == ConfigStatus::Applied && running_hash == config.failed_hash;
+    if is_applied && running_hash.is_some() && !is_unhealthy {
+        config.failed_hash = None;
+        config.error = Arc::default();
+    }
+}
+
+/// Returns `true` if the record as a whole, and its reported hashes and texts, are within their size limits.
+pub(super) fn is_within_limits(agent: &AgentRecord) -> bool {
+    let opaque_hashes = [
+        agent.config.reported_hash.as_deref(),
+        agent.components_hash.as_deref(),
+        agent.packages.as_ref().map(|packages| packages.offered_hash.as_slice()),
+    ];
+    let health = agent.health.as_ref();
+    let texts =
+        [health.map(|health| &health.status), health.map(|health| &health.last_error), Some(&agent.config.error)];
+    opaque_hashes.into_iter().flatten().all(|hash| hash.len() <= OPAQUE_HASH_BYTES_MAX)
+        && texts.into_iter().flatten().all(|text| text.len() <= DETAIL_BYTES_MAX)
+        && agent.rollout_history.telemetry.as_ref().is_none_or(|offer| offer.url.len() <= TELEMETRY_URL_BYTES_MAX)
+        && record_bytes(agent) <= AgentRecord::BYTES_MAX
+}

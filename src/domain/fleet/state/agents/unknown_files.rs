@@ -1,0 +1,59 @@
+//! Finds the agents whose files come from a later state of the fleet, and so may hold secrets that this state lacks.
+//!
+//! A restore loses such later states for good. A node that lags behind has yet to apply them.
+
+use std::sync::Arc;
+
+use ampora_ids::ConfigHash;
+
+use crate::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigStatus};
+use crate::state::Fleet;
+
+impl Fleet {
+    /// Returns `true` if an agent that makes this report may have files that this state of the fleet does not know.
+    /// `agent` is the record without the report, if there is one.
+    pub fn may_have_unknown_files(&self, agent: Option<&AgentRecord>, report: &ConfigReport) -> bool {
+        let Ok(hash) = report.hash.as_slice().try_into().map(ConfigHash) else {
+            return false;
+        };
+        agent.is_none_or(|agent| {
+            let had_them = agent.rollout_history.has_unknown_files;
+            if self.knows_files(agent, hash) {
+                // The agent keeps its earlier files until it has applied the new ones.
+                had_them && report.status != ConfigStatus::Applied
+            } else {
+                had_them || agent.config.reported() != Some(hash)
+            }
+        })
+    }
+
+    /// Returns `true` if this is the hash of the agent's last offer, or of a release that the agent or its group has.
+    fn knows_files(&self, agent: &AgentRecord, hash: ConfigHash) -> bool {
+        let group = self.group_of(agent).into_iter();
+        let of_group = group.flat_map(|group| group.assigned.iter().chain(&group.settled).chain(&group.previous));
+        let own = agent
+            .rollout_history
+            .release
+            .into_iter()
+            .chain(agent.attempt().and_then(|attempt| attempt.rollback_target));
+        let own = own.filter_map(|id| self.releases.get(&id)).map(|release| &release.reference);
+        agent.config.sent_hash == Some(hash) || of_group.chain(own).any(|release| agent.hash_of(release) == hash)
+    }
+
+    /// Notes whether `agent`, which is the record `before` with `update` merged into it, has unknown files.
+    pub(super) fn follow_unknown_files(&self, before: &AgentRecord, update: &AgentUpdate, agent: &mut AgentRecord) {
+        let has_them = match &update.config {
+            Some(report) if self.is_restored() => {
+                let mut unreported = agent.clone();
+                unreported.config.reported_hash.clone_from(&before.config.reported_hash);
+                self.may_have_unknown_files(Some(&unreported), report)
+            }
+            // For an agent that cannot report a status, sent counts as applied.
+            None if update.sent_hash.is_some() && !agent.reports_status() => false,
+            Some(_) | None => return,
+        };
+        if has_them != agent.rollout_history.has_unknown_files {
+            Arc::make_mut(&mut agent.rollout_history).has_unknown_files = has_them;
+        }
+    }
+}

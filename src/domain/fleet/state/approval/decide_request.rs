@@ -1,0 +1,122 @@
+//! `DecideRequest`: approves, rejects or withdraws a change request.
+
+use std::sync::Arc;
+
+use ampora_ids::{ChangeRequestId, RolloutId};
+use serde::{Deserialize, Serialize};
+
+use super::OUTDATED;
+use crate::outcome::{ApprovalRejection, Rejection};
+use crate::proposal::{Change, Command, ProposerKind};
+use crate::records::{ChangeRequest, Decision, Ending, PersonName};
+use crate::state::Fleet;
+use crate::state::context::{Context, check_length};
+use crate::state::limits::DETAIL_BYTES_MAX;
+
+/// Ends a change request. A request that turns out to be outdated or expired ends as such instead; the output tells.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DecideRequest {
+    /// The request.
+    pub id: ChangeRequestId,
+    /// The answer. The proposer checks the role that it needs.
+    pub answer: Answer,
+    /// The operator's comment, at most 512 bytes.
+    pub comment: Arc<str>,
+}
+
+/// An operator's answer to a change request. New variants must be added at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Answer {
+    /// This person, who must not be the requester, lets the change take effect.
+    Approve(PersonName),
+    /// The change must not take effect. Until the request expires, repeating the change opens no other.
+    Reject,
+    /// The request is no longer wanted. It may have been rejected.
+    Withdraw,
+}
+
+impl Answer {
+    /// Returns the end that the answer gives a request.
+    pub fn ending(&self) -> Ending {
+        match self {
+            Self::Approve(_) => Ending::Applied,
+            Self::Reject => Ending::Rejected,
+            Self::Withdraw => Ending::Withdrawn,
+        }
+    }
+}
+
+impl Command for DecideRequest {
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = Ending;
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Ending, Rejection> {
+        let Self { id, answer, comment } = self;
+        check_length(comment, DETAIL_BYTES_MAX, "comment")?;
+        let request = fleet.change_request(*id).cloned().ok_or(ApprovalRejection::UnknownRequest(*id))?;
+        match (answer, request.decision.as_ref().map(|decision| decision.ending)) {
+            (Answer::Withdraw, Some(Ending::Rejected)) => {}
+            (_, Some(_)) => return Err(ApprovalRejection::Closed(*id).into()),
+            (Answer::Approve(person), None) if request.requester.person.as_ref() == Some(person) => {
+                return Err(ApprovalRejection::OwnChange.into());
+            }
+            (_, None) => {
+                if let Some(ending) = fleet.lapse_of(&request, cx.deadline_time) {
+                    fleet.lapse(cx, &request, ending, OUTDATED);
+                    return Ok(ending);
+                }
+            }
+        }
+        let (action, change) = match answer {
+            Answer::Approve(_) => ("change_request.approve", request.change.as_ref()),
+            Answer::Reject => ("change_request.reject", None),
+            Answer::Withdraw => ("change_request.withdraw", None),
+        };
+        let (mut copy, mut copy_cx) = (fleet.clone(), cx.clone());
+        copy.audit_request(&mut copy_cx, action, &request, comment);
+        let (by, comment) = (Some(Arc::clone(cx.actor)), Arc::clone(comment));
+        let decision = Decision { ending: answer.ending(), by, at: cx.wall_time, comment, rollouts: Vec::new() };
+        // People hear of the approval before they hear of the rollouts that it starts.
+        copy.announce_decision(&mut copy_cx, &request, &decision);
+        let started = change.map(|change| copy.make_requested_change(&mut copy_cx, &request, change));
+        let rollouts = match started.transpose() {
+            Ok(rollouts) => rollouts.unwrap_or_default(),
+            Err(rejection) => {
+                fleet.lapse(cx, &request, Ending::Outdated, &format!("the change is no longer possible: {rejection}"));
+                return Ok(Ending::Outdated);
+            }
+        };
+        (*fleet, *cx) = (copy, copy_cx);
+        fleet.close(cx, &request, Decision { rollouts, ..decision });
+        fleet.close_lapsed_requests(cx);
+        Ok(answer.ending())
+    }
+}
+
+impl Fleet {
+    /// Makes a change in the name of its requester, and returns the rollouts that start.
+    fn make_requested_change(
+        &mut self,
+        cx: &mut Context<'_>,
+        request: &ChangeRequest,
+        change: &Change,
+    ) -> Result<Vec<RolloutId>, Rejection> {
+        let team = request.requester.team.as_ref();
+        if let Some(team) = team {
+            self.permit(team, &change.clone().into())?;
+        }
+        let mut acting = cx.on_behalf_of(&request.requester.actor, team);
+        let (after, _) = self.try_change(&mut acting, change)?;
+        // A group that demands approval since, or that an agent has entered since, was not shown to the approver.
+        if let Some(unseen) = after.objections(self, change).into_iter().find(|it| !request.groups.contains(&it.group))
+        {
+            return Err(ApprovalRejection::Needed(unseen.group).into());
+        }
+        let mut started = after.changed_rollouts(self);
+        started.retain(|id| self.rollout(*id).is_none());
+        cx.take_over(acting);
+        *self = after;
+        Ok(started)
+    }
+}

@@ -1,0 +1,187 @@
+//! Approval: decides which changes need a second person, and keeps those that wait for one. See
+//! `docs/adr/2026-12-27-approval.md`.
+
+pub(crate) mod decide_request;
+mod objections;
+mod premises;
+mod publicity;
+pub(crate) mod request_change;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_ids::{ChangeRequestId, ConfigHash};
+use ampora_time::DeadlineTime;
+use serde::{Deserialize, Serialize};
+
+use super::Fleet;
+use super::context::{Context, check_length};
+use super::limits::{DETAIL_BYTES_MAX, NOTICE_ROWS, REQUEST_KEPT_MS, ROWS_MAX};
+use crate::outcome::{Rejection, Removal};
+use crate::proposal::{Change, Edit};
+use crate::records::{ChangeRequest, Decision, Ending, NoticeKind, Objection};
+
+/// The reason of a request whose premises have changed.
+const OUTDATED: &str = "a group, a configuration, a secret or an agent on which it depends has changed";
+
+/// The rule of approval that a proposal breaks. New variants must be added at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum ApprovalRejection {
+    /// This group demands approval of the change.
+    #[error("group {0} demands approval of this change")]
+    Needed(Arc<str>),
+    /// The agent to be forgotten could return without labels that decide its place in this group, or its files.
+    #[error("group {0} demands approval before this agent loses its labels: remove them first")]
+    LabelsProtected(Arc<str>),
+    /// The change request does not exist.
+    #[error("there is no change request {0}")]
+    UnknownRequest(ChangeRequestId),
+    /// The change request has ended.
+    #[error("change request {0} is no longer open")]
+    Closed(ChangeRequestId),
+    /// The approver is the requester.
+    #[error("you, or a program that acts for you, requested this change, so another person has to approve it")]
+    OwnChange,
+}
+
+impl Fleet {
+    /// Returns a change request.
+    pub fn change_request(&self, id: ChangeRequestId) -> Option<&Arc<ChangeRequest>> {
+        self.change_requests.get(&id)
+    }
+
+    /// Iterates over the change requests, newest first. If `before` is set, only lower ids are included.
+    pub fn change_requests(&self, before: Option<ChangeRequestId>) -> impl Iterator<Item = &Arc<ChangeRequest>> {
+        self.change_requests.before(before)
+    }
+
+    /// Iterates over the requests that are open at the time `now`, oldest first.
+    pub fn open_requests(&self, now: DeadlineTime) -> impl Iterator<Item = &Arc<ChangeRequest>> {
+        self.change_requests.values().filter(move |request| request.ending(now).is_none())
+    }
+
+    /// Returns the open or rejected request that a caller with this team would repeat.
+    pub fn repeated_request(
+        &self,
+        fingerprint: [u8; 32],
+        team: Option<&Arc<str>>,
+        now: DeadlineTime,
+    ) -> Option<&Arc<ChangeRequest>> {
+        self.change_requests(None).find(|it| {
+            (it.account.fingerprint, it.requester.team.as_ref()) == (fingerprint, team)
+                && matches!(it.ending(now), None | Some(Ending::Rejected))
+                && self.lapse_of(it, now).is_none()
+        })
+    }
+
+    /// Returns `true` if a sweep at the time `now` would end or remove a request.
+    pub fn has_requests_to_sweep(&self, now: DeadlineTime) -> bool {
+        self.lapsed_requests(now).next().is_some() || self.old_request(now).is_some()
+    }
+
+    /// Rejects a change that has made this fleet from `before`, if it needs approval and is no emergency.
+    pub(super) fn enforce_approval(
+        &mut self,
+        cx: &mut Context<'_>,
+        change: &Change,
+        before: &Self,
+    ) -> Result<(), Rejection> {
+        let groups = groups_of(self.objections(before, change));
+        let Some(first) = groups.first() else {
+            return Ok(());
+        };
+        let reason = change.emergency.as_ref().ok_or_else(|| ApprovalRejection::Needed(Arc::clone(first)))?;
+        check_length(reason, DETAIL_BYTES_MAX, "reason")?;
+        // A team's administrator overrides only the groups of that team.
+        if cx.team.is_some()
+            && groups.iter().any(|name| before.group(name).is_none_or(|it| it.team.as_ref() != cx.team))
+        {
+            return Err(Rejection::OutsideTeam);
+        }
+        let team = cx.team.cloned().or_else(|| self.sole_owner(before, &groups));
+        self.publish_emergency(cx, reason, team.as_ref(), &groups, &before.bystanders(team.as_ref(), &groups));
+        Ok(())
+    }
+
+    /// Returns the hashes of the uploaded files of which open requests would make versions.
+    pub(super) fn requested_bodies(&self) -> BTreeSet<ConfigHash> {
+        let edits = self.change_requests.values().flat_map(|request| &request.change).flat_map(|change| &change.edits);
+        edits.filter_map(|edit| if let Edit::CreateVersion(it) = edit { Some(it.hash) } else { None }).collect()
+    }
+
+    /// Ends the requests that have expired or are outdated, as far as the entry has room. Returns their number.
+    pub(super) fn close_lapsed_requests(&mut self, cx: &mut Context<'_>) -> u32 {
+        let mut room = cx.rows_left();
+        let fits = |(request, _): &(Arc<ChangeRequest>, Ending)| {
+            // A request of very many teams must fit into an entry of its own.
+            let rows = (1 + NOTICE_ROWS * (1 + request.bystanders.len())).min(ROWS_MAX / 2);
+            room.checked_sub(rows).inspect(|rest| room = *rest).is_some()
+        };
+        let lapsed: Vec<_> = self.lapsed_requests(cx.deadline_time).take_while(fits).collect();
+        for (request, ending) in &lapsed {
+            self.lapse(cx, request, *ending, OUTDATED);
+        }
+        u32::try_from(lapsed.len()).unwrap_or(u32::MAX)
+    }
+
+    /// Ends lapsed requests, and removes those at the end of their retention.
+    pub(super) fn sweep_requests(&mut self, cx: &mut Context<'_>) -> Removal {
+        let mut count = self.close_lapsed_requests(cx);
+        // A row can be large, and the store removes the rows of an entry in one batch.
+        if let Some(old) = self.old_request(cx.deadline_time).filter(|_| cx.rows_left() > 0) {
+            self.change_requests.remove(cx, &old);
+            count += 1;
+        }
+        Removal { count, more: self.has_requests_to_sweep(cx.deadline_time) }
+    }
+
+    fn old_request(&self, now: DeadlineTime) -> Option<ChangeRequestId> {
+        self.change_requests.values().next().filter(|it| it.expires_at + REQUEST_KEPT_MS <= now).map(|it| it.id)
+    }
+
+    fn lapsed_requests(&self, now: DeadlineTime) -> impl Iterator<Item = (Arc<ChangeRequest>, Ending)> {
+        let undecided = self.change_requests.values().filter(|request| request.decision.is_none());
+        undecided.filter_map(move |request| Some((Arc::clone(request), self.lapse_of(request, now)?)))
+    }
+
+    /// Returns the reason why the change of a request can no longer be approved.
+    fn lapse_of(&self, request: &ChangeRequest, now: DeadlineTime) -> Option<Ending> {
+        if request.expires_at <= now {
+            return Some(Ending::Expired);
+        }
+        let digest = self.whole().digest_of(&request.premises, request.team.as_ref());
+        (digest != request.premises.digest).then_some(Ending::Outdated)
+    }
+
+    /// Ends a request that nobody has decided. `reason` is recorded if it is outdated.
+    fn lapse(&mut self, cx: &mut Context<'_>, request: &ChangeRequest, ending: Ending, reason: &str) {
+        let reason = if ending == Ending::Outdated { reason } else { "" };
+        let comment = reason[..reason.floor_char_boundary(DETAIL_BYTES_MAX)].into();
+        let decision = Decision { ending, by: None, at: cx.wall_time, comment, rollouts: Vec::new() };
+        self.announce_decision(cx, request, &decision);
+        self.close(cx, request, decision);
+    }
+
+    fn announce_decision(&mut self, cx: &mut Context<'_>, request: &ChangeRequest, decision: &Decision) {
+        let kind = match decision.ending {
+            Ending::Applied => NoticeKind::RequestApplied,
+            Ending::Rejected => NoticeKind::RequestRejected,
+            Ending::Withdrawn => NoticeKind::RequestWithdrawn,
+            Ending::Outdated => NoticeKind::RequestOutdated,
+            Ending::Expired => NoticeKind::RequestExpired,
+        };
+        self.announce_request(cx, kind, request, decision.by.as_ref(), &decision.comment);
+    }
+
+    fn close(&mut self, cx: &mut Context<'_>, request: &ChangeRequest, decision: Decision) {
+        let closed = ChangeRequest { change: None, decision: Some(decision), ..request.clone() };
+        self.change_requests.put(cx, request.id, closed);
+    }
+}
+
+/// Returns the groups of sorted objections, each once.
+fn groups_of(objections: Vec<Objection>) -> Vec<Arc<str>> {
+    let mut groups: Vec<_> = objections.into_iter().map(|objection| objection.group).collect();
+    groups.dedup();
+    groups
+}

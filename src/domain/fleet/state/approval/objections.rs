@@ -1,0 +1,172 @@
+//! Finds the reasons why a change needs approval, by comparing the fleet before and after it.
+//!
+//! No rule visits the members of a group. A rule therefore also protects future members, and `apply` can enforce it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_ids::ValueId;
+
+use crate::proposal::{Change, Edit, PutGroup};
+use crate::records::{AgentRecord, Approval, Group, Objection, ObjectionCause, ReleaseRef, SecretValue, TemporaryPart};
+use crate::state::Fleet;
+
+impl Fleet {
+    /// Returns the reasons why the change that has made this fleet from `before` needs approval, sorted.
+    pub fn objections(&self, before: &Self, change: &Change) -> Vec<Objection> {
+        let (before, after) = (before.whole(), self.whole());
+        let protected: Vec<_> = before.groups.values().filter(|group| group.approval != Approval::None).collect();
+        if protected.is_empty() {
+            return Vec::new();
+        }
+        let (mut found, mut edited) = (BTreeSet::new(), BTreeSet::new());
+        for edit in before.staged_edits_of(change).unwrap_or_default().into_iter().chain(&change.edits) {
+            match edit {
+                Edit::Revert { name, to, .. } if to.is_none() || goes_back_one_release(&before, &after, name) => {}
+                Edit::PutGroup(PutGroup { name, .. })
+                | Edit::DeleteGroup { name, .. }
+                | Edit::Revert { name, .. }
+                | Edit::Lift { name, .. }
+                | Edit::RenewSecret { group: name, .. } => drop(edited.insert(name)),
+                Edit::Arrive(arrival) => {
+                    found.extend(before.group(&arrival.group).and_then(|it| objection(it, ObjectionCause::Members)));
+                }
+                Edit::SetLabels(labels) => {
+                    if let Some((old, new)) = before.agent(labels.agent).zip(after.agent(labels.agent)) {
+                        found.extend(before.objections_to_labels(old, &new.server_labels));
+                        // The approver of new selectors has seen which agents they move with their present labels.
+                        let is_awaited = |group: &&Arc<Group>| before.awaits_other_members(&group.name);
+                        let group = before.group_of(old).filter(|_| old.server_labels != new.server_labels);
+                        found.extend(group.filter(is_awaited).and_then(|it| objection(it, ObjectionCause::Members)));
+                    }
+                }
+                Edit::PutSecret(put) => {
+                    let widened = after.widened_value(&before, &put.name).map(|value| value.id);
+                    let users = protected.iter().filter(|group| widened.is_some_and(|id| group.may_give_value(id)));
+                    found.extend(users.filter_map(|it| objection(it, ObjectionCause::Secret)));
+                }
+                // A version reaches a group only by an edit of that group. Steering adds no release.
+                Edit::CreateVersion(_) | Edit::DeleteSecret { .. } | Edit::Steer { .. } | Edit::PauseAll => {}
+            }
+        }
+        for name in edited {
+            let (old, new) = (before.group(name), after.group(name));
+            if let Some(old) = old.filter(|old| old.approval != Approval::None) {
+                let is_lifted = before.quarantines(name) != after.quarantines(name);
+                let causes = new.map_or(vec![ObjectionCause::Weakening], |new| causes(old, new, change, is_lifted));
+                found.extend(causes.into_iter().filter_map(|cause| objection(old, cause)));
+            }
+            if let Some(new) = new.filter(|new| old.is_none_or(|old| old.membership() != new.membership())) {
+                let same = old.filter(|old| (&old.selector, &old.teams) == (&new.selector, &new.teams));
+                let is_robbed = |it: &Group| new.may_take_from(it) && same.is_none_or(|old| !old.may_take_from(it));
+                let robbed = protected.iter().filter(|it| it.name != *name && is_robbed(it));
+                found.extend(robbed.filter_map(|it| objection(it, ObjectionCause::Members)));
+            }
+        }
+        found.into_iter().collect()
+    }
+
+    /// Returns the value of the secret `name` that may go to hosts to which it could not go in `before`.
+    pub fn widened_value(&self, before: &Self, name: &str) -> Option<&Arc<SecretValue>> {
+        let was_narrower =
+            |new: &SecretValue| before.secret_value(new.id).is_some_and(|old| old.is_narrower_than(&new.hosts));
+        self.secret_values().find(|value| *value.secret == *name && was_narrower(value))
+    }
+
+    /// Returns `true` if a group has objected to an undecided request that changes which agents groups select.
+    fn awaits_other_members(&self, group: &Arc<str>) -> bool {
+        let mut undecided = self.change_requests.values().filter(|request| request.decision.is_none());
+        undecided.any(|request| request.premises.alters_membership && request.groups.contains(group))
+    }
+
+    /// Returns the reasons why an agent needs approval to have exactly these server labels.
+    pub(in crate::state) fn objections_to_labels(
+        &self,
+        old: &AgentRecord,
+        labels: &[(Arc<str>, Arc<str>)],
+    ) -> Vec<Objection> {
+        let new = AgentRecord { server_labels: labels.to_vec(), ..old.clone() };
+        let groups = [old, &new].map(|agent| self.group_of(agent));
+        match groups {
+            [Some(group), Some(same)] if group.name == same.name => {
+                // Going back needs no approval, so the labels must not alter an earlier release either.
+                let rollback_target =
+                    old.attempt().and_then(|attempt| self.release(attempt.rollback_target?)).map(|it| &it.reference);
+                let mut releases =
+                    group.assigned.iter().chain(&group.settled).chain(&group.previous).chain(rollback_target);
+                let alters_part = |it: &Arc<TemporaryPart>| {
+                    it.part.applies_to(old) != it.part.applies_to(&new)
+                        || it.part.source.labels.iter().any(|used| old.label(&used.key) != new.label(&used.key))
+                };
+                let alters_files = releases.any(|release| old.hash_of(release) != new.hash_of(release))
+                    || group.temporary.iter().any(alters_part);
+                Vec::from_iter(objection(group, ObjectionCause::Labels).filter(|_| alters_files))
+            }
+            _ => groups.into_iter().flatten().filter_map(|group| objection(group, ObjectionCause::Members)).collect(),
+        }
+    }
+}
+
+/// Returns the objection of a group, unless the group demands no approval.
+fn objection(group: &Group, cause: ObjectionCause) -> Option<Objection> {
+    (group.approval != Approval::None).then(|| Objection { group: Arc::clone(&group.name), cause })
+}
+
+/// Returns `true` if a group is assigned the release that it had before its latest one.
+fn goes_back_one_release(before: &Fleet, after: &Fleet, name: &str) -> bool {
+    before.group(name).zip(after.group(name).and_then(|new| new.assigned.as_ref())).is_some_and(|(old, target)| {
+        let earlier = if old.next().is_some() { &old.settled } else { &old.previous };
+        earlier.as_ref().is_some_and(|earlier| earlier.id == target.id)
+    })
+}
+
+/// Returns the reasons why the edit of a protected group needs approval.
+fn causes(old: &Group, new: &Group, change: &Change, is_lifted: bool) -> Vec<ObjectionCause> {
+    let may_lose_members = (&old.selector, &old.teams) != (&new.selector, &new.teams) || new.priority < old.priority;
+    let had = |secret: (&Arc<str>, _)| old.assigned.iter().flat_map(ReleaseRef::secrets).any(|it| it == secret);
+    let has_new_secret = new.assigned.iter().flat_map(ReleaseRef::secrets).any(|secret| !had(secret));
+    let may_reroute = new.has_other_files_than(old) && !change.keeps_destinations.contains(&new.name);
+    let all = [
+        (ObjectionCause::Weakening, new.approval < old.approval),
+        (ObjectionCause::Members, may_lose_members),
+        (ObjectionCause::Secret, has_new_secret),
+        (ObjectionCause::Destination, old.approval == Approval::Destinations && may_reroute),
+    ];
+    let mut causes: Vec<_> = all.into_iter().filter(|(_, applies)| *applies).map(|(cause, _)| cause).collect();
+    if causes.is_empty() && old.approval == Approval::Always && (is_lifted || !at_most_ends_parts(old, new)) {
+        causes.push(ObjectionCause::Edit);
+    }
+    causes
+}
+
+/// Returns `true` if two states of a group differ at most in temporary parts that end earlier.
+fn at_most_ends_parts(old: &Group, new: &Group) -> bool {
+    let Group { revision, changed_at, .. } = *new;
+    let (temporary, changed_by) = (new.temporary.clone(), Arc::clone(&new.changed_by));
+    let was_granted = |it: &TemporaryPart| old.temporary.iter().any(|old| old.is_like(it) && it.until <= old.until);
+    new.temporary.iter().all(|it| was_granted(it))
+        && *new == Group { temporary, revision, changed_at, changed_by, ..old.clone() }
+}
+
+impl TemporaryPart {
+    /// Returns `true` if two parts differ at most in their ends.
+    fn is_like(&self, other: &Self) -> bool {
+        (&self.part, &self.variables) == (&other.part, &other.variables)
+    }
+}
+
+impl Group {
+    /// Returns `true` if the group gives out this value of a secret, or can return to it without approval.
+    fn may_give_value(&self, id: ValueId) -> bool {
+        let mut releases = self.assigned.iter().chain(&self.settled).chain(&self.previous);
+        let mut temporary = self.temporary.iter().flat_map(|it| it.part.source.secrets.values());
+        releases.any(|release| release.secret_values().any(|used| used == id))
+            || temporary.any(|used| *used == Some(id))
+    }
+
+    /// Returns `true` if the group is assigned files that `old` was not, as a release or as a temporary part.
+    pub fn has_other_files_than(&self, old: &Self) -> bool {
+        self.assigned.as_ref().is_some_and(|new| old.assigned.as_ref().is_none_or(|old| old.hash != new.hash))
+            || self.temporary.iter().any(|new| old.temporary.iter().all(|old| !old.is_like(new)))
+    }
+}

@@ -1,0 +1,144 @@
+//! Records the state on which the effect of a stored change depends, and recognizes a change that is repeated.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde::Serialize;
+use sha2::{Digest, Sha256};
+
+use crate::proposal::{Change, CreateVersion, Edit, PutGroup, PutSecret, SetLabels};
+use crate::records::{AgentRecord, Group, Premises, ReleaseRef};
+use crate::state::Fleet;
+use crate::state::serializer::serialize;
+
+impl Change {
+    /// Returns a digest that is the same for every repetition of the change. Encryption is random, so `secret` must be a
+    /// keyed digest of the value that the change sets, if it sets one.
+    pub fn fingerprint(&self, secret: Option<[u8; 32]>) -> [u8; 32] {
+        let mut digest = Digester::default();
+        digest.add(&(secret, self.now.is_some(), &self.replaces, self.expected_drop));
+        for edit in &self.edits {
+            match edit {
+                // Agents come and go, and a comment may name the commit from which `apply` runs.
+                Edit::Arrive(_) => {}
+                Edit::CreateVersion(it) => digest.add(&CreateVersion { comment: "".into(), ..it.clone() }),
+                Edit::PutSecret(it) => digest.add(&PutSecret { value: None, ..it.clone() }),
+                Edit::PutGroup(it) => digest.add(&PutGroup { revision: None, ..it.clone() }),
+                Edit::DeleteGroup { .. }
+                | Edit::Revert { .. }
+                | Edit::Lift { .. }
+                | Edit::SetLabels(_)
+                | Edit::Steer { .. }
+                | Edit::PauseAll
+                | Edit::DeleteSecret { .. }
+                | Edit::RenewSecret { .. } => digest.add(edit),
+            }
+        }
+        digest.finish()
+    }
+}
+
+impl Fleet {
+    /// Returns the premises of the change that has made this fleet from `before`, without their digest. `protected` are
+    /// the groups that demand approval.
+    pub(super) fn premises(&self, before: &Self, change: &Change, protected: &[Arc<str>]) -> Premises {
+        let mut groups: BTreeSet<_> = self.changed_groups(before).into_iter().chain(protected.to_vec()).collect();
+        let mut agents = Vec::new();
+        for uid in self.changed_agents(before) {
+            let homes = [before, self].map(|fleet| fleet.group_of(fleet.agent(uid)?));
+            groups.extend(homes.into_iter().flatten().map(|group| Arc::clone(&group.name)));
+            agents.extend(self.agent(uid).map(|it| SetLabels { agent: uid, labels: it.server_labels.clone() }));
+        }
+        for edit in &change.edits {
+            if let Edit::PutGroup(PutGroup { name, .. }) = edit {
+                groups.insert(Arc::clone(name));
+            } else if let Edit::Arrive(arrival) = edit {
+                groups.insert(Arc::clone(&arrival.group));
+            }
+        }
+        let set = self.secrets.changed_since(&before.secrets);
+        let set = set.iter().filter_map(|key| self.secrets.get(key).or(before.secrets.get(key)));
+        let mut secrets: BTreeSet<_> = set.map(|secret| (secret.team.clone(), Arc::clone(&secret.name))).collect();
+        for group in groups.iter().filter_map(|name| self.group(name)) {
+            let used = group.assigned.iter().flat_map(ReleaseRef::secrets);
+            secrets.extend(used.map(|(name, _)| (group.team.clone(), Arc::clone(name))));
+        }
+        Premises {
+            alters_membership: self.has_other_membership_than(before),
+            groups: groups.into_iter().collect(),
+            configurations: self.changed_configurations(before),
+            secrets: secrets.into_iter().collect(),
+            agents,
+            digest: [0; 32],
+        }
+    }
+
+    /// Returns `true` if a group has been created or deleted since `before`, or selects other agents.
+    pub fn has_other_membership_than(&self, before: &Self) -> bool {
+        self.changed_groups(before).iter().any(|name| {
+            let [old, new] = [before, self].map(|fleet| fleet.group(name).map(|group| group.membership()));
+            old != new
+        })
+    }
+
+    /// Returns the team that owns all that has changed since `before`, and also the groups `protected`.
+    pub(super) fn sole_owner(&self, before: &Self, protected: &[Arc<str>]) -> Option<Arc<str>> {
+        let mut owners = BTreeSet::new();
+        let groups: Vec<_> = self.changed_groups(before).into_iter().chain(protected.to_vec()).collect();
+        let (configurations, agents) = (self.changed_configurations(before), self.changed_agents(before));
+        let secrets = self.secrets.changed_since(&before.secrets);
+        for fleet in [before, self] {
+            owners.extend(groups.iter().filter_map(|name| fleet.group(name)).map(|it| it.team.as_ref()));
+            owners.extend(configurations.iter().filter_map(|it| fleet.configuration(it)).map(|it| it.team.as_ref()));
+            owners.extend(secrets.iter().filter_map(|key| fleet.secrets.get(key)).map(|it| it.team.as_ref()));
+            owners.extend(agents.iter().filter_map(|uid| fleet.agent(*uid)).map(|it| it.team()));
+        }
+        owners.pop_first().flatten().filter(|_| owners.is_empty()).cloned()
+    }
+
+    /// Returns the digest of the objects that `premises` name, for a request of `team`. The fleet must not be narrowed.
+    pub(super) fn digest_of(&self, premises: &Premises, team: Option<&Arc<str>>) -> [u8; 32] {
+        let mut digest = Digester::default();
+        digest.add(&self.meta.lineage);
+        for name in &premises.groups {
+            // A new rollout takes over the plan of one that is under way.
+            let planned = self.open_rollout(name).filter(|open| open.is_under_way() && open.staged_plan().is_some());
+            let quarantined: Vec<_> = self.quarantines(name).iter().map(|it| it.release.id).collect();
+            digest.add(&(self.group(name).map(|it| it.revision), planned.map(|it| it.id), quarantined));
+        }
+        for name in &premises.configurations {
+            digest.add(&self.configuration(name).map(|it| (&it.team, it.newest, it.versions.last().map(|it| it.hash))));
+        }
+        for (team, name) in &premises.secrets {
+            let value = self.secret(team.as_ref(), name).and_then(|secret| self.secret_value(secret.value));
+            digest.add(&(value.map(|it| (it.id, &it.hosts)), self.keyring.newest_data_key()));
+        }
+        for SetLabels { agent, labels } in &premises.agents {
+            digest.add(&self.agent(*agent).map(|old| {
+                let new = AgentRecord { server_labels: labels.clone(), ..AgentRecord::clone(old) };
+                (&old.server_labels, [&**old, &new].map(|it| self.group_of(it).map(|group| &group.name)))
+            }));
+        }
+        if premises.alters_membership {
+            let is_rival = |group: &&Arc<Group>| team.is_none() || group.admits(team);
+            for it in self.groups.values().filter(is_rival) {
+                digest.add(&(&it.name, &it.selector.source, it.priority, &it.teams));
+            }
+        }
+        digest.finish()
+    }
+}
+
+/// Hashes a series of values.
+#[derive(Default)]
+struct Digester(Vec<u8>);
+
+impl Digester {
+    fn add(&mut self, value: &impl Serialize) {
+        serialize(value, &mut self.0);
+    }
+
+    fn finish(self) -> [u8; 32] {
+        Sha256::digest(self.0).into()
+    }
+}

@@ -1,0 +1,126 @@
+//! Audits and announces emergencies and the steps of change requests.
+//!
+//! A change that concerns several owners belongs to no team. Each team whose groups object to it then gets an *excerpt*,
+//! which names only those groups. It has neither the title nor the comments of a request, which may describe the others.
+
+use std::sync::Arc;
+
+use crate::records::{ChangeRequest, GroupsByTeam, NoticeKind, Subject};
+use crate::state::Fleet;
+use crate::state::audit::Json;
+use crate::state::context::Context;
+use crate::state::limits::NOTICE_GROUPS_MAX;
+
+/// The readers of an audit record and a notice, and the groups that these name.
+struct Share<'a> {
+    team: Option<&'a Arc<str>>,
+    groups: &'a [Arc<str>],
+    is_excerpt: bool,
+}
+
+impl<'a> Share<'a> {
+    /// Iterates over the whole of a change, and then over its excerpts.
+    fn all(
+        team: Option<&'a Arc<str>>,
+        groups: &'a [Arc<str>],
+        bystanders: &'a GroupsByTeam,
+    ) -> impl Iterator<Item = Self> {
+        let excerpts = bystanders.iter().map(|(team, groups)| Self { team: Some(team), groups, is_excerpt: true });
+        [Self { team, groups, is_excerpt: false }].into_iter().chain(excerpts)
+    }
+
+    fn of_request(request: &'a ChangeRequest) -> impl Iterator<Item = Self> {
+        Self::all(request.team.as_ref(), &request.groups, &request.bystanders)
+    }
+
+    /// Returns a text of a request, or an empty one in an excerpt.
+    fn text(&self, text: &Arc<str>) -> Arc<str> {
+        if self.is_excerpt { Arc::default() } else { Arc::clone(text) }
+    }
+}
+
+impl Fleet {
+    /// Returns those of `groups` that have another team than the change.
+    pub(super) fn bystanders(&self, team: Option<&Arc<str>>, groups: &[Arc<str>]) -> GroupsByTeam {
+        let mut found = GroupsByTeam::new();
+        for group in groups.iter().filter_map(|name| self.group(name)) {
+            if let Some(owner) = group.team.as_ref().filter(|owner| Some(*owner) != team) {
+                found.entry(Arc::clone(owner)).or_default().push(Arc::clone(&group.name));
+            }
+        }
+        found
+    }
+
+    /// Audits and announces that a change of `team` has passed the objections of `groups`.
+    pub(super) fn publish_emergency(
+        &mut self,
+        cx: &mut Context<'_>,
+        reason: &Arc<str>,
+        team: Option<&Arc<str>>,
+        groups: &[Arc<str>],
+        bystanders: &GroupsByTeam,
+    ) {
+        for share in Share::all(team, groups, bystanders) {
+            let after = Json::object([("reason", Json::from(reason))]);
+            cx.audit_in(share.team, "change.emergency", &share.groups.join(", "), Json::Null, after);
+            self.append_audit_record(cx);
+            let (actor, comment) = (Some(Arc::clone(cx.actor)), Arc::clone(reason));
+            let (groups, omitted) = self.groups_to_name(share.groups);
+            let subject =
+                Subject::Approval { request: None, groups, omitted, actor, comment, is_excerpt: share.is_excerpt };
+            self.announce(cx, NoticeKind::Emergency, (share.team.cloned(), share.groups.first().cloned()), subject);
+        }
+    }
+
+    pub(super) fn announce_request(
+        &mut self,
+        cx: &mut Context<'_>,
+        kind: NoticeKind,
+        it: &ChangeRequest,
+        actor: Option<&Arc<str>>,
+        comment: &Arc<str>,
+    ) {
+        for share in Share::of_request(it) {
+            let (groups, omitted) = self.groups_to_name(share.groups);
+            let subject = Subject::Approval {
+                request: Some((it.id, share.text(&it.account.title))),
+                groups,
+                omitted,
+                actor: actor.cloned(),
+                comment: share.text(comment),
+                is_excerpt: share.is_excerpt,
+            };
+            self.announce(cx, kind, (share.team.cloned(), share.groups.first().cloned()), subject);
+        }
+    }
+
+    /// Appends the audit records of an operator's step with a request.
+    pub(super) fn audit_request(
+        &mut self,
+        cx: &mut Context<'_>,
+        action: &'static str,
+        it: &ChangeRequest,
+        comment: &Arc<str>,
+    ) {
+        for share in Share::of_request(it) {
+            let after = Json::object([
+                ("comment", Json::from(&share.text(comment))),
+                ("groups", Json::text(share.groups.join(", "))),
+                ("requested_by", Json::from(&it.requester.actor)),
+                ("title", Json::from(&share.text(&it.account.title))),
+            ]);
+            cx.audit_in(share.team, action, &it.id, Json::Null, after);
+            self.append_audit_record(cx);
+        }
+    }
+
+    /// Returns the groups that a notice names, and the number of the others.
+    fn groups_to_name(&self, groups: &[Arc<str>]) -> (Vec<Arc<str>>, u32) {
+        let (first, further) = groups.split_at(groups.len().min(NOTICE_GROUPS_MAX));
+        let is_asked_for =
+            |group: &&Arc<str>| self.notifications.values().any(|it| it.settings.group.as_ref() == Some(group));
+        let named: Vec<_> = first.iter().chain(further.iter().filter(is_asked_for)).cloned().collect();
+        let omitted = u32::try_from(groups.len() - named.len()).unwrap_or(u32::MAX);
+        (named, omitted)
+    }
+}

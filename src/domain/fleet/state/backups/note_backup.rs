@@ -1,0 +1,47 @@
+//! `NoteBackup`: records a scheduled backup, so that every node can report the age of the last backup and the schedule
+//! survives a failover.
+
+use std::sync::Arc;
+
+use ampora_time::FleetTime;
+use serde::{Deserialize, Serialize};
+
+use crate::outcome::Rejection;
+use crate::proposal::{Command, ProposerKind};
+use crate::records::LastBackup;
+use crate::state::Fleet;
+use crate::state::audit::Json;
+use crate::state::context::{Context, check_length};
+use crate::state::limits::KEY_BYTES_MAX;
+
+/// Records that a scheduled backup was stored under this name. The name has at most 128 bytes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteBackup {
+    /// The name of the backup.
+    pub name: Arc<str>,
+    /// The backup.
+    pub backup: LastBackup,
+}
+
+impl Command for NoteBackup {
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
+        let Self { ref name, backup } = *self;
+        check_length(name, KEY_BYTES_MAX, "name of a backup")?;
+        fleet.last_backup.set(cx, backup);
+        let after = Json::object([("index", Json::from(backup.index))]);
+        fleet.record_event(cx, "backup", None, ("backup.save", name), after);
+        Ok(())
+    }
+}
+
+impl Fleet {
+    /// Returns the age of the last scheduled backup at `fleet_time`. The age includes periods in which the cluster was
+    /// stopped.
+    pub fn backup_age_ms(&self, fleet_time: FleetTime) -> Option<u64> {
+        (!self.last_backup.is_default()).then(|| self.deadline_time(fleet_time).ms_since(self.last_backup.taken_at))
+    }
+}

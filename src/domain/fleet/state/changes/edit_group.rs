@@ -1,0 +1,341 @@
+//! Applies the edits of groups. Each edit changes the record, and notes what the operator intends for its rollout.
+
+use std::sync::Arc;
+
+use super::roll_out::Cause;
+use super::{Assign, Edit, PutGroup, Session};
+use crate::effect::Effect;
+use crate::mutants::{self, Mutant};
+use crate::outcome::Rejection;
+use crate::records::{Admission, Approval, Group, Pace, Release, ReleaseRef, StagedPlan, Variables};
+use crate::selector::Selector;
+use crate::state::audit::Json;
+use crate::state::context::{Context, check_length, check_selector_size};
+use crate::state::limits::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, KEY_BYTES_MAX};
+use crate::state::teams::check_same_team;
+use crate::state::{Fleet, check_variables_size, limit_reached};
+
+impl Fleet {
+    /// Finds the groups that may be renamed ones: all their agents come from one group, which the change deletes.
+    pub(super) fn note_renames(&self, session: &mut Session<'_>, edits: &[&Edit]) {
+        for arrival in session.arrivals.values().filter(|arrival| self.groups.get(&arrival.group).is_none()) {
+            let source = arrival.only_source.as_ref().filter(|source| {
+                edits.iter().any(|edit| matches!(edit, Edit::DeleteGroup { name, .. } if name == *source))
+            });
+            let intent = session.intents.entry(Arc::clone(&arrival.group)).or_default();
+            intent.renames = source.and_then(|source| self.groups.get(source)).cloned();
+        }
+    }
+
+    pub(super) fn put_group(
+        &mut self,
+        cx: &mut Context<'_>,
+        session: &mut Session<'_>,
+        put: &PutGroup,
+    ) -> Result<(), Rejection> {
+        check_limits(put)?;
+        let stored = self.groups.get(&put.name).cloned();
+        check_revision(stored.as_deref(), put.revision)?;
+        let intent = session.intents.entry(Arc::clone(&put.name)).or_default();
+        let mut group = match (&stored, &put.selector) {
+            (Some(stored), _) => {
+                // The start of a rollout cannot create a group, and gives it only a version that its team can read.
+                if put.start.is_none() {
+                    check_same_team(cx, &put.name, stored.team.as_ref(), put.team.as_ref())?;
+                }
+                (**stored).clone()
+            }
+            (None, _) if put.start.is_some() => return Err(Rejection::UnknownGroup(Arc::clone(&put.name))),
+            (None, Some(selector)) => {
+                let team = self.owner_of_new(cx, put.team.as_ref())?;
+                self.claim_name(cx, &put.name, team.as_ref())?;
+                intent.renames.take_if(|old| old.team != team);
+                Group { team, ..new_group(cx, &put.name, selector, intent.renames.as_deref()) }
+            }
+            (None, None) => return Err(Rejection::SelectorMissing),
+        };
+        if let Some(teams) = &put.teams {
+            self.check_teams(&group, teams)?;
+            group.teams.clone_from(teams);
+        }
+        group.selector = put.selector.clone().unwrap_or(group.selector);
+        group.priority = put.priority.unwrap_or(group.priority);
+        group.pace = put.pace.unwrap_or(group.pace);
+        group.plan = put.plan.clone().unwrap_or(group.plan);
+        group.approval = put.approval.unwrap_or(group.approval);
+        group.variables = put.variables.clone().unwrap_or(group.variables);
+        group.telemetry = put.telemetry.unwrap_or(group.telemetry);
+        group.addresses = put.addresses.clone().unwrap_or(group.addresses);
+        intent.has_new_plan = stored.as_ref().is_some_and(|old| (old.pace, &old.plan) != (group.pace, &group.plan));
+        let is_switched = group.assigned.as_ref().is_some_and(|assigned| assigned.telemetry != group.telemetry);
+        if put.assign != Assign::Keep || is_switched {
+            let release = self.store_release(cx, &group, &put.assign, group.telemetry)?;
+            if group.assigned.as_ref().map(|it| it.id) != release.as_ref().map(|it| it.id) {
+                intent.cause = Cause::Assigned;
+                group.withdrawn = None;
+            }
+            assign(&mut group, release);
+        }
+        if let Some(temporary) = &put.temporary {
+            temporary.iter().try_for_each(|it| self.check_usable(group.team.as_ref(), &it.part.configuration))?;
+            self.check_temporary(temporary, group.assigned.as_ref())?;
+            group.temporary.clone_from(temporary);
+        }
+        if let Some(start) = &put.start {
+            intent.cause = Cause::Started(start.plan.clone());
+            group.withdrawn = None;
+        } else if stored.as_deref() == Some(&group) {
+            return Ok(());
+        }
+        let action = if put.start.is_some() { "rollout.start" } else { "group.put" };
+        self.store_edited_group(cx, action, group);
+        Ok(())
+    }
+
+    /// Stores the release that an edit assigns to a group, and returns it.
+    fn store_release(
+        &mut self,
+        cx: &mut Context<'_>,
+        group: &Group,
+        assign: &Assign,
+        telemetry: bool,
+    ) -> Result<Option<ReleaseRef>, Rejection> {
+        let (reference, variables) = match assign {
+            Assign::Nothing => return Ok(None),
+            // If the assigned release is quarantined, a switch of telemetry applies to the one that agents run.
+            Assign::Keep => {
+                let kept = self.target_release(group).or(group.assigned.as_ref());
+                let Some((kept, stored)) = kept.and_then(|kept| Some((kept, self.releases.get(&kept.id)?))) else {
+                    return Ok(None);
+                };
+                (kept.clone(), stored.variables.clone())
+            }
+            Assign::Version { configuration, version, rendered } => {
+                self.check_ingredients(group, configuration, rendered.as_deref())?;
+                let found = self.find_version(configuration, *version)?;
+                match rendered {
+                    None => (found, Variables::new()),
+                    Some(rendered) => (self.rendered_release(found, rendered)?, rendered.variables.clone()),
+                }
+            }
+        };
+        let reference = reference.in_team(group.team.clone()).with_telemetry(telemetry);
+        if group.assigned.as_ref() != Some(&reference) {
+            self.put_release(cx, Release { reference: reference.clone(), variables })?;
+        }
+        Ok(Some(reference))
+    }
+
+    pub(super) fn delete_group(
+        &mut self,
+        cx: &mut Context<'_>,
+        session: &mut Session<'_>,
+        name: &Arc<str>,
+        revision: Option<u64>,
+    ) -> Result<(), Rejection> {
+        let group = self.group_at_revision(name, revision)?;
+        cx.audit_in(group.team.as_ref(), "group.delete", name, Json::from(&group), Json::Null);
+        self.remove_group(cx, name);
+        session.intents.entry(Arc::clone(name)).or_default();
+        Ok(())
+    }
+
+    /// Undoes the latest change of a group. Afterwards there is nothing to revert, so a second revert is rejected.
+    pub(super) fn revert_group(
+        &mut self,
+        cx: &mut Context<'_>,
+        session: &mut Session<'_>,
+        name: &Arc<str>,
+        revision: Option<u64>,
+        to: Option<&Assign>,
+    ) -> Result<(), Rejection> {
+        let nothing_to_revert = || Rejection::NothingToRevert(Arc::clone(name));
+        let mut group = self.group_at_revision(name, revision)?;
+        let named = to.map(|to| self.store_release(cx, &group, to, self.earlier_telemetry(&group, to)));
+        let named = named.map(|stored| stored?.ok_or_else(nothing_to_revert)).transpose()?;
+        let leads_to =
+            |release: Option<&ReleaseRef>| named.as_ref().is_none_or(|it| release.is_some_and(|r| r.id == it.id));
+        let open = self.open_rollout(name).filter(|open| open.is_active() && !open.is_revert).cloned();
+        if let Some(open) = open.filter(|open| leads_to(open.from.as_ref())) {
+            if open.from.as_ref().is_some_and(|from| self.is_revoked(from)) {
+                return Err(Rejection::SecretRevoked(Arc::clone(name)));
+            }
+            self.take_over(cx, open.id);
+            self.roll_back_for_operator(cx, "group.revert", &open);
+            return Ok(());
+        }
+        let is_blocked = self.assigned_quarantine(&group).is_some() && group.next().is_some();
+        let target = if is_blocked && leads_to(group.settled.as_ref()) {
+            group.settled.clone()
+        } else {
+            let target = named.or_else(|| group.previous.clone().filter(|previous| self.has_versions_of(previous)));
+            let target = target.filter(|target| group.assigned.as_ref().is_none_or(|it| it.id != target.id));
+            let target = target.ok_or_else(nothing_to_revert)?;
+            if self.quarantine(name, target.id).is_some() {
+                return Err(Rejection::VersionQuarantined(Arc::clone(name)));
+            } else if self.is_revoked(&target) {
+                return Err(Rejection::SecretRevoked(Arc::clone(name)));
+            }
+            session.intents.entry(Arc::clone(name)).or_default().cause = Cause::Reverted;
+            Some(target)
+        };
+        self.withdraw(&mut group, target);
+        self.store_edited_group(cx, "group.revert", group);
+        Ok(())
+    }
+
+    /// Returns the telemetry with which a group ran the version `to` before its latest change, or else the current one.
+    fn earlier_telemetry(&self, group: &Group, to: &Assign) -> bool {
+        let from = self.open_rollout(&group.name).and_then(|open| open.from.as_ref());
+        let mut earlier = from.into_iter().chain(&group.previous);
+        let Assign::Version { configuration, version, .. } = to else {
+            return group.telemetry;
+        };
+        let named = earlier.find(|it| *configuration == it.configuration && *version == Some(it.version));
+        named.map_or(group.telemetry, |release| release.telemetry)
+    }
+
+    /// Replaces the assigned release by an earlier one. Variables in which the two differ get their earlier values,
+    /// unless they were changed since. Otherwise the next edit would roll out the values that were just withdrawn.
+    pub(super) fn withdraw(&self, group: &mut Group, target: Option<ReleaseRef>) {
+        let [withdrawn, restored] = [&group.assigned, &target].map(|it| self.releases.get(&it.as_ref()?.id));
+        if let Some((withdrawn, restored)) = withdrawn.zip(restored) {
+            let mut variables = group.variables.clone();
+            let undone = restored.variables.iter();
+            let undone = undone.filter(|(name, _)| group.variables.get(*name) == withdrawn.variables.get(*name));
+            variables.extend(undone.map(|(name, value)| (Arc::clone(name), Arc::clone(value))));
+            if check_variables_size(&variables).is_ok() {
+                group.variables = variables;
+            }
+        }
+        // After several steps back, the files of `apply` still declare the release that was withdrawn first.
+        let first = group.withdrawn.filter(|first| target.as_ref().is_none_or(|target| target.id != *first));
+        group.withdrawn = first.or(group.assigned.as_ref().map(|assigned| assigned.id));
+        group.telemetry = target.as_ref().map_or(group.telemetry, |target| target.telemetry);
+        assign(group, target);
+        group.previous = None;
+    }
+
+    pub(super) fn lift_quarantine(
+        &mut self,
+        cx: &mut Context<'_>,
+        session: &mut Session<'_>,
+        name: &Arc<str>,
+        revision: Option<u64>,
+    ) -> Result<(), Rejection> {
+        let mut group = self.group_at_revision(name, revision)?;
+        let withdrawn = group.withdrawn.take();
+        let is_retried = self.assigned_quarantine(&group).is_some()
+            || withdrawn.is_some() && withdrawn == group.assigned.as_ref().map(|assigned| assigned.id);
+        if self.quarantines.remove(cx, name).is_none() && withdrawn.is_none() {
+            return Err(Rejection::NothingQuarantined(Arc::clone(name)));
+        }
+        cx.effect(Effect::GroupChanged { name: Arc::clone(name) });
+        if is_retried {
+            session.intents.entry(Arc::clone(name)).or_default().cause = Cause::Lifted;
+        }
+        self.store_edited_group(cx, "group.lift", group);
+        Ok(())
+    }
+
+    /// Stores a group that an operator changed, gives it a new revision, and reports the change for the audit.
+    pub(super) fn store_edited_group(&mut self, cx: &mut Context<'_>, action: &'static str, group: Group) {
+        let group = Group { revision: cx.index, changed_at: cx.wall_time, changed_by: Arc::clone(cx.actor), ..group };
+        // Values may be secret, so only the names of the variables are recorded.
+        let (old, new) = (self.variables(&group.name), &group.variables);
+        let removed = old.keys().filter(|name| !new.contains_key(*name));
+        let added_or_updated = new.keys().filter(|name| old.get(*name) != new.get(*name));
+        let changed: Vec<&str> = added_or_updated.chain(removed).map(|name| &**name).collect();
+        let mut after = Json::from(&group);
+        if let Json::Object(fields) = &mut after
+            && !changed.is_empty()
+        {
+            fields.insert("changed_variables", Json::Text(changed.join(", ")));
+        }
+        cx.audit_in(
+            group.team.as_ref(),
+            action,
+            &group.name,
+            Json::or_null(self.group(&group.name).map(|old| &**old)),
+            after,
+        );
+        self.put_group_record(cx, group);
+    }
+
+    /// Returns a copy of a group if it has the revision that the operator expects.
+    pub(super) fn group_at_revision(&self, name: &Arc<str>, expected: Option<u64>) -> Result<Group, Rejection> {
+        let stored = self.groups.get(name).ok_or_else(|| Rejection::UnknownGroup(Arc::clone(name)))?;
+        check_revision(Some(stored), expected)?;
+        Ok((**stored).clone())
+    }
+}
+
+/// Returns a group before its first edit. A group that takes the place of `renamed` continues with its releases.
+fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Option<&Group>) -> Group {
+    Group {
+        name: Arc::clone(name),
+        team: None,
+        teams: Vec::new(),
+        selector: selector.clone(),
+        priority: 0,
+        pace: Pace::SlowStart,
+        plan: None,
+        approval: Approval::None,
+        variables: Variables::new(),
+        telemetry: renamed.is_some_and(|old| old.telemetry),
+        addresses: Vec::new(),
+        assigned: renamed.and_then(|old| old.assigned.clone()),
+        temporary: renamed.map(|old| old.temporary.clone()).unwrap_or_default(),
+        settled: renamed.and_then(|old| old.settled.clone()),
+        previous: renamed.and_then(|old| old.previous.clone()),
+        withdrawn: renamed.and_then(|old| old.withdrawn),
+        admission: renamed.map_or(Admission::All, |old| old.admission),
+        rollout: None,
+        created_at: cx.wall_time,
+        revision: cx.index,
+        changed_at: cx.wall_time,
+        changed_by: Arc::clone(cx.actor),
+    }
+}
+
+/// Sets the assigned release. A group without one has no settled release either.
+pub(super) fn assign(group: &mut Group, release: Option<ReleaseRef>) {
+    match &release {
+        None => group.previous = group.settled.take().or(group.previous.take()),
+        // The same release may come under a new name.
+        Some(release) if group.settled.as_ref().is_some_and(|settled| settled.id == release.id) => {
+            group.settled = Some(release.clone());
+        }
+        Some(_) => {}
+    }
+    group.assigned = release;
+}
+
+fn check_limits(put: &PutGroup) -> Result<(), Rejection> {
+    check_length(&put.name, KEY_BYTES_MAX, "name")?;
+    put.selector.as_ref().map_or(Ok(()), check_selector_size)?;
+    put.variables.as_ref().map_or(Ok(()), check_variables_size)?;
+    let addresses = put.addresses.as_deref().unwrap_or_default();
+    if addresses.len() > ADDRESSES_MAX {
+        return Err(limit_reached("addresses of a group", ADDRESSES_MAX));
+    }
+    addresses.iter().try_for_each(|address| check_length(address, ADDRESS_BYTES_MAX, "address"))?;
+    let standing = put.plan.as_ref().and_then(Option::as_deref);
+    if standing.is_some_and(|plan| plan.start_at.is_some()) {
+        let detail = "a standing plan has no start time".into();
+        return Err(Rejection::InvalidPlan { pointer: "/start_at".into(), detail });
+    }
+    standing.into_iter().chain(put.start.as_ref().and_then(|it| it.plan.as_deref())).try_for_each(StagedPlan::check)
+}
+
+/// Rejects the change if the group's revision differs from the expected one. An expected revision of 0 means that the
+/// group must not exist.
+fn check_revision(stored: Option<&Group>, expected_revision: Option<u64>) -> Result<(), Rejection> {
+    let current = stored.map_or(0, |group| group.revision);
+    match expected_revision {
+        Some(expected) if expected != current && !mutants::is_active(Mutant::RevisionIgnored) => {
+            Err(Rejection::RevisionMismatch { current, expected })
+        }
+        Some(_) | None => Ok(()),
+    }
+}

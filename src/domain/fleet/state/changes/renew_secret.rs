@@ -1,0 +1,118 @@
+//! Gives a group the current value of a secret. The group keeps its versions, variables and parts.
+//!
+//! A secret's change neither resumes nor hurries the rollout of something else, unless the operator names that rollout.
+
+use std::sync::Arc;
+
+use super::Session;
+use super::edit_group::assign;
+use super::roll_out::Cause;
+use crate::outcome::Rejection;
+use crate::records::{Group, Quarantined, Release, ReleaseRef, Rollout, RolloutState};
+use crate::state::Fleet;
+use crate::state::context::Context;
+
+impl Fleet {
+    pub(super) fn renew_secret(
+        &mut self,
+        cx: &mut Context<'_>,
+        session: &mut Session<'_>,
+        name: &Arc<str>,
+        secret: &Arc<str>,
+    ) -> Result<(), Rejection> {
+        let mut group = self.group_at_revision(name, None)?;
+        let value =
+            self.secret(group.team.as_ref(), secret).ok_or_else(|| Rejection::UnknownSecret(Arc::clone(secret)))?.value;
+        let key = self.meta.hash_key;
+        let renew = |release: &ReleaseRef| release.clone().with_secret(secret, value, key);
+        // If the assigned release is quarantined, the value goes into the one that agents run, unless that has no use for it.
+        let kept = self.target_release(&group).into_iter().chain(&group.assigned).find(|it| it.uses_secret(secret));
+        let Some((kept, stored)) = kept.and_then(|kept| Some((kept.clone(), self.releases.get(&kept.id)?))) else {
+            return self.rely_on_open_rollout(session, &group, secret, renew);
+        };
+        let renewed = Release { reference: renew(&kept), variables: stored.variables.clone() };
+        if self.quarantine(name, renewed.reference.id).is_some() && self.revokes(session, &kept, secret) {
+            // The current value has failed here, so the group would be left without one.
+            return Err(Rejection::VersionQuarantined(Arc::clone(name)));
+        }
+        if renewed.reference.id == kept.id || group.assigned.as_ref().is_some_and(|it| it.id == renewed.reference.id) {
+            return self.rely_on_open_rollout(session, &group, secret, renew);
+        }
+        if let Some(open) = self.unrelated_rollout(session, &group, renew)
+            && (open.state == RolloutState::Paused || session.change.now.is_some() && open.staged_plan().is_some())
+        {
+            return Err(blocked_by(open));
+        }
+
+        // A release that was stopped while it had the working value is at fault itself. `apply` must not bring it back
+        // with the new one.
+        let is_at_fault = |it: &ReleaseRef| {
+            it.secret(secret) == kept.secret(secret) && it.uses_secret(secret) && it.hash != kept.hash
+        };
+        let quarantines = self.quarantines(name).iter().filter(|it| is_at_fault(&it.release)).cloned();
+        for quarantine in quarantines.collect::<Vec<_>>() {
+            let release = renew(&quarantine.release);
+            let twin = quarantine.twin.map(|_| release.twin());
+            self.add_quarantine(cx, name, Quarantined { release, twin, ..quarantine });
+        }
+        let withdrawn = group.withdrawn.take().and_then(|id| self.releases.get(&id));
+        if let Some(withdrawn) = withdrawn.filter(|it| is_at_fault(&it.reference)) {
+            let withdrawn = Release { reference: renew(&withdrawn.reference), variables: withdrawn.variables.clone() };
+            group.withdrawn = Some(withdrawn.reference.id);
+            self.put_release(cx, withdrawn)?;
+        }
+
+        group.telemetry = kept.telemetry;
+        assign(&mut group, Some(renewed.reference.clone()));
+        self.put_release(cx, renewed)?;
+        session.intents.entry(Arc::clone(name)).or_default().cause = Cause::Assigned;
+        self.store_edited_group(cx, "group.put", group);
+        Ok(())
+    }
+
+    /// Handles a group that needs no new release. If its settled release has a revoked value, only the open rollout takes
+    /// that value from the agents. The operator may hurry that rollout, and must name it if it changes anything else.
+    fn rely_on_open_rollout(
+        &self,
+        session: &mut Session<'_>,
+        group: &Group,
+        secret: &str,
+        renew: impl Fn(&ReleaseRef) -> ReleaseRef,
+    ) -> Result<(), Rejection> {
+        let is_revoked = |it: &&ReleaseRef| it.secret(secret).is_some_and(|id| !self.may_offer_value(id));
+        let open = self.open_rollout(&group.name).filter(|open| open.is_under_way());
+        let Some(settled) = group.settled.as_ref().filter(is_revoked).filter(|_| open.is_some()) else {
+            return Ok(());
+        };
+        if let Some(open) = self.unrelated_rollout(session, group, renew)
+            && (session.change.now.is_some() || self.revokes(session, settled, secret))
+        {
+            return Err(blocked_by(open));
+        }
+        session.intents.entry(Arc::clone(&group.name)).or_default();
+        Ok(())
+    }
+
+    /// Returns the rollout that is under way in a group, if it changes more than the value of the secret, and the operator
+    /// has not named it. `renew` gives a release the current value.
+    fn unrelated_rollout(
+        &self,
+        session: &Session<'_>,
+        group: &Group,
+        renew: impl Fn(&ReleaseRef) -> ReleaseRef,
+    ) -> Option<&Arc<Rollout>> {
+        self.open_rollout(&group.name).filter(|open| {
+            let is_unrelated = group.settled.as_ref().is_none_or(|settled| renew(settled).id != renew(&open.to).id);
+            open.is_under_way() && is_unrelated && !session.change.replaces.contains(&open.id)
+        })
+    }
+
+    /// Returns `true` if the change revokes the value that a release has for a secret.
+    fn revokes(&self, session: &Session<'_>, release: &ReleaseRef, secret: &str) -> bool {
+        release.secret(secret).is_some_and(|id| session.before.may_offer_value(id) && !self.may_offer_value(id))
+    }
+}
+
+fn blocked_by(open: &Rollout) -> Rejection {
+    Rejection::RolloutOpen { rollout: open.id, started_by: Arc::clone(&open.started_by) }
+}

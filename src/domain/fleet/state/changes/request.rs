@@ -1,0 +1,212 @@
+//! The content of a change: its edits, and what the proposer found out about the agents that they move.
+
+use std::sync::Arc;
+
+use ampora_ids::{ConfigHash, ReleaseId, RolloutId};
+use serde::{Deserialize, Serialize};
+
+use super::{PutSecret, RolloutCommand, SetLabels};
+use crate::proposal::{CreateVersion, Proposal};
+use crate::records::{Approval, ExpectedDrop, Pace, Part, Source, StagedPlan, TemporaryPart, Variables};
+use crate::selector::Selector;
+
+/// Edits that take effect together or not at all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// The log index of the state from which the proposer rendered the files and found the arrivals. The change is
+    /// rejected if an operator has changed a group since. `None` for edits that depend on neither.
+    pub basis: Option<u64>,
+    /// The id and the number of the [`crate::proposal::StageEdits`] whose edits come before `edits`.
+    pub staged: Option<(u128, u16)>,
+    /// The edits. Together with the staged ones, there are at most [`crate::state::limits::EDITS_MAX`].
+    pub edits: Vec<Edit>,
+    /// The reason for an emergency, at most 512 bytes. Rollouts then use slow start instead of any plan.
+    pub now: Option<Arc<str>>,
+    /// The open rollouts that may end together with their plans.
+    pub replaces: Vec<RolloutId>,
+    /// The data that the releases of the change are meant to drop. With `None`, a rollout inherits the declaration of the
+    /// group's latest rollout, if that had the same release.
+    pub expected_drop: Option<ExpectedDrop>,
+    /// The invited cluster that makes the change. It can only start rollouts, and steer those that it controls.
+    pub cluster: Option<Arc<str>>,
+    /// The groups whose new files the proposer has read, and found to send data to no new place. Any other group with
+    /// [`Approval::Destinations`] needs approval for new files.
+    pub keeps_destinations: Vec<Arc<str>>,
+    /// An administrator's reason to make the change without approval, at most 512 bytes. The proposer checks the role.
+    pub emergency: Option<Arc<str>>,
+}
+
+/// One part of a change. New variants must be added at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Edit {
+    /// Creates a version, which later edits can assign.
+    CreateVersion(CreateVersion),
+    /// Creates or changes a group.
+    PutGroup(PutGroup),
+    /// Removes a group. Its agents move to the next group that matches them.
+    DeleteGroup {
+        /// The group.
+        name: Arc<str>,
+        /// The revision from `If-Match`.
+        revision: Option<u64>,
+    },
+    /// Rolls the open rollout of a group back, or returns all members to an earlier release at once.
+    Revert {
+        /// The group.
+        name: Arc<str>,
+        /// The revision from `If-Match`.
+        revision: Option<u64>,
+        /// The version to return to; `None` for the release before the current one.
+        to: Option<Assign>,
+    },
+    /// Ends the quarantines of a group, and its withdrawal of a release.
+    Lift {
+        /// The group.
+        name: Arc<str>,
+        /// The revision from `If-Match`.
+        revision: Option<u64>,
+    },
+    /// Replaces the labels that operators gave an agent.
+    SetLabels(SetLabels),
+    /// Pauses, resumes, advances, rolls back or cancels a rollout.
+    Steer {
+        /// The rollout.
+        rollout: RolloutId,
+        /// The action.
+        command: RolloutCommand,
+    },
+    /// Pauses every rollout that can be paused, or only those of the proposer's team.
+    PauseAll,
+    /// States that the other edits move agents into a group.
+    Arrive(Arrival),
+    /// Creates or changes a secret.
+    PutSecret(PutSecret),
+    /// Removes a secret that no group uses, and revokes its values.
+    DeleteSecret {
+        /// The secret.
+        name: Arc<str>,
+        /// Its team; `None` for that of the proposer.
+        team: Option<Arc<str>>,
+    },
+    /// Assigns a group its release again, with the current value of a secret.
+    RenewSecret {
+        /// The group.
+        group: Arc<str>,
+        /// The secret.
+        secret: Arc<str>,
+    },
+}
+
+/// Creates or changes a group. Omitted fields keep their values. If nothing changes, the revision stays the same.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutGroup {
+    /// The group.
+    pub name: Arc<str>,
+    /// The expected revision; `Some(0)` if the group must not exist.
+    pub revision: Option<u64>,
+    /// The team; `None` for that of the proposer. An existing group must have it, unless `start` is set.
+    pub team: Option<Arc<str>>,
+    /// All teams that a group without a team admits, sorted. At most [`crate::state::limits::GROUP_TEAMS_MAX`].
+    pub teams: Option<Vec<Arc<str>>>,
+    /// Selects the members. A new group needs one.
+    pub selector: Option<Selector>,
+    /// The priority; 0 for a new group.
+    pub priority: Option<i32>,
+    /// The pace; slow start for a new group.
+    pub pace: Option<Pace>,
+    /// The standing plan, or `Some(None)` to remove it.
+    pub plan: Option<Option<Arc<StagedPlan>>>,
+    /// The changes that need approval; none in a new group.
+    pub approval: Option<Approval>,
+    /// All variables. They reach agents only through `assign`.
+    pub variables: Option<Variables>,
+    /// Whether agents are asked for their own metrics; not in a new group. A switch changes the assigned release, even
+    /// with [`Assign::Keep`].
+    pub telemetry: Option<bool>,
+    /// All addresses, at most [`crate::state::limits::ADDRESSES_MAX`].
+    pub addresses: Option<Vec<Arc<str>>>,
+    /// The change to the assignment.
+    pub assign: Assign,
+    /// All temporary parts. The other parts belong to `assign`.
+    pub temporary: Option<Vec<Arc<TemporaryPart>>>,
+    /// Set if the operator asks for a rollout. The edit is then rejected unless one starts.
+    pub start: Option<Start>,
+}
+
+/// How an edit changes the assignment of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Assign {
+    /// Keeps it.
+    #[default]
+    Keep,
+    /// Removes it.
+    Nothing,
+    /// Assigns a version.
+    Version {
+        /// The configuration.
+        configuration: Arc<str>,
+        /// The number; `None` for the newest version.
+        version: Option<u32>,
+        /// Its values and parts; `None` if it has neither.
+        rendered: Option<Box<Rendered>>,
+    },
+}
+
+impl Assign {
+    /// Assigns a version without values and parts, or that has not been rendered yet.
+    pub fn version(configuration: impl Into<Arc<str>>, version: Option<u32>) -> Self {
+        Self::Version { configuration: configuration.into(), version, rendered: None }
+    }
+}
+
+/// The result of reading the files of a version and its parts. `apply` cannot read files, so it checks only that the
+/// proposer read the right versions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rendered {
+    /// The files of the version.
+    pub base: Source,
+    /// The parts.
+    pub parts: Vec<Part>,
+    /// The variables that the version and the parts use.
+    pub variables: Variables,
+}
+
+impl Rendered {
+    /// Describes a version that uses only variables, and whose stored files `template` are rendered to the files `hash`.
+    pub fn with_variables(template: ConfigHash, variables: Variables, hash: ConfigHash) -> Self {
+        Self { base: Source::fixed(template, hash), parts: Vec::new(), variables }
+    }
+}
+
+/// An operator's request for a rollout.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Start {
+    /// The plan; `None` for that of the group.
+    pub plan: Option<Arc<StagedPlan>>,
+}
+
+/// The agents that a change moves into a group. `apply` never scans agents, so the proposer finds them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Arrival {
+    /// The group.
+    pub group: Arc<str>,
+    /// The groups from which they come, or which last gave them a release. `group` inherits their quarantines.
+    pub sources: Vec<Arc<str>>,
+    /// The group from which all of them come, if there is one.
+    pub only_source: Option<Arc<str>>,
+    /// The releases that they have, at most [`crate::state::limits::ROLLBACK_TARGETS_MAX`]. `None` stands for a configuration
+    /// that is no release. Agents that have nothing to lose, or take no configuration, are left out.
+    pub releases: Vec<Option<ReleaseId>>,
+}
+
+impl From<Edit> for Change {
+    fn from(edit: Edit) -> Self {
+        Self { edits: vec![edit], ..Self::default() }
+    }
+}
+
+impl From<Edit> for Proposal {
+    fn from(edit: Edit) -> Self {
+        Change::from(edit).into()
+    }
+}

@@ -1,0 +1,350 @@
+//! Starts and ends the rollouts that follow from the edited groups, and chooses their plans.
+
+use std::sync::Arc;
+
+use ampora_ids::RolloutId;
+
+use super::{Arrival, Change, Session};
+use crate::mutants::{self, Mutant};
+use crate::outcome::Rejection;
+use crate::records::{
+    Admission, ExpectedDrop, Gate, Group, Pace, Progress, ReleaseRef, Rollout, RolloutPlan, RolloutState, StagedPlan,
+};
+use crate::state::Fleet;
+use crate::state::context::Context;
+use crate::state::limits::ROLLBACK_TARGETS_MAX;
+
+/// What the edits of a change mean for the rollout of one group.
+#[derive(Debug, Default)]
+pub(super) struct Intent {
+    pub(super) cause: Cause,
+    /// Whether the pace or the standing plan has changed.
+    pub(super) has_new_plan: bool,
+    /// The deleted group whose place this one takes.
+    pub(super) renames: Option<Arc<Group>>,
+}
+
+/// The reason why a group may need a rollout.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The assignment is unchanged.
+    #[default]
+    None,
+    /// Another release is assigned, or none.
+    Assigned,
+    /// The operator asks for a rollout, perhaps with a plan.
+    Started(Option<Arc<StagedPlan>>),
+    /// The assigned release may be offered again.
+    Lifted,
+    /// An earlier release is assigned by `revert`.
+    Reverted,
+}
+
+/// The situation of one group after all edits.
+struct Situation<'a> {
+    change: &'a Change,
+    intent: &'a Intent,
+    arrival: Option<&'a Arrival>,
+    /// The open rollout of the group, or of the group that it renames.
+    open: Option<Arc<Rollout>>,
+}
+
+impl Situation<'_> {
+    /// Returns the open rollout if its release has not settled.
+    fn under_way(&self) -> Option<&Arc<Rollout>> {
+        self.open.as_ref().filter(|open| open.is_under_way())
+    }
+
+    /// Returns `true` if agents arrive, other than by a rename, that have something else than this release.
+    fn brings_other_than(&self, release: Option<&ReleaseRef>) -> bool {
+        let mut brought = self.arrival.iter().flat_map(|arrival| &arrival.releases);
+        self.intent.renames.is_none() && brought.any(|id| id.is_none() || *id != release.map(|it| it.id))
+    }
+
+    /// Returns `true` if the operator has asked to leave the plan of `open`.
+    fn leaves_plan_of(&self, open: &Rollout) -> bool {
+        self.change.now.is_some() || self.change.replaces.contains(&open.id) || self.intent.cause == Cause::Reverted
+    }
+}
+
+impl Fleet {
+    /// Brings the rollout of each edited group in line with the group.
+    pub(super) fn roll_out(&mut self, cx: &mut Context<'_>, session: &mut Session<'_>) -> Result<(), Rejection> {
+        // Deleted groups come last, because a renamed group takes their rollouts over.
+        let (kept, deleted): (Vec<_>, Vec<_>) =
+            session.intents.iter().partition(|(name, _)| self.groups.get(*name).is_some());
+        for (name, intent) in kept.into_iter().chain(deleted) {
+            let arrival = session.arrivals.get(&**name).copied();
+            let renamed = intent.renames.as_ref().and_then(|old| session.before.open_rollout(&old.name));
+            let open = self.open_rollout(name).or(renamed).cloned();
+            let situation = Situation { change: session.change, intent, arrival, open };
+            match self.groups.get(name).map(|group| (**group).clone()) {
+                Some(group) => self.roll_out_to(cx, &situation, group)?,
+                None => self.abandon(cx, &situation, "the group was deleted")?,
+            }
+        }
+        Ok(())
+    }
+
+    fn roll_out_to(&mut self, cx: &mut Context<'_>, it: &Situation<'_>, mut group: Group) -> Result<(), Rejection> {
+        for source in it.arrival.iter().flat_map(|arrival| &arrival.sources) {
+            self.inherit_quarantines(cx, &group.name, source);
+        }
+        let is_quarantined = |release: &ReleaseRef| self.quarantine(&group.name, release.id).is_some();
+        let target = self.target_release(&group).filter(|target| !is_quarantined(target)).cloned();
+        if it.intent.cause == Cause::None && it.open.as_ref().is_some_and(|it| it.is_active() && is_quarantined(&it.to))
+        {
+            // Agents arrive for which the release of the open rollout is quarantined.
+            return Err(Rejection::VersionQuarantined(group.name));
+        }
+        let has_newcomers = it.brings_other_than(target.as_ref());
+        // An agent that brings the new release along must not be sent the settled one first.
+        let restricts = has_newcomers || group.settled.is_some() && it.brings_other_than(group.settled.as_ref());
+        if restricts && group.admission == Admission::All && !mutants::is_active(Mutant::NewcomersAdmitted) {
+            group.admission = Admission::Natives;
+            self.put_group_record(cx, group.clone());
+        }
+        if matches!(it.intent.cause, Cause::Started(_)) {
+            self.check_can_start(cx, it, &group)?;
+        }
+        let Some(target) = target else {
+            return self.abandon(cx, it, "the group has no release to roll out any more");
+        };
+        let is_open = it.open.as_ref().is_some_and(|open| open.is_active() && open.to.id == target.id);
+        let is_settled = group.settled.as_ref().is_some_and(|settled| settled.id == target.id);
+        let has_work = !is_settled || group.admission != Admission::All;
+        let starts = match it.intent.cause {
+            Cause::Started(_) => true,
+            _ if has_newcomers => true,
+            _ if is_open => it.under_way().map_or(!is_settled, |open| restarts(it, open, &group)),
+            Cause::Assigned | Cause::Reverted if is_settled => group.admission == Admission::Natives,
+            Cause::Assigned | Cause::Reverted | Cause::Lifted => has_work,
+            Cause::None => false,
+        };
+        if starts {
+            self.start_rollout(cx, it, group, target)
+        } else if is_open {
+            Ok(())
+        } else {
+            self.abandon(cx, it, &format!("{} assigned the settled version again", cx.actor))
+        }
+    }
+
+    /// Checks an operator's request for a rollout.
+    fn check_can_start(&self, cx: &Context<'_>, it: &Situation<'_>, group: &Group) -> Result<(), Rejection> {
+        let is_current = group.assigned.is_none() || group.next().is_none() && group.admission == Admission::All;
+        let blocking = it.open.as_ref().filter(|open| {
+            // Returning to the settled release is a rollback of the open rollout, not a new one.
+            if is_current { open.is_under_way() } else { !it.leaves_plan_of(open) && !self.has_done_its_work(cx, open) }
+        });
+        if let Some(open) = blocking {
+            Err(Rejection::RolloutOpen { rollout: open.id, started_by: Arc::clone(&open.started_by) })
+        } else if is_current {
+            Err(Rejection::NoChange(Arc::clone(&group.name)))
+        } else if self.assigned_quarantine(group).is_some() {
+            Err(Rejection::VersionQuarantined(Arc::clone(&group.name)))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns `true` if the release has settled, and all agents have confirmed it or have had their time to do so.
+    fn has_done_its_work(&self, cx: &Context<'_>, open: &Rollout) -> bool {
+        let watched_until = open.settled_at.map(|at| at + self.rollout_rules().confirm_timeout_ms);
+        watched_until.is_some_and(|until| is_confirmed_by_all(open) || cx.fleet_time > until)
+    }
+
+    /// Ends the active rollout of a group that no longer wants its release.
+    fn abandon(&mut self, cx: &mut Context<'_>, it: &Situation<'_>, reason: &str) -> Result<(), Rejection> {
+        let open = it.open.as_ref().and_then(|open| self.rollout(open.id));
+        let Some(open) = open.filter(|open| open.is_active()).cloned() else {
+            return Ok(());
+        };
+        self.check_may_end(cx, it, &open)?;
+        let state = match open.settled_at {
+            Some(_) if is_confirmed_by_all(&open) => RolloutState::Succeeded,
+            None if open.may_have_offered() => RolloutState::RollingBack,
+            Some(_) | None => RolloutState::Cancelled,
+        };
+        let reason = if state == RolloutState::Succeeded { "" } else { reason };
+        self.set_rollout_state(cx, (*open).clone(), state, reason);
+        Ok(())
+    }
+
+    /// Rejects the end of a rollout that another cluster has started, unless the operator has named it.
+    fn check_may_end(&self, cx: &Context<'_>, it: &Situation<'_>, open: &Rollout) -> Result<(), Rejection> {
+        let is_named = it.change.replaces.contains(&open.id) || it.intent.cause == Cause::Reverted;
+        let is_foreign = open.cluster.is_some() && open.cluster != it.change.cluster;
+        if is_foreign && open.is_active() && !is_named && !self.has_done_its_work(cx, open) {
+            return Err(Rejection::RolloutOpen { rollout: open.id, started_by: Arc::clone(&open.started_by) });
+        }
+        Ok(())
+    }
+
+    /// Returns the plan of a new rollout, and the rollout from which it is taken over.
+    fn choose_plan(&self, it: &Situation<'_>, group: &Group, to: &ReleaseRef) -> (RolloutPlan, Option<RolloutId>) {
+        let inherited = it.under_way().filter(|open| open.staged_plan().is_some() && !it.leaves_plan_of(open));
+        let plan = match (&it.intent.cause, inherited) {
+            _ if mutants::is_active(Mutant::NoSlowStart) => RolloutPlan::AllAtOnce,
+            (Cause::Reverted, _) => RolloutPlan::AllAtOnce,
+            _ if it.change.now.is_some() => RolloutPlan::SlowStart,
+            (Cause::Started(Some(plan)), _) => RolloutPlan::Staged(Arc::clone(plan)),
+            (_, Some(open)) => return (open.plan.clone(), Some(open.id)),
+            (cause, None) => {
+                // Files that have failed before are never offered to all agents at once, even with other values.
+                let mut quarantines = self.quarantines(&group.name).iter();
+                let has_failed = *cause == Cause::Lifted || quarantines.any(|it| it.release.has_files_of(to));
+                // Neither a rename nor arriving agents end a slow start.
+                let is_slow = it.under_way().is_some_and(|open| !it.leaves_plan_of(open));
+                let stays_slow = is_slow && *cause == Cause::None && !it.intent.has_new_plan;
+                let plan = standing_plan(group);
+                if plan == RolloutPlan::AllAtOnce && (has_failed || stays_slow) { RolloutPlan::SlowStart } else { plan }
+            }
+        };
+        (plan, None)
+    }
+
+    fn start_rollout(
+        &mut self,
+        cx: &mut Context<'_>,
+        it: &Situation<'_>,
+        mut group: Group,
+        to: ReleaseRef,
+    ) -> Result<(), Rejection> {
+        let (plan, plan_of) = self.choose_plan(it, &group, &to);
+        let newest = self.rollouts(None).next().map_or(0, |newest| newest.id.0);
+        let id = RolloutId(cx.index.max(newest.saturating_add(1)));
+        let latest = it.open.as_ref().or_else(|| self.rollout(group.rollout?)).filter(|latest| latest.to.id == to.id);
+        let expected_drop = it.change.expected_drop.or(latest.map(|latest| latest.expected_drop)).unwrap_or_default();
+        let mut rollout = Rollout { plan_of, expected_drop, ..new_rollout(cx, it, id, &group, to, plan) };
+        if let Some(open) = &it.open {
+            self.check_may_end(cx, it, open)?;
+            if blinds_data_gate(it, open, &rollout) {
+                return Err(Rejection::BlindsDataGate(open.id));
+            }
+            if open.is_under_way() && open.to.id == rollout.to.id {
+                take_over_from(it, open, &mut rollout);
+            }
+            let state = if is_confirmed_by_all(open) { RolloutState::Succeeded } else { RolloutState::Replaced };
+            self.set_rollout_state(cx, (**open).clone(), state, "");
+            if let Some(first) = self.rollouts.get_mut(cx, &rollout.continues) {
+                first.continued_by = Some(id);
+            }
+        }
+        if let Some(cluster) = &it.change.cluster {
+            self.give_control(cx, cluster, id)?;
+        }
+        group.rollout = Some(id);
+        if rollout.plan == RolloutPlan::AllAtOnce {
+            rollout.settle(&mut group, cx.fleet_time);
+        }
+        self.put_group_record(cx, group);
+        self.put_rollout(cx, rollout);
+        Ok(())
+    }
+}
+
+/// Returns `true` if a new rollout would deliver the files that the data gate has stopped, only without telemetry.
+fn blinds_data_gate(it: &Situation<'_>, open: &Rollout, new: &Rollout) -> bool {
+    let has_new_files = new.from.as_ref().is_none_or(|from| from.hash != new.to.hash);
+    let is_stopped = open.is_under_way() && open.gate == Some(Gate::Data) && !it.leaves_plan_of(open);
+    is_stopped && has_new_files && !new.to.telemetry && open.to.twin() == new.to.id
+}
+
+/// Lets a new rollout continue the open one, which has the same release.
+fn take_over_from(it: &Situation<'_>, open: &Rollout, new: &mut Rollout) {
+    new.continues = if open.may_have_offered() { open.continues } else { new.id };
+    // Another declared drop voids the verdict of the data gate, and the pause that it has caused.
+    let keeps_verdict = new.expected_drop == open.expected_drop;
+    if keeps_verdict {
+        (new.loss_accepted_at, new.progress.data) = (open.loss_accepted_at, open.progress.data.clone());
+    }
+    // Neither a rename nor arriving agents end a pause.
+    let keeps_state = it.intent.cause == Cause::None && !it.leaves_plan_of(open) && new.plan != RolloutPlan::AllAtOnce;
+    if keeps_state && (keeps_verdict || open.gate != Some(Gate::Data)) {
+        (new.state, new.reason, new.gate) = (open.state, Arc::clone(&open.reason), open.gate);
+    }
+}
+
+/// Returns `true` if a rollout must start again although its release stays: its group is a new one, the operator
+/// leaves its plan or declares another drop of data, or it follows a pace that the group no longer has.
+fn restarts(it: &Situation<'_>, open: &Rollout, group: &Group) -> bool {
+    let is_hurried = it.change.now.is_some() && open.plan != RolloutPlan::SlowStart;
+    let has_new_plan = it.intent.has_new_plan && open.staged_plan().is_none() && open.plan != standing_plan(group);
+    let has_new_drop = it.change.expected_drop.is_some_and(|drop| drop != open.expected_drop);
+    group.rollout != Some(open.id)
+        || it.change.replaces.contains(&open.id)
+        || is_hurried
+        || has_new_plan
+        || has_new_drop
+}
+
+fn standing_plan(group: &Group) -> RolloutPlan {
+    match (&group.plan, group.pace) {
+        (Some(plan), _) => RolloutPlan::Staged(Arc::clone(plan)),
+        (None, Pace::SlowStart) => RolloutPlan::SlowStart,
+        (None, Pace::AllAtOnce) => RolloutPlan::AllAtOnce,
+    }
+}
+
+/// Returns `true` if the release has settled and all agents have confirmed it. Only late failures are still awaited.
+fn is_confirmed_by_all(open: &Rollout) -> bool {
+    let counts = open.progress.counts;
+    let is_unopposed =
+        open.state == RolloutState::Running && open.progress.data.as_ref().is_none_or(|it| !it.is_objection());
+    is_unopposed && open.settled_at.is_some() && counts.confirmed >= counts.agents.max(1)
+}
+
+fn new_rollout(
+    cx: &Context<'_>,
+    it: &Situation<'_>,
+    id: RolloutId,
+    group: &Group,
+    to: ReleaseRef,
+    plan: RolloutPlan,
+) -> Rollout {
+    let unfinished = it.open.iter().filter(|open| !is_confirmed_by_all(open));
+    let mut rollback_targets: Vec<_> = unfinished.flat_map(|open| open.rollback_targets.iter().copied()).collect();
+    rollback_targets.extend(it.arrival.iter().flat_map(|arrival| arrival.releases.iter().flatten()));
+    rollback_targets.sort_unstable();
+    rollback_targets.dedup();
+    rollback_targets.retain(|release| *release != to.id);
+    rollback_targets.truncate(ROLLBACK_TARGETS_MAX);
+    let held_until = match &plan {
+        RolloutPlan::Staged(plan) => plan.start_at.or(plan.window.as_ref().map(|_| cx.wall_time)),
+        RolloutPlan::SlowStart | RolloutPlan::AllAtOnce => None,
+    };
+    Rollout {
+        id,
+        continues: id,
+        continued_by: None,
+        group: Arc::clone(&group.name),
+        from: group.settled.clone(),
+        to,
+        plan,
+        plan_of: None,
+        expected_drop: ExpectedDrop::default(),
+        is_revert: it.intent.cause == Cause::Reverted,
+        admission: group.admission,
+        rollback_targets,
+        started_by: Arc::clone(cx.actor),
+        cluster: it.change.cluster.clone(),
+        started_at: cx.wall_time,
+        state: RolloutState::Running,
+        reason: "".into(),
+        gate: None,
+        changed_at: cx.wall_time,
+        changed_at_fleet: cx.fleet_time,
+        revision: cx.index,
+        failures_seen: 0,
+        counted_since: cx.fleet_time,
+        loss_accepted_at: None,
+        offering_since: cx.fleet_time,
+        held_until,
+        stages: Vec::new(),
+        current_stage: -1,
+        settled_at: None,
+        progress: Progress::default(),
+        trace: cx.trace.copied(),
+    }
+}

@@ -1,0 +1,146 @@
+//! Pauses, resumes, advances, rolls back or cancels a rollout at an operator's request.
+
+use std::sync::Arc;
+
+use ampora_flow::Verdict;
+use ampora_ids::RolloutId;
+use serde::{Deserialize, Serialize};
+
+use super::Change;
+use crate::outcome::Rejection;
+use crate::records::{Gate, Rollout, RolloutPlan, RolloutState, StageState};
+use crate::state::Fleet;
+use crate::state::audit::Json;
+use crate::state::context::Context;
+
+/// An operator's action on a rollout. New variants must be added at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RolloutCommand {
+    /// Makes no further offers. Only agents that were already sent the release run it.
+    Pause,
+    /// Continues a paused rollout. The gates count from zero.
+    Resume,
+    /// Returns all agents that were sent the release to their rollback target.
+    RollBack,
+    /// Closes the current stage. If no stage has been opened yet, removes the scheduled start time instead.
+    Advance {
+        /// The index of the stage to close, or -1 if none has been opened. If it is not current, nothing changes.
+        stage: Option<i8>,
+    },
+    /// Withdraws a rollout that has made no offer.
+    Cancel,
+}
+
+impl Fleet {
+    /// Applies the command. If the rollout is already in the requested state, nothing changes.
+    pub(super) fn steer(
+        &mut self,
+        cx: &mut Context<'_>,
+        change: &Change,
+        id: RolloutId,
+        command: RolloutCommand,
+    ) -> Result<(), Rejection> {
+        use {RolloutCommand as Do, RolloutState as Is};
+        let rollout = Arc::unwrap_or_clone(self.rollout(id).cloned().ok_or(Rejection::UnknownRollout(id))?);
+        if change.cluster.is_none() && matches!(command, Do::Pause | Do::RollBack) {
+            self.take_over(cx, id);
+        }
+        match (command, rollout.state) {
+            (Do::Pause, Is::Paused)
+            | (Do::Resume, Is::Running)
+            | (Do::RollBack, Is::RollingBack)
+            | (Do::Cancel, Is::Cancelled) => {}
+            _ if !rollout.is_active() => return Err(Rejection::RolloutOver(id)),
+            (Do::Pause, _) if rollout.settled_at.is_some() => return Err(Rejection::RolloutSettled(id)),
+            (Do::Pause, _) => self.pause(cx, rollout),
+            (Do::Resume, _) => {
+                audit_rollout(cx, "rollout.resume", &rollout);
+                let (counted_since, offering_since) = (cx.fleet_time, cx.fleet_time);
+                let is_losing = rollout.progress.data.as_ref().is_some_and(|it| it.judgment.verdict == Verdict::Losing);
+                let accepts_loss = is_losing && rollout.gate == Some(Gate::Data);
+                let loss_accepted_at = accepts_loss.then_some(cx.fleet_time).or(rollout.loss_accepted_at);
+                let resumed = Rollout { gate: None, counted_since, loss_accepted_at, offering_since, ..rollout };
+                self.set_rollout_state(cx, resumed, Is::Running, "");
+            }
+            (Do::RollBack, _) => self.roll_back_for_operator(cx, "rollout.rollback", &rollout),
+            (Do::Advance { stage }, _) => self.advance(cx, rollout, stage)?,
+            (Do::Cancel, _) if rollout.may_have_offered() => return Err(Rejection::RolloutStarted(id)),
+            (Do::Cancel, _) => self.cancel(cx, rollout),
+        }
+        Ok(())
+    }
+
+    fn pause(&mut self, cx: &mut Context<'_>, rollout: Rollout) {
+        audit_rollout(cx, "rollout.pause", &rollout);
+        let reason = format!("paused by {}", cx.actor);
+        self.set_rollout_state(cx, rollout, RolloutState::Paused, &reason);
+    }
+
+    pub(super) fn pause_all(&mut self, cx: &mut Context<'_>) {
+        let is_own = |open: &Rollout| cx.team.is_none() || open.to.team.as_ref() == cx.team;
+        let open: Vec<_> = self.open_rollouts().filter(|open| open.is_under_way() && is_own(open)).cloned().collect();
+        for rollout in open {
+            self.take_over(cx, rollout.id);
+            if rollout.state == RolloutState::Running {
+                self.pause(cx, (*rollout).clone());
+            }
+            self.append_audit_record(cx);
+        }
+    }
+
+    /// Rolls an active rollout back, and takes its release from the group.
+    pub(super) fn roll_back_for_operator(&mut self, cx: &mut Context<'_>, action: &'static str, rollout: &Rollout) {
+        let reason = format!("rolled back by {}", cx.actor);
+        if let Some(mut group) = self.roll_back(cx, rollout.clone(), &reason) {
+            self.withdraw(&mut group, rollout.from.clone());
+            self.store_edited_group(cx, action, group);
+        }
+    }
+
+    /// Withdraws a rollout that has made no offer. The group keeps everything else that was changed since.
+    pub(in crate::state) fn cancel(&mut self, cx: &mut Context<'_>, rollout: Rollout) {
+        if let Some(stored) = self.groups.get(&rollout.group).cloned() {
+            let mut group = (*stored).clone();
+            self.withdraw(&mut group, rollout.from.clone());
+            group.previous.clone_from(&stored.previous);
+            // The variables return only if they were all that the rollout was about.
+            if rollout.from.as_ref().is_none_or(|from| !from.has_files_of(&rollout.to)) {
+                group.variables.clone_from(&stored.variables);
+            }
+            self.store_edited_group(cx, "rollout.cancel", group);
+        }
+        audit_rollout(cx, "rollout.cancel", &rollout);
+        let reason = format!("cancelled by {}", cx.actor);
+        self.set_rollout_state(cx, rollout, RolloutState::Cancelled, &reason);
+    }
+
+    /// Closes the current stage. The planner opens the next one, because that requires a scan of the group.
+    fn advance(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, seen: Option<i8>) -> Result<(), Rejection> {
+        if rollout.gate.is_some() {
+            return Err(Rejection::GateExceeded(rollout.id));
+        } else if rollout.state == RolloutState::Paused {
+            return Err(Rejection::RolloutPaused(rollout.id));
+        } else if seen.is_some_and(|stage| stage != rollout.current_stage) {
+            return Ok(());
+        } else if rollout.settled_at.is_some() {
+            return Err(Rejection::RolloutSettled(rollout.id));
+        }
+        let is_in_stage = !rollout.is_between_stages();
+        match (rollout.stages.last_mut(), &mut rollout.plan) {
+            (Some(stage), _) if is_in_stage => stage.state = StageState::Closed { closed_at: cx.wall_time },
+            (None, RolloutPlan::Staged(plan)) if plan.start_at.is_some() => {
+                Arc::make_mut(plan).start_at = None;
+                rollout.held_until.take_if(|_| plan.window.is_none());
+            }
+            _ => return Ok(()),
+        }
+        audit_rollout(cx, "rollout.advance", &rollout);
+        self.put_rollout(cx, rollout);
+        Ok(())
+    }
+}
+
+fn audit_rollout(cx: &mut Context<'_>, action: &'static str, rollout: &Rollout) {
+    let after = Json::object([("rollout", Json::text(rollout.id)), ("version", Json::from(&rollout.to))]);
+    cx.audit_in(rollout.to.team.as_ref(), action, &rollout.group, Json::Null, after);
+}

@@ -1,0 +1,55 @@
+//! `SetMemberRole`: stores the role (voter or learner) that an operator wants a member to have.
+//!
+//! The leader changes the membership accordingly, with separate Raft membership entries. Because the role is stored,
+//! later leaders respect it too.
+
+use ampora_ids::NodeId;
+use serde::{Deserialize, Serialize};
+
+use crate::outcome::Rejection;
+use crate::proposal::{Command, ProposerKind};
+use crate::records::{MemberNote, MemberRole};
+use crate::state::Fleet;
+use crate::state::audit::Json;
+use crate::state::context::Context;
+
+/// Sets the desired role of a member. The leader carries it out.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetMemberRole {
+    /// The member.
+    pub node: NodeId,
+    /// The role that the proposer read, for the audit record.
+    pub before: MemberRole,
+    /// The new role.
+    pub role: MemberRole,
+}
+
+impl Command for SetMemberRole {
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
+        let Self { node, before, role } = *self;
+        if fleet.nodes.get(&node).is_none() && fleet.peers.get(&node).is_none() {
+            return Err(Rejection::UnknownNode(node));
+        }
+        let (was_demoted, is_demoted) = (fleet.is_demoted(node), role == MemberRole::Learner);
+        let to_json = |is_demoted: bool, role: MemberRole| {
+            Json::object([("held", Json::from(is_demoted)), ("role", Json::from(role.as_str()))])
+        };
+        if before != role || was_demoted != is_demoted {
+            let action = match role {
+                MemberRole::Voter => "node.promote",
+                MemberRole::Learner => "node.demote",
+            };
+            cx.audit(action, &node, to_json(was_demoted, before), to_json(is_demoted, role));
+        }
+        if !is_demoted {
+            fleet.member_notes.remove(cx, &node);
+        } else if !was_demoted {
+            fleet.member_notes.put(cx, node, MemberNote::Demoted);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,62 @@
+//! The *accounts* of agents: the enrollment tokens and rules that admit them, and that vouch for their labels.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_ids::InstanceUid;
+
+use crate::records::{Principal, team_in};
+use crate::state::Fleet;
+
+/// A token or rule through which agents can connect.
+#[derive(Clone, Copy, Debug)]
+pub struct Account<'a> {
+    /// The name of the token or rule, or the id of a token that was revoked.
+    pub name: &'a str,
+    /// Whether it is a rule.
+    pub is_rule: bool,
+    /// The server labels of its agents. Those of a rule may contain placeholders.
+    pub labels: &'a [(Arc<str>, Arc<str>)],
+}
+
+impl<'a> Account<'a> {
+    /// Returns the team of its agents.
+    pub fn team(self) -> Option<&'a Arc<str>> {
+        team_in(self.labels)
+    }
+}
+
+impl Fleet {
+    /// Returns the id of the token or the name of the rule that has admitted an agent, even if that has ended.
+    pub fn account_of(&self, agent: InstanceUid) -> Option<&Arc<str>> {
+        let own = self.credential(agent).map(|credential| credential.source.account());
+        own.or_else(|| Some(&self.enrollment(agent)?.token))
+    }
+
+    /// Returns the team that the token, rule or credential of a connection gives to a new agent.
+    pub fn team_of<'a>(&'a self, principal: &'a Principal) -> Option<&'a Arc<str>> {
+        team_in(match principal {
+            Principal::Token(id) => &self.enrollment_token(id)?.labels,
+            Principal::Agent(identity) => match &identity.grant {
+                Some(grant) => &grant.labels,
+                None => &self.credential(identity.agent)?.labels,
+            },
+        })
+    }
+
+    /// Iterates over the tokens, the rules, and the revoked tokens whose credentials are in use. The last part visits
+    /// the credentials.
+    pub fn accounts(&self) -> impl Iterator<Item = Account<'_>> {
+        let tokens =
+            self.enrollment_tokens(None).map(|it| Account { name: &it.name, is_rule: false, labels: &it.labels });
+        let rules = self.enrollment_rules(None).map(|it| Account { name: &it.name, is_rule: true, labels: &it.labels });
+        let in_use = (&self.derived.credentialed_count).into_iter().map(|(id, _)| id);
+        let mut missing: BTreeSet<_> = in_use.filter(|id| self.enrollment_tokens.follow(*id).is_none()).collect();
+        let count = missing.len();
+        let revoked = self.credentials().filter_map(move |credential| {
+            let id = credential.source.token().filter(|id| missing.remove(id))?;
+            Some(Account { name: id, is_rule: false, labels: &credential.labels })
+        });
+        tokens.chain(rules).chain(revoked.take(count))
+    }
+}

@@ -1,0 +1,153 @@
+//! Decides whether a connection may act for an agent.
+
+use std::sync::Arc;
+
+use ampora_ids::InstanceUid;
+use ampora_time::DeadlineTime;
+
+use crate::outcome::EnrollmentRefusal;
+use crate::records::{AgentIdentity, Credential, CredentialSource, Principal, Proof, RuleGrant, team_in};
+use crate::state::limits::ENROLLMENTS_MAX;
+use crate::state::{EnrollmentCheck, EnrollmentLimits, Fleet};
+
+impl Fleet {
+    /// Checks whether a connection that has authenticated as `principal` may act for an agent at the time `now`.
+    pub fn check_principal(
+        &self,
+        agent: InstanceUid,
+        principal: &Principal,
+        now: DeadlineTime,
+        limits: EnrollmentLimits,
+    ) -> EnrollmentCheck {
+        let checked = match (principal, self.credentials.get(&agent)) {
+            (Principal::Token(id), None) => return self.check_enrollment(agent, id, now, limits),
+            (Principal::Agent(identity), _) if identity.agent != agent => Err(EnrollmentRefusal::OtherAgent),
+            (Principal::Agent(identity), _) => self.check_identity(identity),
+            (Principal::Token(_), Some(credential)) => self.check_proof(credential, &principal.proof()),
+        };
+        let is_token_full = |token| limits.per_token.is_some_and(|max| self.present_agent_count(token) >= max);
+        match checked {
+            Err(refusal) => EnrollmentCheck::Refused(refusal),
+            Ok(Standing::Recorded) => EnrollmentCheck::Enrolled,
+            Ok(Standing::Unrecorded) if self.agent_record(agent).is_some() => EnrollmentCheck::Eligible,
+            Ok(Standing::Unrecorded) if self.agent_records_len() >= limits.agents as usize => {
+                EnrollmentCheck::Refused(EnrollmentRefusal::AgentLimit)
+            }
+            Ok(Standing::Unrecorded) if principal.token().is_some_and(|token| is_token_full(token)) => {
+                EnrollmentCheck::Refused(EnrollmentRefusal::TokenLimit)
+            }
+            Ok(Standing::Unrecorded) => EnrollmentCheck::Eligible,
+        }
+    }
+
+    /// Checks that the credential with which a connection has authenticated is still valid.
+    ///
+    /// # Errors
+    /// Fails if the token or credential was revoked or replaced, or its rule has changed.
+    pub fn check_standing(&self, principal: &Principal) -> Result<(), EnrollmentRefusal> {
+        match principal {
+            Principal::Token(id) => self.enrollment_token(id).map(drop).ok_or(EnrollmentRefusal::Revoked),
+            Principal::Agent(identity) => self.check_identity(identity).map(drop),
+        }
+    }
+
+    /// Returns `true` if a proof is one of those with which an agent is enrolled, and is valid.
+    pub fn opens(&self, agent: InstanceUid, proof: &Proof) -> bool {
+        match (self.credentials.get(&agent), proof) {
+            (Some(credential), _) => self.check_proof(credential, proof).is_ok(),
+            (None, Proof::Token(id)) => self.live_enrollment(agent).is_some_and(|enrollment| enrollment.token == *id),
+            (None, Proof::Secret(_) | Proof::Key(_) | Proof::ForeignCertificate) => false,
+        }
+    }
+
+    /// Returns `true` if an agent was revoked, or its credential has ended, so that it cannot connect.
+    pub fn is_locked_out(&self, agent: InstanceUid) -> bool {
+        self.credential(agent).is_some_and(|credential| credential.revoked_at.is_some() || !self.is_backed(credential))
+    }
+
+    /// Returns `true` unless a credential has ended with its rule or its team. A later one of the same name is another.
+    pub fn is_backed(&self, credential: &Credential) -> bool {
+        let has_source = match &credential.source {
+            CredentialSource::Token(_) => true,
+            CredentialSource::Rule(name) => {
+                self.enrollment_rules.follow(name).is_some_and(|it| it.created <= credential.granted)
+            }
+        };
+        let has_team = |name| self.teams.get(name).is_some_and(|team| team.created <= credential.granted);
+        has_source && team_in(&credential.labels).is_none_or(has_team)
+    }
+
+    fn check_identity(&self, identity: &AgentIdentity) -> Result<Standing, EnrollmentRefusal> {
+        let stored = self.credentials.get(&identity.agent);
+        let Some(grant) = &identity.grant else {
+            return self.check_proof(stored.ok_or(EnrollmentRefusal::Ended)?, &identity.proof);
+        };
+        self.check_grant(identity.agent, grant)?;
+        match stored.filter(|stored| self.is_backed(stored)) {
+            Some(stored)
+                if stored.proof != identity.proof || stored.labels == self.labels_from(identity.agent, grant) =>
+            {
+                self.check_proof(stored, &identity.proof)
+            }
+            Some(_) | None => Ok(Standing::Unrecorded),
+        }
+    }
+
+    /// Checks that a rule may give an agent a credential.
+    pub(super) fn check_grant(&self, agent: InstanceUid, grant: &RuleGrant) -> Result<(), EnrollmentRefusal> {
+        if self.enrollment_rule(&grant.rule).is_none_or(|rule| rule.revision != grant.revision) {
+            return Err(EnrollmentRefusal::Ended);
+        }
+        let is_foreign = match self.credentials.get(&agent) {
+            Some(stored) if stored.revoked_at.is_some() => return Err(EnrollmentRefusal::AgentRevoked),
+            Some(stored) => !matches!(&stored.source, CredentialSource::Rule(name) if *name == grant.rule),
+            None if self.credentials.len() >= ENROLLMENTS_MAX => return Err(EnrollmentRefusal::AgentLimit),
+            None => self.live_enrollment(agent).is_some(),
+        };
+        if is_foreign || self.would_change_team(agent, team_in(&grant.labels)) {
+            return Err(EnrollmentRefusal::Foreign);
+        }
+        let is_held = self.would_need_approval(agent, self.labels_from(agent, grant));
+        if is_held { Err(EnrollmentRefusal::NeedsApproval) } else { Ok(()) }
+    }
+
+    /// Returns the labels that an agent gets from a rule. It keeps those that it has if the change would need approval,
+    /// because a refusal would lock out every host of an edited rule.
+    pub(in crate::state) fn labels_from<'a>(
+        &'a self,
+        agent: InstanceUid,
+        grant: &'a RuleGrant,
+    ) -> &'a [(Arc<str>, Arc<str>)] {
+        let stored = self.credentials.get(&agent).filter(|stored| self.is_backed(stored));
+        stored.filter(|_| self.would_need_approval(agent, &grant.labels)).map_or(&grant.labels, |stored| &stored.labels)
+    }
+
+    fn check_proof(&self, credential: &Credential, proof: &Proof) -> Result<Standing, EnrollmentRefusal> {
+        if credential.revoked_at.is_some() {
+            return Err(EnrollmentRefusal::AgentRevoked);
+        }
+        let is_known = credential.proofs().any(|known| known == proof);
+        match proof {
+            Proof::Token(_) if !is_known => return Err(EnrollmentRefusal::Foreign),
+            Proof::Token(id) if self.enrollment_token(id).is_none() => return Err(EnrollmentRefusal::Revoked),
+            Proof::Token(_) | Proof::Secret(_) | Proof::Key(_) | Proof::ForeignCertificate => {}
+        }
+        if !is_known || !self.is_backed(credential) {
+            return Err(EnrollmentRefusal::Ended);
+        }
+        let is_first_use = credential.previous.is_some() && credential.proof == *proof;
+        // A record lacks the labels if it was created while `opamp.auth` was `open`.
+        let record = self.agent_record(credential.agent);
+        let has_labels =
+            record.is_some_and(|it| credential.labels.iter().all(|label| it.server_labels.contains(label)));
+        Ok(if has_labels && !is_first_use { Standing::Recorded } else { Standing::Unrecorded })
+    }
+}
+
+/// The state of an agent whose proof is valid.
+enum Standing {
+    /// The fleet has everything that follows from the proof.
+    Recorded,
+    /// The agent must enroll, because its record, its labels or the use of its newest proof has to be stored.
+    Unrecorded,
+}

@@ -1,0 +1,34 @@
+//! `DeleteEnrollmentRule`: removes an enrollment rule.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::effect::Effect;
+use crate::outcome::Rejection;
+use crate::proposal::{Command, ProposerKind};
+use crate::state::Fleet;
+use crate::state::audit::Json;
+use crate::state::context::Context;
+
+/// Removes an enrollment rule. The credentials that it has granted become void.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteEnrollmentRule {
+    /// The name.
+    pub name: Arc<str>,
+}
+
+impl Command for DeleteEnrollmentRule {
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
+        let name = &self.name;
+        let rule = fleet.enrollment_rules.remove(cx, name);
+        let rule = rule.ok_or_else(|| Rejection::UnknownEnrollmentRule(Arc::clone(name)))?;
+        cx.audit_in(rule.team(), "enrollment_rule.delete", name, Json::from(&*rule), Json::Null);
+        cx.effect(Effect::TokensChanged);
+        Ok(())
+    }
+}

@@ -1,0 +1,160 @@
+//! Credentials that belong to one agent, the rules that admit agents, and the authorities that sign their certificates.
+//!
+//! A credential takes the place of the agent's enrollment. It is *absent* while the fleet has no record of its agent.
+//! See `docs/adr/2026-12-27-credentials.md`.
+
+pub(super) mod accounts;
+mod check;
+pub(crate) mod delete_enrollment_rule;
+pub(crate) mod issue_credential;
+pub(crate) mod put_authority;
+pub(crate) mod put_enrollment_rule;
+pub(crate) mod reset_credential;
+pub(crate) mod revoke_agents;
+
+use std::sync::Arc;
+
+use ampora_ids::InstanceUid;
+
+use super::context::Context;
+use super::limits::VACANT_ENROLLMENTS_MAX;
+use super::{Derived, Fleet, Lookup};
+use crate::effect::Effect;
+use crate::records::{Authority, Credential, CredentialSource, Enrollment, EnrollmentRule, Proof};
+use crate::state::keys_in;
+
+impl Fleet {
+    /// Returns the credential of an agent. In a team's fleet, the uid must come from a record that the team sees.
+    pub fn credential(&self, agent: InstanceUid) -> Option<&Arc<Credential>> {
+        self.credentials.follow(&agent)
+    }
+
+    /// Iterates over the credentials, sorted by uid.
+    pub fn credentials(&self) -> impl Iterator<Item = &Arc<Credential>> {
+        self.credentials.values()
+    }
+
+    /// Returns an enrollment rule.
+    pub fn enrollment_rule(&self, name: &str) -> Option<&Arc<EnrollmentRule>> {
+        self.enrollment_rules.get(name)
+    }
+
+    /// Iterates over the enrollment rules, sorted by name and starting after the name `after`.
+    pub fn enrollment_rules(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<EnrollmentRule>> + use<'_> {
+        self.enrollment_rules.after(after.map(Arc::from))
+    }
+
+    /// Iterates over the trusted authorities, newest first. The first one signs.
+    pub fn authorities(&self) -> impl Iterator<Item = &Arc<Authority>> {
+        self.authorities.values().rev()
+    }
+
+    /// Returns the number of agents that have a record and a valid credential from the token with this id.
+    pub(super) fn credentialed_count(&self, token: &str) -> u32 {
+        self.derived.credentialed_count.get(token).map_or(0, |count| *count)
+    }
+
+    /// Removes an agent's enrollment, without giving back its use of the token.
+    fn leave_enrollment(&mut self, cx: &mut Context<'_>, agent: InstanceUid) -> Option<Arc<Enrollment>> {
+        let enrollment = self.take_enrollment(cx, agent)?;
+        self.charge_token(cx, &enrollment.token);
+        Some(enrollment)
+    }
+
+    /// Takes a use of a token that no enrollment stands for.
+    fn charge_token(&mut self, cx: &mut Context<'_>, id: &Arc<str>) {
+        if let Some(token) = self.enrollment_tokens.get_mut(cx, id) {
+            token.exchanges = token.exchanges.saturating_add(1);
+        }
+    }
+
+    /// Stores a credential. A new one displaces an absent one if there are too many of those.
+    pub(super) fn put_credential(&mut self, cx: &mut Context<'_>, credential: Credential) {
+        match self.take_credential(cx, credential.agent) {
+            Some(old) if old.proofs().any(|proof| credential.proofs().all(|kept| kept != proof)) => {
+                cx.effect(Effect::TokensChanged);
+            }
+            Some(_) => {}
+            None => {
+                if self.derived.absent_credentials.len() >= VACANT_ENROLLMENTS_MAX
+                    && let Some(displaced) = self.derived.most_dispensable_credential()
+                {
+                    self.take_credential(cx, displaced);
+                }
+            }
+        }
+        self.derived.index_credential(&credential, self.agents.get(&credential.agent).is_some());
+        self.credentials.put(cx, credential.agent, credential);
+    }
+
+    fn take_credential(&mut self, cx: &mut Context<'_>, agent: InstanceUid) -> Option<Arc<Credential>> {
+        let credential = self.credentials.remove(cx, &agent)?;
+        self.derived.unindex_credential(&credential, self.agents.get(&agent).is_some());
+        Some(credential)
+    }
+
+    /// Updates the indices after the record of an agent was created or removed.
+    pub(super) fn note_presence(&mut self, agent: InstanceUid, has_record: bool) {
+        if let Some(credential) = self.credentials.get(&agent) {
+            self.derived.unindex_credential(credential, !has_record);
+            self.derived.index_credential(credential, has_record);
+        }
+    }
+
+    /// Builds the indices of credentials after the rows were loaded.
+    pub(super) fn index_credentials(&mut self) {
+        for credential in self.credentials.values() {
+            self.derived.index_credential(credential, self.agents.get(&credential.agent).is_some());
+        }
+    }
+}
+
+impl Derived {
+    fn index_credential(&mut self, credential: &Credential, has_record: bool) {
+        if has_record {
+            self.count_credential(credential, 1);
+        } else if credential.revoked_at.is_none() || !can_return(credential) {
+            self.absent_credentials.insert_cow(absence_of(credential));
+            add_to(&mut self.absent_count, credential.source.account(), 1);
+        }
+    }
+
+    fn unindex_credential(&mut self, credential: &Credential, has_record: bool) {
+        if has_record {
+            self.count_credential(credential, -1);
+        } else if self.absent_credentials.remove_cow(&absence_of(credential)) {
+            add_to(&mut self.absent_count, credential.source.account(), -1);
+        }
+    }
+
+    fn count_credential(&mut self, credential: &Credential, change: i32) {
+        if let Some(token) = credential.source.token().filter(|_| credential.revoked_at.is_none()) {
+            add_to(&mut self.credentialed_count, token, change);
+        }
+    }
+
+    /// Returns the oldest absent credential of the account that has the most, so that a flood displaces only itself.
+    pub(super) fn most_dispensable_credential(&self) -> Option<InstanceUid> {
+        let (account, _) = (&self.absent_count).into_iter().max_by_key(|(_, count)| **count)?;
+        let from = (Arc::clone(account), 0, InstanceUid::nil());
+        keys_in(&self.absent_credentials, from..).next().map(|(_, _, agent)| *agent)
+    }
+}
+
+fn absence_of(credential: &Credential) -> (Arc<str>, u64, InstanceUid) {
+    (Arc::clone(credential.source.account()), credential.granted, credential.agent)
+}
+
+/// Changes a count, and omits it if it is zero.
+fn add_to(counts: &mut Lookup<Arc<str>, u32>, key: &Arc<str>, change: i32) {
+    match counts.get(key).map_or(0, |count| *count).saturating_add_signed(change) {
+        0 => drop(counts.remove_cow(key)),
+        count => drop(counts.insert_cow(Arc::clone(key), count)),
+    }
+}
+
+/// Returns `true` if the host could use the uid again once the fleet has lost the credential.
+fn can_return(credential: &Credential) -> bool {
+    matches!(credential.source, CredentialSource::Rule(_))
+        || credential.proofs().any(|proof| matches!(proof, Proof::Token(_)))
+}

@@ -1,0 +1,72 @@
+//! `RevokeAgents`: keeps every connection from using the uids of some agents.
+
+use std::sync::Arc;
+
+use ampora_ids::InstanceUid;
+use serde::{Deserialize, Serialize};
+
+use crate::effect::Effect;
+use crate::outcome::Rejection;
+use crate::proposal::{Command, ProposerKind};
+use crate::records::{Credential, CredentialSource, Proof, team_in};
+use crate::state::Fleet;
+use crate::state::audit::Json;
+use crate::state::context::Context;
+use crate::state::limits::REVOCATIONS_STEP;
+
+/// Revokes agents, whether they have a credential of their own or share a token. Revoking one again changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevokeAgents {
+    /// The agents, at most [`REVOCATIONS_STEP`]. Each must have a record or a credential.
+    pub agents: Vec<InstanceUid>,
+}
+
+impl Command for RevokeAgents {
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
+        if self.agents.len() > REVOCATIONS_STEP {
+            return Err(Rejection::TooLarge("agents".into()));
+        }
+        let credentials = self.agents.iter().map(|agent| credential_of(fleet, cx, *agent));
+        let mut credentials = credentials.collect::<Result<Vec<_>, _>>()?;
+        credentials.retain(|credential| credential.revoked_at.is_none());
+        let Some(first) = credentials.first() else {
+            return Ok(());
+        };
+        let target =
+            if credentials.len() == 1 { first.agent.to_string() } else { format!("{} agents", credentials.len()) };
+        let team = fleet.agent_record(first.agent).map_or_else(|| team_in(&first.labels), |record| record.team());
+        let before = Json::object([("source", Json::from(&first.source))]);
+        cx.audit_in(team, "agent.revoke", &target, before, Json::Null);
+        cx.effect(Effect::TokensChanged);
+        for credential in credentials {
+            cx.effect(Effect::AgentChanged { uid: credential.agent, may_change_desired: false });
+            fleet.put_credential(cx, Credential { revoked_at: Some(cx.wall_time), ..credential });
+        }
+        Ok(())
+    }
+}
+
+/// Returns the credential of an agent, or else one that stands for the token that it shares.
+fn credential_of(fleet: &Fleet, cx: &Context<'_>, agent: InstanceUid) -> Result<Credential, Rejection> {
+    if let Some(credential) = fleet.credentials.get(&agent) {
+        return Ok((**credential).clone());
+    }
+    fleet.agent_record(agent).ok_or(Rejection::UnknownAgent(agent))?;
+    let enrollment = fleet.enrollment(agent);
+    let token = enrollment.map(|enrollment| Arc::clone(&enrollment.token)).unwrap_or_default();
+    Ok(Credential {
+        agent,
+        source: CredentialSource::Token(Arc::clone(&token)),
+        labels: fleet.granted_labels(agent).to_vec(),
+        granted: cx.index,
+        proof: Proof::Token(token),
+        previous: None,
+        issued_at: enrollment.map_or(cx.wall_time, |enrollment| enrollment.enrolled_at),
+        expires_at: None,
+        revoked_at: None,
+    })
+}

@@ -1,0 +1,145 @@
+//! Finds the records that differ between two states of the fleet.
+//!
+//! States share the parts of their maps that did not change. These parts are skipped, so the cost depends on the number
+//! of changes and not on the size of the fleet.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use ampora_ids::{ChangeRequestId, DispatchId, InstanceUid, RolloutId};
+use immutable_chunkmap::map::{Map, NodeRef};
+
+use super::Fleet;
+
+/// Returns the sorted keys whose values were added, removed or replaced, even by an equal value.
+pub fn changed_keys<K: Ord + Clone, V, const N: usize>(old: &Map<K, Arc<V>, N>, new: &Map<K, Arc<V>, N>) -> Vec<K> {
+    let mut old = Vec::from_iter(old.root().map(Unvisited::Tree));
+    let mut new = Vec::from_iter(new.root().map(Unvisited::Tree));
+    let mut keys = Vec::new();
+    loop {
+        let (order, changed_key) = match (old.last(), new.last()) {
+            (None, None) => return keys,
+            (Some(Unvisited::Tree(a)), Some(Unvisited::Tree(b))) if a.identity() == b.identity() => {
+                (Ordering::Equal, None)
+            }
+            (Some(Unvisited::Tree(_)), _) | (_, Some(Unvisited::Tree(_))) => {
+                expand(&mut old);
+                expand(&mut new);
+                continue;
+            }
+            (Some(Unvisited::Pair(key, _)), None) => (Ordering::Less, Some(*key)),
+            (None, Some(Unvisited::Pair(key, _))) => (Ordering::Greater, Some(*key)),
+            (Some(Unvisited::Pair(a, before)), Some(Unvisited::Pair(b, after))) => {
+                let is_same = a == b && Arc::ptr_eq(before, after);
+                (a.cmp(b), (!is_same).then_some(*a.min(b)))
+            }
+        };
+        keys.extend(changed_key.cloned());
+        if order.is_le() {
+            old.pop();
+        }
+        if order.is_ge() {
+            new.pop();
+        }
+    }
+}
+
+/// An element of the stack of an in-order traversal.
+enum Unvisited<'a, K: Ord + Clone, V: Clone, const N: usize> {
+    Tree(NodeRef<'a, K, V, N>),
+    Pair(&'a K, &'a V),
+}
+
+/// Replaces a tree on top of the stack with its parts.
+fn expand<K: Ord + Clone, V: Clone, const N: usize>(stack: &mut Vec<Unvisited<'_, K, V, N>>) {
+    if let Some(Unvisited::Tree(node)) = stack.pop_if(|top| matches!(top, Unvisited::Tree(_))) {
+        let start = stack.len();
+        stack.extend(node.left().map(Unvisited::Tree));
+        stack.extend(node.pairs().map(|(key, value)| Unvisited::Pair(key, value)));
+        stack.extend(node.right().map(Unvisited::Tree));
+        stack[start..].reverse();
+    }
+}
+
+fn union<K: Ord>(mut keys: Vec<K>, more: Vec<K>) -> Vec<K> {
+    keys.extend(more);
+    keys.sort();
+    keys.dedup();
+    keys
+}
+
+impl Fleet {
+    /// The agents whose record or recorded period of silence changed since `old`.
+    pub fn changed_agents(&self, old: &Self) -> Vec<InstanceUid> {
+        let silences = self.silences.changed_since(&old.silences);
+        let mut uids = union(self.agents.changed_since(&old.agents), silences);
+        uids.retain(|uid| self.scope().is_none() || old.agent_record(*uid).or(self.agent_record(*uid)).is_some());
+        uids
+    }
+
+    /// The groups whose record, quarantines or rollout changed since `old`, ignoring the counts of rollouts.
+    pub fn changed_groups(&self, old: &Self) -> Vec<Arc<str>> {
+        let mut names = self.quarantines.changed_since(&old.quarantines);
+        names.retain(|name| self.scope().is_none() || old.group(name).or(self.group(name)).is_some());
+        for rollout in self.changed_rollouts(old).into_iter().filter_map(|id| self.rollout(id)) {
+            if old.rollout(rollout.id).is_none_or(|before| before.revision != rollout.revision) {
+                names.push(Arc::clone(&rollout.group));
+            }
+        }
+        union(self.groups.changed_since(&old.groups), names)
+    }
+
+    /// The configurations that changed since `old`.
+    pub fn changed_configurations(&self, old: &Self) -> Vec<Arc<str>> {
+        self.configurations.changed_since(&old.configurations)
+    }
+
+    /// The rollouts whose record changed since `old`.
+    pub fn changed_rollouts(&self, old: &Self) -> Vec<RolloutId> {
+        self.rollouts.changed_since(&old.rollouts)
+    }
+
+    /// The change requests that changed since `old`.
+    pub fn changed_requests(&self, old: &Self) -> Vec<ChangeRequestId> {
+        self.change_requests.changed_since(&old.change_requests)
+    }
+
+    /// The dispatches that changed since `old`.
+    pub fn changed_dispatches(&self, old: &Self) -> Vec<DispatchId> {
+        self.dispatches.changed_since(&old.dispatches)
+    }
+
+    /// The deliveries that changed since `old`.
+    pub fn changed_deliveries(&self, old: &Self) -> Vec<(DispatchId, InstanceUid)> {
+        let mut keys = self.deliveries.changed_since(&old.deliveries);
+        keys.retain(|(id, _)| self.scope().is_none() || self.dispatch(*id).is_some());
+        keys
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn exactly_the_changed_keys_are_found(
+            keys in vec(any::<u8>(), 0..200),
+            edits in vec(any::<(u8, bool)>(), 0..30),
+        ) {
+            let old: Map<u8, Arc<bool>, 4> = keys.iter().map(|key| (*key, Arc::new(false))).collect();
+            let mut new = old.clone();
+            for (key, is_insertion) in edits {
+                match is_insertion {
+                    true => new.insert_cow(key, Arc::new(true)),
+                    false => new.remove_cow(&key),
+                };
+            }
+            let expected: Vec<u8> = (0..=255).filter(|key| old.get(key) != new.get(key)).collect();
+            prop_assert_eq!(changed_keys(&old, &new), expected);
+        }
+    }
+}

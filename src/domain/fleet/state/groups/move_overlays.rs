@@ -1,0 +1,164 @@
+//! `MoveOverlays`: ends the temporary parts of groups, and brings the overlays of agents in line with their groups.
+//!
+//! The planner in the crate `rollouts` chooses the agents and the time. See `docs/adr/2026-12-27-temporary-parts.md`.
+
+use std::sync::Arc;
+
+use ampora_ids::InstanceUid;
+use serde::{Deserialize, Serialize};
+
+use crate::outcome::Rejection;
+use crate::proposal::{Command, ProposerKind};
+use crate::records::{AgentRecord, Group, Overlay, TemporaryPart};
+use crate::state::Fleet;
+use crate::state::audit::Json;
+use crate::state::context::Context;
+use crate::state::limits::{AGENTS_STEP, AUDIT_ROWS, DETAIL_BYTES_MAX, OVERLAY_PARTS_MAX, PARTS_MAX};
+use crate::state::rollouts::ROLLOUT_ACTOR;
+
+/// Moves temporary parts. An item that is outdated or does not fit into the entry is ignored; the planner repeats it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveOverlays {
+    /// The parts to remove from their groups, at most [`PARTS_MAX`].
+    pub ended: Vec<EndedPart>,
+    /// The agents that then get [the parts that are due](Fleet::due_parts), at most [`AGENTS_STEP`].
+    pub agents: Vec<InstanceUid>,
+}
+
+/// The end of a temporary part.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndedPart {
+    /// The group.
+    pub group: Arc<str>,
+    /// The part as the planner saw it. It stays if an operator has extended it since.
+    pub part: Arc<TemporaryPart>,
+    /// The error of the agent on which it has failed; `None` if its time is over.
+    pub failure: Option<Arc<str>>,
+}
+
+impl Command for MoveOverlays {
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
+        let is_too_long = |it: &EndedPart| it.failure.as_ref().is_some_and(|text| text.len() > DETAIL_BYTES_MAX);
+        if self.ended.len() > PARTS_MAX || self.agents.len() > AGENTS_STEP || self.ended.iter().any(is_too_long) {
+            return Err(Rejection::TooLarge("moves of overlays".into()));
+        }
+        for ended in &self.ended {
+            if cx.rows_left() > AUDIT_ROWS {
+                fleet.end_part(cx, ended);
+            }
+        }
+        for uid in &self.agents {
+            if cx.rows_left() > 1 {
+                fleet.update_overlay(cx, *uid);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Fleet {
+    /// Returns the temporary parts that an agent should have: those of its group that apply to it, each once.
+    pub fn due_parts<'a>(&'a self, agent: &AgentRecord) -> Vec<&'a Arc<TemporaryPart>> {
+        let mut due: Vec<&Arc<TemporaryPart>> = Vec::new();
+        let group = self.group_of(agent).filter(|it| it.assigned.as_ref().is_some_and(|it| agent.has_kind_for(it)));
+        for it in group.filter(|_| agent.accepts_config()).into_iter().flat_map(|group| &group.temporary) {
+            let is_new = due.len() < OVERLAY_PARTS_MAX && due.iter().all(|other| !other.part.adds_same_as(&it.part));
+            if is_new && it.part.applies_to(agent) && agent.lacks_for(&it.part.source).is_none() {
+                due.push(it);
+            }
+        }
+        due
+    }
+
+    /// Returns `true` if the overlay of an agent has just the parts that are [due](Self::due_parts).
+    pub fn has_due_parts(&self, agent: &AgentRecord) -> bool {
+        let (held, due) =
+            (agent.rollout_history.overlay.as_ref().map_or(&[][..], |it| &it.parts), self.due_parts(agent));
+        held.len() == due.len() && held.iter().zip(due).all(|(held, due)| held.part.adds_same_as(&due.part))
+    }
+
+    /// Returns `true` if an agent has refused the files that it should run, and its temporary parts are not the cause.
+    pub fn is_failing(&self, agent: &AgentRecord) -> bool {
+        agent.rollout_history.overlay.as_ref().is_some_and(|overlay| overlay.was_failing)
+            || self.desired(agent).version.is_some_and(|release| agent.has_refused(&release) && !agent.runs(&release))
+    }
+
+    /// Iterates over the agents whose overlay has parts, in the order of their UIDs.
+    pub fn agents_with_overlay(&self) -> impl Iterator<Item = &Arc<AgentRecord>> {
+        (&self.derived.with_overlay).into_iter().filter_map(|uid| self.agents.get(uid))
+    }
+
+    fn end_part(&mut self, cx: &mut Context<'_>, EndedPart { group, part, failure }: &EndedPart) {
+        let Some(stored) = self.groups.get(group).filter(|stored| stored.temporary.contains(part)) else {
+            return;
+        };
+        // The revision changes, so that a request which was based on the old list does not bring the part back.
+        let mut remaining = Group { revision: cx.index, ..Group::clone(stored) };
+        remaining.temporary.retain(|it| it != part);
+        let team = remaining.team.clone();
+        self.put_group_record(cx, remaining);
+        let action = if failure.is_some() { "part.failed" } else { "part.expired" };
+        let target = format!("{}@{} in {group}", part.part.configuration, part.part.version);
+        let after = Json::object([("reason", Json::or_null(failure.as_ref()))]);
+        self.record_event(cx, ROLLOUT_ACTOR, team, (action, &target), after);
+    }
+
+    fn update_overlay(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
+        let Some(before) = self.agents.get(&uid).filter(|agent| !self.has_due_parts(agent)).cloned() else {
+            return;
+        };
+        let parts = self.due_parts(&before).into_iter().cloned().collect();
+        let mut agent = (*before).clone();
+        let rollout_history = Arc::make_mut(&mut agent.rollout_history);
+        let (key, was_failing) = (self.meta.hash_key.for_offers(), self.is_failing(&before));
+        let sent = before.rollout_history.overlay.as_ref().map(|old| old.sent.clone()).unwrap_or_default();
+        rollout_history.overlay = Some(Arc::new(Overlay { key, parts, failure: None, was_failing, sent }));
+        if let Some(attempt) = &mut rollout_history.attempt {
+            attempt.bad_health.expects_restart = true;
+        }
+        // An earlier failure with the same parts must not count against this attempt.
+        let has_parts = !agent.temporary_parts().is_empty();
+        if has_parts && self.desired(&agent).version.is_some_and(|release| agent.has_refused(&release)) {
+            (agent.config.failed_hash, agent.config.error) = (None, Arc::default());
+        }
+        self.follow_overlay(&mut agent);
+        self.put_followed_agent(cx, &before, agent);
+    }
+
+    /// Withdraws the temporary parts from an agent that has failed with `error`. They take the blame before the release
+    /// does: if the release is at fault, it fails again without them. Returns `false` if the agent has none.
+    pub(in crate::state) fn blame_overlay(agent: &mut AgentRecord, error: Arc<str>) -> bool {
+        let has_parts = !agent.temporary_parts().is_empty();
+        if has_parts && let Some(overlay) = &mut Arc::make_mut(&mut agent.rollout_history).overlay {
+            Arc::make_mut(overlay).failure = Some(error);
+        }
+        has_parts
+    }
+
+    /// Notes which parts an agent was sent. Removes an empty overlay once the agent has confirmed its files, and
+    /// withdraws the parts if it has refused them.
+    pub(in crate::state) fn follow_overlay(&self, agent: &mut AgentRecord) {
+        let Some(overlay) = agent.rollout_history.overlay.clone() else {
+            return;
+        };
+        let Some(release) = self.desired(agent).version else {
+            return;
+        };
+        let is_confirmed = agent.stays_on(&release);
+        if is_confirmed || agent.config.sent_hash == Some(agent.hash_of(&release)) {
+            let sent = overlay.active().iter().map(|it| it.part.source.hash).collect();
+            let followed = Overlay { was_failing: overlay.was_failing && !is_confirmed, sent, ..(*overlay).clone() };
+            Arc::make_mut(&mut agent.rollout_history).overlay = Some(Arc::new(followed));
+        }
+        if overlay.parts.is_empty() && is_confirmed {
+            Arc::make_mut(&mut agent.rollout_history).overlay = None;
+        } else if agent.has_refused(&release) {
+            let error = Arc::clone(&agent.config.error);
+            Self::blame_overlay(agent, error);
+        }
+    }
+}

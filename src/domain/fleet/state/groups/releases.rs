@@ -1,0 +1,173 @@
+//! Stores the releases that groups and agents refer to, and removes the others.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_ids::{ConfigHash, ReleaseId};
+
+use crate::outcome::Rejection;
+use crate::records::{AgentRecord, Group, Release, ReleaseRef, Variables};
+use crate::state::context::Context;
+use crate::state::limits::{RELEASES_MAX, RELEASES_STEP, VARIABLES_BYTES_MAX, VARIABLES_MAX};
+use crate::state::{Derived, Fleet, limit_reached};
+
+/// Checks the number and the total size of a group's variables.
+///
+/// # Errors
+/// If they exceed [`VARIABLES_MAX`] or [`VARIABLES_BYTES_MAX`].
+pub fn check_variables_size(values: &Variables) -> Result<(), Rejection> {
+    let sizes = values.iter().map(|(name, value)| name.len() + value.len());
+    if values.len() > VARIABLES_MAX || sizes.sum::<usize>() > VARIABLES_BYTES_MAX {
+        return Err(Rejection::TooLarge("set of variables".into()));
+    }
+    Ok(())
+}
+
+impl Fleet {
+    /// The variables of a group; empty if the group does not exist.
+    pub fn variables(&self, group: &str) -> &Variables {
+        static NONE: Variables = Variables::new();
+        self.groups.get(group).map_or(&NONE, |group| &group.variables)
+    }
+
+    /// Returns a release if its files can still be rendered.
+    pub fn release(&self, id: ReleaseId) -> Option<&Arc<Release>> {
+        self.releases.get(&id).filter(|release| self.has_files(release))
+    }
+
+    /// Returns a release whose rendered files have this hash. Visits every release.
+    pub fn release_with_hash(&self, hash: ConfigHash) -> Option<&Arc<Release>> {
+        self.releases.values().find(|release| release.reference.hash == hash && self.has_files(release))
+    }
+
+    /// Returns a release in which the stored files `template` are rendered to the files `hash`. Visits every release.
+    pub fn rendering(&self, template: ConfigHash, hash: ConfigHash) -> Option<&Arc<Release>> {
+        let mut releases = self.releases.values();
+        releases.find(|it| (it.reference.template, it.reference.hash) == (template, hash) && self.has_files(it))
+    }
+
+    fn has_files(&self, release: &Release) -> bool {
+        release.reference.versions().all(|(.., template)| self.body(&template).is_some_and(|body| body.references > 0))
+    }
+
+    /// Returns the release that an agent was given last, or the settled one of its group if the agent runs that. An agent
+    /// is not offered a release that changes nothing for it, so the one that it was given can be much older.
+    pub fn release_of(&self, agent: &AgentRecord) -> Option<ReleaseId> {
+        let given = agent.rollout_history.release?;
+        let group = self.group_of(agent).filter(|group| group.assigned.as_ref().is_none_or(|it| it.id != given));
+        let settled = group.and_then(|group| group.settled.as_ref());
+        Some(settled.filter(|settled| settled.id != given && agent.stays_on(settled)).map_or(given, |it| it.id))
+    }
+
+    /// Returns `true` if every version of a release is still stored under its name and number.
+    pub(in crate::state) fn has_versions_of(&self, release: &ReleaseRef) -> bool {
+        release.versions().all(|(name, number, template)| self.has_version(name, number, template))
+    }
+
+    pub(in crate::state) fn has_version(&self, name: &Arc<str>, number: u32, template: ConfigHash) -> bool {
+        self.find_version(name, Some(number)).is_ok_and(|found| found.template == template)
+    }
+
+    /// Returns a version of the configuration `name`, as a release without variables; the newest one if `number` is
+    /// `None`.
+    ///
+    /// # Errors
+    /// If the version does not exist.
+    pub fn find_version(&self, name: &Arc<str>, number: Option<u32>) -> Result<ReleaseRef, Rejection> {
+        let stored = self.configurations.get(name);
+        let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
+        let number = number.unwrap_or(stored.newest);
+        let version = stored.versions.iter().find(|version| version.number == number);
+        let version =
+            version.ok_or_else(|| Rejection::UnknownVersion { configuration: Arc::clone(name), version: number })?;
+        Ok(stored.reference_to(version))
+    }
+
+    /// Returns a group that needs the version `release`: it runs the version or is rolling it out, perhaps as a part, or
+    /// the version is the rollback target of agents in its open rollout.
+    pub fn group_needing(&self, version: &ReleaseRef) -> Option<&Arc<str>> {
+        let is_version = |it: &ReleaseRef| it.uses(&version.configuration, version.version);
+        let is_temporary = |group: &Group| {
+            let mut parts = group.temporary.iter().map(|temporary| &temporary.part);
+            parts.any(|part| part.configuration == version.configuration && part.version == version.version)
+        };
+        let mut groups = self.groups.values();
+        let running = groups.find(|it| it.assigned.iter().chain(&it.settled).any(is_version) || is_temporary(it));
+        running.map(|group| &group.name).or_else(|| {
+            // Another team may have equal files under its own name.
+            let owner = self.configuration(&version.configuration).and_then(|stored| stored.team.as_ref());
+            let mut candidates = self.open_rollouts().filter(|open| owner.is_none() || open.to.team.as_ref() == owner);
+            let open = candidates.find(|open| {
+                let rollback_targets = open.rollback_targets.iter().filter_map(|id| self.releases.get(id));
+                let mut files = rollback_targets.flat_map(|it| it.reference.versions());
+                open.from.iter().any(is_version) || files.any(|(.., template)| template == version.template)
+            });
+            open.map(|open| &open.group)
+        })
+    }
+
+    pub(in crate::state) fn put_release(&mut self, cx: &mut Context<'_>, release: Release) -> Result<(), Rejection> {
+        check_variables_size(&release.variables)?;
+        match self.releases.get(&release.reference.id) {
+            Some(stored) if **stored == release => {}
+            None if self.releases.len() >= RELEASES_MAX => return Err(limit_reached("releases", RELEASES_MAX)),
+            Some(_) | None => drop(self.releases.put(cx, release.reference.id, release)),
+        }
+        Ok(())
+    }
+
+    /// Removes some of the releases that are no longer needed. They may contain secrets. The number is limited, but
+    /// exceeds that of the releases which the entry has `added`.
+    pub(in crate::state) fn drop_unused_releases(&mut self, cx: &mut Context<'_>, added: usize) {
+        let of_groups = self.groups.values().flat_map(|it| it.assigned.iter().chain(&it.settled).chain(&it.previous));
+        let of_rollouts = self.open_rollouts().flat_map(|open| open.from.iter().chain([&open.to]));
+        let rollback_targets = self.open_rollouts().flat_map(|open| open.rollback_targets.iter().copied());
+        let used: BTreeSet<_> =
+            of_groups.chain(of_rollouts).map(|release| release.id).chain(rollback_targets).collect();
+        // A new value of a secret is carried over to the release that a group has withdrawn.
+        let withdrawn: BTreeSet<_> = self.groups.values().filter_map(|group| group.withdrawn).collect();
+        let unused = self.releases.iter().filter(|(id, release)| {
+            let is_given = self.derived.release_users.get(*id).is_some();
+            // An agent may report the secrets of a release even after its files have been deleted.
+            let has_secrets = release.reference.secrets().next().is_some();
+            let is_kept =
+                if has_secrets { is_given || withdrawn.contains(*id) } else { is_given && self.has_files(release) };
+            !used.contains(*id) && !is_kept
+        });
+        let unused: Vec<_> = unused.map(|(id, _)| *id).take(RELEASES_STEP + added).collect();
+        for id in unused {
+            self.releases.remove(cx, &id);
+        }
+    }
+}
+
+impl Derived {
+    /// Counts the agents that have each release, or have it as their rollback target, and lists those with temporary parts.
+    pub(in crate::state) fn index_rollout_history(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
+        let has_parts =
+            |agent: &&AgentRecord| agent.rollout_history.overlay.as_ref().is_some_and(|it| !it.parts.is_empty());
+        if let Some(old) = old.filter(has_parts) {
+            self.with_overlay.remove_cow(&old.uid);
+        }
+        if let Some(new) = new.filter(has_parts) {
+            self.with_overlay.insert_cow(new.uid);
+        }
+        let [old, new] = [old, new].map(|agent| {
+            agent.map_or([None; 2], |agent| {
+                [agent.rollout_history.release, agent.attempt().and_then(|attempt| attempt.rollback_target)]
+            })
+        });
+        if old == new {
+            return;
+        }
+        for id in new.into_iter().flatten() {
+            let users = self.release_users.get(&id).copied().unwrap_or(0);
+            self.release_users.insert_cow(id, users.saturating_add(1));
+        }
+        for id in old.into_iter().flatten() {
+            if let Some(users @ 2..) = self.release_users.remove_cow(&id) {
+                self.release_users.insert_cow(id, users - 1);
+            }
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Announces the changes of a rollout's state.
+
+use std::sync::Arc;
+
+use crate::records::{NoticeKind, Rollout, RolloutState, StageState, Subject};
+use crate::state::context::Context;
+use crate::state::{Fleet, rollouts};
+
+impl Fleet {
+    /// Announces how a rollout differs from its stored record, which it is about to replace.
+    pub(in crate::state) fn announce_rollout(&mut self, cx: &mut Context<'_>, rollout: &Rollout) {
+        let Some(kind) = kind_of(self.rollout(rollout.id).map(|before| &**before), rollout) else {
+            return;
+        };
+        let subject = Subject::Rollout {
+            id: rollout.id,
+            configuration: Arc::clone(&rollout.to.configuration),
+            version: rollout.to.version,
+            title: rollouts::subject(rollout).into(),
+            actor: Arc::clone(cx.actor),
+            reason: Arc::clone(&rollout.reason),
+            confirmed: rollout.progress.counts.confirmed,
+            stranded: rollout.progress.counts.stranded,
+        };
+        self.announce(cx, kind, (rollout.to.team.clone(), Some(Arc::clone(&rollout.group))), subject);
+    }
+}
+
+fn kind_of(before: Option<&Rollout>, after: &Rollout) -> Option<NoticeKind> {
+    let is_waiting = |rollout: &Rollout| rollout.stages.last().is_some_and(|stage| stage.state == StageState::Waiting);
+    if let Some(before) = before.filter(|before| (before.state, before.gate) == (after.state, after.gate)) {
+        return (is_waiting(after) && !is_waiting(before)).then_some(NoticeKind::RolloutWaiting);
+    }
+    Some(match after.state {
+        RolloutState::Running if before.is_none() => NoticeKind::RolloutStarted,
+        RolloutState::Running => NoticeKind::RolloutResumed,
+        RolloutState::Paused => NoticeKind::RolloutPaused,
+        RolloutState::RollingBack => NoticeKind::RolloutRollingBack,
+        RolloutState::Succeeded => NoticeKind::RolloutSucceeded,
+        RolloutState::RolledBack => NoticeKind::RolloutRolledBack,
+        RolloutState::Cancelled => NoticeKind::RolloutCancelled,
+        RolloutState::Replaced => NoticeKind::RolloutReplaced,
+        RolloutState::Failed => NoticeKind::RolloutFailed,
+    })
+}

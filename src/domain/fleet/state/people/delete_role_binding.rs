@@ -1,0 +1,32 @@
+//! `DeleteRoleBinding`: deletes a role binding.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::outcome::Rejection;
+use crate::proposal::{Command, ProposerKind};
+use crate::state::Fleet;
+use crate::state::audit::Json;
+use crate::state::context::Context;
+
+/// Deletes a role binding. Callers lose its role with their next request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteRoleBinding {
+    /// The name.
+    pub name: Arc<str>,
+}
+
+impl Command for DeleteRoleBinding {
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
+        let name = &self.name;
+        let binding = fleet.role_binding(name).ok_or_else(|| Rejection::UnknownRoleBinding(Arc::clone(name)))?;
+        cx.audit_in(binding.team.as_ref(), "role_binding.delete", name, Json::from(&**binding), Json::Null);
+        fleet.role_bindings.remove(cx, name);
+        Ok(())
+    }
+}

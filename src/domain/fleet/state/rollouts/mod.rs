@@ -1,0 +1,186 @@
+//! Stores rollouts, and makes the transitions that both operators and the planner cause.
+//!
+//! A group has at most one open rollout. `changes` starts rollouts, and `move_rollouts` carries out the steps of the
+//! planner, which is in the crate `rollouts`.
+
+pub(crate) mod move_rollouts;
+pub(crate) mod put_rollout_rules;
+
+use std::sync::Arc;
+
+use ampora_ids::RolloutId;
+use ampora_time::FleetTime;
+
+use super::Fleet;
+use super::audit::{AuditedChange, Json};
+use super::context::Context;
+use super::limits::{DETAIL_BYTES_MAX, ROLLOUT_KEPT_MS, ROLLOUTS_MAX, TEXT_BYTES_MAX};
+use crate::effect::Effect;
+use crate::records::{Admission, Attempt, Group, Rollout, RolloutState};
+
+/// The actor in audit records for events that no operator caused, such as the end of a rollout.
+pub(super) const ROLLOUT_ACTOR: &str = "rollout";
+
+/// The number of old rollouts that one entry can remove, in addition to as many as it starts.
+const REMOVALS_MAX: usize = 16;
+
+impl Rollout {
+    /// Returns `true` if the rollout may already have reached an agent.
+    pub fn may_have_offered(&self) -> bool {
+        // Agents without a configuration get a group's first release before any stage opens.
+        let offers_first_release = self.from.is_none() && self.held_until.is_none();
+        !self.stages.is_empty() || self.settled_at.is_some() || self.continues != self.id || offers_first_release
+    }
+
+    /// Makes the release the one that all members of the group get.
+    pub(super) fn settle(&mut self, group: &mut Group, now: FleetTime) {
+        // The release may have been assigned under another name since the start.
+        let release = group.assigned.clone().filter(|assigned| assigned.id == self.to.id);
+        let before = group.settled.replace(release.unwrap_or_else(|| self.to.clone()));
+        if let Some(before) = before.filter(|before| before.id != self.to.id && !self.is_revert) {
+            group.previous = Some(before);
+        }
+        group.admission = Admission::All;
+        self.settled_at = Some(now);
+    }
+}
+
+impl Fleet {
+    /// Returns the rollout with this id.
+    pub fn rollout(&self, id: RolloutId) -> Option<&Arc<Rollout>> {
+        self.rollouts.get(&id)
+    }
+
+    /// Iterates over the rollouts, newest first. If `before` is set, only lower ids are included.
+    pub fn rollouts(&self, before: Option<RolloutId>) -> impl Iterator<Item = &Arc<Rollout>> {
+        self.rollouts.before(before)
+    }
+
+    /// Returns the rollout that is responsible for an attempt: the one that made the offer, or the latest that continues it.
+    pub fn rollout_of(&self, attempt: &Attempt) -> Option<&Arc<Rollout>> {
+        let maker = self.rollouts.follow(&attempt.rollout?)?;
+        if maker.state != RolloutState::Replaced {
+            return Some(maker);
+        }
+        let latest = self.rollouts.follow(&maker.continues)?.continued_by.and_then(|id| self.rollouts.follow(&id));
+        latest.filter(|latest| latest.has_made(attempt)).or(Some(maker))
+    }
+
+    /// Returns the open rollout of a group.
+    pub fn open_rollout(&self, group: &str) -> Option<&Arc<Rollout>> {
+        self.rollouts.follow(self.derived.open_rollouts.get(group)?)
+    }
+
+    /// The open rollouts of all groups, sorted by name.
+    pub fn open_rollouts(&self) -> impl Iterator<Item = &Arc<Rollout>> {
+        (&self.derived.open_rollouts).into_iter().filter_map(|(_, id)| self.rollouts.get(id))
+    }
+
+    /// Starts to roll an active rollout back. Returns its group as it was before the release settled, for the caller
+    /// to store.
+    pub(super) fn roll_back(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, reason: &str) -> Option<Group> {
+        let mut group = self.groups.get(&rollout.group).map(|group| (**group).clone());
+        if let (Some(group), Some(_)) = (&mut group, rollout.settled_at.take()) {
+            group.settled.clone_from(&rollout.from);
+            group.previous.take_if(|previous| rollout.from.as_ref().is_some_and(|from| from.id == previous.id));
+            group.admission = group.admission.max(rollout.admission);
+        }
+        self.set_rollout_state(cx, rollout, RolloutState::RollingBack, reason);
+        group
+    }
+
+    /// Stores a rollout with a new state.
+    pub(super) fn set_rollout_state(&mut self, cx: &mut Context<'_>, it: Rollout, state: RolloutState, reason: &str) {
+        let reason = reason[..reason.floor_char_boundary(DETAIL_BYTES_MAX)].into();
+        self.put_rollout(
+            cx,
+            Rollout { state, reason, changed_at: cx.wall_time, changed_at_fleet: cx.fleet_time, ..it },
+        );
+    }
+
+    /// Stores a rollout under a new revision. That invalidates the steps which were planned before, and makes every
+    /// node check the desired configurations of its agents. A new state is announced.
+    pub(super) fn put_rollout(&mut self, cx: &mut Context<'_>, rollout: Rollout) {
+        cx.effect(Effect::RolloutChanged { rollout: rollout.id });
+        cx.effect(Effect::GroupChanged { name: Arc::clone(&rollout.group) });
+        self.announce_rollout(cx, &rollout);
+        self.derived.index_rollout(&rollout);
+        self.rollouts.put(cx, rollout.id, Rollout { revision: cx.index, ..rollout });
+    }
+
+    /// Removes rollouts at the end of their retention, and the oldest ended ones if there are too many.
+    pub(super) fn drop_old_rollouts(&mut self, cx: &mut Context<'_>, started: usize) {
+        for _ in 0..REMOVALS_MAX + started {
+            let Some(oldest) = self.rollouts.values().find(|rollout| !rollout.is_open()).cloned() else {
+                return;
+            };
+            if oldest.changed_at_fleet + ROLLOUT_KEPT_MS > cx.fleet_time && self.rollouts.len() <= ROLLOUTS_MAX {
+                return;
+            }
+            self.rollouts.remove(cx, &oldest.id);
+            cx.effect(Effect::RolloutChanged { rollout: oldest.id });
+        }
+    }
+
+    /// Pauses the open rollouts after a restore, and holds the agents that run something which the backup does not know.
+    pub(super) fn hold_after_restore(&mut self, cx: &mut Context<'_>) {
+        let running = self.open_rollouts().filter(|open| open.state == RolloutState::Running);
+        for rollout in running.cloned().collect::<Vec<_>>() {
+            let reason = "paused by a restore, because it is unknown how the rollout went on after the backup";
+            self.set_rollout_state(cx, Arc::unwrap_or_clone(rollout), RolloutState::Paused, reason);
+        }
+        for group in self.groups.values().cloned().collect::<Vec<_>>() {
+            self.put_group_record(cx, Group { admission: Admission::Restored, ..Arc::unwrap_or_clone(group) });
+        }
+    }
+
+    /// Appends an audit record for an event of a rollout; see [`Self::record_event`].
+    fn record_rollout_event(
+        &mut self,
+        cx: &mut Context<'_>,
+        action: &'static str,
+        rollout: &Rollout,
+        detail: (&'static str, Json),
+    ) {
+        let target = format!("{} to {}", subject(rollout), rollout.group);
+        let after = Json::object([detail, ("rollout", Json::text(rollout.id))]);
+        self.record_event(cx, ROLLOUT_ACTOR, rollout.to.team.clone(), (action, &target), after);
+    }
+
+    /// Appends an audit record for an event that no operator caused, and that `team` sees.
+    ///
+    /// The entry must have room for [`super::limits::AUDIT_ROWS`] more rows.
+    pub(super) fn record_event(
+        &mut self,
+        cx: &mut Context<'_>,
+        actor: &str,
+        team: Option<Arc<str>>,
+        (action, target): (&'static str, &str),
+        after: Json,
+    ) {
+        let end = target.floor_char_boundary(TEXT_BYTES_MAX.min(target.len()));
+        let change = AuditedChange { team, action, target: target[..end].into(), before: Json::Null, after };
+        self.append_to_audit_chain(cx, actor.into(), "".into(), change);
+    }
+}
+
+impl super::Derived {
+    pub(super) fn index_rollout(&mut self, rollout: &Rollout) {
+        if rollout.is_open() {
+            self.open_rollouts.insert_cow(Arc::clone(&rollout.group), rollout.id);
+        } else if self.open_rollouts.get(&rollout.group) == Some(&rollout.id) {
+            self.open_rollouts.remove_cow(&rollout.group);
+        }
+    }
+}
+
+/// Names the configuration of a rollout, with the first parts and secrets that the rollout changes.
+pub(super) fn subject(rollout: &Rollout) -> String {
+    const NAMED_MAX: usize = 3;
+    let Rollout { from, to, .. } = rollout;
+    let parts = to.parts().iter().filter(|part| from.as_ref().is_none_or(|from| !from.parts().contains(part)));
+    let parts = parts.take(NAMED_MAX).map(|part| format!("+{}@{}", part.configuration, part.version));
+    let secrets: Vec<&str> = rollout.renewed_secrets().into_iter().take(NAMED_MAX).map(|name| &**name).collect();
+    let secrets = (!secrets.is_empty()).then(|| format!(" with a new value of {}", secrets.join(", ")));
+    [format!("{}@{}", to.configuration, to.version)].into_iter().chain(parts).chain(secrets).collect()
+}

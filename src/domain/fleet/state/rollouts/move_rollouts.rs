@@ -1,0 +1,294 @@
+//! `MoveRollouts`: records the census of rollouts, and carries out the steps that the planner derived from it.
+
+use std::sync::Arc;
+
+use ampora_ids::{InstanceUid, RolloutId};
+use ampora_time::WallTime;
+use serde::{Deserialize, Serialize};
+
+use super::ROLLOUT_ACTOR;
+use crate::effect::Effect;
+use crate::outcome::Rejection;
+use crate::proposal::{Command, ProposerKind};
+use crate::records::{
+    Gate, GateAction, OpenedStage, Progress, Quarantined, Rollout, RolloutPlan, RolloutState, StageState,
+};
+use crate::state::Fleet;
+use crate::state::audit::{AuditedChange, Json};
+use crate::state::context::Context;
+use crate::state::limits::{
+    AUDIT_ROWS, DETAIL_BYTES_MAX, FAILED_STEP, NOTICE_ROWS, PROGRESS_BYTES_MAX, ROLLOUT_MOVES_MAX, STAGE_NAMED_MAX,
+};
+use crate::state::sizes::encoded_bytes;
+
+/// The rows that a step may change besides those of agents: the rollout, its group, two rows of quarantines, an audit
+/// record and a notice.
+const ROWS_PER_STEP: usize = 4 + AUDIT_ROWS + NOTICE_ROWS;
+
+/// Moves rollouts. A move that is outdated or does not fit into the entry is ignored; the planner repeats it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveRollouts {
+    /// At most [`ROLLOUT_MOVES_MAX`].
+    pub moves: Vec<RolloutMove>,
+}
+
+/// The census of one rollout, and the step that is due.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolloutMove {
+    /// The rollout.
+    pub rollout: RolloutId,
+    /// The [`Rollout::revision`] that the planner saw.
+    pub revision: u64,
+    /// The [`Rollout::failures_seen`] that the planner saw.
+    pub failures_seen: u32,
+    /// The census, at most [`PROGRESS_BYTES_MAX`] bytes.
+    pub progress: Progress,
+    /// The step, if one is due.
+    pub step: Option<Step>,
+}
+
+/// A step of a rollout. New variants must be added at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Step {
+    /// Stops offers until this wall time, or allows them again.
+    Hold(Option<WallTime>),
+    /// Opens the next stage.
+    Open {
+        /// See [`OpenedStage::threshold`]. It never decreases.
+        threshold: u64,
+        /// See [`OpenedStage::named`].
+        named: Vec<InstanceUid>,
+        /// See [`OpenedStage::size`].
+        size: u32,
+    },
+    /// Replaces the named agents of the current stage, because some have left.
+    Replace(Vec<InstanceUid>),
+    /// Starts or continues the soak time of the current stage.
+    Soak,
+    /// Stops the clock of the soak time.
+    Suspend,
+    /// Ends the soak time. The stage closes, or waits for an operator.
+    Pass,
+    /// Makes the release the settled one of the group.
+    Settle,
+    /// Records the failure of agents whose bad health has lasted too long, at most [`FAILED_STEP`].
+    MarkFailed(Vec<InstanceUid>),
+    /// Pauses the rollout or quarantines its release, as its plan says. The data gate acts on the verdict in the census.
+    Stop {
+        /// The gate that has reached its limit.
+        gate: Gate,
+        /// The number of agents that the gates count.
+        agents: u32,
+    },
+    /// Ends a rollout whose release has settled, or a rollback.
+    End,
+}
+
+impl Step {
+    /// Returns `true` if a failure that the planner has not seen might forbid the step.
+    fn relies_on_evidence(&self) -> bool {
+        matches!(self, Self::Open { .. } | Self::Replace(_) | Self::Pass | Self::Settle | Self::End)
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other steps name no agents")]
+    fn agents(&self) -> &[InstanceUid] {
+        match self {
+            Self::Open { named: agents, .. } | Self::Replace(agents) | Self::MarkFailed(agents) => agents,
+            _ => &[],
+        }
+    }
+}
+
+impl Command for MoveRollouts {
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
+        let is_too_large = |it: &RolloutMove| {
+            let limit = if matches!(it.step, Some(Step::MarkFailed(_))) { FAILED_STEP } else { STAGE_NAMED_MAX };
+            encoded_bytes(&it.progress) > PROGRESS_BYTES_MAX || it.step.iter().any(|step| step.agents().len() > limit)
+        };
+        if self.moves.len() > ROLLOUT_MOVES_MAX || self.moves.iter().any(is_too_large) {
+            return Err(Rejection::TooLarge("moves of rollouts".into()));
+        }
+        for it in &self.moves {
+            let stored = fleet.rollout(it.rollout).filter(|stored| stored.is_open() && stored.revision == it.revision);
+            let agent_rows = if let Some(Step::MarkFailed(agents)) = &it.step { agents.len() } else { 0 };
+            let Some(stored) = stored.filter(|_| cx.rows_left() >= ROWS_PER_STEP + agent_rows).cloned() else {
+                continue;
+            };
+            let rollout = Rollout { progress: it.progress.clone(), ..(*stored).clone() };
+            if rollout != *stored {
+                cx.effect(Effect::RolloutChanged { rollout: rollout.id });
+                fleet.rollouts.put(cx, rollout.id, rollout.clone());
+            }
+            if let Some(step) = &it.step
+                && (it.failures_seen == stored.failures_seen || !step.relies_on_evidence())
+            {
+                fleet.take_step(cx, rollout, step);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Fleet {
+    /// Takes a step, unless the state of the rollout forbids it.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "a step that fits no rule is dropped")]
+    fn take_step(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, step: &Step) {
+        let may_widen = rollout.is_under_way() && rollout.may_offer();
+        match *step {
+            Step::End => return self.end_rollout(cx, rollout),
+            _ if !rollout.is_active() => return,
+            Step::Stop { gate, agents } if may_stop(&rollout, gate) => {
+                return self.stop_at_gate(cx, rollout, gate, agents);
+            }
+            Step::MarkFailed(ref agents) => return agents.iter().for_each(|uid| self.fail_if_due(cx, *uid)),
+            Step::Hold(until) => {
+                (rollout.held_until, rollout.offering_since) = (until, cx.fleet_time);
+            }
+            Step::Open { threshold, ref named, size } if may_widen && rollout.is_between_stages() => {
+                let planned = rollout.staged_plan().map(|plan| plan.stages.len());
+                if planned.is_some_and(|planned| rollout.stages.len() >= planned) {
+                    return;
+                }
+                let stage = OpenedStage { threshold, named: sorted(named), size, ..OpenedStage::default() };
+                open_stage(cx, &mut rollout, stage);
+                if let Some(planned) = planned {
+                    let text = Json::Text(format!("stage {} of {planned}", rollout.stages.len()));
+                    self.record_rollout_event(cx, "rollout.stage_opened", &rollout, ("reason", text));
+                }
+            }
+            Step::Settle if may_settle(&rollout) => {
+                let Some(mut group) = self.groups.get(&rollout.group).map(|group| (**group).clone()) else {
+                    return;
+                };
+                rollout.settle(&mut group, cx.fleet_time);
+                rollout.held_until = None;
+                self.put_group_record(cx, group);
+            }
+            _ if move_stage(cx, &mut rollout, step).is_some() => {}
+            _ => return,
+        }
+        self.put_rollout(cx, rollout);
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "no other state can end")]
+    fn end_rollout(&mut self, cx: &mut Context<'_>, rollout: Rollout) {
+        let counts = rollout.progress.counts;
+        let (state, action) = match rollout.state {
+            RolloutState::Running if rollout.settled_at.is_some() => (RolloutState::Succeeded, "rollout.succeeded"),
+            RolloutState::RollingBack if counts.stranded > 0 => (RolloutState::Failed, "rollout.failed"),
+            RolloutState::RollingBack => (RolloutState::RolledBack, "rollout.rolled_back"),
+            _ => return,
+        };
+        let detail = if counts.stranded > 0 { ("stranded", counts.stranded) } else { ("confirmed", counts.confirmed) };
+        self.record_rollout_event(cx, action, &rollout, (detail.0, Json::from(detail.1)));
+        let reason = Arc::clone(&rollout.reason);
+        self.set_rollout_state(cx, rollout, state, &reason);
+    }
+
+    fn stop_at_gate(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, gate: Gate, failures: u32) {
+        let message = explain_stop(&rollout.progress, gate);
+        let message = message[..message.floor_char_boundary(DETAIL_BYTES_MAX)].into();
+        let twin = Some(rollout.to.twin()).filter(|twin| rollout.from.as_ref().is_none_or(|from| from.id != *twin));
+        let quarantine =
+            Quarantined { release: rollout.to.clone(), twin, gate, message, failures, since: cx.wall_time };
+        let reason = quarantine.reason();
+        rollout.gate = Some(gate);
+        if !rolls_back(&rollout, gate) {
+            self.record_rollout_event(cx, "rollout.gate_paused", &rollout, ("reason", Json::Text(reason.clone())));
+            return self.set_rollout_state(cx, rollout, RolloutState::Paused, &reason);
+        }
+        let before = Json::or_null(self.groups.get(&rollout.group).map(|group| &**group));
+        let Some(group) = self.roll_back(cx, rollout, &reason) else {
+            return;
+        };
+        let after = Json::object([("group", Json::from(&group)), ("reason", Json::Text(reason))]);
+        let (team, target) = (group.team.clone(), Arc::clone(&group.name));
+        let change = AuditedChange { team, action: "group.quarantine", target, before, after };
+        self.append_to_audit_chain(cx, ROLLOUT_ACTOR.into(), "".into(), change);
+        self.add_quarantine(cx, &group.name, quarantine);
+        self.put_group_record(cx, group);
+    }
+}
+
+/// Returns `true` if a gate may stop the rollout. A pause by the data gate can still turn into a rollback.
+fn may_stop(rollout: &Rollout, gate: Gate) -> bool {
+    let has_evidence = gate != Gate::Data || rollout.progress.data.as_ref().is_some_and(|check| check.is_objection());
+    has_evidence && rollout.gate.is_none_or(|earlier| earlier == Gate::Data && rolls_back(rollout, gate))
+}
+
+fn rolls_back(rollout: &Rollout, gate: Gate) -> bool {
+    match &rollout.progress.data {
+        Some(check) if gate == Gate::Data => rollout.rolls_back_on(check),
+        Some(_) | None => rollout.on_gate() == GateAction::RollBack,
+    }
+}
+
+fn explain_stop(progress: &Progress, gate: Gate) -> String {
+    match (gate, &progress.data, progress.failures.first()) {
+        (Gate::Data, Some(check), _) if check.doubted_since.is_some() => {
+            format!("The data gate could not clear the version in time. {}", check.judgment.text)
+        }
+        (Gate::Data, Some(check), _) => check.judgment.text.clone(),
+        (Gate::Failed | Gate::Unhealthy, _, Some(most_frequent)) => most_frequent.message.to_string(),
+        _ => "the agent disconnected and did not return".to_owned(),
+    }
+}
+
+/// Returns `true` if the release may settle. No stage of an operator's plan is skipped, unless the release replaces no
+/// other files: all members may have it already.
+fn may_settle(rollout: &Rollout) -> bool {
+    let replaces_files = rollout.from.as_ref().is_some_and(|from| from.hash != rollout.to.hash);
+    let has_stages_left = rollout
+        .staged_plan()
+        .is_some_and(|plan| !rollout.is_between_stages() || replaces_files && rollout.stages.len() < plan.stages.len());
+    rollout.is_under_way() && rollout.state == RolloutState::Running && !has_stages_left
+}
+
+fn open_stage(cx: &Context<'_>, rollout: &mut Rollout, stage: OpenedStage) {
+    // Slow start has any number of batches, so the closed ones are merged. Agents that lose their place in the list
+    // keep the release, because they were sent it.
+    if rollout.plan == RolloutPlan::SlowStart
+        && let [first, second] = &mut rollout.stages[..]
+    {
+        first.named = sorted(first.named.iter().chain(&second.named).take(STAGE_NAMED_MAX));
+        (first.threshold, first.size) = (second.threshold, first.size.saturating_add(second.size));
+        rollout.stages.pop();
+    }
+    let threshold = rollout.stages.last().map_or(0, |last| last.threshold).max(stage.threshold);
+    rollout.stages.push(OpenedStage { threshold, opened_at: cx.wall_time, ..stage });
+    rollout.current_stage = rollout.current_stage.saturating_add(1);
+    rollout.offering_since = cx.fleet_time;
+}
+
+/// Takes a step within the current stage. Returns `None` if the step is not one, or is not valid in its state.
+fn move_stage(cx: &Context<'_>, rollout: &mut Rollout, step: &Step) -> Option<()> {
+    let is_manual = rollout.planned_stage(rollout.stages.len().checked_sub(1)?).is_some_and(|stage| stage.is_manual);
+    let (may_offer, is_running) = (rollout.may_offer(), rollout.state == RolloutState::Running);
+    let stage = rollout.stages.last_mut()?;
+    match (step, stage.state) {
+        (Step::Replace(named), StageState::Running | StageState::Soaking { .. }) if may_offer => {
+            stage.named = sorted(named);
+        }
+        (Step::Soak, StageState::Running) => stage.state = StageState::Soaking { since: cx.fleet_time },
+        (Step::Suspend, StageState::Soaking { since }) => {
+            stage.soaked_ms = stage.soaked_ms.saturating_add(cx.fleet_time.ms_since(since));
+            stage.state = StageState::Running;
+        }
+        (Step::Pass, StageState::Soaking { .. }) if is_running => {
+            stage.state = if is_manual { StageState::Waiting } else { StageState::Closed { closed_at: cx.wall_time } };
+        }
+        _ => return None,
+    }
+    Some(())
+}
+
+fn sorted<'a>(agents: impl IntoIterator<Item = &'a InstanceUid>) -> Vec<InstanceUid> {
+    let mut agents: Vec<_> = agents.into_iter().copied().collect();
+    agents.sort_unstable();
+    agents.dedup();
+    agents
+}

@@ -1,0 +1,142 @@
+//! The list of the fleet's tables. A table holds records of one type, and each record is stored as one row.
+//!
+//! To add a table, define its record in [`crate::records`] and append a line to the list. The fleet then has a field
+//! of that name, whose rows are written, loaded, sent in snapshots, saved in backups and included in the digest.
+//! A table with keys also needs a line in `audiences`, which says which teams see its records.
+
+mod audiences;
+mod containers;
+mod declare;
+mod key;
+
+use std::sync::Arc;
+
+use ampora_ids::{ChangeRequestId, ConfigHash, DispatchId, InstanceUid, NodeId, ReleaseId, RolloutId, ValueId};
+use bytes::Bytes;
+
+use self::containers::{Keyless, OnDisk, Required, Single, Table};
+use crate::proposal::StageEdits;
+use crate::records::*;
+
+declare::tables! {
+    /// The identity, counters and time of the fleet.
+    0 meta: Required<FleetMeta> as Meta, parts: 1;
+    /// A registered node.
+    1 nodes: Table<Node> as Node(id: NodeId), parts: 1;
+    /// An agent.
+    2 agents: Table<AgentRecord> as Agent(uid: InstanceUid), parts: 3, user_data: "agents";
+    /// A configuration with the list of its versions.
+    3 configurations: Table<Configuration> as Configuration(name: Arc<str>), parts: 130, user_data: "configurations";
+    /// The metadata of a body.
+    4 bodies: Keyless<BodyMeta> as BodyMeta(hash: ConfigHash), parts: 1;
+    /// A part of a body.
+    5 body_parts: OnDisk<Bytes> as BodyPart(hash: ConfigHash, part: u16), parts: 65;
+    /// A group with its variables.
+    6 groups: Table<Group> as Group(name: Arc<str>), parts: 31, user_data: "groups";
+    /// A dispatch.
+    7 dispatches: Table<Dispatch> as Dispatch(id: DispatchId), parts: 9, user_data: "dispatches";
+    /// The delivery of a dispatch to one agent.
+    8 deliveries: Table<Delivery> as Delivery(dispatch: DispatchId, agent: InstanceUid), parts: 1;
+    /// An API token.
+    9 tokens: Table<Token> as Token(id: Arc<str>), parts: 1;
+    /// The outcome of a request with an idempotency key.
+    10 idempotency_keys: Keyless<IdempotencyRow> as Idempotency(key: Arc<str>), parts: 22;
+    /// The head of the audit chain.
+    11 audit_head: Single<AuditHead> as AuditHead, parts: 1;
+    /// An audit record.
+    12 audit_records: OnDisk<AuditRecord> as Audit(seq: u64), parts: 2;
+    /// An enrollment token.
+    13 enrollment_tokens: Table<EnrollmentToken> as EnrollmentToken(id: Arc<str>), parts: 2, user_data: "enrollment tokens";
+    /// The enrollment of an agent.
+    14 enrollments: Table<Enrollment> as Enrollment(agent: InstanceUid), parts: 2;
+    /// The quarantined releases of a group.
+    15 quarantines: Table<Quarantines> as Quarantines(group: Arc<str>), parts: 68;
+    /// The settings for rollouts.
+    16 rollout_rules: Single<RolloutRules> as RolloutRules, parts: 1;
+    /// The liveness lease of a node.
+    17 liveness: Keyless<Liveness> as Liveness(node: NodeId), parts: 1, on_restore: clear;
+    /// A named lease.
+    18 leases: Table<Lease> as Lease(name: Arc<str>), parts: 1, on_restore: clear;
+    /// The difference between deadline time and fleet time.
+    19 downtime: Single<Downtime> as Downtime, parts: 1;
+    /// The address and key of a node.
+    20 peers: Table<Peer> as Peer(id: NodeId), parts: 1, on_restore: clear;
+    /// A join token.
+    21 join_tokens: Table<JoinToken> as JoinToken(id: Arc<str>), parts: 1, on_restore: clear;
+    /// The node ids that have been used, and the grace period after an election.
+    22 cluster_head: Single<ClusterHead> as ClusterHead, parts: 1;
+    /// The fact that a node was demoted or removed.
+    23 member_notes: Keyless<MemberNote> as MemberNote(node: NodeId), parts: 1, on_restore: clear;
+    /// The log entries that members have confirmed.
+    24 log_progress: Single<LogProgress> as LogProgress, parts: 1, on_restore: clear;
+    /// A rollout.
+    25 rollouts: Table<Rollout> as Rollout(id: RolloutId), parts: 18;
+    /// The browser sessions of an API token or a person. Their users may have signed out since a backup was taken.
+    26 browser_sessions: Keyless<BrowserSessions> as BrowserSessions(holder: Arc<str>), parts: 1, on_restore: clear;
+    /// The silence of a connected agent.
+    27 silences: Keyless<Silence> as Silence(agent: InstanceUid), parts: 1;
+    /// The links to other clusters.
+    28 regions: Single<Regions> as Regions, parts: 40, user_data: "regions";
+    /// The last scheduled backup.
+    29 last_backup: Single<LastBackup> as LastBackup, parts: 1, on_restore: clear;
+    /// A release.
+    30 releases: Keyless<Release> as Release(id: ReleaseId), parts: 7;
+    /// A part of a change that has not taken effect.
+    31 staged_edits: Table<StageEdits> as StagedEdits(change: u128, part: u16), parts: 65, on_restore: clear;
+    /// The stream of an agent's own log. It may have ended.
+    32 log_streams: Table<LogStream> as LogStream(agent: InstanceUid), parts: 1, on_restore: clear;
+    /// A secret, under [`Secret::key`].
+    33 secrets: Keyless<Secret> as Secret(key: Arc<str>), parts: 1, user_data: "secrets";
+    /// An encrypted value of a secret.
+    34 secret_values: Table<SecretValue> as SecretValue(id: ValueId), parts: 6;
+    /// The encrypted keys of the values.
+    35 keyring: Single<Keyring> as Keyring, parts: 7;
+    /// A team.
+    36 teams: Table<Team> as Team(name: Arc<str>), parts: 1, user_data: "teams";
+    /// A role binding.
+    37 role_bindings: Table<RoleBinding> as RoleBinding(name: Arc<str>), parts: 2, user_data: "role bindings";
+    /// A person who has signed in at the identity provider.
+    38 people: Table<Person> as Person(id: Arc<str>), parts: 5;
+    /// A notification.
+    39 notifications: Table<Notification> as Notification(name: Arc<str>), parts: 2, user_data: "notifications";
+    /// An event that waits for its delivery.
+    40 notices: Table<Notice> as Notice(seq: u64), parts: 11;
+    /// The counters of the notices.
+    41 outbox: Single<Outbox> as Outbox, parts: 5;
+    /// A loss of data that has been announced and has not ended.
+    42 announced_losses: Keyless<GroupLoss> as AnnouncedLoss(group: Arc<str>), parts: 1;
+    /// A change request.
+    43 change_requests: Table<ChangeRequest> as ChangeRequest(id: ChangeRequestId), parts: 240;
+    /// The credential of an agent, or its revocation.
+    60 credentials: Table<Credential> as Credential(agent: InstanceUid), parts: 1, user_data: "credentials of agents";
+    /// An enrollment rule.
+    61 enrollment_rules: Table<EnrollmentRule> as EnrollmentRule(name: Arc<str>), parts: 9, user_data: "enrollment rules";
+    /// A certificate authority.
+    62 authorities: Table<Authority> as Authority(number: u64), parts: 5, user_data: "certificate authorities";
+}
+
+/// Describes the rows of one table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RowKind {
+    /// The first byte of the encoded keys.
+    pub number: u8,
+    /// The name of the table.
+    pub name: &'static str,
+    /// Whether the rows are only on disk. They are then read through the store.
+    pub is_disk_only: bool,
+    /// The number of parts, of 4 KiB each, in which the store writes the largest record that the fleet allows. The
+    /// store plans its batches with it, so an estimate is enough.
+    pub parts_max: usize,
+}
+
+impl RowKind {
+    /// Returns the kind with this number. Used only in constants, so the compiler checks that the numbers ascend.
+    const fn numbered(number: u8) -> &'static Self {
+        let mut position = 0;
+        while Self::ALL[position].number != number {
+            assert!(Self::ALL[position].number < Self::ALL[position + 1].number, "the numbers of tables ascend");
+            position += 1;
+        }
+        &Self::ALL[position]
+    }
+}

@@ -1,0 +1,57 @@
+//! `DeleteTeam`: removes a team that has nothing left.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::outcome::Rejection;
+use crate::proposal::{Command, ProposerKind};
+use crate::state::Fleet;
+use crate::state::audit::Json;
+use crate::state::context::Context;
+
+/// Removes a team that has nothing left.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteTeam {
+    /// The team.
+    pub name: Arc<str>,
+}
+
+impl Command for DeleteTeam {
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 1;
+    type Output = ();
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
+        let name = &self.name;
+        let team = fleet.team(name).ok_or_else(|| Rejection::UnknownTeam(Arc::clone(name)))?;
+        if let Some(what) = first_possession(fleet, name) {
+            return Err(Rejection::TeamInUse(Arc::clone(name), what.into()));
+        }
+        cx.audit("team.delete", name, Json::from(&**team), Json::Null);
+        fleet.teams.remove(cx, name);
+        let quarantines = fleet.quarantines.values().filter(|row| row.team() == Some(name));
+        for group in quarantines.map(|row| Arc::clone(&row.group)).take(cx.rows_left()).collect::<Vec<_>>() {
+            fleet.quarantines.remove(cx, &group);
+        }
+        Ok(())
+    }
+}
+
+/// Names the first kind of object that a later team of the same name would inherit.
+fn first_possession(fleet: &Fleet, team: &Arc<str>) -> Option<&'static str> {
+    let own = fleet.narrowed(team);
+    let kinds = [
+        ("agents", fleet.has_agents_in(team)),
+        ("groups", own.groups(None).next().is_some()),
+        ("configurations", own.configurations(None).any(|it| it.team.is_some())),
+        ("secrets", own.secrets(None).next().is_some()),
+        ("API tokens", own.tokens().next().is_some()),
+        ("enrollment tokens", own.enrollment_tokens(None).next().is_some()),
+        ("role bindings", own.role_bindings(None).next().is_some()),
+        ("notifications", own.notifications(None).next().is_some()),
+        ("enrollment rules", own.enrollment_rules(None).next().is_some()),
+        ("a place in the `teams` of a group", fleet.groups(None).any(|group| group.teams.contains(team))),
+    ];
+    kinds.into_iter().find(|(_, exists)| *exists).map(|(what, _)| what)
+}

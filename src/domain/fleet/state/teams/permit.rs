@@ -1,0 +1,142 @@
+//! Decides whether a team may make a proposal. The API has checked the request already, but against an earlier state.
+//!
+//! The checks here concern existing objects. `Fleet::owner_of_new` keeps new ones inside the team.
+
+use std::sync::Arc;
+
+use ampora_ids::{DispatchId, InstanceUid, RolloutId};
+
+use crate::outcome::{ApprovalRejection, Rejection};
+use crate::proposal::{Change, Edit, Proposal};
+use crate::records::Target;
+use crate::state::Fleet;
+
+/// The fleet with and without the filter of the proposer's team.
+struct Permit<'a> {
+    whole: &'a Fleet,
+    own: Fleet,
+}
+
+impl Fleet {
+    /// Rejects a proposal of a team that concerns anything outside it. The objects of others appear not to exist.
+    pub(in crate::state) fn permit(&self, team: &Arc<str>, proposal: &Proposal) -> Result<(), Rejection> {
+        require(self.team(team).is_some(), || Rejection::UnknownTeam(Arc::clone(team)))?;
+        let proposal = if let Proposal::ByOperator(wrapper) = proposal { &wrapper.proposal } else { proposal };
+        Permit { whole: self, own: self.narrowed(team) }.proposal(proposal)
+    }
+}
+
+impl Permit<'_> {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "teams cannot make a proposal until it is listed here")]
+    fn proposal(&self, proposal: &Proposal) -> Result<(), Rejection> {
+        let own = &self.own;
+        let token = |is_own: bool, id: &Arc<str>| require(is_own, || Rejection::UnknownToken(Arc::clone(id)));
+        match proposal {
+            Proposal::StageBody(_)
+            | Proposal::StageEdits(_)
+            | Proposal::SignInPerson(_)
+            | Proposal::CreateToken(_)
+            | Proposal::CreateEnrollmentToken(_) => Ok(()),
+            Proposal::Change(change) => self.change(change),
+            Proposal::RequestChange(it) => self.change(&it.change),
+            Proposal::DecideRequest(it) => {
+                require(own.change_request(it.id).is_some(), || ApprovalRejection::UnknownRequest(it.id).into())
+            }
+            Proposal::CreateVersion(it) => self.writable_configuration(&it.configuration),
+            Proposal::DeleteConfiguration(it) => {
+                self.configuration(&it.name).and_then(|()| self.writable_configuration(&it.name))
+            }
+            Proposal::NoteVersionRead(it) => self.configuration(&it.configuration),
+            Proposal::NoteRead(it) => self.agent(it.agent),
+            Proposal::ForgetAgent(it) => self.agent(it.agent),
+            Proposal::RevokeAgents(it) => it.agents.iter().try_for_each(|uid| self.agent_or_credential(*uid)),
+            Proposal::ResetCredential(it) => self.agent_or_credential(it.agent),
+            Proposal::StreamLogs(it) => self.agent(it.agent),
+            Proposal::CreateDispatch(it) => match it.target {
+                Target::Agent(uid) => self.agent(uid),
+                Target::Selector(_) | Target::Bulk(_) => Ok(()),
+            },
+            Proposal::ExpandDispatch(it) => self.dispatch(it.dispatch),
+            Proposal::MoveDispatch(it) => self.dispatch(it.dispatch),
+            Proposal::CancelDispatch(it) => self.dispatch(it.dispatch),
+            Proposal::DeleteToken(it) => token(own.tokens.get(&it.id).is_some(), &it.id),
+            Proposal::ChangeBrowserSessions(it) => {
+                let binding = self.whole.person(&it.holder).and_then(|person| own.binding_of(person));
+                token(own.tokens.get(&it.holder).is_some() || binding.is_some(), &it.holder)
+            }
+            Proposal::PutNotification(it) => {
+                let is_usable = own.notification(&it.name).is_some() || self.whole.notification(&it.name).is_none();
+                require(is_usable, || Rejection::NameTaken(Arc::clone(&it.name)))
+            }
+            Proposal::DeleteNotification(it) => {
+                require(own.notification(&it.name).is_some(), || Rejection::UnknownNotification(Arc::clone(&it.name)))
+            }
+            Proposal::DeleteEnrollmentToken(it) => token(own.enrollment_token(&it.id).is_some(), &it.id),
+            // The first secret or notification of the cluster creates the key.
+            Proposal::PutKeyring(_) if own.keyring().key.is_none() => Ok(()),
+            _ => Err(Rejection::OutsideTeam),
+        }
+    }
+
+    fn change(&self, change: &Change) -> Result<(), Rejection> {
+        require(change.cluster.is_none(), || Rejection::OutsideTeam)?;
+        self.whole.staged_edits_of(change)?.into_iter().chain(&change.edits).try_for_each(|edit| self.edit(edit))
+    }
+
+    fn edit(&self, edit: &Edit) -> Result<(), Rejection> {
+        match edit {
+            Edit::CreateVersion(it) => self.writable_configuration(&it.configuration),
+            Edit::PutGroup(put) if put.start.is_some() => self.group(&put.name),
+            Edit::PutGroup(put) => {
+                let is_usable = self.own.group(&put.name).is_some() || self.whole.group(&put.name).is_none();
+                require(is_usable, || Rejection::NameTaken(Arc::clone(&put.name)))
+            }
+            Edit::DeleteGroup { name, .. }
+            | Edit::Revert { name, .. }
+            | Edit::Lift { name, .. }
+            | Edit::RenewSecret { group: name, .. } => self.group(name),
+            Edit::SetLabels(it) => self.agent(it.agent),
+            Edit::Steer { rollout, .. } => self.rollout(*rollout),
+            // These edits look only inside the proposer's team.
+            Edit::PutSecret(_) | Edit::DeleteSecret { .. } | Edit::PauseAll | Edit::Arrive(_) => Ok(()),
+        }
+    }
+
+    fn agent(&self, uid: InstanceUid) -> Result<(), Rejection> {
+        require(self.own.agent_record(uid).is_some(), || Rejection::UnknownAgent(uid))
+    }
+
+    /// Accepts an agent of the team, also one of which the fleet has only the credential.
+    fn agent_or_credential(&self, uid: InstanceUid) -> Result<(), Rejection> {
+        let is_absent = self.whole.agent_record(uid).is_none() && self.own.credentials.get(&uid).is_some();
+        if is_absent { Ok(()) } else { self.agent(uid) }
+    }
+
+    fn group(&self, name: &Arc<str>) -> Result<(), Rejection> {
+        require(self.own.group(name).is_some(), || Rejection::UnknownGroup(Arc::clone(name)))
+    }
+
+    fn rollout(&self, id: RolloutId) -> Result<(), Rejection> {
+        require(self.own.rollout(id).is_some(), || Rejection::UnknownRollout(id))
+    }
+
+    fn dispatch(&self, id: DispatchId) -> Result<(), Rejection> {
+        require(self.own.dispatch(id).is_some(), || Rejection::UnknownDispatch(id))
+    }
+
+    fn configuration(&self, name: &Arc<str>) -> Result<(), Rejection> {
+        require(self.own.configuration(name).is_some(), || Rejection::UnknownConfiguration(Arc::clone(name)))
+    }
+
+    /// Accepts a configuration of the team, and a free name.
+    fn writable_configuration(&self, name: &Arc<str>) -> Result<(), Rejection> {
+        match self.own.configuration(name) {
+            Some(visible) => require(visible.team.is_some(), || Rejection::OutsideTeam),
+            None => require(self.whole.configuration(name).is_none(), || Rejection::NameTaken(Arc::clone(name))),
+        }
+    }
+}
+
+fn require(holds: bool, rejection: impl FnOnce() -> Rejection) -> Result<(), Rejection> {
+    if holds { Ok(()) } else { Err(rejection()) }
+}

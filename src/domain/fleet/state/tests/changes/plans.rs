@@ -1,0 +1,147 @@
+//! Tests which plan a rollout gets, and which changes end a plan.
+
+use ampora_ids::BodyHash;
+
+use super::*;
+
+#[test]
+fn a_standing_plan_overrides_the_pace_and_an_emergency_overrides_both() {
+    let (standing, requested) = (canary_plan(GateAction::RollBack), canary_plan(GateAction::Pause));
+    let cases = [
+        (put(2), None, RolloutPlan::Staged(Arc::clone(&standing))),
+        (start(2, None), None, RolloutPlan::Staged(Arc::clone(&standing))),
+        (start(2, Some(Arc::clone(&requested))), None, RolloutPlan::Staged(requested)),
+        (PutGroup { plan: Some(None), ..put(2) }, None, RolloutPlan::AllAtOnce),
+        (put(2), Some("outage".into()), RolloutPlan::SlowStart),
+    ];
+    for (edit, now, expected) in cases {
+        let mut log = Log::settled();
+        log.put(PutGroup { plan: Some(Some(Arc::clone(&standing))), ..put(1) }).unwrap();
+        log.change(Change { now, ..Edit::PutGroup(edit).into() }).unwrap();
+        assert_eq!(log.newest().plan, expected);
+    }
+}
+
+#[test]
+fn a_new_release_starts_at_the_first_stage_of_the_open_plan() {
+    let mut log = Log::settled();
+    log.put(start(2, Some(scheduled_plan()))).unwrap();
+    let first = log.newest();
+    log.assign(3, Pace::AllAtOnce);
+    let second = log.newest();
+    assert_eq!((second.plan, second.plan_of, second.held_until), (first.plan, Some(first.id), Some(WallTime::MAX)));
+    assert_eq!(log.desired(), [1; 4]);
+
+    let mut log = Log::in_canary_stage(GateAction::RollBack);
+    log.follow_offer(1);
+    log.steer(ADVANCE).unwrap();
+    log.step(OPEN);
+    log.assign(3, Pace::AllAtOnce);
+    assert_eq!(log.desired(), [1; 4]);
+    log.step(OPEN);
+    assert_eq!(log.desired(), [3, 3, 1, 1]);
+}
+
+#[test]
+fn only_replaces_or_an_emergency_ends_a_plan() {
+    for version in [2, 3] {
+        for (is_emergency, expected) in [(false, RolloutPlan::AllAtOnce), (true, RolloutPlan::SlowStart)] {
+            let mut log = Log::in_canary_stage(GateAction::RollBack);
+            let replaces = if is_emergency { Vec::new() } else { vec![log.newest().id] };
+            let now = is_emergency.then(|| "outage".into());
+            let applied = log.apply_change(Change { replaces, now, ..Edit::PutGroup(put(version)).into() });
+            assert_eq!((log.newest().plan, log.newest().plan_of), (expected, None));
+            assert_eq!(log.states(), [RolloutState::Running, RolloutState::Replaced]);
+            assert!(!audit_records(&applied).is_empty());
+        }
+    }
+}
+
+#[test]
+fn a_request_for_a_rollout_is_rejected_unless_one_starts() {
+    let mut log = Log::settled();
+    assert_eq!(log.put(start(1, None)), Err(Rejection::NoChange("g".into())));
+    assert_eq!(log.put(PutGroup { name: "h".into(), ..start(2, None) }), Err(Rejection::UnknownGroup("h".into())));
+    for invalid in [start(2, Some(Arc::default())), PutGroup { plan: Some(Some(scheduled_plan())), ..put(2) }] {
+        assert!(matches!(log.put(invalid), Err(Rejection::InvalidPlan { .. })));
+    }
+    log.put(start(2, Some(scheduled_plan()))).unwrap();
+    let open = Err(Rejection::RolloutOpen { rollout: log.newest().id, started_by: "somebody".into() });
+    for version in 1..=3 {
+        assert_eq!(log.put(start(version, None)), open);
+    }
+}
+
+#[test]
+fn a_new_plan_for_the_same_release_inherits_offers_unless_they_were_rolled_back() {
+    for is_rolled_back in [false, true] {
+        let mut log = Log::in_canary_stage(GateAction::RollBack);
+        log.follow_offer(1);
+        if is_rolled_back {
+            log.steer(RolloutCommand::RollBack).unwrap();
+        }
+        let again = Edit::PutGroup(start(2, Some(scheduled_plan())));
+        log.change(Change { replaces: vec![log.newest().id], ..again.into() }).unwrap();
+        assert_eq!(log.desired_version(1) == 1, is_rolled_back);
+        assert_eq!(log.steer(RolloutCommand::Cancel).is_ok(), is_rolled_back);
+    }
+}
+
+#[test]
+fn a_second_try_does_not_reach_the_silent_canaries_of_the_first() {
+    let mut log = Log::in_canary_stage(GateAction::RollBack);
+    log.record_offer(1, 2);
+    log.steer(RolloutCommand::RollBack).unwrap();
+    log.step(Step::End);
+    log.update(1, env_update("prod"));
+    log.put(start(2, Some(canary_plan(GateAction::RollBack)))).unwrap();
+    log.step(OPEN);
+    assert_eq!(log.desired(), [1, 2, 1, 1]);
+}
+
+#[test]
+fn a_newer_release_replaces_the_one_being_rolled_out() {
+    let mut log = Log::offering();
+    log.record_offer(1, 2);
+    log.assign(3, Pace::SlowStart);
+    assert_eq!(log.desired(), [1; 4]);
+    log.report_status(1, 2, ConfigStatus::Failed);
+    assert_eq!(log.newest().failures_seen, 0, "failures of the replaced release do not count");
+    log.assign(1, Pace::SlowStart);
+    assert_eq!(log.states(), [RolloutState::Cancelled, RolloutState::Replaced]);
+    log.assign(2, Pace::SlowStart);
+    log.step(OPEN);
+    log.assign(2, Pace::SlowStart);
+    assert_eq!(log.desired(), [2; 4], "repeating the change has no effect");
+    log.assign(2, Pace::AllAtOnce);
+    assert_eq!(log.group().next(), None, "a new pace applies to the open rollout");
+}
+
+/// An agent without a configuration has nothing that a bad release could break, so it does not wait for its batch.
+#[test]
+fn agents_without_a_configuration_get_the_first_release_immediately() {
+    let mut log = Log::with_node();
+    for n in 1..=4 {
+        log.add_agent(n, "prod");
+    }
+    // The bodies of agents 1 and 4 encode an effective configuration without files.
+    for (n, body) in [(2, vec![1]), (1, vec![]), (4, vec![10, 0])] {
+        log.update(n, AgentUpdate { effective: Some(BodyHash::of(&body)), ..AgentUpdate::default() });
+    }
+    log.report_status(3, 9, ConfigStatus::Applied);
+    for n in 1..=2 {
+        log.add_version("edge", n);
+    }
+    log.put(create("g", "*", 1)).unwrap();
+    assert_eq!(log.desired(), [1, 0, 0, 1]);
+    log.report_status(1, 1, ConfigStatus::Applied);
+    assert_eq!(log.desired(), [1, 0, 0, 1], "the agent keeps its version");
+    let mut failed = log.clone();
+    failed.step(STOP);
+    assert_eq!(failed.desired(), [0; 4], "there is no way back");
+    failed.change(revert(None)).unwrap();
+    assert_eq!(failed.group().assigned, None);
+    log.step(Step::Settle);
+    log.assign(2, Pace::SlowStart);
+    assert_eq!(log.desired(), [1; 4], "only the first release skips the rollout");
+}

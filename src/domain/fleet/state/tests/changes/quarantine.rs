@@ -1,0 +1,107 @@
+//! Tests what happens when a gate stops a rollout, and how a quarantine ends.
+
+use super::*;
+use crate::records::RolloutFailure;
+use crate::state::limits::QUARANTINED_MAX;
+
+#[test]
+fn a_gate_quarantines_the_release_and_leaves_an_audit_record() {
+    for has_settled in [false, true] {
+        let mut log = Log::offering();
+        assert!(!has_settled || log.step(Step::Settle));
+        let failure = RolloutFailure { message: "no such exporter".into(), agents: 3, examples: vec![uid(1)] };
+        let progress = Progress { failures: vec![failure], ..Progress::default() };
+        let applied = log.apply(MoveRollouts { moves: vec![RolloutMove { progress, ..log.plan_step(STOP) }] }.into());
+        assert_eq!((log.quarantined("g"), log.desired()), (vec![2], [1; 4]));
+        let rollout = log.newest();
+        assert_eq!((rollout.state, rollout.gate), (RolloutState::RollingBack, Some(Gate::Failed)));
+        assert_eq!(&*rollout.reason, "3 agents failed: no such exporter");
+        let [record] = audit_records(&applied)[..] else { panic!("{applied:?}") };
+        assert_eq!((&*record.actor, &*record.action, &*record.target), ("rollout", "group.quarantine", "g"));
+        assert!(record.after.contains("3 agents failed"), "{}", record.after);
+    }
+}
+
+#[test]
+fn no_change_offers_a_quarantined_release() {
+    let mut log = Log::offering();
+    log.step(STOP);
+    log.step(Step::End);
+    let quarantined = Err(Rejection::VersionQuarantined("g".into()));
+    assert_eq!(log.put(start(2, None)), quarantined);
+    for version in [2, 1, 2, 1] {
+        log.assign(version, Pace::AllAtOnce);
+        assert_eq!(log.desired(), [1; 4]);
+    }
+    assert_eq!(log.change(revert(Some(2))), quarantined);
+    log.change(delete_group("g")).unwrap();
+    log.put_group("g", 0, "*", put(2).assign);
+    assert_eq!((log.quarantined("g"), log.desired()), (vec![2], [1; 4]));
+}
+
+#[test]
+fn lifting_a_quarantine_tries_again_by_slow_start() {
+    let mut log = Log::settled();
+    assert_eq!(log.change(lift()), Err(Rejection::NothingQuarantined("g".into())));
+    log.assign(2, Pace::AllAtOnce);
+    log.fail_offer(1, 2);
+    log.step(STOP);
+    log.follow_offer(1);
+    let revision = log.group().revision;
+    log.change(lift()).unwrap();
+    assert!(log.group().revision > revision);
+    assert_eq!(log.states(), [RolloutState::Running, RolloutState::Replaced]);
+    assert_eq!(log.desired(), [1; 4], "no batch is open yet");
+    log.step(OPEN);
+    assert_eq!(log.desired(), [2; 4], "the agent that failed is tried again");
+    log.record_offer(1, 2);
+    assert_eq!((log.agent(1).config.failed_hash, log.newest().failures_seen), (None, 0));
+    log.report_status(1, 2, ConfigStatus::Failed);
+    assert_eq!((log.desired(), log.newest().failures_seen), ([1, 2, 2, 2], 1));
+}
+
+#[test]
+fn a_gate_that_pauses_holds_the_rollout_until_it_is_resumed() {
+    let mut log = Log::in_canary_stage(GateAction::Pause);
+    log.follow_offer(1);
+    assert!(log.step(STOP) && !log.step(STOP));
+    assert_eq!((log.states(), log.desired()), (vec![RolloutState::Paused], [2, 1, 1, 1]));
+    assert_eq!(log.steer(ADVANCE), Err(Rejection::GateExceeded(log.newest().id)));
+    log.fleet_time += 5;
+    log.steer(RolloutCommand::Resume).unwrap();
+    assert_eq!((log.newest().gate, log.newest().counted_since), (None, log.fleet_time));
+    assert_eq!((log.quarantined("g"), log.desired()), (vec![], [2, 2, 1, 1]));
+}
+
+#[test]
+fn quarantines_are_limited() {
+    let mut log = Log { is_checked: false, ..Log::settled() };
+    for n in 4..=40 {
+        log.add_version("edge", n);
+        log.assign(n.into(), Pace::SlowStart);
+        log.step(STOP);
+        assert_eq!(log.desired(), [1; 4]);
+    }
+    assert_eq!(log.quarantined("g").len(), QUARANTINED_MAX);
+    assert_eq!(log.quarantined("g").last(), Some(&40));
+}
+
+#[test]
+fn a_reason_is_one_line_that_names_the_problem() {
+    let crash = "Agent exited unexpectedly\nCollector log tail:\nError: decoding failed: \n\ninvalid keys: timeuot\n";
+    let killed = "PID=7 exited unexpectedly\n[... cut ...]\n{\"msg\":\"Everything is ready\"}";
+    let unhealthy = "2 agents became unhealthy for too long or too often";
+    let release = Log::settled().group().settled.clone().unwrap();
+    for (gate, error, expected) in [
+        (Gate::Failed, crash, "2 agents failed: invalid keys: timeuot"),
+        (Gate::Failed, "refused:\n  no route", "2 agents failed: refused: no route"),
+        (Gate::Failed, &"é".repeat(81), &format!("2 agents failed: {}…", "é".repeat(80))),
+        (Gate::Unhealthy, killed, &format!("{unhealthy}: PID=7 exited unexpectedly")),
+        (Gate::Unhealthy, "unhealthy", unhealthy),
+        (Gate::Disconnected, "the agent disconnected", "2 agents disconnected and did not return"),
+    ] {
+        let (release, message, since) = (release.clone(), error.into(), WallTime::ZERO);
+        let quarantine = crate::records::Quarantined { release, twin: None, gate, message, failures: 2, since };
+        assert_eq!(quarantine.reason(), expected);
+    }
+}

@@ -1,0 +1,153 @@
+//! Tests which steps of the planner and which commands of operators move a rollout.
+
+use super::*;
+use crate::records::StageState;
+use crate::state::limits::{FAILED_STEP, ROLLOUT_MOVES_MAX, STAGE_NAMED_MAX};
+
+fn open_for(agents: &[u64]) -> Step {
+    Step::Open { threshold: 0, named: agents.iter().copied().map(uid).collect(), size: 2 }
+}
+
+/// Asserts that no step can extend the rollout beyond the first stage.
+fn assert_contained(log: &mut Log) {
+    for step in [OPEN, Step::Replace(vec![uid(3)]), Step::Settle, Step::End] {
+        log.step(step);
+        assert_eq!(log.desired()[2..], [1; 2]);
+    }
+}
+
+#[test]
+fn a_step_is_ignored_if_the_rollout_has_changed_since_it_was_planned() {
+    let mut log = Log::settled();
+    log.assign(2, Pace::SlowStart);
+    let (revision, outdated) = (log.group().revision, log.plan_step(Step::Settle));
+    assert!(log.step(OPEN) && !log.make_move(outdated));
+    let [settle, stop] = [Step::Settle, STOP].map(|step| log.plan_step(step));
+    log.fail_offer(1, 2);
+    assert!(!log.make_move(settle), "the planner has not seen the failure");
+    assert!(log.clone().make_move(stop), "a further failure does not delay the gate");
+    assert!(log.step(Step::Settle) && !log.step(Step::Settle));
+    assert_eq!((log.group().next(), log.group().revision), (None, revision));
+}
+
+#[test]
+fn batches_cover_their_named_agents_and_never_shrink() {
+    let mut log = Log::settled();
+    log.assign(2, Pace::SlowStart);
+    log.step(open_for(&[3, 1]));
+    assert_eq!(log.desired(), [2, 1, 2, 1]);
+    log.step(Step::Replace(vec![uid(2), uid(1)]));
+    assert_eq!(log.desired(), [2, 2, 1, 1]);
+    for (step, expected) in
+        [(open_for(&[3]), [2, 2, 2, 1]), (open_for(&[]), [2, 2, 2, 1]), (OPEN, [2; 4]), (open_for(&[]), [2; 4])]
+    {
+        assert!(!log.step(step.clone()), "the batch is still open");
+        log.steer(ADVANCE).unwrap();
+        assert!(!log.step(Step::Replace(Vec::new())) && log.step(step));
+        assert_eq!(log.desired(), expected);
+    }
+    assert_eq!(log.newest().stages.len(), 2, "closed batches are merged");
+}
+
+#[test]
+fn moves_are_limited() {
+    let mut log = Log::offering();
+    let steps = [open_for(&[1; STAGE_NAMED_MAX + 1]), Step::MarkFailed(vec![uid(1); FAILED_STEP + 1])];
+    let [named, failed] = steps.map(|step| vec![log.plan_step(step)]);
+    for moves in [named, failed, vec![log.plan_step(Step::Soak); ROLLOUT_MOVES_MAX + 1]] {
+        assert!(matches!(log.outcome(MoveRollouts { moves }.into()), Outcome::Rejected(Rejection::TooLarge(_))));
+    }
+}
+
+#[test]
+fn only_an_operator_ends_a_manual_stage() {
+    let mut log = Log::in_canary_stage(GateAction::RollBack);
+    for step in [Step::Soak, Step::Pass] {
+        assert!(log.step(step));
+        assert_contained(&mut log);
+    }
+    log.assign(2, Pace::SlowStart);
+    log.assign(2, Pace::AllAtOnce);
+    assert_contained(&mut log);
+    let end_first_stage = RolloutCommand::Advance { stage: Some(0) };
+    log.steer(end_first_stage).unwrap();
+    assert!(!log.step(Step::Settle) && log.step(OPEN));
+    assert_eq!(log.desired(), [2; 4]);
+    log.steer(end_first_stage).unwrap();
+    assert!(!log.newest().is_between_stages(), "repeating the command does not end the next stage");
+    log.steer(ADVANCE).unwrap();
+    assert!(!log.step(OPEN) && log.step(Step::Settle));
+}
+
+#[test]
+fn the_soak_time_adds_up_across_suspensions() {
+    let mut log = Log::offering();
+    for _ in 0..2 {
+        assert!(!log.step(Step::Pass) && log.step(Step::Soak));
+        log.fleet_time += 7;
+        assert!(log.step(Step::Suspend));
+        log.fleet_time += 100;
+    }
+    let stage = log.newest().stages.remove(0);
+    assert_eq!((stage.state, stage.soaked_ms), (StageState::Running, 14));
+}
+
+#[test]
+fn an_agent_that_leaves_its_stage_keeps_a_release_that_it_was_sent() {
+    let mut log = Log::in_canary_stage(GateAction::RollBack);
+    log.follow_offer(1);
+    log.update(1, env_update("prod"));
+    log.update(2, env_update("prod"));
+    assert_eq!(log.desired(), [2, 1, 1, 1]);
+}
+
+#[test]
+fn a_paused_rollout_reaches_only_agents_that_were_sent_the_release() {
+    let mut log = Log::offering();
+    log.record_offer(2, 2);
+    log.steer(RolloutCommand::Pause).unwrap();
+    assert_eq!(log.desired(), [1, 2, 1, 1]);
+    assert!(!log.step(Step::Settle));
+    assert_eq!(log.steer(ADVANCE), Err(Rejection::RolloutPaused(log.newest().id)));
+    log.steer(RolloutCommand::Resume).unwrap();
+    assert_eq!(log.desired(), [2; 4]);
+    log.step(Step::Settle);
+    assert_eq!(log.steer(RolloutCommand::Pause), Err(Rejection::RolloutSettled(log.newest().id)));
+}
+
+#[test]
+fn pausing_all_rollouts_skips_those_that_have_settled() {
+    let mut log = Log::offering();
+    log.put(create("slow", "env=a", 2)).unwrap();
+    log.put(PutGroup { pace: Some(Pace::AllAtOnce), ..create("fast", "env=b", 2) }).unwrap();
+    assert_eq!(audit_records(&log.apply_change(Edit::PauseAll)).len(), 2);
+    assert_eq!(log.states(), [RolloutState::Running, RolloutState::Paused, RolloutState::Paused]);
+    assert_eq!(log.apply_change(Edit::PauseAll).dirty, []);
+}
+
+#[test]
+fn a_closed_window_stops_offers_even_after_resuming_and_advancing() {
+    let mut log = Log::in_canary_stage(GateAction::RollBack);
+    log.follow_offer(1);
+    log.steer(RolloutCommand::Pause).unwrap();
+    log.step(Step::Hold(Some(WallTime::MAX)));
+    log.steer(RolloutCommand::Resume).unwrap();
+    log.steer(ADVANCE).unwrap();
+    assert_contained(&mut log);
+    assert_eq!(log.desired(), [2, 1, 1, 1]);
+    log.step(Step::Hold(None));
+    assert_eq!(log.desired(), [2, 2, 1, 1]);
+    assert_eq!(log.steer(RolloutCommand::Cancel), Err(Rejection::RolloutStarted(log.newest().id)));
+}
+
+#[test]
+fn advancing_a_scheduled_rollout_removes_its_start_time() {
+    let mut log = Log::settled();
+    log.put(start(2, Some(scheduled_plan()))).unwrap();
+    assert!(!log.step(OPEN));
+    let start_now = RolloutCommand::Advance { stage: Some(-1) };
+    log.steer(start_now).unwrap();
+    assert!(log.step(OPEN));
+    log.steer(start_now).unwrap();
+    assert!(!log.newest().is_between_stages());
+}

@@ -1,0 +1,26 @@
+//! Generates edits of notifications, and the proposals of their duty.
+
+use super::*;
+use crate::proposal::{DeleteNotification, DropNotices, NoteAttempt, NoteLosses, PutNotification};
+use crate::records::GroupLoss;
+use crate::state::tests::notifications::settings;
+
+pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
+    let kinds = prop::sample::select(vec!["*", "rollout.*", "data_loss"]);
+    let loss = (0..2_u32, vec(text(), 0..2)).prop_map(|(agents, to)| GroupLoss {
+        agents,
+        destinations: to.into_iter().collect(),
+        ..GroupLoss::default()
+    });
+    prop_oneof![
+        (text(), option::of(number()), kinds, option::of(text())).prop_map(|(name, replaces, kinds, group)| {
+            PutNotification { name, replaces, settings: settings(kinds, group.as_deref()) }.into()
+        }),
+        text().prop_map(|name| DeleteNotification { name }.into()),
+        (text(), number(), number(), option::of(text())).prop_map(|(notification, revision, seq, error)| {
+            NoteAttempt { notification, revision, seq, error }.into()
+        }),
+        vec(number(), 0..4).prop_map(|notices| DropNotices { notices }.into()),
+        vec((text(), option::of(loss)), 0..3).prop_map(|groups| NoteLosses { groups }.into()),
+    ]
+}

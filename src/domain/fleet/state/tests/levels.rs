@@ -1,0 +1,84 @@
+//! Tests an upgrade to the next feature level, which exists only here.
+
+use serde::{Deserialize, Serialize};
+
+use super::*;
+use crate::outcome::Rejection;
+use crate::proposal::{Command, Initialize, ProposerKind, PutPeer, SetFeatureLevel};
+use crate::records::Peer;
+use crate::state::{Context, FEATURE_LEVEL, FIRST_LEVEL};
+
+const NEXT_LEVEL: u16 = FEATURE_LEVEL + 1;
+
+/// A proposal that the next version introduces.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NextFeature;
+
+impl Command for NextFeature {
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = NEXT_LEVEL;
+    type Output = ();
+
+    fn apply(&self, _: &mut Fleet, _: &mut Context<'_>) -> Result<(), Rejection> {
+        Ok(())
+    }
+}
+
+/// Builds the proposal with which a starting node announces the highest level that it supports.
+fn announce(node: u8, level: u16) -> Proposal {
+    Proposal::PutPeer(PutPeer { peer: Peer { id: NodeId(node.into()), key: [node; 32], address: "a:1".into(), level } })
+}
+
+fn set_level(level: u16) -> Proposal {
+    Proposal::SetFeatureLevel(SetFeatureLevel { level }).by_operator("".into())
+}
+
+/// Returns a fleet at this version's level, whose nodes 1 and 2 support the given levels.
+fn cluster_supporting(levels: [u16; 2]) -> Log {
+    let mut log = Log::default();
+    log.outcome(Proposal::Initialize(Initialize { lineage: 5, ..Initialize::default() }));
+    assert_eq!(log.fleet.meta().feature_level, FIRST_LEVEL);
+    assert_eq!(log.outcome(set_level(FEATURE_LEVEL)), Outcome::Done);
+    for (node, level) in (1..).zip(levels) {
+        log.register(NodeId(u64::from(node)));
+        assert_eq!(log.outcome(announce(node, level)), Outcome::Done);
+    }
+    log
+}
+
+#[test]
+fn the_level_is_limited_by_the_oldest_node_and_never_decreases() {
+    let too_high = Outcome::Rejected(Rejection::LevelTooHigh { level: NEXT_LEVEL, highest: FEATURE_LEVEL });
+    assert_eq!(Log::with_node().outcome(set_level(NEXT_LEVEL)), too_high, "a single node runs this version");
+    let mut log = cluster_supporting([NEXT_LEVEL, FEATURE_LEVEL]);
+    assert_eq!(log.outcome(set_level(NEXT_LEVEL)), too_high);
+    log.outcome(announce(2, NEXT_LEVEL));
+    for audit_records in [1, 0] {
+        let applied = log.apply(set_level(NEXT_LEVEL));
+        assert_eq!((applied.outcome, applied.puts.len()), (Outcome::Done, audit_records));
+    }
+    let too_low = Rejection::LevelTooLow { level: FEATURE_LEVEL, current: NEXT_LEVEL };
+    assert_eq!(log.outcome(set_level(FEATURE_LEVEL)), Outcome::Rejected(too_low));
+}
+
+#[test]
+fn a_node_can_return_to_the_older_version_until_the_level_is_raised() {
+    let mut log = cluster_supporting([NEXT_LEVEL; 2]);
+    assert_eq!(log.clone().outcome(announce(2, FEATURE_LEVEL)), Outcome::Done);
+    log.outcome(set_level(NEXT_LEVEL));
+    let too_low = Rejection::LevelTooLow { level: FEATURE_LEVEL, current: NEXT_LEVEL };
+    assert_eq!(log.outcome(announce(2, FEATURE_LEVEL)), Outcome::Rejected(too_low));
+}
+
+#[test]
+fn a_new_proposal_is_refused_until_the_level_is_raised() {
+    Fleet::default().check_level(&Proposal::Initialize(Initialize { lineage: 5, ..Initialize::default() })).unwrap();
+    let bare = Proposal::NextFeature(NextFeature);
+    for proposal in [bare.clone().by_operator("".into()), bare.clone().under_lease("a".into(), Fence(1)), bare] {
+        let mut log = cluster_supporting([NEXT_LEVEL; 2]);
+        let refusal = log.fleet.check_level(&proposal).unwrap_err().to_string();
+        assert!(refusal.contains("finalize-upgrade"), "{refusal}");
+        log.outcome(set_level(NEXT_LEVEL));
+        log.fleet.check_level(&proposal).unwrap();
+    }
+}

@@ -1,0 +1,48 @@
+//! `SweepTokens`: removes expired API tokens, and the enrollments of revoked enrollment tokens.
+
+use ampora_time::DeadlineTime;
+use serde::{Deserialize, Serialize};
+
+use crate::outcome::Rejection;
+use crate::proposal::{Command, ProposerKind};
+use crate::state::context::Context;
+use crate::state::limits::SWEEP_STEP;
+use crate::state::{Fleet, first};
+
+/// The number of rows that change when one token is removed: the token, its note and its browser sessions.
+const TOKEN_ROWS: usize = 3;
+
+/// Removes expired tokens, and the enrollments of revoked enrollment tokens.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SweepTokens {
+    /// The maximum number of tokens to remove, and of enrollments; at most 128.
+    pub limit: u16,
+}
+
+impl Command for SweepTokens {
+    const PROPOSER: ProposerKind = ProposerKind::System;
+    const LEVEL: u16 = 1;
+    type Output = ();
+
+    /// Removes up to `limit` expired API tokens, and up to `limit` enrollments of revoked enrollment tokens.
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
+        let limit = usize::from(self.limit).min(SWEEP_STEP);
+        for _ in 0..limit {
+            let due = first(&fleet.derived.token_expiry).filter(|(at, _)| *at <= cx.deadline_time);
+            let token = due.and_then(|(_, id)| fleet.tokens.get(&id).cloned());
+            let Some(token) = token.filter(|_| cx.rows_left() >= TOKEN_ROWS) else {
+                break;
+            };
+            fleet.remove_token(cx, &token);
+        }
+        fleet.sweep_orphans(cx, limit);
+        Ok(())
+    }
+}
+
+impl Fleet {
+    /// Returns `true` if a sweep at the time `now` would remove something.
+    pub fn has_tokens_to_sweep(&self, now: DeadlineTime) -> bool {
+        first(&self.derived.token_expiry).is_some_and(|(at, _)| at <= now) || self.has_orphans()
+    }
+}

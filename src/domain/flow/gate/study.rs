@@ -1,0 +1,164 @@
+//! Measures how often the gate stops a harmless rollout, and how many losses it catches.
+
+use rand::{Rng, SeedableRng, rngs::SmallRng};
+
+use super::{
+    Verdict,
+    simulation::{Backend, DEADLINE, END, OFFER, Release, Rollout, Traffic, faults},
+};
+
+const SITUATIONS: [&str; 10] = [
+    "nothing else happens",
+    "the backend goes down for all",
+    "the backend is down for up to three minutes",
+    "one of two backends goes down for all",
+    "the change samples 90 % and declares it",
+    "both versions sample 90 %",
+    "the change routes 70 % to a second exporter",
+    "the senders of restarted gateways stay away",
+    "a node is killed",
+    "no export gets through for up to five minutes",
+];
+
+/// Draws the harmless rollout of a seed, and returns it with its index in [`SITUATIONS`].
+fn harmless(seed: u64) -> (usize, Rollout) {
+    let mut rng = SmallRng::seed_from_u64(!seed);
+    let moment = rng.random_range((OFFER - 120) / 10..(OFFER + 240) / 10) * 10;
+    let traffic = [
+        Traffic::Steady,
+        Traffic::Bursts(30),
+        Traffic::Bursts(90),
+        Traffic::Bursts(300),
+        Traffic::Until(moment),
+        Traffic::Until(0),
+    ];
+    let (canaries, others) = if rng.random_ratio(1, 4) { (3, 10) } else { (2, 2) };
+    let mut rollout = Rollout { canaries, others, traffic: traffic[rng.random_range(0..6)], ..Rollout::default() };
+    rollout.change.touches.logs = true;
+    let down = if rng.random() { Backend::Unreachable } else { Backend::Rejecting };
+    let two =
+        |first, second| Release { exporters: vec![(first, Backend::Up), (second, Backend::Up)], ..Release::default() };
+    let situation = usize::try_from(seed).unwrap() % SITUATIONS.len();
+    match situation {
+        0 => {}
+        1 => rollout.outage = (moment..END + 1, down),
+        2 => rollout.outage = (moment..moment + rng.random_range(20..=180), down),
+        3 => {
+            (rollout.old, rollout.new, rollout.outage) =
+                (two(0..100, 0..100), two(0..100, 0..100), (moment..END + 1, down))
+        }
+        4 => (rollout.new.kept_percent, rollout.change.expected_drop.logs) = (10, 90),
+        5 => (rollout.old.kept_percent, rollout.new.kept_percent) = (10, 10),
+        6 => rollout.new = Release { routes_by_filter: rng.random(), ..two(0..30, 30..100) },
+        7 => (rollout.new.receives, rollout.change.touches.logs) = (false, false),
+        8 => rollout.node_killed = Some(moment),
+        _ => rollout.exports_dropped = moment..moment + rng.random_range(20..=300),
+    }
+    (situation, rollout)
+}
+
+/// Like [`harmless`], for collectors that have run for over half an hour, in which their senders paused once or twice.
+fn harmless_with_lulls(seed: u64) -> (usize, Rollout) {
+    let (situation, rollout) = harmless(seed);
+    let mut rng = SmallRng::seed_from_u64(seed.rotate_left(32));
+    let starts = [rng.random_range(0..END), rng.random_range(OFFER - 200..END + 200)];
+    let lulls = starts.map(|start| start..start + rng.random_range(0..=360)).into();
+    (situation, Rollout { past: OFFER, lulls, ..rollout })
+}
+
+/// Like [`harmless_with_lulls`], but the backend begins to take only two thirds of the steady traffic of both versions.
+fn slow_for_all(seed: u64) -> (usize, Rollout) {
+    let (situation, mut rollout) = harmless_with_lulls(seed * SITUATIONS.len() as u64 + 1);
+    (rollout.old.kept_percent, rollout.new.kept_percent) = (78, 78);
+    (rollout.traffic, rollout.outage.1) = (Traffic::Steady, Backend::Slow);
+    (situation, rollout)
+}
+
+/// Returns a table of harmless rollouts, and the seeds of those that were blamed at any time of their soak.
+fn false_alarms(rollouts: u64, draw: fn(u64) -> (usize, Rollout)) -> (String, Vec<u64>) {
+    let (mut rows, mut blamed_seeds) = ([[0; 3]; SITUATIONS.len()], Vec::new());
+    for seed in 0..rollouts {
+        let (situation, rollout) = draw(seed);
+        let (mut blamed, mut decided, mut paused) = (false, false, false);
+        for (now, judgment) in rollout.judgments(seed) {
+            let waits = matches!(judgment.verdict, Verdict::Suspect | Verdict::Backend);
+            if judgment.verdict == Verdict::Losing && !blamed {
+                println!("seed {seed}, situation {situation}, {:?}, at {now}: {}", rollout.traffic, judgment.text);
+                blamed = true;
+            }
+            paused |= waits && !decided && now >= DEADLINE;
+            decided |= !waits && judgment.verdict != Verdict::Pending;
+        }
+        blamed_seeds.extend(blamed.then_some(seed));
+        for (count, add) in rows[situation].iter_mut().zip([true, blamed, paused]) {
+            *count += u32::from(add);
+        }
+    }
+    let rows = SITUATIONS
+        .iter()
+        .zip(rows)
+        .map(|(name, [all, blamed, paused])| format!("| {name} | {all} | {blamed} | {paused} |\n"));
+    (rows.collect(), blamed_seeds)
+}
+
+/// Returns a table of the percentages of faulty rollouts whose first stage does not pass.
+fn catches(rollouts: u64) -> String {
+    let mut table = String::new();
+    for (name, rollout) in faults() {
+        table += &format!("| {name} |");
+        for traffic in [Traffic::Steady, Traffic::Bursts(30), Traffic::Bursts(90), Traffic::Bursts(300)] {
+            let rollout = Rollout { traffic, ..rollout.clone() };
+            let verdicts: Vec<Verdict> = (0..rollouts).map(|seed| rollout.decision(seed).1.verdict).collect();
+            let percent = |kinds: &[Verdict]| {
+                verdicts.iter().filter(|found| kinds.contains(found)).count() * 100 / verdicts.len()
+            };
+            let stopped = percent(&[Verdict::Losing, Verdict::Suspect, Verdict::Backend]);
+            table += &format!(" {stopped} ({}) |", percent(&[Verdict::Losing]));
+        }
+        table += "\n";
+    }
+    table
+}
+
+#[test]
+fn no_harmless_rollout_of_a_few_hundred_is_blamed() {
+    let (table, blamed) = false_alarms(300, harmless);
+    assert!(blamed.is_empty(), "{table}");
+}
+
+#[test]
+fn a_backend_that_is_slow_for_all_blames_no_version() {
+    assert_eq!(false_alarms(100, slow_for_all).1, [0; 0]);
+}
+
+mod nightly {
+    use super::*;
+
+    fn assert_published(table: &str) {
+        let document = include_str!("../../../../docs/reference/data-gate.md");
+        assert!(document.contains(table), "docs/reference/data-gate.md lacks these rows:\n{table}");
+    }
+
+    #[test]
+    fn at_most_one_of_10_000_harmless_rollouts_is_blamed() {
+        let (table, blamed) = false_alarms(10_000, harmless);
+        assert!(blamed.len() <= 1, "{table}");
+        assert_published(&table);
+    }
+
+    #[test]
+    fn at_most_one_of_10_000_harmless_rollouts_is_blamed_around_a_lull() {
+        let (table, blamed) = false_alarms(10_000, harmless_with_lulls);
+        assert!(blamed.len() <= 1, "{table}");
+    }
+
+    #[test]
+    fn a_backend_that_is_slow_for_all_blames_none_of_3_000_versions() {
+        assert_eq!(false_alarms(3_000, slow_for_all).1, [0; 0]);
+    }
+
+    #[test]
+    fn losses_are_caught_as_often_as_published() {
+        assert_published(&catches(100));
+    }
+}

@@ -1,0 +1,178 @@
+//! Divides the agents of a group among the stages of a rollout plan. Previews and rollouts use the same division.
+//!
+//! Each agent has a placement, a hash of its uid and the version. A percentage stage has a threshold, and covers the
+//! agents whose placement is below it.
+
+use ampora_fleet::records::{AgentRecord, Stage};
+use ampora_fleet::state::limits::{STAGE_NAMED_MAX, STAGES_MAX};
+use ampora_fleet::state::placement;
+use ampora_ids::{ConfigHash, InstanceUid};
+use ampora_time::WallTime;
+
+/// A group member that accepts remote configuration and is not yet covered by any stage.
+#[derive(Clone, Copy, Debug)]
+pub struct UncoveredAgent {
+    /// The agent's instance UID.
+    pub uid: InstanceUid,
+    /// Whether the agent is connected.
+    pub is_connected: bool,
+    pub(crate) is_healthy: bool,
+    /// Whether it is a guest of the group; see [`crate::census`].
+    pub(crate) is_guest: bool,
+    /// Whether it could return to an earlier release.
+    has_rollback_target: bool,
+    pub(crate) first_seen: WallTime,
+    placement: u64,
+    /// For each stage, whether its selector matches the agent.
+    matches_stage: [bool; STAGES_MAX],
+}
+
+/// The number of group members covered by the stages opened so far, and the members that remain for later stages.
+///
+/// Percentages include disconnected members. A threshold taken from the few agents that are connected after an outage
+/// could cover any share of the disconnected agents.
+#[derive(Clone, Debug, Default)]
+pub struct Coverage {
+    covered: usize,
+    uncovered: Vec<UncoveredAgent>,
+}
+
+impl Coverage {
+    /// Adds a member of an opened stage.
+    pub fn add_covered(&mut self) {
+        self.covered += 1;
+    }
+
+    /// Adds a member that is not covered by any opened stage. `hash` identifies the version that is rolled out.
+    pub fn add_uncovered(&mut self, stages: &[Stage], hash: ConfigHash, record: &AgentRecord, is_connected: bool) {
+        self.uncovered.push(UncoveredAgent {
+            uid: record.uid,
+            is_connected,
+            is_healthy: !record.is_unhealthy(),
+            is_guest: false,
+            has_rollback_target: false,
+            first_seen: record.first_seen,
+            placement: placement(record.uid, hash),
+            matches_stage: std::array::from_fn(|index| {
+                let selector = stages.get(index).and_then(Stage::selector);
+                selector.is_some_and(|selector| selector.matches(record))
+            }),
+        });
+    }
+
+    /// Notes whether the uncovered member that was added last is a guest, and whether it has a rollback target.
+    pub(crate) fn rank_last(&mut self, is_guest: bool, has_rollback_target: bool) {
+        if let Some(last) = self.uncovered.last_mut() {
+            (last.is_guest, last.has_rollback_target) = (is_guest, has_rollback_target);
+        }
+    }
+
+    /// Opens the stage with this index. Returns its threshold (0 if it needs none) and the agents that it adds.
+    pub fn open(&mut self, index: usize, stage: &Stage) -> (u64, Vec<UncoveredAgent>) {
+        let threshold = stage.percent().map_or(0, |percent| self.threshold(percent));
+        let added: Vec<_> = self
+            .uncovered
+            .extract_if(.., |agent| agent.placement < threshold || agent.matches_stage.get(index) == Some(&true))
+            .collect();
+        self.covered += added.len();
+        (threshold, added)
+    }
+
+    /// Returns whether the group has no members.
+    pub fn is_empty(&self) -> bool {
+        self.covered == 0 && self.uncovered.is_empty()
+    }
+
+    /// Returns the number of uncovered members that are connected.
+    pub(crate) fn connected(&self) -> u32 {
+        self.uncovered.iter().map(|agent| u32::from(agent.is_connected)).sum()
+    }
+
+    /// Returns the number of those that could give evidence, because they are neither unhealthy nor guests.
+    pub(crate) fn possible_witnesses(&self) -> u32 {
+        self.uncovered.iter().map(|it| u32::from(it.is_connected && it.is_healthy && !it.is_guest)).sum()
+    }
+
+    /// Returns up to `count` uncovered members that are connected and eligible, by placement. Agents without a way
+    /// back, guests and unhealthy agents come last.
+    pub(crate) fn pick(&self, count: u32, is_eligible: impl Fn(&UncoveredAgent) -> bool) -> Vec<InstanceUid> {
+        let mut agents: Vec<_> =
+            self.uncovered.iter().filter(|agent| agent.is_connected && is_eligible(agent)).collect();
+        agents.sort_unstable_by_key(|agent| {
+            (!agent.is_healthy, agent.is_guest, !agent.has_rollback_target, agent.placement)
+        });
+        agents.iter().take(count as usize).map(|agent| agent.uid).collect()
+    }
+
+    /// Returns the lowest threshold that adds `count` connected members, or the highest one if that is all of them.
+    pub(crate) fn threshold_for_connected(&self, count: u32) -> u64 {
+        let connected = self.uncovered.iter().filter(|agent| agent.is_connected);
+        let mut placements: Vec<_> = connected.map(|agent| agent.placement).collect();
+        let last_index = (count as usize).saturating_sub(1);
+        if last_index + 1 >= placements.len() {
+            return u64::MAX;
+        }
+        placements.select_nth_unstable(last_index).1.saturating_add(1)
+    }
+
+    /// Returns the lowest threshold with which `percent` of all members are covered, or 0 if they already are. Without
+    /// members, the threshold covers that share of the agents that come to need the release.
+    fn threshold(&mut self, percent: u32) -> u64 {
+        if percent >= 100 || self.is_empty() {
+            return share_of_range(percent);
+        }
+        let target_count = ((self.covered + self.uncovered.len()) * percent as usize).div_ceil(100);
+        let Some(last_index) = target_count.checked_sub(self.covered + 1) else {
+            return 0;
+        };
+        let (_, last_added, _) = self.uncovered.select_nth_unstable_by_key(last_index, |agent| agent.placement);
+        last_added.placement.saturating_add(1)
+    }
+}
+
+/// Returns the threshold that covers `percent` of all possible placements.
+fn share_of_range(percent: u32) -> u64 {
+    u64::MAX.div_ceil(100).saturating_mul(percent.into())
+}
+
+/// Lowers a threshold toward `percent` of the placement range. Returns the new threshold and the added agents that it
+/// no longer covers, which the stage must list by uid.
+///
+/// In a small group the highest placement among the added agents can be far above `percent` of the range. A threshold
+/// at that placement would cover too many of the agents that join later.
+pub fn tighten(percent: u32, threshold: u64, added: &mut [UncoveredAgent]) -> (u64, Vec<InstanceUid>) {
+    added.sort_unstable_by_key(|agent| std::cmp::Reverse(agent.placement));
+    // A stage can list only `STAGE_NAMED_MAX` agents, so the threshold must cover the rest.
+    let threshold_min = added.get(STAGE_NAMED_MAX).map_or(0, |agent| agent.placement.saturating_add(1));
+    let threshold = threshold.min(share_of_range(percent).max(threshold_min));
+    let listed_agents = added.iter().take_while(|agent| agent.placement >= threshold);
+    (threshold, listed_agents.map(|agent| agent.uid).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stage_of_a_small_group_covers_only_its_share_of_later_agents() {
+        let percent = u64::MAX.div_ceil(100);
+        let tightened = |first: u64| {
+            let agents = (first..90).map(|at| UncoveredAgent {
+                uid: InstanceUid::from_u128(at.into()),
+                is_connected: true,
+                is_healthy: true,
+                is_guest: false,
+                has_rollback_target: true,
+                first_seen: WallTime::ZERO,
+                placement: at * percent,
+                matches_stage: [false; STAGES_MAX],
+            });
+            let (threshold, listed_agents) = tighten(10, 89 * percent + 1, &mut agents.collect::<Vec<_>>());
+            (threshold / percent, listed_agents.len())
+        };
+        // A single agent at 89 % is listed by uid, so the threshold drops to the requested 10 %.
+        assert_eq!(tightened(89), (10, 1));
+        // Only `STAGE_NAMED_MAX` of 90 agents can be listed, so the threshold must still cover the others.
+        assert_eq!(tightened(0), (89 - STAGE_NAMED_MAX as u64, STAGE_NAMED_MAX));
+    }
+}

@@ -1,0 +1,71 @@
+//! Reads the gates of a rollout from its census. A gate is a limit on the agents that have one kind of problem.
+
+use ampora_fleet::records::{Gate, PerGate, RolloutRules};
+use ampora_fleet::state::limits::FAILURES_MAX;
+
+use crate::census::Census;
+use crate::standing::{Standing, Tally};
+
+/// The counts and the limits of the gates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Reading {
+    pub(crate) counted: PerGate,
+    /// The limits, each at least 1.
+    pub(crate) limits: PerGate,
+    /// The limit for all counted agents together.
+    total_limit: u32,
+}
+
+/// Which agents the gates count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outlook {
+    /// Those whose problem has lasted long enough.
+    Now,
+    /// Also those whose problem will have done so, unless it ends.
+    IfProblemsLast,
+}
+
+impl Reading {
+    /// Reads the gates as they stand in the stage with this index, or in the current stage.
+    pub(crate) fn of(census: &Census, stage: Option<usize>, rules: RolloutRules, outlook: Outlook) -> Self {
+        let (rollout, gates) = (&census.rollout, census.rollout.gates());
+        let stages = &census.stages[..stage.map_or(census.stages.len(), |index| index + 1)];
+        let mut covered = if stages.len() == census.stages.len() { census.unstaged } else { Tally::default() };
+        stages.iter().for_each(|stage| covered += stage);
+        // Once every agent has the release, a rollback cannot help those that are lost. Only an operator's plan asks for it.
+        let counts_lost = rollout.settled_at.is_none() || rollout.staged_plan().is_some();
+        let count = |tally: &Tally, gate| match (gate, outlook) {
+            (Gate::Failed, _) => tally[Standing::Failed],
+            (Gate::Unhealthy, Outlook::Now) => tally[Standing::Unhealthy],
+            (Gate::Unhealthy, Outlook::IfProblemsLast) => tally.sum(&[Standing::Unhealthy, Standing::Suspect]),
+            (Gate::Data, _) => 0,
+            (Gate::Disconnected, _) if !counts_lost => 0,
+            (Gate::Disconnected, Outlook::Now) => tally[Standing::Lost],
+            (Gate::Disconnected, Outlook::IfProblemsLast) => tally.sum(&[Standing::Lost, Standing::Missing]),
+        };
+        let votes = |gate| census.guest_votes.values().filter(|vote| **vote == gate).map(|_| 1).sum::<u32>();
+        let counted = PerGate::from_fn(|gate| count(&covered, gate) + votes(gate));
+        let usual = PerGate::from_fn(|gate| {
+            let share = (u64::from(covered.present()) * u64::from(gates.percent.get(gate))).div_ceil(100);
+            let limit = share.max(rules.quarantine_failures.into()).clamp(1, FAILURES_MAX as u64);
+            u32::try_from(limit).unwrap_or(u32::MAX)
+        });
+        // In a stage with few agents, the first of them that counts toward a gate reaches the limit.
+        let small_stage = stages.last().filter(|stage| stage.present() < gates.min_agents);
+        let limits = PerGate::from_fn(|gate| {
+            small_stage.map_or(usual.get(gate), |it| usual.get(gate).min(counted.get(gate) - count(it, gate) + 1))
+        });
+        Self { counted, limits, total_limit: usual.failed.max(usual.unhealthy).max(usual.disconnected) }
+    }
+
+    /// Returns a gate that has reached its limit. If only all gates together have, returns the one with the most agents.
+    pub(crate) fn exceeded(self) -> Option<Gate> {
+        let alone = Gate::COUNTING.into_iter().find(|gate| self.counted.get(*gate) >= self.limits.get(*gate));
+        alone.or_else(|| (self.counted.total() >= self.total_limit).then(|| self.prevailing()))
+    }
+
+    /// Returns the gate that counts the most agents.
+    pub(crate) fn prevailing(self) -> Gate {
+        Gate::COUNTING.into_iter().rev().max_by_key(|gate| self.counted.get(*gate)).unwrap_or(Gate::Failed)
+    }
+}

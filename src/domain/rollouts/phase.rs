@@ -1,0 +1,56 @@
+//! Derives the state of a rollout that is displayed to operators, and the times at which it changes.
+
+use ampora_api_types::rollouts::RolloutState as Phase;
+use ampora_fleet::records::{Rollout, RolloutCounts, RolloutRules, RolloutState, StageState};
+use ampora_time::FleetTime;
+
+/// The shortest soak time, which is also that of every batch of slow start. It leaves time to notice agents that fail
+/// right after they have applied the release.
+pub const SOAK_MIN_MS: u64 = 2_000;
+
+/// Returns the state of a rollout in the REST API and in metrics.
+pub fn state(rollout: &Rollout) -> Phase {
+    match rollout.state {
+        RolloutState::Running => running_state(rollout),
+        RolloutState::Paused => Phase::Paused,
+        RolloutState::RollingBack => Phase::RollingBack,
+        RolloutState::Succeeded => Phase::Succeeded,
+        RolloutState::RolledBack => Phase::RolledBack,
+        RolloutState::Cancelled => Phase::Cancelled,
+        RolloutState::Replaced => Phase::Replaced,
+        RolloutState::Failed => Phase::Failed,
+    }
+}
+
+fn running_state(rollout: &Rollout) -> Phase {
+    match (rollout.stages.last().map(|stage| stage.state), rollout.held_until) {
+        // The release has settled, but late failures are still counted.
+        _ if rollout.settled_at.is_some() && have_all_answered(rollout.progress.counts) => Phase::Soaking,
+        _ if rollout.settled_at.is_some() => Phase::Running,
+        (None, Some(_)) => Phase::Scheduled,
+        (Some(StageState::Waiting), _) | (Some(_), Some(_)) => Phase::Waiting,
+        (Some(StageState::Soaking { .. }), None) if rollout.staged_plan().is_some() => Phase::Soaking,
+        _ => Phase::Running,
+    }
+}
+
+/// Returns whether every agent has a result and at least one has confirmed.
+fn have_all_answered(counts: RolloutCounts) -> bool {
+    let answered = [counts.confirmed, counts.failed, counts.unhealthy, counts.silent].map(u64::from);
+    counts.confirmed > 0 && answered.iter().sum::<u64>() >= u64::from(counts.agents)
+}
+
+/// Returns the fleet time until which the gates watch a release that has settled.
+pub fn watched_until(rollout: &Rollout, rules: RolloutRules) -> Option<FleetTime> {
+    Some(rollout.settled_at? + rules.confirm_timeout_ms)
+}
+
+/// Returns the fleet time at which the soak time of the current stage ends, if its clock is running.
+pub fn soaks_until(rollout: &Rollout) -> Option<FleetTime> {
+    let (index, stage) = rollout.stages.iter().enumerate().next_back()?;
+    let StageState::Soaking { since } = stage.state else {
+        return None;
+    };
+    let planned_ms = rollout.planned_stage(index).map_or(0, |planned| u64::from(planned.soak_seconds) * 1_000);
+    Some(since + SOAK_MIN_MS.max(planned_ms).saturating_sub(stage.soaked_ms))
+}

@@ -1,0 +1,394 @@
+//! Plans the next step of a rollout, as a pure function of its census and the time.
+//!
+//! Every plan is a series of stages. An operator's plan lists them. Slow start computes them: its first stage has ten
+//! agents, or one in a small group, and each later stage adds as many agents as work so far. All at once has none.
+//!
+//! A stage passes only on evidence: its soak time counts while one of its agents works, and at the end the working
+//! agents must outnumber those that speak against the release.
+
+use ampora_fleet::mutants::{self, Mutant};
+use ampora_fleet::proposal::{RolloutMove, Step};
+use ampora_fleet::records::{
+    GateAction, Obstacle, OpenedStage, Progress, Rollout, RolloutCounts, RolloutRules, RolloutState, Stage,
+    StageProgress, StageState,
+};
+use ampora_fleet::state::limits::STAGE_NAMED_MAX;
+use ampora_time::{FleetTime, WallTime};
+
+use crate::census::Census;
+use crate::coverage::tighten;
+use crate::data_gate::DataGate;
+use crate::gates::{Outlook, Reading};
+use crate::phase::{soaks_until, watched_until};
+use crate::schedule::Schedule;
+use crate::standing::Standing::{self, *};
+use crate::standing::Tally;
+
+/// The size of the first stage of slow start, unless the group is small.
+const FIRST_BATCH: u32 = 10;
+
+/// Slow start begins with a single agent in groups below this size.
+const SMALL_GROUP: u32 = 2 * FIRST_BATCH;
+
+/// How often the agents of a stage can be replaced by members that were there before the rollout. After that, only new
+/// members are used. Otherwise a release that makes agents shut down would reach them all, one after another.
+const REPLACEMENTS_MAX: u32 = 3;
+
+/// The longest wait before the schedule is checked again, because the wall clock may be adjusted in the meantime.
+const SCHEDULE_CHECK_MS: u64 = 10_000;
+
+/// The time that a rollback leaves for offers that were on their way to reach the log.
+const IN_FLIGHT_MS: u64 = 1_000;
+
+/// The time after which an agent that has not confirmed its rollback target counts as stranded, unless the confirmation timeout
+/// is longer.
+const RETURN_TIMEOUT_MS: u64 = 300_000;
+
+/// The same for each agent of a very large rollout, because nodes pace their offers.
+const RETURN_MS_PER_AGENT: u64 = 3;
+
+/// The time as the planner sees it.
+#[derive(Clone, Copy, Debug)]
+pub struct Now {
+    /// The fleet time of the census.
+    pub fleet_time: FleetTime,
+    /// The wall time on which the majority of nodes agree; `None` while it is unknown.
+    pub wall_time: Option<WallTime>,
+    /// Fleet time at which this node began to plan. Agents get their time to answer again after an outage.
+    pub planning_since: FleetTime,
+}
+
+/// The planner's decision.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Decision {
+    /// The proposal; `None` if no step is due and the stored progress is current.
+    pub rollout_move: Option<RolloutMove>,
+    /// Fleet time of the next check; `None` if only a change of the fleet can make a step due.
+    pub check_at: Option<FleetTime>,
+}
+
+/// The result of one rule.
+enum Next {
+    Take(Step),
+    Until(FleetTime),
+    Blocked(Obstacle),
+    Idle,
+}
+
+struct Planner<'a> {
+    census: &'a Census,
+    rollout: &'a Rollout,
+    rules: RolloutRules,
+    data_gate: DataGate<'a>,
+    now: FleetTime,
+    /// The fleet time until which the current stage waits for answers.
+    deadline: FleetTime,
+    /// The fleet time from which no more offers are expected, because none has been made for a long time.
+    offers_end_at: Option<FleetTime>,
+}
+
+/// Decides the next step of a rollout.
+pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
+    let rollout = &*census.rollout;
+    let deadline = rollout.offering_since.max(now.planning_since) + rules.confirm_timeout_ms;
+    let data_gate = DataGate::of(census, now.fleet_time);
+    let offers_end_at = census.last_offer_at.map(|at| at.max(now.planning_since) + rules.confirm_timeout_ms);
+    let planner = Planner { census, rollout, rules, data_gate, now: now.fleet_time, deadline, offers_end_at };
+    let mut progress = planner.progress();
+    let (hold, schedule_check) = check_schedule(rollout, now);
+    let next = if rollout.is_active() {
+        let stop = planner.stop().or_else(|| planner.data_gate.stop());
+        let urgent = stop.or_else(|| (!census.due.is_empty()).then(|| Step::MarkFailed(census.due.clone())));
+        urgent.or(hold).map_or_else(|| planner.advance(), Next::Take)
+    } else {
+        planner.finish_rollback(&mut progress.counts)
+    };
+    let (step, until) = match next {
+        Next::Take(step) => (Some(step), None),
+        Next::Until(at) => (None, Some(at)),
+        Next::Blocked(obstacle) => {
+            let cannot_render = obstacle == Obstacle::NoAgent && census.has_unrenderable;
+            progress.obstacle = Some(if cannot_render { Obstacle::CannotRender } else { obstacle });
+            (None, None)
+        }
+        Next::Idle => (None, None),
+    };
+    progress.data = planner.data_gate.to_store(step.as_ref());
+    let checks = [until, census.changes_at, schedule_check, Some(deadline), offers_end_at];
+    let Rollout { id, revision, failures_seen, .. } = *rollout;
+    Decision {
+        rollout_move: (step.is_some() || progress != rollout.progress).then_some(RolloutMove {
+            rollout: id,
+            revision,
+            failures_seen,
+            progress,
+            step,
+        }),
+        check_at: checks.into_iter().flatten().filter(|at| *at > now.fleet_time).min(),
+    }
+}
+
+/// Returns the step that the schedule asks for, and the time of its next check.
+///
+/// The schedule is also evaluated during a pause. Otherwise, resuming outside the change window would cause offers.
+fn check_schedule(rollout: &Rollout, now: Now) -> (Option<Step>, Option<FleetTime>) {
+    let Some(plan) = rollout.staged_plan().filter(|_| rollout.is_under_way()) else {
+        return (None, None);
+    };
+    let Some(wall_time) = now.wall_time else {
+        return (None, Some(now.fleet_time + IN_FLIGHT_MS));
+    };
+    let schedule = Schedule::of(plan, wall_time);
+    let hold = (schedule.held_until() != rollout.held_until).then(|| Step::Hold(schedule.held_until()));
+    (hold, schedule.next_change().map(|at| now.fleet_time + at.ms_since(wall_time).min(SCHEDULE_CHECK_MS)))
+}
+
+impl Planner<'_> {
+    fn progress(&self) -> Progress {
+        let (census, stored) = (self.census, &self.rollout.progress);
+        let mut all = census.reached();
+        all += &census.waiting;
+        all += &census.unchanged;
+        let stages = census.stages.iter().enumerate().map(|(index, stage)| {
+            let Reading { counted, limits, .. } = Reading::of(census, Some(index), self.rules, Outlook::Now);
+            StageProgress { counts: stage.shown, counted, limits }
+        });
+        let mut progress = Progress {
+            counts: all.shown,
+            stages: stages.collect(),
+            failures: census.failures.clone(),
+            is_untried: self.rollout.is_active() && census.is_untried(),
+            ..Progress::default()
+        };
+        // The numbers show how far the rollout came, so they do not fall while its agents return.
+        if !self.rollout.is_active() {
+            progress.counts = highest(progress.counts, stored.counts);
+            for (stage, stored) in progress.stages.iter_mut().zip(&stored.stages) {
+                *stage = StageProgress { counts: highest(stage.counts, stored.counts), ..*stored };
+            }
+            if census.failures.iter().map(|it| it.agents).sum::<u32>()
+                < stored.failures.iter().map(|it| it.agents).sum()
+            {
+                progress.failures.clone_from(&stored.failures);
+            }
+        }
+        progress
+    }
+
+    /// Returns the step that stops the rollout, if a gate has reached its limit or every agent of the stage has failed.
+    fn stop(&self) -> Option<Step> {
+        let rollout = self.rollout;
+        if rollout.on_gate() == GateAction::Pause && (rollout.gate.is_some() || rollout.settled_at.is_some()) {
+            return None;
+        }
+        let reading = Reading::of(self.census, None, self.rules, Outlook::Now);
+        let stage = self.census.stages.last().unwrap_or(&self.census.unstaged);
+        let failed = stage.sum(&[Failed, Unhealthy]);
+        let have_all_failed = failed > 0 && failed + stage.sum(&[Excused, Guest]) == stage.present();
+        let is_hopeless = have_all_failed && self.now >= self.deadline && rollout.may_offer();
+        let gate = reading.exceeded().or_else(|| is_hopeless.then(|| reading.prevailing()))?;
+        let shown = self.census.reached().shown;
+        Some(Step::Stop { gate, agents: shown.failed + shown.unhealthy + reading.counted.disconnected })
+    }
+
+    fn advance(&self) -> Next {
+        let rollout = self.rollout;
+        match (watched_until(rollout, self.rules), rollout.stages.last()) {
+            (Some(_), _) if rollout.state == RolloutState::Paused => Next::Idle,
+            (Some(until), _) => self.watch(until),
+            (None, Some(stage)) if !rollout.is_between_stages() => self.run_stage(stage),
+            (None, _) if rollout.state == RolloutState::Running && self.changes_nothing() => Next::Take(Step::Settle),
+            (None, _) if rollout.may_offer() => self.open_stage(),
+            (None, _) => Next::Idle,
+        }
+    }
+
+    /// Returns `true` if every member runs the release already, so that no plan is needed to protect any of them.
+    fn changes_nothing(&self) -> bool {
+        let Rollout { from, to, .. } = self.rollout;
+        self.census.coverage.is_empty()
+            && self.census.unchanged[Works] > 0
+            && from.as_ref().is_none_or(|it| (it.hash, it.telemetry) == (to.hash, to.telemetry))
+    }
+
+    fn open_stage(&self) -> Next {
+        let (census, index) = (self.census, self.rollout.stages.len());
+        let Some(plan) = self.rollout.staged_plan() else {
+            return self.open_batch();
+        };
+        let Some(stage) = plan.stages.get(index) else {
+            return Next::Take(Step::Settle);
+        };
+        // A percentage of an empty group would cover none of the agents that arrive later.
+        if census.coverage.is_empty() && census.unchanged.members() == 0 {
+            return Next::Blocked(Obstacle::NoAgent);
+        }
+        let (threshold, mut added) = census.coverage.clone().open(index, stage);
+        let size = added.iter().map(|agent| u32::from(agent.is_connected)).sum();
+        let (threshold, named) =
+            stage.percent().map(|percent| tighten(percent, threshold, &mut added)).unwrap_or_default();
+        Next::Take(Step::Open { threshold, named, size })
+    }
+
+    /// Computes the next stage of slow start.
+    fn open_batch(&self) -> Next {
+        let (census, ready) = (self.census, self.census.coverage.connected());
+        let mut covered = Tally::default();
+        census.stages.iter().for_each(|stage| covered += stage);
+        if ready == 0 {
+            let is_proven = !census.stages.is_empty() || census.unchanged[Works] > 0;
+            return if is_proven { Next::Take(Step::Settle) } else { Next::Blocked(Obstacle::NoAgent) };
+        }
+        // The first agents are named. A threshold would also cover any number of agents that connect later.
+        if census.stages.is_empty() {
+            let size = if ready < SMALL_GROUP { 1 } else { FIRST_BATCH };
+            return Next::Take(Step::Open { threshold: 0, named: census.coverage.pick(size, |_| true), size });
+        }
+        let size = covered[Works].max(FIRST_BATCH.saturating_sub(covered.present())).clamp(1, ready);
+        Next::Take(Step::Open { threshold: census.coverage.threshold_for_connected(size), named: Vec::new(), size })
+    }
+
+    fn run_stage(&self, opened: &OpenedStage) -> Next {
+        let (Some(stage), rollout) = (self.census.stages.last(), self.rollout) else {
+            return Next::Idle;
+        };
+        if opened.state == StageState::Waiting {
+            return Next::Idle;
+        }
+        if let Some(step) = self.replace(stage, opened) {
+            return Next::Take(step);
+        }
+        let (works, against) = self.evidence(stage);
+        // Agents that a pause or the window keeps from the release must not miss most of the soak time.
+        let has_evidence = works > 0 && (rollout.may_offer() || stage[Unsent] <= works);
+        let is_waiting = stage.sum(Standing::AWAITED) > 0 && self.now < self.deadline || self.is_offering(stage);
+        match soaks_until(rollout) {
+            Some(_) if !has_evidence => Next::Take(Step::Suspend),
+            None if has_evidence && (!is_waiting || opened.soaked_ms > 0) => Next::Take(Step::Soak),
+            None if is_waiting || !rollout.may_offer() => Next::Idle,
+            None if stage.present() == 0 => Next::Blocked(Obstacle::NoAgent),
+            None => Next::Blocked(Obstacle::NoWorkingAgent),
+            Some(until) if self.now < until => Next::Until(until),
+            Some(_) if is_waiting || rollout.state == RolloutState::Paused => Next::Idle,
+            Some(_) => self.conclude(works, against, Step::Pass),
+        }
+    }
+
+    /// Returns `true` while the nodes work their way through these agents. That takes minutes if they are very many.
+    fn is_offering(&self, agents: &Tally) -> bool {
+        agents.sum(&[Unsent, Pending]) > 0 && self.offers_end_at.is_some_and(|at| self.now < at)
+    }
+
+    fn planned_stage(&self) -> Option<&Stage> {
+        self.rollout.planned_stage(self.rollout.stages.len().checked_sub(1)?)
+    }
+
+    /// Returns the number of agents of the stage that can still tell whether the release works.
+    fn witnesses(&self, stage: &Tally) -> u32 {
+        let unsent = if self.now < self.deadline { stage.sum(&[Unsent, Expected]) } else { 0 };
+        stage.sum(&[Works, Pending]) + stage.sum(Standing::AGAINST) + unsent
+    }
+
+    /// Returns the number of agents that speak for the release, and of those that speak against it.
+    ///
+    /// A stage that has no witness, and cannot get one, relies on the agents that had the release before it.
+    fn evidence(&self, stage: &Tally) -> (u32, u32) {
+        let census = self.census;
+        if mutants::is_active(Mutant::EvidenceIgnored) {
+            return (1, 0);
+        }
+        let has_selector = self.planned_stage().is_some_and(|planned| planned.selector().is_some());
+        let can_get_none = stage.members() == 0 || !has_selector && census.coverage.possible_witnesses() == 0;
+        if self.witnesses(stage) > 0 || !can_get_none {
+            return (stage[Works], stage.sum(Standing::AGAINST));
+        }
+        let mut all = Tally::default();
+        census.stages.iter().for_each(|stage| all += stage);
+        let unchanged =
+            if has_selector { census.unchanged_in_stage } else { census.unchanged[Works] + census.unstaged[Works] };
+        (all[Works] + unchanged, all.sum(Standing::AGAINST) + stage[Silent])
+    }
+
+    /// Names other members in place of the agents that have left a stage without a selector, or can give no evidence.
+    fn replace(&self, stage: &Tally, opened: &OpenedStage) -> Option<Step> {
+        let has_selector = self.planned_stage().is_some_and(|planned| planned.selector().is_some());
+        // The earlier stages cover its share. If they are empty too, no member needed the release when it opened.
+        let is_meant_empty =
+            opened.size == 0 && stage.members() == 0 && self.census.stages.iter().any(|it| it.members() > 0);
+        if has_selector
+            || is_meant_empty
+            || !self.rollout.may_offer()
+            || mutants::is_active(Mutant::CanariesNotReplaced)
+        {
+            return None;
+        }
+        let mut vacating = Standing::GONE.to_vec();
+        vacating.extend((self.now >= self.deadline).then_some(Expected));
+        vacating.extend([Excused, Guest].into_iter().filter(|_| self.witnesses(stage) == 0));
+        let wanted = opened.size.clamp(1, u32::try_from(STAGE_NAMED_MAX).unwrap_or(1));
+        let missing = wanted.checked_sub(stage.members() - stage.sum(&vacating)).filter(|missing| *missing > 0)?;
+        let has_budget = self.census.reached()[Left] <= REPLACEMENTS_MAX * wanted;
+        let picked = self.census.coverage.pick(missing, |agent| {
+            let is_new = agent.first_seen > self.rollout.started_at;
+            // No gate would stop a bad release that moves from guest to guest.
+            agent.is_healthy && (has_budget || is_new) && (!agent.is_guest || stage[Guest] == 0)
+        });
+        let staying = self.census.named.iter().filter(|(_, standing)| !vacating.contains(standing));
+        (!picked.is_empty()).then(|| Step::Replace(staying.map(|(uid, _)| *uid).chain(picked).collect()))
+    }
+
+    /// Ends a rollout whose release has settled, once the gates have watched it until this time.
+    fn watch(&self, until: FleetTime) -> Next {
+        let reached = self.census.reached();
+        match reached[Works] + self.census.unchanged[Works] {
+            0 if reached.present() + self.census.unchanged.present() == 0 => Next::Blocked(Obstacle::NoAgent),
+            _ if self.now <= until => Next::Until(until + 1),
+            _ if self.is_offering(&reached) => Next::Idle,
+            0 => Next::Blocked(Obstacle::NoWorkingAgent),
+            works => self.conclude(works, reached.sum(&[Failed, Unhealthy, Suspect]), Step::End),
+        }
+    }
+
+    /// Takes a step forward if the evidence allows it.
+    fn conclude(&self, works: u32, against: u32, step: Step) -> Next {
+        let outlook = Reading::of(self.census, None, self.rules, Outlook::IfProblemsLast);
+        let can_stop = self.rollout.settled_at.is_none() || self.rollout.on_gate() == GateAction::RollBack;
+        if works <= against {
+            Next::Blocked(Obstacle::Outnumbered)
+        } else if can_stop && outlook.exceeded().is_some() {
+            Next::Blocked(Obstacle::GateAtRisk)
+        } else {
+            self.data_gate.obstacle().map_or(Next::Take(step), Next::Blocked)
+        }
+    }
+
+    /// Ends a rollback once no connected agent can be expected to return any more, and counts the stranded ones.
+    fn finish_rollback(&self, counts: &mut RolloutCounts) -> Next {
+        let (returns, timeout_ms) = (self.census.returns, self.rules.confirm_timeout_ms);
+        counts.stranded = returns.stranded;
+        let wait_ms = match (returns.pending, returns.failed) {
+            _ if mutants::is_active(Mutant::RollbackEndsEarly) => return Next::Take(Step::End),
+            (0, 0) => IN_FLIGHT_MS,
+            // A supervisor may report a failure because the bad release is slow to shut down, and then recover.
+            (0, _) => timeout_ms,
+            _ => {
+                timeout_ms.max(RETURN_TIMEOUT_MS).max(RETURN_MS_PER_AGENT * u64::from(self.census.reached().members()))
+            }
+        };
+        let until = self.rollout.changed_at_fleet + wait_ms;
+        if self.now < until {
+            return Next::Until(until);
+        }
+        counts.stranded += returns.pending + returns.failed;
+        Next::Take(Step::End)
+    }
+}
+
+fn highest(new: RolloutCounts, stored: RolloutCounts) -> RolloutCounts {
+    RolloutCounts {
+        agents: new.agents.max(stored.agents),
+        failed: new.failed.max(stored.failed),
+        unhealthy: new.unhealthy.max(stored.unhealthy),
+        ..stored
+    }
+}

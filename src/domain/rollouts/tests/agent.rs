@@ -1,0 +1,300 @@
+//! A fake agent, together with the part of its session that decides on offers.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use ampora_fleet::records::{
+    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, Label, TelemetryOffer,
+};
+use ampora_fleet::state::{Basis, Desired, Fleet};
+use ampora_ids::{ConfigHash, Fence, InstanceUid};
+use ampora_time::WallTime;
+
+use super::traffic::Collector;
+
+/// The lifetime of a pod, in seconds.
+const POD_SECONDS: u64 = 40;
+
+/// The rendered files of a release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Files {
+    pub(super) version: u8,
+    /// The value of the variable `gateway`; 0 if the files do not use it.
+    pub(super) gateway: u8,
+}
+
+impl Files {
+    pub(super) fn of(hash: ConfigHash) -> Self {
+        Self { version: hash.0[0], gateway: hash.0[1] }
+    }
+
+    pub(super) fn hash(self) -> ConfigHash {
+        let mut bytes = [0; 32];
+        (bytes[0], bytes[1]) = (self.version, self.gateway);
+        ConfigHash(bytes)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// It reports its status and its health, which is bad while it restarts its collector.
+    Supervisor,
+    /// A supervisor that soon leaves cleanly, and is succeeded by one with another uid.
+    Pod,
+    /// An SDK that reports its status, but no health.
+    WithoutHealth,
+    /// An SDK that reports neither.
+    WithoutStatus,
+}
+
+/// What a version does to an agent. Times are seconds since the offer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Flaw {
+    /// The collector does not start, and the agent reports a failure.
+    Rejected,
+    /// The agent confirms the version, and is unhealthy from this time on.
+    UnhealthyFrom(u64),
+    /// The collector is killed 12 s after each start, and needs 5 s to return.
+    CrashLoop,
+    /// The agent never finishes applying the version.
+    Hangs,
+    /// The supervisor reports a timeout, and the collector becomes healthy at this time.
+    StartsAt(u64),
+}
+
+/// What an agent does at one time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Condition {
+    pub(super) files: Option<Files>,
+    pub(super) status: ConfigStatus,
+    pub(super) is_unhealthy: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Session {
+    pub(super) fence: Fence,
+    /// Whether the node has a reason to determine the desired configuration again.
+    pub(super) is_outdated: bool,
+    /// Whether the agent has stopped sending messages.
+    pub(super) is_stale: bool,
+    failed: Option<ConfigHash>,
+    offered: Option<ConfigHash>,
+    reported: Option<Condition>,
+    /// Reports on their way to the log, each with its time of arrival and the condition that it completes.
+    reports: VecDeque<(u64, AgentUpdate, Condition)>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Agent {
+    pub(super) uid: InstanceUid,
+    pub(super) kind: Kind,
+    pub(super) description: Arc<Description>,
+    /// The flaws of versions on this agent.
+    pub(super) flaws: BTreeMap<u8, Flaw>,
+    /// Whether it is unhealthy for a reason other than its configuration.
+    pub(super) is_sick: bool,
+    /// The seconds that its reports need to reach the log.
+    pub(super) lag: u64,
+    /// The time until which its node has other offers to make.
+    pub(super) deferred_until: u64,
+    /// The time at which a pod leaves.
+    pub(super) leaves_at: Option<u64>,
+    pub(super) session: Option<Session>,
+    /// Set if it reports its own metrics. Every release that it is offered then has telemetry.
+    pub(super) collector: Option<Collector>,
+    /// Whether its last offer asked for its own metrics.
+    pub(super) has_telemetry: bool,
+    /// Every offer that it has received, with the time.
+    pub(super) offers: Vec<(u64, Files)>,
+    /// Its condition as far as its reports have reached the log.
+    pub(super) known: Condition,
+}
+
+/// Builds a description from labels such as `env=prod,canary=yes`.
+fn describe(labels: &str) -> Arc<Description> {
+    let pairs: BTreeMap<_, _> = labels.split(',').filter_map(|pair| pair.split_once('=')).collect();
+    let labels = pairs.into_iter().map(|(key, value)| Label { key: key.into(), value: value.into(), scalar: true });
+    Arc::new(Description { name: "agent".into(), labels: labels.collect(), ..Description::default() })
+}
+
+impl Agent {
+    pub(super) fn new(number: usize, kind: Kind, labels: &str, now: u64) -> Self {
+        Self {
+            uid: InstanceUid::from_u128(number as u128 + 1),
+            kind,
+            description: describe(labels),
+            flaws: BTreeMap::new(),
+            is_sick: false,
+            lag: 0,
+            deferred_until: 0,
+            leaves_at: (kind == Kind::Pod).then_some(now + POD_SECONDS + number as u64 % 7),
+            session: None,
+            collector: None,
+            has_telemetry: false,
+            offers: Vec::new(),
+            known: Condition::default(),
+        }
+    }
+
+    /// The files that it was offered last.
+    pub(super) fn files(&self) -> Option<Files> {
+        self.offers.last().map(|(_, files)| *files)
+    }
+
+    pub(super) fn has_had(&self, files: Files) -> bool {
+        self.offers.iter().any(|(_, offered)| *offered == files)
+    }
+
+    /// Returns `true` if it is connected and sends messages.
+    pub(super) fn is_present(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| !session.is_stale)
+    }
+
+    /// Returns `true` if its reports say that it works with these files.
+    pub(super) fn works_with(&self, files: Files) -> bool {
+        self.is_present()
+            && self.known == Condition { files: Some(files), status: ConfigStatus::Applied, is_unhealthy: false }
+    }
+
+    fn flaw(&self) -> Option<Flaw> {
+        self.flaws.get(&self.files()?.version).copied()
+    }
+
+    fn condition(&self, now: u64) -> Condition {
+        let age = self.offers.last().map(|(at, _)| now - at);
+        let (status, is_down) = match (age, self.flaw()) {
+            (None, _) => (ConfigStatus::Unset, false),
+            _ if self.kind == Kind::WithoutStatus => (ConfigStatus::Applied, false),
+            (_, Some(Flaw::Hangs)) => (ConfigStatus::Applying, false),
+            (Some(0), _) => (ConfigStatus::Applying, true),
+            (_, Some(Flaw::Rejected)) => (ConfigStatus::Failed, true),
+            // The session repeats the offer once the agent has been healthy for six seconds.
+            (Some(age), Some(Flaw::StartsAt(at))) if age < at + 6 => (ConfigStatus::Failed, age < at),
+            (Some(age), Some(Flaw::UnhealthyFrom(at))) => (ConfigStatus::Applied, age >= at),
+            (Some(age), Some(Flaw::CrashLoop)) => (ConfigStatus::Applied, (age - 1) % 17 >= 12),
+            (_, None | Some(Flaw::StartsAt(_))) => (ConfigStatus::Applied, false),
+        };
+        let reports_health = matches!(self.kind, Kind::Supervisor | Kind::Pod);
+        // The server takes the last offer that it knows of as the status of an agent that reports none.
+        let sent =
+            self.session.as_ref().filter(|_| self.kind == Kind::WithoutStatus).map(|it| it.offered.map(Files::of));
+        Condition {
+            files: sent.unwrap_or(self.files()),
+            status,
+            is_unhealthy: reports_health && (is_down || self.is_sick),
+        }
+    }
+
+    /// Returns the report that takes the log from one condition to another; the full state if there is no earlier one.
+    fn update(&self, old: Option<Condition>, new: Condition) -> AgentUpdate {
+        let has_status =
+            self.kind != Kind::WithoutStatus && old.is_none_or(|it| (it.files, it.status) != (new.files, new.status));
+        let has_health = matches!(self.kind, Kind::Supervisor | Kind::Pod)
+            && old.is_none_or(|old| old.is_unhealthy != new.is_unhealthy);
+        let error = match self.flaw() {
+            _ if new.status != ConfigStatus::Failed => "",
+            Some(Flaw::StartsAt(_)) => "Config apply timeout exceeded",
+            _ => "unknown setting",
+        };
+        let hash = new.files.map(|files| files.hash().0.to_vec()).unwrap_or_default();
+        let last_error = if new.is_unhealthy { "the collector is down" } else { "" }.into();
+        let health =
+            Health { healthy: !new.is_unhealthy, status: "".into(), last_error, since: WallTime::ZERO, body: None };
+        let capabilities = if self.kind == Kind::WithoutStatus { 0x3 } else { 0x1003 };
+        AgentUpdate {
+            description: old.is_none().then(|| Arc::clone(&self.description)),
+            capabilities: old.is_none().then_some(capabilities | self.collector.as_ref().map_or(0, |_| 0x40)),
+            config: has_status.then(|| ConfigReport { hash, status: new.status, error: error.into() }),
+            health: has_health.then_some(health),
+            ..AgentUpdate::default()
+        }
+    }
+
+    pub(super) fn full_state(&self, now: u64) -> AgentUpdate {
+        self.update(None, self.condition(now))
+    }
+
+    /// Starts a session from the stored record.
+    pub(super) fn start_session(&mut self, fence: Fence, record: &AgentRecord) {
+        self.session = Some(Session {
+            fence,
+            is_outdated: true,
+            is_stale: false,
+            failed: record.config.failed_hash,
+            offered: record.config.sent_hash.filter(|_| self.kind == Kind::WithoutStatus),
+            reported: None,
+            reports: VecDeque::new(),
+        });
+    }
+
+    pub(super) fn relabel(&mut self, labels: &str) {
+        self.description = describe(labels);
+        if let Some(session) = &mut self.session {
+            (session.reported, session.is_outdated) = (None, true);
+        }
+    }
+
+    /// Reports its condition if that has changed.
+    pub(super) fn report(&mut self, now: u64) {
+        let condition = self.condition(now);
+        let session = self.session.as_ref().filter(|it| !it.is_stale && it.reported != Some(condition));
+        let update = session.map(|session| self.update(session.reported, condition));
+        if let Some((session, update)) = self.session.as_mut().zip(update) {
+            if update.config.is_some() && condition.status != ConfigStatus::Applying {
+                session.failed = condition.files.filter(|_| condition.status == ConfigStatus::Failed).map(Files::hash);
+            }
+            session.reported = Some(condition);
+            session.reports.push_back((now + self.lag, update, condition));
+        }
+    }
+
+    /// Removes the reports that have reached the log by this time, in order.
+    pub(super) fn arrived_reports(&mut self, now: u64) -> Vec<AgentUpdate> {
+        let mut arrived = Vec::new();
+        while let Some((_, update, condition)) =
+            self.session.as_mut().and_then(|session| session.reports.pop_front_if(|(at, ..)| *at <= now))
+        {
+            self.known = condition;
+            arrived.push(update);
+        }
+        arrived
+    }
+
+    /// Returns the offer that is due, by the rules of `src/server/agents/desired.rs` and `proto/src/session/offers.rs`.
+    pub(super) fn due_offer(&mut self, fleet: &Fleet) -> Option<Files> {
+        let session = self.session.as_mut().filter(|session| session.is_outdated && !session.is_stale)?;
+        let record = fleet.agent(self.uid)?;
+        session.is_outdated = false;
+        let mut described = AgentRecord { description: Arc::clone(&self.description), ..(**record).clone() };
+        fleet.note_own_move(record, &mut described);
+        let Desired { version, basis, has_failed, .. } = fleet.desired(&described);
+        let (hash, telemetry) = version.map(|it| (it.hash, it.telemetry && self.collector.is_some()))?;
+        if std::mem::replace(&mut self.has_telemetry, telemetry) != telemetry {
+            return Some(Files::of(hash));
+        }
+        let is_new_attempt = matches!(basis, Basis::Rollout(_))
+            && !has_failed
+            && record.attempt().is_some_and(|it| fleet.is_given_up(it));
+        let is_in_flight = session.reports.iter().any(|(_, update, _)| update.sent_hash == Some(hash));
+        if is_new_attempt && record.config.failed_hash == Some(hash) && !is_in_flight {
+            (session.failed, session.offered) = (None, None);
+        }
+        session.failed.take_if(|failed| *failed != hash);
+        let is_in_use = session.reported.is_none_or(|it| it.status != ConfigStatus::Failed)
+            && self.kind != Kind::WithoutStatus
+            && self.offers.last().is_some_and(|(_, files)| files.hash() == hash);
+        (session.failed.is_none() && !is_in_use && session.offered != Some(hash)).then(|| Files::of(hash))
+    }
+
+    pub(super) fn receive(&mut self, files: Files, now: u64) {
+        self.offers.push((now, files));
+        self.session.as_mut().unwrap().offered = Some(files.hash());
+        let condition = self.condition(now);
+        let session = self.session.as_mut().unwrap();
+        let offer = || Arc::new(TelemetryOffer { url: "http://node".into(), credential_tag: [0; 4], has_logs: false });
+        let sent_telemetry = self.collector.as_ref().map(|_| self.has_telemetry.then(offer));
+        let update = AgentUpdate { sent_hash: Some(files.hash()), sent_telemetry, ..AgentUpdate::default() };
+        let before = session.reported.filter(|_| self.kind != Kind::WithoutStatus);
+        session.reports.push_back((now + self.lag, update, before.unwrap_or(condition)));
+    }
+}

@@ -1,0 +1,318 @@
+//! The data gate: when a verdict holds a rollout back, and when it stops one.
+
+use ampora_fleet::proposal::{Change, PutGroup};
+use ampora_fleet::records::{ExpectedDrop, Gates};
+use ampora_flow::Verdict;
+
+use super::gates::{enroll, with_tokens};
+use super::traffic::Leak;
+use super::*;
+
+/// Returns a world whose group `prod` has run version 1 with telemetry for ten minutes.
+fn reporting(canaries: usize, others: usize) -> World {
+    let mut world = World::new();
+    world.has_collectors = true;
+    world.join(canaries, Kind::Supervisor, "env=prod,canary=yes");
+    world.join(others, Kind::Supervisor, "env=prod");
+    with_a_past(world)
+}
+
+fn with_a_past(mut world: World) -> World {
+    world.settle(put("prod").selector("env=prod").telemetry().version(1));
+    world.run(600);
+    world
+}
+
+/// Returns [`reporting`] at the start of a rollout of version 2 to two canaries and two other agents.
+fn rolling(leak: Option<Leak>, plan: StagedPlan) -> World {
+    let mut world = reporting(2, 2);
+    world.traffic.leaks.extend(leak.map(|leak| (2, leak)));
+    world.edit(put("prod").version(2).start(plan));
+    world
+}
+
+/// Returns the state of the rollout, the gate that has stopped it, and the stored verdict.
+fn status(world: &World) -> (RolloutState, Option<Gate>, Option<Verdict>) {
+    let rollout = world.rollout("prod");
+    (rollout.state, rollout.gate, rollout.progress.data.as_ref().map(|check| check.judgment.verdict))
+}
+
+fn until_stopped(world: &mut World) -> u64 {
+    world.run_until(900, "a gate stops the rollout", |world| world.rollout("prod").gate.is_some())
+}
+
+const SUCCEEDED: (RolloutState, Option<Gate>, Option<Verdict>) = (RolloutState::Succeeded, None, Some(Verdict::Ok));
+const ROLLED_BACK: (RolloutState, Option<Gate>, Option<Verdict>) =
+    (RolloutState::RolledBack, Some(Gate::Data), Some(Verdict::Losing));
+const PAUSED: (RolloutState, Option<Gate>, Option<Verdict>) =
+    (RolloutState::Paused, Some(Gate::Data), Some(Verdict::Losing));
+
+#[test]
+fn only_the_first_stage_and_the_watch_wait_for_a_verdict() {
+    let mut world = rolling(None, plan([canaries(0), percent(75, 0), percent(100, 0)]));
+    world.run(100);
+    assert_eq!((world.running(2), world.rollout("prod").progress.obstacle), (2, Some(Obstacle::NoVerdict)));
+    assert!(world.run_until(60, "all agents have it", |world| world.running(2) == 4) > 15);
+    world.finish();
+    assert_eq!(status(&world), SUCCEEDED);
+}
+
+#[test]
+fn advance_skips_the_wait() {
+    let mut world = rolling(None, canaries_first(0));
+    world.run(10);
+    world.steer("prod", RolloutCommand::Advance { stage: None }).unwrap();
+    world.run(2);
+    assert_eq!(world.running(2), 4);
+}
+
+#[test]
+fn a_loss_is_quarantined_in_the_first_stage_with_its_evidence() {
+    for (leak, place) in [(Leak::Fails, "exporter `otlp_http`"), (Leak::Filters, "processor `filter`")] {
+        let mut world = rolling(Some(leak), canaries_first(0));
+        assert!(until_stopped(&mut world) <= 200);
+        world.finish();
+        assert_eq!((status(&world), world.reached(2), world.running(1)), (ROLLED_BACK, 2, 4));
+        let (rollout, reason) = (world.rollout("prod"), world.fleet.quarantines("prod")[0].reason());
+        assert!(*rollout.reason == reason && reason.contains("loses logs") && reason.contains(place), "{reason}");
+        let check = rollout.progress.data.as_ref().unwrap();
+        assert_eq!((check.examples.len(), check.judgment.old.reporting), (2, 2));
+        assert!((2_300..=2_400).contains(&check.judgment.new.before.unwrap().logs.sent), "{check:?}");
+    }
+}
+
+#[test]
+fn weak_evidence_and_on_gate_pause_only_pause() {
+    let mut one_agent = reporting(0, 4);
+    one_agent.traffic.leaks.insert(2, Leak::Fails);
+    let mut no_old_agent = one_agent.clone();
+    one_agent.edit(put("prod").version(2));
+    no_old_agent.edit(put("prod").version(2).pace(Pace::AllAtOnce));
+    let silence = rolling(Some(Leak::IsDeaf), canaries_first(0));
+    let planned = rolling(Some(Leak::Fails), StagedPlan { on_gate: GateAction::Pause, ..canaries_first(0) });
+    for (mut world, reached) in [(one_agent, 1), (no_old_agent, 4), (silence, 2), (planned, 2)] {
+        assert!(until_stopped(&mut world) <= 200);
+        let evidence = world.rollout("prod").progress.data.clone();
+        world.run(400);
+        assert_eq!((status(&world), world.reached(2)), (PAUSED, reached));
+        assert_eq!(world.rollout("prod").progress.data, evidence);
+    }
+}
+
+#[test]
+fn a_resumed_rollout_is_stopped_only_by_agents_that_it_reaches_afterwards() {
+    let stages = plan([canaries(0), percent(50, 600), percent(100, 0)]);
+    let mut world = reporting(1, 7);
+    world.traffic.leaks.insert(2, Leak::Fails);
+    world.edit(put("prod").version(2).start(stages));
+    until_stopped(&mut world);
+    world.steer("prod", RolloutCommand::Resume).unwrap();
+    world.run(100);
+    assert_eq!((world.rollout("prod").gate, world.running(2)), (None, 4));
+    world.finish();
+    assert_eq!((status(&world), world.reached(2)), (ROLLED_BACK, 4));
+}
+
+#[test]
+fn a_pause_of_the_data_gate_does_not_keep_other_gates_from_rolling_back() {
+    let mut world = rolling(Some(Leak::IsDeaf), canaries_first(0));
+    until_stopped(&mut world);
+    world.set_sick(0..2, true);
+    world.run_until(60, "the quarantine", |world| !world.fleet.quarantines("prod").is_empty());
+    assert_eq!(world.rollout("prod").gate, Some(Gate::Unhealthy));
+}
+
+#[test]
+fn a_backend_that_is_down_for_all_pauses_after_five_minutes_and_again_five_minutes_after_a_resume() {
+    let mut world = rolling(None, canaries_first(0));
+    world.traffic.is_backend_down = true;
+    for _ in 0..2 {
+        assert!((300..=315).contains(&until_stopped(&mut world)));
+        assert_eq!(status(&world), (RolloutState::Paused, Some(Gate::Data), Some(Verdict::Backend)));
+        assert!(world.rollout("prod").reason.contains("Both versions lose logs") && world.reached(2) == 2);
+        world.steer("prod", RolloutCommand::Resume).unwrap();
+    }
+    world.traffic.is_backend_down = false;
+    world.finish();
+    assert_eq!(status(&world), SUCCEEDED);
+}
+
+#[test]
+fn a_short_outage_late_in_a_soak_pauses_nothing() {
+    let mut world = rolling(None, canaries_first(1_200));
+    world.run(600);
+    world.traffic.is_backend_down = true;
+    world.run(130);
+    assert_eq!(status(&world), (RolloutState::Running, None, Some(Verdict::Backend)));
+    world.traffic.is_backend_down = false;
+    world.finish();
+    assert_eq!(status(&world), SUCCEEDED);
+}
+
+#[test]
+fn a_loss_that_begins_after_the_first_verdict_is_stopped() {
+    let mut world = rolling(None, canaries_first(1_200));
+    world.run(600);
+    world.traffic.leaks.insert(2, Leak::Fails);
+    world.finish();
+    assert_eq!((status(&world), world.reached(2)), (ROLLED_BACK, 2));
+}
+
+#[test]
+fn without_traffic_a_stage_passes_at_once_unless_the_plan_requires_data() {
+    let mut world = reporting(2, 2);
+    world.traffic.is_idle = true;
+    world.run(600);
+    let mut strict = world.clone();
+    world.edit(put("prod").version(2).start(canaries_first(0)));
+    world.run(15);
+    assert_eq!((world.running(2), status(&world).2), (4, Some(Verdict::TooLittleTraffic)));
+
+    let gates = Gates { requires_data: true, ..Gates::default() };
+    strict.edit(put("prod").version(2).start(StagedPlan { gates, ..canaries_first(0) }));
+    strict.run(600);
+    assert_eq!((strict.running(2), strict.rollout("prod").progress.obstacle), (2, Some(Obstacle::NoData)));
+}
+
+#[test]
+fn a_group_without_telemetry_has_no_verdict_unless_its_plan_requires_data() {
+    let mut world = prod(2, 2);
+    assert_eq!(status(&world).2, None);
+    let gates = Gates { requires_data: true, ..Gates::default() };
+    world.edit(put("prod").version(2).start(StagedPlan { gates, ..canaries_first(0) }));
+    world.run(60);
+    assert_eq!((world.running(2), status(&world).2), (2, Some(Verdict::NoTelemetry)));
+}
+
+#[test]
+fn a_declared_drop_passes_and_belongs_to_its_release() {
+    let expected_drop = ExpectedDrop { logs: 90, ..ExpectedDrop::default() };
+    let declaring = |put: Edit| Change { expected_drop: Some(expected_drop), ..put.into() };
+    let mut world = rolling(Some(Leak::Filters), StagedPlan { on_gate: GateAction::Pause, ..canaries_first(300) });
+    until_stopped(&mut world);
+    world.change(declaring(put("prod").into())).unwrap();
+    world.run(10);
+    assert_eq!(status(&world), (RolloutState::Running, None, Some(Verdict::Ok)));
+
+    world.change(Change { replaces: vec![world.rollout("prod").id], ..Edit::from(put("prod")).into() }).unwrap();
+    assert_eq!(world.rollout("prod").expected_drop, expected_drop);
+    world.finish();
+    assert_eq!(status(&world), SUCCEEDED);
+    world.edit(put("prod").version(3));
+    assert_eq!(world.rollout("prod").expected_drop, ExpectedDrop::default());
+}
+
+#[test]
+fn a_second_attempt_with_the_same_fault_is_stopped_too() {
+    for (leak, on_gate, expected) in [
+        (Leak::Filters, GateAction::RollBack, ROLLED_BACK),
+        (Leak::Filters, GateAction::Pause, PAUSED),
+        (Leak::IsDeaf, GateAction::Pause, PAUSED),
+    ] {
+        let plan = StagedPlan { on_gate, ..canaries_first(0) };
+        let mut world = rolling(Some(leak), plan.clone());
+        world.traffic.leaks.insert(4, leak);
+        until_stopped(&mut world);
+        world.run(if on_gate == GateAction::Pause { 900 } else { 10 });
+        world.edit(put("prod").version(4).standing_plan(plan));
+        until_stopped(&mut world);
+        world.run(10);
+        assert_eq!((status(&world), world.reached(4)), (expected, 2), "{leak:?}");
+    }
+}
+
+#[test]
+fn a_declared_drop_becomes_the_past_as_soon_as_it_has_settled_and_a_revert_may_bring_it_back() {
+    let mut world = reporting(2, 2);
+    world.traffic.leaks.extend([(2, Leak::Filters), (4, Leak::Filters)]);
+    let expected_drop = Some(ExpectedDrop { logs: 90, ..ExpectedDrop::default() });
+    let start = put("prod").version(2).standing_plan(canaries_first(0));
+    world.change(Change { expected_drop, ..Edit::from(start).into() }).unwrap();
+    world.run_until(300, "all agents have it", |world| world.running(2) == 4);
+    world.run(5);
+    for edit in [put("prod").version(4).into(), put("prod").version(6).into(), revert("prod", None)] {
+        world.edit(edit);
+        world.finish();
+        assert_eq!(status(&world), SUCCEEDED);
+        world.run(300);
+    }
+}
+
+#[test]
+fn switching_telemetry_off_does_not_release_the_files_that_the_gate_has_stopped() {
+    let mut world = rolling(Some(Leak::IsDeaf), canaries_first(0));
+    until_stopped(&mut world);
+    let off = Edit::PutGroup(PutGroup { telemetry: Some(false), ..put("prod").0 });
+    assert_eq!(world.try_edit(off.clone()).err(), Some(Rejection::BlindsDataGate(world.rollout("prod").id)));
+    world.steer("prod", RolloutCommand::RollBack).unwrap();
+    world.edit(off);
+}
+
+#[test]
+fn switching_telemetry_on_is_not_blamed_for_the_loss_that_it_reveals() {
+    let mut world = World::new();
+    world.has_collectors = true;
+    world.join(4, Kind::Supervisor, "env=prod");
+    world.settle(put("prod").selector("env=prod").version(1));
+    world.traffic.is_backend_down = true;
+    world.edit(put("prod").telemetry().start(plan([percent(50, 400), percent(100, 0)])));
+    world.finish();
+    assert_eq!(status(&world), (RolloutState::Succeeded, None, Some(Verdict::NoTelemetry)));
+}
+
+#[test]
+fn agents_that_are_moved_into_a_group_cannot_quarantine_its_settled_release() {
+    let mut world = reporting(2, 2);
+    world.traffic.leaks.insert(2, Leak::Filters);
+    world.join(2, Kind::Supervisor, "env=test");
+    world.settle(put("test").selector("env=test").telemetry().version(2));
+    world.edit(put("test").selector("*").priority(1).standing_plan(canaries_first(0)));
+    world.run(600);
+    assert_eq!((world.rollout("test").gate, world.fleet.quarantines("test").len()), (Some(Gate::Data), 0));
+}
+
+#[test]
+fn a_killed_node_blames_nothing_and_hides_no_loss() {
+    for (leak, expected) in [(None, SUCCEEDED), (Some(Leak::Fails), ROLLED_BACK)] {
+        for killed_at in [5, 70, 130] {
+            let mut world = rolling(leak, canaries_first(150));
+            world.run(killed_at);
+            let agents = world.restart_node();
+            world.run(5);
+            world.connect(agents);
+            world.finish();
+            assert_eq!(status(&world), expected, "killed after {killed_at} s");
+        }
+    }
+}
+
+#[test]
+fn owners_that_do_not_answer_give_no_verdict() {
+    let mut world = rolling(None, canaries_first(0));
+    world.traffic.are_owners_silent = true;
+    world.run(600);
+    assert_eq!((status(&world), world.running(2)), ((RolloutState::Running, None, Some(Verdict::Pending)), 2));
+}
+
+#[test]
+fn guests_cannot_stop_a_rollout_with_their_metrics() {
+    let mut world = with_tokens(&[("env", "prod")]);
+    world.has_collectors = true;
+    enroll(&mut world, 4, "other");
+    let mut world = with_a_past(world);
+    world.traffic.leaks.insert(2, Leak::Fails);
+    world.settle(put("prod").version(2).start(plan([percent(50, 300), percent(100, 0)])));
+    assert_eq!(status(&world), (RolloutState::Succeeded, None, Some(Verdict::NoTelemetry)));
+}
+
+#[test]
+fn a_large_group_is_judged_by_a_sample_and_a_steady_verdict_is_stored_every_thirty_seconds() {
+    let mut world = reporting(0, 120);
+    world.edit(put("prod").version(2).start(plan([percent(50, 3_600), percent(100, 0)])));
+    world.run(200);
+    let judgment = &world.rollout("prod").progress.data.as_ref().unwrap().judgment;
+    assert_eq!((judgment.verdict, judgment.new.agents, judgment.old.agents), (Verdict::Ok, 50, 50));
+    let before = world.index;
+    world.run(300);
+    assert_eq!(world.index - before, 10);
+}

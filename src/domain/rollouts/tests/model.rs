@@ -1,0 +1,323 @@
+//! Applies random actions of operators and behaviors of agents, while the referee watches. At the end, every group must
+//! complete the rollout of a good release.
+#![expect(clippy::wildcard_enum_match_arm, reason = "an action is either a change, or handled by `perform`")]
+
+use ampora_fleet::proposal::{Assign, Change, DeleteConfiguration, PutGroup};
+use ampora_fleet::records::Stage;
+use proptest::prelude::*;
+use proptest::test_runner::{Config, RngSeed};
+use proptest::{collection, option, sample};
+
+use super::agent::Files;
+use super::operator::Put;
+use super::referee::COMPLETED;
+use super::world::VERSIONS;
+use super::*;
+
+const GROUPS: &[&str] = &["a", "b", "c"];
+const SELECTORS: &[&str] = &["env=a", "env=b", "env=a,canary=yes", "canary=yes", "*"];
+const LABELS: &[&str] = &["env=a", "env=a", "env=a,canary=yes", "env=b", "env=b,canary=yes"];
+
+/// The version for the end, which is not used before.
+const GOOD: u8 = VERSIONS;
+
+#[derive(Clone, Copy, Debug)]
+enum Plan {
+    SlowStart,
+    AllAtOnce,
+    Percentages,
+    Canaries,
+    Approval,
+    Scheduled,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Declaration {
+    group: &'static str,
+    selector: &'static str,
+    priority: i32,
+    version: u8,
+    plan: Plan,
+}
+
+/// An agent is given as a number, which is reduced to the index of one that has not left for good.
+#[derive(Clone, Debug)]
+enum Action {
+    Assign(&'static str, u8),
+    Unassign(&'static str),
+    Hurry(&'static str, u8),
+    Start { group: &'static str, version: u8, plan: Plan, replaces: bool },
+    SetVariable(&'static str, u8),
+    Select(&'static str, &'static str),
+    Apply { groups: Vec<Declaration>, prunes: bool },
+    Rename { from: &'static str, to: &'static str, version: Option<u8> },
+    Split { from: &'static str, to: &'static str, version: u8 },
+    Delete(&'static str),
+    DeleteVersion(u8),
+    Revert(&'static str, Option<u8>),
+    Lift(&'static str),
+    Steer(&'static str, RolloutCommand),
+    PauseAll,
+    BackUp,
+    Restore,
+    KillNode,
+    Join(Kind, &'static str),
+    Leave(usize, ReleaseReason),
+    Reconnect(usize),
+    FallSilent(usize),
+    Sicken(usize, bool),
+    Relabel(usize, &'static str),
+    Lag(usize, u64),
+}
+
+#[derive(Clone, Debug)]
+struct Case {
+    agents: Vec<(Kind, &'static str)>,
+    /// Each action with the seconds that pass after it.
+    actions: Vec<(Action, u64)>,
+    last_plan: Plan,
+}
+
+fn kind() -> impl Strategy<Value = Kind> {
+    use Kind::*;
+    sample::select(&[Supervisor, Supervisor, Supervisor, Supervisor, Pod, WithoutHealth, WithoutStatus][..])
+}
+
+fn operator_action() -> impl Strategy<Value = Action> {
+    use {Plan::*, RolloutCommand::*};
+    let (group, version) = (|| sample::select(&["a", "a", "a", "b", "b", "c"][..]), || 1..GOOD);
+    let plan = || sample::select(&[SlowStart, AllAtOnce, Percentages, Canaries, Approval, Scheduled][..]);
+    let declaration = (group(), sample::select(SELECTORS), 0..3, version(), plan()).prop_map(
+        |(group, selector, priority, version, plan)| Declaration { group, selector, priority, version, plan },
+    );
+    let command = sample::select(&[Pause, Resume, Resume, RollBack, Advance { stage: None }, Cancel][..]);
+    prop_oneof![
+        6 => (group(), version()).prop_map(|(group, version)| Action::Assign(group, version)),
+        1 => group().prop_map(Action::Unassign),
+        1 => (group(), version()).prop_map(|(group, version)| Action::Hurry(group, version)),
+        5 => (group(), version(), plan(), any::<bool>())
+            .prop_map(|(group, version, plan, replaces)| Action::Start { group, version, plan, replaces }),
+        2 => (group(), 1..3_u8).prop_map(|(group, value)| Action::SetVariable(group, value)),
+        2 => (group(), sample::select(SELECTORS)).prop_map(|(group, selector)| Action::Select(group, selector)),
+        3 => (collection::vec(declaration, 1..4), any::<bool>())
+            .prop_map(|(groups, prunes)| Action::Apply { groups, prunes }),
+        3 => (group(), sample::select(GROUPS), option::of(version()))
+            .prop_map(|(from, to, version)| Action::Rename { from, to, version }),
+        2 => (group(), sample::select(GROUPS), version())
+            .prop_map(|(from, to, version)| Action::Split { from, to, version }),
+        1 => group().prop_map(Action::Delete),
+        1 => version().prop_map(Action::DeleteVersion),
+        2 => (group(), option::of(version())).prop_map(|(group, to)| Action::Revert(group, to)),
+        2 => group().prop_map(Action::Lift),
+        5 => (group(), command).prop_map(|(group, command)| Action::Steer(group, command)),
+        4 => sample::select(vec![Action::PauseAll, Action::BackUp, Action::Restore, Action::KillNode]),
+    ]
+}
+
+fn agent_action() -> impl Strategy<Value = Action> {
+    let (agent, labels) = (|| 0..12_usize, || sample::select(LABELS));
+    let reason = sample::select(&[ReleaseReason::Goodbye, ReleaseReason::Lost][..]);
+    prop_oneof![
+        1 => (kind(), labels()).prop_map(|(kind, labels)| Action::Join(kind, labels)),
+        3 => (agent(), reason).prop_map(|(agent, reason)| Action::Leave(agent, reason)),
+        3 => agent().prop_map(Action::Reconnect),
+        1 => agent().prop_map(Action::FallSilent),
+        2 => (agent(), any::<bool>()).prop_map(|(agent, is_sick)| Action::Sicken(agent, is_sick)),
+        2 => (agent(), labels()).prop_map(|(agent, labels)| Action::Relabel(agent, labels)),
+        2 => (agent(), 0..4_u64).prop_map(|(agent, seconds)| Action::Lag(agent, seconds)),
+    ]
+}
+
+fn case() -> impl Strategy<Value = Case> {
+    let action = prop_oneof![2 => operator_action(), 1 => agent_action()];
+    let pause = sample::select(&[0, 1, 2, 5, 10, 40, 70][..]);
+    let last_plan = sample::select(&[Plan::SlowStart, Plan::AllAtOnce, Plan::Percentages][..]);
+    (collection::vec((kind(), sample::select(LABELS)), 1..9), collection::vec((action, pause), 0..30), last_plan)
+        .prop_map(|(agents, actions, last_plan)| Case { agents, actions, last_plan })
+}
+
+impl Plan {
+    fn staged(self) -> Option<StagedPlan> {
+        let approval = Stage { is_manual: true, ..percent(50, 5) };
+        match self {
+            Self::SlowStart | Self::AllAtOnce => None,
+            Self::Percentages => Some(plan([percent(1, 60), percent(50, 10), percent(100, 0)])),
+            Self::Canaries | Self::Scheduled => Some(canaries_first(40)),
+            Self::Approval => Some(StagedPlan { on_gate: GateAction::Pause, ..plan([approval, percent(100, 0)]) }),
+        }
+    }
+
+    /// Makes this the plan of the group.
+    fn stand(self, put: Put) -> Put {
+        let pace = if matches!(self, Self::AllAtOnce) { Pace::AllAtOnce } else { Pace::SlowStart };
+        Put(PutGroup { plan: Some(self.staged().map(Into::into)), ..put.pace(pace).0 })
+    }
+}
+
+/// Returns the change that an action of an operator asks for, if it applies to the groups that exist.
+fn change_for(world: &World, action: &Action) -> Option<Change> {
+    let fleet = &world.fleet;
+    let mut change = Change::default();
+    change.edits = match *action {
+        Action::Assign(group, version) => vec![put(group).version(version).into()],
+        Action::Unassign(group) => vec![Edit::PutGroup(PutGroup { assign: Assign::Nothing, ..put(group).0 })],
+        Action::Hurry(group, version) => {
+            change.now = Some("an incident".into());
+            vec![put(group).version(version).into()]
+        }
+        Action::Start { group, version, plan, replaces } => {
+            let start_at = matches!(plan, Plan::Scheduled).then(|| world.wall_time_in(30));
+            change.replaces.extend(fleet.open_rollout(group).filter(|_| replaces).map(|open| open.id));
+            vec![put(group).version(version).start(plan.staged().map(|it| StagedPlan { start_at, ..it })).into()]
+        }
+        Action::SetVariable(group, value) => vec![put(group).gateway(value).into()],
+        Action::Select(group, selector) => vec![put(group).selector(selector).into()],
+        Action::Apply { ref groups, prunes } => {
+            let declared = |name: &str| groups.iter().find(|it| it.group == name);
+            let edits = GROUPS.iter().filter_map(|name| match declared(name) {
+                Some(it) => Some(
+                    it.plan.stand(put(name).selector(it.selector).priority(it.priority).version(it.version)).into(),
+                ),
+                None => (prunes && fleet.group(name).is_some()).then(|| delete(name)),
+            });
+            edits.collect()
+        }
+        Action::Rename { from, to, version } => {
+            let old = fleet.group(from).filter(|_| fleet.group(to).is_none())?;
+            let version = version.or(old.assigned.as_ref().map(|it| Files::of(it.hash).version))?;
+            let (selector, variables) = (Some(old.selector.clone()), Some(old.variables.clone()));
+            let new = PutGroup { selector, variables, ..put(to).priority(old.priority).version(version).0 };
+            vec![Edit::PutGroup(new), delete(from)]
+        }
+        Action::Split { from, to, version } => {
+            vec![put(to).selector("canary=yes").priority(fleet.group(from)?.priority + 1).version(version).into()]
+        }
+        Action::Delete(group) => vec![delete(group)],
+        Action::Revert(group, to) => vec![revert(group, to)],
+        Action::Lift(group) => vec![lift(group)],
+        Action::Steer(group, command) => vec![Edit::Steer { rollout: fleet.open_rollout(group)?.id, command }],
+        Action::PauseAll => vec![Edit::PauseAll],
+        _ => return None,
+    };
+    Some(change)
+}
+
+/// Returns the agents that have not left for good.
+fn living(world: &World) -> Vec<usize> {
+    let lives = |index: &usize| world.agents[*index].kind != Kind::Pod || world.agents[*index].leaves_at.is_some();
+    (0..world.agents.len()).filter(lives).collect()
+}
+
+fn perform(world: &mut World, backup: &mut World, action: &Action) {
+    let living = living(world);
+    let pick = |number: usize| living[number % living.len()];
+    world.referee.note(world.now, format_args!("{action:?}"));
+    match *action {
+        Action::DeleteVersion(version) => {
+            drop(world.commit(DeleteConfiguration { name: format!("v{version}").into() }))
+        }
+        Action::BackUp => *backup = world.clone(),
+        Action::Restore => world.restore(backup),
+        Action::KillNode => {
+            let connected = world.restart_node();
+            world.run(3);
+            world.connect(connected.into_iter().filter(|index| living.contains(index)).collect::<Vec<_>>());
+        }
+        Action::Join(kind, labels) => drop(world.join(1, kind, labels)),
+        Action::Leave(agent, reason) => world.disconnect([pick(agent)], reason),
+        Action::Reconnect(agent) => world.connect([pick(agent)]),
+        Action::FallSilent(agent) => world.fall_silent([pick(agent)]),
+        Action::Sicken(agent, is_sick) => world.set_sick([pick(agent)], is_sick),
+        Action::Relabel(agent, labels) if world.agents[pick(agent)].is_present() => world.relabel(pick(agent), labels),
+        Action::Lag(agent, seconds) => world.agents[pick(agent)].lag = seconds,
+        _ => drop(change_for(world, action).map(|change| world.change(change))),
+    }
+}
+
+/// Gives every group with members a good release.
+fn complete(world: &mut World, plan: Plan) {
+    let group_of =
+        |world: &World, index: usize| world.fleet.group_of(world.fleet.agent(world.agents[index].uid)?).cloned();
+    let mut groups: Vec<_> =
+        living(world).into_iter().filter_map(|it| Some(group_of(world, it)?.name.clone())).collect();
+    groups.sort();
+    groups.dedup();
+    let edits = groups.iter().map(|name| plan.stand(put(name).version(GOOD)).into()).collect();
+    let replaces = world.fleet.open_rollouts().map(|open| open.id).collect();
+    world.change(Change { edits, replaces, ..Change::default() }).unwrap();
+    world.run_until(300, COMPLETED, |world| {
+        let has_it = |index: usize| world.agents[index].files().is_some_and(|files| files.version == GOOD);
+        groups.iter().all(|name| world.rollout(name).state == RolloutState::Succeeded)
+            && living(world).into_iter().all(|index| has_it(index) || group_of(world, index).is_none())
+    });
+}
+
+fn play(case: &Case) {
+    let mut world = World::new();
+    world.spoil(4, Flaw::Rejected);
+    world.spoil(5, Flaw::CrashLoop);
+    for (kind, labels) in &case.agents {
+        world.join(1, *kind, labels);
+    }
+    let all = 0..case.agents.len();
+    world.spoil_on(all.clone().step_by(2), 6, Flaw::UnhealthyFrom(8));
+    world.spoil_on(all.clone().step_by(3), 7, Flaw::Rejected);
+    world.spoil_on(all.skip(1).step_by(3), 7, Flaw::Hangs);
+    world.apply([put("a").selector("env=a").version(1).into(), put("b").selector("env=b").version(2).into()]);
+    world.run(20);
+    let mut backup = world.clone();
+    for (action, seconds) in &case.actions {
+        perform(&mut world, &mut backup, action);
+        world.run(*seconds);
+    }
+    world.referee.note(world.now, "the troubles end");
+    world.set_sick(living(&world), false);
+    world.connect(living(&world));
+    world.run(10);
+    // A restore leaves agents with whatever they run.
+    if !case.actions.iter().any(|(action, _)| matches!(action, Action::Restore)) {
+        world.referee.check_results(&world.fleet, &world.agents);
+    }
+    complete(&mut world, case.last_plan);
+}
+
+fn config(cases: u32) -> Config {
+    Config { cases, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() }
+}
+
+proptest! {
+    #![proptest_config(config(100))]
+
+    #[test]
+    fn random_changes_keep_every_promise(case in case()) {
+        play(&case);
+    }
+}
+
+/// A mutant affects every test in the process, so this test must run alone.
+#[cfg(feature = "mutants")]
+#[test]
+fn every_mutant_breaks_its_promise() {
+    use ampora_fleet::mutants::{self, Mutant};
+    use proptest::strategy::ValueTree;
+
+    use super::referee::{ANNOUNCED, PLANNED, PROVEN, QUARANTINED, RESTORED};
+
+    for (mutant, rule) in [
+        (Mutant::MovesNotAnnounced, ANNOUNCED),
+        (Mutant::NewcomersAdmitted, PLANNED),
+        (Mutant::EvidenceIgnored, PROVEN),
+        (Mutant::QuarantineLeftBehind, QUARANTINED),
+        (Mutant::RollbackEndsEarly, RESTORED),
+        (Mutant::CanariesNotReplaced, COMPLETED),
+    ] {
+        mutants::activate(mutant);
+        let mut runner = proptest::test_runner::TestRunner::new(config(0));
+        let is_caught = (0..1_000).any(|_| {
+            let case = case().new_tree(&mut runner).unwrap().current();
+            let panic = std::panic::catch_unwind(|| play(&case)).err();
+            panic.is_some_and(|panic| panic.downcast_ref::<String>().is_some_and(|message| message.contains(rule)))
+        });
+        assert!(is_caught, "{mutant} must break the rule that {rule}");
+    }
+}

@@ -1,0 +1,246 @@
+//! Checks the promises of rollouts against what the fake agents have received and reported.
+//!
+//! The referee reads groups and the state of rollouts from the fleet. It never reads attempts, stages, counts or
+//! quarantines, because those are the bookkeeping under test.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_fleet::proposal::{Change, Edit, Step};
+use ampora_fleet::records::{AgentRecord, ConfigStatus, Group, ReleaseRef, Rollout, RolloutPlan, RolloutState};
+use ampora_fleet::state::Fleet;
+use ampora_ids::{InstanceUid, RolloutId};
+
+use super::agent::{Agent, Files};
+use crate::impact::{AgentImpact, Impact};
+
+pub(super) const ANNOUNCED: &str = "no agent is offered what the preview did not announce";
+pub(super) const PLANNED: &str = "agents that an edit moves follow the plan of their new group";
+pub(super) const PROVEN: &str = "no stage passes without a working agent";
+pub(super) const QUARANTINED: &str = "no quarantined version is offered";
+pub(super) const RESTORED: &str = "rolled_back is true of every connected agent";
+pub(super) const COMPLETED: &str = "a good release completes";
+
+/// The number of events that a failure shows.
+const EVENTS_SHOWN: usize = 80;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Referee {
+    accounts: BTreeMap<InstanceUid, Account>,
+    /// The agents that the current change has moved and must leave to a rollout, each with the files that its former
+    /// group had settled.
+    moved: BTreeMap<InstanceUid, Option<Files>>,
+    events: Vec<String>,
+}
+
+/// The referee's knowledge of one agent.
+#[derive(Clone, Debug, Default)]
+struct Account {
+    /// The files that it may be offered. Each is removed when the agent moves on from it.
+    announced: BTreeSet<Files>,
+    /// Whether it may return to earlier files, because it had trouble or a gate has stopped its release.
+    may_return: bool,
+    /// The files with which it has failed or been unhealthy.
+    troubled_by: BTreeSet<Files>,
+    /// The latest rollout of its group at its last offer, unless it had had those files before.
+    offered_by: Option<RolloutId>,
+    /// The value of `offered_by` before the last offer, if that offer was a return to earlier files.
+    returns_from: Option<RolloutId>,
+    /// The quarantined files, each with the groups in which `lift` frees it.
+    barred: BTreeMap<Files, BTreeSet<Arc<str>>>,
+    /// Quarantined files that a restore has forgotten. They are barred until an operator acts.
+    forgotten: BTreeSet<Files>,
+}
+
+fn files(release: &ReleaseRef) -> Files {
+    Files::of(release.hash)
+}
+
+/// Returns the group of an agent by its present labels.
+fn group_of<'a>(fleet: &'a Fleet, agent: &Agent) -> Option<&'a Arc<Group>> {
+    let record = fleet.agent(agent.uid)?;
+    fleet.group_of(&AgentRecord { description: Arc::clone(&agent.description), ..(**record).clone() })
+}
+
+fn releases_of(group: Option<&Arc<Group>>) -> impl Iterator<Item = Files> {
+    group.into_iter().flat_map(|group| group.settled.iter().chain(&group.assigned)).map(files)
+}
+
+fn name(uid: InstanceUid) -> String {
+    format!("agent {}", u128::from_be_bytes(*uid.as_bytes()) - 1)
+}
+
+impl Referee {
+    #[track_caller]
+    pub(super) fn fail(&self, rule: &str, detail: &str) -> ! {
+        let events = &self.events[self.events.len().saturating_sub(EVENTS_SHOWN)..];
+        panic!("broken: {rule}: {detail}\n{}", events.join("\n"));
+    }
+
+    pub(super) fn note(&mut self, now: u64, event: impl std::fmt::Display) {
+        self.events.push(format!("{now:>5} s  {event}"));
+    }
+
+    /// Notes a new agent, or one whose own labels have changed. No preview speaks of it.
+    pub(super) fn moved_by_itself(&mut self, fleet: &Fleet, agent: &Agent) {
+        let account = self.accounts.entry(agent.uid).or_default();
+        account.announced.extend(releases_of(group_of(fleet, agent)));
+        account.barred.retain(|_, groups| group_of(fleet, agent).is_some_and(|it| groups.first() == Some(&it.name)));
+        account.forgotten.clear();
+    }
+
+    pub(super) fn reported(&mut self, agent: &Agent) {
+        if agent.known.is_unhealthy && agent.known.status != ConfigStatus::Applying
+            || agent.known.status == ConfigStatus::Failed
+        {
+            let account = self.accounts.entry(agent.uid).or_default();
+            account.may_return = true;
+            account.troubled_by.extend(agent.known.files);
+        }
+    }
+
+    pub(super) fn changed(&mut self, now: u64, (before, after): (&Fleet, &Fleet), change: &Change, impact: &Impact) {
+        self.note(now, format_args!("a change affects {} agents", impact.affected()));
+        let lifted =
+            change.edits.iter().filter_map(|it| if let Edit::Lift { name, .. } = it { Some(name) } else { None });
+        let lifted: Vec<_> = lifted.collect();
+        for record in after.agents(None) {
+            let account = self.accounts.entry(record.uid).or_default();
+            let AgentImpact { at_once, later, .. } = AgentImpact::of(before, after, record);
+            if impact.agents.contains(&record.uid) || !after.session_valid(record) {
+                account.announced.extend(at_once.iter().chain(&later).map(files));
+            }
+            let (left, entered) = (before.group_of(record), after.group_of(record));
+            account.forgotten.clear();
+            account.barred.retain(|_, groups| {
+                groups.extend(entered.map(|group| Arc::clone(&group.name)));
+                !lifted.iter().any(|name| groups.contains(*name))
+            });
+            if let Some(entered) = entered.filter(|entered| left.is_none_or(|left| left.name != entered.name))
+                && after.open_rollout(&entered.name).is_none_or(|open| open.plan != RolloutPlan::AllAtOnce)
+            {
+                self.moved.insert(record.uid, left.and_then(|left| left.settled.as_ref()).map(files));
+            }
+        }
+    }
+
+    /// Notes that the offers which follow a change at once have been made.
+    pub(super) fn change_took_effect(&mut self) {
+        self.moved.clear();
+    }
+
+    /// Notes that a change is about to overtake the offers that have not reached the log. It may take them back.
+    pub(super) fn overtake(&mut self, agents: &[Agent]) {
+        for agent in agents.iter().filter(|agent| agent.known.files != agent.files()) {
+            self.accounts.entry(agent.uid).or_default().may_return = true;
+        }
+    }
+
+    pub(super) fn restored(&mut self, now: u64, backup: &Self) {
+        self.note(now, "a backup is restored");
+        for (uid, account) in &mut self.accounts {
+            let earlier = backup.accounts.get(uid).cloned().unwrap_or_default();
+            account.forgotten.extend(std::mem::replace(&mut account.barred, earlier.barred).into_keys());
+            account.announced.extend(earlier.announced);
+            account.may_return |= earlier.may_return;
+            // No rollout answers for an offer that the backup does not know.
+            account.offered_by.take_if(|id| Some(*id) != earlier.offered_by);
+            account.returns_from = None;
+        }
+    }
+
+    pub(super) fn offered(&mut self, now: u64, fleet: &Fleet, agent: &Agent, offer: Files) {
+        let (who, group) = (name(agent.uid), group_of(fleet, agent));
+        self.note(now, format_args!("{who} in {:?} is offered {offer:?}", group.map(|group| &group.name)));
+        let (account, current) = (&self.accounts[&agent.uid], agent.files());
+        let has_had_it = agent.has_had(offer);
+        let is_settled = group.and_then(|group| group.settled.as_ref()).is_some_and(|it| files(it) == offer);
+        // As far as the log knows, an agent whose last offer is still on its way has the files before that.
+        let is_no_change = current == Some(offer) || agent.known.files == Some(offer);
+        if !(account.announced.contains(&offer) || is_no_change || account.may_return && (has_had_it || is_settled)) {
+            self.fail(ANNOUNCED, &who);
+        }
+        if self.moved.get(&agent.uid).is_some_and(|settled| *settled != Some(offer)) && current.is_some() && !has_had_it
+        {
+            self.fail(PLANNED, &who);
+        }
+        if account.barred.contains_key(&offer) || account.forgotten.contains(&offer) {
+            self.fail(QUARANTINED, &who);
+        }
+        let account = self.accounts.entry(agent.uid).or_default();
+        if let Some(current) = current.filter(|current| *current != offer) {
+            if !releases_of(group).any(|it| it == current) {
+                account.announced.remove(&current);
+            }
+            account.may_return = false;
+        }
+        account.returns_from = account.offered_by.filter(|_| has_had_it);
+        account.offered_by = group.and_then(|group| group.rollout).filter(|_| !has_had_it);
+    }
+
+    /// Checks a step of the planner. `rollout` is the record after the step.
+    pub(super) fn stepped(&mut self, now: u64, fleet: &Fleet, agents: &[Agent], rollout: &Rollout, step: &Step) {
+        let (group, release) = (&rollout.group, files(&rollout.to));
+        self.note(now, format_args!("rollout {} of {release:?} in {group}: {step:?}, {:?}", rollout.id, rollout.state));
+        let is_member = |agent: &&Agent| group_of(fleet, agent).is_some_and(|it| it.name == *group);
+        if matches!(step, Step::Pass) || rollout.state == RolloutState::Succeeded {
+            if !agents.iter().any(|agent| agent.works_with(release) && is_member(&agent)) {
+                self.fail(PROVEN, group);
+            }
+        } else if matches!(step, Step::Stop { .. }) && rollout.state == RolloutState::RollingBack {
+            for agent in agents {
+                let account = self.accounts.entry(agent.uid).or_default();
+                account.may_return |= agent.files() == Some(release);
+                if is_member(&agent) {
+                    account.announced.extend(rollout.from.iter().map(files));
+                    // The members that ran the release before the rollout keep it.
+                    let ran_it = agent.files() == Some(release) && account.offered_by != Some(rollout.id);
+                    if !ran_it && rollout.from.as_ref().map(files) != Some(release) {
+                        account.barred.insert(release, [Arc::clone(group)].into());
+                    }
+                }
+            }
+        } else if rollout.state == RolloutState::RolledBack {
+            for agent in agents.iter().filter(|agent| agent.is_present()) {
+                self.check_restored(fleet, agent, rollout);
+                let is_returning = self.accounts[&agent.uid].returns_from == Some(rollout.id) && is_member(&agent);
+                if is_returning && agent.known.status != ConfigStatus::Applied && agent.known.files != Some(release) {
+                    self.fail(RESTORED, &name(agent.uid));
+                }
+            }
+        }
+    }
+
+    fn check_restored(&self, fleet: &Fleet, agent: &Agent, rollout: &Rollout) {
+        let release = files(&rollout.to);
+        if agent.known.files == Some(release) && self.accounts[&agent.uid].offered_by == Some(rollout.id) {
+            let of_other_group = releases_of(group_of(fleet, agent).filter(|it| it.name != rollout.group));
+            let settled = fleet.group(&rollout.group).and_then(|group| group.settled.as_ref());
+            if !of_other_group.chain(rollout.from.iter().chain(settled).map(files)).any(|it| it == release) {
+                self.fail(RESTORED, &name(agent.uid));
+            }
+        }
+    }
+
+    /// Checks that the results of ended rollouts hold for the agents that were away at the time, too.
+    pub(super) fn check_results(&self, fleet: &Fleet, agents: &[Agent]) {
+        for agent in agents.iter().filter(|agent| agent.is_present()) {
+            let account = &self.accounts[&agent.uid];
+            let giver = account.offered_by.and_then(|id| fleet.rollout(id));
+            // An agent that left cleanly and has no rollback target does not count as stranded.
+            let giver = giver.filter(|giver| giver.from.as_ref().is_some_and(|from| agent.has_had(files(from))));
+            if let Some(giver) = giver.filter(|giver| giver.state == RolloutState::RolledBack) {
+                self.check_restored(fleet, agent, giver);
+            }
+            let group = group_of(fleet, agent).filter(|group| group.settled.is_some());
+            let latest = group.and_then(|group| fleet.rollout(group.rollout?));
+            if let Some(release) = latest.filter(|it| it.state == RolloutState::Succeeded).map(|it| files(&it.to))
+                && agent.files() != Some(release)
+                && !account.troubled_by.contains(&release)
+                && !account.barred.contains_key(&release)
+            {
+                self.fail(COMPLETED, &name(agent.uid));
+            }
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! The rollback target belongs to the agent: rollbacks, reverts and restores.
+
+use ampora_fleet::proposal::{DeleteConfiguration, Step};
+
+use super::*;
+use crate::census::Censuses;
+use crate::planner::{self, Now};
+use crate::standing::Standing;
+
+fn is_deletable(world: &World, configuration: &str) -> bool {
+    world.clone().commit(DeleteConfiguration { name: configuration.into() }).check().is_ok()
+}
+
+#[test]
+fn an_agent_that_fails_returns_at_once_and_is_not_offered_the_release_again() {
+    let mut world = prod(0, 10);
+    world.spoil_on([0], 2, Flaw::Rejected);
+    world.edit(put("prod").version(2).pace(Pace::AllAtOnce));
+    world.run(1);
+    assert_eq!(world.runners(1), [0]);
+    world.finish();
+    world.connect([0]);
+    world.run(120);
+    assert_eq!((world.rollout("prod").state, world.agents[0].offers.len()), (RolloutState::Succeeded, 3));
+}
+
+#[test]
+fn the_way_back_cannot_be_deleted_while_the_gates_watch() {
+    let mut world = prod(0, 6);
+    world.edit(put("prod").version(2).pace(Pace::AllAtOnce));
+    assert!(!is_deletable(&world, "v1"));
+    world.run(30);
+    assert!(!is_deletable(&world, "v1"));
+    world.finish();
+    assert!(is_deletable(&world, "v1"));
+}
+
+#[test]
+fn the_agents_of_a_new_group_return_to_what_their_former_group_gave_them() {
+    let mut world = prod(4, 4);
+    world.spoil_on(0..3, 2, Flaw::Rejected);
+    world.edit(put("canary").selector("canary=yes").priority(1).version(2).pace(Pace::AllAtOnce));
+    world.edit(delete("prod"));
+    assert!(!is_deletable(&world, "v1"));
+    world.finish();
+    assert_eq!((world.rollout("canary").state, world.reached(2), world.running(1)), (RolloutState::RolledBack, 4, 8));
+}
+
+#[test]
+fn a_rollback_without_a_way_back_ends_as_failed() {
+    let mut world = World::new();
+    world.join(4, Kind::Supervisor, "env=prod");
+    world.spoil(2, Flaw::UnhealthyFrom(2));
+    world.settle(put("prod").selector("env=prod").version(2));
+    let rollout = world.rollout("prod");
+    assert_eq!((rollout.state, rollout.progress.counts.stranded), (RolloutState::Failed, 4));
+}
+
+#[test]
+fn a_rollback_fails_if_an_agent_rejects_or_ignores_its_way_back() {
+    for flaw in [Flaw::Rejected, Flaw::Hangs] {
+        let mut world = soaking(3, 3, 60);
+        world.spoil_on([0], 1, flaw);
+        world.steer("prod", RolloutCommand::RollBack).unwrap();
+        world.finish();
+        let rollout = world.rollout("prod");
+        assert_eq!((rollout.state, rollout.progress.counts.stranded), (RolloutState::Failed, 1), "{flaw:?}");
+    }
+}
+
+#[test]
+fn a_rollback_returns_the_canaries_that_have_left_the_group() {
+    let mut world = soaking(3, 3, 60);
+    (0..3).for_each(|index| world.relabel(index, "env=other"));
+    assert_eq!(world.steer("prod", RolloutCommand::RollBack).unwrap().changed, 3);
+    world.finish();
+    assert_eq!((world.rollout("prod").state, world.running(1)), (RolloutState::RolledBack, 6));
+}
+
+#[test]
+fn a_rollback_returns_an_agent_whose_offer_reaches_the_log_late() {
+    let mut world = prod(1, 2);
+    world.agents[0].lag = 5;
+    world.edit(put("prod").version(2).start(canaries_first(60)));
+    world.run(1);
+    world.edit(delete("prod"));
+    world.run(20);
+    assert_eq!((world.reached(2), world.running(1)), (1, 3));
+}
+
+#[test]
+fn deleting_a_group_rolls_its_canaries_back() {
+    let mut world = soaking(3, 3, 60);
+    assert_eq!(world.edit(delete("prod")).changed, 3);
+    world.finish();
+    assert_eq!((world.rollout("prod").state, world.running(1)), (RolloutState::RolledBack, 6));
+}
+
+#[test]
+fn a_second_revert_has_nothing_to_return_to() {
+    let mut world = prod(2, 4);
+    world.settle(put("prod").version(2));
+    let mut settled = world.clone();
+    world.edit(put("prod").version(3).start(canaries_first(60)));
+    world.run(5);
+    for (world, version) in [(&mut world, 2), (&mut settled, 1)] {
+        world.edit(revert("prod", None));
+        for seconds in [0, 300] {
+            world.run(seconds);
+            assert!(matches!(world.try_edit(revert("prod", None)), Err(Rejection::NothingToRevert(_))));
+            assert_eq!(world.running(version), 6);
+        }
+    }
+    world.edit(revert("prod", Some(1)));
+    assert_eq!(world.running(1), 6);
+}
+
+#[test]
+fn revert_ignores_the_plan_but_not_a_quarantine() {
+    let mut world = prod(2, 4);
+    world.settle(put("prod").version(2).standing_plan(canaries_first(60)));
+    world.spoil(3, Flaw::Rejected);
+    world.settle(put("prod").version(3));
+    assert!(world.try_edit(revert("prod", Some(3))).is_err());
+    assert_eq!(world.edit(revert("prod", Some(1))).at_once, 6);
+    assert!(matches!(world.try_edit(revert("prod", Some(3))), Err(Rejection::VersionQuarantined(_))));
+}
+
+#[test]
+fn a_second_try_does_not_reach_the_canaries_of_the_first() {
+    let mut world = prod(3, 3);
+    world.edit(put("prod").version(2).start(canaries_first(60)));
+    world.run(1);
+    world.disconnect(0..3, ReleaseReason::Lost);
+    world.steer("prod", RolloutCommand::RollBack).unwrap();
+    world.finish();
+    for index in 0..3 {
+        // The agent went down before it had stored the offer.
+        world.agents[index].offers.pop();
+        world.connect([index]);
+        world.relabel(index, "env=prod");
+    }
+    world.relabel(3, "env=prod,canary=yes");
+    world.edit(put("prod").version(2).start(canaries_first(60)));
+    world.run(30);
+    assert_eq!(world.runners(2), [3]);
+}
+
+#[test]
+fn a_restored_rollout_is_paused() {
+    let mut world = soaking(3, 3, 60);
+    let backup = world.clone();
+    world.steer("prod", RolloutCommand::RollBack).unwrap();
+    world.finish();
+    world.restore(&backup);
+    world.run(600);
+    assert_eq!((world.rollout("prod").state, world.running(1)), (RolloutState::Paused, 6));
+    world.steer("prod", RolloutCommand::Resume).unwrap();
+    world.finish();
+    assert_eq!(world.running(2), 6);
+}
+
+#[test]
+fn the_effect_counts_agents_that_have_been_away_since_a_restore() {
+    let mut world = prod(0, 3);
+    world.disconnect([0], ReleaseReason::Lost);
+    world.restore(&world.clone());
+    let impact = world.edit(put("prod").version(2).pace(Pace::AllAtOnce));
+    assert_eq!((impact.changed, impact.offline, impact.ahead_of_backup), (2, 1, 0));
+}
+
+#[test]
+fn after_a_restore_agents_keep_a_newer_version_until_an_operator_starts_a_rollout() {
+    let mut world = prod(0, 6);
+    let backup = world.clone();
+    world.join(2, Kind::Supervisor, "env=prod");
+    world.settle(put("prod").version(2));
+    world.restore(&backup);
+    world.join(1, Kind::Supervisor, "env=prod");
+    world.run(600);
+    assert_eq!((world.running(2), world.runners(1)), (8, vec![8]));
+    let impact = world.edit(put("prod").version(1).start(None));
+    assert_eq!((impact.changed, impact.ahead_of_backup), (8, 8));
+    world.run(1);
+    assert_eq!(world.running(2), 7);
+    world.finish();
+    assert_eq!(world.running(1), 9);
+}
+
+#[test]
+fn a_rollback_after_a_restore_returns_the_agents_that_the_rollout_has_reached_since() {
+    let mut world = soaking(1, 3, 30);
+    let backup = world.clone();
+    world.finish();
+    world.restore(&backup);
+    world.run(5);
+    assert_eq!(world.running(2), 4);
+    world.steer("prod", RolloutCommand::RollBack).unwrap();
+    world.finish();
+    assert_eq!((world.rollout("prod").state, world.running(1)), (RolloutState::RolledBack, 4));
+}
+
+#[test]
+fn slow_start_begins_with_an_agent_that_has_a_way_back() {
+    for has_confirmed in 0..4 {
+        let mut world = World::new();
+        world.join(4, Kind::Supervisor, "env=prod");
+        world.spoil_on((0..4).filter(|agent| *agent != has_confirmed), 1, Flaw::Hangs);
+        world.edit(put("prod").selector("env=prod").version(1).pace(Pace::AllAtOnce));
+        world.run(5);
+        world.edit(put("prod").version(2).pace(Pace::SlowStart));
+        world.run_until(5, "the first batch runs the version", |world| world.running(2) > 0);
+        assert_eq!(world.runners(2), [has_confirmed]);
+    }
+}
+
+#[test]
+fn a_huge_rollback_waits_longer_for_its_agents() {
+    let mut world = soaking(3, 3, 60);
+    world.spoil_on([0], 1, Flaw::Hangs);
+    world.steer("prod", RolloutCommand::RollBack).unwrap();
+    let began = world.rollout("prod").changed_at_fleet;
+    for (agents, limit_ms) in [(10, 300_000), (200_000, 600_000)] {
+        let mut census = Censuses::new(&world.fleet, began).finish().next().unwrap();
+        (0..agents).for_each(|_| census.unstaged.add(Standing::Works, None, true));
+        census.returns.pending = 1;
+        let step_after = |ms: u64| {
+            let now = Now { fleet_time: began + ms, wall_time: None, planning_since: began };
+            planner::plan(&census, world.fleet.rollout_rules(), now).rollout_move.and_then(|it| it.step)
+        };
+        assert_eq!((step_after(limit_ms - 1), step_after(limit_ms)), (None, Some(Step::End)), "{agents}");
+    }
+}

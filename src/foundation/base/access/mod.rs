@@ -1,0 +1,4 @@
+//! Credentials: the secrets of tokens, and limits on failed attempts.
+
+pub mod attempts;
+pub mod secrets;

@@ -1,0 +1,32 @@
+//! Limits shared by all listeners: shares and turns for each quota key, slots with eviction, and a write timeout.
+
+mod fair_queue;
+mod rate;
+mod shares;
+mod slots;
+mod write_timeout;
+
+pub use fair_queue::FairQueue;
+pub use rate::SharedRate;
+pub use shares::{ClientNetwork, QuotaKey, SharePermit, SharedLimit, Shares};
+pub use slots::{ConnectionSlot, ConnectionSlots};
+pub use write_timeout::WriteTimeout;
+
+use crate::observability::names;
+
+/// The reason why the server closed a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum CutReason {
+    /// The peer sent no complete request in time.
+    Silent,
+    /// The connection was evicted, or no slot was free.
+    Overloaded,
+    /// The peer stopped reading.
+    Unread,
+}
+
+/// Counts a connection that the server closed.
+pub fn count_cut(listener: &'static str, why: CutReason) {
+    metrics::counter!(names::CONNECTIONS_CUT, "listener" => listener, "reason" => <&str>::from(why)).increment(1);
+}

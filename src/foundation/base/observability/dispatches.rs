@@ -1,0 +1,24 @@
+//! Counts deliveries (instructions for one agent) by whether the agent is connected to this node, to another node, or
+//! not at all. The counts reveal faulty load balancing.
+
+use ampora_ids::NodeId;
+use metrics::counter;
+
+use super::names;
+
+/// Counts a delivery that `this_node` accepted for an agent owned by `owner`.
+pub fn count_accepted(owner: Option<NodeId>, this_node: NodeId) {
+    let name = match owner {
+        Some(owner) if owner == this_node => names::DISPATCH_LOCAL,
+        Some(_) => names::DISPATCH_FORWARDED,
+        None => names::DISPATCH_NO_SESSION,
+    };
+    counter!(name).increment(1);
+}
+
+/// Initializes all counters to 0, so that they are exported before their first increment.
+pub(super) fn register() {
+    for name in [names::DISPATCH_LOCAL, names::DISPATCH_FORWARDED, names::DISPATCH_NO_SESSION] {
+        counter!(name).absolute(0);
+    }
+}

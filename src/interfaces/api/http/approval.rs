@@ -1,0 +1,102 @@
+//! Presents change requests, and decides what a caller may do with one.
+
+use std::sync::Arc;
+
+use ampora_api_types::change_requests::{self as rest, ChangeRequestState, Description, RequestDecision};
+use ampora_fleet::outcome::{ApprovalRejection, Rejection};
+use ampora_fleet::records::{ChangeRequest, Decision, Ending, PersonName, Role};
+use ampora_fleet::state::limits::REQUEST_OPEN_MS;
+use ampora_ids::ChangeRequestId;
+use ampora_time::DeadlineTime;
+use ampora_time::timestamp::rfc3339;
+
+use super::auth::{Caller, authorize};
+use super::problem::{Code, Problem};
+use crate::Api;
+
+impl Api {
+    /// Returns the time against which requests expire.
+    pub(crate) fn deadline_time(&self) -> DeadlineTime {
+        self.backend.view().fleet.deadline_time(self.backend.now().fleet_time)
+    }
+
+    /// Returns a change request as this node has it now.
+    pub(crate) fn change_request(&self, id: ChangeRequestId) -> Result<Arc<ChangeRequest>, Rejection> {
+        Ok(self.backend.view().fleet.change_request(id).cloned().ok_or(ApprovalRejection::UnknownRequest(id))?)
+    }
+}
+
+/// Returns the person as whom a caller would approve a request.
+///
+/// # Errors
+/// 403 if the caller could not make the change, is no person, or is the requester.
+pub(crate) fn approver(request: &ChangeRequest, caller: &Caller) -> Result<PersonName, Problem> {
+    authorize(caller, if request.needs_admin { Role::Admin } else { Role::Operator })?;
+    if is_requester(request, caller) {
+        return Err(Rejection::from(ApprovalRejection::OwnChange).into());
+    }
+    let no_person =
+        || Problem::new(Code::PersonRequired, "only a person can approve: sign in, or use a token that has an owner");
+    caller.person.clone().ok_or_else(no_person)
+}
+
+/// Returns `true` if a caller is the author of a request, or an administrator.
+pub(crate) fn may_withdraw(request: &ChangeRequest, caller: &Caller) -> bool {
+    caller.role == Role::Admin || caller.role == Role::Operator && is_requester(request, caller)
+}
+
+fn is_requester(request: &ChangeRequest, caller: &Caller) -> bool {
+    let requester = &request.requester;
+    requester.token == caller.token || requester.person.is_some() && requester.person == caller.person
+}
+
+/// Returns the name of a request's state in the API.
+pub(crate) fn state_name(ending: Option<Ending>) -> ChangeRequestState {
+    match ending {
+        None => ChangeRequestState::Open,
+        Some(Ending::Applied) => ChangeRequestState::Applied,
+        Some(Ending::Rejected) => ChangeRequestState::Rejected,
+        Some(Ending::Withdrawn) => ChangeRequestState::Withdrawn,
+        Some(Ending::Outdated) => ChangeRequestState::Outdated,
+        Some(Ending::Expired) => ChangeRequestState::Expired,
+    }
+}
+
+/// Returns a request as a caller sees it at the time `now`.
+///
+/// # Errors
+/// 500 if this version cannot read its description.
+pub(crate) fn request_body(
+    request: &ChangeRequest,
+    caller: &Caller,
+    now: DeadlineTime,
+) -> Result<rest::ChangeRequest, Problem> {
+    let Description { consequences, groups, edits, effect } = serde_json::from_str(&request.account.description)
+        .map_err(|_| Problem::new(Code::Internal, "the description of a change request cannot be read"))?;
+    let (ending, expires_at) = (request.ending(now), rfc3339(request.requested_at + REQUEST_OPEN_MS));
+    let decided = |Decision { by, at, comment, .. }: &Decision| RequestDecision {
+        by: by.clone(),
+        at: rfc3339(*at),
+        comment: Arc::clone(comment),
+    };
+    let expired = ending.map(|_| RequestDecision { by: None, at: expires_at.clone(), comment: "".into() });
+    let is_closed = ending.map(|_| ApprovalRejection::Closed(request.id).to_string());
+    Ok(rest::ChangeRequest {
+        id: request.id.to_string(),
+        state: state_name(ending),
+        title: Arc::clone(&request.account.title),
+        comment: Arc::clone(&request.account.comment),
+        requested_by: Arc::clone(&request.requester.actor),
+        requested_at: rfc3339(request.requested_at),
+        expires_at,
+        team: request.team.clone(),
+        consequences,
+        groups,
+        edits,
+        effect,
+        decision: request.decision.as_ref().map(decided).or(expired),
+        rollouts: request.decision.iter().flat_map(|it| &it.rollouts).map(ToString::to_string).collect(),
+        cannot_approve: is_closed.or_else(|| approver(request, caller).err().map(|it| it.detail().to_owned())),
+        can_withdraw: matches!(ending, None | Some(Ending::Rejected)) && may_withdraw(request, caller),
+    })
+}

@@ -1,0 +1,70 @@
+//! Holders: the API tokens and the people in whose name sessions exist.
+
+use std::sync::Arc;
+
+use ampora_base::access::secrets;
+use ampora_fleet::records::{Person, RoleBinding, Token};
+use ampora_fleet::state::Fleet;
+use ampora_time::DeadlineTime;
+
+use super::{Caller, Credential};
+use crate::Api;
+
+/// An API token that has not expired, or a person who has a role.
+pub(crate) struct Holder {
+    /// The identity and the current role.
+    pub(crate) caller: Caller,
+    /// The time at which the token expires.
+    pub(crate) expires_at: Option<DeadlineTime>,
+    /// The hash of the token's secret, which tells a token from one that has replaced it under the same ID.
+    pub(super) token_hash: Option<[u8; 32]>,
+}
+
+impl Holder {
+    /// Returns the token with this secret.
+    pub(crate) fn with_secret(api: &Api, secret: &str) -> Option<Self> {
+        let (fleet, hash) = (api.whole().backend.view().fleet, secrets::hash(secret));
+        Self::of_token(api, &fleet, fleet.token(&hash).filter(|token| secrets::equal(&token.hash, &hash))?)
+    }
+
+    /// Returns the token or the person with this ID.
+    pub(crate) fn with_id(api: &Api, id: &str) -> Option<Self> {
+        let fleet = api.whole().backend.view().fleet;
+        match fleet.person(id) {
+            Some(person) => Some(Self::of_person(person, fleet.binding_of(person)?)),
+            None => Self::of_token(api, &fleet, fleet.token_with_id(id)?),
+        }
+    }
+
+    pub(crate) fn of_person(person: &Person, binding: &RoleBinding) -> Self {
+        let caller = Caller {
+            actor: Arc::clone(person.name.text()),
+            person: Some(person.name.clone()),
+            responsible: Some(person.name.clone()),
+            token: Arc::clone(&person.id),
+            role: binding.role,
+            team: binding.team.clone(),
+            credential: Credential::Token,
+        };
+        Self { caller, expires_at: None, token_hash: None }
+    }
+
+    fn of_token(api: &Api, fleet: &Fleet, token: &Token) -> Option<Self> {
+        let caller = Caller {
+            actor: Arc::clone(token.owner.as_ref().map_or(&token.name, |owner| owner.text())),
+            person: token.owner.clone(),
+            responsible: token.owner.as_ref().or(token.creator.as_ref()).cloned(),
+            token: Arc::clone(&token.id),
+            role: token.role,
+            team: token.team.clone(),
+            credential: Credential::Token,
+        };
+        let now = fleet.deadline_time(api.backend.now().fleet_time);
+        let holder = Self { caller, expires_at: token.expires_at, token_hash: Some(token.hash) };
+        token.expires_at.is_none_or(|at| now < at).then_some(holder)
+    }
+
+    pub(crate) fn id(&self) -> &Arc<str> {
+        &self.caller.token
+    }
+}

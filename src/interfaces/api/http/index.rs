@@ -1,0 +1,164 @@
+//! Maintains the in-memory index of agents that the handlers and the event stream query.
+
+use std::cell::Cell;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_index::index::AgentIndex;
+use ampora_index::state::StateContext;
+use futures_util::future::OptionFuture;
+use tokio::sync::Semaphore;
+
+use crate::Api;
+use crate::http::blocking::blocking;
+use crate::http::problem::Problem;
+
+/// The maximum number of queries that scan the index at the same time. This leaves the other cores for serving agents.
+const SCANS_MAX: usize = 2;
+
+/// The time for which an ordinary read waits for the index. After a change of a group with a million members, the update
+/// takes longer, and that is when operators need to see the fleet.
+const READ_WAIT_MAX: Duration = Duration::from_secs(5);
+
+tokio::task_local! {
+    /// Set during [`with_bounded_wait`]. The last log entry of the first outdated index that the request has used.
+    static OUTDATED_AT: Cell<Option<u64>>;
+}
+
+/// Runs a read that takes the previous index instead of waiting longer than [`READ_WAIT_MAX`]. If it has done so, also
+/// returns the last log entry of that index.
+pub(super) async fn with_bounded_wait<T>(read: impl Future<Output = T>) -> (T, Option<u64>) {
+    OUTDATED_AT.scope(Cell::new(None), async { (read.await, OUTDATED_AT.with(Cell::get)) }).await
+}
+
+/// The latest index, and the limits on its use.
+pub(crate) struct SharedIndex {
+    /// `None` until the first update has ended.
+    latest: parking_lot::Mutex<Option<Arc<AgentIndex>>>,
+    update_lock: Arc<tokio::sync::Mutex<()>>,
+    scan_permits: Arc<Semaphore>,
+    /// Lets only one count or suggestion query run at a time, so that one of `scan_permits` remains for list queries.
+    count_limiter: Arc<Semaphore>,
+}
+
+impl Default for SharedIndex {
+    fn default() -> Self {
+        Self {
+            latest: parking_lot::Mutex::default(),
+            update_lock: Arc::default(),
+            scan_permits: Arc::new(Semaphore::new(SCANS_MAX)),
+            count_limiter: Arc::new(Semaphore::new(1)),
+        }
+    }
+}
+
+impl Api {
+    /// Returns the current context for deriving agent states.
+    pub(crate) fn state_context(&self) -> StateContext {
+        let now = self.backend.now();
+        StateContext {
+            fleet_time: now.fleet_time,
+            wall_time: now.wall_time,
+            ttl_ms: self.settings.ownership_ttl_ms,
+            starting_node: (!self.backend.health().started).then(|| self.backend.status().node),
+        }
+    }
+
+    /// Returns the agent index, updated with every log entry that this node had applied before the call, except
+    /// [`with_bounded_wait`].
+    pub(crate) async fn index(&self) -> Result<Arc<AgentIndex>, Problem> {
+        Ok(self.visible_part(self.whole().whole_index().await?))
+    }
+
+    fn visible_part(&self, whole: Arc<AgentIndex>) -> Arc<AgentIndex> {
+        match self.team() {
+            Some(team) => Arc::new(whole.narrowed(team)),
+            None => whole,
+        }
+    }
+
+    async fn whole_index(&self) -> Result<Arc<AgentIndex>, Problem> {
+        let mut update = std::pin::pin!(self.update_index());
+        if let Ok(outdated_at) = OUTDATED_AT.try_with(Cell::get) {
+            let wait = if outdated_at.is_some() { Duration::ZERO } else { READ_WAIT_MAX };
+            if let Ok(updated) = tokio::time::timeout(wait, &mut update).await {
+                return updated;
+            }
+            if let Some(index) = self.shared_index.latest.lock().clone() {
+                OUTDATED_AT.with(|at| at.set(outdated_at.or(Some(index.applied_index))));
+                return Ok(index);
+            }
+        }
+        update.await
+    }
+
+    async fn update_index(&self) -> Result<Arc<AgentIndex>, Problem> {
+        let (min_applied_index, shared) = (self.backend.view().applied_index, Arc::clone(&self.shared_index));
+        let guard = Arc::clone(&shared.update_lock).lock_owned().await;
+        let index = shared.latest.lock().clone().unwrap_or_default();
+        let context = self.state_context();
+        let standings = self.backend.flow().standings.clone();
+        if index.is_current(min_applied_index, context, &standings) {
+            return Ok(index);
+        }
+        let view = self.backend.view();
+        // The blocking thread owns the lock guard, so the updated index is stored even if the request is cancelled.
+        blocking(move || {
+            let updated = Arc::new(index.advance(&view.fleet, view.applied_index, context, &standings));
+            *shared.latest.lock() = Some(Arc::clone(&updated));
+            drop(guard);
+            updated
+        })
+        .await
+    }
+
+    /// Returns a handle whose scans run one at a time, so that count queries cannot block list queries.
+    pub(crate) fn for_counts(mut self) -> Self {
+        let limiter = || Arc::clone(&self.shared_index.count_limiter);
+        self.scan_limiter.get_or_insert_with(limiter);
+        self
+    }
+
+    /// Runs a query over the current index on a blocking thread.
+    pub(crate) async fn scan<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(Arc<AgentIndex>) -> T + Send + 'static,
+    ) -> Result<T, Problem> {
+        // A query holds no permit while it waits for the index, and no old index while it waits for a permit.
+        self.whole().whole_index().await?;
+        let limiter_permit = OptionFuture::from(self.scan_limiter.clone().map(Semaphore::acquire_owned)).await;
+        let permit = Arc::clone(&self.shared_index.scan_permits).acquire_owned().await;
+        let latest = self.shared_index.latest.lock().clone();
+        let index = self.visible_part(latest.unwrap_or_default());
+        blocking(move || {
+            let _permits = (limiter_permit, permit);
+            query(index)
+        })
+        .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestApp;
+
+    #[tokio::test]
+    async fn only_a_consistent_read_waits_for_a_long_update() {
+        let app = TestApp::new();
+        let before = app.get("/summary").await.ok(200);
+        let long_update = app.api.shared_index.update_lock.lock().await;
+        app.add_agent(1, &[]);
+        let lists = futures_util::future::join_all((0..SCANS_MAX).map(|_| app.get("/agents?consistent=true")));
+        let ordinary = async {
+            let reads = async { tokio::join!(app.get("/summary"), app.get("/agents")) };
+            let (response, list) = tokio::time::timeout(10 * READ_WAIT_MAX, reads).await.unwrap();
+            list.ok(200);
+            drop(long_update);
+            response
+        };
+        let (_, consistent, ordinary) = tokio::join!(lists, app.get("/summary?consistent=true"), ordinary);
+        assert_eq!([&ordinary, &consistent].map(|it| it.ok(200)["agents"]["total"].clone()), [0, 1]);
+        assert_eq!(ordinary.header("ampora-applied-index"), before["applied_index"].to_string());
+    }
+}

@@ -1,0 +1,45 @@
+//! Counts requests that the admin listener rejects, by reason, and logs them at a limited rate.
+
+use ampora_base::observability::names;
+use http::StatusCode;
+
+use crate::Api;
+use crate::http::extract::ClientAddr;
+
+/// The `reason` label for each status.
+const REASONS: [(StatusCode, &str); 5] = [
+    (StatusCode::UNAUTHORIZED, "token"),
+    (StatusCode::FORBIDDEN, "role"),
+    (StatusCode::MISDIRECTED_REQUEST, "host"),
+    (StatusCode::TOO_MANY_REQUESTS, "attempts"),
+    (StatusCode::SERVICE_UNAVAILABLE, "overload"),
+];
+
+/// Registers the counters, so that they are exported as 0 before the first rejection.
+pub(crate) fn register_counters() {
+    for (_, reason) in REASONS {
+        metrics::counter!(names::ADMIN_REFUSED, "reason" => reason).absolute(0);
+    }
+}
+
+/// Counts and logs a response if it is a rejection. A 503 is never logged, and is counted only for paths under `/api/`.
+pub(crate) fn record(api: &Api, status: StatusCode, path: &str, client: Option<ClientAddr>) {
+    let is_api = path.starts_with("/api/");
+    let reason = REASONS.iter().find(|(known, _)| *known == status);
+    let Some((_, reason)) = reason.filter(|(_, reason)| is_api || *reason != "overload") else {
+        return;
+    };
+    metrics::counter!(names::ADMIN_REFUSED, "reason" => *reason).increment(1);
+    if *reason == "overload" {
+        return;
+    }
+    if let Some(suppressed) = api.refusal_log_limiter.admit(api.backend.now().boot_time) {
+        tracing::warn!(
+            reason,
+            http.path = path,
+            client.address = client.map(|client| client.0.to_string()),
+            suppressed,
+            "a request at the admin listener was refused"
+        );
+    }
+}

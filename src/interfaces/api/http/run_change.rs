@@ -1,0 +1,234 @@
+//! Runs a change: plans it, and then proposes it or requests its approval, unless the request is a dry run.
+
+use ampora_api_types::change_requests::{ChangeRequest, SHOW_CHANGE_REQUEST};
+use ampora_api_types::changes::Effect;
+use ampora_changes::members::GroupCounts;
+use ampora_changes::versions::{is_stored, staging_proposals};
+use ampora_changes::{ChangeContext, Planned, RequestedChange};
+use ampora_fleet::outcome::{ApprovalRejection, Changed, Outcome, Rejection};
+use ampora_fleet::proposal::{Change, Proposal, RequestChange};
+use ampora_fleet::records::Role;
+use ampora_ids::ConfigHash;
+use ampora_proto::config::Files;
+use axum::Json;
+use axum::response::{IntoResponse, Response};
+use http::{StatusCode, header};
+use tokio::sync::Mutex;
+
+use super::approval::request_body;
+use super::backend::View;
+use super::extract::WriteRequest;
+use super::problem::{Code, Problem};
+use crate::Api;
+
+/// How often a change is planned before the caller is asked to retry. Only a change through another node, or one that
+/// needs no basis, can make an attempt fail.
+const ATTEMPTS_MAX: usize = 8;
+
+/// The note in the answer to a repeated request, whose effect is no longer known.
+const REPLAY_NOTE: &str = "an earlier attempt of this request has made the change, so its effect is not shown";
+
+/// A request that can be planned from any state of the fleet.
+pub(crate) trait Plannable: Sync {
+    /// The part of the answer that only planning knows.
+    type Report: Send;
+
+    /// See [`RequestedChange::needs_basis`].
+    fn needs_basis(&self) -> bool {
+        true
+    }
+
+    /// Plans the request from `view`.
+    fn plan(
+        &self,
+        context: &ChangeContext<'_>,
+        view: &View,
+    ) -> impl Future<Output = Result<(Planned, Self::Report), Problem>> + Send;
+}
+
+impl Plannable for RequestedChange {
+    type Report = ();
+
+    fn needs_basis(&self) -> bool {
+        RequestedChange::needs_basis(self)
+    }
+
+    async fn plan(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, ()), Problem> {
+        Ok((context.plan(view, self.clone()).await?, ()))
+    }
+}
+
+/// The result of [`run_change`].
+pub(crate) enum Ran<R> {
+    /// The change was only tried on a copy of the fleet.
+    Tried(Box<Planned>, R),
+    /// The change has taken effect.
+    Made(Box<Made<R>>),
+}
+
+/// A change that has taken effect.
+pub(crate) struct Made<R> {
+    pub(crate) outcome: Changed,
+    pub(crate) effect: Effect,
+    /// See [`Planned::counts`].
+    pub(crate) counts: Option<GroupCounts>,
+    /// `None` if an earlier request with the same idempotency key made the change.
+    pub(crate) report: Option<R>,
+}
+
+/// The reason why a change has not been made. As the error of a handler, it becomes the response.
+pub(crate) enum NotMade {
+    /// The change was refused, or has failed.
+    Failed(Problem),
+    /// The change needs approval, and is stored in this request.
+    Requested(Box<ChangeRequest>),
+}
+
+impl<E: Into<Problem>> From<E> for NotMade {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+impl IntoResponse for NotMade {
+    fn into_response(self) -> Response {
+        match self {
+            Self::Failed(problem) => problem.into_response(),
+            Self::Requested(request) => {
+                let location = [(header::LOCATION, SHOW_CHANGE_REQUEST.at([&request.id]).request.path)];
+                (StatusCode::ACCEPTED, location, Json(request)).into_response()
+            }
+        }
+    }
+}
+
+/// Lets a node plan and propose one change at a time, so that its changes do not make each other outdated.
+#[derive(Default)]
+struct ChangeLock(Mutex<()>);
+
+/// Plans a request, and proposes it unless `is_dry_run` is set.
+///
+/// # Errors
+///
+/// Fails if the change is refused, needs approval or cannot be committed. Returns 503 if other changes overtake it too often.
+pub(crate) async fn run_change<P: Plannable>(
+    api: &Api,
+    write: &WriteRequest,
+    request: &P,
+    is_dry_run: bool,
+) -> Result<Ran<P::Report>, NotMade> {
+    let context = || api.change_context_for(write.step_origin(), write.caller.role);
+    if is_dry_run {
+        // A dry run leaves no audit record, so another cluster must not be able to confirm guesses with it.
+        let (local, is_foreign) = (context(), write.calling_cluster.is_some());
+        let context =
+            ChangeContext { hides_secrets: local.hides_secrets || is_foreign, chooses_versions: is_foreign, ..local };
+        let (planned, report) = request.plan(&context, &api.backend.view()).await?;
+        return Ok(Ran::Tried(Box::new(planned), report));
+    }
+    if let Some(earlier) = replay(api, write, &api.backend.view())? {
+        return Ok(earlier);
+    }
+    let mut is_current = request.needs_basis();
+    if is_current {
+        api.backend.read_barrier().await?;
+    }
+    let lock = api.whole().state::<ChangeLock>();
+    let _turn = if request.needs_basis() { Some(lock.0.lock().await) } else { None };
+    for _ in 0..ATTEMPTS_MAX {
+        let view = api.backend.view();
+        if let Some(earlier) = replay(api, write, &view)? {
+            return Ok(earlier);
+        }
+        let (mut planned, report) = match request.plan(&context(), &view).await {
+            // This node may be behind, so its refusal counts only once it has caught up.
+            Err(_) if !is_current => {
+                api.backend.read_barrier().await?;
+                is_current = true;
+                continue;
+            }
+            result => result?,
+        };
+        let (effect, counts) = (planned.effect.clone(), planned.counts.take());
+        if planned.change.edits.is_empty() {
+            return Ok(Ran::Made(Box::new(Made { outcome: planned.outcome, effect, counts, report: Some(report) })));
+        }
+        let outcome = propose(api, write, &view, planned).await?;
+        // A change without a basis may have been planned before a group demanded approval.
+        if !matches!(
+            outcome,
+            Outcome::Rejected(Rejection::ChangeOutdated | Rejection::Approval(ApprovalRejection::Needed(_)))
+        ) {
+            return answer(api, write, outcome, effect, counts, Some(report));
+        }
+    }
+    Err(Rejection::ChangeOutdated.into())
+}
+
+/// Returns the result of an earlier request with the same idempotency key. Planning could now refuse the request.
+fn replay<R>(api: &Api, write: &WriteRequest, view: &View) -> Result<Option<Ran<R>>, NotMade> {
+    let effect = || Effect { notes: vec![REPLAY_NOTE.to_owned()], ..Effect::default() };
+    write.earlier_outcome(&view.fleet)?.map(|outcome| answer(api, write, outcome, effect(), None, None)).transpose()
+}
+
+fn answer<R>(
+    api: &Api,
+    write: &WriteRequest,
+    outcome: Outcome,
+    effect: Effect,
+    counts: Option<GroupCounts>,
+    report: Option<R>,
+) -> Result<Ran<R>, NotMade> {
+    if let Outcome::Requested(id) = outcome {
+        let body = request_body(&*api.change_request(id)?, &write.caller, api.deadline_time())?;
+        return Err(NotMade::Requested(Box::new(body)));
+    }
+    Ok(Ran::Made(Box::new(Made { outcome: outcome.into_result()?, effect, counts, report })))
+}
+
+/// Stages the files and edits of a change, and then proposes the change or the request for its approval.
+async fn propose(api: &Api, write: &WriteRequest, view: &View, planned: Planned) -> Result<Outcome, Problem> {
+    if planned.change.emergency.is_some() && write.caller.role < Role::Admin {
+        return Err(Problem::at(Code::Forbidden, "/emergency", "only an administrator can declare an emergency"));
+    }
+    let account = planned.account();
+    if let Some(account) = &account {
+        // `apply` may run every minute, and must not write to the log each time.
+        let team = write.caller.team.as_ref();
+        if let Some(existing) = view.fleet.repeated_request(account.fingerprint, team, api.deadline_time()) {
+            return Ok(Outcome::Requested(existing.id));
+        }
+    }
+    for (hash, files) in &planned.new_files {
+        stage_files(api, write, *hash, files).await?;
+    }
+    let id = u128::from_be_bytes(api.backend.random());
+    let (parts, proposal) = match account {
+        None => planned.change.split(id).map(|(parts, change)| (parts, Proposal::from(change)))?,
+        Some(account) => {
+            let change = Change { basis: Some(view.applied_index), ..planned.change };
+            let (person, token) = (write.caller.responsible.clone(), write.caller.token.clone());
+            RequestChange { change, account, person, token }.split(id).map(|(parts, it)| (parts, it.into()))?
+        }
+    };
+    for part in parts {
+        write.propose_step(api, part).await??;
+    }
+    write.submit(api, proposal).await
+}
+
+/// Writes the files of a new version to the log, one part per entry, unless they are stored.
+pub(crate) async fn stage_files(
+    api: &Api,
+    write: &WriteRequest,
+    hash: ConfigHash,
+    files: &Files,
+) -> Result<(), Problem> {
+    if is_stored(&api.backend.view().fleet, hash) {
+        return Ok(());
+    }
+    for proposal in staging_proposals(hash, files)? {
+        api.backend.submit(write.step_origin(), proposal).await?.outcome.check()?;
+    }
+    Ok(())
+}

@@ -1,0 +1,193 @@
+//! A node as one team sees it.
+//!
+//! Each method narrows its answer, passes on a call whose key can only come from a narrowed record, or refuses. A method
+//! that [`Backend`] implements by default and that is not listed here answers with nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use ampora_fleet::proposal::{Origin, Proposal};
+use ampora_fleet::records::{AuditRecord, MemberRole};
+use ampora_fleet::rows::{Row, RowKey};
+use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
+use ampora_ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
+use ampora_index::flow::{Answer, Archive, Board, Question};
+use ampora_secrets::Vault;
+use ampora_storage_history::query::Query;
+use ampora_time::WallTime;
+use futures_util::future::{BoxFuture, ready};
+use parking_lot::RwLock;
+use serde_json::Value;
+
+use super::backend::{
+    Backend, ClusterError, Committed, LastSeen, MemberStep, NodeHealth, Now, Presence, Progress, ProposeError,
+    RaftStatus, ReportedBodyRef, ReportedFile, ReportedKind, View,
+};
+
+const NOT_FOR_TEAMS: &str = "this is not available to a caller with a team";
+
+pub(super) struct TeamBackend {
+    whole: Arc<dyn Backend>,
+    team: Arc<str>,
+}
+
+impl TeamBackend {
+    pub(super) fn new(whole: Arc<dyn Backend>, team: Arc<str>) -> Self {
+        Self { whole, team }
+    }
+}
+
+impl Backend for TeamBackend {
+    fn view(&self) -> View {
+        let View { fleet, applied_index } = self.whole.view();
+        View { fleet: fleet.narrowed(&self.team), applied_index }
+    }
+
+    fn submit(&self, origin: Origin, proposal: Proposal) -> BoxFuture<'_, Result<Committed, ProposeError>> {
+        self.whole.submit(Origin { team: Some(Arc::clone(&self.team)), ..origin }, proposal)
+    }
+
+    /// Has the figures of the team's groups. Those of a group without a team include the agents of others.
+    fn flow(&self) -> Arc<Board> {
+        let (board, fleet) = (self.whole.flow(), self.view().fleet);
+        let figures = board.figures.within(&fleet);
+        Arc::new(Board { figures, missing: board.missing.clone(), ..Board::default() })
+    }
+
+    fn flow_archive(&self, group: Option<&str>) -> Arc<RwLock<Archive>> {
+        let own = group.and_then(|name| self.view().fleet.group(name).cloned());
+        let archive = own.map(|own| self.whole.flow_archive(group).read().of_group(&own.name, own.created_at));
+        Arc::new(RwLock::new(archive.unwrap_or_default()))
+    }
+
+    fn ask_owner(&self, owner: NodeId, mut question: Question) -> BoxFuture<'_, Option<Answer>> {
+        let fleet = self.view().fleet;
+        let is_own = |uid: &InstanceUid| fleet.agent(*uid).is_some();
+        match &mut question {
+            Question::Selection { uids, .. } => uids.retain(is_own),
+            Question::Agent(uid) | Question::Log { uid, .. } if is_own(uid) => {}
+            Question::Agent(_) | Question::Log { .. } => return Box::pin(ready(None)),
+        }
+        self.whole.ask_owner(owner, question)
+    }
+
+    /// Reports every record that the team does not see as missing.
+    fn read_audit(&self, numbers: RangeInclusive<u64>) -> BoxFuture<'_, Vec<io::Result<Option<Arc<AuditRecord>>>>> {
+        Box::pin(async move {
+            let records = self.whole.read_audit(numbers).await.into_iter().map(|record| record.ok().flatten());
+            let after = self.view().fleet.team(&self.team).map_or(u64::MAX, |team| team.audit_after);
+            let is_own = |record: &Arc<AuditRecord>| record.team.as_ref() == Some(&self.team) && record.seq > after;
+            records.map(|record| Ok(record.filter(is_own))).collect()
+        })
+    }
+
+    /// Has the history of the team's present agents, since they joined it.
+    fn history(&self, query: Query) -> BoxFuture<'_, Result<HistorySlice, HistoryError>> {
+        match self.view().fleet.agent(query.agent) {
+            Some(agent) => {
+                self.whole.history(Query { since: query.since.max(Some(agent.rollout_history.team_since)), ..query })
+            }
+            None => Box::pin(ready(Ok(HistorySlice { complete: true, ..HistorySlice::default() }))),
+        }
+    }
+
+    /// Refuses, because history does not record to which team an agent belonged.
+    fn fleet_at(
+        &self,
+        _: WallTime,
+        _: Option<InstanceUid>,
+        _: u16,
+    ) -> BoxFuture<'_, Result<FleetSnapshot, HistoryError>> {
+        Box::pin(ready(Err(HistoryError::Unsupported(NOT_FOR_TEAMS.into()))))
+    }
+
+    fn last_seen(&self, owners: BTreeMap<NodeId, Vec<InstanceUid>>) -> BoxFuture<'_, BTreeMap<InstanceUid, LastSeen>> {
+        self.whole.last_seen(owners)
+    }
+
+    fn presence(&self, uid: InstanceUid) -> Option<Presence> {
+        self.whole.presence(uid)
+    }
+
+    fn read_body(&self, hash: ConfigHash) -> BoxFuture<'_, io::Result<Option<Vec<u8>>>> {
+        self.whole.read_body(hash)
+    }
+
+    fn reported_files(&self, body: ReportedBodyRef) -> BoxFuture<'_, io::Result<Option<Vec<ReportedFile>>>> {
+        self.whole.reported_files(body)
+    }
+
+    fn reported_json(&self, kind: ReportedKind, body: ReportedBodyRef) -> BoxFuture<'_, io::Result<Option<Value>>> {
+        self.whole.reported_json(kind, body)
+    }
+
+    fn history_config(&self, agent: InstanceUid, hash: BodyHash) -> BoxFuture<'_, Option<String>> {
+        self.whole.history_config(agent, hash)
+    }
+
+    fn dispatch_accepted(&self, dispatch: DispatchId) {
+        self.whole.dispatch_accepted(dispatch);
+    }
+
+    fn unreachable(&self) -> BTreeSet<NodeId> {
+        self.whole.unreachable()
+    }
+
+    fn read_barrier(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
+        self.whole.read_barrier()
+    }
+
+    fn status(&self) -> RaftStatus {
+        self.whole.status()
+    }
+
+    fn now(&self) -> Now {
+        self.whole.now()
+    }
+
+    fn random(&self) -> [u8; 16] {
+        self.whole.random()
+    }
+
+    fn health(&self) -> NodeHealth {
+        self.whole.health()
+    }
+
+    fn vault(&self) -> &Arc<Vault> {
+        self.whole.vault()
+    }
+
+    fn spread_key(&self, key: KeyId) -> BoxFuture<'_, Result<(), Vec<NodeId>>> {
+        self.whole.spread_key(key)
+    }
+
+    fn row(&self, _: &RowKey) -> io::Result<Option<Row>> {
+        Err(io::Error::other(NOT_FOR_TEAMS))
+    }
+
+    fn metrics(&self) -> String {
+        String::new()
+    }
+
+    fn open_peer_listener(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
+        Box::pin(ready(Err(ClusterError::Failed(NOT_FOR_TEAMS.to_owned()))))
+    }
+
+    fn change_membership(&self, _: MemberStep) -> BoxFuture<'_, Result<(), ProposeError>> {
+        Box::pin(ready(Err(ProposeError::Unavailable(NOT_FOR_TEAMS.to_owned()))))
+    }
+
+    fn wait_for_role(&self, _: NodeId, _: MemberRole) -> BoxFuture<'_, bool> {
+        Box::pin(ready(false))
+    }
+
+    fn progress(&self) -> BoxFuture<'_, Option<Progress>> {
+        Box::pin(ready(None))
+    }
+
+    fn join_cluster(&self, _: String, _: String) -> BoxFuture<'_, Result<(), ClusterError>> {
+        Box::pin(ready(Err(ClusterError::Failed(NOT_FOR_TEAMS.to_owned()))))
+    }
+}

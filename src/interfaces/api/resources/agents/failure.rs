@@ -1,0 +1,208 @@
+//! Troubleshooting hints for agent failures: which program failed, and where to find the cause.
+
+use std::borrow::Cow;
+
+use ampora_api_types::agents::ConfigCondition;
+use ampora_fleet::records::{AgentRecord, EXITED_MARKER, Gate};
+use ampora_fleet::state::Desired;
+use ampora_ids::InstanceUid;
+use ampora_index::state::{keeps_ended_part, withheld};
+use ampora_proto::excerpt::CUT;
+
+/// Part of the supervisor's error when its collector did not become healthy in time.
+const TIMEOUT_MARKER: &str = "apply timeout exceeded";
+
+/// The text that precedes the collector's log excerpt in a supervisor's error.
+const LOG_TAIL_MARKER: &str = "Collector log tail:";
+
+/// The hint for errors that do not include the collector's log.
+const COLLECTOR_LOG_HINT: &str = "the reason is in the collector's log on the agent's host: `agent.log` in the supervisor's \
+    storage directory (`storage.directory`, on Linux /var/lib/otelcol/supervisor); a supervisor with \
+    `agent.collector_crash_log_snippet_kib: 4` sends it along";
+
+/// Returns a hint for an agent's last health error, or an empty string if none is needed.
+pub(super) fn health_hint(uid: InstanceUid, error: &str) -> String {
+    if error.contains(CUT) {
+        format!("`ampora agents show {uid} --health` shows all of this error")
+    } else if error.contains(EXITED_MARKER) && !error.contains(LOG_TAIL_MARKER) {
+        format!("the collector has exited; {COLLECTOR_LOG_HINT}")
+    } else {
+        String::new()
+    }
+}
+
+/// Returns a hint for a configuration that failed on an agent: the cause, the agent's way back, and the remedy.
+fn failure_hint(record: &AgentRecord, desired: &Desired, error: &str) -> String {
+    let uid = record.uid;
+    let attempt = record.attempt().filter(|_| desired.has_failed);
+    let cause = match attempt.and_then(|attempt| attempt.failure.as_ref()) {
+        Some(failure) if failure.gate == Gate::Unhealthy => {
+            "the agent was unhealthy for too long or too often with this configuration".to_owned()
+        }
+        // The failure of an agent that gave no reason is recorded under the name of its gate.
+        Some(failure) if *failure.message == *failure.gate.as_str() => config_hint(uid, ""),
+        Some(_) | None => config_hint(uid, error),
+    };
+    let rollback_target = match attempt.zip(desired.version.as_ref()) {
+        Some((attempt, release)) if release.id == attempt.release => "; the agent has no way back".to_owned(),
+        Some((_, release)) => {
+            let progress = if record.runs(release) { "has returned to" } else { "is sent back to" };
+            format!("; the agent {progress} {}@{}", release.configuration, release.version)
+        }
+        None => String::new(),
+    };
+    format!("{cause}{rollback_target} (assign a corrected version, or try again with `ampora agents push {uid}`)")
+}
+
+/// Explains the error of an agent that reported a configuration as failed.
+fn config_hint(uid: InstanceUid, error: &str) -> String {
+    if error.is_empty() {
+        "the agent reports that this configuration failed, without a reason: read its log".to_owned()
+    } else if error.contains(CUT) {
+        format!("this configuration failed; `ampora agents history {uid} --kind config_status` shows more of the error")
+    } else if error.contains(LOG_TAIL_MARKER) {
+        "the collector exited when it started with this configuration; the end of its log is in the error".to_owned()
+    } else if error.contains(EXITED_MARKER) {
+        format!("the collector exited when it started with this configuration; {COLLECTOR_LOG_HINT}")
+    } else if error.contains(TIMEOUT_MARKER) {
+        format!(
+            "the collector was not healthy within `agent.config_apply_timeout` of its supervisor; {COLLECTOR_LOG_HINT}"
+        )
+    } else {
+        format!("the agent refused this configuration: {error}")
+    }
+}
+
+/// Returns the redacted reason why the release of an agent's group cannot be rendered for the agent.
+pub(super) fn render_error(record: &AgentRecord, desired: &Desired) -> Option<String> {
+    let assigned = desired.group.as_ref()?.assigned.as_ref()?;
+    let missing = record.missing_label(assigned).map(|key| format!("the agent lacks the label {key}"));
+    let reason = missing.or_else(|| Some(record.render_error(assigned)?.to_string()))?;
+    Some(ampora_redact::text(&reason).into_owned())
+}
+
+/// Returns a suggested action, given the agent's redacted error.
+pub(super) fn hint(
+    condition: ConfigCondition,
+    record: &AgentRecord,
+    desired: &Desired,
+    error: &str,
+) -> Cow<'static, str> {
+    let hint = condition_hint(condition, record, desired, error);
+    if !keeps_ended_part(record, desired) {
+        return hint;
+    }
+    let separator = if hint.is_empty() { "" } else { "; " };
+    format!("a temporary part has ended, but stays until the agent can be offered a configuration{separator}{hint}")
+        .into()
+}
+
+/// The hint for an agent whose files need a secret that this node cannot read.
+pub(super) const KEY_MISSING: &str = "the files need a secret, and a node without the secrets key offers nothing: write the \
+     exported key to this node's key file";
+
+fn condition_hint(
+    condition: ConfigCondition,
+    record: &AgentRecord,
+    desired: &Desired,
+    error: &str,
+) -> Cow<'static, str> {
+    let group = desired.group.as_ref().map_or("", |group| &*group.name);
+    let text = match condition {
+        ConfigCondition::Current | ConfigCondition::Unmanaged => "",
+        ConfigCondition::Offline | ConfigCondition::Applying if record.rollout_history.is_unverified => {
+            "the agent has not said what it runs since the restore, and is offered nothing until it does"
+        }
+        ConfigCondition::NoCapability => {
+            "the agent does not announce AcceptsRemoteConfig: put `capabilities: accepts_remote_config: true` \
+             into its supervisor's file and restart the supervisor, or take the agent out of the group"
+        }
+        ConfigCondition::WrongKind => {
+            "the configuration of the group is made for another kind of agent, so this agent keeps what it has: give it \
+             a group of its own"
+        }
+        ConfigCondition::CannotRender => {
+            "the files of the group cannot be made for this agent, so it keeps what it runs: change its labels with \
+             `ampora agents label`, or change the parts or defaults of the group"
+        }
+        ConfigCondition::Diverged => {
+            "the agent confirmed the configuration, but reports that it runs without some of its pipelines or \
+             exporters: look for local files that override it, then restart the agent"
+        }
+        ConfigCondition::Unknown => {
+            "the agent was sent the configuration, but does not announce ReportsRemoteConfig, so it cannot confirm it"
+        }
+        ConfigCondition::Offline => "the agent is not connected: it gets the configuration when it returns",
+        ConfigCondition::Applying => {
+            "the agent was offered the configuration and has not confirmed it yet: wait, or read its log"
+        }
+        ConfigCondition::Waiting => {
+            return Cow::Owned(format!(
+                "the rollout has not reached this agent yet: `ampora rollouts list --group {group}` shows its progress"
+            ));
+        }
+        ConfigCondition::Held => {
+            let assigned = desired.group.as_ref().and_then(|group| group.assigned.as_ref());
+            let version = assigned.map(|it| format!("{}@{}", it.configuration, it.version)).unwrap_or_default();
+            return Cow::Owned(format!(
+                "the agent keeps what it runs, because it was moved into the group, has no way back, or runs something \
+                 that a restored backup does not know: resume the group's rollout if one is paused, or run \
+                 `ampora rollouts start {group} --config {version}`"
+            ));
+        }
+        ConfigCondition::Failed => return Cow::Owned(failure_hint(record, desired, error)),
+        ConfigCondition::Quarantined if withheld(record, desired).is_none() => {
+            return Cow::Owned(format!(
+                "the agent is stranded on the quarantined version of group {group}, because it has no way back: \
+                 assign a working version"
+            ));
+        }
+        ConfigCondition::Quarantined => {
+            return Cow::Owned(format!(
+                "the assigned version failed on too many agents of group {group} and is not offered there: \
+                 assign a corrected version, give it up with `ampora groups revert {group}`, or offer it \
+                 again with `ampora groups lift {group}`"
+            ));
+        }
+    };
+    Cow::Borrowed(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const UID: InstanceUid = InstanceUid::from_u128(7);
+
+    #[test]
+    fn collector_exit_is_not_described_as_a_rejection() {
+        let crashed = "Agent exited unexpectedly with exit code 1 while applying configuration";
+        let hint = config_hint(UID, crashed);
+        assert!(hint.contains("agent.log") && !hint.contains("refused"), "{hint}");
+        let timeout_hint = config_hint(UID, "Config apply timeout exceeded");
+        assert!(timeout_hint.contains("config_apply_timeout") && !timeout_hint.contains("refused"), "{timeout_hint}");
+        let health = health_hint(UID, "Agent process PID=7 exited unexpectedly, exit code=1.");
+        assert!(health.contains("agent.log"), "{health}");
+    }
+
+    #[test]
+    fn rejected_configuration_hint_includes_the_error() {
+        let hint = config_hint(UID, "yaml: line 3: mapping values are not allowed");
+        assert!(hint.contains("refused this configuration: yaml: line 3"), "{hint}");
+    }
+
+    #[test]
+    fn error_with_a_log_excerpt_needs_no_log_hint() {
+        let crashed = "Agent exited unexpectedly\nCollector log tail:\naddress already in use";
+        assert_eq!(health_hint(UID, crashed), "");
+        assert!(!config_hint(UID, crashed).contains("agent.log"));
+        assert_eq!(health_hint(UID, "exporter otlp: connection refused"), "");
+    }
+
+    #[test]
+    fn truncated_error_hint_names_the_command_for_details() {
+        let truncated_error = format!("Agent exited unexpectedly\n{CUT}\naddress already in use");
+        assert!(health_hint(UID, &truncated_error).contains(&format!("agents show {UID} --health")));
+        assert!(config_hint(UID, &truncated_error).contains(&format!("agents history {UID}")));
+    }
+}

@@ -1,0 +1,200 @@
+//! `GET /agents/{uid}/history`: lists the events of an agent, newest first.
+
+use std::collections::BTreeMap;
+
+use ampora_api_types::agents::{DesiredVersion, HistoryItem, HistoryList, HistoryQuery, LIST_AGENT_HISTORY};
+use ampora_base::tasks::heavy;
+use ampora_fleet::records::AgentRecord;
+use ampora_fleet::state::Fleet;
+use ampora_history::reader::HistoryError;
+use ampora_ids::InstanceUid;
+use ampora_index::row::desired_version;
+use ampora_storage_history::event::{EventKind, StreamId};
+use ampora_storage_history::query::{Item, Position, Query};
+use ampora_time::WallTime;
+use ampora_time::timestamp::rfc3339;
+use axum::Json;
+use axum::extract::State;
+use serde_json::{Value, json};
+
+use super::parse_uid;
+use crate::Api;
+use crate::http::extract::{PathParams, QueryParams, parse_time_parameter};
+use crate::http::paging::PageRequest;
+use crate::http::problem::{Code, Problem};
+use crate::http::reject::read_error;
+
+/// Size of a position in a `continue` token: time, stream and sequence number.
+const POSITION_BYTES: usize = 8 + 16 + 8;
+
+/// The releases that an agent may have been offered, by the hash of its offer, each with the start of its rollout.
+/// Versions with equal files share a hash, so the rollouts of the agent's group come first, and of those the newest.
+#[derive(Default)]
+struct Offers(BTreeMap<String, Vec<(WallTime, DesiredVersion)>>);
+
+impl Offers {
+    fn of(fleet: &Fleet, agent: &AgentRecord) -> Self {
+        let desired = fleet.desired(agent);
+        let mut rollouts: Vec<_> = fleet.rollouts(None).collect();
+        rollouts.sort_by_key(|rollout| desired.group.as_ref().is_none_or(|group| group.name != rollout.group));
+        let started = rollouts.iter().map(|rollout| (rollout.started_at, &rollout.to));
+        // The rollouts that brought these releases may have been removed.
+        let older = rollouts.iter().filter_map(|rollout| rollout.from.as_ref()).chain(&desired.version);
+        let mut offers = Self::default();
+        for (since, release) in started.chain(older.map(|release| (WallTime::ZERO, release))) {
+            let same_hash = offers.0.entry(agent.hash_of(release).to_string()).or_default();
+            same_hash.push((since, desired_version(agent, release)));
+        }
+        offers
+    }
+
+    /// Returns the version that had this hash at the wall time `at`.
+    fn version(&self, hash: &str, at: WallTime) -> Option<DesiredVersion> {
+        let same_hash = self.0.get(hash)?;
+        let (_, version) = same_hash.iter().find(|(since, _)| *since <= at).or(same_hash.first())?;
+        Some(version.clone())
+    }
+}
+
+/// Parses and redacts the JSON of a history event.
+pub(super) fn parse_body(item: &Item) -> Value {
+    // Return an unparsable body as text instead of dropping the event.
+    let mut body: Value = serde_json::from_str(&item.body).unwrap_or_else(|_| json!({"unreadable": item.body}));
+    if let (EventKind::EffectiveConfig, Some(fields)) = (item.kind, body.as_object_mut()) {
+        // These fields only say how history stores the configuration.
+        fields.retain(|name, _| !matches!(name.as_str(), "base" | "lines"));
+    }
+    ampora_redact::json(&mut body);
+    body
+}
+
+fn history_item(item: Item, offers: &Offers) -> HistoryItem {
+    let body = parse_body(&item);
+    let hash = body["hash"].as_str().filter(|_| item.kind == EventKind::ConfigStatus);
+    let version = hash.and_then(|hash| offers.version(hash, item.position.at));
+    HistoryItem {
+        at: rfc3339(item.position.at),
+        node: item.node.0,
+        seq: item.position.seq,
+        stream: item.position.stream.to_string(),
+        kind: item.kind.as_str().to_owned(),
+        body,
+        version,
+    }
+}
+
+/// `GET /agents/{uid}/history`.
+pub(super) async fn history(
+    State(api): State<Api>,
+    PathParams(uid): PathParams<String>,
+    QueryParams(query): QueryParams<HistoryQuery>,
+) -> Result<Json<HistoryList>, Problem> {
+    let agent = parse_uid(&uid)?;
+    let page = PageRequest::new(
+        LIST_AGENT_HISTORY.signature.path,
+        query.limit.as_deref(),
+        &[Some(&uid), query.since.as_deref(), query.until.as_deref(), query.kind.as_deref()],
+    )?;
+    let (since, until) = parse_time_range(&query)?;
+    let below = page.after(query.r#continue.as_deref())?;
+    let below = below.map(|key| decode_position(&page, &key)).transpose()?;
+    let history_query = Query {
+        agent,
+        since,
+        until,
+        kinds: parse_kinds(query.kind.as_deref())?,
+        below,
+        limit: u16::try_from(page.limit).unwrap_or(u16::MAX),
+    };
+    let view = api.backend.view();
+    let found = api.backend.history(history_query).await.map_err(history_error)?;
+    let items = found.page.items;
+    let is_empty = items.is_empty() && found.page.next.is_none() && below.is_none();
+    // An unreachable store might have events of the agent, so only a complete result justifies a 404.
+    let is_certainly_empty = is_empty && found.complete;
+    if is_certainly_empty && view.fleet.agent(agent).is_none() && !has_history(&api, agent).await? {
+        let text = format_args!("there is no agent {agent} in the fleet or in history");
+        return Err(Problem::new(Code::AgentNotFound, text));
+    }
+    let fleet = view.fleet.clone();
+    let items = heavy(move || {
+        let offers = fleet.agent(agent).map(|record| Offers::of(&fleet, record)).unwrap_or_default();
+        items.into_iter().map(|item| history_item(item, &offers)).collect()
+    });
+    Ok(Json(HistoryList {
+        r#continue: found.page.next.map(|next| page.token(&encode_position(next))),
+        items: items.await.map_err(|error| read_error(&error))?,
+        applied_index: view.applied_index,
+        complete: found.complete,
+    }))
+}
+
+/// Returns whether history has any event for an agent.
+async fn has_history(api: &Api, agent: InstanceUid) -> Result<bool, Problem> {
+    let any_event = Query { agent, since: None, until: None, kinds: Vec::new(), below: None, limit: 1 };
+    let found = api.backend.history(any_event).await.map_err(history_error)?;
+    Ok(!found.page.items.is_empty())
+}
+
+/// Parses `since` and `until` and checks their order.
+fn parse_time_range(query: &HistoryQuery) -> Result<(Option<WallTime>, Option<WallTime>), Problem> {
+    let parse_time = |text: &Option<String>, pointer| {
+        let text = text.as_deref();
+        text.map(|text| parse_time_parameter(text, pointer)).transpose()
+    };
+    let since = parse_time(&query.since, "/query/since")?;
+    let until = parse_time(&query.until, "/query/until")?;
+    if since.zip(until).is_some_and(|(since, until)| since >= until) {
+        let text = "since must be before until";
+        return Err(Problem::at(Code::InvalidParameter, "/query/since", text));
+    }
+    Ok((since, until))
+}
+
+fn parse_kinds(names: Option<&str>) -> Result<Vec<EventKind>, Problem> {
+    let Some(names) = names else {
+        return Ok(Vec::new());
+    };
+    let mut kinds = Vec::new();
+    for name in names.split(',') {
+        let Some(kind) = EventKind::from_name(name.trim()) else {
+            let valid_names = EventKind::ALL.map(EventKind::as_str).join(", ");
+            let text = format_args!("kind must be one of {valid_names}");
+            return Err(Problem::at(Code::InvalidParameter, "/query/kind", text));
+        };
+        if !kinds.contains(&kind) {
+            kinds.push(kind);
+        }
+    }
+    Ok(kinds)
+}
+
+fn encode_position(position: Position) -> [u8; POSITION_BYTES] {
+    let mut key = [0; POSITION_BYTES];
+    key[..8].copy_from_slice(&position.at.as_ms().to_be_bytes());
+    key[8..24].copy_from_slice(&position.stream.0.to_be_bytes());
+    key[24..].copy_from_slice(&position.seq.to_be_bytes());
+    key
+}
+
+fn decode_position(page: &PageRequest, key: &[u8]) -> Result<Position, Problem> {
+    let (at, rest) = key.split_first_chunk().ok_or_else(|| page.invalid_token())?;
+    let (stream, seq) = rest.split_first_chunk().ok_or_else(|| page.invalid_token())?;
+    let seq = seq.try_into().map_err(|_| page.invalid_token())?;
+    Ok(Position {
+        at: WallTime::from_ms(u64::from_be_bytes(*at)),
+        stream: StreamId(u128::from_be_bytes(*stream)),
+        seq: u64::from_be_bytes(seq),
+    })
+}
+
+/// Converts a history error to a problem.
+pub(super) fn history_error(error: HistoryError) -> Problem {
+    match error {
+        HistoryError::Unavailable(reason) => Problem::new(Code::HistoryUnavailable, reason),
+        HistoryError::Unsupported(reason) => Problem::new(Code::HistoryUnsupported, reason),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,226 @@
+//! The API representation of an agent.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_api_types::agents::{Agent, AgentConfig, AgentHealth, AgentPackages, AgentState, ConfigCondition};
+use ampora_fleet::records::{AgentRecord, ConfigStatus, ReleaseReason, Role};
+use ampora_history::names::{status_name, transport_name};
+use ampora_ids::{InstanceUid, NodeId};
+use ampora_index::index::error_filter;
+use ampora_index::row::desired_version;
+use ampora_index::state::{StateContext, config_condition, config_error, withheld};
+use ampora_proto::capabilities;
+use ampora_time::timestamp::rfc3339;
+
+use super::faults::FaultCache;
+use super::{credential, failure};
+use crate::Api;
+use crate::http::backend::{LastSeen, Presence, View};
+
+/// Builds the API representation of agents from one view of the fleet at one point in time.
+pub(crate) struct AgentPresenter<'a> {
+    api: &'a Api,
+    view: &'a View,
+    context: StateContext,
+    local_node: NodeId,
+    /// Last-seen times of agents that other nodes own.
+    remote_last_seen: BTreeMap<InstanceUid, LastSeen>,
+}
+
+impl<'a> AgentPresenter<'a> {
+    /// Creates a presenter for `view` at the current time.
+    pub(crate) fn new(api: &'a Api, view: &'a View) -> AgentPresenter<'a> {
+        AgentPresenter {
+            api,
+            view,
+            context: api.state_context(),
+            local_node: api.backend.status().node,
+            remote_last_seen: BTreeMap::new(),
+        }
+    }
+
+    /// Fetches the details that are not replicated: each agent's last-seen time and failing component.
+    pub(crate) async fn fetch_live_details(&mut self, records: &[Arc<AgentRecord>]) {
+        let mut agents_by_owner: BTreeMap<NodeId, Vec<InstanceUid>> = BTreeMap::new();
+        for record in records {
+            let session = self.view.fleet.valid_session(record);
+            if let Some(session) = session.filter(|session| session.node != self.local_node) {
+                agents_by_owner.entry(session.node).or_default().push(record.uid);
+            }
+        }
+        let faults = self.api.state::<FaultCache>();
+        let load_faults = faults.load(self.api, faults.missing(records.iter()));
+        (self.remote_last_seen, ()) = tokio::join!(self.api.backend.last_seen(agents_by_owner), load_faults);
+    }
+
+    /// Returns the agent's entry in the registry, if this node owns the agent.
+    fn presence(&self, record: &AgentRecord) -> Option<Presence> {
+        self.view.fleet.valid_session(record).filter(|session| session.node == self.local_node)?;
+        self.api.backend.presence(record.uid)
+    }
+
+    /// Returns the time of the agent's last message, and whether it is exact.
+    pub(super) fn last_seen(&self, record: &AgentRecord) -> (String, bool) {
+        let local = self.presence(record).map(|presence| presence.last_seen);
+        let remote = self.remote_last_seen.get(&record.uid).map(|remote| remote.last_seen);
+        // The time at which the session ended also counts as exact, unless it ended because the owner died.
+        let released = record
+            .released()
+            .filter(|released| record.session.is_none() && released.reason != ReleaseReason::OwnerDied);
+        let exact = local.or(remote).or(released.map(|released| released.wall_time));
+        (rfc3339(exact.unwrap_or(record.last_change)), exact.is_some())
+    }
+
+    /// Returns the connection state of an agent.
+    pub(crate) fn state(&self, record: &AgentRecord) -> AgentState {
+        self.context.state(&self.view.fleet, record)
+    }
+
+    /// Returns the API representation of an agent.
+    pub(crate) fn agent(&self, record: &AgentRecord) -> Agent {
+        self.agent_in_state(record, self.state(record))
+    }
+
+    /// Like [`Self::agent`], but uses the state that the agent had when a list selected it.
+    pub(super) fn agent_in_state(&self, record: &AgentRecord, state: AgentState) -> Agent {
+        let valid_session = self.context.session(&self.view.fleet, record);
+        let transport =
+            self.presence(record).map(|presence| presence.transport).or(valid_session.map(|session| session.transport));
+        let (last_seen, last_seen_exact) = self.last_seen(record);
+        let description = &record.description;
+        let config = self.config(record, state);
+        let config_error = (config.why == ConfigCondition::Failed.into()).then(|| config.error.to_string());
+        let unhealthy = record.health.as_ref().filter(|health| !health.healthy);
+        let health_error = unhealthy.map(|health| ampora_redact::text(&health.last_error).into_owned());
+        let error = config_error.into_iter().chain(health_error).find(|error| !error.is_empty());
+        Agent {
+            instance_uid: record.uid,
+            name: description.name.clone(),
+            agent_type: description.agent_type.clone(),
+            agent_version: description.agent_version.clone(),
+            state: state.into(),
+            transport: transport.map(|transport| transport_name(transport).into()),
+            owner_node: valid_session.map(|session| session.node.0),
+            fence: valid_session.map(|session| session.fence.0),
+            labels: description.intact_labels().map(|label| (label.key.clone(), label.value.clone())).collect(),
+            labels_truncated: description.truncated,
+            labels_cut: description.cut_keys().cloned().collect(),
+            server_labels: record.server_labels.iter().cloned().collect(),
+            token_labels: self.token_labels(record),
+            credential: credential::describe(&self.view.fleet, record.uid, self.api.backend.now().wall_time),
+            capabilities: capability_names(record.capabilities),
+            custom_capabilities: record.custom_capability_names().cloned().collect(),
+            custom_capabilities_truncated: record.has_more_custom_capabilities(),
+            health: record.health.as_ref().map(|health| AgentHealth {
+                healthy: health.healthy,
+                status: ampora_redact::shared(&health.status),
+                last_error: ampora_redact::shared(&health.last_error),
+                component: self.api.state::<FaultCache>().get(record),
+                hint: failure::health_hint(record.uid, &health.last_error),
+                since: rfc3339(health.since),
+            }),
+            config,
+            error_filter: error.as_deref().map(error_filter),
+            packages: packages(record),
+            group: self.view.fleet.desired(record).group.map(|group| group.name.clone()),
+            first_seen: rfc3339(record.first_seen),
+            last_seen,
+            last_seen_exact,
+            last_change: rfc3339(record.last_change),
+            dry_run: None,
+            would_change: None,
+            effect: None,
+            region: None,
+            incomplete: None,
+        }
+    }
+
+    fn token_labels(&self, record: &AgentRecord) -> BTreeMap<Arc<str>, Arc<str>> {
+        let labels = self.view.fleet.token_labels(record.uid).iter();
+        labels.cloned().collect()
+    }
+
+    fn config(&self, record: &AgentRecord, state: AgentState) -> AgentConfig {
+        let desired = self.view.fleet.desired(record);
+        let version = desired.version.as_ref();
+        let why = config_condition(record, &desired, &self.view.fleet, state);
+        let render_error = failure::render_error(record, &desired).filter(|_| why == ConfigCondition::CannotRender);
+        let error =
+            render_error.map_or_else(|| ampora_redact::shared(config_error(record, desired.has_failed)), Arc::from);
+        let is_error_current = why == ConfigCondition::CannotRender
+            || desired.has_failed
+            || version.is_none_or(|version| record.has_refused(version));
+        let lacks_key = |release| {
+            record.secrets_of(release).next().is_some()
+                && self.api.backend.vault().missing_key(&self.view.fleet).is_some()
+        };
+        AgentConfig {
+            desired_hash: version.map(|version| record.hash_of(version).to_string()),
+            desired: version.map(|it| desired_version(record, it)),
+            withheld: withheld(record, &desired).map(|it| desired_version(record, it)),
+            reported_hash: record.config.reported_hash.as_ref().map(hex::encode),
+            // After a rollback or crash, report the failure instead of the agent's latest status.
+            status: status_name(if why == ConfigCondition::Failed {
+                ConfigStatus::Failed
+            } else {
+                record.config.status
+            })
+            .into(),
+            error: if is_error_current { Arc::clone(&error) } else { Arc::from("") },
+            effective_hash: record
+                .effective
+                .map(|hash| self.view.fleet.meta().hash_key.effective_hash(hash).to_string()),
+            drifted: why.is_drifted(),
+            why: why.into(),
+            hint: if why == ConfigCondition::Applying && version.is_some_and(lacks_key) {
+                failure::KEY_MISSING.into()
+            } else {
+                failure::hint(why, record, &desired, &error)
+            },
+        }
+    }
+}
+
+fn packages(record: &AgentRecord) -> Option<AgentPackages> {
+    let packages = record.packages.as_ref()?;
+    Some(AgentPackages {
+        offered_hash: hex::encode(&packages.offered_hash),
+        installed: packages.installed,
+        pending: packages.pending,
+        failed: packages.failed,
+    })
+}
+
+/// Returns the OpAMP names of capability bits.
+fn capability_names(bits: u64) -> Vec<String> {
+    capabilities::names(bits).into_iter().map(Cow::into_owned).collect()
+}
+
+/// Redacts labels.
+fn redact_labels(labels: BTreeMap<Arc<str>, Arc<str>>) -> BTreeMap<Arc<str>, Arc<str>> {
+    let labels = labels.into_iter().map(|(key, value)| {
+        let value = ampora_redact::labelled(&key, &value);
+        (ampora_redact::shared(&key), value)
+    });
+    labels.collect()
+}
+
+/// Redacts the agent for viewers. Other roles may edit labels, so they get the original values. Otherwise, an edit
+/// would save the redacted text.
+pub(super) fn redacted_for(agent: Agent, role: Role) -> Agent {
+    if role > Role::Viewer {
+        return agent;
+    }
+    Agent {
+        name: ampora_redact::shared(&agent.name),
+        agent_type: ampora_redact::shared(&agent.agent_type),
+        agent_version: ampora_redact::shared(&agent.agent_version),
+        labels: redact_labels(agent.labels),
+        server_labels: redact_labels(agent.server_labels),
+        token_labels: redact_labels(agent.token_labels),
+        custom_capabilities: agent.custom_capabilities.iter().map(ampora_redact::shared).collect(),
+        ..agent
+    }
+}

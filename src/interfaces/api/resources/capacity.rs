@@ -1,0 +1,138 @@
+//! `GET /capacity`: reports the usage and limit of each resource, for the node that is closest to the limit.
+
+use ampora_api_types::capacity::{Capacity, CapacityItem, CapacityUnit, SHOW_CAPACITY, UnmeasuredNode};
+use ampora_api_types::paging::NoQuery;
+use ampora_cluster::peer::Reading;
+use axum::Json;
+use axum::extract::State;
+
+use crate::Api;
+use crate::http::backend::ProposeError;
+use crate::http::extract::QueryParams;
+use crate::http::problem::{Code, Problem};
+use crate::http::route::{Route, VIEWER};
+use crate::resources::backup_age::BackupAge;
+
+/// A limited resource; see [`CapacityItem`].
+struct Resource {
+    name: &'static str,
+    unit: CapacityUnit,
+    knob: &'static str,
+    advice: &'static str,
+}
+
+const RESOURCES: &[Resource] = &[
+    Resource {
+        name: "sessions",
+        unit: CapacityUnit::Sessions,
+        knob: "opamp.max_connections",
+        advice: "Raise it together with the open-file limit, or add nodes.",
+    },
+    Resource {
+        name: "agents",
+        unit: CapacityUnit::Agents,
+        knob: "agents.max",
+        advice: "Raise it and agents.max_per_token, at 3 kB of memory per agent, or lower agents.forget_after_seconds.",
+    },
+    Resource {
+        name: "memory",
+        unit: CapacityUnit::Bytes,
+        knob: "node.memory_limit_bytes",
+        advice: "Give the node more memory. More nodes spread sessions, but not records.",
+    },
+    Resource {
+        name: "files",
+        unit: CapacityUnit::Files,
+        knob: "LimitNOFILE",
+        advice: "Raise the open-file limit of the process, or add nodes.",
+    },
+    Resource {
+        name: "log",
+        unit: CapacityUnit::Entries,
+        knob: "cluster.log_max_entries",
+        advice: "Repair or remove the member that lags. Above the limit, it needs a snapshot.",
+    },
+    Resource {
+        name: "disk",
+        unit: CapacityUnit::Bytes,
+        knob: "node.data_dir",
+        advice: "Enlarge the disk, or lower history.spool_max_bytes.",
+    },
+    Resource {
+        name: "report_lag",
+        unit: CapacityUnit::Seconds,
+        knob: "nodes",
+        advice: "Look for agents in a crash loop and for a slow disk. Otherwise, add nodes.",
+    },
+    Resource {
+        name: "postgres_lag",
+        unit: CapacityUnit::Seconds,
+        knob: "history.spool_max_bytes",
+        advice: "Repair or enlarge Postgres. A larger spool bridges a longer outage.",
+    },
+    Resource {
+        name: "postgres_connections",
+        unit: CapacityUnit::Connections,
+        knob: "postgres.max_pool_size",
+        advice: "Lower it, or raise max_connections in Postgres.",
+    },
+    Resource {
+        name: "clock_skew",
+        unit: CapacityUnit::Seconds,
+        knob: "NTP",
+        advice: "Synchronize the clocks of this node and of the one that answered.",
+    },
+    Resource {
+        name: "backup_age",
+        unit: CapacityUnit::Seconds,
+        knob: "backup.interval_seconds",
+        advice: "Set backup.directory or backup.s3. The holder of the backup lease logs failures.",
+    },
+];
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(SHOW_CAPACITY, VIEWER, show)
+            .description("Asks every member and waits at most four seconds. Also works without a leader.")
+            .returns(200, "The usage of each resource")
+            .errors(&[Code::Unavailable]),
+    ]
+}
+
+async fn show(
+    State(api): State<Api>,
+    QueryParams(NoQuery {}): QueryParams<NoQuery>,
+) -> Result<Json<Capacity>, Problem> {
+    let starting_error = || ProposeError::Unavailable("the node is starting".to_owned());
+    let usage = api.backend.usage().await.ok_or_else(starting_error)?;
+    let (mut readings, mut incomplete) = (Vec::new(), Vec::new());
+    for (node, result) in usage {
+        match result {
+            Ok(measured) => readings.extend(measured.into_iter().map(|reading| (Some(node.0), reading))),
+            Err(reason) => incomplete.push(UnmeasuredNode { node_id: node.0, reason }),
+        }
+    }
+    if let Some(BackupAge { age, max }) = BackupAge::of(&api) {
+        readings.push((None, Reading::new("backup_age", age.as_secs(), max.as_secs())));
+    }
+    let items = RESOURCES.iter().map(|resource| highest_usage(resource, &readings)).collect();
+    Ok(Json(Capacity { items, incomplete }))
+}
+
+/// Returns the item for a resource, using the reading that is closest to its limit.
+fn highest_usage(resource: &Resource, readings: &[(Option<u64>, Reading)]) -> CapacityItem {
+    let share_of = |reading: &Reading| reading.used as f64 / reading.limit.max(1) as f64;
+    let readings =
+        readings.iter().filter(|(_, reading)| reading.name == resource.name).map(|(node, reading)| (*node, reading));
+    let (node_id, highest) = readings.max_by(|a, b| share_of(a.1).total_cmp(&share_of(b.1))).unzip();
+    CapacityItem {
+        name: resource.name.to_owned(),
+        used: highest.map(|reading| reading.used),
+        limit: highest.map(|reading| reading.limit),
+        unit: resource.unit.clone(),
+        share: highest.map(share_of),
+        node_id: node_id.flatten(),
+        knob: resource.knob.to_owned(),
+        advice: resource.advice.to_owned(),
+    }
+}

@@ -1,0 +1,91 @@
+//! `POST /configurations/check`: checks configuration files without storing them. Also serves the table of settings
+//! that this check uses.
+
+use std::collections::BTreeSet;
+
+use ampora_api_types::checks::{CheckScope, CheckedConfiguration};
+use ampora_api_types::paging::NoQuery;
+use ampora_api_types::settings::SettingsTable;
+use ampora_changes::components::{ComponentSurvey, survey_group, survey_selected};
+use ampora_changes::files::run_collector_checks;
+use ampora_changes::names::parse_selector;
+use ampora_changes::settings::{escalate_for_group, escalate_for_selected};
+use ampora_collector::check::{FINDINGS_MAX, Unchecked, undefined_secrets, undefined_variables};
+use ampora_collector::files::{CheckedFiles, describe_finding, holds_for_part};
+use ampora_collector::settings::TABLE;
+use axum::Json;
+use axum::extract::State;
+
+use super::upload::parse_draft;
+use crate::Api;
+use crate::http::extract::{QueryParams, ReadRequest, WriteRequest};
+use crate::http::problem::{Code, Problem};
+use crate::resources::secret_guessing;
+
+/// `POST /configurations/check`: checks a *draft*, a set of files that is not stored.
+///
+/// The request changes nothing. `write` only supplies its headers and body, and `reader` supplies the caller's role.
+pub(super) async fn check_draft(
+    State(api): State<Api>,
+    QueryParams(query): QueryParams<CheckScope>,
+    reader: ReadRequest,
+    write: WriteRequest,
+) -> Result<Json<CheckedConfiguration>, Problem> {
+    let (files, scope) = parse_draft(&write, query)?;
+    let CheckedFiles { mut report, required } = run_collector_checks(files.clone()).await?;
+    let view = api.backend.view();
+    // A draft without a group may be meant for any team that the caller can see.
+    let team = scope.group.as_ref().and_then(|name| view.fleet.group(name)).map(|group| &group.team);
+    let secrets = view.fleet.secrets(None).filter(|secret| team.is_none_or(|team| *team == secret.team));
+    let secrets: BTreeSet<_> = secrets.map(|secret| &*secret.name).collect();
+    let unknown = undefined_secrets(&files, |name| secrets.contains(name));
+    let unknown = unknown.take(FINDINGS_MAX.saturating_sub(report.findings.len()));
+    report.findings.extend(unknown.map(|found| describe_finding(&files, found)));
+    let survey = match (scope.group, scope.selector) {
+        (None, None) => ComponentSurvey::default(),
+        (Some(name), None) => {
+            let group = view.fleet.group(&name).cloned().ok_or_else(|| {
+                let detail = format!("there is no group {name:?}");
+                Problem::new(Code::GroupNotFound, detail)
+            })?;
+            if group.assigned.as_ref().is_some_and(|release| !release.parts().is_empty()) {
+                report.findings.retain(holds_for_part);
+            }
+            // The variables are only checked, not substituted. Otherwise, viewers could read their values in the
+            // response.
+            let undefined = undefined_variables(&files, &name, view.fleet.variables(&name));
+            let undefined = undefined.take(FINDINGS_MAX.saturating_sub(report.findings.len()));
+            report.findings.extend(undefined.map(|found| describe_finding(&files, found)));
+            escalate_for_group(&view.fleet, &group, &mut report.findings).await;
+            survey_group(&api, &view.fleet, &group, &required).await
+        }
+        (None, Some(text)) => {
+            // Reject a selector with which a viewer could guess redacted values from the agents that it matches.
+            secret_guessing::authorize(&view.fleet, Some(&text), reader.caller.role, "/selector").await?;
+            let selector = parse_selector(&text, "/selector")?;
+            escalate_for_selected(&view.fleet, &selector, &mut report.findings).await;
+            survey_selected(&api, &view.fleet, &selector, &required).await
+        }
+        (Some(_), Some(_)) => {
+            let detail = "specify either a group or a selector";
+            return Err(Problem::at(Code::ValidationFailed, "/selector", detail));
+        }
+    };
+    let not_compared = Unchecked::Components.to_string();
+    if let Some(limit) = report.not_checked.iter_mut().find(|limit| **limit == not_compared)
+        && !survey.available.is_empty()
+        && survey.unread == 0
+    {
+        *limit = Unchecked::UnreportedComponents.to_string();
+    }
+    Ok(Json(CheckedConfiguration {
+        available_components: survey.available,
+        missing_components: survey.missing,
+        ..report
+    }))
+}
+
+/// `GET /collector-settings`.
+pub(super) async fn show_settings(QueryParams(NoQuery {}): QueryParams<NoQuery>) -> Json<&'static SettingsTable> {
+    Json(&TABLE)
+}

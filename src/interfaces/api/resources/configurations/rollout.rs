@@ -1,0 +1,85 @@
+//! `POST /configurations/{name}/rollout`: moves every group that uses a configuration to its newest version.
+
+use std::sync::Arc;
+
+use ampora_api_types::changes::ChangeQuery;
+use ampora_api_types::configurations::{MovedGroups, NewestRollout, ROLL_OUT_CONFIGURATION};
+use ampora_changes::parts::move_to_newest;
+use ampora_changes::versions::find_configuration;
+use ampora_changes::{ChangeContext, OnMissing, Planned, RequestedChange};
+use axum::Json;
+use axum::extract::State;
+use serde_json::json;
+
+use crate::Api;
+use crate::http::backend::View;
+use crate::http::extract::{PathParams, QueryParams, WriteRequest};
+use crate::http::problem::{Code, Problem};
+use crate::http::route::Route;
+use crate::http::run_change::{NotMade, Plannable, Ran, run_change};
+
+pub(super) fn route() -> Route {
+    Route::change(ROLL_OUT_CONFIGURATION, roll_out)
+        .description(
+            "Moves the groups that use an older version, as their configuration or as a part, in one change. Each group \
+             follows its own plan. Temporary parts keep their versions. A group whose release is quarantined is \
+             skipped with a note, unless this configuration alone can be the cause.",
+        )
+        .example(json!({}))
+        .returns(200, "The groups and the effect")
+        .with_approval()
+        .errors(&[
+            Code::ComponentsMissing,
+            Code::ConfigurationNotFound,
+            Code::PartsConflict,
+            Code::RolloutOpen,
+            Code::StageEmpty,
+            Code::TooManyAffected,
+            Code::ValidationFailed,
+            Code::SecretHost,
+            Code::SecretMissing,
+            Code::VariablesMissing,
+            Code::VersionQuarantined,
+        ])
+}
+
+/// A request without edits, and the configuration whose groups it gets.
+struct ToNewest {
+    name: String,
+    request: RequestedChange,
+}
+
+impl Plannable for ToNewest {
+    /// The newest version and the moved groups.
+    type Report = (u32, Vec<Arc<str>>);
+
+    async fn plan(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, Self::Report), Problem> {
+        let mut request = self.request.clone();
+        let (newest, skipped) = move_to_newest(&view.fleet, &self.name, &mut request)?;
+        let groups = request.parts.keys().cloned().collect();
+        let mut planned = context.plan(view, request).await?;
+        planned.effect.notes.extend(skipped);
+        Ok((planned, (newest, groups)))
+    }
+}
+
+async fn roll_out(
+    State(api): State<Api>,
+    PathParams(name): PathParams<String>,
+    QueryParams(query): QueryParams<ChangeQuery>,
+    write: WriteRequest,
+) -> Result<Json<MovedGroups>, NotMade> {
+    let NewestRollout { allow_missing, expected_drop } = write.json()?;
+    let mut request = RequestedChange::new(Vec::new(), &query)?.expecting(expected_drop)?;
+    request.safeguards.on_missing = OnMissing::of(allow_missing);
+    let (change, dry_run) = (ToNewest { name, request }, query.is_dry_run());
+    let (effect, report) = match run_change(&api, &write, &change, dry_run).await? {
+        Ran::Tried(planned, report) => (planned.effect, Some(report)),
+        Ran::Made(made) => (made.effect, made.report),
+    };
+    let (version, groups) = match report {
+        Some(report) => report,
+        None => (find_configuration(&api.backend.view().fleet, &change.name)?.newest, Vec::new()),
+    };
+    Ok(Json(MovedGroups { dry_run, effect, groups, name: change.name.into(), version }))
+}

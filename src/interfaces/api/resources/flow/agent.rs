@@ -1,0 +1,166 @@
+//! `GET /agents/{uid}/flow` and `GET /agents/{uid}/logs`, which ask the agent's owner.
+
+use std::sync::Arc;
+
+use ampora_api_types::flow::{
+    AgentFlow, AgentLogs, AgentLogsQuery, ExporterFlow, FlowSeries, LogLine, ProcessorFlow, ReceiverFlow, SilenceCause,
+    VersionMarker,
+};
+use ampora_fleet::state::Fleet;
+use ampora_flow::{ExporterRates, ProcessorRates, ReceiverRates, Report};
+use ampora_index::flow::{AgentFigures, Answer, LogPage, Question, Standing};
+use ampora_index::index::IndexedAgent;
+use ampora_time::timestamp::rfc3339;
+use axum::Json;
+use axum::extract::State;
+
+use super::values::{self, HOUR_MS, MINUTE_SECONDS, rounded, signal_name};
+use super::{ask, owner_unavailable};
+use crate::Api;
+use crate::http::backend::Now;
+use crate::http::extract::{PathParams, QueryParams};
+use crate::http::problem::{Code, Problem};
+use crate::resources::agents::parse_uid;
+
+async fn find(api: &Api, uid: &str) -> Result<(Fleet, Arc<IndexedAgent>), Problem> {
+    let (uid, index) = (parse_uid(uid)?, api.index().await?);
+    let agent =
+        index.agent(uid).ok_or_else(|| Problem::new(Code::AgentNotFound, format_args!("there is no agent {uid}")))?;
+    Ok((index.fleet.clone(), Arc::clone(agent)))
+}
+
+/// `GET /agents/{uid}/flow`.
+pub(super) async fn flow(
+    State(api): State<Api>,
+    PathParams(uid): PathParams<String>,
+) -> Result<Json<AgentFlow>, Problem> {
+    let (fleet, agent) = find(&api, &uid).await?;
+    let is_asked =
+        !matches!(agent.flow, Standing::Off | Standing::Silent(SilenceCause::Offline | SilenceCause::NoCapability));
+    let figures = match agent.owner.filter(|_| is_asked) {
+        None => None,
+        Some(owner) => match ask(&api, owner, Question::Agent(agent.uid)).await? {
+            Answer::Agent(figures) => figures,
+            Answer::Selection(..) | Answer::Log(_) => return Err(owner_unavailable()),
+        },
+    };
+    let standing = if is_asked { Standing::Silent(SilenceCause::Starting) } else { agent.flow };
+    let figures =
+        figures.map_or(AgentFigures { standing, report: None, losing_since: None, hour: Vec::new() }, |it| *it);
+    Ok(Json(body(&figures, markers(&fleet, &agent, api.backend.now()))))
+}
+
+fn markers(fleet: &Fleet, agent: &IndexedAgent, now: Now) -> Vec<VersionMarker> {
+    let Some((attempt, rollout)) =
+        agent.record.attempt().and_then(|attempt| Some((attempt, fleet.rollout_of(attempt)?)))
+    else {
+        return Vec::new();
+    };
+    let offered_at = now.wall_time - now.fleet_time.ms_since(attempt.offered_at);
+    values::markers(rollout, offered_at, now.wall_time - HOUR_MS).collect()
+}
+
+fn body(
+    AgentFigures { standing, report, losing_since, hour }: &AgentFigures,
+    markers: Vec<VersionMarker>,
+) -> AgentFlow {
+    let report = report.as_ref();
+    let signals = |report: &Report| {
+        values::signal_rates(&report.signals, |signal| {
+            let exporters = report.exporters.iter().filter(|exporter| exporter.signal == signal);
+            exporters.filter_map(|exporter| exporter.queue_share).reduce(f64::max)
+        })
+    };
+    AgentFlow {
+        state: standing.state().into(),
+        reason: reason(*standing, report),
+        cause: if let Standing::Silent(cause) = standing { Some((*cause).into()) } else { None },
+        losing_since: losing_since.filter(|_| *standing == Standing::Losing).map(rfc3339),
+        at: report.map(|report| rfc3339(report.at)),
+        interval_seconds: report.map(|report| report.interval_ms as f64 / 1000.0),
+        signals: report.map(signals),
+        receivers: report.iter().flat_map(|report| &report.receivers).map(receiver).collect(),
+        processors: report.iter().flat_map(|report| &report.processors).map(processor).collect(),
+        exporters: report.iter().flat_map(|report| &report.exporters).map(exporter).collect(),
+        memory_bytes: report.and_then(|report| report.memory_bytes),
+        cpu_cores: report.and_then(|report| report.cpu_cores).map(rounded),
+        series: FlowSeries {
+            step_seconds: MINUTE_SECONDS,
+            points: hour.iter().map(values::agent_point).collect(),
+            markers,
+        },
+        region: None,
+    }
+}
+
+fn reason(standing: Standing, report: Option<&Report>) -> Option<String> {
+    Some(match standing {
+        Standing::Flowing => return None,
+        Standing::Losing => {
+            ampora_redact::text(&format!("The agent loses data: {}.", report?.loss.as_ref()?)).into_owned()
+        }
+        Standing::Idle => "No item arrived between the last two reports.".to_owned(),
+        Standing::Silent(cause) => values::silence_text(cause).to_owned(),
+        Standing::Off => "The agent is not asked for its metrics. Switch telemetry on for its group.".to_owned(),
+    })
+}
+
+fn receiver(rates: &ReceiverRates) -> ReceiverFlow {
+    ReceiverFlow {
+        id: ampora_redact::shared(&rates.id),
+        signal: signal_name(rates.signal),
+        accepted: rounded(rates.accepted),
+        refused: rounded(rates.refused),
+    }
+}
+
+fn processor(rates: &ProcessorRates) -> ProcessorFlow {
+    ProcessorFlow {
+        id: ampora_redact::shared(&rates.id),
+        signal: signal_name(rates.signal),
+        incoming: rounded(rates.passed + rates.filtered),
+        outgoing: rounded(rates.passed),
+        filtered: rounded(rates.filtered),
+    }
+}
+
+fn exporter(rates: &ExporterRates) -> ExporterFlow {
+    ExporterFlow {
+        id: ampora_redact::shared(&rates.id),
+        signal: signal_name(rates.signal),
+        destination: rates.destination.as_ref().map(ampora_redact::shared),
+        sent: rounded(rates.sent),
+        failed: rounded(rates.failed),
+        queue_share: rates.queue_share.map(rounded),
+        losing: rates.losing,
+    }
+}
+
+/// `GET /agents/{uid}/logs`.
+pub(super) async fn logs(
+    State(api): State<Api>,
+    PathParams(uid): PathParams<String>,
+    QueryParams(query): QueryParams<AgentLogsQuery>,
+) -> Result<Json<AgentLogs>, Problem> {
+    let (fleet, agent) = find(&api, &uid).await?;
+    let stream = fleet.log_stream(agent.uid, api.backend.now().fleet_time);
+    let page = match agent.owner.filter(|_| stream.is_some()) {
+        None => LogPage::default(),
+        Some(owner) => match ask(&api, owner, Question::Log { uid: agent.uid, after: query.after.unwrap_or(0) }).await?
+        {
+            Answer::Log(page) => page,
+            Answer::Agent(_) | Answer::Selection(..) => return Err(owner_unavailable()),
+        },
+    };
+    let items = page.lines.into_iter().map(|(seq, line)| LogLine {
+        seq,
+        at: rfc3339(line.at),
+        level: line.level.name().into(),
+        message: line.text.into(),
+    });
+    Ok(Json(AgentLogs {
+        until: stream.map(|it| rfc3339(it.until_wall)),
+        items: items.collect(),
+        dropped: page.dropped,
+    }))
+}

@@ -1,0 +1,144 @@
+//! `GET /flow`: gathers the figures of the fleet or of one group from this node's board, and those of any other filter
+//! from the owners of its agents.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_api_types::flow::{FleetFlow, FlowQuery};
+use ampora_flow::Series;
+use ampora_ids::NodeId;
+use ampora_index::flow::{Answer, Archive, Board, Figures, HourSums, Question, Subject};
+use ampora_index::index::AgentIndex;
+use ampora_index::query::AgentFilter;
+use ampora_time::WallTime;
+use axum::Json;
+use axum::extract::State;
+use futures_util::future::join_all;
+use parking_lot::RwLock;
+
+use super::overview::{Census, Overview};
+use super::values::{self, HOUR_MS, MINUTE_SECONDS};
+use crate::Api;
+use crate::http::blocking::blocking;
+use crate::http::extract::{QueryParams, ReadRequest, invalid_parameter, parse_time_parameter};
+use crate::http::problem::Problem;
+use crate::resources::agents::filter::query_filter;
+
+/// The maximum number of reporting agents whose last hour is summed for a filter.
+const HOUR_AGENTS_MAX: usize = 10_000;
+
+/// `GET /flow`.
+pub(super) async fn show(
+    State(api): State<Api>,
+    QueryParams(query): QueryParams<FlowQuery>,
+    reader: ReadRequest,
+) -> Result<Json<FleetFlow>, Problem> {
+    let filter = query_filter(query.filter.as_deref(), reader.caller.role)?;
+    let now = api.backend.now().wall_time;
+    let since = query.since.as_deref().map(|text| parse_since(text, now)).transpose()?;
+    let overview = Overview { signal: query.signal, since: since.unwrap_or(now - HOUR_MS), ..Overview::default() };
+    let (index, group) = (api.index().await?, filter.only_group().cloned());
+    // The board has sums by group, so it cannot tell a team's agents from the others in a group without a team.
+    let is_on_board = match api.team() {
+        None => filter.is_all() || group.is_some(),
+        Some(_) => group.as_ref().is_some_and(|name| index.fleet.group(name).is_some()),
+    };
+    if is_on_board {
+        let (board, archive) = (api.backend.flow(), api.backend.flow_archive(group.as_deref()));
+        let overview = Overview { group, ..overview };
+        blocking(move || of_board(overview, &index, (&board, &archive), since.is_some(), now)).await.map(Json)
+    } else {
+        of_owners(overview, &api.for_counts(), filter).await.map(Json)
+    }
+}
+
+/// Parses a time, or an age in minutes, hours or days. The result is within the last week.
+fn parse_since(text: &str, now: WallTime) -> Result<WallTime, Problem> {
+    let units = [('m', HOUR_MS / 60), ('h', HOUR_MS), ('d', 24 * HOUR_MS)];
+    let age = units.into_iter().find_map(|(unit, ms)| Some((text.strip_suffix(unit)?, ms)));
+    let since = match age {
+        None => parse_time_parameter(text, "/query/since")?,
+        Some((number, unit_ms)) => {
+            let number =
+                number.parse::<u32>().map_err(|_| invalid_parameter("since", "is a time, or an age such as 24h"))?;
+            now - u64::from(number) * unit_ms
+        }
+    };
+    Ok(since.clamp(now - Series::SPAN_MS, now))
+}
+
+fn of_board(
+    mut overview: Overview,
+    index: &AgentIndex,
+    (board, archive): (&Board, &RwLock<Archive>),
+    wants_means: bool,
+    now: WallTime,
+) -> FleetFlow {
+    let (group, since) = (overview.group.clone(), overview.since);
+    let counts = index.count_standings().filter(|(name, ..)| group.is_none() || *name == group.as_ref());
+    counts.for_each(|(name, standing, agents)| overview.census.add(name, standing, agents));
+    overview.traffic = board.figures.traffic(group.as_deref());
+    overview.missing.clone_from(&board.missing);
+    let archive = archive.read();
+    if wants_means {
+        archive.average(&mut overview.traffic, group.as_ref(), since, now);
+    }
+    let points = archive.points(&group.clone().map_or(Subject::Fleet, Subject::Group), since, now);
+    for name in overview.traffic.destinations().into_keys() {
+        let subject = match &group {
+            None => Subject::Destination(Arc::clone(&name)),
+            Some(group) => Subject::Edge(Arc::clone(group), Arc::clone(&name)),
+        };
+        let known: BTreeMap<_, _> =
+            archive.points(&subject, since, now).into_iter().map(|it| (it.at, it.signals)).collect();
+        overview.trends.insert(name, points.iter().map(|point| known.get(&point.at).copied()).collect());
+    }
+    drop(archive);
+    overview.step_seconds = u32::try_from(Series::step_ms(since, now) / 1000).unwrap_or(u32::MAX);
+    overview.points = points.iter().map(values::stored_point).collect();
+    overview.render(index, &board.figures)
+}
+
+async fn of_owners(mut overview: Overview, api: &Api, filter: AgentFilter) -> Result<FleetFlow, Problem> {
+    let scan = api.scan(move |index| {
+        let (mut census, mut owners) = (Census::default(), BTreeMap::<NodeId, Vec<_>>::new());
+        for agent in index.agents(None).filter(|agent| filter.matches(agent)) {
+            census.add(agent.assignment.group.as_ref(), agent.flow, 1);
+            if let Some(owner) = agent.owner.filter(|_| agent.record.sent_telemetry()) {
+                owners.entry(owner).or_default().push(agent.uid);
+            }
+        }
+        (index, census, owners)
+    });
+    let (index, census, owners) = scan.await?;
+    let with_hour = owners.values().map(Vec::len).sum::<usize>() <= HOUR_AGENTS_MAX;
+    let calls = owners.into_iter().map(|(owner, uids)| async move {
+        (owner, api.backend.ask_owner(owner, Question::Selection { uids, with_hour }).await)
+    });
+    let (mut figures, mut hour) = (Figures::default(), HourSums::default());
+    for (owner, answer) in join_all(calls).await {
+        if let Some(Answer::Selection(part, part_of_hour)) = answer {
+            figures.merge(&part);
+            hour.merge(&part_of_hour);
+        } else {
+            overview.missing.push(owner);
+        }
+    }
+    let points = hour.into_points().filter(|point| point.at >= overview.since);
+    overview.points = points.map(|point| values::agent_point(&point)).collect();
+    let overview = Overview { census, traffic: figures.traffic(None), step_seconds: MINUTE_SECONDS, ..overview };
+    blocking(move || overview.render(&index, &figures)).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn since_is_a_time_or_an_age_within_the_last_week() {
+        let now = WallTime::from_ms(1000 * HOUR_MS);
+        let hours = |text| parse_since(text, now).ok().map(|since| now.ms_since(since) / HOUR_MS);
+        let texts = ["120m", "24h", "30d", "1970-02-11T13:00:00Z", "2999-01-01T00:00:00Z", "-1h", "h", "soon"];
+        assert_eq!(texts.map(hours), [Some(2), Some(24), Some(168), Some(3), Some(0), None, None, None]);
+    }
+}

@@ -1,0 +1,109 @@
+//! Converts rates, series and causes to their form in the API.
+
+use std::sync::Arc;
+
+use ampora_api_types::flow::{FlowPoint, Rates, Signal, SignalRates, SilenceCause, VersionMarker};
+use ampora_changes::groups::group_version;
+use ampora_fleet::records::{ReleaseRef, Rollout};
+use ampora_flow::{AgentPoint, PerSignal, Point};
+use ampora_time::WallTime;
+use ampora_time::timestamp::rfc3339;
+
+/// The length of the series of an agent, and of other series by default.
+pub(super) const HOUR_MS: u64 = 3_600_000;
+
+/// The step of series that come from the tracks of agents.
+pub(super) const MINUTE_SECONDS: u32 = 60;
+
+pub(crate) fn signal_name(signal: ampora_flow::Signal) -> Signal {
+    match signal {
+        ampora_flow::Signal::Traces => Signal::Traces,
+        ampora_flow::Signal::Metrics => Signal::Metrics,
+        ampora_flow::Signal::Logs => Signal::Logs,
+    }
+}
+
+/// Keeps four significant digits, so that a small loss is never rounded to zero and a long series stays short.
+pub(super) fn rounded(value: f64) -> f64 {
+    format!("{value:.3e}").parse().unwrap_or(value)
+}
+
+/// Combines rates with the fill level of each signal's fullest queue.
+pub(crate) fn signal_rates(
+    rates: &PerSignal<ampora_flow::Rates>,
+    queue_share: impl Fn(ampora_flow::Signal) -> Option<f64>,
+) -> SignalRates {
+    let PerSignal { traces, metrics, logs } = PerSignal::from_fn(|signal| {
+        let ampora_flow::Rates { accepted, refused, filtered, sent, failed } = rates[signal].map(rounded);
+        Rates { accepted, refused, filtered, sent, failed, queue_share: queue_share(signal).map(rounded) }
+    });
+    SignalRates { traces, metrics, logs }
+}
+
+pub(super) fn stored_point(point: &Point) -> FlowPoint {
+    FlowPoint {
+        at: rfc3339(point.at),
+        signals: signal_rates(&point.signals, |_| None),
+        memory_bytes: None,
+        cpu_cores: None,
+    }
+}
+
+pub(super) fn agent_point(point: &AgentPoint) -> FlowPoint {
+    FlowPoint {
+        at: rfc3339(point.at),
+        signals: signal_rates(&point.signals, |signal| Some(point.queue_share[signal])),
+        memory_bytes: Some(point.memory_bytes).filter(|bytes| *bytes > 0),
+        cpu_cores: Some(rounded(point.cpu_cores)).filter(|cores| *cores > 0.0),
+    }
+}
+
+/// Returns the markers of a rollout that made its first offer at `offered_at`: that offer, and the rollback if any.
+pub(super) fn markers(rollout: &Rollout, offered_at: WallTime, since: WallTime) -> impl Iterator<Item = VersionMarker> {
+    let marker = move |(at, from, to): (WallTime, Option<&ReleaseRef>, &ReleaseRef)| VersionMarker {
+        at: rfc3339(at),
+        group: Arc::clone(&rollout.group),
+        from: from.map(group_version),
+        to: group_version(to),
+        rollout: rollout.id.to_string(),
+    };
+    let rollback_target = rollout.from.as_ref().filter(|_| rollout.is_withdrawn());
+    let back = rollback_target.map(|from| (rollout.changed_at, Some(&rollout.to), from));
+    let changes = [(offered_at, rollout.from.as_ref(), &rollout.to)].into_iter().chain(back);
+    changes.filter(move |(at, ..)| *at >= since).map(marker)
+}
+
+/// Returns a cause of silence and its remedy.
+pub(super) fn silence_text(cause: SilenceCause) -> &'static str {
+    match cause {
+        SilenceCause::Offline => "The agent is not connected.",
+        SilenceCause::NoCapability => "The agent cannot send its own metrics. Run the collector under the supervisor.",
+        SilenceCause::Starting => "The first rates take up to two minutes after a collector starts or joins a node.",
+        SilenceCause::OwnReaders => {
+            "The configuration has its own `service.telemetry.metrics.readers`, which replace the offered one. `ampora \
+             check collector` prints the lines that keep both."
+        }
+        SilenceCause::MetricsOff => {
+            "The configuration switches the collector's metrics off. Remove `level: none`, or the empty `metrics` key, \
+             from `service.telemetry`."
+        }
+        SilenceCause::Unreachable => {
+            "The collector probably cannot reach the offered address, or does not trust its certificate. Check \
+             `opamp.public_url` and the proxy, and run `ampora enroll --ca-file FILE --install` for a private CA."
+        }
+        SilenceCause::Stopped => "The collector has stopped sending its metrics. It may still deliver data.",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounding_keeps_a_small_rate() {
+        assert_eq!(
+            [0.000_012_345_6, 0.0, 1_234_567.0].map(|rate| rounded(rate).to_string()),
+            ["0.00001235", "0", "1235000"]
+        );
+    }
+}

@@ -1,0 +1,136 @@
+//! The requests that change one group: put, delete, revert and lift.
+
+use std::sync::Arc;
+
+use ampora_api_types::changes::ChangeQuery;
+use ampora_api_types::groups::{self as rest, DeleteDryRun, Lift, PutGroup, RevertQuery};
+use ampora_changes::groups::{parse_version, to_edit};
+use ampora_changes::names::validate_name;
+use ampora_changes::parts::DeclaredParts;
+use ampora_changes::{OnMissing, RequestedChange};
+use ampora_fleet::outcome::Rejection;
+use ampora_fleet::proposal::{Assign, Edit};
+use ampora_fleet::records::Group;
+use axum::Json;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
+
+use super::{detailed_body, with_etag};
+use crate::Api;
+use crate::http::extract::{PathParams, QueryParams, WriteRequest};
+use crate::http::precondition;
+use crate::http::problem::{Code, Problem};
+use crate::http::run_change::{NotMade, Ran, run_change};
+use crate::resources::secret_guessing::{authorize_change, group_selectors};
+
+/// `PUT /groups/{name}`.
+pub(super) async fn put(
+    State(api): State<Api>,
+    PathParams(name): PathParams<String>,
+    QueryParams(query): QueryParams<ChangeQuery>,
+    write: WriteRequest,
+) -> Result<Response, NotMade> {
+    let name = validate_name(&name, "/path/name")?;
+    let mut body: PutGroup = write.json()?;
+    authorize_change(&api, group_selectors(&body, ""), write.caller.role).await?;
+    let query = query.with_max_affected(body.max_affected).with_plan_overrides(body.now.take(), body.replaces.take());
+    let query = query.with_emergency(body.emergency.take());
+    let (on_missing, expected_drop) = (OnMissing::of(body.allow_missing), body.expected_drop);
+    let parts = body.parts.take().map(DeclaredParts::of).transpose()?;
+    let put = to_edit(body, Arc::clone(&name), expected_revision(&api, &write, &name)?)?;
+    let mut request = RequestedChange::new(vec![Edit::PutGroup(put)], &query)?.expecting(expected_drop)?;
+    request.safeguards.on_missing = on_missing;
+    request.parts.extend(parts.map(|parts| (Arc::clone(&name), parts)));
+    Ok(group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)
+}
+
+/// `DELETE /groups/{name}`: deletes a group. Its agents move to the next group that matches them.
+pub(super) async fn delete(
+    State(api): State<Api>,
+    PathParams(name): PathParams<String>,
+    QueryParams(query): QueryParams<ChangeQuery>,
+    write: WriteRequest,
+) -> Result<Response, NotMade> {
+    let name: Arc<str> = name.into();
+    let edit = Edit::DeleteGroup { name: Arc::clone(&name), revision: expected_revision(&api, &write, &name)? };
+    let request = RequestedChange::new(vec![edit], &query)?;
+    Ok(match run_change(&api, &write, &request, query.is_dry_run()).await? {
+        Ran::Tried(planned, ()) => {
+            let would_change = planned.would_change();
+            Json(DeleteDryRun { dry_run: true, effect: planned.effect, name, would_change }).into_response()
+        }
+        Ran::Made(_) => StatusCode::NO_CONTENT.into_response(),
+    })
+}
+
+/// `POST /groups/{name}/quarantine/lift`: allows the quarantined and withdrawn releases of a group again.
+pub(super) async fn lift(
+    State(api): State<Api>,
+    PathParams(name): PathParams<String>,
+    QueryParams(query): QueryParams<ChangeQuery>,
+    write: WriteRequest,
+) -> Result<Response, NotMade> {
+    let Lift { expected_drop } = if write.body.is_empty() { Lift::default() } else { write.json()? };
+    let edit = Edit::Lift { name: name.as_str().into(), revision: expected_revision(&api, &write, &name)? };
+    let request = RequestedChange::new(vec![edit], &query)?.expecting(expected_drop)?;
+    Ok(group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)
+}
+
+/// `POST /groups/{name}/revert`: returns all members to an earlier release at once.
+pub(super) async fn revert(
+    State(api): State<Api>,
+    PathParams(name): PathParams<String>,
+    QueryParams(RevertQuery { dry_run, max_affected, to, comment, emergency }): QueryParams<RevertQuery>,
+    write: WriteRequest,
+) -> Result<Response, NotMade> {
+    let to = to.map(|text| parse_target(&api, &name, &text)).transpose()?;
+    let edit = Edit::Revert { name: name.as_str().into(), revision: expected_revision(&api, &write, &name)?, to };
+    let query = ChangeQuery { dry_run, max_affected, comment, emergency, ..ChangeQuery::default() };
+    let request = RequestedChange::new(vec![edit], &query)?;
+    Ok(group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)
+}
+
+/// Parses `NAME@NUMBER`, or the `NUMBER` of a version of the group's configuration.
+fn parse_target(api: &Api, name: &str, text: &str) -> Result<Assign, Problem> {
+    let invalid = |detail| Problem::at(Code::InvalidParameter, "/query/to", detail);
+    let Ok(number) = text.parse() else {
+        let target = parse_version(text).filter(|_| text.contains('@'));
+        return target.ok_or_else(|| invalid("to must be NUMBER or NAME@NUMBER"));
+    };
+    let view = api.backend.view();
+    let group = view.fleet.group(name).ok_or_else(|| Rejection::UnknownGroup(name.into()))?;
+    let own = group.assigned.as_ref().or(group.previous.as_ref());
+    let own = own.ok_or_else(|| invalid("the group has no configuration, so to must be NAME@NUMBER"))?;
+    Ok(Assign::version(Arc::clone(&own.configuration), Some(number)))
+}
+
+/// Returns the revision that the preconditions of a request demand of a group.
+fn expected_revision(api: &Api, write: &WriteRequest, name: &str) -> Result<Option<u64>, Problem> {
+    let current = api.backend.view().fleet.group(name).map(|group| group.revision);
+    precondition::expected_revision(&write.headers, current)
+}
+
+/// Responds with the changed group and the effect of the change.
+async fn group_response(api: &Api, write: &WriteRequest, name: &str, ran: Ran<()>) -> Result<Response, Problem> {
+    let (role, unknown) = (write.caller.role, || Rejection::UnknownGroup(name.into()));
+    match ran {
+        Ran::Tried(mut planned, ()) => {
+            let group = planned.after.fleet.group(name).ok_or_else(unknown)?;
+            let body = detailed_body(api, &planned.after, group, planned.counts.take(), role).await;
+            let (would_change, effect) = (Some(planned.would_change()), Some(planned.effect));
+            let body = rest::Group { applied_index: None, dry_run: Some(true), would_change, effect, ..body };
+            Ok(Json(body).into_response())
+        }
+        Ran::Made(made) => {
+            let view = api.backend.view();
+            // An outcome has no variables and no temporary parts, because it is stored.
+            let variables = view.fleet.variables(name).clone();
+            let temporary = view.fleet.group(name).map(|group| group.temporary.clone()).unwrap_or_default();
+            let group = Group { variables, temporary, ..Arc::unwrap_or_clone(made.outcome.group.ok_or_else(unknown)?) };
+            let body = detailed_body(api, &view, &group, made.counts, role).await;
+            let status = if made.outcome.created { StatusCode::CREATED } else { StatusCode::OK };
+            Ok(with_etag(status, rest::Group { effect: Some(made.effect), ..body }))
+        }
+    }
+}

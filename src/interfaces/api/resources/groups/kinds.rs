@@ -1,0 +1,41 @@
+//! Warns about members that cannot run the version of their group.
+
+use ampora_changes::groups::group_version;
+use ampora_changes::members::UnableCounts;
+use ampora_fleet::records::{ConfigKind, Group, ReleaseRef};
+use ampora_fleet::state::Fleet;
+
+/// Returns the warnings about the target version of a group.
+pub(super) fn warnings(fleet: &Fleet, group: &Group, unable: UnableCounts) -> [Option<String>; 2] {
+    let Some(release) = fleet.target_release(group) else { return [None, None] };
+    [wrong_kind_warning(release, unable.wrong_kind), cannot_render_warning(release, unable.unrenderable)]
+}
+
+fn cannot_render_warning(release: &ReleaseRef, unable: usize) -> Option<String> {
+    let members = if unable == 1 { "member" } else { "members" };
+    (unable > 0)
+        .then(|| format!("{} cannot be rendered for {unable} {members} (config=cannot_render)", group_version(release)))
+}
+
+fn wrong_kind_warning(
+    ReleaseRef { configuration, version, synopsis, .. }: &ReleaseRef,
+    unable: usize,
+) -> Option<String> {
+    let made_for = match synopsis.kind {
+        ConfigKind::Unusable => {
+            return Some(format!(
+                "{configuration}@{version} is offered to no agent: the bridge of the Kubernetes operator needs every \
+                 file to be a collector resource that is named NAMESPACE/NAME"
+            ));
+        }
+        ConfigKind::Collector => "made for collectors",
+        ConfigKind::Bridge => "made for the bridge of the Kubernetes operator",
+        ConfigKind::Other => "not made for the bridge of the Kubernetes operator",
+    };
+    let members = if unable == 1 { "member" } else { "members" };
+    (unable > 0).then(|| {
+        format!(
+            "{configuration}@{version} is {made_for}, so it is not offered to {unable} {members} (config=wrong_kind)"
+        )
+    })
+}

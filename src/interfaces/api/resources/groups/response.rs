@@ -1,0 +1,113 @@
+//! The API representation of groups.
+
+use ampora_api_types::groups::{self as rest, GroupVersion, GroupWindow, Quarantine, RunningVersion};
+use ampora_changes::approval::approval_name;
+use ampora_changes::groups::{group_version, pace_name, telemetry_name};
+use ampora_changes::members::MemberCounts;
+use ampora_changes::parts::parts_body;
+use ampora_fleet::records::{Group, Quarantined, ReleaseRef, Role, Rollout, RolloutPlan, Variables};
+use ampora_fleet::state::Fleet;
+use ampora_time::timestamp::rfc3339;
+
+use crate::resources::rollouts::plan_body;
+
+/// Builds the representation of a group from its record and counts, as `role` may see it.
+pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, role: Role) -> rest::Group {
+    let quarantined = fleet.quarantines(&group.name);
+    let latest = group.rollout.and_then(|id| fleet.rollout(id));
+    let of_assigned = latest.filter(|latest| group.assigned.as_ref().is_some_and(|it| it.id == latest.to.id));
+    let body = rest::Group {
+        addresses: group.addresses.clone(),
+        telemetry: telemetry_name(group.telemetry),
+        affected: counts.affected,
+        applied_index: None,
+        changed_at: rfc3339(group.changed_at),
+        changed_by: group.changed_by.clone(),
+        configuration: group.assigned.as_ref().map(group_version),
+        confirmed: counts.confirmed,
+        disconnected: counts.disconnected,
+        dry_run: None,
+        effect: None,
+        failed: of_assigned.map_or(0, |latest| latest.progress.counts.hurt() as usize),
+        latest_rollout: latest.map(|latest| latest.id.to_string()),
+        matched: counts.matched,
+        name: group.name.clone(),
+        next: group.next().map(group_version),
+        pace: pace_name(group.pace),
+        approval: approval_name(group.approval),
+        parts: parts_body(group),
+        plan: group.plan.as_deref().map(plan_body),
+        previous: group.previous.as_ref().map(group_version),
+        priority: group.priority,
+        quarantined: quarantined.last().map(quarantine_body),
+        quarantined_hashes: quarantined.iter().map(|quarantine| quarantine.release.hash.to_string()).collect(),
+        revision: group.revision,
+        rollout: fleet.open_rollout(&group.name).map(|open| open.id.to_string()),
+        running: counts
+            .most_common_versions(fleet, group)
+            .into_iter()
+            .map(|(version, agents)| running_version(&version, agents))
+            .collect(),
+        selector: group.selector.source.clone(),
+        settled: group.settled.as_ref().map(group_version),
+        taken_by: None,
+        team: group.team.clone(),
+        teams: group.teams.clone(),
+        variables: group.variables.clone(),
+        warnings: None,
+        would_change: None,
+        window: latest.and_then(|latest| current_batch(latest)),
+        region: None,
+    };
+    redacted_for(body, role)
+}
+
+/// Redacts the selectors and the variables for viewers. Operators see the real values, so that they can edit the
+/// group.
+fn redacted_for(mut group: rest::Group, role: Role) -> rest::Group {
+    if role == Role::Viewer {
+        group.selector = ampora_redact::selector(&group.selector);
+        let stages = group.plan.iter_mut().flat_map(|plan| &mut plan.stages);
+        let of_parts = group.parts.iter_mut().filter_map(|part| part.selector.as_mut());
+        for selector in stages.filter_map(|stage| stage.selector.as_mut()).chain(of_parts) {
+            *selector = ampora_redact::selector(&selector.as_str().into()).to_string();
+        }
+        hide_values(&mut group.variables);
+    }
+    group
+}
+
+/// Redacts all values, because any variable may hold a password, whatever its name.
+pub(super) fn hide_values(variables: &mut Variables) {
+    variables.values_mut().for_each(|value| *value = ampora_redact::REPLACEMENT.into());
+}
+
+fn running_version(version: &ReleaseRef, agents: usize) -> RunningVersion {
+    let GroupVersion { hash, name, parts, version } = group_version(version);
+    RunningVersion { agents, hash, name, parts, version }
+}
+
+/// Returns the current batch, if a slow start is in progress.
+fn current_batch(rollout: &Rollout) -> Option<GroupWindow> {
+    let batch = rollout.stages.last().filter(|_| rollout.plan == RolloutPlan::SlowStart && rollout.is_under_way())?;
+    Some(GroupWindow {
+        agents: rollout.stages.iter().map(|batch| batch.size).fold(0, u32::saturating_add),
+        failed: rollout.progress.counts.hurt() as usize,
+        opened_at: rfc3339(batch.opened_at),
+    })
+}
+
+fn quarantine_body(quarantine: &Quarantined) -> Quarantine {
+    let version = group_version(&quarantine.release);
+    Quarantine {
+        agents: quarantine.failures,
+        failures: quarantine.failures,
+        hash: version.hash,
+        message: ampora_redact::text(&quarantine.message).into_owned(),
+        name: version.name,
+        parts: version.parts,
+        reason: ampora_redact::text(&quarantine.reason()).into_owned(),
+        since: rfc3339(quarantine.since),
+        version: version.version,
+    }
+}

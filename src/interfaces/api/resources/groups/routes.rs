@@ -1,0 +1,153 @@
+//! The routes of `/groups`.
+
+use ampora_api_types::groups::{
+    DELETE_GROUP, DeleteDryRun, LIFT_QUARANTINE, LIST_COMBINATIONS, LIST_GROUPS, PREVIEW_GROUP, PUT_GROUP,
+    REVERT_GROUP, SHOW_GROUP,
+};
+use serde_json::json;
+
+use super::{change, combinations, list, preview, show};
+use crate::http::problem::Code;
+use crate::http::resource::{PathParameter, Resource};
+use crate::http::route::{AcrossRegions, Route, VIEWER};
+
+const ETAG_DESCRIPTION: &str = "The revision, for use in `If-Match`.";
+
+pub(in crate::resources) const RESOURCE: Resource = Resource {
+    tag: "groups",
+    text: "Sets of agents and their assigned versions.",
+    team_routes: &[routes],
+    routes: &[],
+    parameters: &[PathParameter::NAME],
+};
+
+fn routes() -> Vec<Route> {
+    let mut routes = vec![
+        Route::new(LIST_GROUPS, VIEWER, list).across_regions(AcrossRegions::List).returns(200, "A page of results"),
+        Route::new(SHOW_GROUP, VIEWER, show)
+            .across_regions(AcrossRegions::Object)
+            .returns(200, "The group")
+            .response_header("ETag", ETAG_DESCRIPTION)
+            .errors(&[Code::GroupNotFound, Code::InvalidParameter]),
+        describe_change(Route::change(PUT_GROUP, change::put))
+            .description(
+                "Omitted fields are unchanged. `\"configuration\": null` removes the assignment; \
+                 an omitted `version` means the currently newest one. New groups default to slow \
+                 start. An agent belongs to the matching group with the highest priority; ties go \
+                 to the name that sorts first.",
+            )
+            .header("If-None-Match")
+            .example(json!({
+                "selector": "env=prod",
+                "priority": 10,
+                "pace": "slow-start",
+            }))
+            .returns(200, "The updated group, or a preview with `dry_run`")
+            .returns(201, "The new group")
+            .optional_response_header("ETag", ETAG_DESCRIPTION)
+            .with_approval()
+            .errors(&[
+                Code::ComponentsMissing,
+                Code::NameTaken,
+                Code::ConfigurationNotFound,
+                Code::InvalidSelector,
+                Code::ReservedKey,
+                Code::SecretHost,
+                Code::SecretMissing,
+                Code::VariablesMissing,
+                Code::VersionNotFound,
+            ]),
+        describe_change(Route::change(DELETE_GROUP, change::delete))
+            .description("Its agents move to the next matching group.")
+            .response::<DeleteDryRun>(200, "With `dry_run`, the effect")
+            .returns(204, "The resource was deleted")
+            .with_approval(),
+        Route::new(PREVIEW_GROUP, VIEWER, preview::preview)
+            .description(
+                "Evaluates the current group, or the change given in the query. The group need not \
+             exist yet.",
+            )
+            .returns(200, "A page of results")
+            .errors(&[
+                Code::ConfigurationNotFound,
+                Code::GroupNotFound,
+                Code::InvalidSelector,
+                Code::ReservedKey,
+                Code::LimitReached,
+                Code::NameTaken,
+                Code::GateExceeded,
+                Code::PartsConflict,
+                Code::RolloutOpen,
+                Code::StageEmpty,
+                Code::VersionQuarantined,
+                Code::ValidationFailed,
+                Code::SecretHost,
+                Code::SecretMissing,
+                Code::VariablesMissing,
+                Code::VersionNotFound,
+            ]),
+    ];
+    routes.push(combinations_route());
+    routes.extend(rollback_routes());
+    routes
+}
+
+fn combinations_route() -> Route {
+    Route::new(LIST_COMBINATIONS, VIEWER, combinations)
+        .across_regions(AcrossRegions::Object)
+        .description(
+            "Covers the settled release and the one that is being rolled out, with temporary parts. A group without \
+             members has one combination, unless a part has a selector.",
+        )
+        .returns(200, "The combinations")
+        .errors(&[Code::GroupNotFound, Code::InvalidParameter])
+}
+
+/// Returns the routes that retry or revert a failed change.
+fn rollback_routes() -> Vec<Route> {
+    vec![
+        describe_change(Route::change(LIFT_QUARANTINE, change::lift))
+            .optional_body()
+            .example(json!({"expected_drop": {"logs": 90}}))
+            .description(
+                "Ends the quarantines of the group, and lets `apply` assign a reverted release again. An assigned \
+                 release that was quarantined is offered again, but never to all agents at once.",
+            )
+            .returns(200, "The updated group, or a preview with `dry_run`")
+            .optional_response_header("ETag", ETAG_DESCRIPTION)
+            .with_approval()
+            .errors(&[Code::NothingQuarantined, Code::SecretHost]),
+        describe_change(Route::change(REVERT_GROUP, change::revert))
+            .description(
+                "Rolls the open rollout back, or returns all agents to the previous release at once. Plans and \
+                 windows are ignored. A second revert has nothing to return to, unless `to` names a version.",
+            )
+            .returns(200, "The updated group, or a preview with `dry_run`")
+            .optional_response_header("ETag", ETAG_DESCRIPTION)
+            .with_approval()
+            .errors(&[
+                Code::ConfigurationNotFound,
+                Code::NothingToRevert,
+                Code::SecretRevoked,
+                Code::SecretMissing,
+                Code::VariablesMissing,
+                Code::VersionNotFound,
+            ]),
+    ]
+}
+
+/// Describes a route that changes a group.
+fn describe_change(route: Route) -> Route {
+    route.header("If-Match").errors(&[
+        Code::TooManyAffected,
+        Code::GroupNotFound,
+        Code::InvalidParameter,
+        Code::PartsConflict,
+        Code::PreconditionFailed,
+        Code::GateExceeded,
+        Code::RolloutOpen,
+        Code::StageEmpty,
+        Code::ValidationFailed,
+        Code::VersionQuarantined,
+    ])
+}

@@ -1,0 +1,171 @@
+//! Tests of slow start, quarantine, revert and preview.
+
+use ampora_fleet::proposal::Step;
+use ampora_fleet::records::ConfigStatus;
+use ampora_ids::InstanceUid;
+use http::Method;
+use serde_json::{Value, json};
+
+use super::put_group;
+use crate::testing::TestApp;
+
+/// Creates six agents on version 1 and starts a rollout of version 2. Also returns the hashes of both versions.
+async fn app_with_rollout() -> (TestApp, Vec<InstanceUid>, [String; 2]) {
+    let app = TestApp::new();
+    let agents: Vec<_> = (1..=6).map(|number| app.add_agent(number, &[("env", "prod")])).collect();
+    let mut hashes = [String::new(), String::new()];
+    for (hash, body) in hashes.iter_mut().zip(["a: 1\n", "a: 2\n"]) {
+        let version = app.upload_version("edge", body).await;
+        *hash = version["hash"].as_str().unwrap().to_owned();
+    }
+    let body = json!({"selector": "env=prod", "pace": "all-at-once", "configuration": {"name": "edge", "version": 1}});
+    put_group(&app, "prod", body).await.ok(201);
+    app.answer_offers(&agents, ConfigStatus::Applied, "");
+    let body = json!({"pace": "slow-start", "configuration": {"name": "edge", "version": 2}});
+    put_group(&app, "prod", body).await.ok(200);
+    (app, agents, hashes)
+}
+
+/// Returns the `why` field of the agent's configuration state, and the whole state.
+async fn config_reason(app: &TestApp, uid: InstanceUid) -> (Value, Value) {
+    let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
+    (agent["config"]["why"].clone(), agent["config"].clone())
+}
+
+async fn post_action(app: &TestApp, path: &str) -> Value {
+    let response = app.write(Method::POST, &format!("/groups/prod/{path}")).send().await;
+    response.ok(200)
+}
+
+#[tokio::test]
+async fn new_group_defaults_to_slow_start() {
+    let app = TestApp::new();
+    for number in 1..=3 {
+        let uid = app.add_agent(number, &[]);
+        // Agents without any configuration would get the first version immediately.
+        app.report_config(uid, &"09".repeat(32), ConfigStatus::Applied, "");
+    }
+    app.upload_version("edge", "a: 1\n").await;
+    let body = json!({"selector": "*", "configuration": {"name": "edge"}});
+    let group = put_group(&app, "g", body).await.ok(201);
+    assert_eq!(group["pace"], "slow-start");
+    assert_eq!(group["settled"], Value::Null);
+    assert_eq!(group["next"]["version"], 1);
+    assert_eq!((&group["matched"], &group["affected"]), (&json!(3), &json!(3)));
+    let (why, config) = config_reason(&app, InstanceUid::from_u128(1)).await;
+    assert_eq!((why, &config["desired_hash"]), (json!("waiting"), &Value::Null));
+    put_group(&app, "g", json!({"selector": "*", "pace": "brisk"})).await.problem(422, "validation_failed");
+    let updated = put_group(&app, "g", json!({"priority": 1})).await.ok(200);
+    assert_eq!(updated["pace"], "slow-start");
+    let body = json!({"selector": "a=b", "pace": "all-at-once"});
+    let group = put_group(&app, "h", body).await.ok(201);
+    assert_eq!(group["pace"], "all-at-once");
+}
+
+#[tokio::test]
+async fn failing_version_is_quarantined_and_can_be_lifted() {
+    let (app, agents, hashes) = app_with_rollout().await;
+    let group = app.get("/groups/prod").await.ok(200);
+    assert_eq!((&group["settled"]["version"], &group["next"]["version"]), (&json!(1), &json!(2)));
+    assert_eq!((&group["affected"], &group["window"]), (&json!(6), &Value::Null));
+    let (why, config) = config_reason(&app, agents[0]).await;
+    assert_eq!(why, "waiting");
+    assert_eq!((&config["desired_hash"], &config["drifted"]), (&json!(hashes[0]), &json!(false)));
+    app.open_to_all("prod", 6);
+    assert_eq!(config_reason(&app, agents[0]).await.0, "applying");
+    app.answer_offers(&agents[..1], ConfigStatus::Failed, "password=hunter2 refused");
+    let (why, config) = config_reason(&app, agents[0]).await;
+    assert_eq!(why, "failed");
+    let hint = config["hint"].as_str().unwrap();
+    assert!(hint.contains("refused") && !hint.contains("hunter2"), "{hint}");
+    app.plan_rollouts();
+    let group = app.get("/groups/prod").await.ok(200);
+    assert_eq!((&group["window"]["agents"], &group["window"]["failed"]), (&json!(6), &json!(1)));
+    app.answer_offers(&agents[1..3], ConfigStatus::Failed, "no");
+    app.plan_rollouts();
+    let group = app.get("/groups/prod").await.ok(200);
+    assert_eq!(group["quarantined"]["hash"], json!(hashes[1]));
+    assert_eq!((&group["quarantined"]["failures"], &group["failed"]), (&json!(3), &json!(3)));
+    assert_eq!(group["affected"], 3, "the failed agents must revert");
+    let (why, config) = config_reason(&app, agents[5]).await;
+    assert_eq!(why, "quarantined");
+    assert!(config["hint"].as_str().unwrap().contains("ampora groups lift prod"));
+    let drop = json!({"expected_drop": {"logs": 90}});
+    let lifted = app.write(Method::POST, "/groups/prod/quarantine/lift").json(&drop).send().await.ok(200);
+    assert_eq!(app.get("/rollouts").await.ok(200)["items"][0]["expected_drop"], drop["expected_drop"]);
+    assert_eq!((&lifted["quarantined"], &lifted["next"]["version"]), (&Value::Null, &json!(2)));
+    assert_eq!(config_reason(&app, agents[5]).await.0, "waiting");
+    app.write(Method::POST, "/groups/prod/quarantine/lift").send().await.problem(409, "nothing_quarantined");
+}
+
+#[tokio::test]
+async fn revert_works_once_and_supports_dry_run() {
+    let (app, agents, _) = app_with_rollout().await;
+    app.open_to_all("prod", 6);
+    app.answer_offers(&agents, ConfigStatus::Applied, "");
+    app.take_step("prod", Step::Settle);
+    let group = app.get("/groups/prod").await.ok(200);
+    assert_eq!((&group["settled"]["version"], &group["previous"]["version"]), (&json!(2), &json!(1)));
+    let dry_run = post_action(&app, "revert?dry_run=true").await;
+    assert_eq!((&dry_run["dry_run"], &dry_run["would_change"]["count"]), (&json!(true), &json!(6)));
+    app.write(Method::POST, "/groups/prod/revert?max_affected=5").send().await.problem(409, "too_many_affected");
+    assert_eq!(app.get("/groups/prod").await.ok(200)["settled"]["version"], 2);
+    assert_eq!(post_action(&app, "revert").await["settled"]["version"], 1);
+    app.write(Method::POST, "/groups/prod/revert").send().await.problem(409, "nothing_to_revert");
+    app.write(Method::POST, "/groups/none/revert").send().await.problem(404, "group_not_found");
+}
+
+#[tokio::test]
+async fn a_revert_counts_agents_that_the_change_has_reached() {
+    let (app, agents, _) = app_with_rollout().await;
+    app.open_to_all("prod", 6);
+    app.answer_offers(&agents[..1], ConfigStatus::Applied, "");
+    let dry_run = post_action(&app, "revert?dry_run=true").await;
+    assert_eq!(dry_run["would_change"], json!({"count": 1, "agents": [agents[0]], "disconnected": 0}));
+}
+
+#[tokio::test]
+async fn group_deletion_counts_agents_that_get_another_configuration() {
+    let (app, agents, _) = app_with_rollout().await;
+    let body = json!({"selector": "*", "priority": -1, "pace": "all-at-once", "configuration": {"name": "edge", "version": 2}});
+    put_group(&app, "rest", body).await.ok(201);
+    app.open_to_all("prod", 6);
+    app.answer_offers(&agents, ConfigStatus::Applied, "");
+    let delete = |query: &str| app.write(Method::DELETE, &format!("/groups/prod?{query}")).send();
+    let dry_run = delete("dry_run=true").await.ok(200);
+    assert_eq!(dry_run["would_change"]["count"], 0, "both groups have the same target");
+    post_action(&app, "revert").await;
+    app.answer_offers(&agents, ConfigStatus::Applied, "");
+    assert_eq!(delete("dry_run=true").await.ok(200)["would_change"]["count"], 6);
+    delete("max_affected=5").await.problem(409, "too_many_affected");
+    assert_eq!(delete("max_affected=6").await.status.as_u16(), 204);
+}
+
+#[tokio::test]
+async fn preview_paginates_members_and_affected_agents() {
+    let (app, agents, _) = app_with_rollout().await;
+    app.add_agent(9, &[("env", "dev")]);
+    let current = app.get("/groups/prod/preview?limit=4").await.ok(200);
+    assert_eq!((&current["matched"], &current["would_change"]), (&json!(6), &json!(6)));
+    assert_eq!(current["items"].as_array().unwrap().len(), 4);
+    let item = &current["items"][0];
+    assert_eq!(item["instance_uid"], json!(agents[0]));
+    assert_eq!((&item["matches"], &item["changes"], &item["group"]), (&json!(true), &json!(true), &json!("prod")));
+    assert_eq!((&item["from"]["version"], &item["to"]["version"]), (&json!(2), &json!(2)));
+    let token = current["continue"].as_str().unwrap();
+    let rest = app.get(&format!("/groups/prod/preview?limit=4&continue={token}")).await.ok(200);
+    assert_eq!(rest["items"].as_array().unwrap().len(), 2);
+    assert_eq!(rest["continue"], Value::Null);
+    app.get(&format!("/groups/prod/preview?selector=*&continue={token}")).await.problem(400, "continue_invalid");
+    let to_version_1 = app.get("/groups/prod/preview?configuration=edge@1").await.ok(200);
+    assert_eq!((&to_version_1["matched"], &to_version_1["would_change"]), (&json!(6), &json!(0)));
+    let wider = app.get("/groups/prod/preview?selector=*").await.ok(200);
+    assert_eq!((&wider["matched"], &wider["would_change"]), (&json!(7), &json!(1)));
+    let new = app.get("/groups/new/preview?selector=env%3Ddev&configuration=edge&priority=3").await.ok(200);
+    assert_eq!((&new["matched"], &new["would_change"]), (&json!(1), &json!(1)));
+    assert_eq!(new["items"][0]["from"], Value::Null);
+    app.get("/groups/new/preview").await.problem(404, "group_not_found");
+    app.get("/groups/new").await.problem(404, "group_not_found");
+    app.get("/groups/prod/preview?configuration=edge@x").await.problem(400, "invalid_parameter");
+    app.get("/groups/prod/preview?configuration=edge@77").await.problem(404, "version_not_found");
+}

@@ -1,0 +1,136 @@
+//! Tests that every change of a group follows its plan.
+
+use ampora_fleet::proposal::Step;
+use ampora_fleet::records::{AgentUpdate, ConfigStatus};
+use ampora_ids::InstanceUid;
+use http::Method;
+use serde_json::{Value, json};
+
+use super::put_group;
+use crate::testing::TestApp;
+
+const NEXT_WEEK: &str = "2023-11-21T00:00:00.000Z";
+
+/// Creates the group `prod` with two agents, of which the first is a canary. They run `edge@1`, which uses the variable
+/// `gateway`. `edge@2` uses it too, and `edge@3` does not.
+async fn app() -> (TestApp, [InstanceUid; 2]) {
+    let app = TestApp::new();
+    let agents =
+        [(1, "yes"), (2, "no")].map(|(uid, canary)| app.add_agent(uid, &[("env", "prod"), ("canary", canary)]));
+    for text in ["a: ${ampora:gateway}", "b: ${ampora:gateway}", "c: 1"] {
+        app.upload_version("edge", text).await;
+    }
+    let mut body = assignment(1);
+    (body["selector"], body["pace"]) = (json!("env=prod"), json!("all-at-once"));
+    body["variables"] = json!({"gateway": "old"});
+    put_group(&app, "prod", body).await.ok(201);
+    app.answer_offers(&agents, ConfigStatus::Applied, "");
+    app.take_step("prod", Step::End);
+    (app, agents)
+}
+
+fn assignment(version: u32) -> Value {
+    json!({"configuration": {"name": "edge", "version": version}})
+}
+
+fn stages(selector: &str) -> Value {
+    json!([{"selector": selector}, {"percent": 100}])
+}
+
+/// Schedules a staged rollout for next week, and returns its id.
+async fn schedule(app: &TestApp, version: u32) -> String {
+    let mut body = assignment(version);
+    (body["group"], body["stages"], body["start_at"]) = (json!("prod"), stages("canary=yes"), json!(NEXT_WEEK));
+    let rollout = app.write(Method::POST, "/rollouts").json(&body).send().await.ok(201);
+    rollout["id"].as_str().unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn a_new_value_inherits_the_plan_of_the_open_rollout_unless_it_replaces_that() {
+    let (app, agents) = app().await;
+    let id = schedule(&app, 2).await;
+    let mut body = json!({"variables": {"gateway": "new"}});
+    let dry_run = app.write(Method::PUT, "/groups/prod?dry_run=true").json(&body).send().await.ok(200);
+    let group = put_group(&app, "prod", body.clone()).await.ok(200);
+    let (effect, started) = (&group["effect"], &group["effect"]["starts"][0]);
+    assert_eq!(dry_run["effect"], *effect);
+    assert_eq!([&started["plan"], &started["plan_of"], &started["starts_at"]], ["staged", &id, NEXT_WEEK]);
+    assert_eq!([&effect["ends"][0]["rollout"], &effect["ends"][0]["state"]], [&id, "replaced"]);
+    assert_eq!([&effect["changed"], &effect["at_once"]], [2, 0]);
+    assert_eq!(app.desired_version(agents[0]).unwrap(), "edge@1");
+
+    body["replaces"] = group["rollout"].clone();
+    let effect = &put_group(&app, "prod", body).await.ok(200)["effect"];
+    assert_eq!((&effect["starts"][0]["plan"], &effect["at_once"]), (&json!("all-at-once"), &json!(2)));
+}
+
+#[tokio::test]
+async fn cancel_keeps_the_variables_that_were_changed_since() {
+    let (app, _) = app().await;
+    let id = schedule(&app, 3).await;
+    let variables = json!({"gateway": "new", "owner": "ops"});
+    let effect = &put_group(&app, "prod", json!({"variables": variables})).await.ok(200)["effect"];
+    assert_eq!(effect["starts"], json!([]));
+    assert!(effect["notes"].to_string().contains("no agent of prod gets the new gateway"), "{effect}");
+    app.write(Method::POST, &format!("/rollouts/{id}/cancel")).send().await.ok(200);
+    let group = app.request(Method::GET, "/api/v1/groups/prod").role("operator").send().await;
+    assert_eq!(group.ok(200)["variables"], variables);
+}
+
+#[tokio::test]
+async fn a_standing_plan_must_have_agents_in_its_stages_except_in_an_emergency() {
+    let (app, _) = app().await;
+    put_group(&app, "prod", json!({"plan": {"stages": stages("canary=maybe")}})).await.ok(200);
+    let mut body = assignment(2);
+    let refused = put_group(&app, "prod", body.clone()).await.problem(422, "stage_empty");
+    assert_eq!(refused["errors"][0]["pointer"], "/plan/stages/0/selector");
+    let emergency = app.write(Method::PUT, "/groups/prod?dry_run=true&now=outage").json(&body).send().await.ok(200);
+    assert_eq!(emergency["effect"]["starts"][0]["plan"], "slow-start");
+    body["plan"] = json!({"stages": stages("canary=yes")});
+    assert_eq!(put_group(&app, "prod", body).await.ok(200)["effect"]["starts"][0]["plan"], "staged");
+
+    let mut empty = assignment(3);
+    (empty["selector"], empty["plan"]) = (json!("env=lab"), json!({"stages": stages("canary=yes")}));
+    put_group(&app, "lab", empty).await.ok(201);
+}
+
+#[tokio::test]
+async fn agents_that_an_edit_moves_in_are_checked_and_follow_the_plan() {
+    let (app, agents) = app().await;
+    let components = Some(app.store_json(json!({"exporters": {"components": {"debug": {}}}})));
+    app.report(agents[0], AgentUpdate { components, ..AgentUpdate::default() });
+    app.upload_version("kafka", "exporters: {kafka: {}}").await;
+    let lab = json!({"selector": "env=lab", "priority": 1, "pace": "all-at-once", "configuration": {"name": "kafka"}});
+    put_group(&app, "lab", lab).await.ok(201);
+    let mut body = json!({"selector": "canary=yes", "pace": "slow-start"});
+    put_group(&app, "lab", body.clone()).await.problem(409, "components_missing");
+    body["allow_missing"] = json!(true);
+    let effect = &put_group(&app, "lab", body).await.ok(200)["effect"];
+    assert_eq!(effect["moved"], json!([{"from": "prod", "to": "lab", "agents": 1}]));
+    assert_eq!((&effect["starts"][0]["plan"], &effect["at_once"]), (&json!("slow-start"), &json!(0)));
+    assert_eq!(app.desired_version(agents[0]).unwrap(), "edge@1");
+}
+
+#[tokio::test]
+async fn a_second_revert_needs_a_version_and_a_rollback_counts_agents_that_have_left() {
+    let (app, agents) = app().await;
+    put_group(&app, "prod", assignment(2)).await.ok(200);
+    app.answer_offers(&agents, ConfigStatus::Applied, "");
+    app.take_step("prod", Step::End);
+    let mut body = assignment(3);
+    body["plan"] = json!({"stages": stages("canary=yes")});
+    put_group(&app, "prod", body).await.ok(200);
+    app.take_step("prod", Step::Open { threshold: 0, named: Vec::new(), size: 1 });
+    app.answer_offers(&agents[..1], ConfigStatus::Applied, "");
+    let labels = app.write(Method::PUT, &format!("/agents/{}/labels", agents[0]));
+    labels.json(&json!({"env": "none"})).send().await.ok(200);
+
+    let revert = |query: &str| app.write(Method::POST, &format!("/groups/prod/revert{query}")).send();
+    let reverted = revert("").await.ok(200);
+    assert_eq!([&reverted["configuration"]["version"], &reverted["effect"]["at_once"]], [2, 1]);
+    revert("").await.problem(409, "nothing_to_revert");
+    revert("?to=edge").await.problem(400, "invalid_parameter");
+    assert_eq!(revert("?to=1").await.ok(200)["settled"]["version"], 1);
+    revert("?to=edge@1").await.problem(409, "nothing_to_revert");
+    assert_eq!(app.desired_version(agents[1]).unwrap(), "edge@1");
+}

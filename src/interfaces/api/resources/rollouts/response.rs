@@ -1,0 +1,191 @@
+//! The API representation of rollouts and their plans.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use ampora_api_types::rollout_plans::{
+    GroupPlan, NewStage, OnGate, RolloutGates, RolloutWindow, StageAdvance, Weekday,
+};
+use ampora_api_types::rollouts as rest;
+use ampora_changes::groups::{group_version, plan_name};
+use ampora_fleet::records::{
+    ChangeWindow, GateAction, Gates, Obstacle, Rollout, RolloutFailure, RolloutState, StageState, StagedPlan,
+};
+use ampora_fleet::state::Fleet;
+use ampora_rollouts::phase;
+use ampora_rollouts::schedule::Schedule;
+use ampora_time::timestamp::rfc3339;
+use ampora_time::{FleetTime, WallTime};
+
+use super::data_gate::{data_body, example_name, expected_drop_body};
+use super::stages;
+use crate::http::backend::Now;
+
+/// A rollout stores a limited number of distinct error messages. All other failures are listed under this text.
+const OTHER_MESSAGES: &str = "other messages";
+
+/// The reason of a rollout whose confirmations are no evidence.
+const UNTRIED: &str = "no agent has tried the version, because it changes nothing for the connected members";
+
+/// Builds the representation of a rollout at the time `now`.
+pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::Rollout {
+    let record = &*with_current_schedule(record, now);
+    let counts = record.progress.counts;
+    let (reason, until) = explain_state(fleet, record, now);
+    let plan = record.staged_plan();
+    rest::Rollout {
+        applied_index: None,
+        data: record.progress.data.as_deref().map(|check| data_body(fleet, check)),
+        expected_drop: expected_drop_body(record.expected_drop),
+        counts: rest::RolloutCounts {
+            agents: counts.agents,
+            confirmed: counts.confirmed,
+            failed: counts.failed,
+            silent: counts.silent,
+            stranded: counts.stranded,
+            unhealthy: counts.unhealthy,
+        },
+        effect: None,
+        ended_at: (!record.is_open()).then(|| rfc3339(record.changed_at)),
+        failures: record.progress.failures.iter().map(|failure| failure_body(fleet, failure)).collect(),
+        from: record.from.as_ref().map(group_version),
+        group: Arc::clone(&record.group),
+        id: record.id.to_string(),
+        plan: plan_name(&record.plan),
+        reason: Some(reason).filter(|reason| !reason.is_empty()),
+        stages: stages::of(record, future_wall_time(phase::soaks_until(record), now)),
+        stage: record.current_stage.try_into().ok(),
+        gates: plan.map(|plan| gates_body(plan.gates)),
+        on_gate: plan.map(|plan| on_gate_body(plan.on_gate)),
+        gate: record.gate.map(|gate| gate.as_str().into()),
+        window: plan.and_then(|plan| plan.window.as_ref()).map(window_body),
+        start_at: plan.and_then(|plan| plan.start_at).map(rfc3339),
+        started_at: rfc3339(record.started_at),
+        started_by: Arc::clone(&record.started_by),
+        state: phase::state(record),
+        to: group_version(&record.to),
+        renewed_secrets: record.renewed_secrets().into_iter().cloned().collect(),
+        until: until.map(rfc3339),
+        region: None,
+    }
+}
+
+/// Evaluates the schedule of a rollout that has not begun. Its record is held until the planner has done so.
+fn with_current_schedule(record: &Rollout, now: Now) -> Cow<'_, Rollout> {
+    match record.staged_plan().filter(|_| record.stages.is_empty() && record.held_until.is_some()) {
+        Some(plan) => {
+            Cow::Owned(Rollout { held_until: Schedule::of(plan, now.wall_time).held_until(), ..record.clone() })
+        }
+        None => Cow::Borrowed(record),
+    }
+}
+
+/// Returns a standing plan as an operator would write it, without defaults. Its selectors are not redacted.
+pub(crate) fn plan_body(plan: &StagedPlan) -> GroupPlan {
+    let stages = plan.stages.iter().map(|stage| NewStage {
+        name: stage.name.clone(),
+        selector: stage.selector().map(|selector| selector.source.to_string()),
+        percent: stage.percent(),
+        soak_seconds: Some(stage.soak_seconds).filter(|seconds| *seconds > 0),
+        advance: stage.is_manual.then_some(StageAdvance::Manual),
+    });
+    GroupPlan {
+        stages: stages.collect(),
+        gates: (plan.gates != Gates::default()).then(|| gates_body(plan.gates)),
+        on_gate: (plan.on_gate != GateAction::default()).then(|| on_gate_body(plan.on_gate)),
+        window: plan.window.as_ref().map(window_body),
+    }
+}
+
+fn on_gate_body(action: GateAction) -> OnGate {
+    match action {
+        GateAction::RollBack => OnGate::Rollback,
+        GateAction::Pause => OnGate::Pause,
+    }
+}
+
+fn failure_body(fleet: &Fleet, failure: &RolloutFailure) -> rest::RolloutFailure {
+    let message = match &*failure.message {
+        "" => OTHER_MESSAGES,
+        message => message,
+    };
+    rest::RolloutFailure {
+        agents: failure.agents,
+        examples: failure.examples.clone(),
+        example_name: example_name(fleet, &failure.examples),
+        message: ampora_redact::text(message).into_owned(),
+    }
+}
+
+fn gates_body(Gates { percent, min_agents, requires_data }: Gates) -> RolloutGates {
+    RolloutGates {
+        disconnected_percent: percent.disconnected,
+        failed_percent: percent.failed,
+        min_agents,
+        require_data: requires_data,
+        unhealthy_percent: percent.unhealthy,
+    }
+}
+
+fn window_body(window: &ChangeWindow) -> RolloutWindow {
+    let days = Weekday::ALL.iter().cloned().zip(window.days);
+    let format_time = |minute: u16| format!("{:02}:{:02}", minute / 60, minute % 60);
+    RolloutWindow {
+        days: days.filter_map(|(day, opens)| opens.then_some(day)).collect(),
+        from: format_time(window.from_minute),
+        time_zone: Arc::clone(&window.time_zone),
+        to: format_time(window.to_minute),
+    }
+}
+
+/// Converts a time on the cluster's replicated clock to wall time. Returns `None` if the time has passed.
+fn future_wall_time(fleet_time: Option<FleetTime>, now: Now) -> Option<WallTime> {
+    fleet_time.filter(|at| *at >= now.fleet_time).map(|at| now.wall_time + at.ms_since(now.fleet_time))
+}
+
+/// Returns the reason for the state of a rollout, and the wall time at which that state ends. An empty reason means
+/// that there is none.
+fn explain_state(fleet: &Fleet, record: &Rollout, now: Now) -> (String, Option<WallTime>) {
+    if record.state == RolloutState::Succeeded && record.progress.is_untried {
+        return (UNTRIED.to_owned(), None);
+    }
+    if record.state != RolloutState::Running {
+        let stranded = match record.progress.counts.stranded {
+            0 => String::new(),
+            1 => "1 agent could not return and keeps the version".to_owned(),
+            agents => format!("{agents} agents could not return and keep the version"),
+        };
+        let parts = [ampora_redact::text(&record.reason).into_owned(), stranded];
+        return (parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("; "), None);
+    }
+    let (reason, until) = match (record.stages.last().map(|stage| stage.state), record.held_until) {
+        (Some(StageState::Waiting), _) => ("the stage waits for an operator to advance", None),
+        (Some(_), Some(until)) if record.settled_at.is_none() => ("the change window is closed", Some(until)),
+        (None, Some(until)) => ("", Some(until)),
+        _ => {
+            let until = phase::watched_until(record, fleet.rollout_rules()).or_else(|| phase::soaks_until(record));
+            let untried = if record.progress.is_untried { UNTRIED } else { "" };
+            let reason = record.progress.obstacle.map_or(untried, |obstacle| explain_obstacle(record, obstacle));
+            (reason, future_wall_time(until, now))
+        }
+    };
+    (reason.to_owned(), until)
+}
+
+fn explain_obstacle(record: &Rollout, obstacle: Obstacle) -> &'static str {
+    let is_in_stage = record.staged_plan().is_some() && !record.stages.is_empty() && record.settled_at.is_none();
+    match obstacle {
+        Obstacle::NoAgent if is_in_stage => "no agent of the stage is connected",
+        Obstacle::NoAgent => "no agent that can run the version is connected",
+        Obstacle::CannotRender => "the version cannot be rendered for the agents that are next (config=cannot_render)",
+        Obstacle::NoWorkingAgent if is_in_stage => "no agent of the stage runs the version in good health",
+        Obstacle::NoWorkingAgent => "no agent runs the version in good health",
+        Obstacle::Outnumbered => {
+            "the agents that work do not outnumber those that failed, are unhealthy, stale or lost"
+        }
+        Obstacle::GateAtRisk => "a gate reaches its limit unless unhealthy or lost agents recover",
+        Obstacle::NoVerdict => "the data gate waits for the own metrics of the agents",
+        Obstacle::DataInDoubt => "the data gate has found that data may be lost",
+        Obstacle::NoData => "the data gate has no evidence, so the stage waits for an operator to advance",
+    }
+}

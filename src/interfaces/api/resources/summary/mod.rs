@@ -1,0 +1,96 @@
+//! `GET /summary`: an overview of the fleet. The handler reads precomputed counts from the agent index, and never scans
+//! the agents.
+
+mod attention;
+mod secrets;
+
+use std::sync::Arc;
+
+use ampora_api_types::agents::{Condition, ConfigCondition};
+use ampora_api_types::paging::NoQuery;
+use ampora_api_types::summary::{AgentTotals, ClusterSummary, FleetSummary, RolloutTotals, SHOW_SUMMARY};
+use ampora_fleet::records::RolloutState;
+use ampora_index::index::AgentIndex;
+use ampora_index::trend::Trend;
+use axum::Json;
+use axum::extract::State;
+
+use crate::Api;
+use crate::http::backend::{RaftStatus, View};
+use crate::http::extract::QueryParams;
+use crate::http::problem::Problem;
+use crate::http::route::{AcrossRegions, Route, VIEWER};
+use crate::resources::backup_age::BackupAge;
+use crate::resources::{cluster, flow};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(SHOW_SUMMARY, VIEWER, show)
+            .across_regions(AcrossRegions::Summary)
+            .description("The cost does not depend on the number of agents. The call works without a leader.")
+            .returns(200, "The summary"),
+    ]
+}
+
+/// Returns the summary without a trend.
+pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> FleetSummary {
+    let fleet = &index.fleet;
+    let nodes = cluster::member_ids(&View::from(index), status);
+    let unreachable = api.backend.unreachable();
+    // Without a quorum, the log cannot record that a node is down, so also treat unreachable nodes as down.
+    let is_down = |id: &_| fleet.node(*id).is_none_or(|node| !node.live) || !status.quorum && unreachable.contains(id);
+    let down_nodes: Vec<_> = nodes.iter().copied().filter(is_down).collect();
+    let backup_overdue = BackupAge::of(api).and_then(BackupAge::overdue).filter(|_| api.team().is_none());
+    let mut others = secrets::concerns(fleet, api.backend.vault());
+    others.extend(flow::data_losses(&api.backend.flow().figures));
+    let paused_count = fleet.open_rollouts().filter(|rollout| rollout.state == RolloutState::Paused).count();
+    let leader = status.leader.filter(|_| status.quorum).and_then(|id| fleet.node(id));
+    FleetSummary {
+        agents: AgentTotals {
+            total: index.total(),
+            healthy: index.count(Condition::Healthy),
+            unhealthy: index.count(Condition::Unhealthy),
+            unknown: index.count(Condition::Unknown),
+            stale: index.count(Condition::Stale),
+            disconnected: index.count(Condition::Disconnected),
+        },
+        config: ConfigCondition::ALL
+            .iter()
+            .map(|condition| (condition.to_string(), index.count_config(*condition)))
+            .collect(),
+        rollouts: RolloutTotals { running: fleet.open_rollouts().count() - paused_count, paused: paused_count },
+        change_requests: fleet.open_requests(fleet.deadline_time(api.backend.now().fleet_time)).count(),
+        cluster: ClusterSummary {
+            name: api.cluster_name(fleet),
+            quorum: status.quorum,
+            nodes: nodes.len(),
+            live: nodes.len() - down_nodes.len(),
+            leader: leader.map(|node| Arc::clone(&node.name)),
+        },
+        attention: attention::concerns(index, status, &down_nodes, backup_overdue, others, api.backend.now()),
+        trend: Vec::new(),
+        applied_index: index.applied_index,
+        incomplete: None,
+    }
+}
+
+/// Returns `true` if the summaries differ in anything other than timestamps, the trend and the log index.
+pub(crate) fn differ(one: &FleetSummary, other: &FleetSummary) -> bool {
+    let [own_totals, other_totals] = [one, other].map(|summary| {
+        (&summary.agents, &summary.config, &summary.rollouts, summary.change_requests, &summary.cluster)
+    });
+    let [own_concerns, other_concerns] =
+        [one, other].map(|summary| summary.attention.iter().map(attention::compared_fields));
+    own_totals != other_totals || own_concerns.ne(other_concerns)
+}
+
+/// `GET /summary`.
+async fn show(
+    State(api): State<Api>,
+    QueryParams(NoQuery {}): QueryParams<NoQuery>,
+) -> Result<Json<FleetSummary>, Problem> {
+    let index = api.index().await?;
+    let mut summary = summarize(&api, &index, &api.backend.status());
+    summary.trend = api.state::<parking_lot::Mutex<Trend>>().lock().points();
+    Ok(Json(summary))
+}

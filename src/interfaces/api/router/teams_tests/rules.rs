@@ -1,0 +1,227 @@
+//! Tests the rules by which teams share one fleet: secrets, labels, groups without a team, pruning, notifications and names.
+
+use ampora_fleet::proposal::{NoteLosses, PutKeyring};
+use ampora_fleet::records::{GroupLoss, Role};
+use ampora_flow::Signal;
+use ampora_ids::KeyId;
+use ampora_index::flow::{Board, FlowKey, SharedLoss};
+use http::Method;
+use serde_json::{Value, json};
+
+use super::fixture::{MARK, OURS, SHARED, THEIRS, TwoTeams, send};
+use crate::http::backend::Backend;
+use crate::http::settings::Settings;
+use crate::testing::{TestApp, WALL_TIME};
+
+async fn read(app: &TestApp, token: &str, path: &str) -> Value {
+    app.request(Method::GET, &format!("/api/v1{path}")).role(token).send().await.ok(200)
+}
+
+#[tokio::test]
+async fn a_reference_to_a_secret_resolves_in_the_team_of_the_group() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    let release_of = |group| app.memory.view().fleet.group(group).unwrap().assigned.clone().unwrap();
+    let (ours, theirs) = (release_of(OURS), release_of(THEIRS));
+    assert_ne!(ours.secret("level"), theirs.secret("level"));
+    let renewed =
+        send(&app, "admin", Method::PUT, "/secrets/level", json!({"value": "a new value", "team": OURS})).await;
+    assert_eq!((&renewed["version"], &renewed["used_by"][0]["group"]), (&json!(2), &json!(OURS)));
+    assert!(release_of(OURS) != ours && release_of(THEIRS) == theirs);
+    // Neither a team nor a group without one falls back on the secrets of others.
+    app.upload_version("borrowing", &format!("a: '${{ampora:secret.{THEIRS}}}'\n")).await;
+    for (token, team) in [(OURS, None), ("admin", Some(OURS)), ("admin", None)] {
+        let body = json!({"selector": "a=b", "team": team, "configuration": {"name": "borrowing"}});
+        let put = app.request(Method::PUT, "/api/v1/groups/new").role(token).json(&body);
+        put.send().await.problem(422, "secret_missing");
+    }
+}
+
+#[tokio::test]
+async fn only_an_administrator_moves_an_agent_between_teams() {
+    let TwoTeams { app, ours, .. } = TwoTeams::new().await;
+    app.add_token("anywhere", Role::Operator, None);
+    let path = format!("/api/v1/agents/{}/labels", ours.uid);
+    let put = |token: &str, labels: Value| app.request(Method::PUT, &path).role(token).json(&labels).send();
+    put("anywhere", json!({"ampora.team": THEIRS})).await.problem(403, "forbidden");
+    put(OURS, json!({"ampora.team": THEIRS})).await.problem(404, "team_not_found");
+    put(OURS, json!({"ampora.team": ""})).await.problem(403, "forbidden");
+    put("admin", json!({"rack": "7"})).await.ok(200);
+    assert_eq!(read(&app, OURS, "/summary").await["agents"]["total"], 1);
+    put("admin", json!({"ampora.team": THEIRS})).await.ok(200);
+    assert_eq!(read(&app, OURS, "/summary").await["agents"]["total"], 0);
+    assert_eq!(read(&app, "admin", &format!("/teams/{THEIRS}")).await["agents"], 2);
+}
+
+#[tokio::test]
+async fn a_team_sees_what_a_group_without_a_team_gives_its_agents_but_not_the_group() {
+    let TwoTeams { app, ours, .. } = TwoTeams::new().await;
+    app.upload_version("base", "a: 1\n").await;
+    let group = json!({"selector": "*", "priority": 9, "teams": [OURS], "configuration": {"name": "base"}, "pace": "all-at-once", "allow_missing": true});
+    assert_eq!(app.set_group("platform", group).await["matched"], 2);
+    let path = format!("/agents/{}", ours.uid);
+    let agent = read(&app, OURS, &path).await;
+    assert_eq!((&agent["group"], &agent["config"]), (&json!("platform"), &read(&app, "admin", &path).await["config"]));
+    app.request(Method::GET, "/api/v1/groups/platform").role(OURS).send().await.problem(404, "group_not_found");
+}
+
+#[tokio::test]
+async fn pruning_stays_inside_the_team_of_the_caller() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    app.upload_version("unused", "a: 1\n").await;
+    let state = json!({"prune": true, "groups": {"kept": {"selector": "a=b"}}});
+    let deleted = async |token| {
+        let result = send(&app, token, Method::POST, "/apply?dry_run=true", state.clone()).await;
+        let deletions = result["changes"].as_array().unwrap().iter().filter(|change| change["action"] == "delete");
+        deletions.map(|change| change["name"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
+    };
+    let ours = deleted(OURS).await;
+    assert!(!ours.is_empty() && ours.iter().all(|name| name == OURS), "{ours:?}");
+    assert_eq!(deleted("admin").await, [&format!("{THEIRS}-of-no-team"), "unused"]);
+}
+
+#[tokio::test]
+async fn a_search_finds_nothing_in_the_files_of_another_team() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    for (caller, found) in [(OURS, 0), (THEIRS, 1)] {
+        let listed = read(&app, caller, &format!("/configurations?contains={THEIRS}:4317")).await;
+        assert_eq!(listed["items"].as_array().unwrap().len(), found, "{caller}");
+    }
+}
+
+#[tokio::test]
+async fn a_team_reads_a_configuration_without_a_team_but_cannot_change_it() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    let listed = read(&app, OURS, "/configurations").await;
+    assert_eq!(
+        (&listed["items"][1]["name"], listed["items"][1]["used_by"].as_array().unwrap().len()),
+        (&json!(SHARED), 1)
+    );
+    let post = app.request(Method::POST, &format!("/api/v1/configurations/{SHARED}/versions")).role(OURS);
+    post.raw("text/yaml", "a: 1").send().await.problem(403, "forbidden");
+}
+
+#[tokio::test]
+async fn a_caller_without_a_team_writes_into_the_object_of_a_team_only_by_naming_it() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    let (version, group) = (json!({"files": [{"body": "a: 1\n"}]}), json!({"selector": "a=b"}));
+    let receiver = json!({"url": "https://chat.example"});
+    let write = |method, path: &str, body: &Value| app.as_admin(method, path).json(body).send();
+    for (kind, body) in [("configurations", &version), ("groups", &group), ("notifications", &receiver)] {
+        let path = format!("/{kind}/squatted");
+        send(&app, OURS, Method::PUT, &path, body.clone()).await;
+        write(Method::PUT, &path, body).await.problem(409, "name_taken");
+        if kind != "notifications" {
+            // The object equals the declared one, so nothing would have to be written.
+            write(Method::POST, "/apply", &json!({kind: {"squatted": body}})).await.problem(409, "name_taken");
+            let result = send(&app, OURS, Method::POST, "/apply", json!({kind: {"squatted": body}})).await;
+            assert_eq!(result["unchanged"], 1);
+        }
+        let mut named = body.clone();
+        named["team"] = json!(OURS);
+        write(Method::PUT, &path, &named).await.ok(200);
+    }
+    write(Method::PUT, "/groups/squatted", &json!({"variables": {"key": "mine"}})).await.problem(409, "name_taken");
+    read(&app, "admin", "/groups/squatted/preview?priority=3").await;
+}
+
+#[tokio::test]
+async fn protected_metrics_refuse_a_team() {
+    let settings = Settings { metrics_need_token: true, ..Settings::default() };
+    let app = TestApp::with_backend(&TwoTeams::without_objects().await.memory, settings);
+    app.request(Method::GET, "/metrics").role(OURS).send().await.problem(403, "forbidden");
+}
+
+#[tokio::test]
+async fn a_team_sees_in_its_audit_what_an_administrator_did_to_its_objects() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    send(&app, "admin", Method::PUT, &format!("/groups/{OURS}"), json!({"priority": 5, "team": OURS})).await;
+    let newest = &read(&app, OURS, "/audit").await["items"][0];
+    assert_eq!((&newest["actor"], &newest["action"]), (&json!("admin"), &json!("group.put")));
+}
+
+#[tokio::test]
+async fn the_notification_of_a_team_gets_only_its_events() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    let loss = |team: Option<&str>| {
+        (team.unwrap_or("").into(), Some(GroupLoss { team: team.map(Into::into), ..GroupLoss::default() }))
+    };
+    app.apply(NoteLosses { groups: [Some(OURS), Some(THEIRS), None].map(loss).into() }.into());
+    let fleet = app.memory.view().fleet;
+    let backlog = |name: &str| -> Vec<_> {
+        let notices = fleet.backlog(fleet.notification(name).unwrap());
+        notices.map(|notice| (notice.kind.as_str(), notice.group.as_deref())).collect()
+    };
+    let (ours, all) = (backlog(OURS), backlog(&format!("{MARK}-of-no-team")));
+    assert!(ours.contains(&("rollout.started", Some(OURS))) && ours.contains(&("data_loss", Some(OURS))), "{ours:?}");
+    assert!(ours.iter().all(|(_, group)| *group == Some(OURS)), "{ours:?}");
+    assert_eq!(all.len(), 2 * ours.len() + 1);
+
+    let put = |token: &str, body| {
+        app.request(Method::PUT, &format!("/api/v1/notifications/{OURS}")).role(token).json(&body).send()
+    };
+    for token in [OURS, "admin"] {
+        put(token, json!({"group": THEIRS, "team": OURS})).await.problem(404, "group_not_found");
+        put(token, json!({"team": THEIRS})).await.problem(422, "validation_failed");
+        assert_eq!(put(token, json!({"group": OURS, "team": OURS})).await.ok(200)["team"], OURS);
+    }
+}
+
+#[tokio::test]
+async fn the_summary_names_the_teams_of_secrets_that_cannot_be_read() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    let keyring = app.memory.view().fleet.keyring().clone();
+    app.apply(PutKeyring { replaces: keyring.key, key: KeyId([9; 16]), data_keys: keyring.data_keys.clone() }.into());
+    let attention = read(&app, "admin", "/summary").await["attention"].to_string();
+    for team in [OURS, THEIRS] {
+        assert!(attention.contains(&format!("level (team {team})")), "{attention}");
+    }
+}
+
+#[tokio::test]
+async fn a_team_does_not_see_the_audit_of_a_deleted_team_with_its_name() {
+    let app = TestApp::new();
+    send(&app, "admin", Method::PUT, "/teams/pay", json!({"description": MARK})).await;
+    assert_eq!(app.as_admin(Method::DELETE, "/teams/pay").send().await.status, 204);
+    send(&app, "admin", Method::PUT, "/teams/pay", json!({})).await;
+    let token =
+        send(&app, "admin", Method::POST, "/tokens", json!({"name": "p", "role": "admin", "team": "pay"})).await;
+    let records = read(&app, token["token"].as_str().unwrap().trim_start_matches("amp_"), "/audit").await;
+    assert!(records["items"].as_array().unwrap().len() == 2 && !records.to_string().contains(MARK), "{records}");
+}
+
+#[tokio::test]
+async fn a_team_sees_the_flow_of_a_group_only_since_its_creation() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    let path = format!("/flow?filter=group%3D{OURS}&since=24h");
+    assert_ne!(read(&app, "admin", &path).await["series"], read(&app, OURS, &path).await["series"]);
+}
+
+#[tokio::test]
+async fn a_team_that_takes_the_name_of_a_group_does_not_see_its_last_figures() {
+    let app = TwoTeams::without_objects().await;
+    send(&app, THEIRS, Method::PUT, "/groups/web", json!({"selector": "a=b"})).await;
+    let mut board = Board::default();
+    let place = FlowKey { destination: Some("logs.example:443".into()), signal: Signal::Logs, group: "web".into() };
+    board.figures.losses.insert(place, SharedLoss { agents: 1, since: WALL_TIME });
+    board.figures.note_teams(&app.memory.view().fleet);
+    app.set_flow(board);
+    let sees_loss = async |team| read(&app, team, "/summary").await.to_string().contains("logs.example");
+    assert!(sees_loss(THEIRS).await);
+    assert_eq!(app.as_admin(Method::DELETE, "/groups/web").send().await.status, 204);
+    send(&app, OURS, Method::PUT, "/groups/web", json!({"selector": "a=b"})).await;
+    assert!(!sees_loss(OURS).await);
+}
+
+#[tokio::test]
+async fn the_address_of_a_group_hides_no_destination_of_another_team() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    let destinations = async || {
+        let flow = read(&app, "admin", "/flow?since=2h&signal=logs").await;
+        flow["destinations"].as_array().unwrap().iter().map(|it| it["name"].clone()).collect::<Vec<_>>()
+    };
+    let gateways = json!({"selector": "a=b", "addresses": ([OURS, THEIRS].map(|team| format!("logs.{team}.example")))});
+    send(&app, OURS, Method::PUT, "/groups/gateways", gateways.clone()).await;
+    assert_eq!(destinations().await, [json!(format!("logs.{THEIRS}.example:443"))]);
+    send(&app, "admin", Method::PUT, "/groups/common-gateways", gateways).await;
+    assert!(destinations().await.is_empty());
+}

@@ -1,0 +1,64 @@
+//! Moves rollouts and their agents in tests, where neither the planner nor a session runs by itself.
+
+use ampora_fleet::proposal::{MoveRollouts, RolloutMove, Step};
+use ampora_fleet::records::{AgentUpdate, ConfigStatus};
+use ampora_ids::InstanceUid;
+use ampora_rollouts::census::Censuses;
+use ampora_rollouts::overlays::OverlayPlanner;
+use ampora_rollouts::planner::{Now, plan};
+
+use super::TestApp;
+use crate::http::backend::Backend;
+
+impl TestApp {
+    /// Lets the planner record one census of each open rollout, and take the step that is due.
+    pub(crate) fn plan_rollouts(&self) {
+        let (fleet, now) = (self.memory.view().fleet, self.memory.now());
+        let mut censuses = Censuses::new(&fleet, now.fleet_time);
+        fleet.agents(None).for_each(|agent| censuses.add(agent));
+        let now = Now { fleet_time: now.fleet_time, wall_time: Some(now.wall_time), planning_since: now.fleet_time };
+        let moves = censuses.finish().filter_map(|census| plan(&census, fleet.rollout_rules(), now).rollout_move);
+        self.apply(MoveRollouts { moves: moves.collect() }.into());
+    }
+
+    /// Lets the planner move temporary parts once.
+    pub(crate) fn plan_overlays(&self, planner: &mut OverlayPlanner) {
+        let (fleet, now) = (self.memory.view().fleet, self.memory.now());
+        let outdated: Vec<_> = fleet.agents(None).filter(|agent| !fleet.has_due_parts(agent)).map(|it| &**it).collect();
+        for moves in planner.plan(&fleet, &outdated, (now.fleet_time, Some(now.wall_time))) {
+            self.apply(moves.into());
+        }
+    }
+
+    /// Takes a step in the open rollout of a group, whether it is due or not.
+    pub(crate) fn take_step(&self, group: &str, step: Step) {
+        let fleet = self.memory.view().fleet;
+        let open = fleet.open_rollout(group).unwrap();
+        let (rollout, revision, failures_seen) = (open.id, open.revision, open.failures_seen);
+        let step = RolloutMove { rollout, revision, failures_seen, progress: open.progress.clone(), step: Some(step) };
+        self.apply(MoveRollouts { moves: vec![step] }.into());
+    }
+
+    /// Opens a stage or batch that covers all members of a group.
+    pub(crate) fn open_to_all(&self, group: &str, size: u32) {
+        self.take_step(group, Step::Open { threshold: u64::MAX, named: Vec::new(), size });
+    }
+
+    /// Returns the version that an agent should run, as `NAME@NUMBER`.
+    pub(crate) fn desired_version(&self, uid: InstanceUid) -> Option<String> {
+        let fleet = self.memory.view().fleet;
+        let release = fleet.desired(fleet.agent(uid)?).version?;
+        Some(format!("{}@{}", release.configuration, release.version))
+    }
+
+    /// Sends each agent the release that it should run, and lets it answer.
+    pub(crate) fn answer_offers(&self, agents: &[InstanceUid], status: ConfigStatus, error: &str) {
+        for uid in agents {
+            let fleet = self.memory.view().fleet;
+            let agent = fleet.agent(*uid).unwrap();
+            let hash = agent.hash_of(&fleet.desired(agent).version.unwrap());
+            self.report(*uid, AgentUpdate { sent_hash: Some(hash), ..AgentUpdate::default() });
+            self.report_config(*uid, &hash.to_string(), status, error);
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! `ampora agents onboard`: prints the instructions for connecting an agent, and waits for it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ampora_api_types::agents::AgentListQuery;
+use ampora_api_types::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
+use ampora_api_types::onboarding::{AgentKind, Onboarding, OnboardingQuery, SHOW_ONBOARDING};
+use clap::Args;
+use serde_json::json;
+
+use crate::CliError;
+use crate::client::args::one_of;
+use crate::client::cells::cell;
+use crate::client::naming::list_agents;
+use crate::client::output::{Renderers, print_note};
+use crate::client::text::{RenderOptions, escape_lines};
+use crate::client::{CommandContext, enrollment};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Arguments of `agents onboard`.
+#[derive(Debug, Args)]
+pub struct OnboardArgs {
+    /// Kind of agent
+    #[arg(long, default_value = "supervisor", value_parser = one_of(AgentKind::ALL, AgentKind::as_str))]
+    kind: AgentKind,
+    /// Label of the agent; may be repeated
+    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = enrollment::parse_label)]
+    labels: Vec<(String, String)>,
+    /// Do not wait for the agent
+    #[arg(long)]
+    no_wait: bool,
+}
+
+const INSTRUCTIONS: Renderers<Onboarding> = Renderers { text, names: |onboarding| vec![cell(&onboarding.endpoint)] };
+
+pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(), CliError> {
+    let labels: BTreeMap<_, _> = args.labels.into_iter().collect();
+    let query = OnboardingQuery { labels: Some(json!(labels).to_string()) };
+    let mut reply = context.client.call(SHOW_ONBOARDING.at([args.kind.as_str()]).query(&query)).await?;
+    if reply.body.needs_token {
+        let token = create_token(context, args.kind, &reply.body, labels).await?;
+        for step in &mut reply.body.steps {
+            step.text = step.text.replace("{{token}}", &token);
+        }
+        reply.json["steps"] = json!(reply.body.steps);
+    }
+    context.show(&reply, INSTRUCTIONS)?;
+    if args.no_wait {
+        return Ok(());
+    }
+    print_note("\nWaiting for the agent; Ctrl-C or --no-wait skips this.");
+    let call = list_agents(&AgentListQuery { sort: Some("-last_change".to_owned()), ..AgentListQuery::default() });
+    loop {
+        let recent_agents = context.client.call(call.clone()).await?.body.items;
+        // `at` is the time at which the node created the instructions. These timestamps can be compared as text.
+        if let Some(agent) = recent_agents.iter().find(|agent| agent.first_seen >= reply.body.at) {
+            print_note(&format!("{} connected as {}.", cell(&agent.name), agent.instance_uid));
+            return Ok(());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Creates the enrollment token for the instructions, and says how long it lasts.
+async fn create_token(
+    context: &CommandContext,
+    kind: AgentKind,
+    onboarding: &Onboarding,
+    labels: BTreeMap<String, String>,
+) -> Result<String, CliError> {
+    let body = NewEnrollmentToken {
+        name: format!("onboard {kind}"),
+        uses: None,
+        exchange_only: onboarding.token_exchange_only,
+        ttl_seconds: Some(onboarding.token_ttl_seconds),
+        labels: Some(labels),
+        team: None,
+    };
+    let token = context.client.call(CREATE_ENROLLMENT_TOKEN.call().body(&body)).await?.body.token;
+    let token = token.ok_or_else(|| CliError::Failed("the answer with the token was lost; try again".to_owned()))?;
+    let hours = onboarding.token_ttl_seconds / 3_600;
+    print_note(&format!("Created an enrollment token. New agents can enroll with it for {hours} hours."));
+    Ok(token)
+}
+
+fn text(onboarding: &Onboarding, _: &RenderOptions) -> String {
+    let mut parts = vec![cell(&onboarding.about)];
+    for (step, number) in onboarding.steps.iter().zip(1..) {
+        parts.push(format!("# {number}. {}", cell(&step.title)));
+        parts.push(escape_lines(step.text.trim_end()));
+    }
+    parts.extend(onboarding.note.as_ref().map(cell));
+    parts.join("\n\n") + "\n"
+}

@@ -1,0 +1,270 @@
+//! The client subcommands and their shared arguments.
+
+use ampora_api_types::groups::Assignment;
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::{Args, Subcommand};
+
+use super::{
+    agents::AgentsCommand, audit::AuditCommand, authority::AuthorityCommand, backup::BackupCommand,
+    change_requests::ChangeRequestsCommand, cluster::ClusterCommand, configs::ConfigsCommand, dashboard::DashboardArgs,
+    directory::apply::ApplyArgs, directory::export::ExportArgs, dispatch::DispatchCommand,
+    enrollment::EnrollmentCommand, flow::FlowArgs, groups::GroupsCommand, notifications::NotificationsCommand,
+    people::PeopleCommand, regions::RegionsCommand, role_bindings::RoleBindingsCommand, rollouts::RolloutsCommand,
+    secrets::SecretsCommand, teams::TeamsCommand, times::parse_time, tokens::TokensCommand,
+};
+use crate::args::ConnectionArgs;
+
+/// A command for a running node.
+#[derive(Debug, Subcommand)]
+pub enum ClientCommand {
+    /// Show the state of the node, its cluster and the agents
+    Status(StatusArgs),
+    /// Open the dashboard with a login link that works once, within a minute
+    Dashboard(DashboardArgs),
+    /// List, show, restart and label agents
+    Agents(ResourceArgs<AgentsCommand>),
+    /// Show where the data of the collectors goes, and where it is lost
+    #[command(after_help = "\
+Rates are spans, metric points or log records per second. Only groups with `--telemetry on` report them.
+
+Examples:
+  ampora flow --watch
+  ampora flow --filter group=edge --since 24h")]
+    Flow(FlowArgs),
+    /// Manage versioned agent configurations
+    Configs(ResourceArgs<ConfigsCommand>),
+    /// Choose agents by their labels and assign configurations to them
+    // After `groups put`, `--config` names the configuration to assign.
+    #[command(mut_arg("config", |arg| arg.global(false)))]
+    Groups(ResourceArgs<GroupsCommand>),
+    /// Store values that agents get and nobody reads back
+    Secrets(ResourceArgs<SecretsCommand>),
+    /// Send messages about rollouts, change requests, lost data and lost nodes to chats and programs
+    Notifications(ResourceArgs<NotificationsCommand>),
+    /// Make configurations and groups match the files in a directory
+    #[command(after_help = "\
+DIR contains configurations/NAME.yaml or configurations/NAME/*, and groups/NAME.yaml.
+
+Examples:
+  ampora apply -f fleet --dry-run
+  ampora apply -f fleet --prune --max-affected 500")]
+    Apply(ApplyArgs),
+    /// Write all configurations and groups to a directory, for `ampora apply`
+    Export(ExportArgs),
+    /// Start, watch, pause and roll back configuration rollouts
+    #[command(mut_arg("config", |arg| arg.global(false)))]
+    Rollouts(ResourceArgs<RolloutsCommand>),
+    /// Review, approve and reject the changes that wait for a second person
+    ChangeRequests(ResourceArgs<ChangeRequestsCommand>),
+    /// Show and cancel instructions to agents: restart, push, message
+    Dispatch(ResourceArgs<DispatchCommand>),
+    /// Show the nodes of the cluster, add and remove them
+    Cluster(ResourceArgs<ClusterCommand>),
+    /// Connect this cluster with others
+    Regions(ResourceArgs<RegionsCommand>),
+    /// Show who changed what, and verify the records
+    Audit(ResourceArgs<AuditCommand>),
+    /// Share the fleet among teams that see only their own part
+    Teams(ResourceArgs<TeamsCommand>),
+    /// Give roles to people who sign in at the identity provider, and to CI jobs
+    RoleBindings(ResourceArgs<RoleBindingsCommand>),
+    /// List the people who have signed in, and end their sessions
+    People(ResourceArgs<PeopleCommand>),
+    /// Manage the access tokens of people and programs
+    Tokens(ResourceArgs<TokensCommand>),
+    /// Manage the tokens and rules with which agents enroll
+    Enrollment(ResourceArgs<EnrollmentCommand>),
+    /// Show, rotate and import the authority that signs the certificates of agents
+    Authority(ResourceArgs<AuthorityCommand>),
+    /// Save a cluster to a file, inspect the file, restore it
+    Backup(ResourceArgs<BackupCommand>),
+}
+
+impl ConnectionArgs {
+    /// Overrides the node's configuration file with `file`, if it is `Some`.
+    fn override_config_file(&mut self, file: Option<std::path::PathBuf>) {
+        self.source.config = file.or(self.source.config.take());
+    }
+}
+
+impl ClientCommand {
+    /// Returns `true` if the command takes `--region`.
+    pub(super) fn accepts_region(&self) -> bool {
+        matches!(self, Self::Status(_) | Self::Agents(_) | Self::Flow(_) | Self::Groups(_) | Self::Rollouts(_))
+    }
+
+    /// Takes the connection options out of the command.
+    pub(super) fn take_connection(&mut self) -> ConnectionArgs {
+        // Each subcommand of `groups` and `rollouts` parses `--config` itself, because its meaning differs among them.
+        if let Self::Groups(resource) = self {
+            resource.connection.override_config_file(resource.command.take_config_file());
+        }
+        if let Self::Rollouts(resource) = self {
+            resource.connection.override_config_file(resource.command.take_config_file());
+        }
+        std::mem::take(match self {
+            Self::Status(args) => &mut args.connection,
+            Self::Dashboard(args) => &mut args.connection,
+            Self::Agents(resource) => &mut resource.connection,
+            Self::Flow(args) => &mut args.connection,
+            Self::Configs(resource) => &mut resource.connection,
+            Self::Groups(resource) => &mut resource.connection,
+            Self::Secrets(resource) => &mut resource.connection,
+            Self::Notifications(resource) => &mut resource.connection,
+            Self::Apply(args) => &mut args.connection,
+            Self::Export(args) => &mut args.connection,
+            Self::Rollouts(resource) => &mut resource.connection,
+            Self::ChangeRequests(resource) => &mut resource.connection,
+            Self::Dispatch(resource) => &mut resource.connection,
+            Self::Cluster(resource) => &mut resource.connection,
+            Self::Regions(resource) => &mut resource.connection,
+            Self::Audit(resource) => &mut resource.connection,
+            Self::Teams(resource) => &mut resource.connection,
+            Self::RoleBindings(resource) => &mut resource.connection,
+            Self::People(resource) => &mut resource.connection,
+            Self::Tokens(resource) => &mut resource.connection,
+            Self::Authority(resource) => &mut resource.connection,
+            Self::Enrollment(resource) => &mut resource.connection,
+            Self::Backup(resource) => &mut resource.connection,
+        })
+    }
+}
+
+/// A command with subcommands. Connection options may appear anywhere after it.
+#[derive(Debug, Args)]
+pub struct ResourceArgs<C: Subcommand> {
+    /// The subcommand.
+    #[command(subcommand)]
+    pub command: C,
+    /// Connection options.
+    #[command(flatten)]
+    pub connection: ConnectionArgs,
+}
+
+/// Arguments of `status`.
+#[derive(Debug, Args)]
+pub struct StatusArgs {
+    /// The `--watch` option.
+    #[command(flatten)]
+    pub watch: WatchArgs,
+    /// Connection options.
+    #[command(flatten)]
+    pub connection: ConnectionArgs,
+}
+
+/// The `--watch` option.
+#[derive(Debug, Clone, Copy, Default, Args)]
+pub struct WatchArgs {
+    /// Update the output whenever it changes, until Ctrl-C
+    #[arg(long)]
+    pub watch: bool,
+}
+
+/// The `--limit` option.
+#[derive(Debug, Clone, Copy, Default, Args)]
+pub struct LimitArgs {
+    /// Maximum number of items [default: all]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub limit: Option<u32>,
+}
+
+/// The `--since` and `--until` options.
+#[derive(Debug, Default, clap::Args)]
+pub struct TimeRangeArgs {
+    /// Only from this time on: an age (24h), a date (2026-12-17) or RFC 3339
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    pub(super) since: Option<String>,
+    /// Only before this time
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    pub(super) until: Option<String>,
+}
+
+/// Returns a parser that accepts the names of the variants in `all`.
+pub(super) fn one_of<T: Copy + Send + Sync>(
+    all: &'static [T],
+    name: fn(T) -> &'static str,
+) -> impl TypedValueParser<Value = T> {
+    let find = move |text: String| all.iter().copied().find(|variant| name(*variant) == text).ok_or("unknown name");
+    PossibleValuesParser::new(all.iter().copied().map(name)).try_map(find)
+}
+
+/// Validates the name of a configuration or group before it becomes part of a URL.
+pub(super) fn parse_name(text: &str) -> Result<String, String> {
+    let is_lowercase_or_digit = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    let bytes = text.as_bytes();
+    let has_valid_start = bytes.first().is_some_and(|first| is_lowercase_or_digit(*first));
+    let is_allowed = |byte: &u8| is_lowercase_or_digit(*byte) || b"._-".contains(byte);
+    if has_valid_start && bytes.len() <= NAME_BYTES_MAX && bytes.iter().all(is_allowed) {
+        return Ok(text.to_owned());
+    }
+    Err(format!(
+        "a name has 1 to {NAME_BYTES_MAX} characters of a-z, 0-9, `.`, `_` and `-`, and begins with a letter or digit"
+    ))
+}
+
+/// Maximum length of a name, as in the REST API.
+const NAME_BYTES_MAX: usize = 63;
+
+/// A reference to a configuration version, written as `NAME` or `NAME@V`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VersionName {
+    /// The name of the configuration.
+    pub name: String,
+    /// The version number, or `None` for the newest version.
+    pub version: Option<u32>,
+}
+
+impl From<VersionName> for Assignment {
+    fn from(VersionName { name, version }: VersionName) -> Self {
+        Self { name, version }
+    }
+}
+
+/// Like [`one_of`], for names that each have a description in the help.
+pub(super) fn described(names: impl Iterator<Item = (&'static str, &'static str)>) -> PossibleValuesParser {
+    PossibleValuesParser::new(names.map(|(name, about)| PossibleValue::new(name).help(about.trim_end_matches('.'))))
+}
+
+/// Parses `NAME` or `NAME@V`.
+pub(super) fn parse_version_name(text: &str) -> Result<VersionName, String> {
+    let (configuration, version) = match text.split_once('@') {
+        None => (text, None),
+        Some((configuration, version)) => (configuration, Some(version)),
+    };
+    let version = match version {
+        None => None,
+        Some(digits) => Some(
+            digits
+                .parse::<u32>()
+                .ok()
+                .filter(|version| *version > 0)
+                .ok_or_else(|| format!("`{digits}` is not a version number; versions start at 1"))?,
+        ),
+    };
+    Ok(VersionName { name: parse_name(configuration)?, version })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_follow_the_rules_of_the_rest_api() {
+        for valid in ["a", "0", "edge-1.2_x", &"a".repeat(63)] {
+            assert_eq!(parse_name(valid).as_deref(), Ok(valid));
+        }
+        for invalid in ["", "-a", ".", "..", "A", "a/b", "a@1", "ä", &"a".repeat(64)] {
+            assert!(parse_name(invalid).is_err(), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn version_number_is_parsed_after_an_at_sign() {
+        let versioned = |name: &str, version| VersionName { name: name.to_owned(), version };
+        assert_eq!(parse_version_name("edge"), Ok(versioned("edge", None)));
+        assert_eq!(parse_version_name("edge@3"), Ok(versioned("edge", Some(3))));
+        for invalid in ["edge@", "edge@0", "edge@x", "edge@-1", "edge@1@2", "@1", "edge@4294967296"] {
+            assert!(parse_version_name(invalid).is_err(), "{invalid}");
+        }
+    }
+}

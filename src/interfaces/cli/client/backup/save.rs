@@ -1,0 +1,192 @@
+//! `ampora backup save`: downloads a snapshot to a temporary file, verifies the file, and then
+//! renames it. For `-`, it writes the snapshot to standard output as it arrives, which needs no disk.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, BufReader, IsTerminal, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ampora_api_types::client::CallError;
+use ampora_api_types::problem::Code;
+use ampora_api_types::snapshots::{READ_SNAPSHOT, TAKE_SNAPSHOT};
+use ampora_base::clock::SystemClock;
+use ampora_base::config;
+use ampora_base::entropy;
+use ampora_base::process::restrict_umask;
+use ampora_cluster::recover::StoppedNode;
+use ampora_storage::backup::Reader;
+use ampora_time::Clock;
+use indicatif::{ProgressBar, ProgressStyle};
+
+use super::{BACKUP_VIEW, Backup, SaveArgs};
+use crate::args::SourceArgs;
+use crate::client::CommandContext;
+use crate::client::error::ClientError;
+use crate::client::input::is_standard_stream;
+use crate::client::output::{Output, print_note};
+use crate::{CliError, ProcessContext, sources};
+
+/// Maximum number of download attempts. A download is retried if it is interrupted or the snapshot no longer exists.
+const ATTEMPTS_MAX: u32 = 3;
+
+/// Update interval of the spinner.
+const SPINNER_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) async fn run(context: &CommandContext, args: &SaveArgs) -> Result<(), CliError> {
+    let path = &args.file;
+    check_destination(args)?;
+    if is_standard_stream(path) {
+        // The output cannot be taken back, so there is only one attempt.
+        download_snapshot(context, io::stdout(), path).await?;
+        return finish_stream(path);
+    }
+    let mut attempt = 1;
+    let partial = loop {
+        let partial = PartialFile::create(path)?;
+        match download_snapshot(context, &partial.file, path).await {
+            Ok(()) => break partial,
+            Err(error) if attempt < ATTEMPTS_MAX && is_retryable(&error) => {
+                print_note(&format!("{error}\ntaking another snapshot"));
+                attempt += 1;
+            }
+            Err(error) => return Err(error.into()),
+        }
+    };
+    verify_and_persist(partial, args, context.output)
+}
+
+/// Backs up the data directory that `serve` would use with the same options.
+pub(super) fn run_offline(
+    args: &SaveArgs,
+    source: &SourceArgs,
+    output: Output,
+    process: &ProcessContext,
+) -> Result<(), CliError> {
+    check_destination(args)?;
+    restrict_umask();
+    let config = config::load(&sources(source.clone(), process))?.config;
+    let node = StoppedNode::open(&config).map_err(|error| CliError::Failed(format!("{error:#}")))?;
+    if is_standard_stream(&args.file) {
+        node.save(io::stdout(), SystemClock.wall_time()).map_err(to_write_error(&args.file))?;
+        return finish_stream(&args.file);
+    }
+    let partial = PartialFile::create(&args.file)?;
+    node.save(&partial.file, SystemClock.wall_time()).map_err(to_write_error(&args.file))?;
+    verify_and_persist(partial, args, output)
+}
+
+/// Completes a backup on standard output. Unlike for other output, a closed pipe is an error.
+fn finish_stream(path: &Path) -> Result<(), CliError> {
+    io::stdout().flush().map_err(to_write_error(path))?;
+    print_note("The backup was written to standard output. Verify your copy with `ampora backup inspect FILE`.");
+    Ok(())
+}
+
+/// Verifies the temporary file, renames it and prints its summary.
+fn verify_and_persist(partial: PartialFile, args: &SaveArgs, output: Output) -> Result<(), CliError> {
+    let path = &args.file;
+    partial.file.sync_all().map_err(to_write_error(path))?;
+    let file = File::open(&partial.path).map_err(to_write_error(path))?;
+    let backup_error = |error| ClientError::backup("verify", path, error);
+    let reader = Reader::open(BufReader::new(file)).map_err(backup_error)?;
+    let header = reader.header().clone();
+    let summary = reader.summary().map_err(backup_error)?;
+    // Check again, because the destination may have been created in the meantime.
+    check_destination(args)?;
+    partial.persist(path)?;
+    output.show(&Backup::new(path, &header, &summary).into(), BACKUP_VIEW, SystemClock.wall_time())
+}
+
+/// Fails if the destination is a terminal, or is a file that exists and `--force` was not given.
+fn check_destination(args: &SaveArgs) -> Result<(), ClientError> {
+    if is_standard_stream(&args.file) {
+        if io::stdout().is_terminal() {
+            let text =
+                "a terminal would damage the backup: redirect standard output, and omit -t with kubectl or docker";
+            return Err(ClientError::Usage(text.to_owned()));
+        }
+    } else if !args.force && args.file.symlink_metadata().is_ok() {
+        return Err(ClientError::Exists(args.file.clone()));
+    }
+    Ok(())
+}
+
+fn is_retryable(error: &ClientError) -> bool {
+    error.is_refused_with(Code::SnapshotNotFound) || matches!(error, ClientError::Call(CallError::NoResponse { .. }))
+}
+
+/// Creates a snapshot and downloads it to `out`. Errors call the destination `path`.
+async fn download_snapshot(context: &CommandContext, mut out: impl Write, path: &Path) -> Result<(), ClientError> {
+    let snapshot = context.client.call(TAKE_SNAPSHOT.call()).await?.body;
+    let spinner = start_spinner(context);
+    let download = context.client.download(READ_SNAPSHOT.at([&snapshot.id]).request, |bytes| {
+        spinner.inc(bytes.len() as u64);
+        out.write_all(bytes).map_err(to_write_error(path))
+    });
+    let result = download.await;
+    spinner.finish_and_clear();
+    result
+}
+
+/// Shows a spinner on a terminal. The total size is not known in advance.
+fn start_spinner(context: &CommandContext) -> ProgressBar {
+    if !context.output.shows_progress {
+        return ProgressBar::hidden();
+    }
+    let spinner = ProgressBar::new_spinner();
+    let style = ProgressStyle::with_template("{spinner} {bytes} saved, {binary_bytes_per_sec}");
+    spinner.set_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
+    spinner.enable_steady_tick(SPINNER_INTERVAL);
+    spinner
+}
+
+/// A temporary file that is deleted on drop unless it was persisted.
+#[derive(Debug)]
+struct PartialFile {
+    path: PathBuf,
+    file: File,
+    is_persisted: bool,
+}
+
+impl PartialFile {
+    fn create(destination: &Path) -> Result<Self, ClientError> {
+        let name = destination
+            .file_name()
+            .ok_or_else(|| ClientError::Usage(format!("{} is not the name of a file", destination.display())))?;
+        let random_suffix = hex::encode(entropy::bytes::<4>());
+        let path = destination.with_file_name(format!(".{}.{random_suffix}.new", name.to_string_lossy()));
+        let file = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&path)
+            .map_err(to_write_error(destination))?;
+        Ok(Self { path, file, is_persisted: false })
+    }
+
+    /// Renames the file to `destination`, and syncs the directory so that the new name survives a crash.
+    fn persist(mut self, destination: &Path) -> Result<(), ClientError> {
+        std::fs::rename(&self.path, destination).map_err(to_write_error(destination))?;
+        self.is_persisted = true;
+        let dir = match destination.parent() {
+            Some(dir) if !dir.as_os_str().is_empty() => dir,
+            Some(_) | None => Path::new("."),
+        };
+        File::open(dir).and_then(|dir| dir.sync_all()).map_err(to_write_error(destination))
+    }
+}
+
+impl Drop for PartialFile {
+    fn drop(&mut self) {
+        if !self.is_persisted {
+            drop(std::fs::remove_file(&self.path));
+        }
+    }
+}
+
+/// Returns a function that converts an I/O error into a [`ClientError::Write`] for `path`.
+fn to_write_error(path: &Path) -> impl Fn(io::Error) -> ClientError {
+    let path = path.to_owned();
+    move |source| ClientError::Write { path: path.clone(), source }
+}

@@ -1,0 +1,55 @@
+//! Fetches and merges the files that the agents of a group run.
+
+use ampora_api_types::groups::{CombinedVersion, GroupCombinations};
+use ampora_collector::parts::{self, Merged, Part};
+use ampora_collector::{variables, yaml};
+use ampora_proto::config::Files;
+
+use super::InputFile;
+use crate::client::args::parse_version_name;
+use crate::client::configs::raw_files;
+use crate::client::error::ClientError;
+use crate::client::http::Client;
+
+/// A configuration or a part.
+pub(super) struct Source {
+    /// The name by which the output refers to it, such as `edge@3`.
+    pub(super) name: String,
+    /// The files as they were written. Only these are quoted, because a variable may hold a secret.
+    pub(super) written: Vec<InputFile>,
+    /// The files with their variables. They have the same names and line numbers, and still refer to labels and secrets.
+    pub(super) rendered: Files,
+    /// Whether its values replace different earlier ones.
+    pub(super) overrides: bool,
+}
+
+impl Source {
+    /// Fetches the versions of a group's combinations, in their order. This needs the role `operator`.
+    pub(super) async fn all_of(client: &Client, list: &GroupCombinations) -> Result<Vec<Self>, ClientError> {
+        let mut sources = Vec::new();
+        for CombinedVersion { name, r#override, variables } in &list.versions {
+            let version = parse_version_name(name).map_err(ClientError::Usage)?;
+            let files = raw_files(client, &version.name, version.version.unwrap_or_default()).await?;
+            let rendered = variables::render(&files, variables);
+            let rendered = rendered.map_err(|error| ClientError::Usage(format!("in {name}, {error}")))?;
+            let written = files.iter().map(|file| InputFile {
+                path: if file.name.is_empty() { name.clone() } else { format!("{name}/{}", file.name) },
+                name: file.name.clone(),
+                text: yaml::decode_text(&file.body).unwrap_or_default().into_owned(),
+            });
+            sources.push(Self { name: name.clone(), written: written.collect(), rendered, overrides: *r#override });
+        }
+        Ok(sources)
+    }
+}
+
+/// Merges a configuration and the parts that follow it, as a node does.
+///
+/// # Errors
+/// Returns the reason why no agent gets these files.
+pub(super) fn merge(sources: &[&Source]) -> Result<Merged, String> {
+    let all: Vec<_> =
+        sources.iter().map(|it| Part { name: &it.name, files: &it.rendered, overrides: it.overrides }).collect();
+    let (base, parts) = all.split_first().ok_or("there are no files")?;
+    parts::merge(base.name, base.files, parts).map_err(|error| error.to_string())
+}

@@ -1,0 +1,243 @@
+//! `ampora check collector --with`: shows which groups and lines a collector refuses.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use ampora_api_types::checks::{Finding, Severity};
+use ampora_api_types::groups::{Group, LIST_COMBINATIONS, LIST_GROUPS, SHOW_GROUP};
+use ampora_collector::check::Unchecked;
+use ampora_collector::files::check_files;
+use ampora_collector::parts::Merged;
+use ampora_collector::template::Place;
+use ampora_collector::trial::Trial;
+use ampora_time::WallTime;
+use serde::Serialize;
+
+use super::in_use::{Source, merge};
+use super::program::Program;
+use super::{CollectorArgs, InputFile, finding_text, read_files, to_files};
+use crate::client::cells::cell;
+use crate::client::http::Client;
+use crate::client::output::{Output, ProgressLine, Renderers};
+use crate::client::text::{counted, escape, table};
+use crate::client::{build_runtime, output_settings, with_node};
+use crate::{CliError, ProcessContext};
+
+/// The rule of the check for a file that a collector's parser refuses.
+const INVALID_YAML: &str = "invalid_yaml";
+
+/// The rule for a misspelt setting, which some components ignore.
+const UNKNOWN_SETTING: &str = "unknown_setting";
+
+/// The answer of a collector to a set of files, from the best to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum RunOutcome {
+    Accepted,
+    /// The files are not a collector's configuration.
+    Skipped,
+    /// Every complaint may be due to a value or a file that only the agent's host has.
+    Undecided,
+    Refused,
+}
+
+#[derive(Serialize)]
+struct Report {
+    /// The name and version of the collector.
+    collector: String,
+    items: Vec<Item>,
+    not_checked: BTreeSet<String>,
+}
+
+/// The result for one set of files.
+#[derive(Serialize)]
+struct Item {
+    group: Option<String>,
+    configuration: String,
+    verdict: RunOutcome,
+    findings: Vec<SourceFinding>,
+}
+
+/// A finding at the line that the operator wrote.
+#[derive(Serialize)]
+struct SourceFinding {
+    /// The configuration or part that has the line.
+    source: Arc<str>,
+    #[serde(flatten)]
+    finding: Finding,
+    /// The finding for a terminal. It quotes the line without its secrets.
+    #[serde(skip)]
+    text: String,
+}
+
+/// A collector and its answers so far.
+struct Trials {
+    program: Program,
+    /// The names of the variables in `--env`.
+    environment: BTreeSet<String>,
+    report: Report,
+}
+
+const REPORT: Renderers<Report> = Renderers {
+    text: |report, _| report_text(report),
+    names: |report| {
+        let refused = report.items.iter().filter(|item| item.verdict == RunOutcome::Refused);
+        let names: BTreeSet<_> = refused.map(|item| item.group.as_ref().unwrap_or(&item.configuration)).collect();
+        names.into_iter().cloned().collect()
+    },
+};
+
+/// Tries the files or groups of `args` with the collector at `path`, and prints the result.
+///
+/// # Errors
+/// Fails if the collector cannot be run, a request fails, or the collector refuses a configuration.
+pub(super) fn run(path: PathBuf, args: CollectorArgs, process: &ProcessContext) -> Result<(), CliError> {
+    let environment = args.environment.iter().map(|(name, _)| name.clone()).collect();
+    let program = Program::new(path, args.environment, process);
+    let output = output_settings(&args.connection, process);
+    if args.files.is_empty() == (args.group.is_none() && !args.all_groups) {
+        return Err(CliError::Usage("--with needs one of FILE, --group and --all-groups"));
+    }
+    if !args.files.is_empty() {
+        let written = read_files(&args.files)?;
+        let name = written.iter().map(|file| &*file.path).collect::<Vec<_>>().join(", ");
+        let source = Source { name, rendered: to_files(&written)?, written, overrides: false };
+        return build_runtime()?.block_on(async {
+            let mut trials = Trials::start(program, environment).await?;
+            trials.add(None, &[&source]).await?;
+            trials.finish(output)
+        });
+    }
+    with_node(args.connection, process, async |context| {
+        let mut trials = Trials::start(program, environment).await?;
+        let groups = match &args.group {
+            Some(name) => vec![context.client.call(SHOW_GROUP.at([name])).await?.body],
+            None => context.client.list(LIST_GROUPS.call(), None).await?.body.items,
+        };
+        let progress = ProgressLine::new(&output);
+        for group in &groups {
+            progress.update(&format!("checking {}", cell(&group.name)));
+            trials.add_group(&context.client, group).await?;
+        }
+        drop(progress);
+        trials.finish(output)
+    })
+}
+
+impl SourceFinding {
+    /// Follows a finding in the merged files back to its source.
+    fn new(mut finding: Finding, merged: &Merged, sources: &[&Source]) -> Self {
+        let origin = merged.origin(&Place { file: finding.file.clone(), line: finding.line });
+        let mut files =
+            sources.iter().filter(|source| *source.name == *origin.source).flat_map(|source| &source.written);
+        let quoted = files.find(|file| *file.name == *origin.file).map(InputFile::masked);
+        if sources.len() > 1 {
+            // The merge keeps only the origin of each line, so the whole line is marked.
+            let line = quoted.as_ref().and_then(|file| file.text.lines().nth(origin.line.saturating_sub(1)));
+            let line = line.unwrap_or_default().trim_end();
+            finding.column = line.chars().take_while(|letter| letter.is_whitespace()).count() + 1;
+            finding.end_column = line.chars().count() + 1;
+            (finding.file, finding.line, finding.end_line) = (origin.file.to_string(), origin.line, origin.line);
+        }
+        let quoted = quoted.filter(|_| !finding.path.is_empty() || finding.rule == INVALID_YAML);
+        Self { source: origin.source, text: finding_text(&finding, quoted.as_slice()), finding }
+    }
+}
+
+impl Trials {
+    async fn start(program: Program, environment: BTreeSet<String>) -> Result<Self, CliError> {
+        let not_checked = [Unchecked::LocalFiles.to_string(), "whether the components start".to_owned()].into();
+        let report = Report { collector: program.version().await?, items: Vec::new(), not_checked };
+        Ok(Self { program, environment, report })
+    }
+
+    /// Tries each combination of parts that the members of a group have.
+    async fn add_group(&mut self, client: &Client, group: &Group) -> Result<(), CliError> {
+        let list = client.call(LIST_COMBINATIONS.at([&*group.name])).await?.body;
+        if list.truncated {
+            self.report.not_checked.insert(format!("some combinations of {}, which has too many", group.name));
+        }
+        if group.parts.iter().any(|part| part.selector.is_some()) {
+            self.report.not_checked.insert("combinations of parts that no member has".to_owned());
+        }
+        let sources = Source::all_of(client, &list).await?;
+        for indices in &list.combinations {
+            let combination: Vec<_> = indices.iter().filter_map(|index| sources.get(*index)).collect();
+            self.add(Some(&group.name), &combination).await?;
+        }
+        Ok(())
+    }
+
+    /// Tries a configuration with the parts that follow it.
+    async fn add(&mut self, group: Option<&str>, sources: &[&Source]) -> Result<(), CliError> {
+        let configuration = sources.iter().map(|source| &*source.name).collect::<Vec<_>>().join("+");
+        let merged = match merge(sources) {
+            Ok(merged) => merged,
+            Err(reason) => {
+                self.report.not_checked.insert(format!("{configuration}, which no agent can get: {reason}"));
+                return Ok(());
+            }
+        };
+        // A trial needs a parsed document, and the check knows which files a collector's parser refuses.
+        let mut findings = check_files(&merged.files).report.findings;
+        if findings.iter().any(|finding| finding.rule == UNKNOWN_SETTING) {
+            let limit =
+                format!("unknown settings in {configuration}, which a collector may ignore; check without --with");
+            self.report.not_checked.insert(limit);
+        }
+        findings.retain(|finding| finding.rule == INVALID_YAML);
+        let mut verdict = RunOutcome::Accepted;
+        for trial in Trial::all(&merged.files, &self.environment) {
+            let Some(mut trial) = trial else {
+                verdict = RunOutcome::Skipped;
+                continue;
+            };
+            while let Some(document) = trial.next_document()
+                && let Some(output) = self.program.validate(&document).await?
+            {
+                trial.refused(&output);
+            }
+            let outcome = trial.finish();
+            if outcome.has_stand_ins {
+                let limit = "the values of references, which got the stand-in 1; --env NAME=VALUE sets a variable";
+                self.report.not_checked.insert(limit.to_owned());
+            }
+            findings.extend(outcome.findings);
+        }
+        let verdict = findings.iter().fold(verdict, |worst, finding| {
+            worst.max(if finding.severity == Severity::Error { RunOutcome::Refused } else { RunOutcome::Undecided })
+        });
+        let findings = findings.into_iter().map(|finding| SourceFinding::new(finding, &merged, sources)).collect();
+        self.report.items.push(Item { group: group.map(str::to_owned), configuration, verdict, findings });
+        Ok(())
+    }
+
+    fn finish(self, output: Output) -> Result<(), CliError> {
+        let refused = self.report.items.iter().filter(|item| item.verdict == RunOutcome::Refused).count();
+        output.show(&self.report.into(), REPORT, WallTime::ZERO)?;
+        let count = counted(refused as u64, "configuration", "configurations");
+        if refused == 0 { Ok(()) } else { Err(CliError::Failed(format!("the collector refuses {count}"))) }
+    }
+}
+
+fn report_text(report: &Report) -> String {
+    let mut text = format!("{}\n\n", cell(&report.collector));
+    for item in report.items.iter().filter(|item| !item.findings.is_empty()) {
+        text.extend(item.group.iter().map(|group| format!("group {}, {}:\n", cell(group), cell(&item.configuration))));
+        text.extend(item.findings.iter().map(|finding| &*finding.text));
+    }
+    let rows = report.items.iter().map(|item| {
+        let result = match item.verdict {
+            RunOutcome::Accepted => "accepted",
+            RunOutcome::Skipped => "skipped: not a collector's configuration",
+            RunOutcome::Undecided => "undecided: depends on the host",
+            RunOutcome::Refused => "refused",
+        };
+        vec![cell(item.group.as_deref().unwrap_or("-")), cell(&item.configuration), result.to_owned()]
+    });
+    text.push_str(&table(&["GROUP", "CONFIGURATION", "RESULT"], rows.collect(), "no configuration is in use"));
+    text.push('\n');
+    text.extend(report.not_checked.iter().map(|limit| format!("not checked: {}\n", escape(limit))));
+    text
+}

@@ -1,0 +1,178 @@
+//! Reads the file that defines a group. It contains the body of `PUT /groups/{name}` as YAML.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use ampora_api_types::change_requests::Approval;
+use ampora_api_types::flow::Telemetry;
+use ampora_api_types::groups::{Assignment, Group, Pace, Part, PutGroup};
+use ampora_api_types::rollout_plans::GroupPlan;
+use ampora_collector::yaml::{self, SyntaxError};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::{error_at, invalid};
+use crate::client::configs::upload;
+use crate::client::error::ClientError;
+use crate::client::plan::without_defaults;
+
+/// The maximum file size, which is enough for the longest selector, all parts and all variables. It also bounds the expansion of
+/// YAML aliases.
+const FILE_BYTES_MAX: usize = 32 * 1024;
+
+/// The definition of a group. The client parses the YAML, so that errors have a line number and a variable value
+/// such as `1.10` stays a string instead of becoming the number 1.1.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct GroupFile {
+    selector: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    teams: Vec<Arc<str>>,
+    #[serde(default)]
+    priority: i32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    configuration: Option<AssignedVersion>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    parts: Vec<Part>,
+    #[serde(default = "slow_start")]
+    pace: Pace,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    plan: Option<GroupPlan>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    approval: Option<Approval>,
+    #[serde(default = "off", skip_serializing_if = "is_off")]
+    telemetry: Telemetry,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    addresses: Vec<Arc<str>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    // A value is optional only so that `read` can report a missing one with a helpful message.
+    variables: BTreeMap<String, Option<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_affected: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    allow_missing: Option<bool>,
+}
+
+/// The configuration version that a group assigns. If `version` is omitted, the newest version is used.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a map such as {name: edge}")]
+struct AssignedVersion {
+    name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<u32>,
+}
+
+fn slow_start() -> Pace {
+    Pace::SlowStart
+}
+
+fn off() -> Telemetry {
+    Telemetry::Off
+}
+
+fn is_off(telemetry: &Telemetry) -> bool {
+    *telemetry == Telemetry::Off
+}
+
+/// Reads a small YAML file. `what` describes the content in error messages, such as "a group".
+pub(in crate::client) fn read_yaml<T: DeserializeOwned>(path: &Path, what: &str) -> Result<T, ClientError> {
+    let bytes = upload::read(path)?;
+    if bytes.len() > FILE_BYTES_MAX {
+        return Err(invalid(path, format!("{what} must not exceed {FILE_BYTES_MAX} bytes")));
+    }
+    let to_client_error = |error: SyntaxError| {
+        let position = (error.line as u64, error.column as u64);
+        ClientError::InvalidFiles(error_at(path, Some(position), error.message))
+    };
+    // This first pass only validates: it limits nesting and aliases, and rejects repeated keys.
+    yaml::read(&bytes).map_err(to_client_error)?;
+    yaml_serde::from_slice(&bytes).map_err(|error| to_client_error(yaml::syntax_error(&error)))
+}
+
+impl GroupFile {
+    pub(super) fn read(path: &Path) -> Result<GroupFile, ClientError> {
+        let file: GroupFile = read_yaml(path, "a group")?;
+        if let Some((name, _)) = file.variables.iter().find(|(_, value)| value.is_none()) {
+            let message = format!("the variable {name} has no value: write \"\" for an empty one");
+            return Err(ClientError::InvalidFiles(error_at(path, Some(position(path, name)), message)));
+        }
+        let approval = file.approval.filter(|approval| *approval != Approval::None);
+        Ok(GroupFile { plan: file.plan.map(without_defaults), approval, ..file })
+    }
+
+    /// Describes a group. `old` is its previous file. A version stays pinned, and becomes so unless it `is_newest`.
+    /// Temporary parts are left out.
+    pub(super) fn of(group: &Group, old: Option<&GroupFile>, is_newest: impl Fn(&str, u32) -> bool) -> GroupFile {
+        let pin = |name: &str, number: u32| {
+            let was_pinned = old.is_some_and(|old| old.pinned().any(|(pinned, _)| pinned == name));
+            (was_pinned || !is_newest(name, number)).then_some(number)
+        };
+        let parts = group.parts.iter().filter(|part| part.until.is_none());
+        let parts = parts.map(|part| Part { version: part.version.and_then(|it| pin(&part.name, it)), ..part.clone() });
+        GroupFile {
+            selector: group.selector.to_string(),
+            teams: group.teams.clone(),
+            priority: group.priority,
+            configuration: group.configuration.as_ref().map(|assigned| AssignedVersion {
+                name: assigned.name.to_string(),
+                version: pin(&assigned.name, assigned.version),
+            }),
+            parts: parts.collect(),
+            pace: group.pace.clone(),
+            plan: group.plan.clone().map(without_defaults),
+            approval: Some(group.approval.clone()).filter(|approval| *approval != Approval::None),
+            telemetry: group.telemetry,
+            addresses: group.addresses.clone(),
+            variables: group
+                .variables
+                .iter()
+                .map(|(name, value)| (name.to_string(), Some(value.to_string())))
+                .collect(),
+            // The cluster does not store these two settings.
+            max_affected: old.and_then(|old| old.max_affected),
+            allow_missing: old.and_then(|old| old.allow_missing),
+        }
+    }
+
+    /// Returns the versions that the file names by number. It refers to the newest versions of all others.
+    pub(super) fn pinned(&self) -> impl Iterator<Item = (&str, u32)> {
+        let own = self.configuration.iter().map(|assigned| (&assigned.name, assigned.version));
+        let parts = self.parts.iter().map(|part| (&part.name, part.version));
+        own.chain(parts).filter_map(|(name, version)| Some((name.as_str(), version?)))
+    }
+
+    /// Converts the file into a part of the request of `apply`.
+    pub(super) fn into_request(self) -> PutGroup {
+        let variables = self.variables.into_iter().map(|(name, value)| (name.into(), value.unwrap_or_default().into()));
+        PutGroup {
+            selector: Some(self.selector),
+            priority: Some(self.priority),
+            configuration: Some(
+                self.configuration.map(|AssignedVersion { name, version }| Assignment { name, version }),
+            ),
+            parts: Some(self.parts),
+            pace: Some(self.pace),
+            plan: Some(self.plan),
+            approval: self.approval,
+            telemetry: Some(self.telemetry),
+            addresses: Some(self.addresses),
+            teams: Some(self.teams),
+            variables: Some(variables.collect()),
+            max_affected: self.max_affected,
+            allow_missing: self.allow_missing.unwrap_or(false),
+            ..PutGroup::default()
+        }
+    }
+}
+
+/// Returns the line and column of the first key named `field`, or `(1, 1)` if there is none.
+pub(super) fn position(path: &Path, field: &str) -> (u64, u64) {
+    let text = std::fs::read_to_string(path).unwrap_or_default();
+    let found = (1..).zip(text.lines()).find_map(|(number, line)| {
+        let (key, _) = line.split_once(':')?;
+        let indent = key.len() - key.trim_start().len();
+        (key.trim().trim_matches(['"', '\'']) == field).then_some((number, indent as u64 + 1))
+    });
+    found.unwrap_or((1, 1))
+}

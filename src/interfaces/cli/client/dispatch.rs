@@ -1,0 +1,258 @@
+//! `ampora dispatch`: shows and cancels dispatches.
+//!
+//! A dispatch is one instruction, such as a restart, for a set of agents. It has one delivery for each agent.
+
+use ampora_api_types::dispatches::{
+    CANCEL_DISPATCH, Delivery, DeliveryCounts, DeliveryState, Dispatch, DispatchAction, DispatchList, DispatchStop,
+    DispatchSummary, DispatchTarget, LIST_DISPATCHES, SHOW_DISPATCH, SkipReason, SkippedAgents,
+};
+use clap::Subcommand;
+
+use super::CommandContext;
+use super::args::{LimitArgs, WatchArgs};
+use super::cells::{age, cell, joined, name_or_uid, optional};
+use super::output::Renderers;
+use super::table::Table;
+use super::text::{RenderOptions, card, counted};
+use super::watch;
+use crate::CliError;
+
+/// The subcommands of `ampora dispatch`.
+#[derive(Debug, Subcommand)]
+pub enum DispatchCommand {
+    /// List dispatches, newest first
+    List(ListArgs),
+    /// Show one dispatch with its deliveries
+    Show(ShowArgs),
+    /// Cancel queued deliveries; those already sent continue
+    Cancel {
+        /// Dispatch
+        id: u64,
+    },
+}
+
+/// Arguments of `dispatch list`.
+#[derive(Debug, clap::Args)]
+pub struct ListArgs {
+    #[command(flatten)]
+    limit: LimitArgs,
+    #[command(flatten)]
+    watch: WatchArgs,
+}
+
+/// Arguments of `dispatch show`.
+#[derive(Debug, clap::Args)]
+pub struct ShowArgs {
+    /// Dispatch
+    id: u64,
+    #[command(flatten)]
+    limit: LimitArgs,
+    #[command(flatten)]
+    watch: WatchArgs,
+}
+
+const LIST: Renderers<DispatchList> =
+    Renderers { text: list_text, names: |list| list.items.iter().map(|item| cell(&item.id)).collect() };
+
+/// The renderers for a single dispatch.
+pub(super) const DETAILS: Renderers<Dispatch> =
+    Renderers { text: details_text, names: |dispatch| vec![cell(&dispatch.summary.id)] };
+
+pub(super) async fn run(context: &CommandContext, command: DispatchCommand) -> Result<(), CliError> {
+    match command {
+        DispatchCommand::List(args) => {
+            let fetch = async || context.client.list(LIST_DISPATCHES.call(), args.limit.limit).await;
+            watch::show(context, args.watch, LIST, fetch).await
+        }
+        DispatchCommand::Show(args) => {
+            let id = args.id.to_string();
+            let fetch = async || context.client.pages(SHOW_DISPATCH.at([&id]), "deliveries", args.limit.limit).await;
+            watch::show(context, args.watch, DETAILS, fetch).await
+        }
+        DispatchCommand::Cancel { id } => {
+            context.show(&context.client.call(CANCEL_DISPATCH.at([&id.to_string()])).await?, DETAILS)
+        }
+    }
+}
+
+fn list_text(list: &DispatchList, options: &RenderOptions) -> String {
+    Table::new(&list.items, options)
+        .column("ID", |item| &item.id)
+        .column("ACTION", |item| action_text(&item.action))
+        .column("TARGET", |item| target_text(&item.target))
+        .column("STATE", |item| &item.state)
+        .column("DELIVERIES", deliveries_text)
+        .column("CREATED", |item| age(&item.created_at, options.now))
+        .wide("BY", |item| &item.created_by)
+        .wide("EXPIRES", |item| &item.expires_at)
+        .wide("FINISHED", |item| age(item.finished_at.as_deref().unwrap_or_default(), options.now))
+        .render("no dispatches: `ampora agents restart` and `ampora agents push` create them")
+}
+
+fn details_text(Dispatch { summary, page }: &Dispatch, options: &RenderOptions) -> String {
+    let age = |at: &str| age(at, options.now);
+    let mut lines = vec![
+        ("dispatch", cell(&summary.id)),
+        ("action", cell(action_text(&summary.action))),
+        ("target", target_text(&summary.target)),
+        ("state", cell(&summary.state)),
+        ("deliveries", deliveries_text(summary)),
+        ("created", format!("{} by {}", age(&summary.created_at), cell(&summary.created_by))),
+    ];
+    lines.extend(summary.skipped.as_deref().and_then(skipped_text).map(|text| ("skipped", text)));
+    lines.extend(summary.progress.as_ref().and_then(|progress| progress.batch).map(|batch| ("batch", cell(batch))));
+    lines.extend(stop_reason(summary, &page.deliveries).map(|text| ("stopped", text)));
+    lines.push(match &summary.finished_at {
+        Some(at) => ("finished", age(at)),
+        None => ("expires", cell(&summary.expires_at)),
+    });
+    if page.deliveries.is_empty() {
+        return card(&lines);
+    }
+    let table = Table::new(&page.deliveries, options)
+        .column("AGENT", |delivery| name_or_uid(delivery.agent_name.as_deref(), delivery.agent))
+        .wide("UID", |delivery| delivery.agent)
+        .column("STATE", |delivery| &delivery.state)
+        .column("NODE", |delivery| optional(delivery.owner_node))
+        .column("QUEUED", |delivery| age(&delivery.queued_at))
+        .column("SENT", |delivery| optional(delivery.sent_at.as_deref().map(age)))
+        .column("FINISHED", |delivery| optional(delivery.finished_at.as_deref().map(age)))
+        .column("ERROR", |delivery| optional(delivery.error.as_ref()));
+    format!("{}\n{}", card(&lines), table.render(""))
+}
+
+/// Returns the name of an action, or an empty text if this version does not know it.
+fn action_text(action: &DispatchAction) -> &'static str {
+    match action {
+        DispatchAction { restart: Some(_), .. } => "restart",
+        DispatchAction { push_config: Some(_), .. } => "push config",
+        DispatchAction { custom_message: Some(_), .. } => "custom message",
+        DispatchAction { .. } => "",
+    }
+}
+
+/// Describes the agents that a dispatch is addressed to.
+fn target_text(target: &DispatchTarget) -> String {
+    let condition = target.selector.as_ref().or(target.filter.as_ref());
+    let agents_text = |count: u32| counted(count.into(), "agent", "agents");
+    let agent = target.agent.map(|uid| name_or_uid(target.agent_name.as_deref(), uid));
+    match (agent.or(condition.map(cell)), target.excepted.unwrap_or_default()) {
+        (None, _) => agents_text(target.listed.unwrap_or_default()),
+        (Some(text), 0) => text,
+        (Some(text), excepted) => format!("{text} except {}", agents_text(excepted)),
+    }
+}
+
+/// Describes the agents that a dispatch or its dry run skips; `None` if there are none.
+pub(super) fn skipped_text(skipped: &[SkippedAgents]) -> Option<String> {
+    let parts = skipped.iter().map(|SkippedAgents { count, reason }| match reason {
+        SkipReason::Offline => format!("{count} not connected"),
+        SkipReason::LacksCapability => format!("{count} without the capability"),
+        SkipReason::Other(other) => format!("{count} {other}"),
+    });
+    (!skipped.is_empty()).then(|| joined(parts, ", "))
+}
+
+/// Describes why a bulk action was stopped; `None` if it was not.
+pub(super) fn stop_reason(dispatch: &DispatchSummary, deliveries: &[Delivery]) -> Option<String> {
+    let progress = dispatch.progress.as_ref()?;
+    Some(match progress.stopped.as_ref()? {
+        DispatchStop::Unhealthy => {
+            let agents = counted(progress.unhealthy.len() as u64, "agent was", "agents were");
+            let examples = progress.unhealthy.iter().take(3).map(|uid| {
+                let delivery = deliveries.iter().find(|delivery| delivery.agent == *uid);
+                name_or_uid(delivery.and_then(|delivery| delivery.agent_name.as_deref()), *uid)
+            });
+            format!("{agents} not healthy after the restart, such as {}", joined(examples, ", "))
+        }
+        DispatchStop::Incomplete => "the request was interrupted, and nothing was sent".to_owned(),
+        reason @ (DispatchStop::Cancelled | DispatchStop::Other(_)) => cell(reason),
+    })
+}
+
+/// Summarizes the deliveries. While the node is still creating them, only their number so far is shown.
+fn deliveries_text(dispatch: &DispatchSummary) -> String {
+    match dispatch.counts.total() {
+        total if dispatch.expanding => format!("{total} so far"),
+        0 if dispatch.skipped.as_ref().is_some_and(|skipped| !skipped.is_empty()) => "none".to_owned(),
+        0 => "no agent matched".to_owned(),
+        _ => {
+            let DeliveryCounts { queued, sent, succeeded, failed, expired, cancelled } = dispatch.counts;
+            let counts = [
+                (queued, DeliveryState::Queued),
+                (sent, DeliveryState::Sent),
+                (succeeded, DeliveryState::Succeeded),
+                (failed, DeliveryState::Failed),
+                (expired, DeliveryState::Expired),
+                (cancelled, DeliveryState::Cancelled),
+            ];
+            joined(counts.iter().filter(|(count, _)| *count > 0).map(|(count, state)| format!("{count} {state}")), ", ")
+        }
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use ampora_api_types::dispatches::{DeliveryPage, DispatchState, Empty};
+    use insta::assert_snapshot;
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::client::testing::{A_MINUTE_AGO, rendered};
+
+    /// Returns a finished restart with these numbers of deliveries.
+    pub(in crate::client) fn restart(succeeded: u32, failed: u32) -> DispatchSummary {
+        DispatchSummary {
+            action: DispatchAction { restart: Some(Empty {}), ..DispatchAction::default() },
+            counts: DeliveryCounts { succeeded, failed, ..DeliveryCounts::default() },
+            created_at: A_MINUTE_AGO.to_owned(),
+            created_by: "admin".into(),
+            expanding: false,
+            expires_at: "1970-01-01T01:00:00.000Z".to_owned(),
+            finished_at: Some("1970-01-01T00:00:30.000Z".to_owned()),
+            id: "7".to_owned(),
+            state: DispatchState::Done,
+            target: DispatchTarget { selector: Some("env=prod".into()), ..DispatchTarget::default() },
+            progress: None,
+            eligible: None,
+            skipped: None,
+        }
+    }
+
+    #[test]
+    fn details_precede_the_deliveries() {
+        let succeeded = Delivery {
+            agent: Uuid::from_u128(1),
+            agent_name: Some("web-1".into()),
+            error: None,
+            finished_at: Some("1970-01-01T00:00:20.000Z".to_owned()),
+            owner_node: Some(1),
+            queued_at: A_MINUTE_AGO.to_owned(),
+            sent_at: Some("1970-01-01T00:00:10.000Z".to_owned()),
+            state: DeliveryState::Succeeded.into(),
+        };
+        let failed = Delivery {
+            agent: Uuid::from_u128(2),
+            agent_name: None,
+            error: Some("lacks_capability".to_owned()),
+            owner_node: None,
+            sent_at: None,
+            state: DeliveryState::Failed.into(),
+            ..succeeded.clone()
+        };
+        let page = DeliveryPage { applied_index: 9, r#continue: None, deliveries: vec![succeeded, failed] };
+        assert_snapshot!(rendered(DETAILS, &Dispatch { summary: restart(1, 1), page }));
+    }
+
+    #[test]
+    fn list_shows_action_target_and_counts() {
+        let expanding = DispatchSummary {
+            expanding: true,
+            action: DispatchAction { push_config: Some(Empty {}), ..DispatchAction::default() },
+            target: DispatchTarget { agent: Some(Uuid::from_u128(1)), ..DispatchTarget::default() },
+            ..restart(1, 1)
+        };
+        let items = vec![expanding, restart(1, 1), restart(0, 0)];
+        assert_snapshot!(rendered(LIST, &DispatchList { applied_index: 9, r#continue: None, items }));
+    }
+}

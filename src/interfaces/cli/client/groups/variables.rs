@@ -1,0 +1,51 @@
+//! Changes and shows the variables of a group.
+
+use ampora_api_types::groups::{Group, PutGroup};
+
+use crate::client::text::escape;
+
+/// The options of `groups put` that change variables.
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct VariableArgs {
+    /// Set a value for `${ampora:NAME}`, keeping the others; it is rolled out like a new version
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_variable)]
+    var: Vec<(String, String)>,
+    /// Remove a variable
+    #[arg(long, value_name = "NAME")]
+    unset_var: Vec<String>,
+}
+
+/// Parses a `NAME=VALUE` argument.
+pub(in crate::client) fn parse_variable(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+impl VariableArgs {
+    pub(super) fn is_empty(&self) -> bool {
+        self.var.is_empty() && self.unset_var.is_empty()
+    }
+
+    /// Applies `--var` and `--unset-var` to the variables of `group`, and stores the resulting set in `body`.
+    ///
+    /// Returns the revision of `group`, which is 0 for a new group, or `None` if neither option was given. The request
+    /// replaces all variables, so it must require this revision to avoid overwriting a concurrent change.
+    pub(super) fn merge_into(&self, body: &mut PutGroup, group: Option<&Group>) -> Option<u64> {
+        if self.is_empty() {
+            return None;
+        }
+        let mut values = group.map(|group| group.variables.clone()).unwrap_or_default();
+        values.retain(|name, _| !self.unset_var.iter().any(|unset| **unset == **name));
+        values.extend(self.var.iter().map(|(name, value)| (name.as_str().into(), value.as_str().into())));
+        body.variables = Some(values);
+        Some(group.map_or(0, |group| group.revision))
+    }
+}
+
+/// Returns one line of the detail view for each variable, with probable secrets redacted.
+pub(super) fn lines(group: &Group) -> impl Iterator<Item = (&'static str, String)> {
+    group.variables.iter().map(|(name, value)| {
+        let value = ampora_redact::labelled(name, value);
+        ("variable", escape(&format!("{name}={value}")).into_owned())
+    })
+}

@@ -1,0 +1,226 @@
+//! Commands that talk to a running node, with one module per resource. They share the HTTP client
+//! and the output formats.
+//!
+//! The commands get all information about the fleet from the REST API.
+
+use ampora_api_types::client::{CallError, Reply};
+use ampora_base::clock::SystemClock;
+use ampora_time::Clock;
+use serde_json::Value;
+use tokio::runtime::{Builder, Runtime};
+
+use self::{
+    args::ClientCommand,
+    connect::ClientSettings,
+    http::Client,
+    output::{Output, Renderers},
+};
+use super::{
+    CliError, ProcessContext,
+    args::{ConnectionArgs, Format},
+};
+
+mod agents;
+pub mod args;
+mod audit;
+mod authority;
+mod backup;
+mod bulk;
+mod capacity;
+mod cells;
+mod change;
+mod change_requests;
+mod check;
+mod cluster;
+mod configs;
+mod connect;
+mod contexts;
+mod csv;
+mod dashboard;
+mod demo;
+mod directory;
+mod dispatch;
+mod effect;
+mod enrollment;
+mod enrollment_rules;
+mod error;
+mod flow;
+mod groups;
+mod http;
+mod input;
+mod instruct;
+mod login;
+mod naming;
+mod notifications;
+mod output;
+mod people;
+mod plan;
+mod problem;
+mod regions;
+mod role_bindings;
+mod rollouts;
+mod secrets;
+mod status;
+mod table;
+mod teams;
+#[cfg(test)]
+mod testing;
+mod text;
+mod times;
+mod token_file;
+mod tokens;
+mod watch;
+
+pub(super) use capacity::check_capacity;
+pub use check::CollectorArgs;
+pub(super) use check::check_collector;
+pub use contexts::ContextCommand;
+pub(super) use contexts::run as context;
+pub use demo::DemoArgs;
+pub(super) use demo::demo;
+pub(super) use enrollment::parse_label;
+pub use error::ClientError;
+pub use login::LoginArgs;
+pub(super) use login::{login, logout};
+pub(super) use output::print_note;
+pub(super) use text::escape;
+pub(super) use token_file::read_token;
+
+/// The HTTP client and output settings of a command.
+#[derive(Debug)]
+struct CommandContext {
+    client: Client,
+    output: Output,
+}
+
+impl CommandContext {
+    /// Prints a response.
+    fn show<T>(&self, reply: &Reply<T>, renderers: Renderers<T>) -> Result<(), CliError> {
+        self.output.show(reply, renderers, SystemClock.wall_time())
+    }
+
+    /// Prints a list, with a note if it is truncated. Fails if a single region was queried and did not respond.
+    fn show_list<T>(&self, reply: &Reply<T>, renderers: Renderers<T>) -> Result<(), CliError> {
+        let missing_regions = regions::scope::missing_regions_text(&reply.json);
+        if !missing_regions.is_empty() && self.client.region.as_deref() != Some("*") {
+            return Err(CliError::Failed(missing_regions.trim_end().to_owned()));
+        }
+        self.show(reply, renderers)?;
+        if !missing_regions.is_empty() && !self.output.is_human_readable() {
+            print_note(missing_regions.trim_end());
+        }
+        let hides_cursor = self.output.is_human_readable() || self.output.format == Format::Csv;
+        if hides_cursor && reply.json.get("continue").is_some_and(Value::is_string) {
+            print_note("there are more: raise --limit");
+        }
+        Ok(())
+    }
+}
+
+/// Runs a client command. `leading_args` are the connection options given before the subcommand; those given after it
+/// take precedence.
+///
+/// # Errors
+/// Fails if the node cannot be reached or the command fails.
+pub(super) fn run(
+    mut command: ClientCommand,
+    leading_args: ConnectionArgs,
+    process: &ProcessContext,
+) -> Result<(), CliError> {
+    let mut connection = command.take_connection().or(leading_args);
+    let region = connection.client.region.take_if(|_| command.accepts_region());
+    let output = output_settings(&connection, process);
+    if (connection.client.url.is_some() || connection.client.context.is_some())
+        && matches!(&command, ClientCommand::Backup(resource) if resource.command.reads_data_dir())
+    {
+        return Err(CliError::Usage("--offline excludes --url and --context"));
+    }
+    if let ClientCommand::Backup(resource) = &command
+        && let Some(result) = backup::run_offline(&resource.command, &connection.source, output, process)
+    {
+        return result;
+    }
+    if let ClientCommand::Cluster(resource) = &command
+        && let cluster::ClusterCommand::Recover(args) = resource.command
+    {
+        return cluster::recover::run(args, connection, process);
+    }
+    with_node(connection, process, async |context| {
+        if let Some(region) = region {
+            context.enter_region(region).await?;
+        }
+        match execute(command, context).await {
+            Err(CliError::Client(ClientError::Call(CallError::NeedsApproval(request)))) => {
+                change_requests::report(context, &request)
+            }
+            result => result,
+        }
+    })
+}
+
+/// Runs `command` with a client for the node that the options select.
+fn with_node(
+    connection: ConnectionArgs,
+    process: &ProcessContext,
+    command: impl AsyncFnOnce(&mut CommandContext) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    with_settings(connect::find(connection.clone(), process)?, &connection, process, command)
+}
+
+/// Runs `command` with a client that has these settings.
+fn with_settings<T>(
+    settings: ClientSettings,
+    connection: &ConnectionArgs,
+    process: &ProcessContext,
+    command: impl AsyncFnOnce(&mut CommandContext) -> Result<T, CliError>,
+) -> Result<T, CliError> {
+    let mut context = CommandContext { client: Client::new(settings)?, output: output_settings(connection, process) };
+    let runtime = build_runtime()?;
+    let result = runtime.block_on(command(&mut context));
+    // Do not wait for a pending DNS lookup, which blocks a thread.
+    runtime.shutdown_background();
+    result
+}
+
+/// Derives the output settings from the options and the terminal.
+fn output_settings(connection: &ConnectionArgs, process: &ProcessContext) -> Output {
+    Output {
+        format: connection.client.output.unwrap_or_default(),
+        is_terminal: process.is_output_terminal,
+        shows_progress: process.stderr.is_terminal,
+        can_prompt: process.stderr.is_terminal && process.is_input_terminal,
+    }
+}
+
+pub(super) fn build_runtime() -> Result<Runtime, CliError> {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    runtime.map_err(CliError::Runtime)
+}
+
+async fn execute(command: ClientCommand, context: &CommandContext) -> Result<(), CliError> {
+    match command {
+        ClientCommand::Status(args) => status::run(context, args).await,
+        ClientCommand::Dashboard(args) => dashboard::run(context, args.open).await,
+        ClientCommand::Agents(resource) => agents::run(context, resource.command).await,
+        ClientCommand::Flow(args) => flow::run(context, args).await,
+        ClientCommand::Configs(resource) => configs::run(context, resource.command).await,
+        ClientCommand::Groups(resource) => groups::run(context, resource.command).await,
+        ClientCommand::Secrets(resource) => secrets::run(context, resource.command).await,
+        ClientCommand::Notifications(resource) => notifications::run(context, resource.command).await,
+        ClientCommand::Apply(args) => directory::apply::run(context, args).await,
+        ClientCommand::Export(args) => directory::export::run(context, args).await,
+        ClientCommand::Rollouts(resource) => rollouts::run(context, resource.command).await,
+        ClientCommand::ChangeRequests(resource) => change_requests::run(context, resource.command).await,
+        ClientCommand::Dispatch(resource) => dispatch::run(context, resource.command).await,
+        ClientCommand::Cluster(resource) => cluster::run(context, resource.command).await,
+        ClientCommand::Regions(resource) => regions::run(context, resource.command).await,
+        ClientCommand::Audit(resource) => audit::run(context, resource.command).await,
+        ClientCommand::Teams(resource) => teams::run(context, resource.command).await,
+        ClientCommand::RoleBindings(resource) => role_bindings::run(context, resource.command).await,
+        ClientCommand::People(resource) => people::run(context, resource.command).await,
+        ClientCommand::Tokens(resource) => tokens::run(context, resource.command).await,
+        ClientCommand::Enrollment(resource) => enrollment::run(context, resource.command).await,
+        ClientCommand::Authority(resource) => authority::run(context, resource.command).await,
+        ClientCommand::Backup(resource) => backup::run(context, resource.command).await,
+    }
+}

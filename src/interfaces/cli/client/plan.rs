@@ -1,0 +1,126 @@
+//! The options that state a plan, and the text of a group's standing plan.
+
+use std::path::PathBuf;
+
+use ampora_api_types::rollout_plans::{GroupPlan, NewStage, OnGate, RolloutGates, RolloutWindow, StageAdvance};
+
+use super::cells::{cell, joined};
+use super::directory::read_yaml;
+use super::error::ClientError;
+use super::text::agents_text;
+use super::times::{duration_text, parse_seconds_or_zero};
+
+/// A plan, as percentages or in a file.
+#[derive(Debug, clap::Args)]
+pub(super) struct PlanArgs {
+    /// Percentages of the group that the stages cover, ending with 100
+    #[arg(long, value_name = "PERCENT,...", value_delimiter = ',')]
+    stages: Vec<u32>,
+    /// How long each stage is watched after its agents have answered, such as 1800 or 30m
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds_or_zero, requires = "stages")]
+    soak: Option<u64>,
+    /// YAML or JSON file with `stages`, and optionally `gates`, `on_gate` and `window`
+    #[arg(long = "plan", id = "plan", value_name = "FILE", conflicts_with_all = ["stages", "soak"])]
+    pub(super) file: Option<PathBuf>,
+}
+
+impl PlanArgs {
+    /// Returns the stages of `--stages`, if that option was given.
+    pub(super) fn stages(&self) -> Option<Vec<NewStage>> {
+        // The node rejects a soak time that is too long, and names the limit.
+        let soak_seconds = self.soak.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX));
+        let stage = |&percent| NewStage { percent: Some(percent), soak_seconds, ..NewStage::default() };
+        (!self.stages.is_empty()).then(|| self.stages.iter().map(stage).collect())
+    }
+
+    /// Returns the standing plan that the options state, if any.
+    pub(super) fn group_plan(&self) -> Result<Option<GroupPlan>, ClientError> {
+        match &self.file {
+            Some(path) => read_yaml(path, "a plan").map(Some),
+            None => Ok(self.stages().map(|stages| GroupPlan { stages, ..GroupPlan::default() })),
+        }
+    }
+}
+
+/// Returns the shortest form of a plan. Plans with the same meaning are equal in this form.
+pub(super) fn without_defaults(mut plan: GroupPlan) -> GroupPlan {
+    for stage in &mut plan.stages {
+        stage.name.take_if(|name| name.is_empty());
+        stage.soak_seconds.take_if(|seconds| *seconds == 0);
+        stage.advance.take_if(|advance| *advance == StageAdvance::Auto);
+    }
+    plan.gates.take_if(|gates| *gates == RolloutGates::default());
+    plan.on_gate.take_if(|action| *action == OnGate::Rollback);
+    if let Some(window) = &mut plan.window {
+        window.days.sort();
+        window.days.dedup();
+    }
+    plan
+}
+
+/// Returns the lines of a group's detail view that describe its standing plan.
+pub(super) fn lines(plan: &GroupPlan) -> Vec<(&'static str, String)> {
+    let stages: Vec<_> = (1..).zip(&plan.stages).map(|(position, stage)| stage_text(position, stage)).collect();
+    let RolloutGates { disconnected_percent, failed_percent, min_agents, require_data, unhealthy_percent } =
+        plan.gates.unwrap_or_default();
+    let gates = format!(
+        "failed {failed_percent}%, unhealthy {unhealthy_percent}%, disconnected {disconnected_percent}%, \
+         or one agent in a stage of fewer than {}; then {}",
+        agents_text(min_agents as usize),
+        cell(plan.on_gate.as_ref().unwrap_or(&OnGate::Rollback)),
+    );
+    let mut lines = vec![("plan", stages.join("\n")), ("gates", gates)];
+    lines.extend(require_data.then(|| ("data gate", "without evidence, a stage waits for an operator".to_owned())));
+    lines.extend(plan.window.as_ref().map(|window| ("window", window_text(window))));
+    lines
+}
+
+fn stage_text(position: usize, stage: &NewStage) -> String {
+    let title = stage_title(position, stage.name.as_deref());
+    let mut text = format!("stage {title}: {}", coverage(stage.selector.as_deref(), stage.percent));
+    if let Some(seconds @ 1..) = stage.soak_seconds {
+        text.push_str(&format!("; soaks for {}", duration_text(seconds.into())));
+    }
+    if stage.advance == Some(StageAdvance::Manual) {
+        text.push_str("; waits for an operator");
+    }
+    cell(text)
+}
+
+/// Formats the number of a stage, and its name if it has one.
+pub(super) fn stage_title(position: usize, name: Option<&str>) -> String {
+    name.filter(|name| !name.is_empty()).map_or_else(|| position.to_string(), |name| format!("{position} {name}"))
+}
+
+/// Formats the selector of a stage, or else its percentage.
+pub(super) fn coverage(selector: Option<&str>, percent: Option<u32>) -> String {
+    selector.map_or_else(|| format!("{}%", percent.unwrap_or(0)), str::to_owned)
+}
+
+/// Formats the hours in which a rollout makes offers.
+pub(super) fn window_text(window: &RolloutWindow) -> String {
+    let [from, to, zone] = [&*window.from, &window.to, &window.time_zone].map(cell);
+    format!("{} {from}-{to} {zone}", joined(&window.days, ","))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shortest(yaml: &str) -> String {
+        yaml_serde::to_string(&without_defaults(yaml_serde::from_str(yaml).unwrap())).unwrap()
+    }
+
+    #[test]
+    fn shortest_form_omits_only_defaults() {
+        let spelled_out = "{stages: [{name: '', percent: 100, soak_seconds: 0, advance: auto}], \
+                           gates: {min_agents: 3}, on_gate: rollback}";
+        assert_eq!(shortest(spelled_out), "stages:\n- percent: 100\n");
+        let custom = shortest(
+            "{stages: [{percent: 100, soak_seconds: 5, advance: manual}], gates: {min_agents: 4, require_data: true}, on_gate: pause}",
+        );
+        for setting in ["soak_seconds: 5", "advance: manual", "min_agents: 4", "require_data: true", "on_gate: pause"] {
+            assert!(custom.contains(setting), "{custom}");
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! Formats a node's error response (`application/problem+json`), including where the request is invalid and a hint.
+
+use std::fmt;
+
+use ampora_api_types::problem::{Code, ProblemBody, ProblemDetail};
+
+use super::connect::CONTEXT_SOURCE;
+use super::text::escape;
+
+/// A node's refusal of a request.
+#[derive(Debug)]
+pub struct Refusal {
+    pub(super) problem: Box<ProblemBody>,
+    /// Where the client got its API token, such as `AMPORA_TOKEN`. Shown in the hint for an authentication error.
+    pub(super) token_from: Option<String>,
+}
+
+impl Refusal {
+    /// Returns whether the detail makes the title redundant.
+    fn is_title_redundant(&self) -> bool {
+        self.problem.code.ends_with("_not_found")
+            || [
+                Code::AgentConnected,
+                Code::ConfigurationInUse,
+                Code::GateExceeded,
+                Code::IdempotencyKeyReused,
+                Code::LacksCapability,
+                Code::LastAdminToken,
+                Code::LimitReached,
+                Code::NameTaken,
+                Code::NoChange,
+                Code::NotReported,
+                Code::NothingQuarantined,
+                Code::NothingToRevert,
+                Code::OwnChange,
+                Code::RolloutOpen,
+                Code::RolloutOver,
+                Code::RolloutPaused,
+                Code::RolloutSettled,
+                Code::RolloutStarted,
+                Code::SecretHost,
+                Code::SecretInUse,
+                Code::SecretMissing,
+                Code::SecretRevoked,
+                Code::SecretsKeyFile,
+                Code::SecretsKeyMissing,
+                Code::StageEmpty,
+                Code::VariablesMissing,
+                Code::VersionQuarantined,
+            ]
+            .iter()
+            .any(|code| self.problem.is(*code))
+    }
+
+    fn hint(&self) -> Option<String> {
+        let advice = match self.problem.known_code() {
+            Some(Code::Unauthenticated) => {
+                let from = self.token_from.as_deref()?;
+                let advice = if from.starts_with(CONTEXT_SOURCE) { "; `ampora login` signs in again" } else { "" };
+                return Some(format!("the token from {from} is not known to this node, or has expired{advice}"));
+            }
+            Some(Code::Forbidden) => "use a token of a higher role, or one without a team",
+            Some(Code::PersonRequired) => {
+                "`ampora login URL` signs you in, and an administrator can create a token with --owner PERSON"
+            }
+            Some(Code::AgentConnected) => "stop the agent first: only a disconnected agent can be forgotten",
+            Some(Code::AgentNotFound) => "`ampora agents list` shows all agents",
+            Some(Code::ConfigurationNotFound) => "`ampora configs list` shows all configurations",
+            Some(Code::VersionNotFound) => "`ampora configs versions NAME` shows all versions",
+            Some(Code::PartsConflict) => "a part overrides with `ampora groups put GROUP --part NAME+override`",
+            Some(Code::VariablesMissing) => "set them with `ampora groups put GROUP --var NAME=VALUE`",
+            Some(Code::NotificationNotFound) => "`ampora notifications list` shows all notifications",
+            Some(Code::SecretMissing) => "`ampora secrets put NAME` stores a secret",
+            Some(Code::SecretNotFound) => "`ampora secrets list` shows all secrets",
+            Some(Code::SecretHost) => "`ampora secrets show NAME` shows the hosts of a secret",
+            Some(Code::SecretRevoked) => "use `ampora groups revert GROUP --to VERSION`",
+            Some(Code::SecretsKeyMissing) => "write the key to the node's key file; it reads the file every second",
+            Some(Code::ComponentsMissing) => "use --allow-missing to assign it anyway",
+            Some(Code::ConfigurationInUse) => "assign something else first: `ampora groups put GROUP --config NAME`",
+            Some(Code::RolloutOpen) => "wait for it, roll it back, or end it with --replaces ID",
+            Some(Code::NothingToRevert) => "`ampora groups revert GROUP --to VERSION` returns to an earlier version",
+            Some(Code::VersionQuarantined) => {
+                "`ampora groups lift GROUP` ends the quarantine, and offers the version again if it is still assigned"
+            }
+            Some(Code::RegionNotFound | Code::RegionUnreachable) => "`ampora regions list` shows all regions",
+            Some(Code::RegionReadOnly) => "the other cluster must invite this one with `--grant rollouts`",
+            Some(Code::ChangeRequestNotFound) => "`ampora change-requests list --all` shows all change requests",
+            Some(Code::ApprovalRequired) => "`ampora agents label AGENT KEY-` requests the removal of a label",
+            Some(Code::RolloutNotFound) => "`ampora rollouts list` shows all rollouts",
+            Some(Code::GroupNotFound) => "`ampora groups list` shows all groups",
+            Some(Code::DispatchNotFound) => "`ampora dispatch list` shows the dispatches of the last days",
+            Some(Code::TokenNotFound) => "`ampora tokens list` and `ampora enrollment list` show all tokens",
+            Some(Code::LastAdminToken) => "`ampora tokens create NAME --role admin` creates another one",
+            Some(Code::EmptyConfiguration) => "use --allow-empty to run collectors without pipelines",
+            Some(Code::InvalidSelector) => {
+                "a selector looks like 'env in (prod,staging), !legacy', or '*' for every agent"
+            }
+            Some(Code::TooManyAffected) => {
+                "--dry-run without --max-affected shows the effect; a higher limit allows it"
+            }
+            Some(Code::LacksCapability) => "`ampora agents show AGENT` lists the capabilities of the agent",
+            Some(Code::NotLeader | Code::Unavailable | Code::Overloaded | Code::NodeStopping) => {
+                "try again later; `ampora status` shows what is wrong"
+            }
+            Some(Code::Internal) => "search the node's log for the request id",
+            _ if self.problem.may_have_taken_effect == "unknown" || self.problem.may_have_taken_effect == "yes" => {
+                "it may have taken effect: check before you retry"
+            }
+            _ if self.problem.retryable => "try again later",
+            _ => return None,
+        };
+        Some(advice.to_owned())
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let title = if self.problem.title.is_empty() { "the node rejected the request" } else { &self.problem.title };
+        if self.problem.detail.is_empty() {
+            f.write_str(&escape(title))?;
+        } else if self.is_title_redundant() {
+            f.write_str(&escape(&self.problem.detail))?;
+        } else {
+            write!(f, "{}: {}", escape(title), escape(&self.problem.detail))?;
+        }
+        for error in &self.problem.errors {
+            let location = location(error);
+            if location.is_empty() && error.detail == self.problem.detail {
+                continue;
+            }
+            write!(f, "\n  at {location}")?;
+            if error.detail != self.problem.detail && !error.detail.is_empty() {
+                write!(f, ": {}", escape(&error.detail))?;
+            }
+        }
+        write!(f, "\ncode: {} (HTTP {}", escape(&self.problem.code), self.problem.status)?;
+        if !self.problem.request_id.is_empty() {
+            write!(f, ", request {}", escape(&self.problem.request_id))?;
+        }
+        f.write_str(")")?;
+        match self.hint() {
+            Some(hint) => write!(f, "\nhint: {hint}"),
+            None => Ok(()),
+        }
+    }
+}
+
+fn location(error: &ProblemDetail) -> String {
+    let parts = [
+        error.pointer.as_deref().map(|pointer| escape(pointer).into_owned()),
+        error.line.map(|line| format!("line {line}")),
+        error.column.map(|column| format!("column {column}")),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn problem(body: serde_json::Value) -> Refusal {
+        Refusal { problem: serde_json::from_value(body).unwrap(), token_from: None }
+    }
+
+    #[test]
+    fn locations_code_and_hint_follow_the_message() {
+        let text = problem(json!({
+            "title": "the selector is not valid", "status": 422, "detail": "a value is missing",
+            "code": "invalid_selector", "request_id": "r1",
+            "errors": [
+                {"pointer": "/query/selector", "line": 1, "column": 5, "detail": "a value is missing"},
+                {"pointer": null, "line": 2, "column": null, "detail": "other"},
+            ],
+        }))
+        .to_string();
+        assert_eq!(
+            text,
+            "the selector is not valid: a value is missing\n\
+             \u{20} at /query/selector, line 1, column 5\n\
+             \u{20} at line 2: other\n\
+             code: invalid_selector (HTTP 422, request r1)\n\
+             hint: a selector looks like 'env in (prod,staging), !legacy', or '*' for every agent"
+        );
+    }
+
+    #[test]
+    fn redundant_title_is_omitted() {
+        let text = problem(json!({
+            "title": "nothing is quarantined", "detail": "group g has no quarantine",
+            "code": "nothing_quarantined", "status": 409,
+        }))
+        .to_string();
+        assert_eq!(text, "group g has no quarantine\ncode: nothing_quarantined (HTTP 409)");
+        for code in ["name_taken", "own_change"] {
+            let text = problem(json!({"title": "title", "detail": "detail", "code": code})).to_string();
+            assert!(text.starts_with("detail\n"), "{text}");
+        }
+    }
+
+    #[test]
+    fn unknown_code_gets_a_generic_hint() {
+        let problem_with = |retryable, effect| {
+            problem(json!({
+                "title": "t", "code": "later", "status": 500,
+                "retryable": retryable, "may_have_taken_effect": effect,
+            }))
+        };
+        assert!(problem_with(true, "no").to_string().ends_with("hint: try again later"));
+        assert!(problem_with(false, "unknown").to_string().ends_with("check before you retry"));
+        assert_eq!(problem_with(false, "no").to_string(), "t\ncode: later (HTTP 500)");
+    }
+
+    #[test]
+    fn rejected_token_is_identified_by_its_source() {
+        let mut problem = problem(json!({"title": "a valid token is needed", "code": "unauthenticated"}));
+        problem.token_from = Some("AMPORA_TOKEN".to_owned());
+        assert!(problem.to_string().contains("the token from AMPORA_TOKEN is not known"));
+    }
+
+    #[test]
+    fn control_characters_are_escaped() {
+        let text = problem(json!({"title": "t", "detail": "\u{1b}[2J", "code": "c"})).to_string();
+        assert!(!text.contains('\u{1b}'), "{text:?}");
+    }
+}

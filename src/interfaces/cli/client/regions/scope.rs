@@ -1,0 +1,56 @@
+//! Implements `--region`, which directs a command to another cluster (a region) or to all of them, and formats
+//! responses that combine several clusters.
+
+use ampora_api_types::regions::{LIST_REGIONS, MissingRegion};
+use ampora_api_types::summary::{AgentTotals, FleetSummary};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::CliError;
+use crate::client::CommandContext;
+use crate::client::cells::{cell, optional};
+use crate::client::output::Renderers;
+use crate::client::text::card;
+
+/// The renderers of `ampora status --region`.
+pub(in crate::client) const SUMMARY: Renderers<FleetSummary> = Renderers {
+    text: |summary, _| {
+        let AgentTotals { total, healthy, unhealthy, stale, disconnected, .. } = summary.agents;
+        let agents = format!(
+            "{total} total, {healthy} healthy, {unhealthy} unhealthy, {stale} stale, {disconnected} disconnected"
+        );
+        let rollouts = format!("{} running, {} paused", summary.rollouts.running, summary.rollouts.paused);
+        let mut lines = vec![("agents", agents), ("rollouts", rollouts)];
+        for concern in &summary.attention {
+            lines.push(("attention", format!("{}: {}", optional(concern.region.as_ref()), cell(&concern.text))));
+        }
+        card(&lines) + &missing_regions_lines(summary.incomplete.as_deref().unwrap_or_default())
+    },
+    names: |summary| vec![optional(summary.cluster.name.as_ref())],
+};
+
+impl CommandContext {
+    /// Directs all further calls to a region. The node rejects calls that do not support regions.
+    pub(in crate::client) async fn enter_region(&mut self, region: String) -> Result<(), CliError> {
+        // Check that the node supports regions. An older node would ignore the region in some calls and apply the
+        // change to its own cluster.
+        self.client.call(LIST_REGIONS.call()).await?;
+        // The API uses `*` for all regions.
+        self.client.region = Some(if region == "all" { "*".to_owned() } else { region });
+        Ok(())
+    }
+}
+
+/// Returns one line for each region whose data is missing from a response.
+pub(in crate::client) fn missing_regions_lines(incomplete: &[MissingRegion]) -> String {
+    let lines = incomplete.iter().map(|MissingRegion { region, since, reason }| {
+        let [region, since, reason] = [&**region, since, reason].map(cell);
+        format!("incomplete: {region} has been unreachable since {since}: {reason}\n")
+    });
+    lines.collect()
+}
+
+/// Like [`missing_regions_lines`], for a response of any type.
+pub(in crate::client) fn missing_regions_text(response: &Value) -> String {
+    missing_regions_lines(&Vec::deserialize(&response["incomplete"]).unwrap_or_default())
+}

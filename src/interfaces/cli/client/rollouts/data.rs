@@ -1,0 +1,89 @@
+//! Formats the verdict of the data gate, and the data of the new version beside that of the old one.
+
+use ampora_api_types::data_gate::{DataSide, DataVerdict, ExpectedDrop, RolloutData};
+use ampora_api_types::flow::Signal;
+use ampora_api_types::rollouts::{Gate, Rollout, RolloutState};
+use uuid::Uuid;
+
+use crate::client::cells::{cell, joined, spaced};
+use crate::client::flow::numbers::{active, with_rates};
+use crate::client::table::Table;
+use crate::client::text::{RenderOptions, agents_text};
+
+/// Returns the lines for the declared drop, for the verdict, and for the agents on which it rests.
+pub(super) fn lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
+    let mut lines = Vec::new();
+    if let Some(ExpectedDrop { traces, metrics, logs }) = rollout.expected_drop {
+        let drops = Signal::ALL.iter().zip([traces, metrics, logs]);
+        let drops = drops.filter_map(|(signal, percent)| Some(format!("{} % of {signal}", percent?)));
+        lines.push(("expected drop", joined(drops, ", ")));
+    }
+    if let Some(RolloutData { verdict, text, new, old, .. }) = &rollout.data {
+        let is_reason = rollout.reason.as_ref().is_some_and(|reason| reason.ends_with(text));
+        let explanation = if is_reason { String::new() } else { format!(": {}", cell(text)) };
+        lines.push(("data", format!("{}{explanation}", spaced(verdict))));
+        let sides = [("new version", new), ("old version", old)].into_iter().filter(|(_, side)| side.agents > 0);
+        lines.extend(sides.map(|(title, side)| (title, side_text(side))));
+    }
+    lines
+}
+
+/// Returns the commands that can follow a stop by the data gate.
+pub(super) fn hints(rollout: &Rollout) -> Vec<String> {
+    let Some(data) = rollout.data.as_ref().filter(|_| rollout.gate == Some(Gate::Data)) else {
+        return Vec::new();
+    };
+    let (id, group) = (cell(&rollout.id), cell(&rollout.group));
+    let declare = |command| {
+        let signal = data.signal.filter(|_| data.may_be_intended)?;
+        Some(format!("if the drop is intended: `ampora groups {command} {group} --expect-drop {signal}=PERCENT`"))
+    };
+    match (&rollout.state, &data.verdict) {
+        (RolloutState::Paused, DataVerdict::Losing) => {
+            let back = format!("the loss goes on: `ampora rollouts rollback {id}` ends it");
+            [back].into_iter().chain(declare("put")).collect()
+        }
+        (RolloutState::Paused, DataVerdict::Ok) => {
+            vec![format!("data arrives again: `ampora rollouts resume {id}` continues the rollout")]
+        }
+        (RolloutState::Paused, _) => vec![format!("once data arrives: `ampora rollouts resume {id}`")],
+        (RolloutState::RolledBack, DataVerdict::Losing) => Vec::from_iter(declare("lift")),
+        _ => Vec::new(),
+    }
+}
+
+fn side_text(side: &DataSide) -> String {
+    let text = format!("{}, {} reporting, {} losing data", agents_text(side.agents as usize), side.active, side.losing);
+    match example(side.example_name.as_deref(), &side.examples) {
+        Some(agent) => format!("{text}, such as {agent}"),
+        None => text,
+    }
+}
+
+/// Returns the name of the first of some agents, or else its UID.
+pub(super) fn example(name: Option<&str>, uids: &[Uuid]) -> Option<String> {
+    name.map(cell).or_else(|| uids.first().map(Uuid::to_string))
+}
+
+/// Formats the rates of both versions, signal by signal. `-o wide` adds the rates of the same agents before the change.
+pub(super) fn table(rollout: &Rollout, options: &RenderOptions) -> String {
+    let Some(RolloutData { new, old, .. }) = &rollout.data else {
+        return String::new();
+    };
+    let mut sides = Vec::new();
+    for (title, side) in [("new", new), ("old", old)].into_iter().filter(|(_, side)| side.agents > 0) {
+        sides.push((title.to_owned(), side.signals));
+        sides.extend(side.before.filter(|_| options.is_wide).map(|before| (format!("{title}, before"), before)));
+    }
+    // A version that has no traffic of a signal still has its row, because that silence may be the loss.
+    let has_traffic = |signal: &&Signal| {
+        let all = [new, old].into_iter().flat_map(|side| side.before.iter().chain([&side.signals]));
+        all.flat_map(active).any(|(other, _)| other == **signal)
+    };
+    let rows = Signal::ALL.iter().filter(has_traffic);
+    let rows: Vec<_> =
+        rows.flat_map(|&signal| sides.iter().map(move |(title, all)| (signal, title, *all.of(signal)))).collect();
+    let table =
+        Table::new(&rows, options).column("SIGNAL", |(signal, ..)| signal).column("VERSION", |(_, title, _)| title);
+    with_rates(table, |(.., rates)| *rates).render_as_section()
+}

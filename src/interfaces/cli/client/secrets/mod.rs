@@ -1,0 +1,219 @@
+//! `ampora secrets`: stores values that agents get and nobody reads back.
+
+mod key;
+
+use std::io::{IsTerminal, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use ampora_api_types::secrets::{
+    DELETE_SECRET, LIST_SECRETS, PUT_SECRET, PutSecret, SHOW_SECRET, Secret, SecretList, SecretQuery, SecretUser,
+};
+use clap::Subcommand;
+
+use self::key::KeyCommand;
+use super::args::{LimitArgs, parse_name};
+use super::cells::{age, cell, joined};
+use super::change::{EffectArgs, OverrideArgs};
+use super::configs::show_deleted;
+use super::effect::{self, DRY_RUN_NOTICE, Run};
+use super::output::Renderers;
+use super::table::Table;
+use super::teams::{self, TeamArgs};
+use super::text::{RenderOptions, card};
+use super::{CommandContext, input};
+use crate::CliError;
+
+/// The most that is read of a value. The node has a lower limit, and names it.
+const INPUT_BYTES_MAX: u64 = 1024 * 1024;
+
+/// The subcommands of `ampora secrets`.
+#[derive(Debug, Subcommand)]
+pub enum SecretsCommand {
+    /// List secrets and the groups that use them
+    List(LimitArgs),
+    /// Show a secret, without its value
+    Show {
+        /// Secret
+        #[arg(value_parser = parse_name)]
+        name: String,
+        #[command(flatten)]
+        team: TeamArgs,
+    },
+    /// Store a value from standard input or a file, and roll it out to the groups that use it
+    #[command(after_help = "\
+A configuration refers to the value as ${ampora:secret.NAME}. The line break after a single line is dropped.
+
+Examples:
+  printenv API_KEY | ampora secrets put vendor-key --host otlp.example.com
+  ampora secrets put vendor-key -f new-key.txt --revoke-old --now 'the key has leaked'")]
+    Put(PutArgs),
+    /// Delete a secret that no group uses
+    Delete {
+        /// Secret
+        #[arg(value_parser = parse_name)]
+        name: String,
+        #[command(flatten)]
+        team: TeamArgs,
+    },
+    /// Show, export and rotate the key that encrypts secrets
+    #[command(subcommand)]
+    Key(KeyCommand),
+}
+
+/// Arguments of `secrets put`.
+#[derive(Debug, clap::Args)]
+pub struct PutArgs {
+    /// Name of the secret
+    #[arg(value_parser = parse_name)]
+    name: String,
+    /// File with the value; - is standard input
+    #[arg(short, long, value_name = "FILE", default_value = "-")]
+    file: PathBuf,
+    /// Read no value; only remove hosts or revoke earlier values
+    #[arg(long, conflicts_with = "file")]
+    keep_value: bool,
+    /// Allow the secret only in components that connect to these hosts, with verified TLS [default: unchanged]
+    #[arg(long = "host", value_name = "HOST[:PORT]", value_delimiter = ',')]
+    hosts: Vec<String>,
+    /// Allow every host again
+    #[arg(long, conflicts_with = "hosts")]
+    any_host: bool,
+    /// Never offer an earlier value again, not even in a rollback
+    #[arg(long)]
+    revoke_old: bool,
+    #[command(flatten)]
+    team: TeamArgs,
+    #[command(flatten)]
+    effect: EffectArgs,
+    #[command(flatten)]
+    overrides: OverrideArgs,
+}
+
+const LIST: Renderers<SecretList> = Renderers {
+    text: |list, options| {
+        Table::new(&list.items, options)
+            .column("NAME", |secret| &secret.name)
+            .teams(|secret| secret.team.as_ref())
+            .column("VERSION", version_text)
+            .column("HOSTS", hosts_text)
+            .column("USED BY", users_text)
+            .column("CHANGED", |secret| age(&secret.changed_at, options.now))
+            .wide("BY", |secret| &secret.changed_by)
+            .render("there are no secrets: store one with `ampora secrets put NAME`")
+    },
+    names: |list| list.items.iter().map(|secret| cell(&secret.name)).collect(),
+};
+
+const ONE: Renderers<Secret> = Renderers { text: secret_text, names: |secret| vec![cell(&secret.name)] };
+
+pub(super) async fn run(context: &CommandContext, command: SecretsCommand) -> Result<(), CliError> {
+    match command {
+        SecretsCommand::List(limit) => {
+            context.show_list(&context.client.list(LIST_SECRETS.call(), limit.limit).await?, LIST)
+        }
+        SecretsCommand::Show { name, team } => {
+            let call = SHOW_SECRET.at([&name]).query(&SecretQuery { team: team.team });
+            context.show(&context.client.call(call).await?, ONE)
+        }
+        SecretsCommand::Put(args) => {
+            let value = (!args.keep_value).then(|| read_value(&args.file)).transpose()?;
+            let hosts =
+                (args.any_host || !args.hosts.is_empty()).then(|| args.hosts.into_iter().map(Arc::from).collect());
+            let call = PUT_SECRET.at([&args.name]).query(&args.overrides.query(&args.effect));
+            let call = call.body(&PutSecret { value, hosts, revoke_old: args.revoke_old, team: args.team.team });
+            context.show(&context.client.call(call).await?, ONE)
+        }
+        SecretsCommand::Delete { name, team } => {
+            context.client.call(DELETE_SECRET.at([&name]).query(&SecretQuery { team: team.team })).await?;
+            show_deleted(context, name)
+        }
+        SecretsCommand::Key(command) => key::run(context, command).await,
+    }
+}
+
+/// Reads a value that must not appear on a terminal or in a command line.
+pub(super) fn read_value(path: &Path) -> Result<String, CliError> {
+    let (file, mut text) = (input::open(path)?, String::new());
+    if file.is_terminal() {
+        return Err(CliError::Usage("a terminal would show the value: pipe it in, or name a file"));
+    }
+    file.take(INPUT_BYTES_MAX).read_to_string(&mut text).map_err(input::read_error(path))?;
+    Ok(without_line_end(&text).to_owned())
+}
+
+/// Drops the line break that editors and `echo` add to a single line. Longer texts, such as PEM, keep theirs.
+fn without_line_end(text: &str) -> &str {
+    let line = text.strip_suffix("\r\n").or_else(|| text.strip_suffix('\n'));
+    line.filter(|line| !line.contains('\n')).unwrap_or(text)
+}
+
+fn secret_text(secret: &Secret, options: &RenderOptions) -> String {
+    let mut lines = vec![("name", cell(&secret.name))];
+    lines.extend(teams::line(secret.team.as_ref()));
+    lines.extend([
+        ("version", version_text(secret)),
+        ("hosts", hosts_text(secret)),
+        ("used by", users_text(secret)),
+        ("changed", format!("{} by {}", age(&secret.changed_at, options.now), cell(&secret.changed_by))),
+    ]);
+    let details = card(&lines);
+    let (run, notice) = if secret.dry_run == Some(true) { (Run::Dry, DRY_RUN_NOTICE) } else { (Run::Real, "") };
+    format!("{details}{}{notice}", effect::optional_text(secret.effect.as_ref(), run))
+}
+
+fn version_text(secret: &Secret) -> String {
+    format!("{}{}", secret.version, if secret.lost { " (lost: set it again)" } else { "" })
+}
+
+fn hosts_text(secret: &Secret) -> String {
+    if secret.hosts.is_empty() { "any".to_owned() } else { joined(&secret.hosts, ",") }
+}
+
+/// Lists the groups, each with its versions unless it has only the current one.
+fn users_text(secret: &Secret) -> String {
+    let user = |SecretUser { group, versions }: &SecretUser| match versions[..] {
+        [] => format!("{group} (no value)"),
+        [version] if version == secret.version => group.to_string(),
+        [version] => format!("{group} (version {version})"),
+        _ => format!("{group} (versions {})", joined(versions, ", ")),
+    };
+    joined(secret.used_by.iter().map(user), ", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use insta::assert_snapshot;
+
+    use super::*;
+    use crate::client::testing::{A_MINUTE_AGO, rendered};
+
+    #[test]
+    fn list_and_card() {
+        let user = |group: &str, versions: &[u32]| SecretUser { group: group.into(), versions: versions.to_vec() };
+        let secret = Secret {
+            name: "vendor-key".into(),
+            version: 3,
+            hosts: vec!["otlp.example.com".into()],
+            lost: false,
+            created_at: A_MINUTE_AGO.to_owned(),
+            changed_at: A_MINUTE_AGO.to_owned(),
+            changed_by: "ann".into(),
+            used_by: vec![user("edge", &[3]), user("prod", &[2, 3])],
+            dry_run: None,
+            effect: None,
+            team: None,
+        };
+        assert_snapshot!("card", rendered(ONE, &secret));
+        let lost = Secret { name: "db".into(), lost: true, hosts: Vec::new(), used_by: Vec::new(), ..secret.clone() };
+        assert_snapshot!(
+            "list",
+            rendered(LIST, &SecretList { applied_index: 7, r#continue: None, items: vec![lost, secret] })
+        );
+    }
+
+    #[test]
+    fn only_a_single_line_loses_its_line_break() {
+        assert_eq!(["a\n", "a\r\n", "a ", "a\nb\n"].map(without_line_end), ["a", "a", "a ", "a\nb\n"]);
+    }
+}

@@ -1,0 +1,232 @@
+//! `ampora status`: an overview of a node's readiness, its cluster and the agents.
+
+use ampora_api_types::client::Reply;
+use ampora_api_types::cluster::{AgentCounts, Cluster, SHOW_CLUSTER};
+use ampora_api_types::probes::{HealthReport, HealthStatus, READY, Subsystems};
+use ampora_api_types::problem::Code;
+use ampora_api_types::summary::{Concern, ConcernCode, SHOW_SUMMARY};
+use serde::{Deserialize, Serialize};
+
+use super::args::StatusArgs;
+use super::cells::{cell, optional};
+use super::error::ClientError;
+use super::output::Renderers;
+use super::regions::scope::SUMMARY;
+use super::text::{RenderOptions, card, counted};
+use super::{CommandContext, cluster, watch};
+use crate::CliError;
+
+/// Maximum number of unreachable nodes listed.
+const UNREACHABLE_LISTED_MAX: usize = 7;
+
+/// The answers of `/health/ready` and `/cluster`, and the losses of data and stopped changes in `/summary`.
+#[derive(Clone, Serialize, Deserialize)]
+struct Status {
+    url: String,
+    ready: Option<HealthReport>,
+    cluster: Option<Cluster>,
+    /// Why `cluster` is missing, such as for lack of a valid token.
+    cluster_error: Option<String>,
+    /// One sentence for each place where data is lost.
+    data_loss: Vec<String>,
+    /// One sentence for each other problem that `cluster` does not show.
+    concerns: Vec<String>,
+}
+
+/// The problems that [`attention_lines`] derives from the cluster's counts.
+const SHOWN_BY_CLUSTER: [ConcernCode; 4] =
+    [ConcernCode::NodeDown, ConcernCode::Unhealthy, ConcernCode::Silent, ConcernCode::ConfigFailed];
+
+const STATUS: Renderers<Status> = Renderers { text: status_text, names: |status| vec![cell(&status.url)] };
+
+pub(super) async fn run(context: &CommandContext, args: StatusArgs) -> Result<(), CliError> {
+    if context.client.region.is_some() {
+        let fetch = async || context.client.call(SHOW_SUMMARY.call()).await;
+        return watch::show(context, args.watch, SUMMARY, fetch).await;
+    }
+    let is_ready = std::cell::Cell::new(true);
+    let fetch = async || {
+        let (status, is_ready_now) = fetch_status(context).await?;
+        is_ready.set(is_ready_now);
+        Ok(status)
+    };
+    watch::show(context, args.watch, STATUS, fetch).await?;
+    if is_ready.get() { Ok(()) } else { Err(ClientError::NotReady.into()) }
+}
+
+/// Returns the status, and whether the node is ready.
+async fn fetch_status(context: &CommandContext) -> Result<(Reply<Status>, bool), ClientError> {
+    let client = &context.client;
+    let health = client.probe(READY.call()).await?;
+    // A response that is not a health report may come from a proxy, so it does not count against the node.
+    let is_ready = health.as_ref().is_none_or(|health| health.status.is_success());
+    let (cluster, cluster_error, may_read) = match client.call(SHOW_CLUSTER.call()).await {
+        Ok(cluster) => (Some(cluster), None, true),
+        // Every role may read the cluster, so the caller has a team.
+        Err(ClientError::Refused(refusal)) if refusal.problem.is(Code::Forbidden) => {
+            (None, Some("the caller has a team".to_owned()), true)
+        }
+        Err(error @ (ClientError::NoToken { .. } | ClientError::Refused(_))) if health.is_some() => {
+            (None, Some(error.to_string()), false)
+        }
+        Err(error) => return Err(error),
+    };
+    let concerns = if may_read { fetch_concerns(context).await } else { Vec::new() };
+    let concerns =
+        concerns.into_iter().filter(|concern| cluster.is_none() || !SHOWN_BY_CLUSTER.contains(&concern.code));
+    let (data_loss, concerns): (Vec<_>, _) = concerns.partition(|concern| concern.code == ConcernCode::DataLoss);
+    let [data_loss, concerns] = [data_loss, concerns].map(|all| all.into_iter().map(|concern| concern.text).collect());
+    let (ready, ready_json) = health.map(|reply| (reply.body, reply.json)).unzip();
+    let (cluster, cluster_json) = cluster.map(|reply| (reply.body, reply.json)).unzip();
+    let mut status =
+        Reply::from(Status { url: client.base_url().to_owned(), ready, cluster, cluster_error, data_loss, concerns });
+    // The JSON output also has the fields that this version does not know.
+    (status.json["ready"], status.json["cluster"]) = (ready_json.into(), cluster_json.into());
+    Ok((status, is_ready))
+}
+
+/// Returns the problems of the fleet. A failure is not an error, because the status is needed most when calls fail.
+async fn fetch_concerns(context: &CommandContext) -> Vec<Concern> {
+    context.client.call(SHOW_SUMMARY.call()).await.map(|reply| reply.body.attention).unwrap_or_default()
+}
+
+fn status_text(status: &Status, _: &RenderOptions) -> String {
+    let no_report = || "unknown: `/health/ready` returned no report".to_owned();
+    let mut lines =
+        vec![("node", cell(&status.url)), ("status", status.ready.as_ref().map_or_else(no_report, health_text))];
+    lines.extend(status.cluster_error.as_ref().map(|error| ("cluster", format!("not known: {error}"))));
+    let mut attention = status.cluster.as_ref().map(attention_lines).unwrap_or_default();
+    attention.extend(status.data_loss.iter().chain(&status.concerns).map(cell));
+    if !attention.is_empty() {
+        lines.push(("attention", attention.join("\n")));
+    }
+    let Some(cluster) = &status.cluster else {
+        return card(&lines);
+    };
+    let live_count = cluster.nodes.iter().filter(|node| node.live).count();
+    let own_node = cluster.nodes.iter().find(|node| node.id == cluster.node_id);
+    lines.extend([
+        ("version", optional(own_node.map(|node| &node.version))),
+        ("cluster", format!("{}, this is node {}", cell(&cluster.cluster_id), cluster.node_id)),
+        ("leader", cluster::leader_text(cluster)),
+        ("nodes", format!("{live_count} of {} live", cluster.nodes.len())),
+        ("agents", agents_text(cluster)),
+    ]);
+    card(&lines)
+}
+
+/// Formats the number of agents in total and by state.
+fn agents_text(cluster: &Cluster) -> String {
+    let total = counted(cluster.agents as u64, "agent", "agents");
+    let AgentCounts { healthy, unhealthy, unknown, stale, disconnected, .. } = cluster.agents_by_state;
+    let states = [
+        (healthy, "healthy"),
+        (unhealthy, "unhealthy"),
+        (unknown, "without health"),
+        (stale, "stale"),
+        (disconnected, "disconnected"),
+    ];
+    let states = states.iter().filter(|(count, _)| *count > 0).map(|(count, label)| format!("{count} {label}"));
+    let states: Vec<String> = states.collect();
+    if states.is_empty() { total } else { format!("{total}: {}", states.join(", ")) }
+}
+
+/// Returns one line for each problem that needs an operator's attention.
+fn attention_lines(cluster: &Cluster) -> Vec<String> {
+    let unreachable = cluster.nodes.iter().filter(|node| !node.live).take(UNREACHABLE_LISTED_MAX);
+    let mut lines: Vec<String> =
+        unreachable.map(|node| format!("node {} ({}) does not answer", node.id, cell(&node.name))).collect();
+    let AgentCounts { healthy, unhealthy, unknown, stale, config_failed, .. } = cluster.agents_by_state;
+    if cluster.agents > 0 && [healthy, unhealthy, unknown] == [0; 3] {
+        lines.push("no agent is connected".to_owned());
+    }
+    for (count, singular, plural) in [
+        (unhealthy, "agent is unhealthy", "agents are unhealthy"),
+        (stale, "agent is silent", "agents are silent"),
+        (config_failed, "agent failed to apply its configuration", "agents failed to apply their configuration"),
+    ] {
+        lines.extend((count > 0).then(|| counted(count as u64, singular, plural)));
+    }
+    lines
+}
+
+/// Formats the overall status, followed by each part of the node that is not `ok` or reports a reason.
+fn health_text(report: &HealthReport) -> String {
+    let mut text = cell(&report.status);
+    let Subsystems { history, opamp, raft, storage } = &report.parts;
+    for (name, part) in [("history", history), ("opamp", opamp), ("raft", raft), ("storage", storage)] {
+        if !part.reason.is_empty() {
+            text.push_str(&format!("\n{name} {}: {}", cell(&part.status), cell(&part.reason)));
+        } else if part.status != HealthStatus::Ok {
+            text.push_str(&format!("\n{name} {}", cell(&part.status)));
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_api_types::probes::SubsystemReport;
+
+    use super::*;
+    use crate::client::cluster::tests::cluster_of;
+    use crate::client::testing::rendered;
+
+    /// Returns a report in which the storage, and so the node, has the given status.
+    fn report(status: HealthStatus, reason: &str) -> HealthReport {
+        let ok = || SubsystemReport { reason: String::new(), status: HealthStatus::Ok };
+        let storage = SubsystemReport { reason: reason.to_owned(), status: status.clone() };
+        HealthReport { parts: Subsystems { history: ok(), opamp: ok(), raft: ok(), storage }, status }
+    }
+
+    fn text(ready: Option<HealthReport>, cluster: Result<Cluster, &str>) -> String {
+        let cluster_error = cluster.as_ref().err().map(ToString::to_string);
+        rendered(
+            STATUS,
+            &Status {
+                url: "http://h".to_owned(),
+                ready,
+                cluster: cluster.ok(),
+                cluster_error,
+                data_loss: Vec::new(),
+                concerns: Vec::new(),
+            },
+        )
+    }
+
+    #[test]
+    fn degraded_parts_are_listed_with_their_reason() {
+        let agents_by_state =
+            AgentCounts { healthy: 2, unhealthy: 1, stale: 2, config_failed: 1, ..AgentCounts::default() };
+        let cluster = Cluster { agents: 5, agents_by_state, node_id: 2, ..cluster_of(&[true, false]) };
+        insta::assert_snapshot!(text(Some(report(HealthStatus::Degraded, "the disk is nearly full")), Ok(cluster)));
+    }
+
+    #[test]
+    fn healthy_fleet_needs_no_attention() {
+        let lines = |agents_by_state| attention_lines(&Cluster { agents: 1, agents_by_state, ..cluster_of(&[true]) });
+        assert!(lines(AgentCounts { healthy: 1, ..AgentCounts::default() }).is_empty());
+        assert_eq!(lines(AgentCounts { disconnected: 1, ..AgentCounts::default() }), ["no agent is connected"]);
+    }
+
+    #[test]
+    fn lost_data_needs_attention() {
+        let (cluster, data_loss) = (Some(cluster_of(&[true])), vec!["2 agents lose logs.".to_owned()]);
+        let text = rendered(
+            STATUS,
+            &Status { url: String::new(), ready: None, cluster, cluster_error: None, data_loss, concerns: Vec::new() },
+        );
+        assert!(text.contains("attention  2 agents lose logs.\n"), "{text}");
+    }
+
+    #[test]
+    fn without_a_token_health_is_still_shown() {
+        insta::assert_snapshot!(text(Some(report(HealthStatus::Ok, "")), Err("no token")));
+    }
+
+    #[test]
+    fn a_missing_readiness_report_is_named() {
+        let text = text(None, Ok(cluster_of(&[true])));
+        assert!(text.contains("unknown: `/health/ready` returned no report\n"), "{text}");
+    }
+}

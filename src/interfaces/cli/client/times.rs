@@ -1,0 +1,135 @@
+//! Parses times and durations, and formats durations: `24h`, `2026-12-17`, `2026-12-17 10:00`, or RFC 3339.
+
+use ampora_base::clock::SystemClock;
+use ampora_time::timestamp::{parse_rfc3339, rfc3339};
+use ampora_time::{Clock, WallTime};
+
+/// The duration units, in seconds.
+const UNITS: [(char, u64); 5] = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400), ('w', 604_800)];
+
+/// Parses a non-zero duration into seconds. Accepts a bare number, or numbers with units such as `90s` and `1h30m`.
+pub(super) fn parse_seconds(text: &str) -> Result<u64, String> {
+    let invalid = || "expected seconds, or a duration such as 90s, 15m, 24h or 7d".to_owned();
+    parse_duration(text).filter(|seconds| *seconds > 0).ok_or_else(invalid)
+}
+
+/// Like [`parse_seconds`], but accepts 0.
+pub(super) fn parse_seconds_or_zero(text: &str) -> Result<u64, String> {
+    parse_duration(text).map_or_else(|| parse_seconds(text), Ok)
+}
+
+fn parse_duration(text: &str) -> Option<u64> {
+    if let Ok(seconds) = text.parse::<u64>() {
+        return Some(seconds);
+    }
+    let mut total = 0_u64;
+    let mut rest = text;
+    while !rest.is_empty() {
+        let unit_index = rest.find(|letter: char| !letter.is_ascii_digit())?;
+        let count: u64 = rest[..unit_index].parse().ok()?;
+        let letter = rest[unit_index..].chars().next()?;
+        let (_, unit_seconds) = UNITS.iter().find(|(name, _)| *name == letter)?;
+        total = total.checked_add(count.checked_mul(*unit_seconds)?)?;
+        rest = &rest[unit_index + 1..];
+    }
+    (!text.is_empty()).then_some(total)
+}
+
+/// Formats a duration in the largest unit that divides it.
+pub(super) fn duration_text(seconds: u64) -> String {
+    let unit = UNITS.into_iter().rfind(|(_, length)| seconds >= *length && seconds.is_multiple_of(*length));
+    let (letter, length) = unit.unwrap_or(UNITS[0]);
+    format!("{}{letter}", seconds / length)
+}
+
+/// Converts a time argument to RFC 3339, using the local clock to resolve an age such as `24h` (24 hours ago).
+pub(super) fn parse_time(text: &str) -> Result<String, String> {
+    time_relative_to(text, SystemClock.wall_time())
+}
+
+/// Converts an age, a UTC date with an optional time, or an RFC 3339 timestamp to RFC 3339.
+fn time_relative_to(text: &str, now: WallTime) -> Result<String, String> {
+    let invalid = || {
+        "expected an age (15m, 24h, 7d), a date in UTC (2026-12-17, 2026-12-17T10:00), or RFC \
+         3339 (2026-12-17T10:00:00+01:00)"
+            .to_owned()
+    };
+    if parse_rfc3339(text).is_some() {
+        return Ok(text.to_owned());
+    }
+    // A bare number is ambiguous: it could be seconds or a year.
+    let age_seconds = parse_duration(text).filter(|_| text.parse::<u64>().is_err());
+    if let Some(seconds) = age_seconds {
+        return Ok(rfc3339(now - seconds.saturating_mul(1000)));
+    }
+    let text = text.replacen(' ', "T", 1);
+    // The length shows whether the text ends after the date, the minutes or the seconds.
+    let timestamp = match text.len() {
+        10 => format!("{text}T00:00:00Z"),
+        16 => format!("{text}:00Z"),
+        19 => format!("{text}Z"),
+        _ => return Err(invalid()),
+    };
+    parse_rfc3339(&timestamp).map(|_| timestamp).ok_or_else(invalid)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_are_formatted_without_rounding() {
+        assert_eq!([0, 90, 1_800, 5_400, 86_400].map(duration_text), ["0s", "90s", "30m", "90m", "1d"]);
+    }
+
+    #[test]
+    fn durations_have_units_or_are_seconds() {
+        for (text, expected) in [
+            ("3600", 3_600),
+            ("90s", 90),
+            ("15m", 900),
+            ("24h", 86_400),
+            ("7d", 604_800),
+            ("2w", 1_209_600),
+            ("1h30m", 5_400),
+        ] {
+            assert_eq!(parse_seconds(text), Ok(expected), "{text}");
+        }
+        for bad in [
+            "",
+            "0",
+            "0h",
+            "h",
+            "-1h",
+            "1.5h",
+            "1 h",
+            "1y",
+            "24H",
+            "1h30",
+            "1hé",
+            "99999999999999999999s",
+            "18446744073709551615w",
+        ] {
+            assert!(parse_seconds(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn times_are_ages_dates_or_rfc_3339() {
+        let now = parse_rfc3339("2026-12-18T10:00:00Z").unwrap();
+        for (text, expected) in [
+            ("24h", "2026-12-17T10:00:00.000Z"),
+            ("1d12h", "2026-12-16T22:00:00.000Z"),
+            ("2026-12-17", "2026-12-17T00:00:00Z"),
+            ("2026-12-17T10:00", "2026-12-17T10:00:00Z"),
+            ("2026-12-17 10:00", "2026-12-17T10:00:00Z"),
+            ("2026-12-17 10:00:30", "2026-12-17T10:00:30Z"),
+            ("2026-12-17T10:00:00+01:00", "2026-12-17T10:00:00+01:00"),
+        ] {
+            assert_eq!(time_relative_to(text, now).as_deref(), Ok(expected), "{text}");
+        }
+        for bad in ["", "today", "24", "2026", "2026-13-01", "2026-12-17T25:00", "17.12.2026", "-24h", "2026-12-1é"] {
+            assert!(time_relative_to(bad, now).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! Prints a response once or, with `--watch`, again whenever it changes.
+//!
+//! Events from the node's event stream serve only as a signal to fetch the response again. Their content is ignored,
+//! so it is harmless to miss some during a reconnect.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use ampora_api_types::client::Reply;
+use ampora_api_types::endpoint::Request;
+use ampora_api_types::events::{EventsQuery, STREAM_EVENTS};
+use ampora_base::clock::SystemClock;
+use ampora_time::{Clock, WallTime};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::Notify;
+
+use super::CommandContext;
+use super::args::WatchArgs;
+use super::error::ClientError;
+use super::output::{Renderers, print_note};
+use crate::{CliError, print};
+
+/// The delay before the event stream is reopened. It is also the polling interval while the stream is unavailable.
+const RECONNECT_DELAY: Duration = Duration::from_secs(2);
+/// The shortest pause between two requests.
+const PAUSE_MIN_MS: u64 = 250;
+/// The pause after a request, as a multiple of the request's duration. Limits the cost of watching a large fleet.
+const PAUSE_FACTOR: u64 = 4;
+/// The event kinds that do not concern a single agent.
+const NON_AGENT_EVENT_KINDS: &str = "configuration.*,group.*,rollout.*,dispatch.*,node.*,leader.*,summary.*";
+/// The escape sequence that clears a terminal.
+const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[2J";
+
+/// Prints the result of `fetch`; with `--watch`, repeats until Ctrl-C. After the first success,
+/// transient errors are reported but do not end the command.
+pub(super) async fn show<T: DeserializeOwned>(
+    context: &CommandContext,
+    watch: WatchArgs,
+    renderers: Renderers<T>,
+    fetch: impl AsyncFn() -> Result<Reply<T>, ClientError>,
+) -> Result<(), CliError> {
+    show_on_events(context, watch, events(NON_AGENT_EVENT_KINDS), renderers, fetch).await
+}
+
+/// Builds the request for the events of these kinds, which are separated by commas.
+pub(super) fn events(kinds: &str) -> Request {
+    STREAM_EVENTS.call().query(&EventsQuery { kinds: Some(kinds.to_owned()), ..EventsQuery::default() }).request
+}
+
+/// Builds the request for the events that can change how the agents with this filter or these uids are shown.
+pub(super) fn agent_events(filter: Option<String>, uids: Option<String>) -> Request {
+    let kinds = Some("agent.*,group.*,rollout.*".to_owned());
+    STREAM_EVENTS.call().query(&EventsQuery { kinds, filter, uids, ..EventsQuery::default() }).request
+}
+
+/// Like [`show`], for a result that changes with the given events.
+pub(super) async fn show_on_events<T: DeserializeOwned>(
+    context: &CommandContext,
+    watch: WatchArgs,
+    events: Request,
+    renderers: Renderers<T>,
+    fetch: impl AsyncFn() -> Result<Reply<T>, ClientError>,
+) -> Result<(), CliError> {
+    if !watch.watch {
+        return context.show_list(&fetch().await?, renderers);
+    }
+    repeat(context, events, renderers, fetch, |_| false).await.map(drop)
+}
+
+/// Prints the result of `fetch` whenever it changes, until it is final. Returns that result, or `None` after Ctrl-C.
+pub(super) async fn show_until<T: DeserializeOwned>(
+    context: &CommandContext,
+    renderers: Renderers<T>,
+    fetch: impl AsyncFn() -> Result<Reply<T>, ClientError>,
+    is_final: fn(&T) -> bool,
+) -> Result<Option<T>, CliError> {
+    repeat(context, events(NON_AGENT_EVENT_KINDS), renderers, fetch, is_final).await
+}
+
+async fn repeat<T: DeserializeOwned>(
+    context: &CommandContext,
+    events: Request,
+    renderers: Renderers<T>,
+    fetch: impl AsyncFn() -> Result<Reply<T>, ClientError>,
+    is_final: fn(&T) -> bool,
+) -> Result<Option<T>, CliError> {
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
+    let changed = Notify::new();
+    tokio::select! {
+        result = watch_loop(context, &changed, renderers, fetch, is_final) => result.map(Some),
+        never = notify_on_events(context, events, &changed) => match never {},
+        _ = interrupt.recv() => Ok(None),
+    }
+}
+
+/// Notifies `changed` whenever the event stream sends data or ends. Keep-alive comments count as data, so displayed
+/// ages such as `5m ago` are refreshed even without events.
+async fn notify_on_events(context: &CommandContext, events: Request, changed: &Notify) -> Infallible {
+    loop {
+        let download = context.client.download(events.clone(), |_| {
+            changed.notify_one();
+            Ok(())
+        });
+        // Ignore the error. If it also affects other requests, the next fetch reports it.
+        drop(download.await);
+        changed.notify_one();
+        tokio::time::sleep(RECONNECT_DELAY).await;
+    }
+}
+
+/// Fields that change even when the fleet is idle.
+const VOLATILE_FIELDS: [&str; 9] = [
+    "applied_index",
+    "expires_in_ms",
+    "lag",
+    "last_contact",
+    "last_log_index",
+    "last_seen",
+    "last_seen_exact",
+    "leader_contact_ms",
+    "snapshot_index",
+];
+
+/// Returns a copy of a response in which the [`VOLATILE_FIELDS`] have constant values of the same type.
+fn blank_volatile(response: &Value) -> Value {
+    match response {
+        Value::Object(fields) => {
+            let blank = |name: &str, value: &Value| match (VOLATILE_FIELDS.contains(&name), value) {
+                (true, Value::Bool(_)) => Value::from(false),
+                (true, Value::Number(_)) => Value::from(0),
+                (true, Value::String(_)) => Value::from(""),
+                _ => blank_volatile(value),
+            };
+            fields.iter().map(|(name, value)| (name.clone(), blank(name, value))).collect()
+        }
+        Value::Array(items) => items.iter().map(blank_volatile).collect(),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => response.clone(),
+    }
+}
+
+async fn watch_loop<T: DeserializeOwned>(
+    context: &CommandContext,
+    changed: &Notify,
+    renderers: Renderers<T>,
+    fetch: impl AsyncFn() -> Result<Reply<T>, ClientError>,
+    is_final: fn(&T) -> bool,
+) -> Result<T, CliError> {
+    let mut response = fetch().await?;
+    let mut last_shown = None;
+    let mut last_error = None;
+    let mut fetch_duration_ms = 0;
+    loop {
+        let render = |response, now| context.output.render(response, renderers, now);
+        let text = render(&response, SystemClock.wall_time())?;
+        if context.output.is_terminal {
+            if last_shown.as_ref() != Some(&text) {
+                print(&format!("{CLEAR_SCREEN}{text}"))?;
+                last_shown = Some(text);
+            }
+        } else {
+            // In a pipe, print again only if something other than ages and volatile fields has changed.
+            let json = blank_volatile(&response.json);
+            let stable = T::deserialize(&json).ok().map(|body| Reply { status: response.status, body, json });
+            let stable_text = render(stable.as_ref().unwrap_or(&response), WallTime::ZERO)?;
+            if last_shown.as_ref() != Some(&stable_text) {
+                print(&text)?;
+                last_shown = Some(stable_text);
+            }
+        }
+        if is_final(&response.body) {
+            return Ok(response.body);
+        }
+        loop {
+            tokio::time::sleep(Duration::from_millis(PAUSE_MIN_MS.max(fetch_duration_ms * PAUSE_FACTOR))).await;
+            changed.notified().await;
+            let started_at = SystemClock.boot_time();
+            let result = fetch().await;
+            fetch_duration_ms = if result.is_ok() { SystemClock.boot_time().ms_since(started_at) } else { 0 };
+            match result {
+                Ok(fresh) => {
+                    response = fresh;
+                    if last_error.take().is_some() {
+                        // Print the response again even if it is unchanged, to show that the error is over.
+                        last_shown = None;
+                    }
+                    break;
+                }
+                Err(error) if error.is_transient() => {
+                    let text = error.to_string();
+                    if last_error.as_ref() != Some(&text) {
+                        print_note(&text);
+                        last_error = Some(text);
+                    }
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn volatile_fields_are_ignored() {
+        let response_at =
+            |index: u64, state: &str| json!({"applied_index": index, "items": [{"last_seen": index, "state": state}]});
+        assert_eq!(blank_volatile(&response_at(1, "stale")), blank_volatile(&response_at(2, "stale")));
+        assert_ne!(blank_volatile(&response_at(1, "stale")), blank_volatile(&response_at(1, "connected")));
+    }
+}

@@ -1,0 +1,227 @@
+//! `ampora enroll`: gets a credential for the supervisor on this host, and writes the supervisor's file.
+//!
+//! The host creates its secret or key, and stores it as *pending* before it asks the cluster. It changes the files that
+//! the supervisor reads only after the answer. The cluster accepts the previous credential until the new one is used,
+//! and answers a repeated request in the same way. The command can therefore be interrupted anywhere, and run again.
+
+mod collector;
+mod credential;
+mod files;
+mod request;
+mod service;
+mod supervisor;
+mod systemd;
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use ampora_base::clock::SystemClock;
+use ampora_base::entropy;
+use ampora_base::net::trust::TrustError;
+use ampora_credentials::issuance::{Issued, Request};
+use ampora_proto::identity::uuid_v7;
+use ampora_time::Clock;
+use ampora_time::timestamp::parse_rfc3339;
+use clap::Args;
+use url::Url;
+
+use self::credential::{CredentialFiles, Identity, Material};
+use self::files::Owner;
+use self::supervisor::SupervisorFile;
+use crate::client::{build_runtime, escape, parse_label, print_note, read_token};
+use crate::{CliError, ProcessContext, print};
+
+/// Arguments of `enroll`.
+#[derive(Debug, Args)]
+pub struct EnrollArgs {
+    /// Address for agents; with ws:// or wss:// the supervisor uses WebSocket, else it polls [default: from its file]
+    // The name `url` is taken by the address of the API.
+    #[arg(long = "url", value_name = "URL", value_parser = request::parse_endpoint)]
+    endpoint: Option<Url>,
+    /// File with an enrollment token or a JWT; `-` for standard input
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// CA certificates for a wss or https address, PEM [default: those in the supervisor's file, or the system's]
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    /// Get a client certificate instead of a secret; it needs TLS up to the node
+    #[arg(long)]
+    certificate: bool,
+    /// Replace the secret or key; with a token, the agent also gets that token's labels
+    #[arg(long)]
+    rotate: bool,
+    /// Enroll as a new agent, such as after a revocation or on a cloned host
+    #[arg(long, conflicts_with = "rotate")]
+    new_identity: bool,
+    /// Write and start the systemd units, with a timer that renews a certificate
+    #[arg(long)]
+    install: bool,
+    /// Replace the service of a running collector, and keep its pipelines [default: the one that runs otelcol]
+    #[arg(long, value_name = "SERVICE", requires = "install")]
+    take_over: Option<Option<String>>,
+    /// Label that the agent reports; may be repeated
+    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = parse_label)]
+    labels: Vec<(String, String)>,
+    /// File of the supervisor, which is created or changed
+    #[arg(long, value_name = "FILE", default_value = "/etc/opampsupervisor/config.yaml", help_heading = PATHS)]
+    supervisor_config: PathBuf,
+    /// Program of the supervisor [default: opampsupervisor in PATH]
+    #[arg(long, value_name = "FILE", help_heading = PATHS)]
+    supervisor: Option<PathBuf>,
+    /// Program of the collector [default: from the supervisor's file, or otelcol-contrib or otelcol in PATH]
+    #[arg(long, value_name = "FILE", help_heading = PATHS)]
+    collector: Option<PathBuf>,
+    /// Directory in which the supervisor keeps its state [default: from its file, or /var/lib/otelcol/supervisor]
+    #[arg(long, value_name = "DIR", help_heading = PATHS)]
+    storage_dir: Option<PathBuf>,
+    /// Directory for the systemd units
+    #[arg(long, value_name = "DIR", default_value = "/etc/systemd/system", help_heading = PATHS)]
+    unit_dir: PathBuf,
+}
+
+const PATHS: &str = "Paths";
+
+/// The reason why a host was not enrolled.
+#[derive(Debug, thiserror::Error)]
+pub enum EnrollError {
+    /// A file cannot be read or written.
+    #[error("cannot use {}", path.display())]
+    File {
+        /// The file or directory.
+        path: PathBuf,
+        /// The I/O error.
+        source: io::Error,
+    },
+    /// The options, the files or the programs of the host do not allow it.
+    #[error("{0}")]
+    Host(String),
+    /// The TLS files cannot be used.
+    #[error(transparent)]
+    Trust(#[from] TrustError),
+    /// A key cannot be created or read.
+    #[error("cannot use the key of the agent")]
+    Key(#[from] rcgen::Error),
+    /// The cluster has not answered.
+    #[error(
+        "cannot reach the cluster (check --url, which comes from opamp.public_url, and --ca-file for a private CA)"
+    )]
+    Unreachable(#[from] reqwest::Error),
+    /// The cluster cannot issue a credential now.
+    #[error("{0}; run the command again later")]
+    Unavailable(String),
+    /// The cluster has refused the request.
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// Runs the command.
+pub(super) fn run(args: &EnrollArgs, process: &ProcessContext) -> Result<(), CliError> {
+    let token = args.token_file.as_deref().map(read_token).transpose()?;
+    let path = files::absolute(&args.supervisor_config)?;
+    let _lock = files::lock_directory_of(&path)?;
+    files::check_way(&path, 0, process)?;
+    let supervisor = args.supervisor.clone().or_else(|| files::find_program("opampsupervisor", process));
+    let mut file = SupervisorFile::read(&path, supervisor.as_deref(), process)?;
+    let units = args.install.then(|| service::Units::check(args, supervisor.as_deref(), &file)).transpose()?;
+    let replaced = units.as_ref().and_then(|units| units.replaced.as_ref());
+    file.apply(args, replaced)?;
+    let owner = replaced.map(|collector| collector.owner).or_else(|| service::owner(&file, args.install));
+    if args.install || owner.is_some() {
+        let user = Owner::of(&file.storage()).or(owner).map_or(0, |owner| owner.user);
+        files::check_way(&file.storage(), user, process)?;
+    }
+    let credentials = CredentialFiles::beside(&path, owner);
+
+    let identity = choose_identity(args, &file, &credentials, token.is_some())?;
+    let proof = identity.material.as_ref().map(Material::public_part).transpose()?;
+    let request = Request { instance_uid: identity.uid, token, proof };
+    let answer = build_runtime()?.block_on(request::send(&file, args.ca_file.as_deref(), &request));
+    let issued = answer.inspect_err(|error| {
+        // After any other error, the cluster may have stored the credential.
+        if matches!(error, EnrollError::Refused(_)) {
+            credentials.discard_pending();
+        }
+    })?;
+
+    let mut needs_restart = credentials.has_pending();
+    needs_restart |= credentials.store(identity.material.as_ref(), &issued, args.ca_file.as_deref(), &mut file)?;
+    let has_neighbor = units.as_ref().is_some_and(|units| !units.neighbors.is_empty());
+    if units.as_ref().is_some_and(service::Units::takes_over) {
+        credentials.use_metrics_port(&mut file);
+    } else if has_neighbor || file.is_new() && collector::is_metrics_port_taken() {
+        credentials.avoid_metrics_port(&mut file)?;
+    }
+    needs_restart |= file.write(issued.instance_uid)?;
+    credentials.remove_replaced(identity.is_certificate())?;
+    if let Some(units) = &units {
+        let installed = units.install(&mut file, &credentials, needs_restart);
+        // The certificate needs its renewals even if a collector could not be taken over.
+        let end = issued.expires_at.as_deref().and_then(parse_rfc3339);
+        let lifetime_seconds = end.map(|end| end.ms_since(SystemClock.wall_time()) / 1_000);
+        installed.and(units.schedule_renewal(&file, owner, lifetime_seconds))?;
+    }
+    credentials.discard_pending();
+    report(&identity, &issued, &file, needs_restart && units.is_none())
+}
+
+/// Returns the uid, and the secret or key for which to ask. A new one is stored as pending first.
+fn choose_identity(
+    args: &EnrollArgs,
+    file: &SupervisorFile<'_>,
+    credentials: &CredentialFiles,
+    has_token: bool,
+) -> Result<Identity, EnrollError> {
+    let current = credentials.current(file)?;
+    // The supervisor prefers the uid in its storage, but a credential opens only its own.
+    let known_uid = current.as_ref().map(|it| it.uid).or(file.stored_uid()?).or(file.configured_uid());
+    let wants_certificate = args.certificate || current.as_ref().is_some_and(Identity::is_certificate);
+    let current = current.filter(|_| !args.new_identity);
+    if !wants_certificate && file.text(&["server", "auth"]).is_some() {
+        return Err(EnrollError::Host(
+            "`server.auth` would replace the secret: remove it, or use --certificate".into(),
+        ));
+    }
+    let is_wanted = |identity: &Identity| identity.is_certificate() == wants_certificate;
+    let pending = credentials.pending()?;
+    if let Some(identity) = pending.filter(is_wanted).or(current.filter(|it| is_wanted(it) && !args.rotate)) {
+        return Ok(identity);
+    }
+    let uid = known_uid.filter(|_| !args.new_identity);
+    let uid = uid.unwrap_or_else(|| uuid_v7(SystemClock.wall_time(), entropy::bytes()));
+    let has_header = file.headers().contains_key(http::header::AUTHORIZATION);
+    if !(has_token || has_header || wants_certificate) {
+        return Ok(Identity { uid, material: None });
+    }
+    let identity = Identity { uid, material: Some(Material::generate(wants_certificate)?) };
+    credentials.store_pending(&identity)?;
+    Ok(identity)
+}
+
+fn report(
+    identity: &Identity,
+    issued: &Issued,
+    file: &SupervisorFile<'_>,
+    needs_restart: bool,
+) -> Result<(), CliError> {
+    let credential = match (&identity.material, &issued.expires_at) {
+        (None, _) => "no credential, because opamp.auth is open".to_owned(),
+        (Some(_), None) => "a secret".to_owned(),
+        (Some(_), Some(end)) => format!("a certificate until {}", escape(end)),
+    };
+    print(&format!("agent {} has {credential}\n", issued.instance_uid))?;
+    if needs_restart {
+        print_note(&format!("Start or restart the supervisor: opampsupervisor --config {}", file.path.display()));
+        if identity.is_certificate() {
+            print_note("Run this command daily, which renews the certificate. --install sets up a timer for that.");
+        }
+        if !file.accepts_remote_config() {
+            print_note("The supervisor takes no configurations until `capabilities.accepts_remote_config` is true.");
+        }
+    }
+    Ok(())
+}
+
+/// Returns a function that converts an I/O error about `path`.
+fn file_error(path: &Path) -> impl Fn(io::Error) -> EnrollError {
+    move |source| EnrollError::File { path: path.to_owned(), source }
+}

@@ -1,0 +1,161 @@
+//! Admits new agents only as fast as the log takes their claims, and history records their first reports.
+//!
+//! While history is behind, claims wait. While claims queue up, so do gateways (see [`super::batches`]) and new
+//! sockets. Every wait is bounded, so that neither a flood nor a failed disk can lock agents out.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use ampora_base::net::limits::QuotaKey;
+use parking_lot::Mutex;
+
+use super::server::AgentServer;
+
+/// The time between two checks for room.
+const CHECK_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The longest delay of one batch of claims.
+const CLAIM_DELAY_MAX: Duration = Duration::from_millis(200);
+
+/// The longest wait of the first WebSocket in the line, so that the line always moves.
+const TURN_MAX: Duration = Duration::from_millis(5);
+
+/// The longest wait of a WebSocket. It is then refused, and told when to try again.
+const LINE_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// The number of waiting gateways that make a *crowd*. They are enough to keep the log busy.
+const CROWD: usize = 64;
+
+/// Like [`TURN_MAX`], behind a crowd. The socket is probably a gateway too, and brings hundreds of agents.
+const TURN_BEHIND_CROWD_MAX: Duration = Duration::from_millis(500);
+
+/// The sockets that wait for the node.
+#[derive(Debug, Default)]
+pub(crate) struct SocketQueue {
+    line: SocketLine,
+    line_behind_crowds: SocketLine,
+    /// The number of each quota key's gateways that wait for the log. It has no zeros.
+    waiting_gateways: Mutex<HashMap<QuotaKey, usize>>,
+}
+
+impl SocketQueue {
+    /// Counts a gateway as waiting until the result is dropped.
+    pub(super) fn count_gateway(&self, quota_key: QuotaKey) -> WaitingGateway<'_> {
+        *self.waiting_gateways.lock().entry(quota_key.clone()).or_default() += 1;
+        WaitingGateway(self, quota_key)
+    }
+
+    /// Lets the quota key's gateways finish before more of them begin. If thousands took turns, each would take as long
+    /// as all together. Its heartbeats would wait behind its new agents, and its first agents would seem silent.
+    async fn pass_crowd(&self, quota_key: &QuotaKey) -> bool {
+        let is_crowded = || self.waiting_gateways.lock().get(quota_key).is_some_and(|count| *count >= CROWD);
+        self.line_behind_crowds.pass(TURN_BEHIND_CROWD_MAX, is_crowded).await
+    }
+}
+
+/// A gateway that [`SocketQueue`] counts.
+pub(super) struct WaitingGateway<'a>(&'a SocketQueue, QuotaKey);
+
+impl Drop for WaitingGateway<'_> {
+    fn drop(&mut self) {
+        let mut waiting = self.0.waiting_gateways.lock();
+        if let Some(count) = waiting.get_mut(&self.1).filter(|count| **count > 1) {
+            *count -= 1;
+        } else {
+            waiting.remove(&self.1);
+        }
+    }
+}
+
+/// A line in which new sockets wait. They leave it one by one, so that each feels the effect of earlier ones.
+#[derive(Debug, Default)]
+struct SocketLine(tokio::sync::Mutex<()>);
+
+impl SocketLine {
+    /// Returns `true` at once if there is room. Otherwise, waits for a turn, and returns whether it came in time.
+    async fn pass(&self, turn_max: Duration, is_full: impl Fn() -> bool) -> bool {
+        let turn = async {
+            let _first = self.0.lock().await;
+            wait_for_room(turn_max, &is_full).await;
+        };
+        !is_full() || tokio::time::timeout(LINE_WAIT_MAX, turn).await.is_ok()
+    }
+}
+
+/// Waits until the node can record the agent of a new WebSocket. Returns `false` if that takes too long.
+pub(super) async fn admit_socket(server: &AgentServer, quota_key: &QuotaKey) -> bool {
+    // Without a lease, the log may be unavailable for a long time.
+    let is_log_behind = || server.batches.is_congested() && server.batches.has_backlog(quota_key) && server.may_act();
+    let admission = &server.admission;
+    admission.pass_crowd(quota_key).await
+        && admission.line.pass(TURN_MAX, || server.history.needs_relief() || is_log_behind()).await
+}
+
+/// Delays the next batch if it has claims, and history is behind.
+pub(super) async fn delay_claims(server: &AgentServer) {
+    if server.history.needs_relief() && server.batches.has_claims() {
+        wait_for_room(CLAIM_DELAY_MAX, || server.history.needs_relief()).await;
+    }
+}
+
+/// Waits for at least [`CHECK_INTERVAL`], and at most for `limit`.
+async fn wait_for_room(limit: Duration, is_full: impl Fn() -> bool) {
+    let room = async {
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            if !is_full() {
+                return;
+            }
+        }
+    };
+    drop(tokio::time::timeout(limit, room).await);
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use futures_util::FutureExt;
+    use futures_util::future::join_all;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_full_node_admits_some_sockets_and_refuses_the_rest() {
+        let line = SocketLine::default();
+        assert_eq!(line.pass(TURN_MAX, || false).now_or_never(), Some(true));
+        let verdicts = join_all((0..3_000).map(|_| line.pass(TURN_MAX, || true))).await;
+        let admitted = verdicts.iter().filter(|is_admitted| **is_admitted).count();
+        assert!((1_500..=2_001).contains(&admitted), "{admitted}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_crowd_of_gateways_holds_back_only_the_sockets_of_its_quota_key() {
+        let admission = SocketQueue::default();
+        let [own, other] = [1, 2].map(|host| QuotaKey::of(None, Some([192, 0, 2, host].into())));
+        let mut crowd = Vec::from_iter((0..CROWD).map(|_| admission.count_gateway(own.clone())));
+        assert_eq!(admission.pass_crowd(&other).now_or_never(), Some(true));
+        let verdicts = join_all((0..100).map(|_| admission.pass_crowd(&own))).await;
+        let admitted = verdicts.iter().filter(|is_admitted| **is_admitted).count();
+        assert!((15..=21).contains(&admitted), "{admitted}");
+        crowd.pop();
+        assert_eq!(admission.pass_crowd(&own).now_or_never(), Some(true));
+        crowd.clear();
+        assert!(admission.waiting_gateways.lock().is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_sockets_do_not_all_enter_at_once() {
+        let (line, is_full, admitted) = (SocketLine::default(), Cell::new(true), Cell::new(0));
+        let sockets = join_all((0..100).map(|_| async {
+            assert!(line.pass(TURN_MAX, || is_full.get()).await);
+            admitted.set(admitted.get() + 1);
+        }));
+        tokio::join!(biased; sockets, async {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            is_full.set(false);
+            tokio::time::sleep(10 * CHECK_INTERVAL).await;
+            assert!((1..=20).contains(&admitted.get()), "{admitted:?}");
+        });
+    }
+}

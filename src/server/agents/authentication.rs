@@ -1,0 +1,123 @@
+//! Finds the principal of a request: the holder of an enrollment token, or one agent with a credential of its own.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use ampora_base::access::secrets;
+use ampora_base::observability::frames::{RejectReason, count_rejected};
+use ampora_credentials::AgentSecret;
+use ampora_fleet::outcome::EnrollmentRefusal;
+use ampora_fleet::records::{AgentIdentity, EnrollmentToken, Principal, Proof};
+use ampora_fleet::state::Fleet;
+use ampora_opamp::{AuthFailure, Certified};
+use http::{HeaderMap, header};
+
+use super::server::AgentServer;
+
+/// The maximum length of a bearer token. An enrollment token has 47 characters, and the secret of an agent 68.
+const TOKEN_BYTES_MAX: usize = 256;
+
+/// Authenticates a request from `client` and returns its principal, or `None` if tokens are not required.
+///
+/// # Errors
+/// Fails if tokens are required and the request has no valid token or credential. The failure is counted.
+pub(super) fn authenticate(
+    server: &AgentServer,
+    client: IpAddr,
+    headers: &HeaderMap,
+    certified: Option<&Certified>,
+) -> Result<Option<Principal>, AuthFailure> {
+    if !server.settings.needs_token {
+        return Ok(None);
+    }
+    principal_of(&server.consensus.view().fleet, headers, certified).map(Some).map_err(|failure| {
+        count_rejected(RejectReason::Auth);
+        let recorded = server.attempts.record_failure(client, server.clock.boot_time());
+        recorded.map_or_else(|too_many| AuthFailure::TooMany(too_many.retry_after_seconds), |()| failure)
+    })
+}
+
+/// Returns the principal of a request.
+///
+/// A certificate of the cluster comes first, because an agent that has requested one may go on sending its token. A
+/// foreign certificate comes last, because a rule must not take over agents that have a token or secret.
+pub(super) fn principal_of(
+    fleet: &Fleet,
+    headers: &HeaderMap,
+    certified: Option<&Certified>,
+) -> Result<Principal, AuthFailure> {
+    let of_certificate = certified.map(|certified| certified.clone().map_err(AuthFailure::Refused));
+    let is_own = |principal: &Principal| matches!(principal.proof(), Proof::Key(_));
+    let principal = match (of_certificate, bearer_token(headers)) {
+        (Some(Ok(principal)), Some(_)) if is_own(&principal) => principal,
+        (_, Some(text)) => bearer(fleet, text)?,
+        (Some(principal), None) => principal?,
+        (None, None) => return Err(AuthFailure::Unknown),
+    };
+    fleet.check_standing(&principal).map_err(refused)?;
+    Ok(principal)
+}
+
+fn bearer(fleet: &Fleet, text: &str) -> Result<Principal, AuthFailure> {
+    let Some(secret) = AgentSecret::parse(text) else {
+        let token = enrollment_token(fleet, text).ok_or(AuthFailure::Unknown)?;
+        let principal = Principal::Token(Arc::clone(&token.id));
+        return if token.exchange_only { Err(refused(EnrollmentRefusal::ExchangeOnly)) } else { Ok(principal) };
+    };
+    let hash = secret.hash();
+    let is_presented = |proof: &Proof| matches!(proof, Proof::Secret(stored) if secrets::equal(stored, &hash));
+    let credential = fleet.credential(secret.agent).filter(|credential| credential.proofs().any(is_presented));
+    let source = credential.ok_or(refused(EnrollmentRefusal::Ended))?.source.clone();
+    Ok(Principal::Agent(Arc::new(AgentIdentity {
+        agent: secret.agent,
+        source,
+        proof: Proof::Secret(hash),
+        grant: None,
+    })))
+}
+
+fn refused(why: EnrollmentRefusal) -> AuthFailure {
+    AuthFailure::Refused(why.text())
+}
+
+/// Returns the enrollment token that has this secret.
+pub(super) fn enrollment_token<'a>(fleet: &'a Fleet, text: &str) -> Option<&'a Arc<EnrollmentToken>> {
+    let hash = secrets::hash(text);
+    fleet.enrollment_token_by_hash(&hash).filter(|token| secrets::equal(&token.hash, &hash))
+}
+
+pub(crate) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    let mut values = headers.get_all(header::AUTHORIZATION).iter();
+    let value = values.next()?.to_str().ok()?;
+    if values.next().is_some() {
+        return None;
+    }
+    let (scheme, token) = value.split_once(' ')?;
+    let token = token.trim();
+    (scheme.eq_ignore_ascii_case("bearer") && token.len() <= TOKEN_BYTES_MAX).then_some(token)
+}
+
+#[cfg(test)]
+mod tests {
+    use http::HeaderValue;
+
+    use super::*;
+
+    #[test]
+    fn token_requires_exactly_one_case_insensitive_bearer_header() {
+        let parse = |values: &[&str]| {
+            let mut headers = HeaderMap::new();
+            for value in values {
+                let value = HeaderValue::from_str(value).unwrap();
+                headers.append("Authorization", value);
+            }
+            bearer_token(&headers).map(str::to_owned)
+        };
+        assert_eq!(parse(&["Bearer amp_a"]).as_deref(), Some("amp_a"));
+        assert_eq!(parse(&["bEARER  amp_a "]).as_deref(), Some("amp_a"));
+        let long = format!("Bearer {}", "x".repeat(TOKEN_BYTES_MAX + 1));
+        for bad in [&[][..], &["Basic amp_a"], &["amp_a"], &["Bearer a", "Bearer b"], &[&long]] {
+            assert_eq!(parse(bad), None, "{bad:?}");
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! The task that proposes this node's batches of session operations to the log, one at a time.
+//!
+//! Batches are numbered from 1 in each epoch. A new epoch begins whenever the node registers with the cluster.
+//!
+//! Without a quorum, the task logs one warning and keeps retrying.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_cluster::origin;
+use ampora_fleet::mutants::{self, Mutant};
+use ampora_fleet::outcome::{OpOutcome, Rejection};
+use ampora_fleet::proposal::{NodeBatch, SessionOp};
+use ampora_fleet::records::SessionRecord;
+use ampora_ids::{Epoch, InstanceUid};
+use ampora_raft::ProposeError;
+use ampora_time::BootTime;
+use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
+
+use super::{Batcher, Completion, OpBatch, QueuedOp, SHUTDOWN_TIME};
+use crate::admission;
+use crate::claims::request_full_states;
+use crate::server::AgentServer;
+
+/// The first delay before a failed batch is retried. It doubles up to [`RETRY_MAX`].
+const RETRY_FIRST: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_secs(1);
+
+impl Batcher {
+    /// Returns how overdue the oldest pending report is, in milliseconds.
+    pub fn lag_ms(&self, now: BootTime) -> u64 {
+        let due_at = self.queue.lock().reports.next_due();
+        due_at.map_or(0, |due_at| now.ms_since(due_at))
+    }
+
+    /// Returns how many operations have been proposed so far. All but the last batch of them have an outcome.
+    pub(crate) fn taken_ops(&self) -> u64 {
+        self.queue.lock().taken_ops
+    }
+}
+
+/// Proposes batches until `stop` is cancelled, then flushes the queue.
+pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
+    let batches = &server.batches;
+    let (mut epoch, mut number) = (server.liveness.epoch(), 1);
+    // Stays empty unless `Mutant::ReportsOutOfOrder` is active.
+    let mut withheld = Vec::new();
+    loop {
+        stop.run_until_cancelled(admission::delay_claims(&server)).await;
+        let is_stopping = stop.is_cancelled();
+        let now = if is_stopping { SHUTDOWN_TIME } else { server.clock.boot_time() };
+        let batch = batches.next_batch(now, !server.consensus.is_store_behind());
+        batches.wake_gateways(batch.ops.len());
+        if batch.ops.is_empty() {
+            if is_stopping {
+                return;
+            }
+            batches.wait(&*server.clock, &stop).await;
+            continue;
+        }
+        if batch.epoch != epoch {
+            (epoch, number) = (batch.epoch, 1);
+        }
+        match commit(&server, number, batch, &mut withheld, &stop).await {
+            BatchResult::Committed(completed, ignored) => {
+                request_full_states(&server, ignored);
+                batches.mark_committed(&completed);
+                number += 1;
+                let ops = overtaken_reports(&completed, &mut withheld);
+                if !ops.is_empty() {
+                    let batch = OpBatch { epoch, ops };
+                    drop(commit(&server, number, batch, &mut withheld, &stop).await);
+                    number += 1;
+                }
+            }
+            BatchResult::Fenced(batch) => {
+                request_full_states(&server, batches.requeue(batch));
+                server.liveness.recheck(epoch);
+            }
+            BatchResult::Rejected(completed) => {
+                batches.mark_committed(&completed);
+                request_full_states(&server, completed.iter().filter_map(Completion::reporting_agent).collect());
+            }
+            BatchResult::Stopped => return,
+        }
+    }
+}
+
+/// The result of proposing a batch.
+enum BatchResult {
+    /// The batch was applied. The set holds the agents whose reports were ignored because this node
+    /// does not own them yet.
+    Committed(Vec<Completion>, BTreeSet<InstanceUid>),
+    /// The batch's epoch has ended, so it had no effect.
+    Fenced(OpBatch),
+    /// The fleet rejected the batch, which indicates a bug. Its agents must report their full
+    /// state.
+    Rejected(Vec<Completion>),
+    Stopped,
+}
+
+/// Supports [`Mutant::ReportsOutOfOrder`]: returns the withheld reports that newer ones have
+/// overtaken.
+fn overtaken_reports(completed: &[Completion], withheld: &mut Vec<QueuedOp>) -> Vec<QueuedOp> {
+    let newer: BTreeSet<_> = completed.iter().filter_map(Completion::reporting_agent).collect();
+    let is_due = |op: &mut QueuedOp| op.reporting_agent().is_some_and(|uid| newer.contains(&uid));
+    withheld.extract_if(.., is_due).collect()
+}
+
+/// Retries one batch until it has an outcome, and passes the results to the waiting callers.
+async fn commit(
+    server: &AgentServer,
+    number: u64,
+    mut batch: OpBatch,
+    withheld: &mut Vec<QueuedOp>,
+    stop: &CancellationToken,
+) -> BatchResult {
+    let (consensus, proposer) = (&server.consensus, server.proposer);
+    let (mut retry_delay, mut has_warned) = (RETRY_FIRST, false);
+    loop {
+        let proposal = NodeBatch {
+            node: proposer.node,
+            epoch: batch.epoch,
+            number,
+            agents_max: proposer.agents_max,
+            ops: batch.ops.iter().map(|queued| queued.op.clone()).collect(),
+        };
+        let attempt = consensus.propose(origin::of_node(proposer.node), proposal);
+        match attempt.await {
+            Ok(verdict) => {
+                if has_warned {
+                    tracing::info!(batch = number, "session batches are being committed again");
+                }
+                let outcomes = match verdict {
+                    Ok(outcomes) => outcomes,
+                    Err(Rejection::Gap { last }) if last >= number => {
+                        // An earlier attempt was applied but its response was lost. Derive the outcomes
+                        // from the fleet.
+                        let ops = batch.ops.iter();
+                        ops.map(|queued| infer_outcome(server, batch.epoch, &queued.op)).collect()
+                    }
+                    Err(Rejection::Fenced(_)) => return BatchResult::Fenced(batch),
+                    Err(rejection) => {
+                        tracing::error!(%rejection, batch = number, "a session batch was rejected");
+                        return BatchResult::Rejected(completions(&batch));
+                    }
+                };
+                let completed = completions(&batch);
+                let ignored = ignored_reports(&batch, &outcomes);
+                let senders = batch.ops.into_iter().map(|queued| queued.outcome_sender);
+                send_outcomes(senders, outcomes);
+                return BatchResult::Committed(completed, ignored);
+            }
+            Err(ProposeError::Stopped) => return BatchResult::Stopped,
+            Err(error) => {
+                // Short refusals are how a busy leader slows this node down.
+                let is_routine = matches!(error, ProposeError::Overloaded) && retry_delay < RETRY_MAX;
+                if !is_routine && !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(%error, batch = number, "cannot commit a session batch; retrying");
+                }
+                if stop.is_cancelled() {
+                    return BatchResult::Stopped;
+                }
+                if mutants::is_active(Mutant::ReportsOutOfOrder) {
+                    let ops = batch.ops.drain(..);
+                    let (reports, rest) = ops.partition(|op| op.reporting_agent().is_some());
+                    withheld.extend::<Vec<_>>(reports);
+                    batch.ops = rest;
+                }
+                tokio::time::sleep(retry_delay).await;
+                retry_delay = (retry_delay * 2).min(RETRY_MAX);
+            }
+        }
+    }
+}
+
+fn send_outcomes(senders: impl Iterator<Item = Option<oneshot::Sender<OpOutcome>>>, outcomes: Vec<OpOutcome>) {
+    for (sender, outcome) in senders.zip(outcomes) {
+        if let Some(sender) = sender {
+            // The caller may have timed out; the operation took effect regardless.
+            drop(sender.send(outcome));
+        }
+    }
+}
+
+/// Derives the outcome of an operation from the fleet, for a batch that was applied but whose response was lost.
+fn infer_outcome(server: &AgentServer, epoch: Epoch, op: &SessionOp) -> OpOutcome {
+    let view = server.consensus.view();
+    let session = |uid| view.fleet.agent_record(uid).and_then(|record| record.session);
+    let is_ours = |recorded: &SessionRecord| recorded.node == server.proposer.node && recorded.epoch == epoch;
+    let uid = match op {
+        SessionOp::Claim { uid, .. } => *uid,
+        // The caller checks the fleet again on the agent's next message.
+        SessionOp::Enroll { .. } => return OpOutcome::NotOwner,
+        SessionOp::Report { uid, .. } => {
+            return match session(*uid) {
+                Some(recorded) if is_ours(&recorded) => OpOutcome::Done,
+                Some(_) | None => OpOutcome::NotOwner,
+            };
+        }
+        SessionOp::Release { .. } | SessionOp::Rename { .. } => return OpOutcome::Done,
+    };
+    match session(uid) {
+        Some(recorded) if is_ours(&recorded) => {
+            OpOutcome::Granted { fence: recorded.fence, last_sequence: None, created: false }
+        }
+        Some(recorded) => OpOutcome::Conflict(recorded),
+        None => OpOutcome::AgentLimit,
+    }
+}
+
+/// Returns the agents whose reports had no effect, because this node did not own them.
+fn ignored_reports(batch: &OpBatch, outcomes: &[OpOutcome]) -> BTreeSet<InstanceUid> {
+    let results = batch.ops.iter().zip(outcomes);
+    results
+        .filter(|(_, outcome)| **outcome == OpOutcome::NotOwner)
+        .filter_map(|(queued, _)| queued.reporting_agent())
+        .collect()
+}
+
+fn completions(batch: &OpBatch) -> Vec<Completion> {
+    batch.ops.iter().filter_map(QueuedOp::completion).collect()
+}

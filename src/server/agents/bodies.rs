@@ -1,0 +1,380 @@
+//! Stores *bodies* on disk. A body is a large report of an agent, such as its effective configuration or health tree.
+//!
+//! A background thread does the writing, and unwritten bodies are served from memory. If the
+//! backlog is full, the reporting connection writes its body itself. Each agent is rate limited,
+//! and the files of superseded bodies are deleted without waiting for a sweep.
+
+mod scope;
+mod tracker;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::time::{Duration, SystemTime};
+
+use ampora_base::observability::names;
+use ampora_ids::{BodyHash, InstanceUid};
+use ampora_storage::bodies::{BASE_BYTES_MAX, BASE_BYTES_MIN, Bases, Bodies, BodySweep, CompactBody};
+use ampora_storage::disk::Disk;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+pub use self::scope::BodyScope;
+use self::tracker::BodyTracker;
+pub use self::tracker::{BodyKind, BodyReporter};
+
+/// The capacity of the job queue. A first report has three bodies, and thousands of agents may
+/// connect at once.
+const JOBS_MAX: usize = 16_384;
+
+/// The backlog size above which callers write bodies themselves.
+const BACKLOG_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// How much is written between two checks of the free space. A check costs more than writing a small body.
+const UNCHECKED_BYTES_MAX: usize = 256 * 1024;
+
+/// How long the writer waits for more jobs. Waking it costs more than writing a small body.
+const LINGER: Duration = Duration::from_millis(5);
+
+/// The reported bodies of the agents of this node.
+#[derive(Clone, Debug)]
+pub struct ReportedBodies {
+    inner: Arc<BodyWriter>,
+    jobs: SyncSender<BodyJob>,
+}
+
+/// A job for the writer thread.
+#[derive(Clone, Copy, Debug)]
+enum BodyJob {
+    Write(BodyHash),
+    Remove(BodyHash),
+}
+
+#[derive(Debug)]
+struct BodyWriter {
+    files: Bodies,
+    disk: Disk,
+    /// How much may still be written before the free space is checked again.
+    unchecked_bytes: Mutex<usize>,
+    backlog: Mutex<Backlog>,
+    tracker: Mutex<BodyTracker>,
+    /// The bases of effective configurations, by scope and shape.
+    bases: Mutex<Bases<(BodyScope, scope::Shape)>>,
+}
+
+#[derive(Debug, Default)]
+struct Backlog {
+    bodies: BTreeMap<BodyHash, UnwrittenBody>,
+    bytes: usize,
+}
+
+#[derive(Clone, Debug)]
+struct UnwrittenBody {
+    content: CompactBody,
+    /// Whether the tracker knows all the agents that reported the body.
+    is_tracked: bool,
+}
+
+impl ReportedBodies {
+    /// Starts the writing thread; it ends when the last handle is dropped.
+    ///
+    /// # Errors
+    /// Fails when the thread cannot be started.
+    pub fn start(files: Bodies) -> io::Result<Self> {
+        let disk = Disk::new(files.dir(), None);
+        Self::start_on(files, disk)
+    }
+
+    fn start_on(files: Bodies, disk: Disk) -> io::Result<Self> {
+        let inner = Arc::new(BodyWriter {
+            files,
+            disk,
+            unchecked_bytes: Mutex::default(),
+            backlog: Mutex::default(),
+            tracker: Mutex::default(),
+            bases: Mutex::default(),
+        });
+        let (jobs, receiver) = sync_channel(JOBS_MAX);
+        let writer = inner.clone();
+        std::thread::Builder::new().name("bodies".to_owned()).spawn(move || run_jobs(&writer, &receiver))?;
+        Ok(Self { inner, jobs })
+    }
+
+    /// Expresses an effective configuration against a similar one of the same scope, if there is one. `hash` must be
+    /// its [`BodyHash::of`].
+    pub fn compact(&self, scope: BodyScope, hash: BodyHash, body: Bytes) -> CompactBody {
+        if !(BASE_BYTES_MIN..=BASE_BYTES_MAX).contains(&body.len()) {
+            return body.into();
+        }
+        let key = (scope, scope::shape(&body));
+        self.inner.bases.lock().compact(key, hash, &body)
+    }
+
+    /// Stores a body under `hash`, which must be its [`BodyHash::of`]. Returns `false` if the agent exceeds its rate
+    /// limit.
+    pub fn put(&self, reporter: &BodyReporter, kind: BodyKind, hash: BodyHash, body: &CompactBody) -> bool {
+        if reporter.is_new_agent {
+            self.put_untracked(hash, body.clone());
+            return true;
+        }
+        let mut tracker = self.inner.tracker.lock();
+        let replaced = tracker.add(reporter, (kind, hash), body.whole_bytes());
+        drop(tracker);
+        let Some(replaced) = replaced else {
+            count_dropped("rate");
+            return false;
+        };
+        self.write(hash, UnwrittenBody { content: body.clone(), is_tracked: true });
+        for hash in replaced {
+            if self.jobs.try_send(BodyJob::Remove(hash)).is_err() {
+                run_inline(|| self.inner.remove(hash));
+            }
+        }
+        true
+    }
+
+    /// Stores a body under `hash` without a rate limit. Only a sweep deletes it.
+    pub fn put_untracked(&self, hash: BodyHash, content: CompactBody) {
+        self.inner.tracker.lock().mark_shared(hash);
+        self.write(hash, UnwrittenBody { content, is_tracked: false });
+    }
+
+    /// Returns whether a body is stored. If so, only a sweep deletes it from now on, even if the agent that reported it
+    /// replaces it.
+    pub fn retain(&self, hash: BodyHash) -> bool {
+        if let Some(queued) = self.inner.backlog.lock().bodies.get_mut(&hash) {
+            queued.is_tracked = false;
+            return true;
+        }
+        self.inner.tracker.lock().mark_shared(hash);
+        self.inner.files.contains(hash)
+    }
+
+    fn write(&self, hash: BodyHash, body: UnwrittenBody) {
+        {
+            let mut backlog = self.inner.backlog.lock();
+            if let Some(queued) = backlog.bodies.get_mut(&hash) {
+                queued.is_tracked &= body.is_tracked;
+                return;
+            }
+            if backlog.bytes + body.content.own_bytes() > BACKLOG_BYTES_MAX {
+                drop(backlog);
+                run_inline(|| {
+                    let is_new = self.inner.write(hash, &body.content);
+                    self.inner.update_tracker(hash, &body, is_new);
+                });
+                return;
+            }
+            backlog.bytes += body.content.own_bytes();
+            backlog.bodies.insert(hash, body);
+        }
+        match self.jobs.try_send(BodyJob::Write(hash)) {
+            Ok(()) => {}
+            Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => {
+                run_inline(|| self.inner.write_from_backlog(hash));
+            }
+        }
+    }
+
+    /// Deletes old, unreferenced files (see [`Bodies::sweep`]) and stops tracking agents that left
+    /// this node.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be read.
+    pub fn sweep(
+        &self,
+        bytes_max: u64,
+        older_than: SystemTime,
+        keep: impl Fn(BodyHash) -> bool,
+        is_here: impl Fn(InstanceUid) -> bool,
+    ) -> io::Result<BodySweep> {
+        self.inner.tracker.lock().retain(is_here);
+        self.inner.bases.lock().clear();
+        self.inner.files.sweep(bytes_max, older_than, keep)
+    }
+
+    /// Returns a body from memory or from its file.
+    ///
+    /// # Errors
+    /// Fails when the file cannot be read or is damaged.
+    pub fn get(&self, hash: BodyHash) -> io::Result<Option<Vec<u8>>> {
+        if let Some(body) = self.inner.backlog.lock().bodies.get(&hash) {
+            return Ok(Some(body.content.to_bytes().into()));
+        }
+        self.inner.files.get(hash)
+    }
+}
+
+impl BodyWriter {
+    fn write_from_backlog(&self, hash: BodyHash) {
+        let body = self.backlog.lock().bodies.get(&hash).cloned();
+        let Some(body) = body else { return };
+        let is_new = self.write(hash, &body.content);
+        let mut backlog = self.backlog.lock();
+        // Another agent may have reported the same body during the write.
+        if let Some(body) = backlog.bodies.remove(&hash) {
+            backlog.bytes -= body.content.own_bytes();
+            self.update_tracker(hash, &body, is_new);
+        }
+    }
+
+    /// Tells the tracker whether it may delete a body that has just been written.
+    fn update_tracker(&self, hash: BodyHash, body: &UnwrittenBody, is_new: bool) {
+        if !body.is_tracked {
+            self.tracker.lock().mark_shared(hash);
+        } else if is_new {
+            self.tracker.lock().mark_created(hash);
+        }
+    }
+
+    /// Writes a body and returns whether it is new. Drops it if disk space is low, because the remaining space is
+    /// reserved for the log. A lost body can be requested from the agent again.
+    fn write(&self, hash: BodyHash, body: &CompactBody) -> bool {
+        if !self.has_space_for(body.whole_bytes()) {
+            count_dropped("disk");
+            return false;
+        }
+        self.files.put_as(hash, body).unwrap_or_else(|error| {
+            count_dropped("disk");
+            tracing::warn!(%error, "cannot store a body that an agent reported");
+            false
+        })
+    }
+
+    /// Checks the free space, but only once per [`UNCHECKED_BYTES_MAX`] while there is enough.
+    fn has_space_for(&self, bytes: usize) -> bool {
+        let mut allowance = self.unchecked_bytes.lock();
+        if let Some(rest) = allowance.checked_sub(bytes) {
+            *allowance = rest;
+            return true;
+        }
+        let has_space = self.disk.has_spare_space();
+        *allowance = if has_space { UNCHECKED_BYTES_MAX } else { 0 };
+        has_space
+    }
+
+    /// Removes a file that was replaced, if nothing else may need it.
+    fn remove(&self, hash: BodyHash) {
+        if !self.tracker.lock().take_unreferenced(hash) {
+            return;
+        }
+        if let Err(error) = self.files.remove(hash) {
+            tracing::warn!(%error, "cannot remove a body that was replaced");
+        }
+    }
+}
+
+/// Runs a job on the caller's thread. Other tasks move to other threads, so that only one connection is delayed.
+fn run_inline(job: impl FnOnce()) {
+    let flavor = Handle::try_current().map(|handle| handle.runtime_flavor());
+    if matches!(flavor, Ok(RuntimeFlavor::MultiThread)) {
+        tokio::task::block_in_place(job);
+    } else {
+        job();
+    }
+}
+
+fn run_jobs(writer: &BodyWriter, jobs: &Receiver<BodyJob>) {
+    while let Ok(first) = jobs.recv() {
+        std::thread::park_timeout(LINGER);
+        for job in std::iter::once(first).chain(jobs.try_iter()) {
+            match job {
+                BodyJob::Write(hash) => writer.write_from_backlog(hash),
+                BodyJob::Remove(hash) => writer.remove(hash),
+            }
+        }
+    }
+}
+
+fn count_dropped(reason: &'static str) {
+    metrics::counter!(names::BODIES_DROPPED, "reason" => reason).increment(1);
+}
+
+#[cfg(test)]
+mod tests {
+
+    use ampora_time::BootTime;
+
+    use super::*;
+
+    fn start(watermark: Option<u64>) -> (tempfile::TempDir, ReportedBodies) {
+        let dir = tempfile::tempdir().unwrap();
+        let files = Bodies::open(dir.path()).unwrap();
+        let disk = Disk::new(dir.path(), watermark);
+        (dir, ReportedBodies::start_on(files, disk).unwrap())
+    }
+
+    fn put(bodies: &ReportedBodies, agent: &BodyReporter, kind: BodyKind, body: Bytes) -> Option<BodyHash> {
+        let hash = BodyHash::of(&body);
+        bodies.put(agent, kind, hash, &body.into()).then_some(hash)
+    }
+
+    /// Waits for the writer to finish and returns the sizes of all files.
+    async fn wait_for_files(dir: &tempfile::TempDir, bodies: &ReportedBodies, expected_count: usize) -> Vec<u64> {
+        let mut found = Vec::new();
+        for _ in 0..500 {
+            let shards = std::fs::read_dir(dir.path()).unwrap().flatten();
+            let shards = shards.filter_map(|shard| std::fs::read_dir(shard.path()).ok());
+            let sizes = shards.flatten().flatten().map(|file| file.metadata());
+            found = sizes.flatten().map(|metadata| metadata.len()).collect();
+            if bodies.inner.backlog.lock().bodies.is_empty() && found.len() == expected_count {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        found
+    }
+
+    /// An agent whose reports keep changing must not fill the disk.
+    #[tokio::test]
+    async fn disk_usage_of_an_agent_with_changing_reports_is_bounded() {
+        let (dir, bodies) = start(Some(1));
+        let agent = BodyReporter::new(InstanceUid::from_u128(1), None, BootTime::ZERO);
+        let report = |n: u32| {
+            let mut body = vec![0; 1024 * 1024];
+            body[..4].copy_from_slice(&n.to_be_bytes());
+            put(&bodies, &agent, BodyKind::Effective, body.into())
+        };
+        let accepted: Vec<_> = (0..100).map_while(report).collect();
+        // The rate limit allows 16 MiB per minute, and only the newest two bodies are kept.
+        assert_eq!(accepted.len(), 16);
+        let newest = accepted.last().unwrap();
+        assert_eq!(wait_for_files(&dir, &bodies, 2).await, [1024 * 1024; 2]);
+        assert!(bodies.get(*newest).unwrap().is_some());
+        let other = BodyReporter::new(InstanceUid::from_u128(2), None, BootTime::ZERO);
+        let other = put(&bodies, &other, BodyKind::Health, Bytes::from_static(b"fine"));
+        assert!(other.is_some(), "the limit should not affect other agents");
+    }
+
+    #[tokio::test]
+    async fn a_body_that_a_new_agent_shares_is_not_deleted_when_another_agent_replaces_it() {
+        for is_new_agent_first in [false, true] {
+            let (dir, bodies) = start(Some(1));
+            let report = |agent: u128, number: u8| {
+                let mut reporter = BodyReporter::new(InstanceUid::from_u128(agent), None, BootTime::ZERO);
+                reporter.is_new_agent = agent == 2;
+                put(&bodies, &reporter, BodyKind::Effective, vec![number; 20_000].into())
+            };
+            let shared = report(if is_new_agent_first { 2 } else { 1 }, 0);
+            report(if is_new_agent_first { 1 } else { 2 }, 0);
+            let replaced = (1..=3).map(|number| report(1, number)).collect::<Vec<_>>()[0];
+            wait_for_files(&dir, &bodies, 3).await;
+            let is_stored = |hash: Option<BodyHash>| bodies.get(hash.unwrap()).unwrap().is_some();
+            assert_eq!([is_stored(shared), is_stored(replaced)], [true, false]);
+        }
+    }
+
+    #[tokio::test]
+    async fn remaining_disk_space_is_reserved_for_the_log() {
+        let free = Disk::new(&std::env::temp_dir(), None).state();
+        let free = free.unwrap().free_bytes;
+        let (dir, bodies) = start(Some(free / 2));
+        let agent = BodyReporter::new(InstanceUid::from_u128(1), None, BootTime::ZERO);
+        let hash = put(&bodies, &agent, BodyKind::Health, Bytes::from_static(b"fine"));
+        wait_for_files(&dir, &bodies, 0).await;
+        let hash = hash.unwrap();
+        assert_eq!(bodies.get(hash).unwrap(), None);
+    }
+}

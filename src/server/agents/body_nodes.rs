@@ -1,0 +1,138 @@
+//! Moves an agent's bodies to the node that serves it, and reads bodies from other nodes.
+//!
+//! An agent's *body node* is the last node that stored all its bodies. A node that claims an agent copies the missing bodies
+//! from there, one at a time. If that fails, it requests the agent's full state, subject to the rate limit of
+//! [`super::full_states`]. It becomes the body node once it has them all.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_fleet::records::{AgentRecord, AgentUpdate};
+use ampora_ids::{BodyHash, InstanceUid, NodeId};
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use tokio_util::sync::CancellationToken;
+
+use super::bodies::BodyScope;
+use super::claims;
+use super::server::AgentServer;
+
+/// How long a claimed agent is left alone. Most agents send their full state in this time without being asked.
+const ARRIVAL_DELAY: Duration = Duration::from_millis(500);
+
+/// The timeout for fetching a body of several megabytes from another node.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Collects the bodies of claimed agents until `stop` is cancelled.
+pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
+    let work = async {
+        loop {
+            let arrivals = server.arrivals.lock().clone();
+            tokio::time::sleep(ARRIVAL_DELAY).await;
+            let mut unreachable = BTreeSet::new();
+            for uid in arrivals {
+                let is_waiting = server.arrivals.lock().remove(&uid);
+                if is_waiting {
+                    collect(&server, uid, &mut unreachable).await;
+                }
+                tokio::task::consume_budget().await;
+            }
+        }
+    };
+    stop.run_until_cancelled(work).await;
+}
+
+/// Copies the bodies that this node lacks, or requests them from the agent. A body node that does not answer is added to
+/// `unreachable`, so that it delays only one agent.
+async fn collect(server: &AgentServer, uid: InstanceUid, unreachable: &mut BTreeSet<NodeId>) {
+    let Some((record, agent)) = owned_record(server, uid).zip(server.registry.get(uid)) else {
+        return;
+    };
+    let quota_key = agent.lock().quota_key();
+    let mut update = AgentUpdate::default();
+    for hash in missing_bodies(server, &record, &update) {
+        let fetched = if unreachable.contains(&record.body_node) {
+            Ok(None)
+        } else {
+            fetch_from(server, record.body_node, hash).await
+        };
+        if fetched.is_err() {
+            unreachable.insert(record.body_node);
+        }
+        let Ok(Some(body)) = fetched else {
+            claims::request_full_states(server, BTreeSet::from([uid]));
+            return;
+        };
+        let scope = BodyScope { quota_key: quota_key.clone(), team: record.team().cloned() };
+        let is_effective = record.effective == Some(hash);
+        let body = if is_effective { server.bodies.compact(scope, hash, body) } else { body.into() };
+        server.bodies.put_untracked(hash, body);
+    }
+    update.moves_body_node = completes_move(server, uid, &update);
+    if update.moves_body_node {
+        server.batches.report(uid, quota_key, update, &server.consensus, server.clock.boot_time());
+    }
+}
+
+/// Returns whether this node, which has stored the bodies of `update`, can become the agent's new body node. If so, nothing
+/// remains to be collected.
+pub(super) fn completes_move(server: &AgentServer, uid: InstanceUid, update: &AgentUpdate) -> bool {
+    let record = owned_record(server, uid).filter(|record| record.body_node != server.proposer.node);
+    let is_complete = record.is_some_and(|record| missing_bodies(server, &record, update).is_empty());
+    if is_complete {
+        server.arrivals.lock().remove(&uid);
+    }
+    is_complete
+}
+
+/// Returns the agent's record if this node owns the agent, so that no other node can add bodies to the record.
+fn owned_record(server: &AgentServer, uid: InstanceUid) -> Option<Arc<AgentRecord>> {
+    server.recorded_fence(uid)?;
+    server.consensus.view().fleet.agent_record(uid).cloned()
+}
+
+/// Returns the bodies of a record that this node lacks, and that `update` does not replace.
+fn missing_bodies(server: &AgentServer, record: &AgentRecord, update: &AgentUpdate) -> Vec<BodyHash> {
+    let has_other_components =
+        update.components_hash.as_deref().is_some_and(|hash| record.components_hash.as_deref() != Some(hash));
+    let kept = [
+        record.effective.filter(|_| update.effective.is_none()),
+        record.health.as_ref().and_then(|health| health.body).filter(|_| update.health.is_none()),
+        record.components.filter(|_| update.components.is_none() && !has_other_components),
+    ];
+    kept.into_iter().flatten().filter(|hash| !server.bodies.retain(*hash)).collect()
+}
+
+/// Fetches a body from an agent's `body_node`, or else from any other live node, because the bodies of an agent that has
+/// just moved can be on several nodes. Returns `None` if no reachable node has the body.
+pub async fn fetch(server: &AgentServer, hash: BodyHash, body_node: NodeId) -> Option<Bytes> {
+    if let Ok(Some(body)) = fetch_from(server, body_node, hash).await {
+        return Some(body);
+    }
+    let view = server.consensus.view();
+    let others = view.fleet.nodes().filter(|node| node.live && node.id != body_node);
+    let mut fetches: FuturesUnordered<_> = others.map(|node| fetch_from(server, node.id, hash)).collect();
+    while let Some(fetched) = fetches.next().await {
+        if let Ok(Some(body)) = fetched {
+            return Some(body);
+        }
+    }
+    None
+}
+
+/// Fetches a body from `node`. Returns `None` if that is this node, or if it has no intact copy.
+async fn fetch_from(server: &AgentServer, node: NodeId, hash: BodyHash) -> io::Result<Option<Bytes>> {
+    let Some(remote_nodes) = server.remote_nodes.get().filter(|_| node != server.proposer.node) else {
+        return Ok(None);
+    };
+    let fetched = remote_nodes.body(node, hash, FETCH_TIMEOUT).await;
+    let body = fetched
+        .inspect_err(|error| tracing::debug!(peer.id = node.0, %error, "could not fetch a body from another node"))?;
+    Ok(body.filter(|body| BodyHash::of(body) == hash))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,297 @@
+//! Proposes *claims*, by which this node takes ownership of an agent, and turns committed session changes into
+//! events for [`super::ownership`].
+//!
+//! A claim is a compare-and-set on the session's *fence*, a number that grows with each new owner. If two nodes claim
+//! an agent, the later connection wins, provided that it is still alive: after a conflict, a node pings its socket
+//! before it retries. A node that loses a session stops serving the agent but leaves the socket open, because
+//! another agent with the same uid may be using it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_base::observability::names;
+use ampora_fleet::outcome::OpOutcome;
+use ampora_fleet::records::{AgentUpdate, SessionRecord, Transport};
+use ampora_ids::{Fence, InstanceUid};
+use futures_util::future::join_all;
+
+use super::agent::Agent;
+use super::ownership::{Grant, OwnershipEvent, SessionEnd};
+use super::server::AgentServer;
+use super::source::MessageSource;
+use super::{capacity, transitions};
+
+/// How long the first reply on a connection waits for the claim. Some clients give up after a second.
+pub(super) const CLAIM_WAIT: Duration = Duration::from_millis(250);
+
+/// Attempts per claim. After that, the agent's next message starts a new claim.
+const CLAIM_TRIES: u32 = 3;
+
+/// The time that a socket has to answer a ping after a claim conflict.
+const PONG_TIMEOUT_MS: u64 = 3_000;
+
+/// The interval between checks for that answer.
+const PONG_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The number of agents reclaimed concurrently, a little more than one batch holds.
+const RECLAIM_CHUNK: usize = 512;
+
+/// Whether an agent may be served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClaimStatus {
+    /// This node owns the session.
+    Owned(Fence),
+    /// The claim is pending, or another node owns the session. Messages are only acknowledged.
+    Pending,
+    /// The cluster has reached `agents.max`.
+    Refused,
+}
+
+/// The parameters of a claim.
+struct Claim {
+    transport: Transport,
+    /// Whether the session may be taken from another live node.
+    takes_over: bool,
+    /// See [`super::desired::first_report`].
+    first_report: Option<Box<AgentUpdate>>,
+}
+
+/// Claims the session unless this node owns it, and waits up to `CLAIM_WAIT`.
+///
+/// A slower claim continues in the background, and any offer follows when it is granted. A new agent's
+/// `first_report` is committed with the claim.
+pub async fn ensure_owned(
+    server: &Arc<AgentServer>,
+    agent: &Arc<Agent>,
+    source: &MessageSource,
+    first_report: Option<Box<AgentUpdate>>,
+) -> ClaimStatus {
+    if !lock_and_apply(server, agent, OwnershipEvent::ClaimWanted) {
+        return claim_status(agent);
+    }
+    let claim = Claim { transport: source.transport(), takes_over: source.may_take_over(), first_report };
+    let task = server.tasks.spawn(run_claim(server.clone(), agent.clone(), claim));
+    match tokio::time::timeout(CLAIM_WAIT, task).await {
+        Ok(Ok(status)) => status,
+        Ok(Err(panicked)) => {
+            tracing::error!(agent.id = %agent.uid, error = %panicked, "a claim panicked");
+            ClaimStatus::Pending
+        }
+        Err(_elapsed) => {
+            count_claim("late");
+            ClaimStatus::Pending
+        }
+    }
+}
+
+/// Claims the session in the background.
+pub(super) fn claim_in_background(server: &Arc<AgentServer>, agent: &Arc<Agent>) {
+    if lock_and_apply(server, agent, OwnershipEvent::ClaimWanted) {
+        server.tasks.spawn(reclaim(server.clone(), agent.clone()));
+    }
+}
+
+/// Locks the agent and calls [`transitions::apply`]. Returns whether the caller must start a claim.
+fn lock_and_apply(server: &AgentServer, agent: &Agent, event: OwnershipEvent) -> bool {
+    transitions::apply(server, agent.uid, &mut agent.lock(), event)
+}
+
+fn claim_status(agent: &Agent) -> ClaimStatus {
+    agent.fence().map_or(ClaimStatus::Pending, ClaimStatus::Owned)
+}
+
+/// Returns the expected value for a claim's compare-and-set. `Some(None)` means that the agent has no session, and
+/// `None` that the agent is new and the cluster is full.
+fn expected_session(server: &AgentServer, uid: InstanceUid) -> Option<Option<SessionRecord>> {
+    let view = server.consensus.view();
+    match view.fleet.agent_record(uid) {
+        Some(record) => Some(record.session),
+        None => (view.fleet.agent_records_len() < server.proposer.agents_max as usize).then_some(None),
+    }
+}
+
+/// Runs a claim that no message waits for.
+async fn reclaim(server: Arc<AgentServer>, agent: Arc<Agent>) {
+    let claim = Claim { transport: agent.lock().transport, takes_over: true, first_report: None };
+    run_claim(server, agent, claim).await;
+}
+
+/// Claims the session until it is granted or refused, or the connection is gone.
+async fn run_claim(server: Arc<AgentServer>, agent: Arc<Agent>, claim: Claim) -> ClaimStatus {
+    let (server, agent) = (&*server, &*agent);
+    let uid = agent.uid;
+    let mut expected = expected_session(server, uid);
+    for _ in 0..CLAIM_TRIES {
+        if expected.is_none() && Box::pin(capacity::evict_one(server, &capacity::Scope::Fleet)).await {
+            expected = Some(None);
+        }
+        let Some(recorded) = expected else {
+            // Refused agents retry, so refuse them without writing to the log.
+            count_claim("agent_limit");
+            lock_and_apply(server, agent, OwnershipEvent::ClaimFailed);
+            return ClaimStatus::Refused;
+        };
+        let owner = server.owned_elsewhere(uid);
+        if owner.is_some() && !(claim.takes_over && wait_for_takeover(server, agent).await) {
+            break;
+        }
+        let expected_fence = recorded.map(|session| session.fence);
+        let details = (claim.transport, claim.first_report.clone());
+        let outcome = server.batches.claim(uid, agent.with(|state| state.quota_key()), expected_fence, details);
+        match outcome.await {
+            Ok(OpOutcome::Granted { fence, created, .. }) => {
+                count_claim("granted");
+                capacity::warn_if_nearly_full(server, uid);
+                if owner.is_some() {
+                    let now = server.clock.boot_time();
+                    server.takeovers.record(uid, now);
+                    agent.with(|state| state.holder.record_remote_takeover(now));
+                }
+                let reported = claim.first_report.is_some();
+                let grant = Grant { fence, created, reported };
+                if accept_grant(server, agent, grant) {
+                    transitions::drop_if_idle(server, uid);
+                    return claim_status(agent);
+                }
+                expected = expected_session(server, uid);
+            }
+            Ok(OpOutcome::Conflict(recorded)) => {
+                count_claim("conflict");
+                if !answers_ping(server, agent).await {
+                    break;
+                }
+                expected = Some(Some(recorded));
+            }
+            Ok(OpOutcome::AgentLimit) => expected = None,
+            Ok(OpOutcome::Done | OpOutcome::NotOwner | OpOutcome::TooLarge | OpOutcome::NotEnrolled(_)) | Err(_) => {
+                break;
+            }
+        }
+    }
+    count_claim("failed");
+    lock_and_apply(server, agent, OwnershipEvent::ClaimFailed);
+    transitions::drop_if_idle(server, uid);
+    ClaimStatus::Pending
+}
+
+/// Waits until the session may be taken from a live owner. Returns whether the agent is still
+/// connected.
+async fn wait_for_takeover(server: &AgentServer, agent: &Agent) -> bool {
+    let now = server.clock.boot_time();
+    let wait_ms = server.takeovers.wait_ms(agent.uid, now);
+    if wait_ms > 0 {
+        tokio::time::sleep(Duration::from_millis(wait_ms)).await;
+    }
+    agent.with(|state| state.ownership.is_connected())
+}
+
+/// Pings the agent's socket after a claim conflict and returns whether it answers. Returns
+/// `false` for a polling agent, whose next poll claims again.
+async fn answers_ping(server: &AgentServer, agent: &Agent) -> bool {
+    let pinged_at = server.clock.boot_time();
+    if !agent.lock().ping() {
+        return false;
+    }
+    while server.clock.boot_time() < pinged_at + PONG_TIMEOUT_MS {
+        let (connected, alive_at) = agent.with(|state| (state.ownership.is_connected(), state.alive_at()));
+        if !connected {
+            return false;
+        }
+        if alive_at > pinged_at {
+            return true;
+        }
+        tokio::time::sleep(PONG_CHECK_INTERVAL).await;
+    }
+    false
+}
+
+/// Ends the claim with a grant. Returns `false` if the grant is obsolete and the claim must be repeated.
+fn accept_grant(server: &AgentServer, agent: &Agent, grant: Grant) -> bool {
+    let uid = agent.uid;
+    // The fleet is read under the lock, so that the grant is applied before any event that ends this session.
+    let mut state = agent.lock();
+    let event = if server.recorded_fence(uid) == Some(grant.fence) {
+        OwnershipEvent::Granted(grant)
+    } else if server.owned_elsewhere(uid).is_some() {
+        OwnershipEvent::ClaimOvertaken
+    } else {
+        return false;
+    };
+    transitions::apply(server, uid, &mut state, event);
+    true
+}
+
+/// Handles the loss of the session that this node held under `fence`.
+pub fn session_moved(server: &Arc<AgentServer>, uid: InstanceUid, fence: Fence) {
+    if server.batches.drop_reports(uid) {
+        // Queued reports were dropped. If the agent has already reconnected, it must send them again.
+        request_full_states(server, BTreeSet::from([uid]));
+    }
+    let Some(agent) = server.registry.get(uid) else {
+        return;
+    };
+    let must_claim = agent.with(|state| {
+        let end = match server.owned_elsewhere(uid) {
+            Some(_) => SessionEnd::Taken,
+            None if server.consensus.view().fleet.agent_record(uid).is_some() => SessionEnd::Vacant,
+            None => SessionEnd::Forgotten,
+        };
+        transitions::apply(server, uid, state, OwnershipEvent::SessionEnded(fence, end))
+    });
+    if must_claim {
+        server.tasks.spawn(reclaim(server.clone(), agent));
+    } else {
+        transitions::drop_if_idle(server, uid);
+    }
+}
+
+/// Makes every agent's state give up its fence at the end of an epoch, so that no instruction queued during that epoch
+/// is sent.
+pub(super) async fn clear_fences(server: &AgentServer) {
+    for chunk in server.registry.uids().chunks(RECLAIM_CHUNK) {
+        for agent in chunk.iter().filter_map(|uid| server.registry.get(*uid)) {
+            lock_and_apply(server, &agent, OwnershipEvent::EpochEnded);
+        }
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Reclaims all connected agents in batches, except those that have moved to another node.
+pub(super) async fn reclaim_all(server: Arc<AgentServer>) {
+    for chunk in server.registry.uids().chunks(RECLAIM_CHUNK) {
+        let mut claims = Vec::new();
+        for agent in chunk.iter().filter_map(|uid| server.registry.get(*uid)) {
+            let must_claim = agent.with(|state| {
+                let event = server
+                    .owned_elsewhere(agent.uid)
+                    .map_or(OwnershipEvent::ClaimWanted, |_| OwnershipEvent::OwnedElsewhere);
+                transitions::apply(&server, agent.uid, state, event)
+            });
+            if must_claim {
+                claims.push(reclaim(server.clone(), agent));
+            } else {
+                transitions::drop_if_idle(&server, agent.uid);
+            }
+        }
+        join_all(claims).await;
+    }
+}
+
+/// Requests the full state of agents whose reports were lost, subject to the rate limit.
+pub(super) fn request_full_states(server: &AgentServer, uids: BTreeSet<InstanceUid>) {
+    for uid in uids {
+        let Some(agent) = server.registry.get(uid) else {
+            continue;
+        };
+        agent.with(|state| state.session.request_full_state());
+        server.deferred_full_states.lock().insert(uid);
+    }
+}
+
+fn count_claim(outcome: &'static str) {
+    metrics::counter!(names::OWNERSHIP_ACQUIRES, "outcome" => outcome).increment(1);
+}
+
+#[cfg(test)]
+mod tests;

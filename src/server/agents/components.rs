@@ -1,0 +1,125 @@
+//! Remembers lists of components, so that the agents of one build need not all send theirs.
+//!
+//! An agent chooses the hash of its list, and the node cannot verify it. A list is therefore only assumed for agents of
+//! the same [scope](BodyScope), and only after two of them have sent it.
+
+use std::num::NonZeroUsize;
+
+use ampora_fleet::records::AgentUpdate;
+use ampora_ids::{BodyHash, InstanceUid};
+use lru::LruCache;
+use parking_lot::Mutex;
+
+use super::bodies::BodyScope;
+use super::server::AgentServer;
+use super::source::MessageSource;
+
+/// The maximum number of lists that a node remembers.
+const LISTS_MAX: NonZeroUsize = NonZeroUsize::new(1_024).expect("the limit should not be zero");
+
+/// The recent lists of a node, by scope and by the hash that agents report.
+#[derive(Debug)]
+pub(crate) struct KnownComponents(Mutex<LruCache<(BodyScope, Vec<u8>), KnownList>>);
+
+#[derive(Clone, Copy, Debug)]
+struct KnownList {
+    body: BodyHash,
+    /// The only agent that has sent the list, or `None` if there are several.
+    only_sender: Option<InstanceUid>,
+}
+
+impl Default for KnownComponents {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::new(LISTS_MAX)))
+    }
+}
+
+impl KnownComponents {
+    /// Returns the bodies of all lists. A sweep must keep them, because a record may refer to them at any moment.
+    pub(super) fn bodies(&self) -> Vec<BodyHash> {
+        self.0.lock().iter().map(|(_, list)| list.body).collect()
+    }
+
+    fn add(&self, key: (BodyScope, Vec<u8>), body: BodyHash, sender: InstanceUid) {
+        let mut lists = self.0.lock();
+        let is_confirmed = lists.get(&key).is_some_and(|list| list.body == body && list.only_sender != Some(sender));
+        lists.put(key, KnownList { body, only_sender: (!is_confirmed).then_some(sender) });
+    }
+
+    fn get(&self, key: &(BodyScope, Vec<u8>)) -> Option<BodyHash> {
+        self.0.lock().get(key).filter(|list| list.only_sender.is_none()).map(|list| list.body)
+    }
+}
+
+/// Returns whether this node has the list for a hash that an agent reports.
+pub(super) fn is_known(server: &AgentServer, source: &MessageSource, uid: InstanceUid, hash: &[u8]) -> bool {
+    has_own_list(server, uid, hash) || shared_list(server, source, uid, hash).is_some()
+}
+
+/// Remembers the list of an update, or adds the list of other agents to an update that has only a hash.
+pub(super) fn share(server: &AgentServer, source: &MessageSource, uid: InstanceUid, update: &mut AgentUpdate) {
+    let Some(hash) = &update.components_hash else {
+        return;
+    };
+    if let Some(body) = update.components {
+        server.known_components.add((server.body_scope(uid, source), hash.clone()), body, uid);
+    } else if !has_own_list(server, uid, hash) {
+        update.components = shared_list(server, source, uid, hash);
+    }
+}
+
+fn has_own_list(server: &AgentServer, uid: InstanceUid, hash: &[u8]) -> bool {
+    let view = server.consensus.view();
+    let record = view.fleet.agent_record(uid).filter(|record| record.components_hash.as_deref() == Some(hash));
+    record.and_then(|record| record.components).is_some_and(|list| server.bodies.retain(list))
+}
+
+fn shared_list(server: &AgentServer, source: &MessageSource, uid: InstanceUid, hash: &[u8]) -> Option<BodyHash> {
+    let list = server.known_components.get(&(server.body_scope(uid, source), hash.to_vec()));
+    list.filter(|list| server.bodies.retain(*list))
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_proto::capabilities::agent::REPORTS_AVAILABLE_COMPONENTS;
+    use ampora_proto::wire;
+
+    use super::*;
+    use crate::testing::{TestAgent, TestNodes, run, until};
+
+    fn report(names: &[&str]) -> wire::AgentToServer {
+        let components = names.iter().map(|name| ((*name).to_owned(), wire::ComponentDetails::default())).collect();
+        let list = wire::AvailableComponents { components, hash: vec![7; 32].into() };
+        wire::AgentToServer { available_components: Some(list), ..Default::default() }
+    }
+
+    /// Connects an agent from the address `10.0.0.{host}`. It reports the hash, and sends `names` if it is asked.
+    /// Returns whether it was asked, and the list in its record.
+    async fn join(nodes: &TestNodes, number: u8, host: u8, names: &[&str]) -> (bool, BodyHash) {
+        let mut agent = TestAgent::new(nodes.node(1), number.into(), number.into());
+        agent.source.client = Some([10, 0, 0, host].into());
+        agent.capabilities |= REPORTS_AVAILABLE_COMPONENTS;
+        agent.connect().await;
+        let flags = agent.send(report(&[])).await.flags;
+        let is_asked = flags & wire::ServerToAgentFlags::ReportAvailableComponents as u64 != 0;
+        if is_asked {
+            agent.send(report(names)).await;
+        }
+        let list = || nodes.consensus.view().fleet.agent_record(agent.uid)?.components;
+        until(|| list().is_some()).await;
+        (is_asked, list().unwrap())
+    }
+
+    #[test]
+    fn a_list_is_assumed_only_in_the_scope_in_which_two_agents_have_sent_it() {
+        run(async {
+            let nodes = TestNodes::start(1).await;
+            let (_, forged) = join(&nodes, 1, 1, &["forged"]).await;
+            let (is_asked, list) = join(&nodes, 2, 1, &["otlp"]).await;
+            assert!(is_asked && list != forged);
+            assert_eq!(join(&nodes, 3, 1, &["otlp"]).await, (true, list));
+            assert_eq!(join(&nodes, 4, 1, &["otlp"]).await, (false, list));
+            assert_eq!(join(&nodes, 5, 2, &["otlp"]).await, (true, list));
+        });
+    }
+}

@@ -1,0 +1,378 @@
+//! Hands queued deliveries to the sessions that this node owns. A *delivery* is an operator's instruction for one
+//! agent, and a *mark* is a proposed change of its state.
+//!
+//! The task is level-triggered: each run reads the fleet, so the next run recovers from a crash at any point. A restart
+//! or custom message is marked as sent before it is written to the agent's connection (at most once); a configuration
+//! push is marked afterwards (at least once).
+
+pub mod accepted;
+mod at_most_once;
+mod in_doubt;
+mod restarts;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_base::observability::names;
+use ampora_cluster::origin;
+use ampora_fleet::mutants::{self, Mutant};
+use ampora_fleet::outcome::Rejection;
+use ampora_fleet::proposal::{Mark, MarkDeliveries, MarkTo};
+use ampora_fleet::records::{Action, ConfigStatus, Delivery, DeliveryError, Transport};
+use ampora_fleet::state::Fleet;
+use ampora_ids::{DispatchId, Fence, InstanceUid};
+use ampora_proto::session::{InstructionError, InstructionId, SessionEvent, still_unhealthy};
+use ampora_proto::wire;
+use at_most_once::OneTimeAction;
+use in_doubt::{InDoubt, MarkStatus};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use super::agent::{Agent, ConnectionState};
+use super::changes::AgentSet;
+use super::server::AgentServer;
+
+/// The maximum number of marks per log entry.
+pub(crate) const MARKS_MAX: usize = 256;
+
+/// The retry interval for marks that could not be committed.
+const MARK_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Delivery outcomes that are not committed yet. Each sent delivery adds at most one.
+#[derive(Debug, Default)]
+pub struct PendingMarks {
+    marks: Mutex<Vec<Mark>>,
+    wake: Notify,
+    /// Deliveries whose `Sent` mark may or may not have been committed.
+    in_doubt: InDoubt,
+}
+
+impl PendingMarks {
+    /// Queues a mark for each session event that ends a delivery.
+    pub fn finish_deliveries(&self, agent: InstanceUid, events: Vec<SessionEvent>) {
+        let marks: Vec<_> = events.into_iter().filter_map(|event| mark_for_event(agent, event)).collect();
+        if !marks.is_empty() {
+            self.marks.lock().extend(marks);
+            self.wake.notify_one();
+        }
+    }
+
+    /// Returns the number of pending marks.
+    pub fn backlog_len(&self) -> usize {
+        self.marks.lock().len()
+    }
+
+    fn add(&self, mark: Mark) {
+        self.marks.lock().push(mark);
+        self.wake.notify_one();
+    }
+}
+
+/// Turns session events into marks. If this node no longer owns the agent, the outcome of a
+/// push is read from the fleet.
+pub(super) fn finish(server: &AgentServer, uid: InstanceUid, state: &ConnectionState, events: Vec<SessionEvent>) {
+    let events = fail_timed_out_restarts(server, uid, events);
+    if events.is_empty() {
+        return;
+    }
+    if state.ownership.is_owned() {
+        server.pending_marks.finish_deliveries(uid, events);
+        return;
+    }
+    let view = server.consensus.view();
+    let (pushes, rest) = events
+        .into_iter()
+        .partition(|event| matches!(event, SessionEvent::PushSucceeded(_) | SessionEvent::PushUnconfirmed(_)));
+    server.pending_marks.finish_deliveries(uid, rest);
+    let pushes: Vec<SessionEvent> = pushes;
+    for mark in pushes.into_iter().filter_map(|event| mark_for_event(uid, event)) {
+        let delivery = view.fleet.delivery(mark.dispatch, uid);
+        let to = delivery.map(|delivery| infer_outcome(&view.fleet, delivery));
+        server.pending_marks.add(Mark { to: to.unwrap_or(mark.to), ..mark });
+    }
+}
+
+/// Marks timed-out restarts as failed, with an explanation, and returns all other events.
+fn fail_timed_out_restarts(
+    server: &AgentServer,
+    agent: InstanceUid,
+    mut events: Vec<SessionEvent>,
+) -> Vec<SessionEvent> {
+    for event in events.extract_if(.., |event| matches!(event, SessionEvent::RestartTimedOut(_))) {
+        let view = server.consensus.view();
+        let error = restarts::timeout_error(&view.fleet, agent, server.clock.wall_time());
+        if let Some(mark) = mark_for_event(agent, event) {
+            server.pending_marks.add(Mark { to: MarkTo::Failed(error), ..mark });
+        }
+    }
+    events
+}
+
+fn mark_for_event(agent: InstanceUid, event: SessionEvent) -> Option<Mark> {
+    let (id, to) = match event {
+        SessionEvent::RestartConfirmed(id) | SessionEvent::PushSucceeded(id) | SessionEvent::MessageWritten(id) => {
+            (id, MarkTo::Succeeded)
+        }
+        SessionEvent::MessageLost(id) => (id, MarkTo::Failed(DeliveryError::OutcomeUnknown)),
+        SessionEvent::RestartTimedOut(id)
+        | SessionEvent::RestartUnconfirmed(id)
+        | SessionEvent::PushUnconfirmed(id) => (id, MarkTo::Failed(DeliveryError::Unconfirmed)),
+        SessionEvent::PushFailed(id, text) => {
+            let text = super::convert::clip_error(&text);
+            (id, MarkTo::Failed(DeliveryError::AgentFailed(text)))
+        }
+        SessionEvent::PushUnassigned(id) => (id, MarkTo::Failed(DeliveryError::NothingAssigned)),
+        SessionEvent::Unsupported(id) => (id, MarkTo::Failed(DeliveryError::LacksCapability)),
+        SessionEvent::GapSeen | SessionEvent::FullStateRequested | SessionEvent::ComponentsRequested => return None,
+    };
+    Some(Mark { dispatch: DispatchId(id.0), agent, to })
+}
+
+/// Converts a session's refusal of an instruction into a delivery error.
+fn to_delivery_error(error: &InstructionError) -> DeliveryError {
+    match error {
+        InstructionError::Unsupported => DeliveryError::LacksCapability,
+        InstructionError::NothingDesired => DeliveryError::NothingAssigned,
+        InstructionError::MailboxFull => DeliveryError::MailboxFull,
+    }
+}
+
+/// Hands deliveries to the sessions of WebSocket agents whenever the fleet changes, until `stop` is cancelled.
+pub async fn drive_deliveries(server: Arc<AgentServer>, stop: CancellationToken) {
+    loop {
+        let any_in_doubt = !server.pending_marks.in_doubt.is_empty();
+        let (agents, dispatches_changed) = tokio::select! {
+            changes = server.changes.next_deliveries() => changes,
+            () = tokio::time::sleep(MARK_RETRY_INTERVAL), if any_in_doubt => {
+                in_doubt::resolve_departed(&server);
+                let unresolved = server.pending_marks.in_doubt.all().into_iter();
+                (AgentSet::Named(unresolved.map(|(uid, _)| uid).collect()), false)
+            }
+            () = stop.cancelled() => return,
+        };
+        if dispatches_changed {
+            accepted::count_new_deliveries(&server);
+        }
+        let uids = match agents {
+            AgentSet::Named(uids) => uids.into_iter().collect(),
+            AgentSet::All => server.registry.uids(),
+        };
+        for uid in uids {
+            if has_pending_deliveries(&server, uid) && server.registry.transport(uid) == Some(Transport::WebSocket) {
+                hand_over(&server, uid).await;
+            }
+        }
+    }
+}
+
+/// Proposes pending marks until `stop` is cancelled.
+pub async fn drive_marks(server: Arc<AgentServer>, stop: CancellationToken) {
+    let mut tick = tokio::time::interval(MARK_RETRY_INTERVAL);
+    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            () = server.pending_marks.wake.notified() => {}
+            // Retry marks that could not be committed.
+            _ = tick.tick() => {}
+            () = stop.cancelled() => return,
+        }
+        while server.may_act() {
+            let marks: Vec<_> = {
+                let mut marks = server.pending_marks.marks.lock();
+                let count = marks.len().min(MARKS_MAX);
+                marks.drain(..count).collect()
+            };
+            if marks.is_empty() {
+                break;
+            }
+            if propose_marks(&server, marks.clone()).await.is_none() {
+                server.pending_marks.marks.lock().extend(marks);
+                break;
+            }
+        }
+    }
+}
+
+/// Whether deliveries wait for this agent.
+pub fn has_pending_deliveries(server: &AgentServer, uid: InstanceUid) -> bool {
+    let is_in_doubt =
+        !server.pending_marks.in_doubt.is_empty() && !server.pending_marks.in_doubt.dispatches_of(uid).is_empty();
+    is_in_doubt || server.consensus.view().fleet.sendable_to(uid).next().is_some()
+}
+
+/// Hands an agent's queued deliveries to its session.
+///
+/// The delivery task calls this for WebSocket agents. For polling agents, each poll calls it.
+pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
+    let Some(agent) = server.registry.get(uid) else {
+        return;
+    };
+    let view = server.consensus.view();
+    let mut dispatches: Vec<_> = server.pending_marks.in_doubt.dispatches_of(uid);
+    dispatches.extend(view.fleet.sendable_to(uid));
+    // Deliver in creation order, without duplicates.
+    dispatches.sort_unstable();
+    dispatches.dedup();
+    for dispatch in dispatches {
+        let Some(fence) = agent.fence().filter(|_| server.may_act()) else {
+            return;
+        };
+        let Some(action) = view.fleet.dispatch(dispatch).map(|d| d.action.clone()) else {
+            server.pending_marks.in_doubt.forget(uid, dispatch);
+            continue;
+        };
+        match action {
+            Action::Restart => {
+                if mutants::is_active(Mutant::RestartBeforeMark) {
+                    if at_most_once::queue(&agent, dispatch, fence, OneTimeAction::Restart).is_ok() {
+                        let _ = mark_sent(server, dispatch, uid, fence, None).await;
+                    }
+                    continue;
+                }
+                at_most_once::send(server, &agent, dispatch, fence, OneTimeAction::Restart).await;
+            }
+            Action::PushConfig => push_config(server, &view.fleet, dispatch, &agent, fence).await,
+            Action::CustomMessage { capability, message_type, data } => {
+                // Later deliveries wait too, to preserve the order.
+                if !agent.can_queue_message() {
+                    return;
+                }
+                let action = OneTimeAction::CustomMessage(wire::CustomMessage {
+                    capability: capability.to_string(),
+                    r#type: message_type.to_string(),
+                    data: data.into(),
+                });
+                at_most_once::send(server, &agent, dispatch, fence, action).await;
+            }
+        }
+    }
+}
+
+/// Marks an at-most-once delivery as sent. Returns whether the caller has the exclusive right to
+/// write it.
+async fn acquire_right_to_write(server: &AgentServer, dispatch: DispatchId, uid: InstanceUid, fence: Fence) -> bool {
+    let Some(attempt) = server.pending_marks.in_doubt.begin(uid, dispatch) else {
+        return false;
+    };
+    let was_queued = in_doubt::check(server, dispatch, uid, Some(fence)) == MarkStatus::Queued;
+    if was_queued {
+        match mark_sent(server, dispatch, uid, fence, None).await {
+            Some(true) => {
+                attempt.resolve();
+                return true;
+            }
+            // The proposal may have reached the leader twice, in which case its first copy took effect.
+            Some(false) => {}
+            None => return false,
+        }
+    }
+    // If the mark came from this attempt, or from an earlier one that ended in doubt, nothing has been written yet.
+    let is_unwritten = attempt.resolve() || was_queued;
+    is_unwritten && in_doubt::check(server, dispatch, uid, Some(fence)) == MarkStatus::SentHere
+}
+
+/// Tells the session to offer the desired configuration again, and then marks the delivery as sent.
+async fn push_config(server: &AgentServer, fleet: &Fleet, dispatch: DispatchId, agent: &Agent, fence: Fence) {
+    let uid = agent.uid;
+    let Some(attempt) = server.pending_marks.in_doubt.begin(uid, dispatch) else {
+        return;
+    };
+    if attempt.was_in_doubt && in_doubt::check(server, dispatch, uid, Some(fence)) != MarkStatus::Queued {
+        // Already pushed and marked; the session is waiting for the agent's status.
+        attempt.resolve();
+        return;
+    }
+    let desired = fleet.agent(uid).and_then(|record| Some(record.hash_of(&fleet.desired(record).version?)));
+    let Some(hash) = desired else {
+        fail(server, dispatch, uid, DeliveryError::NothingAssigned);
+        attempt.resolve();
+        return;
+    };
+    match agent.push_config(InstructionId(dispatch.0)) {
+        // After a crash between the write and the mark, the push is repeated.
+        Ok(()) => {
+            let took_effect = mark_sent(server, dispatch, uid, fence, Some(hash)).await;
+            if took_effect == Some(true) {
+                record_dispatch_age(server, dispatch);
+            }
+            if took_effect.is_some() {
+                attempt.resolve();
+            }
+        }
+        Err(error) => {
+            fail(server, dispatch, uid, to_delivery_error(&error));
+            attempt.resolve();
+        }
+    }
+}
+
+/// Queues a mark that fails the delivery with `error`.
+fn fail(server: &AgentServer, dispatch: DispatchId, agent: InstanceUid, error: DeliveryError) {
+    server.pending_marks.add(Mark { dispatch, agent, to: MarkTo::Failed(error) });
+}
+
+/// Proposes a `Sent` mark. Returns whether it took effect, or `None` if that is unknown.
+async fn mark_sent(
+    server: &AgentServer,
+    dispatch: DispatchId,
+    agent: InstanceUid,
+    fence: Fence,
+    hash: Option<ampora_ids::ConfigHash>,
+) -> Option<bool> {
+    let mark = Mark { dispatch, agent, to: MarkTo::Sent { fence, hash } };
+    let effective_indices = propose_marks(server, vec![mark]).await?;
+    Some(!effective_indices.is_empty())
+}
+
+fn record_dispatch_age(server: &AgentServer, dispatch: DispatchId) {
+    if let Some(record) = server.consensus.view().fleet.dispatch(dispatch) {
+        let age_ms = server.clock.wall_time().ms_since(record.created_at);
+        metrics::histogram!(names::DISPATCH_ENVELOPE_AGE).record(Duration::from_millis(age_ms).as_secs_f64());
+    }
+}
+
+/// Proposes marks. Returns the indices of those that took effect, or `None` if the outcome is unknown.
+async fn propose_marks(server: &AgentServer, marks: Vec<Mark>) -> Option<Vec<u16>> {
+    let epoch = server.liveness.epoch();
+    let proposal = MarkDeliveries { node: server.proposer.node, epoch, marks };
+    let origin = origin::of_node(server.proposer.node);
+    match server.consensus.propose(origin, proposal).await {
+        Ok(Ok(changed)) => Some(changed.taken),
+        Ok(Err(Rejection::Fenced(_))) => {
+            // The marks can be proposed again in the next epoch.
+            server.liveness.recheck(epoch);
+            None
+        }
+        Ok(Err(rejection)) => {
+            tracing::error!(%rejection, "delivery marks were rejected");
+            Some(Vec::new())
+        }
+        Err(error) => {
+            tracing::debug!(%error, "cannot commit delivery marks");
+            None
+        }
+    }
+}
+
+/// Returns the final state of a sent delivery, as far as it can be derived from the agent's record.
+pub(crate) fn infer_outcome(fleet: &Fleet, delivery: &Delivery) -> MarkTo {
+    let Some(hash) = delivery.sent_hash else {
+        return MarkTo::Failed(DeliveryError::OutcomeUnknown);
+    };
+    let Some(record) = fleet.agent_record(delivery.agent) else {
+        return MarkTo::Failed(DeliveryError::AgentForgotten);
+    };
+    let config = &record.config;
+    let bad_health = record.health.as_ref().filter(|health| !health.healthy);
+    if config.status == ConfigStatus::Failed {
+        MarkTo::Failed(DeliveryError::AgentFailed(config.error.clone()))
+    } else if config.reported_hash.as_deref() == Some(&hash.0[..]) {
+        bad_health.map_or(MarkTo::Succeeded, |health| {
+            let text = still_unhealthy(&health.last_error, &health.status);
+            MarkTo::Failed(DeliveryError::AgentFailed(text.into()))
+        })
+    } else {
+        MarkTo::Failed(DeliveryError::Unconfirmed)
+    }
+}

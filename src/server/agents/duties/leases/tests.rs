@@ -1,0 +1,136 @@
+//! Tests of leases across nodes: mutual exclusion, lock delay and fencing.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use ampora_base::tasks::Tasks;
+use ampora_fleet::proposal::{DrainNode, MarkDeliveries};
+use ampora_ids::NodeId;
+use parking_lot::Mutex;
+
+use super::*;
+use crate::testing::{TTL, TestNodes, run, until};
+
+/// The lock delay in these tests. It is longer than the lifetime of a lease that is not renewed.
+const LOCK_DELAY: Duration = Duration::from_secs(5);
+
+/// The successive holders of the lease, and the number of duties that ended.
+#[derive(Default)]
+struct Holders {
+    guards: Mutex<Vec<(u64, LeaseGuard)>>,
+    ended_duties: AtomicU64,
+}
+
+impl Holders {
+    fn nodes(&self) -> Vec<u64> {
+        self.guards.lock().iter().map(|(node, _)| *node).collect()
+    }
+
+    fn last(&self) -> LeaseGuard {
+        self.guards.lock().last().unwrap().1.clone()
+    }
+}
+
+fn spawn_holder(server: &Arc<AgentServer>, holders: &Arc<Holders>, tasks: &Tasks) {
+    let node = server.proposer.node.0;
+    let holders = holders.clone();
+    tasks.spawn(hold(server.clone(), "test", LOCK_DELAY, tasks.stopping(), move |lease| {
+        holders.guards.lock().push((node, lease));
+        let holders = holders.clone();
+        async move {
+            let _count_on_drop = CountOnDrop(&holders.ended_duties);
+            std::future::pending::<()>().await;
+        }
+    }));
+}
+
+struct CountOnDrop<'a>(&'a AtomicU64);
+
+impl Drop for CountOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// Returns a proposal that has no effect and is allowed under any lease.
+fn no_op(node: u64, epoch: Epoch) -> Proposal {
+    Proposal::MarkDeliveries(MarkDeliveries { node: NodeId(node), epoch, marks: Vec::new() })
+}
+
+#[test]
+fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
+    run(async {
+        let nodes = TestNodes::start(2).await;
+        nodes.freeze_clock();
+        let holders = Arc::new(Holders::default());
+        let tasks = Tasks::new();
+        spawn_holder(nodes.node(2), &holders, &tasks);
+        until(|| holders.nodes() == [2]).await;
+        spawn_holder(nodes.node(1), &holders, &tasks);
+        let old_lease = holders.last();
+        let epoch = nodes.node(2).liveness.epoch();
+        assert!(old_lease.submit(no_op(2, epoch)).await.is_ok());
+        nodes.expire_lease(2).await;
+        assert!(!old_lease.is_held(), "the holder should see the expiry locally");
+        let view = nodes.consensus.view();
+        let liveness = view.fleet.liveness(NodeId(2)).unwrap();
+        let died_at = liveness.lost_at.unwrap();
+        let delay_ms = u64::try_from(LOCK_DELAY.as_millis()).unwrap();
+        let waited_ms = || nodes.consensus.fleet_time().ms_since(died_at);
+        while waited_ms() < delay_ms {
+            assert_eq!(holders.nodes(), [2], "after {} ms", waited_ms());
+            // Slow down near the end of the delay, so that an early takeover has time to happen.
+            let is_near_end = waited_ms() + 200 >= delay_ms;
+            nodes.advance(if is_near_end { 20 } else { 200 });
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        // The clock stands still at the end of the delay.
+        until(|| holders.nodes() == [2, 1]).await;
+        // The previous holder is fenced regardless of its clock.
+        let fence = old_lease.fence;
+        let stale_proposal = no_op(1, nodes.node(1).liveness.epoch()).under_lease("test".into(), fence);
+        let outcome = nodes.propose(stale_proposal).await;
+        assert_eq!(outcome, Outcome::Rejected(Rejection::StaleLease("test".into())));
+        nodes.resume_renewals(2);
+        until(|| holders.ended_duties.load(Ordering::Relaxed) == 1).await;
+        let epoch = nodes.node(2).liveness.epoch();
+        assert!(old_lease.submit(no_op(2, epoch)).await.is_err());
+        tasks.stop();
+        assert!(tasks.finished(TTL).await);
+    });
+}
+
+#[test]
+fn a_restarted_node_reacquires_its_lease_immediately() {
+    run(async {
+        let nodes = TestNodes::start(2).await;
+        let holders = Arc::new(Holders::default());
+        let tasks = Tasks::new();
+        spawn_holder(nodes.node(2), &holders, &tasks);
+        until(|| holders.nodes() == [2]).await;
+        let old_lease = holders.last();
+        nodes.expire_lease(2).await;
+        nodes.resume_renewals(2);
+        until(|| holders.nodes() == [2, 2]).await;
+        assert!(holders.last().fence > old_lease.fence);
+        assert!(!old_lease.is_held() && holders.last().is_held());
+        tasks.stop();
+        assert!(tasks.finished(TTL).await);
+    });
+}
+
+#[test]
+fn a_draining_node_releases_its_lease() {
+    run(async {
+        let nodes = TestNodes::start(2).await;
+        let holders = Arc::new(Holders::default());
+        let tasks = Tasks::new();
+        spawn_holder(nodes.node(2), &holders, &tasks);
+        until(|| holders.nodes() == [2]).await;
+        spawn_holder(nodes.node(1), &holders, &tasks);
+        let drain = Proposal::DrainNode(DrainNode { node: NodeId(2), epoch: nodes.node(2).liveness.epoch() });
+        nodes.propose(drain).await;
+        until(|| holders.nodes() == [2, 1]).await;
+        tasks.stop();
+        assert!(tasks.finished(TTL).await);
+    });
+}

@@ -1,0 +1,65 @@
+//! The `notifications` duty: delivers notices, removes the spent ones, and announces losses of data.
+//!
+//! All progress is in the fleet, so the next holder of the lease continues with the first message whose delivery has
+//! not been recorded.
+
+mod courier;
+mod losses;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_fleet::proposal::DropNotices;
+use ampora_fleet::state::limits::NOTICES_STEP;
+use ampora_notifications::Sender;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+
+use crate::duties::leases::LeaseGuard;
+
+/// The interval between two looks at the local copy of the fleet.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The interval between two searches for spent notices.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Performs the duty while the lease is held.
+pub async fn perform(lease: LeaseGuard, sender: Sender) {
+    tokio::join!(run_couriers(&lease, &sender), sweep(&lease), losses::watch(&lease));
+}
+
+/// Runs one courier for each notification, so that no receiver waits for another.
+async fn run_couriers(lease: &LeaseGuard, sender: &Sender) {
+    let (mut names, mut couriers) = (BTreeSet::new(), FuturesUnordered::new());
+    loop {
+        for notification in lease.server().consensus.view().fleet.notifications(None) {
+            if names.insert(Arc::clone(&notification.name)) {
+                couriers.push(courier::run(lease, sender, Arc::clone(&notification.name)));
+            }
+        }
+        if let Ok(ended) = tokio::time::timeout(POLL_INTERVAL, couriers.next()).await {
+            match ended {
+                Some(name) => drop(names.remove(&name)),
+                None => tokio::time::sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+}
+
+async fn sweep(lease: &LeaseGuard) {
+    let consensus = &lease.server().consensus;
+    loop {
+        tokio::time::sleep(SWEEP_INTERVAL).await;
+        let spent: Vec<_> = {
+            let (fleet, now) = (&consensus.view().fleet, consensus.fleet_time());
+            fleet.notices(0).filter(|notice| fleet.is_spent(notice, now)).map(|notice| notice.seq).collect()
+        };
+        for notices in spent.chunks(NOTICES_STEP) {
+            if let Err(error) = lease.propose(DropNotices { notices: notices.to_vec() }).await {
+                tracing::debug!(%error, "cannot remove spent notices");
+                break;
+            }
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! The `rollout` duty: takes the census of the open rollouts, and proposes the steps that the planner derives from it.
+//! It also moves temporary parts.
+//!
+//! The duty is level-triggered, and its proposals are compare-and-set operations. Extra or concurrent rounds are
+//! harmless, so the lease only avoids duplicate work.
+
+mod data_readings;
+mod quarantine_log;
+mod temporary_parts;
+mod transitions;
+
+use std::time::Duration;
+
+use ampora_fleet::proposal::{MoveRollouts, RolloutMove};
+use ampora_fleet::state::Fleet;
+use ampora_fleet::state::limits::ROLLOUT_MOVES_MAX;
+use ampora_rollouts::census::{Census, Censuses};
+use ampora_rollouts::data_gate::DataSample;
+use ampora_rollouts::overlays::{self, OverlayPlanner};
+use ampora_rollouts::planner::{Now, plan};
+use ampora_time::FleetTime;
+use tokio::sync::watch;
+
+use self::data_readings::Readings;
+use self::quarantine_log::QuarantineTracker;
+use self::transitions::Transitions;
+use crate::duties::leases::LeaseGuard;
+
+/// The minimum pause between rounds, during which changes accumulate.
+const ROUND_PAUSE: Duration = Duration::from_millis(50);
+
+/// The maximum pause. The census of a large fleet takes seconds on a busy node, and a rollback must not wait for minutes.
+const ROUND_PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// The pause after a round, as a multiple of the time that its census took. It aims at 5% of a core.
+const PAUSE_FACTOR: u32 = 20;
+
+/// The minimum interval between entries that only record progress, and the delay before a step is proposed again.
+const INTERVAL_MS: u64 = 1_000;
+
+/// The number of records counted before yielding, which takes a few hundred microseconds.
+const RECORDS_PER_YIELD: usize = 1024;
+
+/// The state carried from one round to the next.
+struct Duty {
+    lease: LeaseGuard,
+    started_at: FleetTime,
+    /// Fleet time before which no move without a step is proposed.
+    progress_due_at: FleetTime,
+}
+
+/// Performs the duty while the lease is held.
+pub async fn perform(lease: LeaseGuard) {
+    let server = lease.server().clone();
+    let (samples, samples_seen) = watch::channel(Vec::new());
+    let (readings, readings_seen) = watch::channel(Readings::new());
+    tokio::join!(
+        run_rounds(lease, samples, readings_seen),
+        data_readings::keep_current(&server, samples_seen, readings)
+    );
+}
+
+/// Plans whenever the fleet changes, a deadline passes, or the data gate has a new reading.
+async fn run_rounds(
+    lease: LeaseGuard,
+    samples: watch::Sender<Vec<DataSample>>,
+    mut readings: watch::Receiver<Readings>,
+) {
+    let server = lease.server().clone();
+    let mut duty = Duty { lease, started_at: server.consensus.fleet_time(), progress_due_at: FleetTime::ZERO };
+    let mut quarantine_log = QuarantineTracker::default();
+    let mut overlay_planner = OverlayPlanner::default();
+    let mut transitions = Transitions::new(&server.consensus.view().fleet);
+    loop {
+        let view = server.consensus.view();
+        transitions.update_metrics(&view.fleet);
+        quarantine_log.log_new(&view.fleet, server.clock.wall_time());
+        let (now, began_at) = (server.consensus.fleet_time(), server.clock.boot_time());
+        let mut censuses = take_census(&view.fleet, now).await;
+        samples.send_replace(censuses.iter().filter_map(Census::data_sample).cloned().collect());
+        readings.mark_unchanged();
+        for census in &mut censuses {
+            census.data_reading = readings.borrow().get(&census.rollout.id).cloned();
+        }
+        let has_overlays = overlays::are_in_use(&view.fleet);
+        let outdated = if has_overlays { temporary_parts::find_outdated(&view.fleet).await } else { Vec::new() };
+        // The wait for commits is not included: one that a leader failure delays would pause the duty for minutes.
+        let census_time = Duration::from_millis(server.clock.boot_time().ms_since(began_at));
+        let mut check_at = duty.move_rollouts(&view.fleet, censuses, now).await;
+        if has_overlays {
+            temporary_parts::move_overlays(&duty.lease, &mut overlay_planner, (&view.fleet, &outdated), now).await;
+            check_at = check_at.into_iter().chain([now + INTERVAL_MS]).min();
+        } else {
+            overlay_planner = OverlayPlanner::default();
+        }
+        drop(outdated);
+        drop(view);
+        tokio::time::sleep(census_time.saturating_mul(PAUSE_FACTOR).clamp(ROUND_PAUSE, ROUND_PAUSE_MAX)).await;
+        let remaining = check_at.map(|at| Duration::from_millis(at.ms_since(server.consensus.fleet_time())));
+        tokio::select! {
+            () = server.changes.next_rollout() => {}
+            Ok(()) = readings.changed() => {}
+            () = tokio::time::sleep(remaining.unwrap_or(Duration::MAX)), if remaining.is_some() => {}
+        }
+    }
+}
+
+async fn take_census(fleet: &Fleet, now: FleetTime) -> Vec<Census> {
+    let mut censuses = Censuses::new(fleet, now);
+    let (mut after, mut has_more) = (None, fleet.open_rollouts().next().is_some());
+    while has_more {
+        let chunk: Vec<_> = fleet.agents(after).take(RECORDS_PER_YIELD).collect();
+        chunk.iter().for_each(|agent| censuses.add(agent));
+        (after, has_more) = (chunk.last().map(|agent| agent.uid), chunk.len() == RECORDS_PER_YIELD);
+        if has_more {
+            tokio::task::yield_now().await;
+        }
+    }
+    censuses.finish().collect()
+}
+
+impl Duty {
+    /// Plans all rollouts and proposes their moves. Returns the fleet time of the next check.
+    async fn move_rollouts(&mut self, fleet: &Fleet, censuses: Vec<Census>, now: FleetTime) -> Option<FleetTime> {
+        let time = Now { fleet_time: now, wall_time: fleet.agreed_wall_time(now), planning_since: self.started_at };
+        let (mut moves, mut checks) = (Vec::<RolloutMove>::new(), Vec::new());
+        for census in censuses {
+            let decision = plan(&census, fleet.rollout_rules(), time);
+            moves.extend(decision.rollout_move);
+            checks.extend(decision.check_at);
+        }
+        if moves.iter().any(|it| it.step.is_none()) {
+            if now < self.progress_due_at {
+                moves.retain(|it| it.step.is_some());
+                checks.push(self.progress_due_at);
+            } else {
+                self.progress_due_at = now + INTERVAL_MS;
+            }
+        }
+        // A move that takes effect wakes the duty. This check is for one that does not.
+        checks.extend((!moves.is_empty()).then_some(now + INTERVAL_MS));
+        for moves in moves.chunks(ROLLOUT_MOVES_MAX) {
+            match self.lease.propose(MoveRollouts { moves: moves.to_vec() }).await {
+                Ok(Ok(())) => {}
+                Ok(Err(rejection)) => tracing::error!(%rejection, "the steps of rollouts were rejected"),
+                Err(error) => {
+                    tracing::debug!(%error, "cannot commit the steps of rollouts");
+                    break;
+                }
+            }
+        }
+        checks.into_iter().min()
+    }
+}
+
+/// Initializes the counters of the gates to 0, so that alerts detect their first increase.
+pub fn register_metrics() {
+    for gate in ampora_fleet::records::Gate::ALL {
+        metrics::counter!(ampora_base::observability::names::ROLLOUT_GATE_FIRED, "gate" => gate.as_str()).absolute(0);
+    }
+}

@@ -1,0 +1,60 @@
+//! Finds and logs new quarantines, on the node that runs the rollout duty.
+//!
+//! A version is quarantined when it has failed on too many agents of a group, or loses their data. It is then no longer
+//! offered to that group.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_fleet::records::Quarantined;
+use ampora_fleet::state::Fleet;
+use ampora_ids::ReleaseId;
+use ampora_time::WallTime;
+
+/// The age below which a quarantine counts as new in the first check after the duty starts on this node.
+///
+/// Older quarantines are assumed to have been reported by the node that ran the duty before.
+const RECENT_MS: u64 = 60_000;
+
+/// Detects new quarantines. It only remembers those that the fleet still has, so its size is bounded.
+#[derive(Debug, Default)]
+pub(super) struct QuarantineTracker {
+    /// The release and the start time of each known quarantine; `None` before the first check.
+    seen: Option<BTreeSet<(ReleaseId, WallTime)>>,
+}
+
+impl QuarantineTracker {
+    /// Returns the quarantines that are new since the previous call, with their groups.
+    fn take_new(&mut self, fleet: &Fleet, wall_time: WallTime) -> Vec<(Arc<str>, Quarantined)> {
+        let previously_seen = self.seen.take();
+        let (mut seen, mut new) = (BTreeSet::new(), Vec::new());
+        for group in fleet.groups(None) {
+            for quarantine in fleet.quarantines(&group.name) {
+                // A quarantine that another group has inherited is not new.
+                let key = (quarantine.release.id, quarantine.since);
+                let is_new = match &previously_seen {
+                    Some(previously_seen) => !previously_seen.contains(&key),
+                    None => quarantine.since + RECENT_MS > wall_time,
+                };
+                seen.insert(key);
+                if is_new {
+                    new.push((group.name.clone(), quarantine.clone()));
+                }
+            }
+        }
+        self.seen = Some(seen);
+        new
+    }
+
+    /// Logs a warning for each new quarantine.
+    pub(super) fn log_new(&mut self, fleet: &Fleet, wall_time: WallTime) {
+        for (group, quarantine) in self.take_new(fleet, wall_time) {
+            tracing::warn!(
+                group = &*group,
+                version = %format_args!("{}@{}", quarantine.release.configuration, quarantine.release.version),
+                reason = &*ampora_redact::text(&quarantine.reason()),
+                "a configuration is quarantined: too many agents of the group failed with it"
+            );
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! Finds the agents that must get or lose temporary parts, and proposes the moves that the planner derives for them.
+
+use std::collections::BTreeMap;
+
+use ampora_fleet::records::AgentRecord;
+use ampora_fleet::state::Fleet;
+use ampora_rollouts::overlays::OverlayPlanner;
+use ampora_time::FleetTime;
+
+use super::RECORDS_PER_YIELD;
+use crate::duties::leases::LeaseGuard;
+
+/// Returns the agents whose temporary parts are not those that are due. Visits only the agents that have such parts, or
+/// that the selector of one may match.
+pub(super) async fn find_outdated(fleet: &Fleet) -> Vec<&AgentRecord> {
+    let mut outdated = BTreeMap::new();
+    for (count, agent) in (1..).zip(fleet.agents_with_overlay().collect::<Vec<_>>()) {
+        outdated.extend((!fleet.has_due_parts(agent)).then_some((agent.uid, &**agent)));
+        if count % RECORDS_PER_YIELD == 0 {
+            tokio::task::yield_now().await;
+        }
+    }
+    let mut selectors = Vec::new();
+    for group in fleet.groups(None) {
+        selectors.extend(group.temporary.iter().map(|it| it.part.selector.as_ref().unwrap_or(&group.selector)));
+    }
+    let (mut after, mut has_more) = (None, !selectors.is_empty());
+    let search = fleet.search_any(selectors);
+    while has_more {
+        let step = search.step(after, RECORDS_PER_YIELD);
+        outdated.extend(step.agents.into_iter().filter(|it| !fleet.has_due_parts(it)).map(|it| (it.uid, &**it)));
+        (after, has_more) = (step.next, step.next.is_some());
+        tokio::task::yield_now().await;
+    }
+    outdated.into_values().collect()
+}
+
+/// Proposes the moves that are due.
+pub(super) async fn move_overlays(
+    lease: &LeaseGuard,
+    planner: &mut OverlayPlanner,
+    (fleet, outdated): (&Fleet, &[&AgentRecord]),
+    now: FleetTime,
+) {
+    for moves in planner.plan(fleet, outdated, (now, fleet.agreed_wall_time(now))) {
+        match lease.propose(moves).await {
+            Ok(Ok(())) => {}
+            Ok(Err(rejection)) => tracing::error!(%rejection, "the moves of temporary parts were rejected"),
+            Err(error) => return tracing::debug!(%error, "cannot commit the moves of temporary parts"),
+        }
+    }
+}

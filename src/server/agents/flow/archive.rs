@@ -1,0 +1,139 @@
+//! Keeps the series of the last week in a file, and fills their gaps from other nodes.
+//!
+//! Every node records the same sums, so the series outlive any one node. They are not part of a backup.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ampora_flow::Series;
+use ampora_ids::NodeId;
+use ampora_index::flow::Subject;
+use ampora_storage::codec::{EnvelopeKind, decode, encode};
+use tokio_util::sync::CancellationToken;
+
+use super::digests::other_nodes;
+use super::messages::{self, Message, Reply};
+use crate::server::AgentServer;
+
+/// The name of the file in the data directory. It is a sequence of pages, each after its length in four bytes.
+const FILE: &str = "flow.series";
+
+/// The number of series in a page. So many full ones fit into a stored value.
+const PAGE_SERIES: usize = 32;
+
+/// How often the task looks for work.
+const TICK: Duration = Duration::from_secs(1);
+
+/// The time between two saves for each page, so that a large archive is written less often than a small one.
+const SAVE_MS_PER_PAGE: u64 = 15_000;
+
+/// The least time until gaps are filled again, after a success and after a failure.
+const FILL_MS: u64 = 60_000;
+const FILL_RETRY_MS: u64 = 10_000;
+
+/// Returns the page of series after `after`.
+pub(super) fn page(server: &AgentServer, after: Option<&Subject>) -> Vec<(Subject, Series)> {
+    server.telemetry.board().archive.read().page(after, PAGE_SERIES)
+}
+
+fn fill(server: &AgentServer, page: Vec<(Subject, Series)>) {
+    let board = server.telemetry.board();
+    let mut archive = board.archive.write();
+    page.into_iter().for_each(|(subject, series)| archive.fill_from(subject, &series));
+}
+
+/// Loads the archive, and keeps it complete and saved until `stop` is cancelled.
+pub(super) async fn drive(server: &Arc<AgentServer>, data_dir: &Path, stop: &CancellationToken) {
+    let (telemetry, path) = (&server.telemetry, data_dir.join(FILE));
+    if let Err(error) = on_disk(server, path.clone(), load).await {
+        tracing::warn!(%error, path = %path.display(), "the series of the data flow cannot be read in full");
+    }
+    telemetry.has_gap.store(true, Ordering::Relaxed);
+    let (mut fill_at, mut save_at) = (server.clock.boot_time(), server.clock.boot_time());
+    loop {
+        let now = server.clock.boot_time();
+        if now >= fill_at && telemetry.has_gap.swap(false, Ordering::Relaxed) {
+            let is_filled = stop.run_until_cancelled(fill_from_peers(server)).await == Some(true);
+            telemetry.has_gap.fetch_or(!is_filled, Ordering::Relaxed);
+            fill_at = now + if is_filled { FILL_MS } else { FILL_RETRY_MS };
+        }
+        let is_last = stop.run_until_cancelled(tokio::time::sleep(TICK)).await.is_none();
+        if (is_last || now >= save_at) && telemetry.is_unsaved.swap(false, Ordering::Relaxed) {
+            let pages = on_disk(server, path.clone(), save).await.unwrap_or_else(|error| {
+                tracing::warn!(%error, path = %path.display(), "the series of the data flow cannot be saved");
+                0
+            });
+            save_at = now + pages.max(1) * SAVE_MS_PER_PAGE;
+        }
+        if is_last {
+            return;
+        }
+    }
+}
+
+/// Returns whether all other nodes have sent their series.
+async fn fill_from_peers(server: &AgentServer) -> bool {
+    let nodes = other_nodes(server, &server.consensus.view().fleet);
+    let mut is_filled = true;
+    for node in nodes {
+        is_filled &= fill_from(server, node).await;
+    }
+    is_filled
+}
+
+async fn fill_from(server: &AgentServer, node: NodeId) -> bool {
+    let mut after = None;
+    while let Some(Reply::Series(page)) = messages::send(server, node, &Message::Series(after.clone())).await {
+        let Some((last, _)) = page.last().filter(|(last, _)| Some(last) > after.as_ref()) else { return true };
+        after = Some(last.clone());
+        fill(server, page);
+        server.telemetry.is_unsaved.store(true, Ordering::Relaxed);
+    }
+    false
+}
+
+async fn on_disk<T: Send + 'static>(
+    server: &Arc<AgentServer>,
+    path: PathBuf,
+    work: fn(&AgentServer, &Path) -> io::Result<T>,
+) -> io::Result<T> {
+    let worker = Arc::clone(server);
+    server.tasks.spawn_blocking(move || work(&worker, &path)).await?
+}
+
+fn load(server: &AgentServer, path: &Path) -> io::Result<()> {
+    let mut file = match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        opened => BufReader::new(opened?),
+    };
+    loop {
+        let (mut length, mut bytes) = ([0; 4], Vec::new());
+        file.read_exact(&mut length)?;
+        if length == [0; 4] {
+            return Ok(());
+        }
+        file.by_ref().take(u32::from_be_bytes(length).into()).read_to_end(&mut bytes)?;
+        fill(server, decode(EnvelopeKind::FlowSeries, &bytes)?);
+    }
+}
+
+/// Replaces the file, which ends with the length 0. Returns the number of its pages.
+fn save(server: &AgentServer, path: &Path) -> io::Result<u64> {
+    let temporary = path.with_extension("new");
+    let mut file = BufWriter::new(File::create(&temporary)?);
+    let (mut series, mut pages) = (page(server, None), 0);
+    while let Some((last, _)) = series.last() {
+        let bytes = encode(EnvelopeKind::FlowSeries, &series)?;
+        file.write_all(&u32::try_from(bytes.len()).map_err(io::Error::other)?.to_be_bytes())?;
+        file.write_all(&bytes)?;
+        (series, pages) = (page(server, Some(last)), pages + 1);
+    }
+    file.write_all(&[0; 4])?;
+    file.into_inner()?.sync_all()?;
+    fs::rename(temporary, path)?;
+    Ok(pages)
+}

@@ -1,0 +1,133 @@
+//! The messages about telemetry that nodes exchange, and the calls that ask the owners of agents.
+//!
+//! A node that cannot decode a message ignores it, so during an upgrade figures may be missing for a while.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_base::tasks::heavy;
+use ampora_cluster::peer::{PeerAnswer, PeerCall};
+use ampora_flow::{Evidence, LogLine, Sample, Series};
+use ampora_ids::{InstanceUid, NodeId};
+use ampora_index::flow::{Answer, Digest, Question, Subject};
+use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
+use ampora_time::FleetTime;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use super::{archive, intake, tracks};
+use crate::server::AgentServer;
+
+/// The time that another node has to reply.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A message to another node. New variants belong at the end.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Message {
+    /// Samples of the receiver's agents.
+    Samples(Vec<(InstanceUid, Sample)>),
+    /// Redacted lines of one of the receiver's agents.
+    Lines(InstanceUid, Vec<LogLine>),
+    /// The digest of the sender's agents.
+    Digest(Arc<Digest>),
+    /// Asks for [`Reply::Answer`].
+    Question(Question),
+    /// Asks for the [`Reply::Evidence`] of agents, each with the fleet time of its offer.
+    Evidence(Vec<(InstanceUid, FleetTime)>),
+    /// Asks for the [`Reply::Series`] after this one.
+    Series(Option<Subject>),
+}
+
+/// The reply to a [`Message`]. New variants belong at the end.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Reply {
+    /// The message asked for nothing.
+    Taken,
+    /// The answer to a question.
+    Answer(Answer),
+    /// The evidence of each agent.
+    Evidence(Vec<(InstanceUid, Evidence)>),
+    /// A page of the archive.
+    Series(Vec<(Subject, Series)>),
+}
+
+/// Sends a message to another node. Returns `None` if it does not reply in time.
+pub(super) async fn send(server: &AgentServer, node: NodeId, message: &Message) -> Option<Reply> {
+    let peers = server.telemetry.peers.get()?;
+    let exchange = async {
+        let call = PeerCall::Telemetry(encode_message(EnvelopeKind::PeerCall, message)?.into());
+        let PeerAnswer::Telemetry(Some(reply)) = peers.request(node, &call, TIMEOUT).await? else {
+            return Err(std::io::Error::other("the node is starting, or runs another version"));
+        };
+        decode_message(EnvelopeKind::PeerAnswer, &reply)
+    };
+    let failed = |error: &_| tracing::debug!(peer.id = node.0, %error, "a message about telemetry had no reply");
+    exchange.await.inspect_err(failed).ok()
+}
+
+/// Replies to the encoded message of another node. Returns `None` if it cannot be read.
+pub async fn serve(server: &Arc<AgentServer>, from: NodeId, message: Bytes) -> Option<Bytes> {
+    let message = decode_message(EnvelopeKind::PeerCall, &message).ok()?;
+    encode_message(EnvelopeKind::PeerAnswer, &handle(server, from, message).await?).ok().map(Bytes::from)
+}
+
+async fn handle(server: &Arc<AgentServer>, from: NodeId, message: Message) -> Option<Reply> {
+    let telemetry = &server.telemetry;
+    match message {
+        Message::Samples(samples) => tracks::record(server, samples).await,
+        Message::Lines(uid, lines) => telemetry.logs.append(uid, lines, server.clock.wall_time()),
+        Message::Digest(digest) => telemetry.digests.insert(from, digest, server.clock.boot_time()),
+        Message::Question(question) => return answer(server, question).await.map(Reply::Answer),
+        Message::Evidence(agents) => {
+            let of = |(uid, since)| (uid, tracks::evidence(server, uid, since));
+            return Some(Reply::Evidence(agents.into_iter().map(of).collect()));
+        }
+        Message::Series(after) => return Some(Reply::Series(archive::page(server, after.as_ref()))),
+    }
+    Some(Reply::Taken)
+}
+
+async fn answer(server: &Arc<AgentServer>, question: Question) -> Option<Answer> {
+    match question {
+        Question::Agent(uid) => Some(Answer::Agent(tracks::agent_figures(server, uid).await.map(Box::new))),
+        Question::Log { uid, after } => Some(Answer::Log(server.telemetry.logs.page(uid, after))),
+        Question::Selection { uids, with_hour } => {
+            let server = Arc::clone(server);
+            let (figures, hour) = heavy(move || tracks::sum(&server, &uids, with_hour)).await.ok()?;
+            Some(Answer::Selection(Box::new(figures), hour))
+        }
+    }
+}
+
+/// Sends a message to any node, including this one.
+async fn call(server: &Arc<AgentServer>, node: NodeId, message: Message) -> Option<Reply> {
+    if node == server.proposer.node { handle(server, node, message).await } else { send(server, node, &message).await }
+}
+
+/// Asks the owner of agents, which may be this node. Returns `None` if it does not answer within three seconds.
+pub async fn ask(server: &Arc<AgentServer>, owner: NodeId, question: Question) -> Option<Answer> {
+    let Reply::Answer(answer) = call(server, owner, Message::Question(question)).await? else { return None };
+    Some(answer)
+}
+
+/// Collects the evidence for the data gate from the owners of agents, each given with the fleet time of its offer.
+///
+/// The result has every agent. If an agent has no owner, or its owner does not answer within three seconds, it gets
+/// [`Evidence::none`] as if it had just changed owners, for which the gate waits.
+pub async fn evidence(
+    server: &Arc<AgentServer>,
+    agents: &[(InstanceUid, FleetTime)],
+) -> BTreeMap<InstanceUid, Evidence> {
+    let now = server.clock.wall_time();
+    let mut found: BTreeMap<_, _> = agents.iter().map(|(uid, _)| (*uid, Evidence::none(now, now, now))).collect();
+    let owners = intake::by_owner(server, agents.iter().copied()).into_iter();
+    let calls = owners.filter_map(|(node, agents)| Some(call(server, node?, Message::Evidence(agents))));
+    for reply in join_all(calls).await {
+        if let Some(Reply::Evidence(evidence)) = reply {
+            found.extend(evidence);
+        }
+    }
+    found
+}

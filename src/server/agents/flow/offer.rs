@@ -1,0 +1,134 @@
+//! Asks agents for their own telemetry: tells each session what is desired, and builds the offers that it makes.
+//!
+//! A collector restarts for every offer that differs from the last. An agent therefore keeps its URL, whichever node it
+//! reaches by whichever name, until it gets other files or another credential, or an operator pushes its configuration.
+
+use std::sync::Arc;
+
+use ampora_collector::own_metrics;
+use ampora_fleet::records::{ReleaseRef, TelemetryOffer};
+use ampora_fleet::state::Fleet;
+use ampora_ids::{ConfigHash, InstanceUid};
+use ampora_proto::capabilities::agent::REPORTS_OWN_LOGS;
+use ampora_proto::session::{Outgoing, OwnTelemetry, TelemetryChange};
+use ampora_proto::wire;
+use bytes::Bytes;
+use memchr::memmem;
+use prost::Message as _;
+
+use super::credential;
+use crate::agent::{Agent, ConnectionState};
+use crate::server::AgentServer;
+use crate::source::MessageSource;
+use crate::{connection_settings, desired};
+
+/// Returns the telemetry that an agent should send while it is given `release`. An agent that is given nothing keeps
+/// sending its metrics, as it keeps its files.
+pub(crate) fn desired(
+    server: &AgentServer,
+    fleet: &Fleet,
+    (uid, state): (InstanceUid, &ConnectionState),
+    release: Option<&ReleaseRef>,
+) -> Option<OwnTelemetry> {
+    let is_on = release.map_or_else(|| state.session.offered_telemetry().is_some(), |release| release.telemetry);
+    is_on.then(|| {
+        // Few agents have a stream, so only those need the current time.
+        let stream = fleet.log_stream(uid, fleet.meta().fleet_time);
+        OwnTelemetry {
+            credential_tag: credential::tag(fleet, uid, state.principal.as_ref()),
+            has_logs: stream.is_some_and(|stream| server.consensus.fleet_time() < stream.until),
+        }
+    })
+}
+
+/// Withdraws the offers of logs whose streams have run out. No log entry announces that.
+pub(crate) fn end_log_streams(server: &AgentServer) {
+    let view = server.consensus.view();
+    for stream in view.fleet.log_streams().filter(|stream| stream.until <= server.consensus.fleet_time()) {
+        if let Some((agent, record)) = server.registry.get(stream.agent).zip(view.fleet.agent_record(stream.agent))
+            && agent.with(|state| state.session.offered_telemetry().is_some_and(|offered| offered.has_logs))
+        {
+            agent.with(|state| desired::update_session(server, &view.fleet, record, state));
+            agent.wake();
+        }
+    }
+}
+
+/// The place to which one agent sends its own telemetry.
+pub(crate) struct Destination {
+    url: Arc<str>,
+    credential: String,
+    /// Whether the agent has been offered another URL.
+    has_moved: bool,
+}
+
+impl Destination {
+    /// Chooses the destination for a message to an agent.
+    pub(crate) fn of(server: &AgentServer, source: &MessageSource, agent: &Agent, outgoing: &Outgoing) -> Self {
+        let fleet = &server.consensus.view().fleet;
+        let record = fleet.agent_record(agent.uid);
+        let principal = agent.with(|state| state.principal.clone());
+        let earlier = record.and_then(|record| record.rollout_history.telemetry.as_ref());
+        // The holder of a revoked token may have chosen the earlier URL.
+        let is_renewed =
+            earlier.is_some_and(|it| it.credential_tag != credential::tag(fleet, agent.uid, principal.as_ref()));
+        let has_new_files = outgoing.offer.is_some_and(|hash| {
+            let is_pushed = !outgoing.instruction_ids.is_empty();
+            is_pushed || record.is_none_or(|record| record.config.sent_hash != Some(ConfigHash(hash)))
+        });
+        let offered = earlier.map(|offer| &offer.url);
+        let url = offered.filter(|_| !is_renewed && !has_new_files).or(source.server_url.as_ref()).or(offered).cloned();
+        let own_address = || fleet.node(server.proposer.node).map_or("", |node| &node.opamp_address);
+        let url = url.unwrap_or_else(|| format!("http://{}", own_address()).into());
+        let credential = credential::issue(fleet, agent.uid, principal.as_ref());
+        Self { has_moved: offered.is_some_and(|offered| *offered != url), url, credential }
+    }
+
+    /// Adds the settings for own telemetry to a message if they are due, or if the destination has moved. Returns the
+    /// offer as the fleet records it.
+    pub(crate) fn add_settings(&self, agent: &Agent, outgoing: &mut Outgoing) -> Option<Arc<TelemetryOffer>> {
+        if self.has_moved && outgoing.telemetry.is_none() {
+            let offered = agent.with(|state| state.session.offered_telemetry());
+            outgoing.telemetry = offered.map(|to| TelemetryChange { to: Some(to), kept_hash: None });
+        }
+        let to = outgoing.telemetry?.to;
+        let reports_logs = agent.with(|state| state.session.capabilities()) & REPORTS_OWN_LOGS != 0;
+        // An empty endpoint withdraws a signal. A supervisor takes an omitted signal as withdrawn too.
+        let signal = |name, is_asked| if is_asked { self.settings(name) } else { Default::default() };
+        let offers = wire::ConnectionSettingsOffers {
+            opamp: outgoing.message.connection_settings.take().and_then(|settings| settings.opamp),
+            own_metrics: Some(signal("metrics", to.is_some())),
+            own_logs: reports_logs.then(|| signal("logs", to.is_some_and(|to| to.has_logs))),
+            ..Default::default()
+        };
+        agent.with(|state| connection_settings::attach(state, &mut outgoing.message, offers));
+        let OwnTelemetry { credential_tag, has_logs } = to?;
+        Some(Arc::new(TelemetryOffer { url: Arc::clone(&self.url), credential_tag, has_logs }))
+    }
+
+    /// Completes the reader for Ampora in an encoded offer of files; see [`own_metrics`]. `None` if they have none.
+    pub(crate) fn complete_reader(&self, offer: &Bytes) -> Option<Bytes> {
+        memmem::find(offer, own_metrics::CREDENTIAL.as_bytes())?;
+        let mut message = wire::ServerToAgent::decode(offer.clone()).ok()?;
+        let maps = message.remote_config.iter_mut().filter_map(|remote| remote.config.as_mut());
+        for file in maps.flat_map(|map| map.config_map.values_mut()) {
+            if let Ok(text) = std::str::from_utf8(&file.body) {
+                file.body = own_metrics::complete(text, &self.endpoint("metrics"), &self.credential).into();
+            }
+        }
+        Some(message.encode_to_vec().into())
+    }
+
+    fn endpoint(&self, signal: &str) -> String {
+        format!("{}/v1/{signal}", self.url)
+    }
+
+    fn settings(&self, signal: &str) -> wire::TelemetryConnectionSettings {
+        let header = wire::Header { key: "Authorization".to_owned(), value: format!("Bearer {}", self.credential) };
+        wire::TelemetryConnectionSettings {
+            destination_endpoint: self.endpoint(signal),
+            headers: Some(wire::Headers { headers: vec![header] }),
+            ..Default::default()
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! The state that a node keeps about the telemetry of agents, and the task that maintains it.
+
+use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
+
+use ampora_cluster::peer::Peers;
+use ampora_index::flow::Board;
+use parking_lot::RwLock;
+use tokio_util::sync::CancellationToken;
+
+use super::archive;
+use super::digests::{self, Digests};
+use super::intake::{self, Intake};
+use super::logs::Logs;
+use super::outlets::OutletCache;
+use super::tracks::Tracks;
+use crate::server::AgentServer;
+
+/// The telemetry of agents on this node. None of it enters the replicated log.
+#[derive(Debug, Default)]
+pub struct Telemetry {
+    /// The client for other nodes, once it is available.
+    pub peers: OnceLock<Peers>,
+    pub(super) intake: Intake,
+    pub(super) tracks: Tracks,
+    pub(super) outlets: OutletCache,
+    pub(super) logs: Logs,
+    pub(super) digests: Digests,
+    pub(super) board: RwLock<Arc<Board>>,
+    /// Whether other nodes may have recorded minutes that the archive lacks.
+    pub(super) has_gap: AtomicBool,
+    /// Whether the archive has changed since it was saved.
+    pub(super) is_unsaved: AtomicBool,
+}
+
+impl Telemetry {
+    /// Returns the current figures of the whole cluster, in constant time.
+    pub fn board(&self) -> Arc<Board> {
+        Arc::clone(&self.board.read())
+    }
+}
+
+/// Passes on samples, exchanges digests and keeps the archive in `data_dir`, until `stop` is cancelled.
+pub async fn drive(server: Arc<AgentServer>, data_dir: PathBuf, stop: CancellationToken) {
+    tokio::join!(
+        intake::drive(&server, &stop),
+        digests::drive(&server, &stop),
+        archive::drive(&server, &data_dir, &stop)
+    );
+}

@@ -1,0 +1,340 @@
+//! The tracks of the agents that this node owns. They are only in memory, so a new owner starts afresh.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_api_types::flow::SilenceCause;
+use ampora_base::observability::exports::{ExportOutcome, count_exports};
+use ampora_base::observability::names;
+use ampora_collector::destinations::Outlets;
+use ampora_collector::own_metrics::Obstacle;
+use ampora_fleet::records::{AgentRecord, Offer, SessionRecord};
+use ampora_fleet::state::Fleet;
+use ampora_flow::{Counts, Evidence, Kind, PerSignal, Sample, Signal, State, Track};
+use ampora_ids::InstanceUid;
+use ampora_index::flow::{AgentFigures, Digest, Figures, HourSums, NO_GROUP, Standing};
+use ampora_time::{FleetTime, WallTime};
+use parking_lot::Mutex;
+
+use super::{intake, outlets};
+use crate::server::AgentServer;
+
+/// The number of locks. A pass over all tracks holds one at a time.
+const SHARDS: usize = 64;
+
+/// The time within which a collector sends the exports that give its first rates: two intervals and a restart.
+const STARTING_MS: u64 = 150_000;
+
+/// The longest time from sending an offer until the fleet has recorded it.
+const OFFER_LAG_MS: u64 = 60_000;
+
+/// The time after an offer within which the last export of the old process arrives.
+const SHUTDOWN_MS: u64 = 15_000;
+
+/// The error that times may have because they were taken a little late.
+const CLOCK_SLACK_MS: u64 = 250;
+
+/// The tracks by agent.
+#[derive(Debug)]
+pub(super) struct Tracks([Mutex<BTreeMap<InstanceUid, Box<Watched>>>; SHARDS]);
+
+impl Default for Tracks {
+    fn default() -> Self {
+        Self(std::array::from_fn(|_| Mutex::default()))
+    }
+}
+
+/// An agent that is asked for its metrics.
+#[derive(Debug)]
+struct Watched {
+    track: Track,
+    /// The time at which the track began.
+    since: WallTime,
+    /// Whether the agent was asked before the track began, and so may have exported unseen.
+    was_asked_before: bool,
+    /// The time of this node's last offer.
+    offered_at: Option<(WallTime, FleetTime)>,
+    /// The arrival of the last export.
+    heard_at: Option<WallTime>,
+    losing_since: Option<WallTime>,
+    /// The agent's group at its last export.
+    group: Option<Arc<str>>,
+    process: Option<Process>,
+}
+
+/// A collector's process, with the offer that the agent had at the first export of the process.
+#[derive(Debug)]
+struct Process {
+    start: WallTime,
+    offer: Option<Offer>,
+    /// Whether the agent had answered that offer. Until it does, the process may be the one before.
+    is_answered: bool,
+    outlets: Arc<Outlets>,
+}
+
+impl Tracks {
+    fn shard(&self, uid: InstanceUid) -> &Mutex<BTreeMap<InstanceUid, Box<Watched>>> {
+        &self.0[usize::from(uid.as_bytes()[15]) % SHARDS]
+    }
+
+    fn read<T>(&self, uid: InstanceUid, read: impl FnOnce(&Watched) -> T) -> Option<T> {
+        self.shard(uid).lock().get(&uid).map(|watched| read(watched))
+    }
+
+    /// Changes the track of an agent, which begins `now` if there is none.
+    fn update<T>(&self, uid: InstanceUid, now: WallTime, update: impl FnOnce(&mut Watched) -> T) -> T {
+        let new = || {
+            let track = Track::new(now);
+            Box::new(Watched {
+                track,
+                since: now,
+                was_asked_before: true,
+                offered_at: None,
+                heard_at: None,
+                losing_since: None,
+                group: None,
+                process: None,
+            })
+        };
+        update(self.shard(uid).lock().entry(uid).or_insert_with(new))
+    }
+}
+
+impl Watched {
+    fn asked_at(&self) -> WallTime {
+        self.offered_at.map_or(self.since, |(at, _)| at)
+    }
+
+    /// Tells the track whether the process of the latest export runs a proven release.
+    fn follow(&mut self, fleet: &Fleet, agent: &AgentRecord) {
+        self.track.set_proven(self.process.as_ref().is_none_or(|process| fleet.is_proven_on(agent, process.offer)));
+    }
+
+    /// Returns the start of the current process, if it runs a release that the agent was offered at `since` or later.
+    fn restarted_at(&self, fleet: &Fleet, agent: &AgentRecord, since: FleetTime) -> Option<WallTime> {
+        let process = self.process.as_ref().filter(|process| process.is_answered)?;
+        let runs_it = agent.attempt()?.offered_at >= since && process.offer == fleet.given_offer(agent);
+        self.track.process_began().filter(|_| runs_it)
+    }
+
+    /// Records a sample, and returns the items since the previous one. `current` describes the sample's process, if
+    /// that is new.
+    fn record(&mut self, mut sample: Sample, current: Process, now: WallTime) -> Option<PerSignal<Counts>> {
+        // The last export of a process arrives when the agent already has its next configuration.
+        self.process.take_if(|process| process.start != current.start);
+        if let Some(process) = self.process.as_mut().filter(|process| *process.outlets == Outlets::default()) {
+            process.outlets = Arc::clone(&current.outlets);
+        }
+        let outlets = &self.process.get_or_insert(current).outlets;
+        for reading in sample.readings.iter_mut().filter(|reading| reading.kind == Kind::Exporter) {
+            let configured = || outlets.destination(&reading.id, reading.signal.name()).cloned();
+            reading.destination = reading.destination.take().or_else(configured);
+        }
+        let delta = self.track.record(&sample, now);
+        self.heard_at = Some(now);
+        let is_losing = self.track.state(now) == Some(State::Losing);
+        self.losing_since = is_losing.then(|| self.losing_since.unwrap_or(now));
+        delta.map(|delta| delta.signals)
+    }
+
+    /// Returns the standing. `outlets` returns those of the agent's configuration, if they are known.
+    fn standing(&self, now: WallTime, outlets: impl FnOnce() -> Option<Arc<Outlets>>) -> Standing {
+        if let Some(state) = self.track.state(now) {
+            return state.into();
+        }
+        let is_heard = self.track.stale_at().is_some_and(|stale_at| now < stale_at);
+        let was_heard = self.heard_at.is_some_and(|heard_at| heard_at > self.asked_at() + SHUTDOWN_MS);
+        Standing::Silent(match outlets().and_then(|outlets| outlets.obstacle) {
+            _ if is_heard => SilenceCause::Starting,
+            Some(Obstacle::LevelNone | Obstacle::EmptyKey) => SilenceCause::MetricsOff,
+            Some(Obstacle::OwnReaders) => SilenceCause::OwnReaders,
+            None if was_heard => SilenceCause::Stopped,
+            None if now.ms_since(self.asked_at()) < STARTING_MS => SilenceCause::Starting,
+            None if self.heard_at.is_some() => SilenceCause::Stopped,
+            None => SilenceCause::Unreachable,
+        })
+    }
+
+    fn add_to(&self, figures: &mut Figures, uid: InstanceUid, now: WallTime) {
+        figures.at = figures.at.max(self.heard_at);
+        if let (Some(delta), Some(group)) = (self.track.delta(now), &self.group) {
+            figures.add(uid, group, &delta, self.losing_since.unwrap_or(now));
+        }
+    }
+}
+
+/// Notes that this node has sent an offer that restarts the collector. An offer of telemetry begins a track.
+pub(crate) fn note_offer(server: &AgentServer, uid: InstanceUid, offers_telemetry: bool) {
+    let (tracks, at) = (&server.telemetry.tracks, server.clock.wall_time() - CLOCK_SLACK_MS);
+    let is_first = offers_telemetry && !is_asked(&server.consensus.view().fleet, uid);
+    if offers_telemetry || tracks.read(uid, |_| ()).is_some() {
+        let fleet_time = server.consensus.fleet_time();
+        tracks.update(uid, at, |watched| {
+            watched.offered_at = Some((at, fleet_time));
+            watched.was_asked_before &= !is_first;
+        });
+    }
+}
+
+fn is_asked(fleet: &Fleet, uid: InstanceUid) -> bool {
+    fleet.agent_record(uid).is_some_and(|record| record.sent_telemetry())
+}
+
+fn owned<'a>(server: &AgentServer, fleet: &'a Fleet, uid: InstanceUid) -> Option<&'a Arc<AgentRecord>> {
+    let is_own = |session: SessionRecord| session.node == server.proposer.node;
+    fleet.agent_record(uid).filter(|record| fleet.valid_session(record).is_some_and(is_own))
+}
+
+/// Records samples of this node's agents.
+pub(super) async fn record(server: &AgentServer, samples: Vec<(InstanceUid, Sample)>) {
+    let (fleet, now) = (server.consensus.view().fleet.clone(), server.clock.wall_time());
+    let mut items = BTreeMap::<Arc<str>, PerSignal<Counts>>::new();
+    for (uid, sample) in samples {
+        let Some(record) = owned(server, &fleet, uid) else {
+            count_exports(ExportOutcome::NoOwner, 1);
+            continue;
+        };
+        let group = fleet.group_of(record);
+        // The first export can overtake the log entry that records the offer.
+        if !record.sent_telemetry() && !group.is_some_and(|group| group.telemetry) {
+            count_exports(ExportOutcome::Unwanted, 1);
+            continue;
+        }
+        let group = group.map_or_else(|| NO_GROUP.into(), |group| Arc::clone(&group.name));
+        let outlets = outlets::load(server, &fleet, record).await;
+        let offer = fleet.given_offer(record);
+        let is_answered = offer.is_some_and(|offer| record.config.reported() == Some(offer.hash));
+        let process = Process { start: sample.start, offer, is_answered, outlets };
+        let counts = server.telemetry.tracks.update(uid, now, |watched| {
+            watched.group = Some(Arc::clone(&group));
+            watched.follow(&fleet, record);
+            watched.record(sample, process, now)
+        });
+        count_exports(ExportOutcome::Used, 1);
+        let (counts, sums) = (counts.unwrap_or_default(), items.entry(group).or_default());
+        Signal::ALL.into_iter().for_each(|signal| sums[signal] += counts[signal]);
+    }
+    items.iter().for_each(|(group, counts)| count_items(group, counts));
+}
+
+fn count_items(group: &Arc<str>, counts: &PerSignal<Counts>) {
+    for (signal, counts) in counts.iter().filter(|(_, counts)| **counts != Counts::default()) {
+        for (outcome, items) in Counts::NAMES.into_iter().zip(counts.into_array()) {
+            let group = Arc::clone(group);
+            metrics::counter!(names::FLOW_ITEMS, "group" => group, "signal" => signal.name(), "outcome" => outcome)
+                .increment(items);
+        }
+    }
+}
+
+/// Begins the tracks of new agents, drops those of agents that have gone, and sums up the rest. Takes some microseconds
+/// for each agent.
+pub(super) fn sweep(server: &AgentServer, fleet: &Fleet, has_telemetry: bool) -> Digest {
+    let (tracks, now) = (&server.telemetry.tracks, server.clock.wall_time());
+    let is_due = |uid: &InstanceUid| {
+        tracks.read(*uid, |_| ()).is_none() && owned(server, fleet, *uid).is_some_and(|record| record.sent_telemetry())
+    };
+    if has_telemetry {
+        server.registry.uids().into_iter().filter(is_due).for_each(|uid| tracks.update(uid, now, |_| ()));
+    }
+    let mut digest = Digest::default();
+    for shard in &tracks.0 {
+        shard.lock().retain(|uid, watched| {
+            let Some(record) = owned(server, fleet, *uid).filter(|record| record.sent_telemetry()) else {
+                let has_left = intake::owner(fleet, *uid).is_some_and(|owner| owner != server.proposer.node);
+                // The fleet may not have recorded the offer yet, or the agent may be reconnecting.
+                let active_at = watched.asked_at().max(watched.heard_at.unwrap_or_default());
+                return !has_left && now.abs_diff(active_at) < OFFER_LAG_MS;
+            };
+            let outlets = || server.telemetry.outlets.get_or_request(fleet, record);
+            digest.standings.push((*uid, watched.standing(now, outlets)));
+            // Another team may take the name of a deleted group, and must not see these figures under it.
+            let is_foreign =
+                |name: &str| name != NO_GROUP && fleet.group(name).is_none_or(|it| !it.admits(record.team()));
+            if watched.group.as_deref().is_some_and(is_foreign) {
+                watched.group = Some(NO_GROUP.into());
+            }
+            watched.add_to(&mut digest.figures, *uid, now);
+            true
+        });
+    }
+    digest.figures.note_teams(fleet);
+    digest
+}
+
+/// Sums the current rates of some agents, and their complete minutes of the last hour if `with_hour` is set.
+pub(super) fn sum(server: &AgentServer, uids: &[InstanceUid], with_hour: bool) -> (Figures, HourSums) {
+    let now = server.clock.wall_time();
+    let (mut figures, mut hour) = (Figures::default(), HourSums::default());
+    for uid in uids {
+        server.telemetry.tracks.read(*uid, |watched| {
+            watched.add_to(&mut figures, *uid, now);
+            let points = if with_hour { watched.track.series(now) } else { Vec::new() };
+            // Some of the agents have not yet exported in the current minute.
+            points.iter().filter(|point| point.at + 60_000 <= now).for_each(|point| hour.add(1, point));
+        });
+    }
+    (figures, hour)
+}
+
+/// Returns the figures of one agent.
+pub(super) async fn agent_figures(server: &AgentServer, uid: InstanceUid) -> Option<AgentFigures> {
+    let (fleet, now) = (server.consensus.view().fleet.clone(), server.clock.wall_time());
+    let outlets = outlets::load(server, &fleet, fleet.agent_record(uid)?).await;
+    server.telemetry.tracks.read(uid, |watched| AgentFigures {
+        standing: watched.standing(now, || Some(outlets)),
+        report: watched.track.report(now),
+        losing_since: watched.losing_since,
+        hour: watched.track.series(now),
+    })
+}
+
+/// Returns the evidence of an agent whose past ends with an offer that the fleet recorded at `since`.
+pub(super) fn evidence(server: &AgentServer, uid: InstanceUid, since: FleetTime) -> Evidence {
+    let now = server.clock.wall_time();
+    let recorded = now - server.consensus.fleet_time().ms_since(since);
+    // The gate waits for the first export of an agent that may have reported before, and for no other.
+    let unheard = |awaited_since: Option<WallTime>| Evidence::none(awaited_since.unwrap_or_default(), recorded, now);
+    let fleet = server.consensus.view().fleet.clone();
+    let known = server.telemetry.tracks.shard(uid).lock().get_mut(&uid).map(|watched| {
+        if watched.heard_at.is_none() {
+            return unheard(watched.was_asked_before.then_some(watched.since));
+        }
+        let restarted = fleet.agent_record(uid).and_then(|agent| {
+            watched.follow(&fleet, agent);
+            watched.restarted_at(&fleet, agent, since)
+        });
+        // `recorded` is too late by every period without a leader, in which fleet time stood still. The process that
+        // runs the new release must not be taken for the past, so any earlier sign of the offer counts.
+        let sent = watched.offered_at.filter(|(_, at)| *at + OFFER_LAG_MS > since).map(|(at, _)| at);
+        watched.track.evidence(sent.into_iter().chain(restarted).fold(recorded, WallTime::min), now)
+    });
+    known.unwrap_or_else(|| unheard(is_asked(&fleet, uid).then_some(now)))
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_flow::{Canary, Change, Verdict, verdict};
+
+    use super::*;
+    use crate::testing::{TestNodes, run};
+
+    #[test]
+    fn the_gate_waits_for_an_agent_that_has_just_arrived_but_not_for_one_that_is_first_asked() {
+        run(async {
+            let nodes = TestNodes::start(1).await;
+            let (server, [arrived, first_asked]) = (nodes.node(1), [1, 2].map(InstanceUid::from_u128));
+            server.telemetry.tracks.update(arrived, server.clock.wall_time() - 10_000, |_| ());
+            note_offer(server, arrived, false);
+            note_offer(server, first_asked, true);
+            let verdict_of = |uid| {
+                let canary = Canary {
+                    evidence: evidence(server, uid, server.consensus.fleet_time()),
+                    confirmed_ms_ago: Some(0),
+                };
+                verdict(&[canary], &[], &Change::default()).verdict
+            };
+            assert_eq!([arrived, first_asked].map(verdict_of), [Verdict::Pending, Verdict::NoTelemetry]);
+        });
+    }
+}

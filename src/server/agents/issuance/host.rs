@@ -1,0 +1,122 @@
+//! Answers the request of a host, whose form [`ampora_credentials::issuance`] describes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_base::net::limits::QuotaKey;
+use ampora_base::observability::frames::{RejectReason, count_rejected};
+use ampora_base::observability::refusals::log_refusal_with;
+use ampora_credentials::issuance::{Issued, NewProof, Request};
+use ampora_credentials::{CertificateRequest, x509};
+use ampora_fleet::proposal::EnrollmentGrant;
+use ampora_fleet::records::Principal;
+use ampora_ids::InstanceUid;
+use ampora_oidc::Jwt;
+use ampora_opamp::{CredentialRequest, Denial};
+use ampora_time::timestamp::rfc3339;
+use bytes::Bytes;
+use http::StatusCode;
+
+use super::{Failure, Material, NO_DIRECT_TLS, Order, count, issue, jwt};
+use crate::authentication;
+use crate::server::AgentServer;
+
+/// The time that a request waits for this node to catch up with the log.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(1);
+
+/// The time after which a host may repeat a request that the node could not serve.
+const RETRY_AFTER_SECONDS: u64 = 1;
+
+const UNKNOWN_TOKEN: &str = "the enrollment token is unknown or was revoked";
+const NO_TOKEN: &str = "the host needs an enrollment token";
+
+/// Answers a request, and counts and logs a refusal.
+pub(crate) async fn answer_host(server: &AgentServer, from: CredentialRequest<'_>) -> Result<Bytes, Denial> {
+    let request = serde_json::from_slice::<Request>(&from.body).ok().filter(|request| !request.instance_uid.is_nil());
+    let is_certificate = request.as_ref().is_some_and(|it| matches!(it.proof, Some(NewProof::CertificateRequest(_))));
+    let result = match request {
+        Some(Request { instance_uid, proof: None, .. }) if !server.settings.needs_token => {
+            return Ok(encode(&Issued { instance_uid, certificate: None, expires_at: None }));
+        }
+        Some(request) => serve(server, &from, request).await,
+        None => Err(Failure::Malformed("the body is not a request for a credential")),
+    };
+    count(is_certificate, &result);
+    let (status, reason, detail) = match result {
+        Ok(issued) => return Ok(encode(&issued)),
+        Err(Failure::Unavailable(text)) => {
+            log_refusal_with(from.client, "no credential can be issued now", &text);
+            let (status, retry_after_seconds) = (StatusCode::SERVICE_UNAVAILABLE, Some(RETRY_AFTER_SECONDS));
+            return Err(Denial { status, text, retry_after_seconds });
+        }
+        Err(Failure::Malformed(reason)) => (StatusCode::BAD_REQUEST, reason, String::new()),
+        Err(Failure::Refused(reason, detail)) => (StatusCode::FORBIDDEN, reason, detail),
+    };
+    count_rejected(if status == StatusCode::FORBIDDEN { RejectReason::Auth } else { RejectReason::Malformed });
+    log_refusal_with(from.client, reason, &detail);
+    Err(match server.attempts.record_failure(from.client, server.clock.boot_time()) {
+        Ok(()) => Denial { status, text: reason.into(), retry_after_seconds: None },
+        Err(too_many) => Denial {
+            status: StatusCode::TOO_MANY_REQUESTS,
+            text: "too many requests from this address have failed".into(),
+            retry_after_seconds: Some(too_many.retry_after_seconds),
+        },
+    })
+}
+
+fn encode(issued: &Issued) -> Bytes {
+    serde_json::json!(issued).to_string().into()
+}
+
+async fn serve(server: &AgentServer, from: &CredentialRequest<'_>, request: Request) -> Result<Issued, Failure> {
+    let proof = request.proof.ok_or(Failure::Refused(NO_TOKEN, String::new()))?;
+    // The token may have been created on another node a moment ago. A renewal needs no quorum.
+    if request.token.is_some() && !server.attempts.is_suspect(from.client, server.clock.boot_time()) {
+        drop(tokio::time::timeout(CATCH_UP_WAIT, server.consensus.read_barrier()).await);
+    }
+    let mut agent = request.instance_uid;
+    let (grant, is_token_unknown) = match request.token.as_deref().map(|text| (text, Jwt::parse(text))) {
+        Some((_, Ok(token))) => {
+            let (attested, grant) = jwt::attest(server, &token).await?;
+            agent = attested;
+            (Some(EnrollmentGrant::Rule(grant)), false)
+        }
+        Some((text, Err(_))) => {
+            let id =
+                authentication::enrollment_token(&server.consensus.view().fleet, text).map(|it| Arc::clone(&it.id));
+            (id.clone().map(EnrollmentGrant::Token), id.is_none())
+        }
+        None => (None, false),
+    };
+    let material = material(&proof, agent, from.can_use_certificate)?;
+    let fleet = server.consensus.view().fleet.clone();
+    let is_repeated = fleet.credential(agent).is_some_and(|credential| credential.proof == material.proof());
+    if is_token_unknown && !is_repeated {
+        return Err(Failure::Refused(UNKNOWN_TOKEN, String::new()));
+    }
+    let principal = authentication::principal_of(&fleet, from.headers, from.certified).ok();
+    // A foreign certificate is the same proof for every agent, so the uid has to be compared here.
+    let principal = principal.filter(|principal| principal.identity().is_none_or(|identity| identity.agent == agent));
+    let account = match &grant {
+        Some(EnrollmentGrant::Token(id)) => Some(Arc::clone(id)),
+        Some(EnrollmentGrant::Rule(grant)) => Some(Arc::clone(&grant.rule)),
+        None => principal.as_ref().map(Principal::account),
+    };
+    let (presented, quota_key) = (principal.as_ref().map(Principal::proof), QuotaKey::of(account, Some(from.client)));
+    let certificate = issue(server, Order { agent, material, grant, presented, quota_key }).await?;
+    Ok(Issued {
+        instance_uid: agent,
+        expires_at: certificate.as_ref().map(|certificate| rfc3339(certificate.expires_at)),
+        certificate: certificate.map(|certificate| x509::to_pem(&certificate.der)),
+    })
+}
+
+fn material(proof: &NewProof, agent: InstanceUid, can_use_certificate: bool) -> Result<Material, Failure> {
+    match proof {
+        NewProof::SecretSha256(hash) => hex::FromHex::from_hex(hash)
+            .map(Material::Secret)
+            .map_err(|_| Failure::Malformed("the hash of the secret is not 64 hexadecimal digits")),
+        NewProof::CertificateRequest(_) if !can_use_certificate => Err(NO_DIRECT_TLS),
+        NewProof::CertificateRequest(pem) => Ok(Material::Key(CertificateRequest::parse(pem.as_bytes(), agent)?)),
+    }
+}

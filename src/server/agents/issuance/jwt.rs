@@ -1,0 +1,52 @@
+//! Finds the enrollment rule that accepts a JWT.
+
+use ampora_credentials::rules;
+use ampora_fleet::records::{Attestation, RuleGrant};
+use ampora_ids::InstanceUid;
+use ampora_oidc::{Jwt, KeySet, Moment, OidcError, Refusal};
+
+use super::Failure;
+use crate::server::AgentServer;
+
+/// The text for the host. The reason is only logged, because it tells which issuers and claims the cluster trusts.
+const NO_RULE: &str = "no enrollment rule accepts the JWT: the node's log has the reason";
+
+/// Returns the agent that a JWT attests, and the verdict of the first rule, by name, that accepts it.
+pub(super) async fn attest(server: &AgentServer, jwt: &Jwt<'_>) -> Result<(InstanceUid, RuleGrant), Failure> {
+    let fleet = server.consensus.view().fleet.clone();
+    let now = Moment { boot_time: server.clock.boot_time(), wall_time: server.clock.wall_time() };
+    let (mut reason, mut has_outage) = (Refusal::untrusted(jwt).to_string(), false);
+    for rule in fleet.enrollment_rules(None).cloned().collect::<Vec<_>>() {
+        let Attestation::Jwt { issuer, audience, claims: wanted, identity, keys } = &rule.attestation else {
+            continue;
+        };
+        if **issuer != *jwt.alleged_issuer() {
+            continue;
+        }
+        let verified = match keys.as_deref().map(KeySet::parse) {
+            Some(Some(keys)) => keys.verify(jwt, issuer, &[audience], now.wall_time),
+            Some(None) => continue,
+            None => server.issuance.issuers.verify(jwt, issuer, &[audience], now).await,
+        };
+        let fault = match verified {
+            Err(OidcError::Unavailable(_)) => {
+                has_outage = true;
+                continue;
+            }
+            Err(OidcError::Refused(refusal)) => refusal.to_string(),
+            Ok(claims) => match (wanted.iter().find(|(name, value)| !claims.has(name, value)), claims.text(identity)) {
+                (Some((name, _)), _) => format!("the claim {name} has another value"),
+                (None, None | Some("")) => format!("the claim {identity} is missing"),
+                (None, Some(name)) => match rules::grant(&rule, |claim| claims.text(claim)) {
+                    Some(grant) => return Ok((fleet.meta().hash_key.attested_uid(&rule, name), grant)),
+                    None => "a claim for its labels is missing or too long".to_owned(),
+                },
+            },
+        };
+        reason = format!("rule {}: {fault}", rule.name);
+    }
+    if has_outage {
+        return Err(Failure::Unavailable("the node cannot fetch the keys of the JWT's issuer".into()));
+    }
+    Err(Failure::Refused(NO_RULE, reason))
+}

@@ -1,0 +1,472 @@
+//! Maintains this node's liveness lease and epoch. The node must renew the lease to remain the owner of its agents. The
+//! epoch grows each time the node registers with the cluster.
+//!
+//! One lease covers all agents of a node, and is renewed four times per TTL. The node measures the TTL on its monotonic
+//! clock (boot time), starting before it sends the renewal. It therefore stops sending offers and instructions before
+//! the cluster considers the lease expired. A node that was declared dead registers a new epoch and reclaims its
+//! connected agents.
+//!
+//! That costs a claim for each agent, so a node must not lose its lease merely because it is busy. The renewals therefore
+//! run beside Raft, and leave all work that grows with the number of agents to the node's *main* runtime.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use ampora_base::tasks::Tasks;
+use ampora_cluster::origin;
+use ampora_fleet::proposal::{Origin, RegisterNode};
+use ampora_fleet::state::Fleet;
+use ampora_fleet::time::{LeaseClock, RenewalStart};
+use ampora_ids::{Epoch, NodeId};
+use ampora_raft::{Consensus, ProposeError, RaftStatus};
+use ampora_time::BootTime;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+use tokio::task::{JoinError, JoinHandle};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::claims;
+use super::server::AgentServer;
+
+/// The lease expiry time of a standalone node, which no other node could declare dead.
+const NEVER_EXPIRES: BootTime = BootTime::MAX;
+
+/// The number of renewals per TTL. Three in a row may be lost.
+const RENEWALS_PER_TTL: u32 = 4;
+
+/// The minimum timeout of a renewal. The leader commits renewals only twice a second.
+const RENEWAL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
+/// The delay after a failed renewal or registration.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// How long renewals go on while the main runtime runs no task. Other nodes must then take over this node's duties.
+const STALL_MAX: Duration = Duration::from_secs(60);
+
+/// Renews this node's lease through the leader.
+pub trait LeaseRenewer: Send + Sync + 'static {
+    /// Renews the lease once. Returns `false` if the epoch has ended.
+    ///
+    /// # Errors
+    /// Fails if the leader is unknown or does not answer.
+    fn renew(&self, epoch: Epoch) -> BoxFuture<'_, Result<bool, ProposeError>>;
+}
+
+impl LeaseRenewer for Consensus {
+    fn renew(&self, epoch: Epoch) -> BoxFuture<'_, Result<bool, ProposeError>> {
+        Box::pin(Consensus::renew(self, epoch))
+    }
+}
+
+/// This node's epoch and lease, checked before every action on an agent.
+#[derive(Debug)]
+pub struct LocalLiveness {
+    ttl: Duration,
+    epoch: AtomicU64,
+    /// Boot time at which the lease expires.
+    valid_until_ms: AtomicU64,
+    lease: Mutex<LeaseClock>,
+    wake: Notify,
+}
+
+/// The result of checking the lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LeaseCheck {
+    /// The epoch is not known to have ended.
+    Current,
+    /// The fleet has ended the epoch.
+    Fenced,
+}
+
+impl LocalLiveness {
+    /// Creates the state for a newly registered epoch. The node may act after the first renewal, or
+    /// immediately if it is alone.
+    pub fn new(epoch: Epoch, ttl: Duration) -> Self {
+        Self {
+            ttl,
+            epoch: AtomicU64::new(epoch.0),
+            valid_until_ms: AtomicU64::new(0),
+            lease: Mutex::default(),
+            wake: Notify::new(),
+        }
+    }
+
+    /// Returns the current epoch.
+    pub fn epoch(&self) -> Epoch {
+        Epoch(self.epoch.load(Ordering::Acquire))
+    }
+
+    /// Whether the lease is valid at this boot time, so that the node may send offers and instructions.
+    pub fn may_act(&self, now: BootTime) -> bool {
+        now < self.valid_until()
+    }
+
+    /// Whether this is the only node of the cluster.
+    pub fn is_alone(&self) -> bool {
+        self.valid_until() == NEVER_EXPIRES
+    }
+
+    /// Triggers a lease check after a proposal from `epoch` was rejected because that epoch has ended.
+    pub fn recheck(&self, epoch: Epoch) {
+        if self.epoch() == epoch {
+            self.wake.notify_one();
+        }
+    }
+
+    fn valid_until(&self) -> BootTime {
+        BootTime::from_ms(self.valid_until_ms.load(Ordering::Acquire))
+    }
+
+    fn set_valid_until(&self, until: BootTime) {
+        self.valid_until_ms.store(until.as_ms(), Ordering::Release);
+    }
+
+    fn record_renewal(&self, renewal_start: RenewalStart, ttl_ms: u64) {
+        let mut lease = self.lease.lock();
+        lease.extend(renewal_start, ttl_ms);
+        self.set_valid_until(lease.valid_until());
+    }
+
+    fn set_alone(&self) {
+        self.set_valid_until(NEVER_EXPIRES);
+    }
+
+    /// Invalidates the lease until the next successful renewal.
+    fn invalidate(&self) {
+        let mut lease = self.lease.lock();
+        lease.invalidate();
+        self.set_valid_until(BootTime::ZERO);
+    }
+
+    fn set_epoch(&self, epoch: Epoch) {
+        self.epoch.store(epoch.0, Ordering::Release);
+    }
+}
+
+fn to_millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Whether `node` is the only member and the only registered node.
+fn is_alone(status: &RaftStatus, fleet: &Fleet, node: NodeId) -> bool {
+    let members = status.voters.iter().chain(&status.learners);
+    members.copied().all(|member| member == node) && fleet.nodes().all(|record| record.id == node)
+}
+
+/// Whether the epoch has ended. An ended epoch never resumes, so `true` is reliable even if this node's copy of the
+/// fleet is outdated.
+fn has_epoch_ended(fleet: &Fleet, node: NodeId, epoch: Epoch) -> bool {
+    fleet.node(node).is_some_and(|record| record.epoch > epoch || (record.epoch == epoch && !record.live))
+}
+
+/// Runs `work` on the main runtime, as if the caller did: it ends with the caller, and its panic is the caller's.
+async fn run_on(main: &Handle, work: impl Future<Output = ()> + Send + 'static) {
+    let result = AbortOnDropHandle::new(Tasks::new().spawn_on(main, work)).await;
+    if let Err(Ok(panic)) = result.map_err(JoinError::try_into_panic) {
+        std::panic::resume_unwind(panic);
+    }
+}
+
+/// An empty task on the main runtime, which tells a busy node from one that hangs.
+struct Watchdog {
+    task: JoinHandle<()>,
+    spawned_at: BootTime,
+}
+
+impl Watchdog {
+    fn new(main: &Handle, now: BootTime) -> Self {
+        Self { task: Tasks::new().spawn_on(main, async {}), spawned_at: now }
+    }
+
+    /// Waits for the main runtime if it has stalled for [`STALL_MAX`].
+    async fn check(&mut self, main: &Handle, now: BootTime) {
+        if !self.task.is_finished() {
+            if now.ms_since(self.spawned_at) < to_millis(STALL_MAX) {
+                return;
+            }
+            tracing::warn!("the tasks of this node hang, so it stops renewing its liveness lease");
+            drop((&mut self.task).await);
+        }
+        *self = Self::new(main, now);
+    }
+}
+
+/// Renews the lease until `stop` is cancelled. `main` is the runtime of the node's duties.
+pub async fn drive(server: Arc<AgentServer>, main: Handle, stop: CancellationToken) {
+    let mut could_act = false;
+    let mut watchdog = Watchdog::new(&main, server.clock.boot_time());
+    loop {
+        if stop.run_until_cancelled(watchdog.check(&main, server.clock.boot_time())).await.is_none() {
+            return;
+        }
+        let previous_expiry = server.liveness.valid_until();
+        let lease_check = tokio::select! {
+            lease_check = check_lease(&server) => lease_check,
+            () = stop.cancelled() => return,
+        };
+        // If the lease is valid now, but its previous expiry has passed, the renewal came late. Treat that as losing
+        // and regaining the lease, so that the work deferred in between is resumed.
+        // The same holds if the node was alone until now, because its lease was then invalid until the renewal.
+        let has_gap = match previous_expiry {
+            NEVER_EXPIRES => !server.liveness.is_alone(),
+            expiry => server.clock.boot_time() >= expiry,
+        };
+        could_act &= !(server.may_act() && has_gap);
+        let pause = match lease_check {
+            LeaseCheck::Current => server.liveness.ttl / RENEWALS_PER_TTL,
+            LeaseCheck::Fenced => {
+                tokio::select! {
+                    () = start_new_epoch(&server, &main) => {}
+                    () = stop.cancelled() => return,
+                }
+                // The loss of the lease has already been logged.
+                could_act = false;
+                Duration::ZERO
+            }
+        };
+        could_act = handle_lease_change(&server, could_act);
+        let until = server.liveness.valid_until();
+        // Retry quickly while there is no valid lease.
+        let pause = if could_act { pause } else { pause.min(RETRY_DELAY) };
+        tokio::select! {
+            () = tokio::time::sleep(pause) => {}
+            () = server.liveness.wake.notified() => {}
+            () = server.changes.next_nodes() => {}
+            () = wait_for_expiry(&server, until), if could_act => {}
+            () = stop.cancelled() => return,
+        }
+    }
+}
+
+/// Waits until the boot time reaches `until`.
+async fn wait_for_expiry(server: &AgentServer, until: BootTime) {
+    loop {
+        let left_ms = until.ms_since(server.clock.boot_time());
+        if left_ms == 0 {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(left_ms)).await;
+    }
+}
+
+/// Logs the loss of the lease, or wakes deferred work when it is regained. Returns whether the node
+/// may act.
+fn handle_lease_change(server: &AgentServer, could_act: bool) -> bool {
+    let can_act = server.may_act();
+    match (could_act, can_act) {
+        (false, true) => server.changes.check_all(),
+        (true, false) => tracing::warn!(
+            epoch = server.liveness.epoch().0,
+            "cannot renew the liveness lease without a quorum: agents stay connected and are acknowledged, but get no offers"
+        ),
+        (true, true) | (false, false) => {}
+    }
+    can_act
+}
+
+/// Checks whether the epoch has ended and, if not, tries once to renew the lease. A standalone node needs no renewal.
+async fn check_lease(server: &AgentServer) -> LeaseCheck {
+    let liveness = &server.liveness;
+    {
+        let view = server.consensus.view();
+        if has_epoch_ended(&view.fleet, server.proposer.node, liveness.epoch()) {
+            return LeaseCheck::Fenced;
+        }
+        if is_alone(&server.consensus.status(), &view.fleet, server.proposer.node) {
+            liveness.set_alone();
+            return LeaseCheck::Current;
+        }
+        if liveness.is_alone() {
+            // Another node has joined, so a real lease is required.
+            liveness.invalidate();
+        }
+    }
+    let epoch = liveness.epoch();
+    let renewal_start = liveness.lease.lock().start_renewal(server.clock.boot_time());
+    match renew(server, epoch).await {
+        Some(true) => {
+            // A leader with a different configuration may grant a shorter TTL.
+            let view = server.consensus.view();
+            let granted = view.fleet.liveness(server.proposer.node);
+            let granted_ms = granted.map(|granted| granted.ttl_ms).filter(|ms| *ms > 0);
+            let ttl_ms = to_millis(liveness.ttl);
+            liveness.record_renewal(renewal_start, granted_ms.unwrap_or(ttl_ms).min(ttl_ms));
+            LeaseCheck::Current
+        }
+        Some(false) => LeaseCheck::Fenced,
+        None => LeaseCheck::Current,
+    }
+}
+
+/// Tries once to renew the lease. Returns whether the epoch goes on, or `None` if the leader gave no answer.
+async fn renew(server: &AgentServer, epoch: Epoch) -> Option<bool> {
+    let timeout = (server.liveness.ttl / RENEWALS_PER_TTL).max(RENEWAL_TIMEOUT_MIN);
+    let answer = tokio::time::timeout(timeout, server.renewals.renew(epoch)).await.ok()?;
+    answer.inspect_err(|error| tracing::debug!(%error, "cannot renew the liveness lease")).ok()
+}
+
+/// Registers a new epoch, discards the work of the old one, and reclaims all connected agents.
+async fn start_new_epoch(server: &Arc<AgentServer>, main: &Handle) {
+    let ended_epoch = server.liveness.epoch();
+    tracing::warn!(epoch = ended_epoch.0, "this node was declared dead; registering a new epoch");
+    server.liveness.invalidate();
+    let suspended = server.clone();
+    run_on(main, async move { suspended.batches.suspend() }).await;
+    // Idempotent, so that a late retry cannot end the epoch that an earlier attempt registered.
+    let origin = origin::of_node_idempotent(server.proposer.node, server.entropy.bytes());
+    let epoch = loop {
+        if let Some(epoch) = register(&server.consensus, server.proposer.node, &origin).await {
+            break epoch;
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    };
+    let mut entering = Box::pin(run_on(main, enter_epoch(server.clone(), epoch)));
+    tokio::select! {
+        biased;
+        () = &mut entering => {}
+        _ = tokio::time::timeout(STALL_MAX, keep_alive(server, epoch)) => entering.await,
+    }
+}
+
+/// Keeps the cluster from ending an epoch in which this node may not act yet. Never returns.
+async fn keep_alive(server: &AgentServer, epoch: Epoch) {
+    loop {
+        tokio::time::sleep(server.liveness.ttl / RENEWALS_PER_TTL).await;
+        renew(server, epoch).await;
+    }
+}
+
+/// Moves all agents to a newly registered epoch, which can take longer than its first lease lasts.
+async fn enter_epoch(server: Arc<AgentServer>, epoch: Epoch) {
+    // Set the epoch first, so that claims granted in the old epoch are rejected from now on. Then end the sessions that
+    // were already granted.
+    server.liveness.set_epoch(epoch);
+    claims::clear_fences(&server).await;
+    let agents_with_lost_reports = server.batches.resume(epoch);
+    claims::request_full_states(&server, agents_with_lost_reports);
+    tracing::info!(epoch = epoch.0, "registered a new epoch");
+    server.tasks.spawn(claims::reclaim_all(server.clone()));
+}
+
+/// Tries to register a new epoch.
+async fn register(consensus: &Consensus, node: NodeId, origin: &Origin) -> Option<Epoch> {
+    let record = consensus.view().fleet.node(node).cloned();
+    let Some(record) = record else {
+        tracing::debug!("this node was removed from the cluster");
+        return None;
+    };
+    let proposal = RegisterNode {
+        node,
+        name: record.name.clone(),
+        version: record.version.clone(),
+        opamp_address: record.opamp_address.clone(),
+        admin_address: record.admin_address.clone(),
+    };
+    match consensus.propose(origin.clone(), proposal).await {
+        Ok(Ok(registration)) => Some(registration.epoch),
+        Ok(Err(rejection)) => {
+            tracing::debug!(%rejection, "the new epoch was rejected");
+            None
+        }
+        Err(error) => {
+            tracing::debug!(%error, "cannot commit a new epoch");
+            None
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_fleet::proposal::Proposal;
+    use futures_util::FutureExt as _;
+    use tokio::runtime::{Builder, Runtime};
+
+    use super::*;
+    use crate::changes::AgentSet;
+    use crate::testing::{TTL, TestNodes, run, until};
+
+    /// Takes the pending changes, and returns whether they ask for a check of all agents.
+    fn take_full_check(server: &AgentServer) -> bool {
+        let changes = server.changes.next_desired().now_or_never();
+        changes.is_some_and(|(agents, _)| agents == AgentSet::All)
+    }
+
+    /// Returns a runtime that runs its tasks only during [`take_turn`].
+    fn stalled_runtime() -> Runtime {
+        Builder::new_current_thread().enable_all().build().unwrap()
+    }
+
+    fn take_turn(runtime: &Runtime) {
+        std::thread::scope(|scope| drop(scope.spawn(|| runtime.block_on(tokio::task::yield_now()))));
+    }
+
+    #[test]
+    fn renewals_outlast_a_busy_main_runtime_but_not_one_that_hangs() {
+        let main = stalled_runtime();
+        let mut watchdog = Watchdog::new(main.handle(), BootTime::ZERO);
+        let mut may_renew = |ms| watchdog.check(main.handle(), BootTime::from_ms(ms)).now_or_never().is_some();
+        assert!(may_renew(30_000) && may_renew(59_999) && !may_renew(60_000));
+        take_turn(&main);
+        assert!(may_renew(70_000) && may_renew(129_999) && !may_renew(130_000));
+    }
+
+    #[test]
+    fn a_new_epoch_is_kept_alive_but_not_used_until_the_agents_have_entered_it() {
+        let main = stalled_runtime();
+        run(async {
+            let nodes = TestNodes::start(2).await;
+            let server = nodes.node(2);
+            nodes.expire_lease(2).await;
+            let ended = server.liveness.epoch();
+            let mut starting = Box::pin(start_new_epoch(server, main.handle()));
+            assert!((&mut starting).now_or_never().is_none());
+            take_turn(&main);
+            let renewed = async {
+                until(|| nodes.consensus.view().fleet.node(NodeId(2)).unwrap().epoch > ended).await;
+                let lease = || format!("{:?}", nodes.consensus.view().fleet.liveness(NodeId(2)));
+                let first = lease();
+                until(|| lease() != first).await;
+            };
+            tokio::select! {
+                () = &mut starting => panic!("the main runtime has not had its turn"),
+                () = renewed => assert!(!server.may_act()),
+            }
+            take_turn(&main);
+            starting.await;
+            assert!(server.liveness.epoch() > ended);
+        });
+    }
+
+    #[test]
+    fn deferred_work_resumes_after_the_first_peer_joins() {
+        run(async {
+            let nodes = TestNodes::start(1).await;
+            let server = nodes.node(1);
+            nodes.freeze_clock();
+            // Stop the reconciler, so that only this test takes the changes.
+            server.tasks.stop();
+            assert!(server.tasks.finished(TTL).await);
+            // The renewal task asks for one check when it starts. Restart it, in order to take exactly that check.
+            nodes.stop_renewals(1).await;
+            take_full_check(server);
+            nodes.resume_renewals(1);
+            until(|| take_full_check(server)).await;
+            assert!(server.liveness.is_alone());
+
+            let register = Proposal::RegisterNode(RegisterNode {
+                node: NodeId(2),
+                name: "node-2".into(),
+                version: "1".into(),
+                opamp_address: "a:1".into(),
+                admin_address: "a:2".into(),
+            });
+            nodes.propose(register).await;
+            until(|| take_full_check(server)).await;
+            assert!(server.may_act() && !server.liveness.is_alone());
+        });
+    }
+}

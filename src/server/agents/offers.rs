@@ -1,0 +1,338 @@
+//! Renders offers (the messages that send a configuration to an agent).
+//!
+//! Each combination of a release and parts is read, merged and encoded only once, and kept in a size-limited LRU cache.
+//! If its files use labels or secrets, the cache holds their template, and each offer only fills in the values.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use ampora_base::tasks::heavy;
+use ampora_collector::composition::{Composition, CompositionError, Layer};
+use ampora_collector::template::ValueKind;
+use ampora_collector::variables;
+use ampora_fleet::records::{AgentRecord, HashKey, Release, ReleaseRef};
+use ampora_fleet::state::Fleet;
+use ampora_ids::ConfigHash;
+use ampora_proto::config::{self, Files, decode_files};
+use ampora_proto::frame::encode_offer;
+use ampora_raft::Consensus;
+use ampora_secrets::Vault;
+use bytes::Bytes;
+use lru::LruCache;
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+
+/// The size of the cache: 64 versions of the largest size (1 MiB). Fleets run far fewer at a time.
+const CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// The memory of a template, as a multiple of the size of its files. It includes the origin of each line.
+const TEMPLATE_FACTOR: usize = 4;
+
+/// The memory that is counted for a combination that cannot be rendered.
+const ERROR_BYTES: usize = 1024;
+
+/// A combination that is ready for its agents.
+#[derive(Clone, Debug)]
+enum Prepared {
+    /// The encoded offer, which is the same for all of them.
+    Encoded(Bytes),
+    /// The files that need values.
+    Template(Arc<Composition>),
+    /// The reason why there are no files.
+    Invalid(Arc<CompositionError>),
+}
+
+type Loaded = Result<Prepared, Arc<OfferError>>;
+
+/// Prepared offers by [combination](AgentRecord::combination_of).
+#[derive(Debug, Default)]
+pub struct OfferCache {
+    cached: Mutex<OfferLru>,
+    /// Loads in progress. Many sockets request a new version at the same time, so they share one load.
+    loading: Mutex<BTreeMap<ConfigHash, Arc<OnceCell<Loaded>>>>,
+}
+
+#[derive(Debug)]
+struct OfferLru {
+    offers: LruCache<ConfigHash, Prepared>,
+    /// The total size of `offers`, which limits the cache.
+    bytes: usize,
+}
+
+/// Why an offer cannot be made.
+#[derive(Debug, thiserror::Error)]
+pub enum OfferError {
+    /// The body cannot be read from the store.
+    #[error("cannot read the body of configuration {0}")]
+    Read(ConfigHash, #[source] io::Error),
+    /// The version has been deleted.
+    #[error("there is no body of configuration {0}")]
+    Missing(ConfigHash),
+    /// The stored body cannot be decoded.
+    #[error("the body of configuration {0} is damaged")]
+    Damaged(ConfigHash, #[source] ampora_proto::config::FilesError),
+    /// Replacing the variables does not produce the files that were assigned.
+    #[error("configuration {0} cannot be rendered as it was assigned")]
+    Rendering(ConfigHash),
+    /// The fleet has changed since the session chose the offer. The session will learn of that.
+    #[error("the offer is out of date")]
+    Outdated,
+    /// The files have a secret that this node cannot read, or that has been revoked.
+    #[error("a secret of the offer is not available")]
+    SecretUnavailable,
+    /// The agent's parts conflict, or one of its values is refused. Every node would find the same.
+    #[error(transparent)]
+    Unrenderable(CompositionError),
+}
+
+impl OfferCache {
+    /// Returns the encoded `remote_config` field of the offer with this hash. `record` returns the agent with its latest
+    /// labels, and is not called if the offer is the same for many agents and is cached.
+    ///
+    /// # Errors
+    /// Fails if a body cannot be read or the files cannot be rendered; the agent is then not offered anything.
+    pub async fn get(
+        &self,
+        hash: ConfigHash,
+        consensus: &Consensus,
+        vault: &Vault,
+        record: impl FnOnce(&Fleet) -> Option<Arc<AgentRecord>>,
+    ) -> Result<Bytes, Arc<OfferError>> {
+        if let Some(Prepared::Encoded(offer)) = self.cached.lock().find(hash) {
+            return Ok(offer);
+        }
+        let (agent, release) = {
+            let fleet = &consensus.view().fleet;
+            let agent = record(fleet).ok_or(OfferError::Outdated)?;
+            let release = Arc::clone(find_release(fleet, &agent, hash).ok_or(OfferError::Outdated)?);
+            (agent, release)
+        };
+        let files = match self.prepare(&release, &agent, hash, consensus).await? {
+            Prepared::Encoded(offer) => return Ok(offer),
+            Prepared::Template(template) => fill(&template, &agent, &release.reference, &consensus.view().fleet, vault),
+            Prepared::Invalid(error) => Err(OfferError::Unrenderable(CompositionError::clone(&error))),
+        };
+        Ok(encode_offer(&files?, hash.0))
+    }
+
+    async fn prepare(&self, release: &Release, agent: &AgentRecord, hash: ConfigHash, consensus: &Consensus) -> Loaded {
+        let combination = agent.combination_of(&release.reference);
+        if let Some(prepared) = self.cached.lock().find(combination) {
+            return Ok(prepared);
+        }
+        let shared_load = self.loading.lock().entry(combination).or_default().clone();
+        let load = || async {
+            let loaded = load(Layer::of_agent(release, agent), (combination == hash).then_some(hash), consensus).await;
+            if let Ok(prepared) = &loaded {
+                self.cached.lock().insert(combination, prepared.clone());
+            }
+            self.loading.lock().remove(&combination);
+            loaded.map_err(Arc::new)
+        };
+        // The future is boxed, because every socket's task would otherwise reserve its space.
+        Box::pin(shared_load.get_or_init(load)).await.clone()
+    }
+}
+
+/// Fills in the labels and secrets of an agent. This is the only place where a value of a secret enters files.
+fn fill(
+    template: &Composition,
+    agent: &AgentRecord,
+    release: &ReleaseRef,
+    fleet: &Fleet,
+    vault: &Vault,
+) -> Result<Files, OfferError> {
+    let (mut secrets, mut contents) = (BTreeMap::new(), None);
+    for id in agent.secrets_of(release).filter_map(|(_, value)| value) {
+        // A default must never stand in for a value that exists.
+        let text =
+            contents.get_or_insert_with(|| vault.contents(fleet)).value(id).filter(|_| fleet.may_offer_value(id));
+        let (stored, text) = fleet.secret_value(id).zip(text).ok_or(OfferError::SecretUnavailable)?;
+        secrets.insert(&*stored.secret, (&stored.hosts[..], Arc::clone(text)));
+    }
+    if !secrets.is_empty() {
+        // No preview may have seen this combination of parts.
+        let hosts_of = |name: &str| secrets.get(name).map_or(&[][..], |(hosts, _)| *hosts);
+        template.check_hosts(hosts_of).map_err(OfferError::Unrenderable)?;
+        if let Some((key, origin)) = template.endpoint_labels().find(|(key, _)| agent.only_reports(key)) {
+            return Err(OfferError::Unrenderable(CompositionError::ReportedEndpoint(origin, key.to_owned())));
+        }
+    }
+    let files = template.fill(|kind, name| match kind {
+        ValueKind::Label => agent.label(name).flatten(),
+        ValueKind::Secret => secrets.get(name).map(|(_, text)| &**text),
+        ValueKind::Variable => None,
+    });
+    files.map_err(OfferError::Unrenderable)
+}
+
+/// Returns the release that gives an agent the offer with this hash.
+fn find_release<'a>(fleet: &'a Fleet, agent: &AgentRecord, hash: ConfigHash) -> Option<&'a Arc<Release>> {
+    let of_group = fleet.group_of(agent).into_iter().flat_map(|group| group.assigned.iter().chain(&group.settled));
+    let own = [agent.rollout_history.release, agent.attempt().and_then(|attempt| attempt.rollback_target)];
+    let mut likely = of_group.map(|it| it.id).chain(own.into_iter().flatten()).filter_map(|id| fleet.release(id));
+    let is_meant = |release: &&Arc<Release>| agent.hash_of(&release.reference) == hash;
+    likely.find(is_meant).or_else(|| fleet.release_with_hash(hash).filter(is_meant))
+}
+
+/// Prepares a combination. `shared_hash` is the hash of the offer, if all agents with the combination have the same.
+async fn load(
+    layers: Vec<Layer>,
+    shared_hash: Option<ConfigHash>,
+    consensus: &Consensus,
+) -> Result<Prepared, OfferError> {
+    let (layers, key) = (read_layers(layers, consensus).await?, consensus.view().fleet.meta().hash_key);
+    if let ([(Layer { source, .. }, files)], Some(hash)) = (&layers[..], shared_hash)
+        && hash == source.template
+    {
+        return Ok(Prepared::Encoded(encode_offer(files, hash.0)));
+    }
+    let first = layers.first().map_or(ConfigHash([0; 32]), |(layer, _)| layer.source.template);
+    let prepare = move || {
+        layers.iter().try_for_each(|(layer, files)| verify(layer, files, key))?;
+        Ok(match (Composition::new(&layers), shared_hash) {
+            (Ok(it), Some(hash)) if it.template().references().is_empty() => {
+                Prepared::Encoded(encode_offer(it.template().files(), hash.0))
+            }
+            // The check parses the files once, which must not happen on the threads of agents.
+            (Ok(it), _) => match it.check_hosts(|_| &[]) {
+                Ok(()) => Prepared::Template(Arc::new(it)),
+                Err(error) => Prepared::Invalid(Arc::new(error)),
+            },
+            (Err(error), _) => Prepared::Invalid(Arc::new(error)),
+        })
+    };
+    heavy(prepare).await.map_err(|error| OfferError::Read(first, error))?
+}
+
+/// Checks that this node fills in the variables as the node did that assigned them.
+fn verify(layer: &Layer, files: &Files, key: HashKey) -> Result<(), OfferError> {
+    let hash = layer.source.hash;
+    let is_same = |files: Files| key.config_hash(config::hash(&files)) == hash;
+    let is_verified = hash == layer.source.template || variables::render(files, &layer.variables).is_ok_and(is_same);
+    if is_verified { Ok(()) } else { Err(OfferError::Rendering(hash)) }
+}
+
+async fn read_layers(layers: Vec<Layer>, consensus: &Consensus) -> Result<Vec<(Layer, Files)>, OfferError> {
+    let mut read = Vec::new();
+    for layer in layers {
+        let hash = layer.source.template;
+        let body = consensus.read_body(hash).await.map_err(|error| OfferError::Read(hash, error))?;
+        let files = decode_files(body.ok_or(OfferError::Missing(hash))?.into());
+        read.push((layer, files.map_err(|error| OfferError::Damaged(hash, error))?));
+    }
+    Ok(read)
+}
+
+/// Returns the merged files of some layers, for finding out what they configure. Labels and secrets are still references.
+pub(crate) async fn read_files(layers: Vec<Layer>, consensus: &Consensus) -> anyhow::Result<Files> {
+    let layers = read_layers(layers, consensus).await?;
+    Ok(heavy(move || Composition::lenient(layers)).await??.template().files().clone())
+}
+
+impl Prepared {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Encoded(offer) => offer.len(),
+            Self::Template(it) => TEMPLATE_FACTOR * it.template().files().iter().map(|it| it.body.len()).sum::<usize>(),
+            Self::Invalid(_) => ERROR_BYTES,
+        }
+    }
+}
+
+impl Default for OfferLru {
+    fn default() -> Self {
+        Self { offers: LruCache::unbounded(), bytes: 0 }
+    }
+}
+
+impl OfferLru {
+    fn find(&mut self, hash: ConfigHash) -> Option<Prepared> {
+        self.offers.get(&hash).cloned()
+    }
+
+    fn insert(&mut self, hash: ConfigHash, offer: Prepared) {
+        self.bytes += offer.bytes();
+        self.bytes -= self.offers.put(hash, offer).map_or(0, |replaced| replaced.bytes());
+        while self.bytes > CACHE_BYTES_MAX
+            && let Some((_, oldest)) = self.offers.pop_lru()
+        {
+            self.bytes -= oldest.bytes();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_fleet::proposal::{Edit, PutSecret};
+    use ampora_fleet::records::{Recipe, Source, Synopsis};
+    use ampora_ids::ReleaseId;
+
+    use super::*;
+    use crate::testing::{TestAgent, TestNodes, run, until};
+
+    /// Returns a release that uses the current value of the secret `key`.
+    fn release_with_secret(fleet: &Fleet) -> Release {
+        let hash = ConfigHash([1; 32]);
+        let secrets = [("key".into(), Some(fleet.secret(None, "key").unwrap().value))].into();
+        let base = Source { template: hash, hash, labels: Vec::new(), secrets };
+        let reference = ReleaseRef {
+            id: ReleaseId([1; 16]),
+            team: None,
+            configuration: "prod".into(),
+            version: 1,
+            template: hash,
+            hash,
+            telemetry: false,
+            synopsis: Synopsis::default(),
+            recipe: Some(Arc::new(Recipe { key: fleet.meta().hash_key, base, parts: Vec::new() })),
+        };
+        Release { reference, variables: [].into() }
+    }
+
+    #[test]
+    fn an_agent_gets_no_files_that_take_a_secret_to_another_host() {
+        const CONFIG: &str = "exporters: {otlp: {endpoint: 'HOST:443', headers: {key: '${ampora:secret.key}'}}}\n";
+        run(async {
+            let nodes = TestNodes::start(1).await;
+            let (server, fleet) = (nodes.node(1), || nodes.consensus.view().fleet.clone());
+            let mut agent = TestAgent::new(server, 1, 1);
+            agent.connect().await;
+            until(|| fleet().agent(agent.uid).is_some()).await;
+            nodes.propose(server.vault.new_keyring(&fleet()).unwrap().into()).await.check().unwrap();
+            let value = server.vault.contents(&fleet()).seal(fleet().keyring(), "key", "first-value").unwrap();
+            let hosts = Some(vec!["a.example".into()]);
+            let put = PutSecret { name: "key".into(), value: Some(value), hosts, ..PutSecret::default() };
+            nodes.propose(Edit::PutSecret(put).into()).await.check().unwrap();
+
+            let fleet = fleet();
+            let (record, release) = (fleet.agent(agent.uid).unwrap(), release_with_secret(&fleet));
+            let files_for = |host: &str| {
+                let body = CONFIG.replace("HOST", host).into();
+                let file = config::File { name: String::new(), content_type: "text/yaml".into(), body };
+                let layer = Layer::of_agent(&release, record).remove(0);
+                let template = Composition::new(&[(layer, Files::new(vec![file]).unwrap())]).unwrap();
+                fill(&template, record, &release.reference, &fleet, &server.vault)
+            };
+            let allowed = files_for("a.example").unwrap();
+            assert!(allowed.iter().any(|file| String::from_utf8_lossy(&file.body).contains("first-value")));
+            let refused = files_for("b.example");
+            assert!(matches!(refused, Err(OfferError::Unrenderable(CompositionError::Host(..)))), "{refused:?}");
+        });
+    }
+
+    #[test]
+    fn least_recently_used_offer_is_evicted_first() {
+        let mut cached = OfferLru::default();
+        let half = Prepared::Encoded(Bytes::from(vec![0; CACHE_BYTES_MAX / 2]));
+        let hash = |n| ConfigHash([n; 32]);
+        cached.insert(hash(1), half.clone());
+        cached.insert(hash(2), half.clone());
+        assert!(cached.find(hash(1)).is_some());
+        cached.insert(hash(3), half);
+        assert!(cached.find(hash(2)).is_none());
+        assert!(cached.find(hash(1)).is_some() && cached.find(hash(3)).is_some());
+        assert!(cached.bytes <= CACHE_BYTES_MAX);
+    }
+}

@@ -1,0 +1,229 @@
+//! Encodes messages to agents, and records a message's offer and instructions once it is written to the transport.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_base::observability::{names, traces};
+use ampora_fleet::records::{AgentRecord, AgentUpdate, TelemetryOffer, Transport, Unrenderable};
+use ampora_fleet::state::limits::TEXT_BYTES_MAX;
+use ampora_fleet::state::{Basis, Fleet};
+use ampora_ids::{ConfigHash, InstanceUid};
+use ampora_proto::capabilities::server::ANNOUNCED;
+use ampora_proto::session::{InstructionId, Outgoing, TelemetryChange};
+use ampora_proto::{frame, wire};
+use bytes::Bytes;
+use tracing::Span;
+
+use super::agent::Agent;
+use super::offers::OfferError;
+use super::server::AgentServer;
+use super::source::MessageSource;
+use crate::flow::note_offer;
+use crate::flow::offer::Destination;
+
+/// The shortest retry delay for an agent that is refused because of a limit: the protocol's recommended minimum
+/// (C-304 in `docs/internals/conformance.md`).
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(30);
+
+/// An encoded message to an agent: a reply, or a message that the server sends on its own initiative.
+#[derive(Debug)]
+pub struct EncodedMessage {
+    /// The bytes, framed for the transport.
+    pub bytes: Bytes,
+    /// The receipt to pass to [`record_written`] after the bytes have been written.
+    pub receipt: Option<WriteReceipt>,
+    /// Whether the agent's message was not processed because another node claimed the agent first.
+    pub is_claim_lost: bool,
+}
+
+/// The offer and instructions in a message, to be recorded once it is written.
+#[derive(Debug)]
+pub struct WriteReceipt {
+    agent: Arc<Agent>,
+    offer: Option<[u8; 32]>,
+    /// The settings for own telemetry, and the offer in them as the fleet records it.
+    telemetry: Option<Box<(TelemetryChange, Option<Arc<TelemetryOffer>>)>>,
+    instruction_ids: Vec<InstructionId>,
+}
+
+/// Attaches the body of an offer and the settings for own telemetry, and frames the message. An oversized or unreadable
+/// offer is omitted, but the agent is still acknowledged (C-034, C-059).
+pub async fn build(
+    server: &Arc<AgentServer>,
+    agent: &Arc<Agent>,
+    source: &MessageSource,
+    mut outgoing: Outgoing,
+) -> EncodedMessage {
+    let destination = Destination::of(server, source, agent, &outgoing);
+    let telemetry = destination.add_settings(agent, &mut outgoing);
+    let mut body = None;
+    if let Some(hash) = outgoing.offer {
+        let loaded = load_offer(server, agent, hash).await;
+        match loaded.map(|files| destination.complete_reader(&files).unwrap_or(files)) {
+            Ok(encoded) if fits_size_limit(server, &outgoing.message, &encoded) => body = Some(encoded),
+            Ok(encoded) => {
+                outgoing.offer = None;
+                agent.with(|state| state.session.offer_discarded(hash));
+                metrics::counter!(names::OFFERS_DISCARDED, "reason" => "oversize").increment(1);
+                tracing::warn!(
+                    agent.id = %agent.uid,
+                    offer_bytes = encoded.len(),
+                    limit_bytes = server.settings.message_bytes_max,
+                    "an offer exceeds the message size limit and was not sent"
+                );
+            }
+            Err(error) => {
+                outgoing.offer = None;
+                note_failed_offer(server, agent, hash, &error);
+            }
+        }
+    } else if telemetry.is_some()
+        && let Some(hash) = agent.with(|state| state.session.delivered_config())
+        && let Ok(files) = load_offer(server, agent, hash).await
+    {
+        // A reader in the files takes the place of the offered one, so it needs the same URL and credential.
+        body = destination.complete_reader(&files).filter(|it| fits_size_limit(server, &outgoing.message, it));
+    }
+    frame_message(agent, source.transport(), outgoing, body.as_ref(), telemetry)
+}
+
+/// Renders the offer with this hash from the agent's latest labels.
+async fn load_offer(server: &AgentServer, agent: &Agent, hash: [u8; 32]) -> Result<Bytes, Arc<OfferError>> {
+    let latest_record = |fleet: &Fleet| {
+        let record = fleet.agent_record(agent.uid)?;
+        Some(match agent.with(|state| state.pending_description.clone()) {
+            Some(description) => Arc::new(AgentRecord { description, ..AgentRecord::clone(record) }),
+            None => Arc::clone(record),
+        })
+    };
+    server.offers.get(ConfigHash(hash), &server.consensus, &server.vault, latest_record).await
+}
+
+/// Tells the fleet that an offer cannot be rendered, so that no rollout waits for the agent. Logs other errors.
+fn note_failed_offer(server: &AgentServer, agent: &Agent, hash: [u8; 32], error: &OfferError) {
+    if let OfferError::Unrenderable(reason) = error {
+        let mut reason = reason.to_string();
+        reason.truncate(reason.floor_char_boundary(TEXT_BYTES_MAX));
+        let unrenderable = Some(Arc::new(Unrenderable { hash: ConfigHash(hash), reason: reason.into() }));
+        let (update, now) = (AgentUpdate { unrenderable, ..AgentUpdate::default() }, server.clock.boot_time());
+        server.batches.report(agent.uid, agent.with(|state| state.quota_key()), update, &server.consensus, now);
+    } else if !matches!(error, OfferError::Outdated) {
+        metrics::counter!(names::OFFERS_DISCARDED, "reason" => "unreadable").increment(1);
+        // The readiness of the node tells of a missing key, which would otherwise be logged for every message.
+        if !matches!(error, OfferError::SecretUnavailable) {
+            tracing::error!(agent.id = %agent.uid, error = ?error, "cannot load an offer");
+        }
+    }
+}
+
+/// Frames a message for its transport.
+pub(super) fn frame_message(
+    agent: &Arc<Agent>,
+    transport: Transport,
+    outgoing: Outgoing,
+    body: Option<&Bytes>,
+    telemetry: Option<Arc<TelemetryOffer>>,
+) -> EncodedMessage {
+    let bytes = match transport {
+        Transport::WebSocket => frame::encode_websocket(&outgoing.message, body),
+        Transport::Http => frame::encode_http(&outgoing.message, body),
+    };
+    let needs_receipt =
+        outgoing.offer.is_some() || outgoing.telemetry.is_some() || !outgoing.instruction_ids.is_empty();
+    let receipt = needs_receipt.then(|| WriteReceipt {
+        agent: agent.clone(),
+        offer: outgoing.offer,
+        telemetry: outgoing.telemetry.map(|change| Box::new((change, telemetry))),
+        instruction_ids: outgoing.instruction_ids,
+    });
+    EncodedMessage { bytes, receipt, is_claim_lost: false }
+}
+
+fn fits_size_limit(server: &AgentServer, message: &wire::ServerToAgent, offer: &Bytes) -> bool {
+    frame::encoded_len(message, Some(offer)) <= server.settings.message_bytes_max
+}
+
+/// Records that a message was completely handed to its transport.
+pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
+    let now = server.clock.boot_time();
+    let agent = &receipt.agent;
+    let (change, sent_telemetry) = receipt.telemetry.map(|it| *it).unzip();
+    agent.with(|state| {
+        if let Some(change) = change {
+            state.session.record_telemetry_written(change);
+        }
+        state.session.record_written(receipt.offer, &receipt.instruction_ids, now);
+        if let Some(hash) = receipt.offer {
+            state.offered = Some(Box::new((hash, now)));
+        }
+        server.schedule(agent.uid, state.session.poll_timeout());
+    });
+    if let Some(hash) = receipt.offer
+        && traces::is_on()
+    {
+        drop(offer_span(&server.consensus.view().fleet, agent.uid, ConfigHash(hash)));
+    }
+    let sent_hash = receipt.offer.or(change.and_then(|change| change.kept_hash)).map(ConfigHash);
+    if sent_hash.is_none() && sent_telemetry.is_none() {
+        return;
+    }
+    if sent_hash.is_some() {
+        note_offer(server, agent.uid, matches!(sent_telemetry, Some(Some(_))));
+    }
+    let update = AgentUpdate { sent_hash, sent_telemetry, ..AgentUpdate::default() };
+    server.batches.report(agent.uid, agent.with(|state| state.quota_key()), update, &server.consensus, now);
+}
+
+/// Starts the span of an offer in the trace of the rollout that caused it, or from which the agent returns.
+#[cold]
+fn offer_span(fleet: &Fleet, uid: InstanceUid, hash: ConfigHash) -> Option<Span> {
+    let record = fleet.agent_record(uid)?;
+    let desired = fleet.desired(record);
+    let release = desired.version.filter(|release| record.hash_of(release) == hash)?;
+    let rollout = match desired.basis {
+        Basis::Rollout(id) => fleet.rollout(id),
+        Basis::Kept | Basis::Settled => {
+            fleet.rollout_of(record.attempt().filter(|attempt| fleet.is_given_up(attempt))?)
+        }
+    }?;
+    Some(traces::child_span(rollout.trace, || {
+        tracing::info_span!(
+            "offer",
+            agent.id = %uid,
+            group = &*rollout.group,
+            rollout.id = %rollout.id,
+            way_back = release.id != rollout.to.id,
+        )
+    }))
+}
+
+/// Builds a minimal acknowledgement.
+pub(super) fn acknowledgement(uid: InstanceUid) -> wire::ServerToAgent {
+    wire::ServerToAgent {
+        instance_uid: Bytes::copy_from_slice(uid.as_bytes()),
+        capabilities: ANNOUNCED,
+        ..wire::ServerToAgent::default()
+    }
+}
+
+/// Encodes a message that has no offer.
+pub(super) fn encode(transport: Transport, reply: &wire::ServerToAgent) -> EncodedMessage {
+    let bytes = match transport {
+        Transport::WebSocket => frame::encode_websocket(reply, None),
+        Transport::Http => frame::encode_http(reply, None),
+    };
+    EncodedMessage { bytes, receipt: None, is_claim_lost: false }
+}
+
+/// Builds the reply to an agent that is refused because a limit is reached. The delay has jitter, so that refused
+/// agents do not all retry at once.
+pub fn unavailable_reply(server: &AgentServer, uid: InstanceUid, text: &str) -> wire::ServerToAgent {
+    let jitter_delay = Duration::from_millis(server.entropy.number() % 30_000);
+    let retry_after_ns = u64::try_from((RETRY_DELAY_MIN + jitter_delay).as_nanos()).unwrap_or(u64::MAX);
+    frame::refusal(
+        Bytes::copy_from_slice(uid.as_bytes()),
+        wire::ServerErrorResponseType::Unavailable,
+        text.to_owned(),
+        Some(retry_after_ns),
+    )
+}

@@ -1,0 +1,310 @@
+//! Removes the values of secrets from what agents report, before anything else reads it.
+//!
+//! A node cannot find a value that it cannot read, or that its state of the fleet lacks. It withholds the free text of the
+//! agents that may have such a value, and asks them to repeat it once that has changed.
+//!
+//! The reports of a team's agent lose only the values that it may have been given. Otherwise the team could report guesses
+//! of the values of others, and see which are replaced.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_fleet::records::{ConfigReport, Group, Principal, ReleaseRef};
+use ampora_fleet::state::Fleet;
+use ampora_flow::Sample;
+use ampora_ids::{InstanceUid, ValueId};
+use ampora_proto::wire::{self, any_value::Value};
+use ampora_raft::View;
+use ampora_secrets::Contents;
+use bytes::Bytes;
+
+use super::agent::ConnectionState;
+use super::convert::config_report;
+use super::server::AgentServer;
+
+/// The size of the shortest value that is removed from labels. A shorter one may equal a label by chance, and its removal
+/// would move agents between groups. No configuration can turn a secret into a label.
+const LABEL_VALUE_BYTES_MIN: usize = 16;
+
+/// The text in the place of one that is withheld.
+const WITHHELD: &str = "withheld, because it may hold a secret that the node cannot read";
+
+/// Cleans the reports of one agent.
+pub(crate) struct Scrub {
+    contents: Arc<Contents>,
+    withholds: bool,
+    view: Arc<View>,
+    uid: InstanceUid,
+    /// The team of the agent, or that which a new one gets by enrolling.
+    team: Option<Arc<str>>,
+}
+
+/// The relation of this node to an agent.
+#[derive(Clone, Copy, Default)]
+struct Contact {
+    /// Whether the node owns the agent. It has then applied every entry that led to an offer of another node.
+    is_owner: bool,
+    /// See [`ConnectionState::was_withheld`].
+    was_withheld: bool,
+}
+
+impl Contact {
+    fn of(state: &ConnectionState) -> Self {
+        Self { is_owner: state.ownership.is_owned(), was_withheld: state.was_withheld }
+    }
+}
+
+/// Cleans a message. Returns `true` if its free text was withheld.
+pub(crate) fn clean(
+    server: &AgentServer,
+    uid: InstanceUid,
+    principal: Option<&Principal>,
+    message: &mut wire::AgentToServer,
+) -> bool {
+    if !has_text(message) {
+        return false;
+    }
+    let report = message.remote_config_status.as_ref().map(config_report);
+    Scrub::after(server, uid, principal, report.as_ref()).is_some_and(|scrub| {
+        scrub.message(message);
+        scrub.withholds
+    })
+}
+
+/// Asks an agent for its full state if a report was withheld, and the next one would not be.
+pub(crate) fn request_withheld(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState) {
+    if state.was_withheld && !must_withhold(server, &server.consensus.view().fleet, uid, None, || Contact::of(state)) {
+        state.was_withheld = false;
+        state.session.request_full_state();
+        server.deferred_full_states.lock().insert(uid);
+    }
+}
+
+impl Scrub {
+    /// Returns `None` if there is nothing to remove or to withhold. Locks the agent's state.
+    pub(crate) fn of(server: &AgentServer, uid: InstanceUid) -> Option<Self> {
+        Self::after(server, uid, None, None)
+    }
+
+    /// Like [`Self::of`], for text that comes from a principal, and with the status of a configuration.
+    fn after(
+        server: &AgentServer,
+        uid: InstanceUid,
+        principal: Option<&Principal>,
+        report: Option<&ConfigReport>,
+    ) -> Option<Self> {
+        let view = server.consensus.view();
+        let fleet = &view.fleet;
+        let contact = || server.registry.get(uid).map(|agent| Contact::of(&agent.lock())).unwrap_or_default();
+        let withholds = must_withhold(server, fleet, uid, report, contact);
+        if !withholds && !has_secrets(fleet) {
+            return None;
+        }
+        let granted = || fleet.team_of(principal?);
+        let team = fleet.agent_record(uid).and_then(|agent| agent.team()).or_else(granted).cloned();
+        Some(Self { contents: server.vault.contents(fleet), withholds, view, uid, team })
+    }
+
+    /// Cleans free text, such as an error or a line of a log.
+    pub(crate) fn text(&self, text: &mut String) {
+        if self.withholds && !text.is_empty() {
+            WITHHELD.clone_into(text);
+        }
+        self.replace(text, 0);
+    }
+
+    /// Drops the destinations that may have a value. The owner of the agent then takes them from the configuration.
+    pub(crate) fn sample(&self, sample: &mut Sample) {
+        for reading in &mut sample.readings {
+            reading.destination.take_if(|it| self.withholds || self.without_values(it.as_bytes(), 0).is_some());
+        }
+    }
+
+    /// Cleans every text in a message. The message is taken apart, so that a new field cannot be overlooked.
+    fn message(&self, message: &mut wire::AgentToServer) {
+        let wire::AgentToServer {
+            agent_description,
+            health,
+            effective_config,
+            remote_config_status,
+            package_statuses,
+            custom_capabilities,
+            custom_message,
+            connection_settings_status,
+            // No configuration reaches these fields.
+            available_components: _,
+            connection_settings_request: _,
+            instance_uid: _,
+            sequence_num: _,
+            capabilities: _,
+            agent_disconnect: _,
+            flags: _,
+        } = message;
+        if let Some(description) = agent_description {
+            self.attributes(&mut description.identifying_attributes, LABEL_VALUE_BYTES_MIN);
+            self.attributes(&mut description.non_identifying_attributes, LABEL_VALUE_BYTES_MIN);
+        }
+        health.iter_mut().for_each(|health| self.health(health));
+        for files in effective_config.iter_mut().filter_map(|effective| effective.config_map.as_mut()) {
+            self.entries(&mut files.config_map, |file| self.body(&mut file.body));
+        }
+        remote_config_status.iter_mut().for_each(|status| self.text(&mut status.error_message));
+        connection_settings_status.iter_mut().for_each(|status| self.text(&mut status.error_message));
+        if let Some(statuses) = package_statuses {
+            self.text(&mut statuses.error_message);
+            self.entries(&mut statuses.packages, |package| self.text(&mut package.error_message));
+        }
+        custom_capabilities.iter_mut().flat_map(|it| &mut it.capabilities).for_each(|name| self.name(name));
+        custom_message.iter_mut().for_each(|custom| self.body(&mut custom.data));
+    }
+
+    /// The decoder limits the depth of the recursion, also that in [`Self::value`].
+    fn health(&self, health: &mut wire::ComponentHealth) {
+        self.text(&mut health.last_error);
+        self.replace(&mut health.status, 0);
+        if self.withholds {
+            health.attributes.clear();
+        }
+        self.attributes(&mut health.attributes, 0);
+        self.entries(&mut health.component_health_map, |component| self.health(component));
+    }
+
+    fn entries<T>(&self, map: &mut BTreeMap<String, T>, clean: impl Fn(&mut T)) {
+        for (mut name, mut entry) in std::mem::take(map) {
+            self.name(&mut name);
+            clean(&mut entry);
+            map.insert(name, entry);
+        }
+    }
+
+    fn attributes(&self, attributes: &mut [wire::KeyValue], value_bytes_min: usize) {
+        for wire::KeyValue { key, value } in attributes {
+            self.name(key);
+            value.iter_mut().for_each(|value| self.value(value, value_bytes_min));
+        }
+    }
+
+    fn value(&self, value: &mut wire::AnyValue, value_bytes_min: usize) {
+        match &mut value.value {
+            Some(Value::StringValue(text)) => self.replace(text, value_bytes_min),
+            Some(Value::BytesValue(bytes)) => self.replace_bytes(bytes, value_bytes_min),
+            Some(Value::ArrayValue(array)) => array.values.iter_mut().for_each(|it| self.value(it, value_bytes_min)),
+            Some(Value::KvlistValue(map)) => self.attributes(&mut map.values, value_bytes_min),
+            Some(Value::BoolValue(_) | Value::IntValue(_) | Value::DoubleValue(_)) | None => {}
+        }
+    }
+
+    /// Cleans a name like a label, because Ampora goes by names too. A secret cannot stand in a key of a configuration.
+    fn name(&self, text: &mut String) {
+        self.replace(text, LABEL_VALUE_BYTES_MIN);
+    }
+
+    fn body(&self, body: &mut Bytes) {
+        if self.withholds && !body.is_empty() {
+            *body = Bytes::from_static(WITHHELD.as_bytes());
+        }
+        self.replace_bytes(body, 0);
+    }
+
+    fn replace(&self, text: &mut String, value_bytes_min: usize) {
+        if let Some(scrubbed) = self.without_values(text.as_bytes(), value_bytes_min) {
+            *text = String::from_utf8_lossy(&scrubbed).into_owned();
+        }
+    }
+
+    fn replace_bytes(&self, bytes: &mut Bytes, value_bytes_min: usize) {
+        if let Some(scrubbed) = self.without_values(bytes, value_bytes_min) {
+            *bytes = scrubbed.into();
+        }
+    }
+
+    fn without_values(&self, text: &[u8], value_bytes_min: usize) -> Option<Vec<u8>> {
+        let fleet = &self.view.fleet;
+        let is_sought = |id| match (fleet.secret_value(id), &self.team) {
+            (Some(value), Some(team)) => fleet.may_have_reached(value, team, fleet.agent(self.uid).map(Arc::as_ref)),
+            // The agent may be one of a team under another uid. But no team may rewrite its labels.
+            (Some(value), None) => value.team.is_none() || value_bytes_min < LABEL_VALUE_BYTES_MIN,
+            // The value is newer than the view.
+            (None, _) => true,
+        };
+        self.contents.scrubber().scrub(text, value_bytes_min, is_sought)
+    }
+}
+
+/// Returns `true` if a message has anything to clean. A heartbeat has not.
+fn has_text(message: &wire::AgentToServer) -> bool {
+    message.agent_description.is_some()
+        || message.health.is_some()
+        || message.effective_config.is_some()
+        || message.remote_config_status.is_some()
+        || message.package_statuses.is_some()
+        || message.custom_capabilities.is_some()
+        || message.custom_message.is_some()
+        || message.connection_settings_status.is_some()
+}
+
+fn has_secrets(fleet: &Fleet) -> bool {
+    fleet.secret_values().next().is_some()
+}
+
+/// Returns `true` if an agent may have a value that this node would not find.
+fn must_withhold(
+    server: &AgentServer,
+    fleet: &Fleet,
+    uid: InstanceUid,
+    report: Option<&ConfigReport>,
+    contact: impl FnOnce() -> Contact,
+) -> bool {
+    let lacks_key = || {
+        let contents = server.vault.contents(fleet);
+        !contents.is_complete() && may_have_unreadable(fleet, &contents, uid)
+    };
+    has_secrets(fleet) && lacks_key()
+        || may_be_ahead_of_backup(fleet, uid, report)
+        || !server.liveness.is_alone() && may_be_ahead_of_node(fleet, server.may_act(), uid, report, contact)
+}
+
+/// Returns `true` if an agent may have files that a restore has lost. The backup need not have any secret.
+fn may_be_ahead_of_backup(fleet: &Fleet, uid: InstanceUid, report: Option<&ConfigReport>) -> bool {
+    let agent = || fleet.agent(uid).map(Arc::as_ref);
+    fleet.is_restored()
+        && match report {
+            Some(report) => fleet.may_have_unknown_files(agent(), report),
+            None => agent()
+                .is_none_or(|agent| agent.rollout_history.is_unverified || agent.rollout_history.has_unknown_files),
+        }
+}
+
+/// Returns `true` if another node may have given an agent files from entries that this node has not applied. A node
+/// without a lease may even have missed the first secret.
+fn may_be_ahead_of_node(
+    fleet: &Fleet,
+    has_lease: bool,
+    uid: InstanceUid,
+    report: Option<&ConfigReport>,
+    contact: impl FnOnce() -> Contact,
+) -> bool {
+    if has_lease && !has_secrets(fleet) {
+        return false;
+    }
+    let Contact { is_owner, was_withheld } = contact();
+    let is_unknown = |report| fleet.may_have_unknown_files(fleet.agent(uid).map(Arc::as_ref), report);
+    !(has_lease && is_owner) && (was_withheld || report.map_or(!has_lease && !is_owner, is_unknown))
+}
+
+/// Returns `true` if an agent may have been given a value that this node cannot read.
+fn may_have_unreadable(fleet: &Fleet, contents: &Contents, uid: InstanceUid) -> bool {
+    let is_unreadable = |id: ValueId| contents.value(id).is_none();
+    let may_offer = |group: &Arc<Group>| {
+        group.assigned.iter().chain(&group.settled).flat_map(ReleaseRef::secret_values).any(is_unreadable)
+    };
+    match fleet.agent(uid) {
+        // A new agent may be a known one under another uid.
+        None => fleet.groups(None).any(may_offer),
+        // The fleet may not know yet that the agent has a release of its group.
+        Some(agent) => fleet.values_given_to(agent).any(is_unreadable) || fleet.group_of(agent).is_some_and(may_offer),
+    }
+}

@@ -1,0 +1,153 @@
+//! Adds a version to the change for each declared configuration whose files differ from the newest ones.
+
+use std::sync::Arc;
+
+use ampora_api_types::apply::{PlannedChange, PlannedKind};
+use ampora_api_types::checks::{Finding, Severity};
+use ampora_api_types::configurations::NewVersion;
+use ampora_api_types::problem::ProblemDetail;
+use ampora_collector::files::holds_for_part;
+use ampora_fleet::proposal::{CreateVersion, Edit};
+use ampora_fleet::state::Fleet;
+use ampora_fleet::state::limits::STAGED_BODIES_MAX;
+use ampora_ids::ConfigHash;
+use ampora_proto::config::Files;
+use ampora_redact::REPLACEMENT;
+
+use super::differences::{file_differences, planned_put};
+use super::{Planner, locate_error};
+use crate::files::{reject_redacted, validate_files};
+use crate::names::validate_name;
+use crate::settings::escalate_for_users;
+use crate::versions::{Upload, file_metadata, hash_files, is_stored, read_files, synopsis};
+use crate::{ChangeError, hidden};
+
+/// A version that the request creates.
+pub(super) struct AddedVersion {
+    /// The index of its entry in the changes of the result.
+    position: usize,
+    name: Arc<str>,
+    number: u32,
+    files: Files,
+}
+
+impl Planner<'_> {
+    /// Adds a version, unless the newest one has files with the same names, types and contents. Returns whether it did.
+    pub(super) async fn add_version(
+        &mut self,
+        name: &str,
+        form: NewVersion,
+        allow_errors: bool,
+    ) -> Result<bool, ChangeError> {
+        let name = validate_name(name, "")?;
+        let team = form.team.clone().or_else(|| self.before.fleet.scope().cloned());
+        let Upload { files, comment, allow_empty } = Upload::of(form)?;
+        let files = self.visible(files).await?;
+        let existing = self.with_versions.fleet.configuration(&name).cloned();
+        let newest = existing.as_ref().map_or(0, |existing| existing.newest);
+        let mut change = planned_put(PlannedKind::Configuration, &name, newest.into());
+        if let Some(version) = existing.as_ref().and_then(|existing| existing.versions.last()) {
+            change.details = file_differences(&self.visible_version(version.hash).await?, &files);
+            // The trial below refuses the configuration of another team, even if it has the same files.
+            let is_usable = existing.as_ref().is_some_and(|it| it.team.is_none() || it.team == team);
+            if change.details.is_empty() && is_usable {
+                return Ok(false);
+            }
+            change.details.insert(0, format!("version: {newest} -> {}", newest.saturating_add(1)));
+        }
+        change.findings = validate_files(&files, allow_empty).await?;
+        if self.merged.contains(&*name) {
+            change.findings.retain(holds_for_part);
+        }
+        if !allow_errors {
+            refuse_errors(&change, &files)?;
+        }
+        if !self.context.hides_secrets {
+            reject_redacted(self.context.bodies, &self.before.fleet, &name, &files).await?;
+        }
+        let version = CreateVersion {
+            configuration: Arc::clone(&name),
+            team,
+            hash: self.add_files(&files)?,
+            files: file_metadata(&files),
+            synopsis: synopsis(&files).await?,
+            comment: comment.into(),
+            after: Some(newest),
+        };
+        (self.with_versions, _) = self.context.apply_to_copy(&self.with_versions, &version.clone().into())?;
+        self.request.change.edits.push(Edit::CreateVersion(version));
+        let position = self.result.changes.len();
+        self.added.push(AddedVersion { position, name, number: newest.saturating_add(1), files });
+        self.result.changes.push(change);
+        Ok(true)
+    }
+
+    /// Judges the settings of the new versions by the agents that get them, which are known once the groups are
+    /// planned.
+    pub(super) async fn judge_settings(&mut self, after: &Fleet, allow_errors: bool) -> Result<(), ChangeError> {
+        for AddedVersion { position, name, number, files } in &self.added {
+            let change = &mut self.result.changes[*position];
+            escalate_for_users(after, name, Some(*number), &mut change.findings).await;
+            if !allow_errors {
+                refuse_errors(change, files).map_err(locate_error(PlannedKind::Configuration, &change.name))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the files of a new version to the request, unless they are stored. Returns their hash.
+    fn add_files(&mut self, files: &Files) -> Result<ConfigHash, ChangeError> {
+        let fleet = &self.before.fleet;
+        let hash = hash_files(fleet, files);
+        if is_stored(fleet, hash) {
+            return Ok(hash);
+        }
+        if self.request.new_files.len() >= STAGED_BODIES_MAX {
+            return Err(ChangeError::invalid("", format!("one request can create {STAGED_BODIES_MAX} versions")));
+        }
+        let hash = if self.context.hides_secrets { hidden::hash(fleet, files) } else { hash };
+        self.context.stage(&mut self.with_versions, hash, files)?;
+        self.request.new_files.insert(hash, files.clone());
+        Ok(hash)
+    }
+
+    /// Returns files in the form in which they may be compared and checked for the caller.
+    pub(super) async fn visible(&mut self, files: Files) -> Result<Files, ChangeError> {
+        if !self.context.hides_secrets {
+            return Ok(files);
+        }
+        let files = hidden::files(files).await?;
+        self.has_hidden |= files.iter().any(|file| String::from_utf8_lossy(&file.body).contains(REPLACEMENT));
+        Ok(files)
+    }
+
+    /// Like [`Self::visible`], for the stored or new files with this hash.
+    pub(super) async fn visible_version(&mut self, hash: ConfigHash) -> Result<Files, ChangeError> {
+        match self.request.new_files.get(&hash) {
+            Some(files) => Ok(files.clone()),
+            None => self.visible(read_files(self.context.bodies, hash).await?).await,
+        }
+    }
+}
+
+/// Fails if the check of a new version with these files has found errors.
+fn refuse_errors(change: &PlannedChange, files: &Files) -> Result<(), ChangeError> {
+    let errors: Vec<_> = change.findings.iter().filter_map(|found| error_detail(found, files)).collect();
+    if errors.is_empty() {
+        return Ok(());
+    }
+    let detail = format!("collectors would reject the configuration {}", change.name);
+    Err(ChangeError::Content { detail, errors })
+}
+
+/// Converts a finding into an error detail that points into the uploaded `files`. Returns `None` unless its
+/// severity is `error`.
+fn error_detail(finding: &Finding, files: &Files) -> Option<ProblemDetail> {
+    let index = files.iter().position(|file| file.name == finding.file)?;
+    (finding.severity == Severity::Error).then(|| ProblemDetail {
+        pointer: Some(format!("/files/{index}/body")),
+        line: Some(finding.line as u64),
+        column: Some(finding.column as u64),
+        detail: finding.message.clone(),
+    })
+}

@@ -1,0 +1,116 @@
+//! Describes the changes of a plan. They are printed in the logs of CI jobs, so they must not contain secrets.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_api_types::apply::{PlannedAction, PlannedChange, PlannedKind};
+use ampora_fleet::records::Group;
+use ampora_proto::config::Files;
+
+use crate::approval::approval_name;
+use crate::groups::{pace_name, telemetry_name};
+
+/// Describes the creation or update of an object. `revision` is its current revision, or 0 for a new object.
+pub(super) fn planned_put(kind: PlannedKind, name: &Arc<str>, revision: u64) -> PlannedChange {
+    PlannedChange {
+        action: if revision == 0 { PlannedAction::Create } else { PlannedAction::Update },
+        affected: 0,
+        details: Vec::new(),
+        findings: Vec::new(),
+        id: format!("{kind}/{name}/{revision}"),
+        kind,
+        name: Arc::clone(name),
+    }
+}
+
+/// Describes the deletion of an object.
+pub(super) fn planned_deletion(kind: PlannedKind, name: &Arc<str>, revision: u64) -> PlannedChange {
+    PlannedChange { action: PlannedAction::Delete, ..planned_put(kind, name, revision) }
+}
+
+/// Lists the files whose name, type or content differs.
+pub(super) fn file_differences(before: &Files, after: &Files) -> Vec<String> {
+    let [before, after] = [before, after].map(|files| {
+        let bodies = files.iter().map(|file| match &*file.name {
+            "" => ("unnamed file".to_owned(), (&file.content_type, &file.body)),
+            name => (format!("file {name}"), (&file.content_type, &file.body)),
+        });
+        bodies.collect()
+    });
+    differences(&before, &after).map(|(file, how)| format!("{file} {how}")).collect()
+}
+
+/// Lists the settings in which a group differs from the `old` one. With `hides_values`, only the names of variables are
+/// compared.
+pub(crate) fn group_differences(old: Option<&Group>, group: &Group, hides_values: bool) -> Vec<String> {
+    let old_settings = old.map(group_settings);
+    let mut lines = Vec::new();
+    for (index, (field, new)) in group_settings(group).into_iter().enumerate() {
+        match old_settings.as_ref().map(|old| &old[index].1) {
+            None => lines.push(format!("{field}: {new}")),
+            Some(old) if *old != new => lines.push(format!("{field}: {old} -> {new}")),
+            Some(_) => {}
+        }
+    }
+    let [old_parts, parts] = [old, Some(group)].map(part_list);
+    lines.extend((old_parts != parts).then(|| format!("parts: {old_parts} -> {parts}")));
+    // A new group mentions these settings only if they differ from the defaults.
+    let [old_optional, optional] = [old, Some(group)].map(optional_settings);
+    let changed = old_optional.into_iter().zip(optional).filter(|(old, new)| old != new);
+    lines.extend(changed.map(|((field, old), (_, new))| format!("{field}: {old} -> {new}")));
+    let [old_plan, plan] = [old, Some(group)].map(|it| it.and_then(|it| Some(("plan", it.plan.as_ref()?))));
+    let [old_plan, plan] = [old_plan, plan].map(BTreeMap::from_iter);
+    lines.extend(differences(&old_plan, &plan).map(|(field, how)| format!("{field} {how}")));
+    let [old_values, values] = [old, Some(group)].map(|it| {
+        let variables = it.into_iter().flat_map(|it| &it.variables);
+        variables.map(|(name, value)| (name, (!hides_values).then_some(value))).collect()
+    });
+    lines.extend(differences(&old_values, &values).map(|(name, how)| format!("variable {name} {how}")));
+    lines
+}
+
+fn group_settings(group: &Group) -> [(&'static str, String); 4] {
+    let version = group.assigned.as_ref().map(|release| format!("{}@{}", release.configuration, release.version));
+    [
+        ("selector", ampora_redact::selector(&group.selector.source).to_string()),
+        ("priority", group.priority.to_string()),
+        ("configuration", version.unwrap_or_else(|| "none".to_owned())),
+        ("pace", pace_name(group.pace).to_string()),
+    ]
+}
+
+/// Lists the parts of a group's release.
+fn part_list(group: Option<&Group>) -> String {
+    let parts = group.and_then(|group| group.assigned.as_ref()).into_iter().flat_map(|release| release.parts());
+    let parts = parts.map(|part| {
+        let selector = part.selector.as_ref().map(|it| format!(" for {}", ampora_redact::selector(&it.source)));
+        let overrides = if part.overrides { " with override" } else { "" };
+        format!("{}@{}{overrides}{}", part.configuration, part.version, selector.unwrap_or_default())
+    });
+    parts.reduce(|list, part| format!("{list}; {part}")).unwrap_or_else(|| "none".to_owned())
+}
+
+fn optional_settings(group: Option<&Group>) -> [(&'static str, String); 4] {
+    let list = |items: Option<&[Arc<str>]>| {
+        items.filter(|items| !items.is_empty()).map_or_else(|| "none".to_owned(), |items| items.join(", "))
+    };
+    [
+        ("approval", approval_name(group.map(|group| group.approval).unwrap_or_default()).to_string()),
+        ("telemetry", telemetry_name(group.is_some_and(|group| group.telemetry)).to_string()),
+        ("addresses", list(group.map(|group| &*group.addresses))),
+        ("teams", list(group.map(|group| &*group.teams))),
+    ]
+}
+
+/// Lists the keys that differ between two maps, each with the word `added`, `changed` or `removed`.
+fn differences<'a, K: Ord, V: PartialEq>(
+    before: &'a BTreeMap<K, V>,
+    after: &'a BTreeMap<K, V>,
+) -> impl Iterator<Item = (&'a K, &'static str)> {
+    let added_or_changed = after.iter().filter_map(|(key, new)| match before.get(key) {
+        None => Some((key, "added")),
+        Some(old) => (old != new).then_some((key, "changed")),
+    });
+    let removed = before.keys().filter(|key| !after.contains_key(key));
+    added_or_changed.chain(removed.map(|key| (key, "removed")))
+}

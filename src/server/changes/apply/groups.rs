@@ -1,0 +1,226 @@
+//! Compares the declared groups with the fleet, and plans the change of those that differ.
+//!
+//! `apply` may run every minute, so it must not undo what a gate, an operator or another cluster has done since the
+//! last commit. Such a group is skipped.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_api_types::apply::{PlannedKind, SkippedGroup};
+use ampora_api_types::groups as rest;
+use ampora_fleet::proposal::{Assign, Edit, PutGroup};
+use ampora_fleet::records::{Group, Pace, ReleaseRef};
+use ampora_fleet::state::Fleet;
+
+use super::differences::{group_differences, planned_deletion, planned_put};
+use super::{Planner, locate_error};
+use crate::groups::{group_version, to_edit};
+use crate::names::validate_name;
+use crate::parts::DeclaredParts;
+use crate::render::Renderer;
+use crate::{ChangeError, OnMissing, Planned, Safeguards};
+
+/// A declared group that differs from the fleet.
+pub(super) struct DeclaredGroup {
+    put: PutGroup,
+    parts: DeclaredParts,
+    release: Option<ReleaseRef>,
+}
+
+impl Planner<'_> {
+    /// Returns the groups that must be written. The others are counted as unchanged, or reported as skipped.
+    pub(super) async fn compare_groups(
+        &mut self,
+        forms: BTreeMap<String, rest::PutGroup>,
+    ) -> Result<Vec<DeclaredGroup>, ChangeError> {
+        let fleet = &self.before.fleet;
+        let mut renderer = Renderer::new(self.context, &self.with_versions.fleet, &self.request.new_files);
+        let mut differing = Vec::new();
+        for (name, mut form) in forms {
+            let locate = || locate_error(PlannedKind::Group, &name);
+            let safeguards =
+                Safeguards { max_affected: form.max_affected, on_missing: OnMissing::of(form.allow_missing) };
+            let parts = declared_parts(form.parts.take().unwrap_or_default()).map_err(locate())?;
+            let mut put = declared_edit(fleet, &name, form).map_err(locate())?;
+            self.has_hidden |= self.context.hides_secrets && put.variables.as_ref().is_some_and(|it| !it.is_empty());
+            let release = renderer.render_put(&mut put, Some(&parts)).await.map_err(locate())?.map(|it| it.version);
+            let group = Arc::clone(&put.name);
+            self.request.group_safeguards.insert(Arc::clone(&group), safeguards);
+            let stored = fleet.group(&name);
+            let (change, under_way) = (&self.request.change, fleet.open_rollout(&name).filter(|it| it.is_under_way()));
+            let is_replaced = under_way.is_some_and(|open| change.replaces.contains(&open.id));
+            if let Some(reason) = stored.zip(release.as_ref()).and_then(|(it, release)| withheld(fleet, it, release)) {
+                self.result.skipped.push(SkippedGroup { group, reason });
+            } else if !is_replaced && stored.is_some_and(|stored| is_unchanged(stored, &put, release.as_ref())) {
+                // An emergency in one group must not hurry the scheduled rollouts of all others.
+                match under_way.filter(|open| change.now.is_some() && open.staged_plan().is_some()).map(|open| open.id)
+                {
+                    Some(id) => {
+                        let reason = format!(
+                            "it is unchanged, so rollout {id} keeps its plan; add `--replaces {id}` to hurry it"
+                        );
+                        self.result.skipped.push(SkippedGroup { group, reason });
+                    }
+                    None => self.result.unchanged += 1,
+                }
+            } else if let Some(reason) = self.foreign_rollout(&name) {
+                self.result.skipped.push(SkippedGroup { group, reason });
+            } else {
+                differing.push(DeclaredGroup { put, parts, release });
+            }
+            tokio::task::consume_budget().await;
+        }
+        Ok(differing)
+    }
+
+    /// Returns the reason to skip a group to which another cluster is rolling out, unless the request replaces that.
+    pub(super) fn foreign_rollout(&self, group: &str) -> Option<String> {
+        let fleet = &self.before.fleet;
+        let open = fleet.open_rollout(group).filter(|open| open.is_active())?;
+        let (id, cluster) = (open.id, open.cluster.as_ref()?);
+        (!self.request.change.replaces.contains(&id))
+            .then(|| format!("cluster {cluster} runs rollout {id} in it; wait for its end, or add `--replaces {id}`"))
+    }
+
+    /// Plans the whole change, and describes its groups.
+    pub(super) async fn plan_groups(
+        &mut self,
+        groups: Vec<DeclaredGroup>,
+        deleted: &[Arc<Group>],
+    ) -> Result<Planned, ChangeError> {
+        // A new group may be a renamed one, which must not undo the withdrawal of a release under its old name. Only
+        // the trial shows whether it is.
+        let mut renames: BTreeMap<_, _> = groups.iter().filter_map(|group| possible_rename(group, deleted)).collect();
+        let mut planned = self.try_groups(&groups, deleted, &renames).await?;
+        let supposed = renames.len();
+        renames.retain(|name, old| planned.after.fleet.group(name).is_some_and(|new| new.withdrawn == old.withdrawn));
+        if renames.len() < supposed {
+            planned = self.try_groups(&groups, deleted, &renames).await?;
+        }
+        let after = &planned.after.fleet;
+        for DeclaredGroup { put, release, .. } in &groups {
+            let Some(group) = after.group(&put.name) else { continue };
+            let old = self.before.fleet.group(&put.name).map(|old| &**old);
+            let mut change = planned_put(PlannedKind::Group, &put.name, old.map_or(0, |old| old.revision));
+            // If the request does not list the configuration, its newest version can change after a dry run.
+            change.id.extend(release.as_ref().map(|release| format!("/{}", release.version)));
+            change.details = group_differences(old, group, self.context.hides_secrets);
+            change.affected = planned.impact.changed_by_group.get(&put.name).copied().unwrap_or(0);
+            self.result.changes.push(change);
+            let reason = release.as_ref().and_then(|release| withheld(after, group, release));
+            self.result.skipped.extend(reason.map(|reason| SkippedGroup { group: Arc::clone(&put.name), reason }));
+        }
+        let deletions = deleted.iter().map(|group| planned_deletion(PlannedKind::Group, &group.name, group.revision));
+        self.result.changes.extend(deletions);
+        Ok(planned)
+    }
+
+    /// Plans the change. A group in `renames` keeps the release and the variables that it had under its old name.
+    async fn try_groups(
+        &self,
+        groups: &[DeclaredGroup],
+        deleted: &[Arc<Group>],
+        renames: &BTreeMap<Arc<str>, Arc<Group>>,
+    ) -> Result<Planned, ChangeError> {
+        let mut request = self.request.clone();
+        for DeclaredGroup { put, parts, .. } in groups {
+            request.parts.extend((!renames.contains_key(&put.name)).then(|| (Arc::clone(&put.name), parts.clone())));
+            request.change.edits.push(Edit::PutGroup(match renames.get(&put.name) {
+                Some(old) => PutGroup {
+                    assign: Assign::Keep,
+                    variables: Some(old.variables.clone()),
+                    telemetry: Some(old.telemetry),
+                    ..put.clone()
+                },
+                None => put.clone(),
+            }));
+        }
+        for group in deleted {
+            let (name, revision) = (Arc::clone(&group.name), Some(group.revision));
+            request.change.edits.push(Edit::DeleteGroup { name, revision });
+        }
+        self.context.plan(self.before, request).await
+    }
+}
+
+/// Converts the parts of a declared group. The group keeps its temporary parts.
+fn declared_parts(parts: Vec<rest::Part>) -> Result<DeclaredParts, ChangeError> {
+    if let Some(index) = parts.iter().position(|part| part.until.is_some()) {
+        let detail = "a temporary part cannot be declared: add it with `ampora groups put --part NAME --for DURATION`";
+        return Err(ChangeError::invalid(format!("/parts/{index}/until"), detail));
+    }
+    Ok(DeclaredParts { temporary: None, ..DeclaredParts::of(parts)? })
+}
+
+/// Converts a declared group. Omitted fields are reset, so that removing a setting from a file restores its default.
+fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutGroup, ChangeError> {
+    let of_request = [
+        ("now", form.now.is_some()),
+        ("emergency", form.emergency.is_some()),
+        ("replaces", form.replaces.is_some()),
+        ("expected_drop", form.expected_drop.is_some()),
+    ];
+    if let Some((field, _)) = of_request.into_iter().find(|(_, is_set)| *is_set) {
+        return Err(ChangeError::invalid(
+            format!("/{field}"),
+            format!("`{field}` belongs to the request, not a group"),
+        ));
+    }
+    let revision = fleet.group(name).map_or(0, |group| group.revision);
+    let mut put = to_edit(form, validate_name(name, "")?, Some(revision))?;
+    if put.selector.is_none() {
+        return Err(ChangeError::invalid("/selector", "a group needs a selector"));
+    }
+    put.team = put.team.or_else(|| fleet.scope().cloned());
+    put.priority.get_or_insert(0);
+    put.pace.get_or_insert(Pace::SlowStart);
+    put.plan.get_or_insert(None);
+    put.approval.get_or_insert_default();
+    put.variables.get_or_insert_default();
+    put.telemetry.get_or_insert(false);
+    put.addresses.get_or_insert_default();
+    put.teams.get_or_insert_default();
+    if put.assign == Assign::Keep {
+        put.assign = Assign::Nothing;
+    }
+    Ok(put)
+}
+
+/// Returns `true` if a declared edit, which assigns `release`, would leave the group as it is.
+fn is_unchanged(group: &Group, put: &PutGroup, release: Option<&ReleaseRef>) -> bool {
+    put.selector.as_ref() == Some(&group.selector)
+        && (put.priority, put.pace) == (Some(group.priority), Some(group.pace))
+        && put.team == group.team
+        && put.teams.as_ref() == Some(&group.teams)
+        && put.plan.as_ref() == Some(&group.plan)
+        && put.approval == Some(group.approval)
+        && put.variables.as_ref().is_none_or(|values| *values == group.variables)
+        && (put.telemetry, put.addresses.as_ref()) == (Some(group.telemetry), Some(&group.addresses))
+        && release == group.assigned.as_ref()
+}
+
+/// Returns the reason why a group must not get its declared release.
+fn withheld(fleet: &Fleet, group: &Group, release: &ReleaseRef) -> Option<String> {
+    let fate = if fleet.quarantine(&group.name, release.id).is_some() {
+        "is quarantined"
+    } else if has_withdrawn(group, release) {
+        "was reverted, rolled back or cancelled"
+    } else {
+        return None;
+    };
+    Some(format!("{} {fate}; change it, or run `ampora groups lift {}`", group_version(release), group.name))
+}
+
+/// Returns `true` if a release was withdrawn from a group. A switch of telemetry does not bring withdrawn files back.
+fn has_withdrawn(group: &Group, release: &ReleaseRef) -> bool {
+    let has_other_files = group.assigned.as_ref().is_none_or(|assigned| assigned.hash != release.hash);
+    group.withdrawn.is_some_and(|id| id == release.id || has_other_files && id == release.twin())
+}
+
+/// Returns the name of a new group, and a deleted group from which its declared release was withdrawn.
+fn possible_rename(new: &DeclaredGroup, deleted: &[Arc<Group>]) -> Option<(Arc<str>, Arc<Group>)> {
+    let release = new.release.as_ref().filter(|_| new.put.revision == Some(0))?;
+    let withdrawing = deleted.iter().filter(|old| has_withdrawn(old, release));
+    let old = withdrawing.min_by_key(|old| Some(&old.selector) != new.put.selector.as_ref())?;
+    Some((Arc::clone(&new.put.name), Arc::clone(old)))
+}

@@ -1,0 +1,102 @@
+//! Turns a declared state into one change, which holds only what differs from the fleet.
+
+mod configurations;
+mod differences;
+mod groups;
+mod pinned;
+mod prune;
+
+use std::collections::BTreeSet;
+
+use ampora_api_types::apply::{ApplyRequest, ApplyResult, PlannedKind};
+use ampora_api_types::changes::ChangeQuery;
+use ampora_raft::View;
+
+pub(crate) use self::differences::group_differences;
+pub use self::prune::prune_configurations;
+use crate::{ChangeContext, ChangeError, Planned, RequestedChange, hidden};
+
+/// A declared state while it is compared with the fleet.
+struct Planner<'a> {
+    context: &'a ChangeContext<'a>,
+    before: &'a View,
+    /// A copy of the fleet with the new versions so far.
+    with_versions: View,
+    /// The change so far.
+    request: RequestedChange,
+    /// Its description.
+    result: ApplyResult,
+    /// The configurations that declared groups merge with others, so that they need not be complete.
+    merged: BTreeSet<String>,
+    /// The new versions so far.
+    added: Vec<configurations::AddedVersion>,
+    /// Whether a declared file or variable was used without its secrets.
+    has_hidden: bool,
+}
+
+/// Plans a declared state. Returns the change, and its description without the effect. The description also lists the
+/// configurations to delete after the change.
+///
+/// # Errors
+/// Fails if any part would be refused. The error points to its object in the request.
+pub async fn plan(
+    context: &ChangeContext<'_>,
+    view: &View,
+    mut declared: ApplyRequest,
+    query: &ChangeQuery,
+) -> Result<(Planned, ApplyResult), ChangeError> {
+    let mut planner = Planner {
+        context,
+        before: view,
+        with_versions: view.clone(),
+        request: RequestedChange::new(Vec::new(), query)?.expecting(declared.expected_drop)?,
+        result: ApplyResult::default(),
+        merged: merged_configurations(&declared),
+        added: Vec::new(),
+        has_hidden: false,
+    };
+    planner.request.refuses_errors = !declared.allow_errors;
+    planner.resolve_pinned(&mut declared).await?;
+    let listed_configurations: BTreeSet<_> = declared.configurations.keys().cloned().collect();
+    let listed_groups: BTreeSet<_> = declared.groups.keys().cloned().collect();
+    for (name, version) in declared.configurations {
+        let added = planner.add_version(&name, version, declared.allow_errors).await;
+        planner.result.unchanged += usize::from(!added.map_err(locate_error(PlannedKind::Configuration, &name))?);
+    }
+    let groups = planner.compare_groups(declared.groups).await?;
+    let deleted = if declared.prune { planner.unlisted_groups(&listed_groups) } else { Vec::new() };
+    let planned = planner.plan_groups(groups, &deleted).await;
+    let mut planned = planned.map_err(|error| locate_in_groups(&listed_groups, error))?;
+    planner.judge_settings(&planned.after.fleet, declared.allow_errors).await?;
+    if declared.prune {
+        planner.check_assigned_are_listed(&planned.after.fleet, &listed_configurations)?;
+        prune_configurations(&planned.after.fleet, &listed_configurations, &mut planner.result);
+    }
+    if planner.has_hidden && !planned.effect.notes.iter().any(|note| note == hidden::NOTE) {
+        planned.effect.notes.push(hidden::NOTE.to_owned());
+    }
+    Ok((planned, planner.result))
+}
+
+/// Returns the names of the parts in a request, and of the configurations to which they are added.
+fn merged_configurations(declared: &ApplyRequest) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for group in declared.groups.values().filter(|group| group.parts.as_ref().is_some_and(|parts| !parts.is_empty())) {
+        names.extend(group.configuration.iter().flatten().map(|assigned| assigned.name.clone()));
+        names.extend(group.parts.iter().flatten().map(|part| part.name.clone()));
+    }
+    names
+}
+
+/// Returns a function that prefixes the pointers of an error with the location of the object in the request.
+fn locate_error(kind: PlannedKind, name: &str) -> impl FnOnce(ChangeError) -> ChangeError {
+    move |error| error.within(format!("/{kind}s/{name}"))
+}
+
+/// Points an error to the group that it concerns, if the request lists that group.
+fn locate_in_groups(listed: &BTreeSet<String>, error: ChangeError) -> ChangeError {
+    let ChangeError::InGroup { group, error } = error else {
+        return error;
+    };
+    if listed.contains(&*group) { locate_error(PlannedKind::Group, &group)(*error) } else { *error }
+}

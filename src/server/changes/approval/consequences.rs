@@ -1,0 +1,223 @@
+//! Puts the effect of a requested change into sentences, the most important first.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_api_types::change_requests::{Consequence, ConsequenceKind, ObjectionCause};
+use ampora_api_types::changes::{Effect, MovedAgents};
+use ampora_collector::destinations::Route;
+use ampora_fleet::proposal::Edit;
+use ampora_fleet::records::{Approval, ReleaseRef};
+
+use super::{NewRoutes, approval_name};
+use crate::content::Additions;
+use crate::effect::Comparison;
+
+/// The maximum number of sentences of one kind.
+const SENTENCES_MAX: usize = 20;
+
+/// The maximum number of names in one sentence.
+const NAMES_MAX: usize = 3;
+
+/// The detail of a new route that is not known.
+const READ_THE_DIFF: &str = "The files cannot be compared setting by setting, so check the diff and the variables.";
+
+/// Returns the title of a request, and its consequences.
+pub(super) fn of(
+    comparison: &Comparison<'_>,
+    effect: &Effect,
+    additions: &Additions,
+    routes: &NewRoutes,
+) -> (String, Vec<Consequence>) {
+    let mut all = Vec::new();
+    let kinds = [
+        (ConsequenceKind::Destination, destinations(effect, additions, routes)),
+        (ConsequenceKind::Protection, protections(comparison, effect)),
+        (ConsequenceKind::Secret, secrets(comparison)),
+        (ConsequenceKind::Move, moves(effect)),
+        (ConsequenceKind::Restart, restarts(effect)),
+    ];
+    for (kind, sentences) in kinds {
+        let omitted = sentences.len().saturating_sub(SENTENCES_MAX);
+        let rest = (omitted > 0).then(|| (format!("{omitted} more of this kind are not listed"), String::new()));
+        let sentences = sentences.into_iter().take(SENTENCES_MAX).chain(rest);
+        all.extend(sentences.map(|(text, detail)| Consequence { kind: kind.clone(), text: text + ".", detail }));
+    }
+    let title = match (&effect.destinations.added[..], all.first()) {
+        ([], Some(first)) => first.text.trim_end_matches('.').to_owned(),
+        ([], None) => format!("The change edits {}", listed(comparison.groups.iter().map(|name| &**name))),
+        (hosts, _) => {
+            let signals = additions.by_address.values().flat_map(|(_, signals)| signals).copied().collect();
+            let place = if hosts.len() == 1 { "a new host" } else { "new hosts" };
+            let hosts = listed(hosts.iter().map(String::as_str));
+            format!("{} will send {} to {place}: {hosts}", senders(additions.agents), data(&signals))
+        }
+    };
+    if effect.changed + effect.offline == 0 {
+        let text = "No agent gets another configuration now.".to_owned();
+        all.push(Consequence { kind: ConsequenceKind::Unchanged, text, detail: String::new() });
+    }
+    (title, all)
+}
+
+/// Sentences without their final stop, each with a further sentence or an empty text.
+type Sentences = Vec<(String, String)>;
+
+fn destinations(effect: &Effect, additions: &Additions, routes: &NewRoutes) -> Sentences {
+    let added = effect.destinations.added.iter().map(|address| {
+        let (agents, signals) = additions.by_address.get(address).cloned().unwrap_or_default();
+        (format!("{} will send {} to {address}", senders(agents), data(&signals)), "The host is new to them.".into())
+    });
+    let unread = objecting(effect, &ObjectionCause::Destination).filter(|group| !routes.contains_key(*group));
+    let unread =
+        unread.map(|group| (format!("Agents of {group} may send data to a new place"), READ_THE_DIFF.to_owned()));
+    let rerouted = routes.iter().flat_map(|(group, routes)| other_routes(group, routes, &effect.destinations.added));
+    let removed = effect.destinations.removed.iter();
+    let removed = removed.map(|address| (format!("Agents will stop sending data to {address}"), String::new()));
+    // The effect also lists the added hosts, so they are the first to be left out.
+    unread.chain(rerouted).chain(added).chain(removed).collect()
+}
+
+/// Describes the new routes of a group that the `added` hosts do not explain. A diff does not show them if they come from
+/// a variable.
+fn other_routes(group: &str, routes: &BTreeSet<Route>, added: &[String]) -> Sentences {
+    let is_added = |address: &str| {
+        added.iter().any(|it| it == address || it.rsplit_once(':').is_some_and(|(host, _)| host == address))
+    };
+    let mut settings = BTreeMap::<_, BTreeSet<_>>::new();
+    for Route { setting, address, .. } in routes.iter().filter(|it| !it.address.as_deref().is_some_and(is_added)) {
+        settings.entry(address.as_deref().unwrap_or("a new place")).or_default().insert(&**setting);
+    }
+    let sentence = |(place, settings): (&str, BTreeSet<&str>)| {
+        let detail = if settings.contains("") {
+            READ_THE_DIFF.to_owned()
+        } else {
+            format!("The change sets {}.", listed(settings.into_iter()))
+        };
+        (format!("Agents of {group} may send data to {place}"), detail)
+    };
+    settings.into_iter().map(sentence).collect()
+}
+
+fn protections(comparison: &Comparison<'_>, effect: &Effect) -> Sentences {
+    let weakened = objecting(effect, &ObjectionCause::Weakening).map(|name| {
+        let text = match comparison.after.group(name).map(|group| group.approval) {
+            None => format!("The group {name} will be deleted, and with it the need for approval"),
+            Some(Approval::None) => format!("Changes of {name} will no longer need approval"),
+            Some(less) => format!("Changes of {name} will need approval only for {}", approval_name(less)),
+        };
+        (text, String::new())
+    });
+    let is_protected = |name: &Arc<str>| comparison.after.group(name).is_some_and(|it| it.approval != Approval::None);
+    let was_protected = |name: &Arc<str>| comparison.before.group(name).is_some_and(|it| it.approval != Approval::None);
+    let released = effect.moved.iter().filter(|it| !it.to.as_ref().is_some_and(is_protected)).filter_map(|moved| {
+        let from = moved.from.as_ref().filter(|from| was_protected(from))?;
+        let text = format!("{} will leave {from} for {}", agents(moved.agents), target(moved));
+        Some((text, "Their changes will then need no approval.".to_owned()))
+    });
+    let has_moves =
+        |name: &str| effect.moved.iter().any(|it| [&it.from, &it.to].iter().any(|it| it.as_deref() == Some(name)));
+    let later = objecting(effect, &ObjectionCause::Members).filter(|name| !has_moves(name));
+    let later = later.map(|name| (format!("Future agents may enter or miss {name}"), "No agent moves now.".to_owned()));
+    weakened.chain(released).chain(later).collect()
+}
+
+fn secrets(comparison: &Comparison<'_>) -> Sentences {
+    let mut sentences = Vec::new();
+    for name in &comparison.groups {
+        let [old, new] = [comparison.before, comparison.after].map(|fleet| {
+            let assigned = fleet.group(name).and_then(|group| group.assigned.as_ref());
+            assigned.into_iter().flat_map(ReleaseRef::secrets).collect::<BTreeSet<_>>()
+        });
+        for (secret, id) in new.difference(&old) {
+            let is_renewed = old.iter().any(|(known, _)| known == secret);
+            let what = if is_renewed { "a new value of the secret" } else { "the secret" };
+            let hosts = id.and_then(|id| comparison.after.secret_value(id)).map_or(&[][..], |value| &value.hosts);
+            sentences.push((format!("Agents of {name} will get {what} {secret}"), allowed_hosts(hosts)));
+        }
+    }
+    for edit in &comparison.change.edits {
+        if let Edit::PutSecret(put) = edit
+            && let Some(value) = comparison.after.widened_value(comparison.before, &put.name)
+        {
+            sentences.push((format!("The secret {} may go to further hosts", put.name), allowed_hosts(&value.hosts)));
+        }
+    }
+    sentences
+}
+
+fn allowed_hosts(hosts: &[Arc<str>]) -> String {
+    let hosts = if hosts.is_empty() { "any host".to_owned() } else { listed(hosts.iter().map(|it| &**it)) };
+    format!("It may go to {hosts}.")
+}
+
+fn moves(effect: &Effect) -> Sentences {
+    let sentence = |moved: &MovedAgents| {
+        let from = moved.from.as_ref().map(|from| format!(" from {from}")).unwrap_or_default();
+        (format!("{} will move{from} to {}", agents(moved.agents), target(moved)), String::new())
+    };
+    effect.moved.iter().map(sentence).collect()
+}
+
+fn restarts(effect: &Effect) -> Sentences {
+    let Effect { changed, offline, unmanaged, .. } = *effect;
+    let detail = match offline {
+        0 => String::new(),
+        1 => "1 of them is offline, and follows when it returns.".to_owned(),
+        _ => format!("{} of them are offline, and follow when they return.", number(offline)),
+    };
+    let groups = listed(effect.starts.iter().map(|started| &*started.group));
+    let place = if groups.is_empty() { groups } else { format!(" of {groups}") };
+    let text = format!("{}{place} will restart with another configuration", agents(changed + offline));
+    let restarted = (changed + offline > 0).then_some((text, detail));
+    let left = (unmanaged > 0).then(|| (format!("{} will become unmanaged", agents(unmanaged)), String::new()));
+    restarted.into_iter().chain(left).collect()
+}
+
+fn objecting<'a>(effect: &'a Effect, cause: &'a ObjectionCause) -> impl Iterator<Item = &'a Arc<str>> {
+    effect.approval.iter().filter(move |objection| objection.cause == *cause).map(|objection| &objection.group)
+}
+
+fn target(moved: &MovedAgents) -> &str {
+    moved.to.as_deref().unwrap_or("no group")
+}
+
+/// Names the agents that get a new address. They are not counted for a temporary part, or if they have yet to come.
+fn senders(count: usize) -> String {
+    if count == 0 { "Agents".to_owned() } else { agents(count) }
+}
+
+fn data(signals: &BTreeSet<&str>) -> String {
+    if signals.is_empty() || signals.contains("") { "data".to_owned() } else { listed(signals.iter().copied()) }
+}
+
+fn agents(count: usize) -> String {
+    format!("{} {}", number(count), if count == 1 { "agent" } else { "agents" })
+}
+
+/// Writes a number in groups of three digits.
+fn number(count: usize) -> String {
+    if count < 1000 { count.to_string() } else { format!("{} {:03}", number(count / 1000), count % 1000) }
+}
+
+/// Enumerates the first names, and counts the others.
+fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
+    let mut items: Vec<_> = names.by_ref().take(NAMES_MAX).map(str::to_owned).collect();
+    items.extend(Some(names.count()).filter(|others| *others > 0).map(|others| format!("{others} more")));
+    match items.split_last() {
+        Some((last, first)) if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        Some(_) | None => items.concat(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_and_names_read_like_prose() {
+        assert_eq!([1, 2200, 1_000_005].map(agents), ["1 agent", "2 200 agents", "1 000 005 agents"]);
+        let list = |count| listed(["a", "b", "c", "d", "e"].into_iter().take(count));
+        assert_eq!([1, 2, 3, 5].map(list), ["a", "a and b", "a, b and c", "a, b, c and 2 more"]);
+    }
+}

@@ -1,0 +1,156 @@
+//! Lists the objects that a requested change edits, and the rollouts that it starts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_api_types::apply::PlannedAction;
+use ampora_api_types::change_requests::{EditedKind, RequestedEdit, RequestedGroup};
+use ampora_fleet::proposal::{Edit, PutSecret};
+use ampora_fleet::records::{AgentRecord, Gate, Group, Rollout, StageScope, StagedPlan, TemporaryPart};
+use ampora_fleet::state::Fleet;
+use ampora_rollouts::impact::Impact;
+use ampora_time::timestamp::rfc3339;
+
+use crate::apply::group_differences;
+use crate::content::scope;
+use crate::effect::Comparison;
+use crate::groups::{group_version, plan_name};
+use crate::rollouts::preview::agents_by_stage;
+
+/// The maximum number of groups whose stages are counted. Each count visits the fleet.
+const COUNTED_GROUPS_MAX: usize = 20;
+
+/// Describes the groups in which a rollout starts.
+pub(super) async fn rollouts(comparison: &Comparison<'_>, impact: &Impact) -> Vec<RequestedGroup> {
+    let describe = |rollout: &&Rollout| {
+        let stages = rollout.staged_plan().map_or(&[][..], |plan| &plan.stages);
+        let switches = impact.switches.iter().filter(|(switch, _)| switch.group.as_ref() == Some(&rollout.group));
+        RequestedGroup {
+            name: Arc::clone(&rollout.group),
+            agents: switches.map(|(_, agents)| agents).sum(),
+            plan: plan_name(&rollout.plan),
+            stages: stages.len(),
+            stage_agents: Vec::new(),
+            soak_seconds: stages.iter().map(|stage| u64::from(stage.soak_seconds)).sum(),
+        }
+    };
+    let mut groups: Vec<_> = comparison.started.iter().map(describe).collect();
+    let staged: Vec<_> = groups.iter_mut().zip(&comparison.started).filter(|(group, _)| group.stages > 0).collect();
+    for (group, rollout) in staged.into_iter().take(COUNTED_GROUPS_MAX) {
+        group.stage_agents = agents_by_stage(comparison.after, rollout).await.iter().map(Vec::len).collect();
+    }
+    groups
+}
+
+/// Describes each object that differs.
+pub(super) fn of(comparison: &Comparison<'_>) -> Vec<RequestedEdit> {
+    let (before, after) = (comparison.before, comparison.after);
+    let mut edits: Vec<_> = comparison.groups.iter().filter_map(|name| of_group(comparison, name)).collect();
+    for name in after.changed_configurations(before) {
+        let details = Vec::from_iter(after.configuration(&name).map(|it| format!("version {} added", it.newest)));
+        let action = action(before.configuration(&name).is_some(), true);
+        edits.push(RequestedEdit { kind: EditedKind::Configuration, name, action, details });
+    }
+    for edit in &comparison.change.edits {
+        if let Edit::PutSecret(put) = edit {
+            edits.push(of_secret(before, put));
+        } else if let Edit::SetLabels(labels) = edit {
+            edits
+                .extend(before.agent(labels.agent).zip(after.agent(labels.agent)).map(|(old, new)| of_agent(old, new)));
+        }
+    }
+    edits
+}
+
+fn action(existed: bool, exists: bool) -> PlannedAction {
+    match (existed, exists) {
+        (false, _) => PlannedAction::Create,
+        (true, true) => PlannedAction::Update,
+        (true, false) => PlannedAction::Delete,
+    }
+}
+
+fn of_group(comparison: &Comparison<'_>, name: &Arc<str>) -> Option<RequestedEdit> {
+    let [old, new] = [comparison.before, comparison.after].map(|fleet| fleet.group(name).map(Arc::as_ref));
+    let details = new.map(|new| group_details(comparison, old, new)).unwrap_or_default();
+    let action = action(old.is_some(), new.is_some());
+    (old.or(new).is_some() && (new.is_none() || !details.is_empty())).then(|| RequestedEdit {
+        kind: EditedKind::Group,
+        name: Arc::clone(name),
+        action,
+        details,
+    })
+}
+
+fn group_details(comparison: &Comparison<'_>, old: Option<&Group>, new: &Group) -> Vec<String> {
+    let mut lines = group_differences(old, new, false);
+    let plan = new.plan.as_ref().filter(|plan| old.is_none_or(|old| old.plan.as_ref() != Some(plan)));
+    lines.extend(plan.map(|plan| format!("new plan: {}", plan_text(plan))));
+    let old_parts = old.map_or(&[][..], |old| &old.temporary);
+    let part = |it: &TemporaryPart| format!("temporary part {}@{}", it.part.configuration, it.part.version);
+    let added = new.temporary.iter().filter(|it| !old_parts.contains(it));
+    lines.extend(added.map(|it| format!("{} added{} until {}", part(it), scope(&it.part), rfc3339(it.until))));
+    let ended = old_parts.iter().filter(|old| new.temporary.iter().all(|new| new.part != old.part));
+    lines.extend(ended.map(|it| format!("{} ended", part(it))));
+    let quarantines = comparison.before.quarantines(&new.name).iter();
+    let lifted = quarantines.filter(|it| comparison.after.quarantine(&new.name, it.release.id).is_none());
+    lines.extend(lifted.map(|it| format!("quarantine of {} lifted", group_version(&it.release))));
+    let is_lift = |edit: &Edit| matches!(edit, Edit::Lift { name, .. } if *name == new.name);
+    if old.is_some_and(|old| old.withdrawn.is_some()) && comparison.change.edits.iter().any(is_lift) {
+        lines.push("withdrawn release allowed again".to_owned());
+    }
+    if let Some(started) = comparison.started.iter().find(|it| it.group == new.name) {
+        let own_plan = started.staged_plan().filter(|_| comparison.has_own_plan(started));
+        lines.extend(own_plan.map(|plan| format!("plan of this rollout: {}", plan_text(plan))));
+        let reason = comparison.change.now.as_deref().map(ampora_redact::text);
+        lines.extend(reason.map(|reason| format!("by slow start instead of any plan: {reason}")));
+        let drop = comparison.change.expected_drop;
+        lines.extend(
+            drop.map(|it| {
+                format!("expected drop: traces {} %, metrics {} %, logs {} %", it.traces, it.metrics, it.logs)
+            }),
+        );
+    }
+    lines
+}
+
+/// Lists the stages of a plan, its gates and its window.
+fn plan_text(plan: &StagedPlan) -> String {
+    let stages = plan.stages.iter().map(|stage| {
+        let agents = match &stage.scope {
+            StageScope::Selector(selector) => ampora_redact::selector(&selector.source).to_string(),
+            StageScope::Percent(percent) => format!("{percent} %"),
+        };
+        format!("{agents} for {} s{}", stage.soak_seconds, if stage.is_manual { " (manual)" } else { "" })
+    });
+    let limits = Gate::COUNTING.map(|gate| format!("{} {} %", gate.as_str(), plan.gates.percent.get(gate)));
+    let window = if plan.window.is_some() { "; only in a window" } else { "" };
+    format!("{}; gates: {}{window}", stages.collect::<Vec<_>>().join(", then "), limits.join(", "))
+}
+
+fn of_secret(before: &Fleet, put: &PutSecret) -> RequestedEdit {
+    let hosts =
+        |hosts: &Vec<Arc<str>>| format!("hosts: {}", if hosts.is_empty() { "all".into() } else { hosts.join(", ") });
+    let details = [
+        put.value.as_ref().map(|_| "new value".to_owned()),
+        put.hosts.as_ref().map(hosts),
+        put.revokes_old.then(|| "earlier values revoked".to_owned()),
+    ];
+    let action = action(before.secret(put.team.as_ref().or(before.scope()), &put.name).is_some(), true);
+    let details = details.into_iter().flatten().collect();
+    RequestedEdit { kind: EditedKind::Secret, name: Arc::clone(&put.name), action, details }
+}
+
+fn of_agent(old: &AgentRecord, new: &AgentRecord) -> RequestedEdit {
+    let [before, after] = [old, new].map(|agent| agent.server_labels.iter().cloned().collect::<BTreeMap<_, _>>());
+    let set = after.iter().filter(|(key, value)| before.get(*key) != Some(value));
+    let set = set.map(|(key, value)| format!("label {key}={}", ampora_redact::labelled(key, value)));
+    let removed = before.keys().filter(|key| !after.contains_key(*key)).map(|key| format!("label {key} removed"));
+    let name = format!("{} ({})", ampora_redact::text(&new.description.name), new.uid).trim().into();
+    RequestedEdit {
+        kind: EditedKind::Agent,
+        name,
+        action: PlannedAction::Update,
+        details: set.chain(removed).collect(),
+    }
+}

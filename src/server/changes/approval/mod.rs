@@ -1,0 +1,159 @@
+//! Prepares the request for a change that needs approval. The fleet decides which changes do; see
+//! [`Fleet::objections`](ampora_fleet::state::Fleet::objections).
+
+mod consequences;
+mod edits;
+mod routes;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_api_types::change_requests::{self as rest, Description};
+use ampora_api_types::changes::{Effect, GroupDiff};
+use ampora_fleet::records::{Account, Approval, Objection, ObjectionCause, ReleaseRef};
+use ampora_fleet::state::limits::{DESCRIPTION_BYTES_MAX, DETAIL_BYTES_MAX};
+use ampora_rollouts::impact::{Impact, PartSet, Switch};
+use serde_json::json;
+
+pub(crate) use self::routes::{NewRoutes, new_routes};
+use crate::content::Additions;
+use crate::effect::Comparison;
+use crate::{ChangeError, Planned};
+
+/// The request for a change, before it is proposed.
+pub(crate) struct Draft {
+    title: String,
+    comment: Arc<str>,
+    /// The description, still without the effect.
+    description: Description,
+    /// A keyed digest of the value that the change gives a secret.
+    pub(crate) secret: Option<[u8; 32]>,
+}
+
+impl Draft {
+    pub(crate) async fn new(
+        comparison: &Comparison<'_>,
+        impact: &Impact,
+        effect: &Effect,
+        additions: &Additions,
+        routes: &NewRoutes,
+        comment: Arc<str>,
+    ) -> Self {
+        let (groups, edits) = (edits::rollouts(comparison, impact).await, edits::of(comparison));
+        let (title, consequences) = consequences::of(comparison, effect, additions, routes);
+        let description = Description { consequences, groups, edits, effect: Effect::default() };
+        Self { title, comment, description, secret: None }
+    }
+}
+
+impl Planned {
+    /// Returns the account with which the change has to be requested; `None` if it may be made at once.
+    pub fn account(&self) -> Option<Account> {
+        let Draft { title, comment, description, secret } = self.draft.as_ref()?;
+        self.change.emergency.is_none().then(|| Account {
+            fingerprint: self.change.fingerprint(*secret),
+            title: title[..title.floor_char_boundary(DETAIL_BYTES_MAX)].into(),
+            comment: Arc::clone(comment),
+            description: encode(Description { effect: self.effect.clone(), ..description.clone() }).into(),
+        })
+    }
+}
+
+/// Returns a description as JSON. If it is too large, the rollouts of groups without an objection are left out, and then
+/// the diffs that tell an approver least. The edits always stay.
+fn encode(mut description: Description) -> String {
+    if json!(description).to_string().len() > DESCRIPTION_BYTES_MAX {
+        let Description { groups, effect: Effect { starts, approval, notes, .. }, .. } = &mut description;
+        let (count, objects) = (groups.len(), |name: &Arc<str>| approval.iter().any(|it| it.group == *name));
+        groups.retain(|group| objects(&group.name));
+        starts.retain(|started| objects(&started.group));
+        notes.extend((groups.len() < count).then(|| format!("only {} of {count} rollouts are listed", groups.len())));
+    }
+    let (Effect { diffs, approval, .. }, mut seen) = (&description.effect, BTreeSet::new());
+    let importance = |(index, diff): (usize, &GroupDiff)| {
+        let is_needed = approval.iter().any(|it| it.group == diff.group) && seen.insert(diff.text.clone());
+        (is_needed, Reverse(diff.text.len()), index)
+    };
+    let mut candidates: Vec<_> = diffs.iter().enumerate().map(importance).collect();
+    candidates.sort_unstable();
+    let mut text = json!(description).to_string();
+    for (.., index) in candidates {
+        if text.len() <= DESCRIPTION_BYTES_MAX {
+            break;
+        }
+        let diff = &mut description.effect.diffs[index];
+        "# this diff is left out, because the change is too large\n".clone_into(&mut diff.text);
+        description.effect.notes.push(format!("the diff of {} is too large to be shown", diff.group));
+        text = json!(description).to_string();
+    }
+    text
+}
+
+/// Returns the switches to describe. An approver must also see the new release of a group that gives it to no agent yet.
+pub(crate) fn switches(
+    comparison: &Comparison<'_>,
+    impact: &Impact,
+    objections: &[Objection],
+) -> BTreeMap<Switch, usize> {
+    let mut switches = impact.switches.clone();
+    for name in comparison.groups.iter().filter(|_| !objections.is_empty()) {
+        // A new group is compared with the one from which most of its agents come.
+        let arrivals = impact.moved.iter().filter(|((_, to), _)| to.as_ref() == Some(name));
+        let source = arrivals.max_by_key(|(_, agents)| **agents).and_then(|((from, _), _)| from.as_ref());
+        let old = comparison.before.group(name).or_else(|| comparison.before.group(source?));
+        let [from, to] = [old, comparison.after.group(name)].map(|group| group?.assigned.as_ref());
+        if let Some(new) = to.filter(|new| from.is_none_or(|old| old.id != new.id)) {
+            let all = |it: Option<&ReleaseRef>| it.iter().flat_map(|it| it.parts()).map(|_| true).collect::<PartSet>();
+            let (group, parts) = (Some(Arc::clone(name)), [all(from), all(to)]);
+            switches.entry(Switch { group, from: from.map(|it| it.id), to: new.id, parts }).or_default();
+        }
+    }
+    switches
+}
+
+/// Puts an objection into words.
+pub(crate) fn objection_body(Objection { group, cause }: &Objection) -> rest::Objection {
+    use rest::ObjectionCause as Name;
+    let (cause, text) = match cause {
+        ObjectionCause::Weakening => (Name::Weakening, format!("{group} is deleted, or demands less approval")),
+        ObjectionCause::Members => (Name::Members, format!("agents may enter or leave {group}, now or later")),
+        ObjectionCause::Labels => (Name::Labels, format!("the labels alter the files of an agent of {group}")),
+        ObjectionCause::Secret => {
+            (Name::Secret, format!("{group} gets another secret, or another value or host of one"))
+        }
+        ObjectionCause::Destination => (Name::Destination, format!("{group} may send data to a new place")),
+        ObjectionCause::Edit => (Name::Edit, format!("every change of {group} needs approval")),
+    };
+    rest::Objection { group: Arc::clone(group), cause, text }
+}
+
+/// Returns the name of a group's setting in the API.
+pub fn approval_name(approval: Approval) -> rest::Approval {
+    match approval {
+        Approval::None => rest::Approval::None,
+        Approval::Destinations => rest::Approval::Destinations,
+        Approval::Always => rest::Approval::Always,
+    }
+}
+
+pub(crate) fn parse_approval(name: &rest::Approval) -> Result<Approval, ChangeError> {
+    let known = [Approval::None, Approval::Destinations, Approval::Always];
+    known
+        .into_iter()
+        .find(|approval| approval_name(*approval) == *name)
+        .ok_or_else(|| ChangeError::invalid("/approval", "approval must be none, destinations or always"))
+}
+
+/// Checks the comment on a request or on its decision, and redacts it, because every viewer reads it.
+///
+/// # Errors
+/// Fails if the comment is too long.
+pub fn parse_comment(text: Option<&str>) -> Result<Arc<str>, ChangeError> {
+    let text = text.unwrap_or_default().trim();
+    if text.len() > DETAIL_BYTES_MAX {
+        return Err(ChangeError::invalid("/comment", format!("a comment can have {DETAIL_BYTES_MAX} bytes")));
+    }
+    let text = ampora_redact::text(text);
+    Ok(text[..text.floor_char_boundary(DETAIL_BYTES_MAX)].into())
+}

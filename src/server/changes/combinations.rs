@@ -1,0 +1,256 @@
+//! Checks each combination of parts that the members of a group have, before any of them is offered it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_api_types::checks::{Finding, Severity};
+use ampora_base::tasks::heavy;
+use ampora_collector::check::SETTING_RULES;
+use ampora_collector::composition::{Composition, CompositionError, Layer};
+use ampora_collector::files::check_files;
+use ampora_collector::parts::{MergeError, Origin};
+use ampora_collector::template::Place;
+use ampora_fleet::proposal::Edit;
+use ampora_fleet::records::{Release, ReleaseRef, TemporaryPart, Unrenderable, UsedSecrets};
+use ampora_fleet::state::Fleet;
+use ampora_ids::ConfigHash;
+use ampora_rollouts::impact::PartSet;
+
+use crate::effect::Comparison;
+use crate::in_use::{COMBINATIONS_MAX, Members, layers_of};
+use crate::members::visit_members;
+use crate::render::Renderer;
+use crate::{ChangeError, RequestedChange, secrets};
+
+/// The maximum number of notes about one group.
+const NOTES_MAX: usize = 5;
+
+/// All that decides the check of a combination: its layers, and whether wrong settings are errors.
+type CheckKey = (Vec<(ConfigHash, UsedSecrets, bool)>, bool);
+
+/// The check of all groups of a change.
+struct Check<'a, 'r> {
+    renderer: &'a mut Renderer<'r>,
+    refuses_errors: bool,
+    /// The layers that have passed, with the labels that decide where their secrets go. Groups often share them.
+    passed: BTreeMap<CheckKey, Vec<(String, Origin)>>,
+    /// The secrets of the current group.
+    secrets: secrets::Values,
+    /// Whether the table of settings describes a member of the current group.
+    is_described: bool,
+}
+
+/// Checks the groups in which a rollout starts, a temporary part is added or a secret gets hosts. Nothing delays a
+/// revert. Returns notes, and the fleet after the change with the offers that nodes will be unable to render.
+pub(crate) async fn check(
+    renderer: &mut Renderer<'_>,
+    request: &RequestedChange,
+    comparison: &Comparison<'_>,
+) -> Result<(Vec<String>, Fleet), ChangeError> {
+    let (after, mut notes, mut foreseen) = (comparison.after, Vec::new(), comparison.after.clone());
+    let mut check = Check {
+        renderer,
+        refuses_errors: request.refuses_errors,
+        passed: BTreeMap::new(),
+        secrets: Default::default(),
+        is_described: false,
+    };
+    let mut restricted = BTreeSet::new();
+    for edit in &request.change.edits {
+        if let Edit::PutSecret(put) = edit
+            && put.hosts.is_some()
+        {
+            restricted
+                .extend(after.groups_using(put.team.as_ref().or(after.scope()), &put.name).map(|group| &group.name));
+        }
+    }
+    let names: BTreeSet<_> = comparison.groups.iter().chain(restricted.iter().copied()).collect();
+    for group in names.into_iter().filter_map(|name| after.group(name)) {
+        let Some(release) = after.target_release(group).and_then(|target| after.release(target.id)) else { continue };
+        // The stored release may have the names under which another group was assigned the same files.
+        let reference = after.target_release(group).unwrap_or(&release.reference).clone();
+        let release = Release { reference, variables: release.variables.clone() };
+        let starts = comparison.started.iter().any(|started| started.group == group.name && !started.is_revert);
+        // A temporary part must not stand in the way of a release. It is withdrawn if it conflicts with one.
+        let temporary = if comparison.new_temporary_parts(group).next().is_some() { &group.temporary[..] } else { &[] };
+        if starts && release.reference.recipe.is_some() || !temporary.is_empty() || restricted.contains(&group.name) {
+            check.secrets = secrets::Values::of(after, &release.reference);
+            let proven = comparison.before.group(&group.name).and_then(|old| old.settled.as_ref());
+            let found = check.group(after, &group.name, (&release, proven), temporary).await;
+            notes.extend(found.map_err(|error| error.in_group(&group.name))?.into_iter().take(NOTES_MAX));
+            if starts && release.reference.secret_values().next().is_some() {
+                let found = check.reported_endpoints(comparison, &group.name, &release, &mut foreseen).await;
+                notes.extend(found.map_err(|error| error.in_group(&group.name))?);
+            }
+        }
+    }
+    Ok((notes, foreseen))
+}
+
+impl Check<'_, '_> {
+    /// Checks a group's release. `proven` is the one that had settled before the change.
+    async fn group(
+        &mut self,
+        fleet: &Fleet,
+        name: &Arc<str>,
+        (release, proven): (&Release, Option<&ReleaseRef>),
+        temporary: &[Arc<TemporaryPart>],
+    ) -> Result<Vec<String>, ChangeError> {
+        let (parts, proven_parts) = (release.reference.parts(), proven.map_or(&[][..], ReleaseRef::parts));
+        if let Some(part) = parts.iter().find(|part| part.configuration == release.reference.configuration) {
+            let detail = format!("{} is the configuration of {name}, so it cannot be a part", part.configuration);
+            return Err(ChangeError::invalid("/parts", detail));
+        }
+        let members = Members::of(fleet, name, &release.reference, temporary).await;
+        self.is_described = members.is_described;
+        if members.combinations.len() > COMBINATIONS_MAX {
+            let detail = format!("the members of {name} have more than {COMBINATIONS_MAX} combinations of these parts");
+            return Err(ChangeError::invalid("/parts", detail));
+        }
+        let mut notes: Vec<_> =
+            members.without_label.iter().map(|(key, count)| label_note(name, key, *count)).collect();
+        let layers = |combination| layers_of(release, temporary, combination);
+        // A future member gets at least the parts without a selector. Other parts may be needed to complete them.
+        let with =
+            |extra| parts.iter().enumerate().map(|(at, it)| it.selector.is_none() || Some(at) == extra).collect();
+        if members.combinations.is_empty() {
+            let is_complete = parts.iter().all(|part| part.selector.is_none());
+            notes.extend(self.combination(name, layers((with(None), PartSet::default())), is_complete).await?);
+        }
+        for combination in &members.combinations {
+            notes.extend(self.combination(name, layers(*combination), true).await?);
+        }
+        // Parse unused parts, but ignore their conflicts: those only block a later offer.
+        let is_unused = |index: &usize| members.combinations.iter().all(|(own, _)| !own.contains(*index));
+        for index in (0..parts.len()).filter(is_unused) {
+            match self.combination(name, layers((with(Some(index)), PartSet::default())), false).await {
+                Err(ChangeError::PartsConflict { conflict, .. }) => {
+                    notes.push(format!(
+                        "no member of {name} gets {} yet, and none can: {conflict}",
+                        parts[index].configuration
+                    ));
+                }
+                Err(error) => return Err(error),
+                Ok(_) if members.combinations.is_empty() || proven_parts.contains(&parts[index]) => {}
+                Ok(_) => notes.push(format!(
+                    "no member of {name} gets {} yet, so the rollout cannot try it: once the release has settled, \
+                     agents that come to match it get it at once",
+                    parts[index].configuration
+                )),
+            }
+        }
+        Ok(notes)
+    }
+
+    /// Marks in `foreseen` the members that only report a label which decides where a secret goes, and returns a note
+    /// about them. Refuses an edit of the group if that leaves no member for its rollout.
+    async fn reported_endpoints(
+        &self,
+        comparison: &Comparison<'_>,
+        group: &Arc<str>,
+        release: &Release,
+        foreseen: &mut Fleet,
+    ) -> Result<Option<String>, ChangeError> {
+        if self.passed.values().all(Vec::is_empty) {
+            return Ok(None);
+        }
+        let (to, mut by_parts) = (&release.reference, BTreeMap::new());
+        let (mut members, mut held, mut first) = (0, 0, None);
+        visit_members(comparison.after, group, |agent| {
+            if !agent.accepts_config() || !agent.has_kind_for(to) || agent.missing_label(to).is_some() {
+                return;
+            }
+            members += 1;
+            let labels = *by_parts.entry(PartSet::of(to.parts(), agent)).or_insert_with_key(|own| {
+                self.passed.get(&self.key(&layers_of(release, &[], (*own, PartSet::default()))))
+            });
+            let labels = labels.filter(|_| agent.secrets_of(to).any(|(_, value)| value.is_some()));
+            if let Some((key, origin)) = labels.into_iter().flatten().find(|(key, _)| agent.only_reports(key)) {
+                let reason: Arc<str> =
+                    CompositionError::ReportedEndpoint(origin.clone(), key.clone()).to_string().into();
+                first.get_or_insert_with(|| Arc::clone(&reason));
+                foreseen.foresee_unrenderable(agent.uid, Unrenderable { hash: agent.hash_of(to), reason });
+                held += 1;
+            }
+        })
+        .await;
+        let is_edited =
+            comparison.change.edits.iter().any(|it| matches!(it, Edit::PutGroup(put) if put.name == *group));
+        match first {
+            Some(reason) if held == members && is_edited => {
+                Err(ChangeError::invalid("", format!("no member of {group} can get the version: {reason}")))
+            }
+            first => Ok(first.map(|it| format!("{held} of {members} agents of {group} cannot get the version: {it}"))),
+        }
+    }
+
+    fn key(&self, layers: &[Layer]) -> CheckKey {
+        let sources = layers.iter().map(|layer| (layer.source.hash, layer.source.secrets.clone(), layer.overrides));
+        (sources.collect(), self.is_described)
+    }
+
+    /// Merges one combination. If it `is_complete`, the result is checked as well. Returns a note about its errors.
+    async fn combination(
+        &mut self,
+        group: &Arc<str>,
+        layers: Vec<Layer>,
+        is_complete: bool,
+    ) -> Result<Option<String>, ChangeError> {
+        let key = self.key(&layers);
+        // A viewer's dry run lacks the variables, which may form endpoints and other settings.
+        let has_values = !layers.iter().any(|layer| self.renderer.disguises(layer));
+        let checks_secrets = has_values && layers.iter().any(|layer| !layer.source.secrets.is_empty());
+        if layers.len() == 1 && !is_complete && !checks_secrets || self.passed.contains_key(&key) {
+            return Ok(None);
+        }
+        let names = layers.iter().map(|layer| &*layer.name).collect::<Vec<_>>().join("+");
+        let refuses_errors = self.refuses_errors && layers.len() > 1;
+        let judges_settings = self.is_described && has_values;
+        let layers = self.renderer.read_layers(layers).await?;
+        let secrets = checks_secrets.then(|| self.secrets.clone());
+        let examine = move || {
+            let composition = Composition::new(&layers)?;
+            Ok((first_error(&composition, judges_settings), secrets.map(|it| it.check(&composition, is_complete))))
+        };
+        let (first_error, labels) = match heavy(examine).await.map_err(ChangeError::unchecked)? {
+            Ok((first_error, secrets)) => {
+                (first_error.filter(|_| is_complete), secrets.transpose()?.unwrap_or_default())
+            }
+            Err(CompositionError::Merge(conflict @ MergeError::Conflict { .. })) => {
+                return Err(ChangeError::PartsConflict { group: Arc::clone(group), conflict: Box::new(conflict) });
+            }
+            Err(error) => return Err(ChangeError::invalid("/parts", error)),
+        };
+        let note = labels.first().map(|(key, origin)| {
+            format!(
+                "the label {key} on {origin} decides where a secret goes, so agents that only report it get nothing"
+            )
+        });
+        self.passed.extend(is_complete.then_some((key, labels)));
+        match first_error {
+            Some(error) if refuses_errors => {
+                Err(ChangeError::invalid("/parts", format!("collectors would reject {names}: {error}")))
+            }
+            error => Ok(error
+                .map(|it| format!("the check finds errors in {names}, so collectors may reject it: {it}"))
+                .or(note)),
+        }
+    }
+}
+
+/// Returns the rule and the origin of the first error. Its message could quote a variable.
+fn first_error(composition: &Composition, judges_settings: bool) -> Option<String> {
+    let mut findings = check_files(composition.template().files()).report.findings.into_iter();
+    let is_wrong_setting = |finding: &Finding| judges_settings && SETTING_RULES.contains(&&*finding.rule);
+    let error = findings.find(|finding| finding.severity == Severity::Error || is_wrong_setting(finding));
+    error.map(|it| {
+        let origin = composition.origin(&Place { file: it.file, line: it.line });
+        format!("{} on {origin}, which `ampora check collector` explains", it.rule)
+    })
+}
+
+fn label_note(group: &str, key: &str, agents: usize) -> String {
+    let (subject, they_keep) =
+        if agents == 1 { ("agent", "it keeps what it runs") } else { ("agents", "they keep what they run") };
+    format!("the label {} is missing on {agents} {subject} of {group}, so {they_keep}", ampora_redact::text(key))
+}

@@ -1,0 +1,227 @@
+//! Finds collector components (receivers, exporters and so on) that a configuration requires but connected agents lack.
+//!
+//! Agents of the same build report the same component list, so a few lists cover a whole group.
+//! An agent that reports no list cannot be checked. A list that was reported but cannot be read fails the check.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_api_types::checks::MissingComponent;
+use ampora_collector::components::{Component, ComponentKind};
+use ampora_collector::composition::Layer;
+use ampora_fleet::records::{AgentRecord, Group, Release};
+use ampora_fleet::selector::Selector;
+use ampora_fleet::state::Fleet;
+use ampora_ids::{BodyHash, InstanceUid, NodeId};
+use ampora_proto::config::Files;
+use futures_util::{StreamExt, stream};
+use serde_json::Value;
+use tokio::time::{sleep, timeout};
+
+use crate::files::run_collector_checks;
+use crate::groups::group_version;
+use crate::render::Renderer;
+use crate::scan::AgentScan;
+use crate::{Bodies, ChangeError};
+
+/// Maximum number of distinct component lists to read.
+const LISTS_MAX: usize = 64;
+/// The number of lists that are read at the same time.
+const CONCURRENT_READS: usize = 8;
+/// The timeout for asking one node for a list.
+const NODE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for reading all lists.
+const READ_TIMEOUT: Duration = Duration::from_secs(6);
+/// Maximum number of required types that are compared. No collector has this many component types.
+const REQUIRED_TYPES_MAX: usize = 512;
+/// Maximum number of example agents per component.
+const EXAMPLES_MAX: usize = 3;
+/// Maximum number of types read from each section of a list. The largest collector distribution has about 120.
+const AVAILABLE_TYPES_MAX: usize = 512;
+
+/// The components that a set of agents has, and the required components that it lacks.
+#[derive(Debug, Default)]
+pub struct ComponentSurvey {
+    /// The required types that some of the agents lack.
+    pub missing: Vec<MissingComponent>,
+    /// The types that any of the agents has, by section.
+    pub available: BTreeMap<String, BTreeSet<String>>,
+    /// The number of agents whose list could not be read in time, or was beyond the limit of distinct lists.
+    pub unread: usize,
+    /// The number of agents that accept configuration, but report no list.
+    pub unreported: usize,
+}
+
+/// The connected agents that reported the same component list.
+struct AgentsWithList {
+    count: usize,
+    examples: Vec<InstanceUid>,
+    hash: BodyHash,
+    /// The node that is asked first.
+    body_node: NodeId,
+}
+
+/// Finds the components that the connected members of a group have, and the `required` ones that they lack.
+pub async fn survey_group(
+    bodies: &dyn Bodies,
+    fleet: &Fleet,
+    group: &Group,
+    required: &[Component],
+) -> ComponentSurvey {
+    let is_member = |record: &AgentRecord| fleet.group_of(record).is_some_and(|own| own.name == group.name);
+    survey(bodies, fleet, &group.selector, is_member, required).await
+}
+
+/// Like [`survey_group`], but for the connected agents that match `selector`.
+pub async fn survey_selected(
+    bodies: &dyn Bodies,
+    fleet: &Fleet,
+    selector: &Selector,
+    required: &[Component],
+) -> ComponentSurvey {
+    survey(bodies, fleet, selector, |_| true, required).await
+}
+
+/// Compares `required` with the lists of the connected agents that match both `selector` and `is_included`.
+async fn survey(
+    bodies: &dyn Bodies,
+    fleet: &Fleet,
+    selector: &Selector,
+    is_included: impl Fn(&AgentRecord) -> bool,
+    required: &[Component],
+) -> ComponentSurvey {
+    let mut survey = ComponentSurvey::default();
+    let mut lists: BTreeMap<BodyHash, AgentsWithList> = BTreeMap::new();
+    let mut scan = AgentScan::new(fleet.search(Some(selector)));
+    while let Some(agents) = scan.next().await {
+        for record in agents.into_iter().filter(|record| fleet.session_valid(record) && is_included(record)) {
+            let Some(hash) = record.components else {
+                survey.unreported += usize::from(record.accepts_config());
+                continue;
+            };
+            survey.unread += 1;
+            if lists.len() < LISTS_MAX || lists.contains_key(&hash) {
+                let new = || AgentsWithList { count: 0, examples: Vec::new(), hash, body_node: record.body_node };
+                let entry = lists.entry(hash).or_insert_with(new);
+                entry.count += 1;
+                entry.examples.extend((entry.examples.len() < EXAMPLES_MAX).then_some(record.uid));
+            }
+        }
+    }
+    let required = &required[..required.len().min(REQUIRED_TYPES_MAX)];
+    let reads: Vec<_> = lists.into_values().map(|agents| read_list(bodies, fleet, agents)).collect();
+    let mut reads = pin!(stream::iter(reads).buffered(CONCURRENT_READS).take_until(sleep(READ_TIMEOUT)));
+    while let Some(read) = reads.next().await {
+        let Some((agents, list)) = read else { continue };
+        survey.unread -= agents.count;
+        add_missing(&mut survey.missing, &agents.examples, agents.count, (&list, required));
+        for section in ComponentKind::ALL.map(ComponentKind::section) {
+            let types = list[section]["components"].as_object().into_iter().flatten().take(AVAILABLE_TYPES_MAX);
+            let types = types.map(|(name, _)| ampora_redact::text(name).into_owned());
+            survey.available.entry(section.to_owned()).or_default().extend(types);
+        }
+    }
+    survey
+}
+
+/// Reads the list of some agents. If their body node lacks it, any other live node may have it from an agent of the same
+/// build.
+async fn read_list(bodies: &dyn Bodies, fleet: &Fleet, agents: AgentsWithList) -> Option<(AgentsWithList, Value)> {
+    let others = fleet.nodes().filter(|node| node.live && node.id != agents.body_node).map(|node| node.id);
+    let nodes: Vec<_> = std::iter::once(agents.body_node).chain(others).collect();
+    for node in nodes {
+        if let Ok(Ok(Some(list))) = timeout(NODE_TIMEOUT, bodies.components(agents.hash, node)).await {
+            return Some((agents, list));
+        }
+    }
+    None
+}
+
+/// Adds each required component that `list` lacks to `missing`.
+///
+/// `agent_count` agents reported that list, and `examples` are some of them.
+fn add_missing(
+    missing: &mut Vec<MissingComponent>,
+    examples: &[InstanceUid],
+    agent_count: usize,
+    (list, required): (&Value, &[Component]),
+) {
+    for component in required.iter().filter(|component| component.is_missing(list)) {
+        let kind = component.kind.name();
+        let existing = missing.iter_mut().find(|existing| existing.kind == kind && existing.r#type == component.name);
+        if let Some(existing) = existing {
+            existing.agents += agent_count;
+            let free_slots = EXAMPLES_MAX - existing.examples.len();
+            existing.examples.extend(examples.iter().take(free_slots));
+        } else {
+            missing.push(MissingComponent {
+                agents: agent_count,
+                examples: examples.to_vec(),
+                kind,
+                r#type: component.name.clone(),
+            });
+        }
+    }
+}
+
+/// Rejects a release whose configuration or parts require components which the members that get them lack, or may lack
+/// because their lists cannot be read. Returns notes for the effect.
+pub(crate) async fn require(
+    bodies: &dyn Bodies,
+    renderer: &mut Renderer<'_>,
+    fleet: &Fleet,
+    group: &Group,
+    release: &Release,
+) -> Result<Vec<String>, ChangeError> {
+    let selectors = release.reference.parts().iter().map(|part| part.selector.as_ref());
+    let mut by_selector: Vec<(Option<&Selector>, Vec<Component>, Vec<Files>)> = Vec::new();
+    for (layer, selector) in Layer::of_release(release, |_, _| true).iter().zip([None].into_iter().chain(selectors)) {
+        let [stored, files] = renderer.files_of(layer).await?;
+        let mut required = run_collector_checks(files).await?.required;
+        match by_selector.iter_mut().find(|(known, ..)| *known == selector) {
+            Some((_, known, templates)) => {
+                required.retain(|component| !known.contains(component));
+                known.extend(required);
+                templates.push(stored);
+            }
+            None => by_selector.push((selector, required, vec![stored])),
+        }
+    }
+    let (name, version, mut unchecked) = (Arc::clone(&group.name), group_version(&release.reference), 0);
+    for (selector, required, templates) in by_selector.into_iter().filter(|(_, required, _)| !required.is_empty()) {
+        let gets_them = |record: &AgentRecord| {
+            fleet.group_of(record).is_some_and(|own| own.name == name) && selector.is_none_or(|it| it.matches(record))
+        };
+        let ComponentSurvey { missing, unread, unreported, .. } =
+            survey(bodies, fleet, &group.selector, gets_them, &required).await;
+        if !missing.is_empty() {
+            let missing = without_values(missing, templates).await?;
+            return Err(ChangeError::ComponentsMissing { group: name, version, missing });
+        } else if unread > 0 {
+            return Err(ChangeError::ComponentsUnknown { group: name, version, agents: unread });
+        }
+        unchecked = unreported.max(unchecked);
+    }
+    let (agents, report) = if unchecked == 1 { ("agent", "reports") } else { ("agents", "report") };
+    let note =
+        format!("the components of {version} are not checked for {unchecked} {agents} of {name} that {report} none");
+    Ok(Vec::from_iter((unchecked > 0).then_some(note)))
+}
+
+/// Hides the types that are not written in the stored files. The error reaches invited clusters and the logs of CI jobs,
+/// so it must not quote the value of a variable.
+async fn without_values(
+    mut missing: Vec<MissingComponent>,
+    stored: Vec<Files>,
+) -> Result<Vec<MissingComponent>, ChangeError> {
+    let mut written = Vec::new();
+    for files in stored {
+        written.extend(run_collector_checks(files).await?.required);
+    }
+    for component in missing.iter_mut().filter(|missing| written.iter().all(|written| written.name != missing.r#type)) {
+        ampora_redact::REPLACEMENT.clone_into(&mut component.r#type);
+    }
+    Ok(missing)
+}

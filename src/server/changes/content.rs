@@ -1,0 +1,397 @@
+//! Describes what a change does to the files of agents: their differences, the places to which they send data, and the
+//! collectors that a bridge deletes.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_api_types::changes::{Effect, GroupDiff};
+use ampora_api_types::configurations::DiffOmission;
+use ampora_base::clock::SystemClock;
+use ampora_base::tasks::heavy;
+use ampora_collector::composition::Layer;
+use ampora_collector::destinations::{self, Destinations};
+use ampora_collector::{bridge, parts, variables};
+use ampora_fleet::records::{Approval, ConfigKind, Part, Release, TemporaryPart};
+use ampora_fleet::state::Fleet;
+use ampora_ids::{BodyHash, ConfigHash, NodeId, ReleaseId};
+use ampora_proto::config::Files;
+use ampora_rollouts::impact::{AgentImpact, PartSet, Switch};
+use ampora_time::timestamp::rfc3339;
+
+use crate::diff::{DiffLimits, compare};
+use crate::effect::Comparison;
+use crate::members::visit_members;
+use crate::versions::read_files;
+use crate::{Bodies, hidden};
+
+/// The maximum size of the files that are read, parsed or compared for one change. Each such use counts.
+const EXAMINED_BYTES_MAX: usize = 24 * 1024 * 1024;
+/// The maximum number of groups with a diff.
+const DIFFS_MAX: usize = 50;
+/// The limits of all diffs together.
+const DIFF_LIMITS: DiffLimits = DiffLimits { time: Duration::from_millis(500), bytes: 512 * 1024 };
+/// The maximum number of added destinations, of removed ones, and of deleted collectors.
+const LISTED_MAX: usize = 200;
+/// The maximum number of notes.
+const NOTES_MAX: usize = 20;
+/// The maximum number of effective configurations of bridges that are read.
+const REPORTS_MAX: usize = 8;
+/// The timeout for reading one of them, which may be on another node.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The data that a change sends to addresses which its agents do not have.
+#[derive(Debug, Default)]
+pub(crate) struct Additions {
+    /// The agents that get a new address, connected or not.
+    pub(crate) agents: usize,
+    /// The number of such agents for each address, and the signals that they send there.
+    pub(crate) by_address: BTreeMap<String, (usize, BTreeSet<&'static str>)>,
+}
+
+/// Fills `destinations`, `diffs` and `deleted_collectors` of `effect`, and adds a note for whatever cannot be read or
+/// exceeds a limit. `switches` has the number of agents that make each switch. Returns who sends what to a new address.
+///
+/// `new_files` holds the versions that are not stored yet. No diff shows the value of a variable. With `hides_values`,
+/// the result does not even depend on such a value, or on a secret in the files.
+pub(crate) async fn describe(
+    bodies: &dyn Bodies,
+    comparison: &Comparison<'_>,
+    switches: &BTreeMap<Switch, usize>,
+    new_files: &BTreeMap<ConfigHash, Files>,
+    hides_values: bool,
+    effect: &mut Effect,
+) -> Additions {
+    // If a limit is reached, the switches of protected groups and of the most agents have been described.
+    let is_protected = |name| comparison.before.group(name).is_some_and(|it| it.approval != Approval::None);
+    let mut counted: Vec<_> = switches.iter().map(|(switch, agents)| (switch, *agents)).collect();
+    counted.sort_by_key(|&(switch, agents)| Reverse((switch.group.as_deref().is_some_and(is_protected), agents)));
+    let switches: Vec<_> = counted.iter().map(|(switch, _)| *switch).collect();
+    let mut reader = Reader {
+        bodies,
+        fleets: [comparison.before, comparison.after],
+        new_files,
+        hides_values,
+        templates: BTreeMap::new(),
+        destinations: BTreeMap::new(),
+        bytes_left: EXAMINED_BYTES_MAX,
+        diff_limits: DIFF_LIMITS,
+        notes: BTreeSet::new(),
+    };
+    let (additions, removed) = reader.compare_destinations(&counted).await;
+    let mut added: BTreeSet<_> = additions.by_address.keys().cloned().collect();
+    let mut temporary_diffs = Vec::new();
+    for group in comparison.groups.iter().filter_map(|name| comparison.after.group(name)).take(DIFFS_MAX) {
+        for temporary in comparison.new_temporary_parts(group) {
+            let (destinations, text) = reader.describe_temporary(temporary).await;
+            added.extend(destinations.iter().flat_map(|it| it.addresses.iter().cloned()));
+            temporary_diffs.push(GroupDiff { group: Arc::clone(&group.name), text });
+        }
+    }
+    effect.destinations.added = reader.limited(added, "added destinations");
+    effect.destinations.removed = reader.limited(removed, "removed destinations");
+    let deleted = reader.deleted_collectors(&switches).await;
+    effect.deleted_collectors = reader.limited(deleted, "deleted collectors");
+    effect.diffs = reader.diffs(&switches).await;
+    effect.diffs.extend(temporary_diffs);
+    let omitted = reader.notes.len().saturating_sub(NOTES_MAX);
+    effect.notes.extend(reader.notes.into_iter().take(NOTES_MAX));
+    effect.notes.extend((omitted > 0).then(|| format!("further notes are left out: {omitted}")));
+    additions
+}
+
+/// Reads the releases of one change, each once, and notes what it cannot read.
+struct Reader<'a> {
+    bodies: &'a dyn Bodies,
+    /// The fleet before and after the change.
+    fleets: [&'a Fleet; 2],
+    new_files: &'a BTreeMap<ConfigHash, Files>,
+    hides_values: bool,
+    templates: BTreeMap<ConfigHash, Option<Files>>,
+    destinations: BTreeMap<(ReleaseId, PartSet), Option<Arc<Destinations>>>,
+    bytes_left: usize,
+    /// The limits that remain for diffs.
+    diff_limits: DiffLimits,
+    notes: BTreeSet<String>,
+}
+
+impl<'a> Reader<'a> {
+    fn release(&mut self, id: ReleaseId) -> Option<&'a Release> {
+        let [before, after] = self.fleets;
+        let release = after.release(id).or_else(|| before.release(id));
+        if release.is_none() {
+            self.notes.insert("some agents run a version that has been deleted, so it is not compared".to_owned());
+        }
+        release.map(Arc::as_ref)
+    }
+
+    /// Returns the stored files of the configuration of a release.
+    async fn template(&mut self, release: &Release) -> Option<Files> {
+        self.files(release.reference.template, &label(release)).await
+    }
+
+    /// Returns the stored files of the version `name`; redacted, if values are hidden.
+    async fn files(&mut self, hash: ConfigHash, name: &str) -> Option<Files> {
+        if let Some(known) = self.templates.get(&hash) {
+            return known.clone();
+        }
+        self.charge(&[])?;
+        let mut files = match self.new_files.get(&hash) {
+            Some(files) => Some(files.clone()),
+            None => read_files(self.bodies, hash).await.ok(),
+        };
+        if let Some(plain) = files.take_if(|_| self.hides_values) {
+            files = hidden::files(plain).await.ok();
+        }
+        if files.is_none() {
+            self.notes.insert(format!("the files of {name} cannot be read, so they are not compared"));
+        }
+        let files = files.filter(|files| self.charge(&[files]).is_some());
+        self.templates.insert(hash, files.clone());
+        files
+    }
+
+    /// Counts files as examined. Returns `None` if the limit had been reached before.
+    fn charge(&mut self, versions: &[&Files]) -> Option<()> {
+        if self.bytes_left == 0 {
+            let note = "the change is too large to list all destinations, deleted collectors and diffs";
+            self.notes.insert(note.to_owned());
+            return None;
+        }
+        let files = versions.iter().copied().flatten();
+        self.bytes_left = self.bytes_left.saturating_sub(files.map(|file| file.body.len()).sum());
+        Some(())
+    }
+
+    /// Returns the first [`LISTED_MAX`] items, and notes if there are more.
+    fn limited<T>(&mut self, items: BTreeSet<T>, what: &str) -> Vec<T> {
+        if items.len() > LISTED_MAX {
+            self.notes.insert(format!("only {LISTED_MAX} of {} {what} are listed", items.len()));
+        }
+        items.into_iter().take(LISTED_MAX).collect()
+    }
+
+    /// Returns the addresses to which some agents start sending data, and those to which some stop.
+    async fn compare_destinations(&mut self, switches: &[(&Switch, usize)]) -> (Additions, BTreeSet<String>) {
+        let (mut added, mut removed) = (Additions::default(), BTreeSet::new());
+        for &(&Switch { from, to, parts, .. }, agents) in switches {
+            let (Some(new), Some(release)) = (self.destinations_of(to, parts[1]).await, self.release(to)) else {
+                continue;
+            };
+            // Without the old destinations, any of the new ones may be an addition.
+            let old = match from {
+                Some(from) => self.destinations_of(from, parts[0]).await.unwrap_or_default(),
+                None => Arc::default(),
+            };
+            added.agents += if new.addresses.is_subset(&old.addresses) { 0 } else { agents };
+            for address in new.addresses.difference(&old.addresses) {
+                let (senders, signals) = added.by_address.entry(address.clone()).or_default();
+                *senders += agents;
+                signals.extend(new.signals.iter().filter(|(it, _)| it == address).map(|(_, signal)| signal));
+            }
+            removed.extend(old.addresses.difference(&new.addresses).cloned());
+            let name = label(release);
+            let unknown = new.unknown.difference(&old.unknown).take(NOTES_MAX);
+            self.notes.extend(unknown.map(|id| format!("the destination of the exporter {id} in {name} is not known")));
+            self.notes.extend(new.is_incomplete.then(|| format!("{name} may have destinations that are not listed")));
+        }
+        (added, removed)
+    }
+
+    async fn destinations_of(&mut self, id: ReleaseId, parts: PartSet) -> Option<Arc<Destinations>> {
+        if let Some(known) = self.destinations.get(&(id, parts)) {
+            return known.clone();
+        }
+        let layers = Layer::of_release(self.release(id)?, |index, _| parts.contains(index));
+        let found = self.merged_destinations(layers).await;
+        self.destinations.insert((id, parts), found.clone());
+        found
+    }
+
+    async fn merged_destinations(&mut self, layers: Vec<Layer>) -> Option<Arc<Destinations>> {
+        let (name, mut sources) = (layers.first()?.name.clone(), Vec::new());
+        for layer in layers {
+            let files = self.files(layer.source.template, &layer.name).await?;
+            self.charge(&[&files])?;
+            sources.push((files, (!self.hides_values).then_some(layer.variables)));
+        }
+        let found = heavy(move || {
+            let filled = sources.into_iter().map(|(files, values)| match values {
+                Some(values) => variables::render(&files, &values).ok(),
+                None => Some(files),
+            });
+            let filled: Vec<_> = filled.collect::<Option<_>>()?;
+            let (base, added) = filled.split_first()?;
+            let added: Vec<_> = added.iter().map(|files| parts::Part { name: "", files, overrides: true }).collect();
+            Some(Arc::new(destinations::of(&parts::merge("", base, &added).ok()?.files)))
+        });
+        let found = found.await.ok().flatten();
+        self.notes.extend(found.is_none().then(|| format!("the destinations of {name} cannot be read")));
+        found
+    }
+
+    /// Returns the destinations that a temporary part names, and its files as a diff.
+    async fn describe_temporary(&mut self, temporary: &TemporaryPart) -> (Option<Arc<Destinations>>, String) {
+        let (layer, until) = (Layer::of_temporary(temporary), rfc3339(temporary.until));
+        let heading =
+            format!("# part {} added{} until {until}\n", temporary.part.configuration, scope(&temporary.part));
+        let text = heading + &self.compare(None, Some(&layer)).await.unwrap_or_default();
+        (self.merged_destinations(vec![layer]).await, text)
+    }
+
+    /// Returns the collectors that bridges have, and for which their new release has no file.
+    async fn deleted_collectors(&mut self, switches: &[&Switch]) -> BTreeSet<Arc<str>> {
+        let (mut deleted, mut reports_left) = (BTreeSet::new(), REPORTS_MAX);
+        for switch in switches {
+            let Some(to) = self.release(switch.to) else { continue };
+            if to.reference.synopsis.kind != ConfigKind::Bridge {
+                continue;
+            }
+            let Some(kept) = self.template(to).await else { continue };
+            // A bridge also deletes the managed collectors that someone else has created.
+            let mut present = self.reported_collectors(switch, &mut reports_left).await;
+            if let Some(from) = switch.from.and_then(|from| self.release(from)) {
+                present.extend(self.template(from).await.iter().flatten().map(|file| file.name.clone()));
+            }
+            let kept: BTreeSet<_> = kept.iter().map(|file| &file.name).collect();
+            let left_out = present.iter().filter(|name| bridge::is_resource_name(name) && !kept.contains(name));
+            deleted.extend(left_out.map(|name| Arc::from(ampora_redact::text(name))));
+        }
+        deleted
+    }
+
+    /// Returns the managed collectors in the effective configurations of the connected bridges that make a switch.
+    async fn reported_collectors(&mut self, switch: &Switch, reports_left: &mut usize) -> Vec<String> {
+        let ([before, after], group) = (self.fleets, switch.group.as_deref().unwrap_or_default());
+        let mut reports = BTreeMap::new();
+        visit_members(after, group, |agent| {
+            let gets_it = || AgentImpact::of(before, after, agent).release().is_some_and(|it| it.id == switch.to);
+            if agent.rollout_history.release == switch.from && after.session_valid(agent) && gets_it() {
+                reports.insert(agent.effective, agent.body_node);
+            }
+        })
+        .await;
+        let mut names = Vec::new();
+        for (hash, body_node) in reports {
+            let managed = match hash.filter(|_| *reports_left > 0) {
+                Some(hash) => managed_collectors(self.bodies, hash, body_node).await,
+                None => None,
+            };
+            *reports_left = reports_left.saturating_sub(1);
+            self.notes.extend(managed.is_none().then(|| {
+                format!(
+                    "the collectors of a bridge in {group} are not known, so it may delete some that are not listed"
+                )
+            }));
+            names.extend(managed.into_iter().flatten());
+        }
+        names
+    }
+
+    /// Returns a diff for the most common switch of each group, sorted by group.
+    async fn diffs(&mut self, switches: &[&Switch]) -> Vec<GroupDiff> {
+        let (mut diffs, mut groups) = (Vec::new(), BTreeSet::new());
+        for switch in switches {
+            let Some(group) = switch.group.as_ref().filter(|group| groups.insert(*group)) else { continue };
+            if groups.len() > DIFFS_MAX {
+                continue;
+            }
+            let text = self.diff(switch).await.unwrap_or_default();
+            diffs.extend((!text.is_empty()).then(|| GroupDiff { group: Arc::clone(group), text }));
+        }
+        if groups.len() > DIFFS_MAX {
+            self.notes.insert(format!("diffs are shown for only {DIFFS_MAX} of {} groups", groups.len()));
+        }
+        diffs.sort_by(|a, b| a.group.cmp(&b.group));
+        diffs
+    }
+
+    /// Returns the diffs of the stored files, below a line for each variable and each part that changes.
+    async fn diff(&mut self, switch: &Switch) -> Option<String> {
+        let to = self.release(switch.to)?;
+        let from = match switch.from {
+            Some(from) => Some(self.release(from)?),
+            None => None,
+        };
+        let values = to.variables.iter().filter(|_| !self.hides_values);
+        let changed =
+            values.filter(|(name, new)| from.and_then(|it| it.variables.get(*name)).is_some_and(|old| old != *new));
+        let mut text: String = changed.map(|(name, _)| format!("# variable {name} changed\n")).collect();
+        let secrets = to.reference.secrets().filter(|(name, new)| {
+            from.is_some_and(|from| from.reference.uses_secret(name) && from.reference.secret(name) != *new)
+        });
+        let secrets: BTreeSet<_> = secrets.map(|(name, _)| name).collect();
+        text.extend(secrets.into_iter().map(|name| format!("# secret {name} changed\n")));
+        let [old, new] = [from, Some(to)].map(|it| it.map(|it| Layer::of_release(it, |_, _| true)).unwrap_or_default());
+        text += &self.compare(old.first(), new.first()).await?;
+        let mut unpaired: Vec<_> = from.iter().flat_map(|it| it.reference.parts()).zip(old.iter().skip(1)).collect();
+        for (part, layer) in to.reference.parts().iter().zip(new.iter().skip(1)) {
+            let name = &part.configuration;
+            let position = unpaired.iter().position(|(old, _)| old.configuration == *name);
+            let is_kept = |old: &Part| to.reference.parts().iter().any(|it| it.configuration == old.configuration);
+            let passes_another = unpaired.iter().take(position.unwrap_or(0)).any(|(old, _)| is_kept(old));
+            let earlier = position.map(|position| unpaired.remove(position));
+            text += &match earlier {
+                None => format!("# part {name} added{}\n", scope(part)),
+                Some((old, _)) if scope(old) != scope(part) => format!("# part {name} now applies{}\n", scope(part)),
+                Some(_) if passes_another => format!("# part {name} is merged earlier\n"),
+                Some(_) => String::new(),
+            };
+            text += &self.compare(earlier.map(|(_, old)| old), Some(layer)).await?;
+        }
+        for (part, layer) in unpaired {
+            text += &format!("# part {} removed\n", part.configuration);
+            text += &self.compare(Some(layer), None).await?;
+        }
+        Some(text)
+    }
+
+    /// Returns the diff between the stored files of two layers.
+    async fn compare(&mut self, old: Option<&Layer>, new: Option<&Layer>) -> Option<String> {
+        let mut text = String::new();
+        if old.map(|it| it.source.template) == new.map(|it| it.source.template) {
+            return Some(text);
+        }
+        let mut sides = [Files::default(), Files::default()];
+        for (side, layer) in sides.iter_mut().zip([old, new]) {
+            if let Some(layer) = layer {
+                *side = self.files(layer.source.template, &layer.name).await?;
+            }
+        }
+        self.charge(&sides.each_ref())?;
+        let labels = [old, new].map(|layer| layer.map_or_else(|| "/dev/null".to_owned(), |it| it.name.clone()));
+        let (name, limits, started) = (&new.or(old)?.name, self.diff_limits, SystemClock.micros());
+        let files = heavy(move || compare(&labels, sides.each_ref(), false, limits)).await;
+        self.notes.extend(files.is_err().then(|| format!("the files of {name} cannot be compared")));
+        for file in files.ok()? {
+            text.extend(file.diff);
+            self.notes.extend(file.omitted.map(|omission| {
+                let reason = if omission == DiffOmission::NotText { "is not text" } else { "is too large" };
+                format!("the diff of {name} leaves out a file that {reason}")
+            }));
+        }
+        self.diff_limits.time = limits.time.saturating_sub(SystemClock.elapsed(started));
+        self.diff_limits.bytes = limits.bytes.saturating_sub(text.len());
+        Some(text)
+    }
+}
+
+/// Describes the agents that get a part, and its override, as the end of a sentence.
+pub(crate) fn scope(part: &Part) -> String {
+    let agents = part.selector.as_ref().map_or_else(|| "all members".into(), |it| ampora_redact::selector(&it.source));
+    format!(" to {agents}{}", if part.overrides { ", with override" } else { "" })
+}
+
+fn label(release: &Release) -> String {
+    format!("{}@{}", release.reference.configuration, release.reference.version)
+}
+
+/// Returns the names of the collectors in a bridge's effective configuration that it may delete; `None` if the
+/// configuration cannot be read.
+async fn managed_collectors(bodies: &dyn Bodies, hash: BodyHash, body_node: NodeId) -> Option<Vec<String>> {
+    let files = tokio::time::timeout(REPORT_TIMEOUT, bodies.effective(hash, body_node)).await.ok()?.ok()??;
+    let managed =
+        move || files.into_iter().filter(|file| bridge::is_managed(&file.body)).map(|file| file.name).collect();
+    heavy(managed).await.ok()
+}

@@ -1,0 +1,174 @@
+//! Describes what a change does to agents and rollouts, by comparing the fleet before and after it.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use ampora_api_types::changes::{Effect, EndedRollout, MovedAgents, StartedRollout};
+use ampora_fleet::proposal::{Change, Edit, PutGroup};
+use ampora_fleet::records::{Group, Pace, Rollout, RolloutPlan, TemporaryPart};
+use ampora_fleet::state::Fleet;
+use ampora_rollouts::impact::Impact;
+use ampora_rollouts::phase;
+use ampora_rollouts::schedule::Schedule;
+use ampora_time::WallTime;
+use ampora_time::timestamp::rfc3339;
+
+use crate::ChangeContext;
+use crate::groups::{group_version, plan_name};
+
+/// The fleet before and after a change.
+pub(crate) struct Comparison<'a> {
+    pub(crate) before: &'a Fleet,
+    pub(crate) after: &'a Fleet,
+    pub(crate) change: &'a Change,
+    /// The groups whose record, quarantines or rollout differ.
+    pub(crate) groups: Vec<Arc<str>>,
+    /// The rollouts that start.
+    pub(crate) started: Vec<&'a Rollout>,
+    /// The open rollouts that end or begin to roll back, as they are afterwards.
+    ended: Vec<&'a Rollout>,
+}
+
+impl<'a> Comparison<'a> {
+    pub(crate) fn new(before: &'a Fleet, after: &'a Fleet, change: &'a Change) -> Self {
+        let (mut started, mut ended) = (Vec::new(), Vec::new());
+        for rollout in after.changed_rollouts(before).into_iter().filter_map(|id| after.rollout(id)) {
+            match before.rollout(rollout.id) {
+                None => started.push(&**rollout),
+                Some(old) if old.state != rollout.state && !rollout.is_active() => ended.push(&**rollout),
+                Some(_) => {}
+            }
+        }
+        Self { before, after, change, groups: after.changed_groups(before), started, ended }
+    }
+
+    /// Returns `true` if the group had neither settled on the release of a started rollout, nor was rolling it out.
+    pub(crate) fn is_new_release(&self, started: &Rollout) -> bool {
+        let continued = self.before.open_rollout(&started.group).filter(|open| open.is_active());
+        let continued = continued.or_else(|| self.before.rollout(started.plan_of?));
+        !started.from.iter().chain(continued.map(|open| &open.to)).any(|known| known.id == started.to.id)
+    }
+
+    /// Returns the temporary parts of a group of `after` that it did not have before, whatever their ends.
+    pub(crate) fn new_temporary_parts(&self, group: &'a Group) -> impl Iterator<Item = &'a TemporaryPart> {
+        let old = self.before.group(&group.name).map_or(&[][..], |old| &old.temporary);
+        group.temporary.iter().map(Arc::as_ref).filter(move |new| old.iter().all(|old| old.part != new.part))
+    }
+
+    /// Returns `true` if the request states the stages of a started rollout.
+    pub(crate) fn has_own_plan(&self, started: &Rollout) -> bool {
+        let has_plan = |put: &PutGroup| put.start.as_ref().is_some_and(|start| start.plan.is_some());
+        let mut edits = self.change.edits.iter();
+        edits.any(|edit| matches!(edit, Edit::PutGroup(put) if put.name == started.group && has_plan(put)))
+    }
+
+    /// Returns the effect, without the parts that need the files.
+    pub(crate) fn effect(&self, context: &ChangeContext<'_>, impact: &Impact) -> Effect {
+        let moved = impact.moved.iter();
+        let mut moved: Vec<_> = moved
+            .map(|((from, to), agents)| MovedAgents { from: from.clone(), to: to.clone(), agents: *agents })
+            .collect();
+        moved.sort_by_key(|moved| Reverse(moved.agents));
+        let wall_time = self.before.agreed_wall_time(context.fleet_time).unwrap_or(context.wall_time);
+        let groups = self.groups.iter().filter_map(|name| self.after.group(name));
+        let notes = groups.flat_map(|group| [self.quarantine_note(group), self.variables_note(context, group)]);
+        let notes =
+            notes.chain(self.started.iter().flat_map(|rollout| [self.retry_note(rollout), telemetry_note(rollout)]));
+        let notes =
+            notes.chain([rollback_target_note(impact.without_rollback_target), backup_note(impact.ahead_of_backup)]);
+        Effect {
+            changed: impact.changed,
+            at_once: impact.at_once,
+            offline: impact.offline,
+            unmanaged: impact.unmanaged,
+            moved,
+            starts: self.started.iter().map(|rollout| started(rollout, wall_time)).collect(),
+            ends: self.ended.iter().map(|rollout| ended(rollout)).collect(),
+            notes: notes.flatten().collect(),
+            ..Effect::default()
+        }
+    }
+
+    fn quarantine_note(&self, group: &Group) -> Option<String> {
+        let version = group_version(&self.after.assigned_quarantine(group)?.release);
+        Some(format!("{version} is quarantined in group {}, so its agents do not get it", group.name))
+    }
+
+    /// Names the changed variables that the settled release uses and the assigned one does not.
+    fn variables_note(&self, context: &ChangeContext<'_>, group: &Group) -> Option<String> {
+        let [settled, next] = [group.settled.as_ref(), group.next()].map(|it| self.after.release(it?.id));
+        let (settled, next) = settled.zip(next).filter(|_| !context.hides_secrets)?;
+        let old = self.before.variables(&group.name);
+        let unsent = settled.variables.keys().filter(|name| {
+            group.variables.get(*name).is_some_and(|new| old.get(*name) != Some(new))
+                && !next.variables.contains_key(*name)
+        });
+        let names = unsent.map(|name| &**name).collect::<Vec<_>>().join(", ");
+        let [settled, next] = [settled, next].map(|release| group_version(&release.reference));
+        (!names.is_empty()).then(|| {
+            let name = &group.name;
+            format!(
+                "no agent of {name} gets the new {names}: {settled} keeps its values, and {next} has no use for them"
+            )
+        })
+    }
+
+    /// Tells that a rollout offers files that were quarantined in its group.
+    fn retry_note(&self, rollout: &Rollout) -> Option<String> {
+        let group = self.after.group(&rollout.group)?;
+        let mut quarantines = self.before.quarantines(&group.name).iter().chain(self.after.quarantines(&group.name));
+        let has_failed = quarantines.any(|quarantine| quarantine.release.has_files_of(&rollout.to));
+        let is_slowed = rollout.plan == RolloutPlan::SlowStart && group.pace == Pace::AllAtOnce;
+        let consequence = if is_slowed { ", so the rollout uses slow start" } else { "" };
+        (has_failed && !rollout.is_revert && self.is_new_release(rollout)).then(|| {
+            format!("the files of {} have failed in {} before{consequence}", group_version(&rollout.to), group.name)
+        })
+    }
+}
+
+/// Warns that agents would be stranded by a rollback.
+fn rollback_target_note(agents: usize) -> Option<String> {
+    let (subject, they_stay) = if agents == 1 { ("agent has", "it stays") } else { ("agents have", "they stay") };
+    (agents > 0).then(|| {
+        format!("{agents} {subject} no way back: if the new version fails, {they_stay} on it until you assign another")
+    })
+}
+
+/// Warns that agents lose what they were given after the backup, even if the change is only a new value of a secret.
+fn backup_note(agents: usize) -> Option<String> {
+    let subject = if agents == 1 { "agent" } else { "agents" };
+    (agents > 0).then(|| format!("the change replaces files that the backup does not know on {agents} {subject}"))
+}
+
+/// Tells what it means for collectors that a rollout switches telemetry.
+fn telemetry_note(rollout: &Rollout) -> Option<String> {
+    let (group, is_on) = (&rollout.group, rollout.to.telemetry);
+    let (switch, port) = if is_on {
+        ("on", "port 8888 closes, unless the configuration has `readers` of its own")
+    } else {
+        ("off", "port 8888 opens again")
+    };
+    (rollout.from.as_ref().is_some_and(|from| from.telemetry) != is_on)
+        .then(|| format!("telemetry is switched {switch} in {group}: its collectors restart, and {port}"))
+}
+
+fn started(rollout: &Rollout, wall_time: WallTime) -> StartedRollout {
+    let held_until = rollout.staged_plan().and_then(|plan| Schedule::of(plan, wall_time).held_until());
+    StartedRollout {
+        group: Arc::clone(&rollout.group),
+        plan: plan_name(&rollout.plan),
+        to: group_version(&rollout.to),
+        renewed_secrets: rollout.renewed_secrets().into_iter().cloned().collect(),
+        starts_at: held_until.map(rfc3339),
+        plan_of: rollout.plan_of.map(|id| id.to_string()),
+    }
+}
+
+fn ended(rollout: &Rollout) -> EndedRollout {
+    EndedRollout {
+        rollout: rollout.id.to_string(),
+        started_by: Arc::clone(&rollout.started_by),
+        group: Arc::clone(&rollout.group),
+        state: phase::state(rollout),
+    }
+}

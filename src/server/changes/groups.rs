@@ -1,0 +1,140 @@
+//! Validates the edit of a group.
+
+use std::collections::BTreeSet;
+use std::net::Ipv6Addr;
+use std::num::NonZeroU16;
+use std::sync::Arc;
+
+use ampora_api_types::flow::Telemetry;
+use ampora_api_types::groups::{self as rest, GroupVersion};
+use ampora_api_types::rollouts;
+use ampora_collector::variables;
+use ampora_fleet::proposal::{Assign, PutGroup};
+use ampora_fleet::records::{Pace, ReleaseRef, RolloutPlan, Variables};
+use ampora_redact::REPLACEMENT;
+
+use crate::ChangeError;
+use crate::approval::parse_approval;
+use crate::names::parse_group_selector;
+use crate::rollouts::plan::to_plan;
+
+/// Converts a request into an edit of the group `name`, which must have `revision` if that is given. The parts are left
+/// to [`DeclaredParts`](crate::parts::DeclaredParts).
+///
+/// # Errors
+/// Fails if the variables, the selector, the pace, the plan or the approval are not valid.
+pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -> Result<PutGroup, ChangeError> {
+    request.variables.as_ref().map_or(Ok(()), validate_variables)?;
+    let selector = request.selector.map(|text| parse_group_selector(&text, "/selector")).transpose()?;
+    let pace = match request.pace {
+        None => None,
+        Some(rest::Pace::AllAtOnce) => Some(Pace::AllAtOnce),
+        Some(rest::Pace::SlowStart) => Some(Pace::SlowStart),
+        Some(rest::Pace::Other(_)) => {
+            return Err(ChangeError::invalid("/pace", "pace must be all-at-once or slow-start"));
+        }
+    };
+    let assign = match request.configuration {
+        None => Assign::Keep,
+        Some(None) => Assign::Nothing,
+        Some(Some(version)) => Assign::version(version.name, version.version),
+    };
+    let plan = match request.plan {
+        None => None,
+        Some(None) => Some(None),
+        Some(Some(plan)) => Some(Some(Arc::new(to_plan(&plan).map_err(|error| error.within("/plan"))?))),
+    };
+    let approval = request.approval.as_ref().map(parse_approval).transpose()?;
+    let (priority, variables) = (request.priority, request.variables);
+    let telemetry = request.telemetry.map(|switch| switch == Telemetry::On);
+    let addresses = request.addresses.map(|it| normalize_addresses(it, "/addresses")).transpose()?;
+    Ok(PutGroup {
+        name,
+        team: request.team,
+        teams: request.teams.map(|teams| Vec::from_iter(BTreeSet::from_iter(teams))),
+        revision,
+        selector,
+        priority,
+        pace,
+        plan,
+        approval,
+        variables,
+        telemetry,
+        addresses,
+        assign,
+        temporary: None,
+        start: None,
+    })
+}
+
+/// Checks that each address is `HOST` or `HOST:PORT`. Returns them in lower case, sorted and without duplicates.
+pub(crate) fn normalize_addresses(addresses: Vec<Arc<str>>, pointer: &str) -> Result<Vec<Arc<str>>, ChangeError> {
+    let is_valid = |address: &str| {
+        let (host, port) = address.rsplit_once(':').filter(|_| !address.ends_with(']')).unwrap_or((address, "1"));
+        let is_name =
+            !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
+        let ipv6 = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+        // A port with a sign or a leading zero would never equal that of a destination.
+        let is_port = port.parse::<NonZeroU16>().is_ok_and(|number| number.to_string() == port);
+        (is_name || ipv6.is_some_and(|it| it.parse::<Ipv6Addr>().is_ok())) && is_port
+    };
+    if let Some(index) = addresses.iter().position(|address| !is_valid(address)) {
+        let detail = "an address must be HOST or HOST:PORT, without a scheme or a path";
+        return Err(ChangeError::invalid(format!("{pointer}/{index}"), detail));
+    }
+    let distinct: BTreeSet<Arc<str>> = addresses.into_iter().map(|it| it.to_ascii_lowercase().into()).collect();
+    Ok(distinct.into_iter().collect())
+}
+
+/// Returns the name of the switch for telemetry in the API.
+pub fn telemetry_name(is_on: bool) -> Telemetry {
+    if is_on { Telemetry::On } else { Telemetry::Off }
+}
+
+/// Parses `NAME` or `NAME@NUMBER`.
+pub fn parse_version(text: &str) -> Option<Assign> {
+    match text.split_once('@') {
+        None => Some(Assign::version(text, None)),
+        Some((name, number)) => Some(Assign::version(name, Some(number.parse().ok()?))),
+    }
+}
+
+/// Checks the variables of a request.
+///
+/// Rejects the value `[REDACTED]`, which a client sends if it writes back a group that it has read as a viewer.
+fn validate_variables(values: &Variables) -> Result<(), ChangeError> {
+    if let Some((name, _)) = values.iter().find(|(_, value)| ***value == *REPLACEMENT) {
+        let detail = format!(
+            "the value of {name} is the redaction marker {REPLACEMENT}: read the group with an operator token to get the real value"
+        );
+        return Err(ChangeError::invalid("/variables", detail));
+    }
+    variables::validate(values).map_err(|error| ChangeError::invalid("/variables", error))
+}
+
+/// Returns the name of a pace in the API.
+pub fn pace_name(pace: Pace) -> rest::Pace {
+    match pace {
+        Pace::SlowStart => rest::Pace::SlowStart,
+        Pace::AllAtOnce => rest::Pace::AllAtOnce,
+    }
+}
+
+/// Returns a version as the API names it.
+pub fn group_version(version: &ReleaseRef) -> GroupVersion {
+    GroupVersion {
+        hash: version.hash.to_string(),
+        name: Arc::clone(&version.configuration),
+        parts: version.parts().iter().map(|part| format!("{}@{}", part.configuration, part.version)).collect(),
+        version: version.version,
+    }
+}
+
+/// Returns the name of a rollout's plan in the API.
+pub fn plan_name(plan: &RolloutPlan) -> rollouts::RolloutPlan {
+    match plan {
+        RolloutPlan::SlowStart => rollouts::RolloutPlan::SlowStart,
+        RolloutPlan::AllAtOnce => rollouts::RolloutPlan::AllAtOnce,
+        RolloutPlan::Staged(_) => rollouts::RolloutPlan::Staged,
+    }
+}

@@ -1,0 +1,34 @@
+//! Stand-ins for secrets, with which the dry run of a viewer is computed. Its answer must not confirm a guess.
+
+use ampora_base::tasks::heavy;
+use ampora_fleet::records::Variables;
+use ampora_fleet::state::Fleet;
+use ampora_ids::ConfigHash;
+use ampora_proto::config::{self, File, Files};
+
+use crate::ChangeError;
+use crate::versions::collect_files;
+
+/// The note in the effect of a change whose files or variables were replaced.
+pub(crate) const NOTE: &str = "secrets and the values of variables are hidden from viewers, and were not compared";
+
+/// The value of every variable. It needs no quotes in YAML.
+const PLACEHOLDER: &str = "hidden";
+
+/// Returns the same variables without their values.
+pub(crate) fn variables(values: &Variables) -> Variables {
+    values.keys().map(|name| (name.clone(), PLACEHOLDER.into())).collect()
+}
+
+/// Returns the files as a viewer reads them.
+pub(crate) async fn files(files: Files) -> Result<Files, ChangeError> {
+    let redact_all =
+        move || files.iter().map(|it| File { body: ampora_redact::body(&it.body).into(), ..it.clone() }).collect();
+    collect_files(heavy(redact_all).await.map_err(ChangeError::unchecked)?)
+}
+
+/// Returns a hash for files that a viewer has made up. It differs from the hash of all real files, because a viewer
+/// could otherwise compare a guess with the rendered files of a release.
+pub(crate) fn hash(fleet: &Fleet, files: &Files) -> ConfigHash {
+    fleet.meta().hash_key.config_hash(config::hash(files).map(|byte| !byte))
+}

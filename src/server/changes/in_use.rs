@@ -1,0 +1,95 @@
+//! Finds the combinations of parts that the members of a group have.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_api_types::groups::{CombinedVersion, GroupCombinations};
+use ampora_collector::composition::Layer;
+use ampora_fleet::records::{AgentRecord, Group, Release, ReleaseRef, TemporaryPart};
+use ampora_fleet::state::Fleet;
+use ampora_rollouts::impact::PartSet;
+
+use crate::members::visit_members;
+use crate::settings;
+
+/// The maximum number of combinations that the members of one group have.
+pub(crate) const COMBINATIONS_MAX: usize = 256;
+
+/// The parts that an agent has of a release, and of the temporary parts of its group.
+pub(crate) type Combination = (PartSet, PartSet);
+
+/// The members of one group that can get a release.
+#[derive(Default)]
+pub(crate) struct Members {
+    /// One more than [`COMBINATIONS_MAX`] at most.
+    pub(crate) combinations: BTreeSet<Combination>,
+    /// The number of members that lack each label.
+    pub(crate) without_label: BTreeMap<Arc<str>, usize>,
+    /// Whether the table of settings describes one of them.
+    pub(crate) is_described: bool,
+}
+
+impl Members {
+    /// Scans the members of a group. `temporary` has all of its temporary parts, or none.
+    pub(crate) async fn of(fleet: &Fleet, group: &str, release: &ReleaseRef, temporary: &[Arc<TemporaryPart>]) -> Self {
+        let mut members = Self::default();
+        visit_members(fleet, group, |agent| members.add(fleet, agent, release, temporary)).await;
+        members
+    }
+
+    fn add(&mut self, fleet: &Fleet, agent: &AgentRecord, release: &ReleaseRef, temporary: &[Arc<TemporaryPart>]) {
+        if !agent.accepts_config() || !agent.has_kind_for(release) {
+            return;
+        }
+        self.is_described = self.is_described || settings::is_described(fleet, agent);
+        if let Some(key) = agent.missing_label(release) {
+            *self.without_label.entry(Arc::clone(key)).or_default() += 1;
+        } else if self.combinations.len() <= COMBINATIONS_MAX {
+            let due = if temporary.is_empty() { Vec::new() } else { fleet.due_parts(agent) };
+            let added = temporary.iter().map(|part| due.iter().any(|due| Arc::ptr_eq(due, part))).collect();
+            self.combinations.insert((PartSet::of(release.parts(), agent), added));
+        }
+    }
+}
+
+/// Returns the layers of a combination, in the order in which they are merged.
+pub(crate) fn layers_of(release: &Release, temporary: &[Arc<TemporaryPart>], (own, added): Combination) -> Vec<Layer> {
+    let mut layers = Layer::of_release(release, |index, _| own.contains(index));
+    let added = temporary.iter().enumerate().filter(|(index, _)| added.contains(*index));
+    layers.extend(added.map(|(_, part)| Layer::of_temporary(part)));
+    layers
+}
+
+/// Lists the combinations of a group's settled release, and of the one that is being rolled out. The values of variables
+/// are not redacted.
+pub async fn list_combinations(fleet: &Fleet, group: &Group) -> GroupCombinations {
+    let (mut list, mut known) = (GroupCombinations::default(), Vec::new());
+    let next = group.next().filter(|_| fleet.assigned_quarantine(group).is_none());
+    for reference in group.settled.iter().chain(next) {
+        let Some(stored) = fleet.release(reference.id) else { continue };
+        let release = Release { reference: reference.clone(), variables: stored.variables.clone() };
+        let mut combinations = Members::of(fleet, &group.name, reference, &group.temporary).await.combinations;
+        if combinations.is_empty() && reference.parts().iter().all(|part| part.selector.is_none()) {
+            combinations.insert((reference.parts().iter().map(|_| true).collect(), PartSet::default()));
+        }
+        list.truncated |= combinations.len() > COMBINATIONS_MAX;
+        for combination in combinations.into_iter().take(COMBINATIONS_MAX) {
+            let layers = layers_of(&release, &group.temporary, combination);
+            let indices = layers.into_iter().map(|layer| index_in(&mut known, layer)).collect();
+            if !list.combinations.contains(&indices) {
+                list.combinations.push(indices);
+            }
+        }
+    }
+    let describe =
+        |Layer { name, variables, overrides, .. }| CombinedVersion { name, r#override: overrides, variables };
+    GroupCombinations { versions: known.into_iter().map(describe).collect(), ..list }
+}
+
+/// Returns the position of a layer in a list, to which it is added if necessary.
+fn index_in(known: &mut Vec<Layer>, layer: Layer) -> usize {
+    known.iter().position(|other| *other == layer).unwrap_or_else(|| {
+        known.push(layer);
+        known.len() - 1
+    })
+}

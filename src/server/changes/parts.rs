@@ -1,0 +1,157 @@
+//! The parts of groups as requests state them, and the change that moves all users of a configuration to its newest version.
+
+use std::sync::Arc;
+
+use ampora_api_types::groups as rest;
+use ampora_fleet::proposal::{Assign, Edit, PutGroup};
+use ampora_fleet::records::{Group, Part, ReleaseRef};
+use ampora_fleet::selector::Selector;
+use ampora_fleet::state::Fleet;
+use ampora_fleet::state::limits::PARTS_MAX;
+use ampora_time::WallTime;
+use ampora_time::timestamp::{parse_rfc3339, rfc3339};
+
+use crate::groups::group_version;
+use crate::names::{parse_group_selector, validate_name};
+use crate::versions::find_configuration;
+use crate::{ChangeError, RequestedChange};
+
+/// The parts that a request gives to a group, before their files are read.
+#[derive(Clone, Debug, Default)]
+pub struct DeclaredParts {
+    /// The parts of its release.
+    pub(crate) permanent: Vec<DeclaredPart>,
+    /// The temporary parts with their ends; `None` keeps those that the group has.
+    pub(crate) temporary: Option<Vec<(DeclaredPart, WallTime)>>,
+}
+
+/// One part of a request.
+#[derive(Clone, Debug)]
+pub(crate) struct DeclaredPart {
+    /// Its position in the request.
+    index: usize,
+    pub(crate) configuration: Arc<str>,
+    /// The number; `None` for the newest version.
+    pub(crate) version: Option<u32>,
+    pub(crate) selector: Option<Selector>,
+    pub(crate) overrides: bool,
+}
+
+impl DeclaredParts {
+    /// Converts the field `parts` of a request.
+    ///
+    /// # Errors
+    /// Fails if there are too many parts, or if a name, a selector or a time is not valid.
+    pub fn of(parts: Vec<rest::Part>) -> Result<Self, ChangeError> {
+        if parts.len() > PARTS_MAX {
+            return Err(ChangeError::invalid("/parts", format!("a group can have {PARTS_MAX} parts")));
+        }
+        let (mut permanent, mut temporary) = (Vec::new(), Vec::new());
+        for (index, rest::Part { name, version, selector, r#override, until }) in parts.into_iter().enumerate() {
+            let at = |field| format!("/parts/{index}/{field}");
+            let configuration = validate_name(&name, &at("name"))?;
+            let selector = selector.map(|text| parse_group_selector(&text, &at("selector"))).transpose()?;
+            let part = DeclaredPart { index, configuration, version, selector, overrides: r#override };
+            match until.as_deref().map(parse_rfc3339) {
+                None => permanent.push(part),
+                Some(Some(until)) => temporary.push((part, until)),
+                Some(None) => return Err(ChangeError::invalid(at("until"), "expected an RFC 3339 time")),
+            }
+        }
+        Ok(Self { permanent, temporary: Some(temporary) })
+    }
+}
+
+impl DeclaredPart {
+    /// Declares the parts that a release has.
+    pub(crate) fn all_of(parts: &[Part]) -> Vec<Self> {
+        let declare = |(index, part): (usize, &Part)| Self {
+            index,
+            configuration: Arc::clone(&part.configuration),
+            version: Some(part.version),
+            selector: part.selector.clone(),
+            overrides: part.overrides,
+        };
+        parts.iter().enumerate().map(declare).collect()
+    }
+
+    /// Returns the location of the part in the request.
+    pub(crate) fn pointer(&self) -> String {
+        format!("/parts/{}", self.index)
+    }
+
+    /// Returns `true` if this declares a part that a group has.
+    pub(crate) fn is(&self, part: &Part, fleet: &Fleet) -> bool {
+        let newest = || fleet.configuration(&self.configuration).map(|stored| stored.newest);
+        (&self.configuration, &self.selector, self.overrides) == (&part.configuration, &part.selector, part.overrides)
+            && self.version.or_else(newest) == Some(part.version)
+    }
+}
+
+/// Returns the parts of a group as the API shows them.
+pub fn parts_body(group: &Group) -> Vec<rest::Part> {
+    let permanent = group.assigned.iter().flat_map(|release| release.parts()).map(|part| (part, None));
+    let temporary = group.temporary.iter().map(|it| (&it.part, Some(it.until)));
+    let body = |(part, until): (&Part, Option<WallTime>)| rest::Part {
+        name: part.configuration.to_string(),
+        version: Some(part.version),
+        selector: part.selector.as_ref().map(|selector| selector.source.to_string()),
+        r#override: part.overrides,
+        until: until.map(rfc3339),
+    };
+    permanent.chain(temporary).map(body).collect()
+}
+
+/// Adds an edit to `request` for each group whose release has an older version of the configuration `name`, as its
+/// configuration or as a part.
+///
+/// Returns the number of the newest version, and a note for each group that is skipped.
+///
+/// A group whose release is quarantined is skipped, unless this configuration alone can be at fault. Its new release
+/// would otherwise offer the rest of the quarantined one again.
+///
+/// # Errors
+/// Fails if the configuration does not exist.
+pub fn move_to_newest(
+    fleet: &Fleet,
+    name: &str,
+    request: &mut RequestedChange,
+) -> Result<(u32, Vec<String>), ChangeError> {
+    let (newest, mut notes) = (find_configuration(fleet, name)?.newest, Vec::new());
+    for group in fleet.groups(None) {
+        let Some(release) = &group.assigned else { continue };
+        if !release.versions().any(|(used, number, _)| **used == *name && number != newest) {
+            continue;
+        }
+        if fleet.assigned_quarantine(group).is_some() && !differs_only_in(name, release, group.settled.as_ref()) {
+            let (group, version) = (&group.name, group_version(release));
+            notes.push(format!(
+                "{group} is skipped, because {version} is quarantined there and {name} may not be the cause; \
+                 correct it, or give it up with `ampora groups revert {group}`"
+            ));
+            continue;
+        }
+        let mut permanent = DeclaredPart::all_of(release.parts());
+        permanent.iter_mut().filter(|part| *part.configuration == *name).for_each(|part| part.version = Some(newest));
+        request.parts.insert(Arc::clone(&group.name), DeclaredParts { permanent, temporary: None });
+        let version = if *release.configuration == *name { newest } else { release.version };
+        let assign = Assign::version(Arc::clone(&release.configuration), Some(version));
+        request.change.edits.push(Edit::PutGroup(PutGroup {
+            name: Arc::clone(&group.name),
+            team: group.team.clone(),
+            assign,
+            ..PutGroup::default()
+        }));
+    }
+    Ok((newest, notes))
+}
+
+/// Returns `true` if the configuration `name` is all that a release changes in the settled one.
+fn differs_only_in(name: &str, release: &ReleaseRef, settled: Option<&ReleaseRef>) -> bool {
+    let rest = |release: &ReleaseRef| {
+        let base = (*release.configuration != *name).then(|| release.base().into_owned());
+        let parts = release.parts().iter().filter(|part| *part.configuration != *name);
+        (base, parts.cloned().collect::<Vec<_>>())
+    };
+    rest(release) == settled.map(rest).unwrap_or_default()
+}

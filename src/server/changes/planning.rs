@@ -1,0 +1,192 @@
+//! Plans a change. Every request that alters what agents run takes these steps, whether it is a dry run or not.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_api_types::changes::{Effect, WouldChange};
+use ampora_fleet::outcome::{Changed, Rejection};
+use ampora_fleet::proposal::{Change, Edit};
+use ampora_fleet::records::Group;
+use ampora_fleet::state::Fleet;
+use ampora_ids::ConfigHash;
+use ampora_proto::config::Files;
+use ampora_raft::View;
+use ampora_rollouts::impact::{Arrivals, Impact};
+
+use crate::approval::{self, Draft};
+use crate::checks::{self, StageMatches};
+use crate::effect::Comparison;
+use crate::members::GroupCounts;
+use crate::render::Renderer;
+use crate::scan::AgentScan;
+use crate::{ChangeContext, ChangeError, RequestedChange, combinations, content, hidden, quarantines, secrets};
+
+/// A change that has passed all checks.
+pub struct Planned {
+    /// The change to propose.
+    pub change: Change,
+    /// The files to stage before it.
+    pub new_files: BTreeMap<ConfigHash, Files>,
+    /// A copy of the fleet with the change applied.
+    pub after: View,
+    /// The outcome on that copy.
+    pub outcome: Changed,
+    /// The affected agents.
+    pub impact: Impact,
+    /// The counts of the group in `outcome`, if the change alters it. Once the change is made, its rollout keeps the node
+    /// busy, and another scan of a large group would delay the answer.
+    pub counts: Option<GroupCounts>,
+    /// The effect, as the API reports it.
+    pub effect: Effect,
+    /// The request that the change needs; `None` if it needs no approval.
+    pub(crate) draft: Option<Draft>,
+}
+
+impl Planned {
+    /// Returns the affected agents, as a dry run lists them.
+    pub fn would_change(&self) -> WouldChange {
+        let impact = &self.impact;
+        WouldChange { agents: impact.agents.clone(), count: impact.changed, disconnected: impact.offline }
+    }
+}
+
+impl ChangeContext<'_> {
+    /// Renders a change, tries it on a copy of `view`, computes its effect and checks it.
+    ///
+    /// # Errors
+    /// Fails if the fleet would reject the change, or if the change does not pass a check.
+    pub async fn plan(&self, view: &View, mut request: RequestedChange) -> Result<Planned, ChangeError> {
+        request.change.basis = request.needs_basis().then_some(view.applied_index);
+        let (staged, with_versions) = self.add_versions(view, &request)?;
+        let mut renderer = Renderer::new(self, &with_versions.fleet, &request.new_files);
+        for edit in &mut request.change.edits {
+            renderer.render_edit(edit, &request.parts).await?;
+            tokio::task::consume_budget().await;
+        }
+        let (after, outcome) = self.try_with_arrivals(&staged, &mut request.change).await?;
+        // A dry run must also fail if the change is too large for the log.
+        request.change.clone().split(0)?;
+
+        let comparison = Comparison::new(&view.fleet, &after.fleet, &request.change);
+        secrets::check_invited(&comparison)?;
+        quarantines::check(&comparison).await?;
+        let (notes, foreseen) = combinations::check(&mut renderer, &request, &comparison).await?;
+        let subject = outcome.group.as_ref().map(|group| &group.name).filter(|name| comparison.groups.contains(name));
+        let subject = subject.and_then(|name| foreseen.group(name)).map(Arc::as_ref);
+        let (impact, matches, counts) = measure(&comparison, &foreseen, subject).await;
+        checks::check_limits(&request, &impact)?;
+        matches.check(&comparison)?;
+        let mut effect = comparison.effect(self, &impact);
+        effect.notes.extend(secrets::key_warning(self, &after.fleet, &impact));
+        effect.notes.extend(secrets::warnings(self, &comparison));
+        effect.notes.extend(notes);
+        effect.notes.extend(checks::check_files(self, &mut renderer, &request, &comparison, &impact).await?);
+        // Another cluster must not learn the values of this one from a preview.
+        let hides_values = self.hides_secrets || request.change.cluster.is_some();
+        let routes = approval::new_routes(&mut renderer, &comparison).await;
+        let keeps_destinations =
+            routes.iter().filter(|(_, new)| new.is_empty()).map(|(it, _)| Arc::clone(it)).collect();
+        let change = Change { keeps_destinations, ..request.change.clone() };
+        let objections = after.fleet.objections(&view.fleet, &change);
+        let switches = approval::switches(&comparison, &impact, &objections);
+        let additions =
+            content::describe(self.bodies, &comparison, &switches, &request.new_files, hides_values, &mut effect).await;
+        effect.approval = objections.iter().map(approval::objection_body).collect();
+        let comment = Arc::clone(&request.comment);
+        let draft = if objections.is_empty() {
+            None
+        } else {
+            Some(Draft::new(&comparison, &impact, &effect, &additions, &routes, comment).await)
+        };
+        let has_values =
+            |edit: &Edit| matches!(edit, Edit::PutGroup(it) if !after.fleet.variables(&it.name).is_empty());
+        if self.hides_secrets && change.edits.iter().any(has_values) {
+            effect.notes.push(hidden::NOTE.to_owned());
+        }
+        let after = View { fleet: foreseen, ..after };
+        Ok(Planned { change, new_files: request.new_files, after, outcome, impact, counts, effect, draft })
+    }
+
+    /// Returns a copy of `view` in which the new files are staged, and another that also has the new versions.
+    fn add_versions(&self, view: &View, request: &RequestedChange) -> Result<(View, View), ChangeError> {
+        let mut staged = view.clone();
+        for (hash, files) in &request.new_files {
+            self.stage(&mut staged, *hash, files)?;
+        }
+        let mut with_versions = staged.clone();
+        for edit in &request.change.edits {
+            if let Edit::CreateVersion(version) = edit {
+                (with_versions, _) = self.apply_to_copy(&with_versions, &version.clone().into())?;
+            }
+        }
+        Ok((staged, with_versions))
+    }
+
+    /// Applies a change to a copy of `view`. If it moves agents between groups, their arrivals are added to it first.
+    async fn try_with_arrivals(&self, view: &View, change: &mut Change) -> Result<(View, Changed), ChangeError> {
+        let tried = self.try_change(view, change)?;
+        let (before, after) = (&view.fleet, &tried.0.fleet);
+        if !after.has_other_membership_than(before) {
+            return Ok(tried);
+        }
+        let mut arrivals = Arrivals::default();
+        let mut scan = AgentScan::of_change(before, after, None);
+        while let Some(agents) = scan.next().await {
+            for agent in agents {
+                arrivals.add(before, after, agent);
+            }
+        }
+        let own_edits = change.edits.len();
+        change.edits.extend(arrivals.into_edits());
+        if change.edits.len() == own_edits { Ok(tried) } else { self.try_change(view, change) }
+    }
+
+    fn try_change(&self, view: &View, change: &Change) -> Result<(View, Changed), ChangeError> {
+        let tried = self.apply_to_copy(view, &change.clone().into());
+        let (after, outcome) = tried.map_err(|error| name_group(&view.fleet, error))?;
+        Ok((after, outcome.into_result()?))
+    }
+}
+
+/// Attributes a rejection that only the trial can find to its group.
+fn name_group(fleet: &Fleet, error: ChangeError) -> ChangeError {
+    if let ChangeError::Rejected(Rejection::VersionQuarantined(group)) = &error {
+        let group = Arc::clone(group);
+        error.in_group(&group)
+    } else if let ChangeError::Rejected(Rejection::RolloutOpen { rollout, .. }) = &error
+        && let Some(open) = fleet.rollout(*rollout)
+    {
+        error.in_group(&open.group)
+    } else {
+        error
+    }
+}
+
+/// Visits the agents that a change may affect, once. `after` knows the offers that cannot be rendered. Also counts
+/// the agents of `subject`, which must be one of the changed groups.
+async fn measure<'a>(
+    comparison: &Comparison<'a>,
+    after: &Fleet,
+    subject: Option<&Group>,
+) -> (Impact, StageMatches<'a>, Option<GroupCounts>) {
+    let before = comparison.before;
+    let (mut impact, mut matches) = (Impact::default(), StageMatches::new(comparison));
+    if comparison.groups.is_empty() {
+        for agent in after.changed_agents(before).into_iter().filter_map(|uid| after.agent(uid)) {
+            impact.add(before, after, agent);
+        }
+        return (impact, matches, None);
+    }
+    let mut counts = GroupCounts::default();
+    let mut scan = AgentScan::of_change(before, after, None);
+    while let Some(agents) = scan.next().await {
+        for agent in agents {
+            impact.add(before, after, agent);
+            matches.add(after, agent);
+            if let Some(group) = subject.filter(|group| group.selector.matches(agent)) {
+                counts.add(after, group, agent);
+            }
+        }
+    }
+    (impact, matches, subject.map(|_| counts))
+}

@@ -1,0 +1,131 @@
+//! Lists the members and affected agents of a current or proposed group.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_api_types::groups::PreviewAgent;
+use ampora_fleet::records::{AgentRecord, Group};
+use ampora_fleet::state::Fleet;
+use ampora_ids::InstanceUid;
+use ampora_index::index::{AgentIndex, Shortfall};
+use ampora_rollouts::impact::AgentImpact;
+
+use crate::groups::group_version;
+use crate::members::{OverlapCounts, UnableCounts};
+use crate::scan::AgentScan;
+
+/// The totals of a preview, and one page of its agents.
+#[derive(Debug, Default)]
+pub struct Preview {
+    /// The members and the affected agents, in UID order.
+    pub items: Vec<PreviewAgent>,
+    /// The UID after which the next page starts, if there is one.
+    pub next: Option<InstanceUid>,
+    /// The number of members.
+    pub matched: usize,
+    /// The number of connected agents that would change.
+    pub would_change: usize,
+    /// The number of disconnected agents that would change.
+    pub disconnected: usize,
+    /// The agents that match the selector, but belong to other groups.
+    pub taken_by: OverlapCounts,
+    /// The members that cannot run the version of the group.
+    pub unable: UnableCounts,
+}
+
+/// The agents that a preview lists.
+#[derive(Clone, Copy, Debug)]
+pub struct PreviewPage {
+    /// The UID after which the page starts.
+    pub after: Option<InstanceUid>,
+    /// The maximum number of agents.
+    pub limit: usize,
+}
+
+/// The place of one agent in a preview.
+#[derive(Clone, Copy)]
+struct PreviewedAgent {
+    is_member: bool,
+    is_affected: bool,
+    is_connected: bool,
+}
+
+impl Preview {
+    /// Previews a group as it is. Reads the records only of listed agents, and of those that another group may have
+    /// taken.
+    pub fn of_current(index: &AgentIndex, group: &Group, page: PreviewPage) -> Self {
+        let fleet = &index.fleet;
+        // A team does not see every group of its agents.
+        let is_rival = |name: &&Arc<str>| fleet.group(name).is_none_or(|other| other.may_take_from(group));
+        let rivals: BTreeSet<_> = index.groups_with_members().filter(is_rival).collect();
+        let mut preview = Self::default();
+        for agent in index.agents(None) {
+            let Some(name) = &agent.assignment.group else { continue };
+            if *name == group.name {
+                let shortfall = agent.assignment.shortfall;
+                let is_affected = shortfall == Some(Shortfall::Outdated);
+                let verdict = PreviewedAgent { is_member: true, is_affected, is_connected: agent.owner.is_some() };
+                preview.unable.add(shortfall);
+                preview.add([fleet, fleet], (agent.uid, &agent.record), verdict, page);
+            } else if rivals.contains(name) && group.selects(&agent.record) {
+                preview.taken_by.add(name);
+            }
+        }
+        preview
+    }
+
+    /// Previews the change from `before` to `after`. `group` is the changed group in `after`.
+    pub async fn of_change(before: &Fleet, after: &Fleet, group: &Group, page: PreviewPage) -> Self {
+        let mut preview = Self::default();
+        let mut scan = AgentScan::of_change(before, after, Some(&group.name));
+        while let Some(agents) = scan.next().await {
+            for record in agents {
+                let name = after.group_of(record).map(|actual| &actual.name);
+                let is_member = name == Some(&group.name);
+                if is_member {
+                    preview.unable.add(Shortfall::of(after, group, record));
+                } else if let Some(name) = name.filter(|_| group.selects(record)) {
+                    preview.taken_by.add(name);
+                }
+                let is_affected = AgentImpact::of(before, after, record).is_changed();
+                let verdict = PreviewedAgent { is_member, is_affected, is_connected: before.session_valid(record) };
+                preview.add([before, after], (record.uid, record), verdict, page);
+            }
+        }
+        preview
+    }
+
+    /// Counts an agent, and lists it if it belongs on the page. Only then is its record read.
+    fn add(
+        &mut self,
+        fleets: [&Fleet; 2],
+        (uid, record): (InstanceUid, &AgentRecord),
+        it: PreviewedAgent,
+        page: PreviewPage,
+    ) {
+        self.matched += usize::from(it.is_member);
+        self.would_change += usize::from(it.is_affected && it.is_connected);
+        self.disconnected += usize::from(it.is_affected && !it.is_connected);
+        if !(it.is_member || it.is_affected) || page.after.is_some_and(|after| uid <= after) {
+            return;
+        }
+        if self.items.len() < page.limit {
+            self.items.push(item(fleets, record, it));
+        } else {
+            self.next = self.items.last().map(|last| last.instance_uid);
+        }
+    }
+}
+
+fn item([before, after]: [&Fleet; 2], record: &AgentRecord, verdict: PreviewedAgent) -> PreviewAgent {
+    let version = |fleet: &Fleet| fleet.target_release_for(fleet.group_of(record)?, record).map(group_version);
+    PreviewAgent {
+        changes: verdict.is_affected,
+        from: version(before),
+        group: before.group_of(record).map(|group| group.name.clone()),
+        instance_uid: record.uid,
+        matches: verdict.is_member,
+        name: ampora_redact::shared(&record.description.name),
+        to: version(after),
+    }
+}

@@ -1,0 +1,105 @@
+//! Keeps a change from offering the files of a quarantined release in another form.
+//!
+//! The fleet compares the identities of releases. A release with a further part, or a temporary part on top of the settled
+//! release, has another identity but can give the members the same files. Only a scan of the members shows that.
+
+use ampora_fleet::records::{AgentRecord, Group, Part, Quarantined, ReleaseRef, TemporaryPart};
+use ampora_fleet::state::Fleet;
+
+use crate::ChangeError;
+use crate::effect::Comparison;
+use crate::groups::group_version;
+use crate::members::visit_members;
+
+/// The members of a group, as far as their files of a new release equal those of a quarantined one.
+#[derive(Clone, Copy, Default)]
+struct Repetition {
+    /// Whether a member would be sent the same files.
+    is_sent: bool,
+    /// Whether they have failed on such a member.
+    has_failed: bool,
+    /// Whether a member has other files.
+    differs: bool,
+}
+
+/// Refuses a change whose new release or new temporary part repeats a quarantined release.
+pub(crate) async fn check(comparison: &Comparison<'_>) -> Result<(), ChangeError> {
+    let after = comparison.after;
+    for group in comparison.groups.iter().filter_map(|name| after.group(name)) {
+        let started = comparison.started.iter().find(|it| it.group == group.name);
+        let to = started.filter(|it| !it.is_revert && comparison.is_new_release(it)).map(|it| &it.to);
+        // The release before the settled one has proven itself, also on agents that had the same files of a bad one.
+        let previous = comparison.before.group(&group.name).and_then(|old| old.previous.as_ref());
+        let to = to.filter(|to| previous.is_none_or(|previous| previous.id != to.id));
+        let added: Vec<_> = comparison.new_temporary_parts(group).collect();
+        let mut repeated = find_in_release(after, group, to).await;
+        if repeated.is_none() && !added.is_empty() {
+            repeated = find_in_temporary_parts(after, group, &added).await;
+        }
+        if let Some(quarantine) = repeated {
+            let version = group_version(&quarantine.release);
+            return Err(ChangeError::RepeatsQuarantine { group: group.name.clone(), version }.in_group(&group.name));
+        }
+    }
+    Ok(())
+}
+
+/// Finds a quarantine whose files `to` repeats for all members, or for one on which they have failed. A corrected part
+/// passes, although the members without it get the same files as before.
+async fn find_in_release<'a>(fleet: &'a Fleet, group: &Group, to: Option<&ReleaseRef>) -> Option<&'a Quarantined> {
+    let to = to?;
+    let suspects = fleet.quarantines(&group.name).iter().filter(|it| has_base_of(to, it));
+    let mut suspects: Vec<_> = suspects.map(|it| (it, Repetition::default())).collect();
+    if suspects.is_empty() {
+        return None;
+    }
+    visit_members(fleet, &group.name, |agent| {
+        for (quarantine, found) in suspects.iter_mut().filter(|_| agent.takes_part(to)) {
+            if !has_parts_of(agent, own_parts(agent, to), quarantine) {
+                found.differs = true;
+            } else if !agent.stays_on(to) {
+                found.is_sent = true;
+                found.has_failed |=
+                    agent.attempt().is_some_and(|it| it.release == quarantine.release.id && it.failure.is_some());
+            }
+        }
+    })
+    .await;
+    suspects.into_iter().find(|(_, it)| it.has_failed || it.is_sent && !it.differs).map(|(quarantine, _)| quarantine)
+}
+
+/// Finds a quarantine whose files a member would get through one of the `added` parts.
+async fn find_in_temporary_parts<'a>(
+    fleet: &'a Fleet,
+    group: &Group,
+    added: &[&TemporaryPart],
+) -> Option<&'a Quarantined> {
+    let quarantines = Some(fleet.quarantines(&group.name)).filter(|all| !all.is_empty())?;
+    let mut found = None;
+    visit_members(fleet, &group.name, |agent| {
+        let Some(release) = fleet.desired(agent).version else { return };
+        for new in fleet.due_parts(agent).into_iter().filter(|due| added.contains(&due.as_ref())) {
+            let parts = || own_parts(agent, &release).chain([&new.part]);
+            let is_repeated = |it: &&Quarantined| has_base_of(&release, it) && has_parts_of(agent, parts(), it);
+            found = found.or_else(|| quarantines.iter().find(is_repeated));
+        }
+    })
+    .await;
+    found
+}
+
+/// Returns `true` if a release has the configuration of a quarantined one, and its telemetry if that is to blame.
+fn has_base_of(release: &ReleaseRef, quarantine: &Quarantined) -> bool {
+    release.base() == quarantine.release.base()
+        && (quarantine.twin.is_some() || release.telemetry == quarantine.release.telemetry)
+}
+
+/// Returns `true` if these parts are those that a quarantined release has for the agent.
+fn has_parts_of<'a>(agent: &AgentRecord, mut parts: impl Iterator<Item = &'a Part>, quarantine: &Quarantined) -> bool {
+    let mut quarantined = own_parts(agent, &quarantine.release);
+    parts.all(|part| quarantined.next().is_some_and(|it| it.adds_same_as(part))) && quarantined.next().is_none()
+}
+
+fn own_parts<'a>(agent: &AgentRecord, release: &'a ReleaseRef) -> impl Iterator<Item = &'a Part> {
+    release.parts().iter().filter(|part| part.applies_to(agent))
+}

@@ -1,0 +1,177 @@
+//! Checks the uses of secrets in files and releases. No check reads a value.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_api_types::problem::ProblemDetail;
+use ampora_collector::composition::{Composition, CompositionError};
+use ampora_collector::parts::Origin;
+use ampora_collector::secrets::HostProblem;
+use ampora_collector::template::{Place, Template, ValueKind};
+use ampora_fleet::records::{Group, ReleaseRef, Secret, SecretValue, UsedSecrets};
+use ampora_fleet::selector::Selector;
+use ampora_fleet::state::Fleet;
+use ampora_ids::ValueId;
+use ampora_rollouts::impact::Impact;
+
+use crate::effect::Comparison;
+use crate::groups::group_version;
+use crate::{ChangeContext, ChangeError};
+
+/// The maximum number of warnings about one change.
+const WARNINGS_MAX: usize = 20;
+
+/// Returns the values of a team's secrets to which a version refers: those of `kept` where possible, and else the
+/// current ones.
+///
+/// # Errors
+/// Fails if a secret without a default does not exist, or if its value is lost.
+pub(crate) fn resolve(
+    fleet: &Fleet,
+    team: Option<&Arc<str>>,
+    version: &ReleaseRef,
+    filled: &Template,
+    kept: Option<&ReleaseRef>,
+) -> Result<UsedSecrets, ChangeError> {
+    let mut used = UsedSecrets::new();
+    for reference in filled.references().iter().filter(|it| it.kind == ValueKind::Secret) {
+        let (name, secret) = (&reference.name, fleet.secret(team, &reference.name));
+        let problem = match secret {
+            None if !reference.has_default => "does not exist",
+            Some(secret) if fleet.is_lost(secret) => "was lost with its key, and must be set again",
+            Some(_) | None => {
+                let kept = kept.filter(|it| it.uses_secret(name)).map(|it| it.secret(name));
+                let kept = kept.filter(|value| value.map_or(reference.has_default, |id| may_keep(fleet, id, secret)));
+                used.insert(name.as_str().into(), kept.unwrap_or(secret.map(|secret| secret.value)));
+                continue;
+            }
+        };
+        let Place { line, .. } = reference.place;
+        let detail =
+            format!("{} in {} uses the secret {name}, which {problem}", reference.place, group_version(version));
+        return Err(ChangeError::SecretMissing { errors: vec![at_line(line, &detail)], detail });
+    }
+    Ok(used)
+}
+
+/// Returns `true` if a value may be offered, and allows no host that the secret has lost since.
+fn may_keep(fleet: &Fleet, id: ValueId, secret: Option<&Arc<Secret>>) -> bool {
+    let values = fleet.secret_value(id).zip(secret.and_then(|secret| fleet.secret_value(secret.value)));
+    fleet.may_offer_value(id) && values.is_some_and(|(kept, current)| !current.is_narrower_than(&kept.hosts))
+}
+
+fn at_line(line: usize, detail: &str) -> ProblemDetail {
+    ProblemDetail { line: Some(line as u64), detail: detail.to_owned(), ..ProblemDetail::default() }
+}
+
+/// The values that a release uses, without their text.
+#[derive(Clone, Default)]
+pub(crate) struct Values(Vec<Arc<SecretValue>>);
+
+impl Values {
+    pub(crate) fn of(fleet: &Fleet, release: &ReleaseRef) -> Self {
+        let ids: BTreeSet<_> = release.secret_values().collect();
+        Self(ids.into_iter().filter_map(|id| fleet.secret_value(id).cloned()).collect())
+    }
+
+    /// Checks that the values can stand where files have them. Unless the files are complete, they may lack an endpoint.
+    /// Returns the labels in the endpoints that get a secret.
+    pub(crate) fn check(&self, files: &Composition, is_complete: bool) -> Result<Vec<(String, Origin)>, ChangeError> {
+        let value = |name: &str| self.0.iter().find(|value| *value.secret == *name);
+        match files.check_hosts(|name| value(name).map_or(&[], |value| &value.hosts)) {
+            Err(CompositionError::Host(_, error)) if !is_complete && error.problem == HostProblem::NoEndpoint => {}
+            Err(CompositionError::Host(origin, error)) => {
+                let detail = format!("{origin}: {error}");
+                return Err(ChangeError::SecretHost { errors: vec![at_line(origin.line, &detail)], detail });
+            }
+            other => other.map_err(|error| ChangeError::invalid("", error))?,
+        }
+        let stand_in =
+            |value: &Arc<SecretValue>| if value.has_brace { "{" } else { "x" }.repeat(value.sealed.bytes.len());
+        let filled = files.fill(|kind, name| match kind {
+            ValueKind::Secret => value(name).map(stand_in),
+            ValueKind::Label | ValueKind::Variable => Some(String::new()),
+        });
+        filled.map_err(|error| ChangeError::invalid("", error))?;
+        Ok(files.endpoint_labels().map(|(key, origin)| (key.to_owned(), origin)).collect())
+    }
+}
+
+/// Refuses a rollout of another cluster that gives a group a further secret. That cluster controls the group's agents, and
+/// could read the value.
+pub(crate) fn check_invited(comparison: &Comparison<'_>) -> Result<(), ChangeError> {
+    for rollout in comparison.started.iter().filter(|rollout| rollout.cluster.is_some()) {
+        let own = comparison.before.group(&rollout.group).into_iter();
+        let own: Vec<_> = own.flat_map(|group| group.assigned.iter().chain(&group.settled)).collect();
+        if let Some((name, _)) = rollout.to.secrets().find(|(name, _)| !own.iter().any(|it| it.uses_secret(name))) {
+            let detail = format!("only a local operator can give the secret {name} to the group {}", rollout.group);
+            return Err(ChangeError::SecretMissing { detail, errors: Vec::new() });
+        }
+    }
+    Ok(())
+}
+
+/// Returns a warning if a change gives agents files with a secret, which this node cannot offer.
+pub(crate) fn key_warning(context: &ChangeContext<'_>, fleet: &Fleet, impact: &Impact) -> Option<String> {
+    let mut releases = impact.switches.keys().filter_map(|switch| fleet.release(switch.to));
+    (context.lacks_secrets_key && releases.any(|it| it.reference.secret_values().next().is_some())).then(|| {
+        "this node lacks the secrets key, so its agents get no files with a secret until it has the key".to_owned()
+    })
+}
+
+/// Warns of the groups whose secrets an agent can get by claiming labels, if they get a rollout or another selector.
+/// Also warns of values that a group is given again.
+pub(crate) fn warnings(context: &ChangeContext<'_>, comparison: &Comparison<'_>) -> Vec<String> {
+    let Comparison { before, after, .. } = *comparison;
+    let groups = comparison.groups.iter().filter_map(|name| after.group(name)).filter(|group| {
+        let has_new_members =
+            before.group(&group.name).is_none_or(|old| (&old.selector, &old.teams) != (&group.selector, &group.teams));
+        has_new_members || comparison.started.iter().any(|rollout| rollout.group == group.name)
+    });
+    let warnings: BTreeSet<_> = groups.filter_map(|group| warning(context, after, group)).collect();
+    retried_values(comparison).into_iter().chain(warnings).take(WARNINGS_MAX).collect()
+}
+
+/// Warns of each current value that a rollback or a revert has taken from a group, and that the change brings back.
+fn retried_values(comparison: &Comparison<'_>) -> Vec<String> {
+    let (before, mut warnings) = (comparison.before, Vec::new());
+    for rollout in &comparison.started {
+        let Some(group) = before.group(&rollout.group) else { continue };
+        let retried = outdated_secrets(before, group).filter(|it| rollout.to.secret(&it.name) == Some(it.value));
+        warnings.extend(retried.map(|secret| {
+            format!(
+                "{} also gets the value of the secret {} that was rolled back there: if it is wrong, store another first",
+                group.name, secret.name
+            )
+        }));
+    }
+    warnings
+}
+
+/// Iterates over the secrets of which a group stays on an earlier value that is not revoked.
+pub fn outdated_secrets<'a>(fleet: &'a Fleet, group: &'a Group) -> impl Iterator<Item = &'a Arc<Secret>> {
+    let used: BTreeSet<_> = fleet.target_release(group).into_iter().flat_map(ReleaseRef::secrets).collect();
+    used.into_iter().filter_map(|(name, value)| {
+        let secret = fleet.secret(group.team.as_ref(), name)?;
+        value.is_none_or(|id| id != secret.value && fleet.may_offer_value(id)).then_some(secret)
+    })
+}
+
+fn warning(context: &ChangeContext<'_>, fleet: &Fleet, group: &Group) -> Option<String> {
+    let (release, name) = (fleet.target_release(group)?, &group.name);
+    let (first, _) = release.secrets().find(|(_, value)| value.is_some())?;
+    if !context.agents_enroll {
+        return Some(format!("opamp.auth is open, so any program that connects can get the secret {first}"));
+    }
+    let is_unverified = |selector: &Selector| {
+        let mut accounts = fleet.accounts().filter(|account| group.admits(account.team())).peekable();
+        let has_none = accounts.peek().is_none();
+        has_none && selector.depends_on_reports(&[]) || accounts.any(|it| selector.depends_on_reports(it.labels))
+    };
+    let parts = release.parts().iter().filter(|part| part.selector.as_ref().is_some_and(is_unverified));
+    let of_part = || parts.flat_map(|part| &part.source.secrets).find_map(|(name, value)| value.map(|_| name));
+    let secret = if is_unverified(&group.selector) { first } else { of_part()? };
+    Some(format!(
+        "{name} selects by labels that agents report, so any enrolled agent can get the secret {secret}: use server.KEY"
+    ))
+}

@@ -1,0 +1,64 @@
+//! Decides whether findings about the settings of components are errors.
+//!
+//! The table of settings describes one release of the collector, and another release may have other settings. Such a
+//! finding is therefore a warning, unless a connected agent that would get the files reports that release.
+
+use ampora_api_types::checks::{Finding, Severity};
+use ampora_collector::check::SETTING_RULES;
+use ampora_collector::settings;
+use ampora_fleet::records::{AgentRecord, Group, ReleaseRef};
+use ampora_fleet::selector::Selector;
+use ampora_fleet::state::Fleet;
+
+use crate::scan::AgentScan;
+
+/// Turns the findings about settings into errors if the table describes a member of a group.
+pub async fn escalate_for_group(fleet: &Fleet, group: &Group, findings: &mut [Finding]) {
+    let is_member = |record: &AgentRecord| fleet.group_of(record).is_some_and(|own| own.name == group.name);
+    escalate(fleet, &group.selector, is_member, findings).await;
+}
+
+/// Like [`escalate_for_group`], for each group that has `name` as its configuration or as a part, in this `version` or
+/// else in any.
+pub async fn escalate_for_users(fleet: &Fleet, name: &str, version: Option<u32>, findings: &mut [Finding]) {
+    let users = fleet.groups(None).filter(|group| {
+        let mut used = group.assigned.iter().flat_map(ReleaseRef::versions);
+        used.any(|(used, number, _)| **used == *name && version.is_none_or(|version| version == number))
+    });
+    let users: Vec<_> = users.collect();
+    for group in users {
+        escalate_for_group(fleet, group, findings).await;
+    }
+}
+
+/// Like [`escalate_for_group`], for the agents that match `selector`.
+pub async fn escalate_for_selected(fleet: &Fleet, selector: &Selector, findings: &mut [Finding]) {
+    escalate(fleet, selector, |_| true, findings).await;
+}
+
+/// Returns whether an agent is connected, and reports the release that the table describes.
+pub(crate) fn is_described(fleet: &Fleet, record: &AgentRecord) -> bool {
+    settings::describes(&record.description.agent_version) && fleet.session_valid(record)
+}
+
+async fn escalate(
+    fleet: &Fleet,
+    selector: &Selector,
+    is_included: impl Fn(&AgentRecord) -> bool,
+    findings: &mut [Finding],
+) {
+    let is_open = |finding: &Finding| finding.severity != Severity::Error && SETTING_RULES.contains(&&*finding.rule);
+    if !findings.iter().any(is_open) {
+        return;
+    }
+    let mut scan = AgentScan::new(fleet.search(Some(selector)));
+    while let Some(agents) = scan.next().await {
+        if agents.into_iter().any(|record| is_described(fleet, record) && is_included(record)) {
+            for finding in findings.iter_mut().filter(|finding| is_open(finding)) {
+                finding.severity = Severity::Error;
+            }
+            findings.sort_by_key(|finding| finding.severity.clone());
+            return;
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Reads and writes the files that identify a node. `identity.json` stores the node ID and cluster ID, and `node.json`
+//! stores the addresses of the running node. Neither is part of the Raft log.
+
+use std::io::{self, Write};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use ampora_ids::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// The file with the node's permanent ID. A node that starts with an empty disk never reuses an ID.
+const IDENTITY_FILE: &str = "identity.json";
+
+/// The default ID of the first node.
+pub const FOUNDER_ID: u64 = 1;
+
+/// The file with the process ID and the bound addresses. It exists while the node is running.
+const RUNNING_FILE: &str = "node.json";
+
+#[derive(Debug, Serialize, Deserialize)]
+struct StoredIdentity {
+    node_id: u64,
+    /// 32 hexadecimal digits. Absent before the cluster is founded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cluster_id: Option<String>,
+}
+
+/// The persistent identity of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NodeIdentity {
+    /// The node ID.
+    pub node: NodeId,
+    /// The ID of the node's cluster, once it is known. This ID is also called the lineage.
+    pub cluster: Option<u128>,
+}
+
+/// The contents of `node.json`, which is written when the node is ready and removed when it stops.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RunningNode {
+    /// The process ID.
+    pub pid: u32,
+    /// The node ID.
+    pub node_id: u64,
+    /// The program's version.
+    pub version: String,
+    /// The bound address of the OpAMP listener.
+    pub opamp_address: SocketAddr,
+    /// The bound address of the admin listener.
+    pub admin_address: SocketAddr,
+    /// The bound address of the metrics listener, if `metrics.listen` is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metrics_address: Option<SocketAddr>,
+    /// The certificate file of the admin listener, if it uses TLS. Clients on this machine trust
+    /// exactly that certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub admin_certificate: Option<PathBuf>,
+}
+
+/// An error in reading or writing the node's identity.
+#[derive(Debug, thiserror::Error)]
+pub enum IdentityError {
+    /// The file cannot be read or written.
+    #[error("cannot read or write the node's identity in {IDENTITY_FILE}")]
+    Io(#[from] io::Error),
+    /// The file cannot be parsed.
+    #[error("{IDENTITY_FILE} is damaged: restore it, or start with an empty data directory")]
+    Damaged(#[source] serde_json::Error),
+    /// The cluster ID in the file is invalid.
+    #[error("{IDENTITY_FILE} is damaged: `{0}` is not a cluster ID")]
+    InvalidClusterId(String),
+    /// The configured node ID differs from the stored one.
+    #[error("node.id is {configured}, but this data directory belongs to node {stored}")]
+    NodeIdMismatch {
+        /// The configured node ID.
+        configured: u64,
+        /// The stored node ID.
+        stored: u64,
+    },
+}
+
+impl NodeIdentity {
+    /// Reads the identity, or returns `None` for a new data directory.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable or damaged, or its node ID differs from `configured_id`.
+    pub fn read(data_dir: &Path, configured_id: Option<u64>) -> Result<Option<Self>, IdentityError> {
+        let bytes = match std::fs::read(data_dir.join(IDENTITY_FILE)) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(error.into()),
+        };
+        let stored: StoredIdentity = serde_json::from_slice(&bytes).map_err(IdentityError::Damaged)?;
+        let id = stored.node_id;
+        if let Some(configured) = configured_id.filter(|configured| *configured != id) {
+            return Err(IdentityError::NodeIdMismatch { configured, stored: id });
+        }
+        let cluster = stored.cluster_id.map(|text| {
+            let is_hex = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+            let number = u128::from_str_radix(&text, 16);
+            number.ok().filter(|number| is_hex && *number != 0).ok_or(IdentityError::InvalidClusterId(text))
+        });
+        Ok(Some(Self { node: NodeId(id), cluster: cluster.transpose()? }))
+    }
+
+    /// Stores the identity durably.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written.
+    pub fn write(&self, data_dir: &Path) -> Result<(), IdentityError> {
+        let stored =
+            StoredIdentity { node_id: self.node.0, cluster_id: self.cluster.map(|cluster| format!("{cluster:032x}")) };
+        let bytes = serde_json::to_vec(&stored).map_err(io::Error::from)?;
+        Ok(replace_file(&data_dir.join(IDENTITY_FILE), &bytes)?)
+    }
+
+    /// Returns the identity of a node that is about to found a cluster. The ID defaults to 1.
+    #[must_use]
+    pub fn founder(configured_id: Option<u64>) -> Self {
+        Self { node: NodeId(configured_id.unwrap_or(FOUNDER_ID)), cluster: None }
+    }
+}
+
+impl RunningNode {
+    /// Writes `node.json`, which signals that the node is ready.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written.
+    pub fn write(&self, data_dir: &Path) -> io::Result<()> {
+        let bytes = serde_json::to_vec_pretty(self).map_err(io::Error::from)?;
+        replace_file(&data_dir.join(RUNNING_FILE), &bytes)
+    }
+
+    /// Removes `node.json`, so that clients do not read stale addresses.
+    ///
+    /// # Errors
+    /// Fails if the file exists and cannot be removed.
+    pub fn remove(data_dir: &Path) -> io::Result<()> {
+        match std::fs::remove_file(data_dir.join(RUNNING_FILE)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+}
+
+/// Replaces a file atomically and durably.
+pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let temporary = path.with_extension("json.new");
+    let mut file = std::fs::File::create(&temporary)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    std::fs::rename(&temporary, path)?;
+    match path.parent() {
+        Some(directory) => std::fs::File::open(directory)?.sync_all(),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_id_is_kept_and_must_match_the_configured_id() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(NodeIdentity::read(dir.path(), Some(4)).unwrap(), None);
+        let founder = NodeIdentity::founder(Some(4));
+        founder.write(dir.path()).unwrap();
+        assert_eq!(NodeIdentity::read(dir.path(), None).unwrap(), Some(founder));
+        let error = NodeIdentity::read(dir.path(), Some(5)).expect_err("a different ID should be rejected");
+        assert!(error.to_string().contains("belongs to node 4"), "{error}");
+    }
+
+    #[test]
+    fn cluster_id_is_optional_and_validated() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join(IDENTITY_FILE);
+        std::fs::write(&file, br#"{"node_id":7}"#).unwrap();
+        let old = NodeIdentity::read(dir.path(), None).unwrap();
+        assert_eq!(old, Some(NodeIdentity::founder(Some(7))));
+        let member = NodeIdentity { node: NodeId(7), cluster: Some(0xa1) };
+        member.write(dir.path()).unwrap();
+        let read = NodeIdentity::read(dir.path(), Some(7)).unwrap();
+        assert_eq!(read, Some(member));
+        for bad in ["", "zz", "1", "00000000000000000000000000000000", "+0000000000000000000000000000001"] {
+            let text = format!(r#"{{"node_id":7,"cluster_id":"{bad}"}}"#);
+            std::fs::write(&file, text).unwrap();
+            assert!(NodeIdentity::read(dir.path(), None).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! Answers history queries by merging the results from all nodes' spools and, if it is configured, from Postgres.
+//!
+//! A spool is the set of files in which a node stores the events that it has recorded.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_base::clock::SystemClock;
+use ampora_base::observability::names;
+use ampora_cluster::peer::Peers;
+use ampora_ids::{BodyHash, InstanceUid, NodeId};
+use ampora_raft::Consensus;
+use ampora_storage_history::event::EventKind;
+use ampora_storage_history::postgres::read;
+use ampora_storage_history::query::{AgentSnapshot, PartialPage, Query};
+use ampora_storage_history::spool::Spool;
+use ampora_time::WallTime;
+use futures_util::future::join_all;
+
+use super::documents::ConfigJson;
+use super::postgres::PostgresHandle;
+
+/// A page of an agent's history.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HistorySlice {
+    /// The page.
+    pub page: PartialPage,
+    /// Whether every source answered and was up to date.
+    pub complete: bool,
+}
+
+/// A page of the fleet at a past time.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FleetSnapshot {
+    /// The agents in uid order. A page may be short or empty.
+    pub agents: Vec<AgentSnapshot>,
+    /// The cursor for the next page; `None` on the last page.
+    pub next: Option<InstanceUid>,
+    /// Whether the Postgres server that answered was up to date.
+    pub complete: bool,
+}
+
+/// The reason why a history query failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HistoryError {
+    /// The store is unreachable or does not answer in time.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The store does not support this query.
+    #[error("{0}")]
+    Unsupported(String),
+}
+
+/// The timeout for querying another node if Postgres is not used. That node then has the only copy of its history.
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The timeout for querying another node if Postgres is used. That node then contributes only events not yet exported.
+const PEER_TIMEOUT_WITH_POSTGRES: Duration = Duration::from_millis(300);
+
+/// The timeout for Postgres.
+const POSTGRES_TIMEOUT: Duration = Duration::from_secs(12);
+
+/// The number of an agent's newest effective configurations that are searched for one. Its record lags only seconds.
+const RECENT_CONFIGS: u16 = 32;
+
+/// Reads history from all places that store it.
+#[derive(Debug)]
+pub struct HistoryReader {
+    /// This node.
+    pub node: NodeId,
+    /// This node's spool.
+    pub spool: Arc<Spool>,
+    /// Provides the list of peers.
+    pub consensus: Consensus,
+    /// The client for other nodes.
+    pub peers: Peers,
+    /// Postgres, if it is configured.
+    pub postgres: Option<PostgresHandle>,
+    /// The error, if the Postgres configuration is unusable.
+    pub postgres_config_error: Option<String>,
+}
+
+impl HistoryReader {
+    /// Returns the current problem with writing history to Postgres, if any.
+    pub fn last_error(&self) -> Option<String> {
+        let postgres = self.postgres.as_ref();
+        let last_error = postgres.and_then(PostgresHandle::last_error);
+        last_error.or_else(|| self.postgres_config_error.clone())
+    }
+
+    /// Reads a page from this node's spool.
+    ///
+    /// # Errors
+    /// Fails if the spool cannot be read.
+    pub async fn read_local(&self, query: Query) -> io::Result<PartialPage> {
+        let spool = self.spool.clone();
+        let started = SystemClock.micros();
+        let read = tokio::task::spawn_blocking(move || spool.query(&query)).await;
+        metrics::histogram!(names::DB_QUERY_DURATION, "query" => "history_page", "target" => "embedded")
+            .record(SystemClock.elapsed(started).as_secs_f64());
+        read.map_err(io::Error::other)?
+    }
+
+    /// Reads a page merged from all sources.
+    ///
+    /// # Errors
+    /// Fails if neither the local spool nor Postgres can be read.
+    pub async fn page(&self, query: Query) -> Result<HistorySlice, HistoryError> {
+        let limit = usize::from(query.limit);
+        let (local_result, peer_pages, postgres_result) =
+            tokio::join!(self.read_local(query.clone()), self.read_peers(&query), self.read_postgres(&query));
+        let mut parts = Vec::new();
+        let mut last_error = None;
+        let mut complete = true;
+        match postgres_result {
+            None => {}
+            Some(Ok((part, is_fresh))) => {
+                parts.push(part);
+                complete = is_fresh;
+            }
+            Some(Err(reason)) => last_error = Some(reason),
+        }
+        match local_result {
+            Ok(part) => parts.push(part),
+            Err(error) => {
+                tracing::warn!(%error, "the spool cannot be read");
+                last_error = Some(format!("the history of this node cannot be read: {error}"));
+            }
+        }
+        if let (true, Some(reason)) = (parts.is_empty(), &last_error) {
+            return Err(HistoryError::Unavailable(reason.clone()));
+        }
+        complete &= last_error.is_none();
+        for part in peer_pages {
+            match part {
+                Some(part) => parts.push(part),
+                None => complete = false,
+            }
+        }
+        Ok(HistorySlice { page: PartialPage::merge(parts, limit), complete })
+    }
+
+    /// Reads a recent effective configuration of an agent by its keyed hash, as redacted JSON.
+    pub async fn effective_config(&self, agent: InstanceUid, hash: BodyHash) -> Option<String> {
+        if let Some(document) = self.document(hash).await {
+            return Some(document);
+        }
+        let kinds = vec![EventKind::EffectiveConfig];
+        let query = Query { agent, since: None, until: None, kinds, below: None, limit: RECENT_CONFIGS };
+        let items = self.page(query).await.ok()?.page.items;
+        let mut events = items.iter().filter_map(|item| serde_json::from_str::<ConfigJson>(&item.body).ok());
+        let (base, event) = events.find_map(|event| Some((event.base_of(hash)?, event)))?;
+        event.restore(&self.document(base).await?)
+    }
+
+    /// Reads a document that events refer to, from the local spool or from Postgres.
+    async fn document(&self, hash: BodyHash) -> Option<String> {
+        let spool = self.spool.clone();
+        let local = tokio::task::spawn_blocking(move || spool.document(hash)).await;
+        if let Ok(Ok(Some(document))) = local {
+            return Some(document.body.as_ref().to_owned());
+        }
+        let postgres = self.postgres.as_ref()?;
+        let lookup = async {
+            let mut reader = postgres.servers.reader().await?;
+            read::document(&mut reader.connection, &hash).await
+        };
+        let result = with_timeout(lookup).await;
+        result.inspect_err(|reason| tracing::debug!(reason, "cannot read a document from Postgres")).ok()?
+    }
+
+    /// Queries all other nodes. A node that does not answer yields `None`.
+    async fn read_peers(&self, query: &Query) -> Vec<Option<PartialPage>> {
+        let view = self.consensus.view();
+        let timeout = if self.postgres.is_some() { PEER_TIMEOUT_WITH_POSTGRES } else { PEER_TIMEOUT };
+        let others = view.fleet.peers().map(|peer| peer.id);
+        let others = others.filter(|node| *node != self.node);
+        let pages = others.map(|node| async move {
+            let page = self.peers.history(node, query.clone(), timeout).await;
+            page.inspect_err(|error| {
+                tracing::debug!(peer.id = node.0, %error, "cannot read the history of a peer");
+            })
+            .ok()
+        });
+        join_all(pages).await
+    }
+
+    /// Queries Postgres, if configured. Also returns whether the answering server is up to date.
+    async fn read_postgres(&self, query: &Query) -> Option<Result<(PartialPage, bool), String>> {
+        if let Some(reason) = &self.postgres_config_error {
+            return Some(Err(reason.clone()));
+        }
+        let postgres = self.postgres.as_ref()?;
+        let limit = usize::from(query.limit);
+        // One extra item reveals whether there is another page.
+        let query_with_extra_item = Query { limit: query.limit.saturating_add(1), ..query.clone() };
+        let lookup = async {
+            let mut reader = postgres.servers.reader().await?;
+            let items = read::history(&mut reader.connection, &query_with_extra_item).await?;
+            Ok((items, reader.is_fresh))
+        };
+        let result = with_timeout(lookup).await;
+        Some(result.map(|(items, is_fresh)| (PartialPage::new(items, limit), is_fresh)))
+    }
+
+    /// Reads a page of the fleet as it was at a given time.
+    ///
+    /// # Errors
+    /// Fails if Postgres is not configured or does not answer.
+    pub async fn fleet_at(
+        &self,
+        at: WallTime,
+        after: Option<InstanceUid>,
+        limit: u16,
+    ) -> Result<FleetSnapshot, HistoryError> {
+        let Some(postgres) = &self.postgres else {
+            let text = "querying the fleet at a past time requires Postgres (`postgres.url`)";
+            return Err(HistoryError::Unsupported(text.to_owned()));
+        };
+        let lookup = async {
+            let mut reader = postgres.servers.reader().await?;
+            let found = read::fleet_at(&mut reader.connection, at, after, limit).await?;
+            Ok((found, reader.is_fresh))
+        };
+        let ((agents, next), complete) = with_timeout(lookup).await.map_err(HistoryError::Unavailable)?;
+        Ok(FleetSnapshot { agents, next, complete })
+    }
+}
+
+/// Runs a Postgres query with a timeout.
+async fn with_timeout<T>(
+    future: impl Future<Output = Result<T, ampora_storage_history::postgres::Error>>,
+) -> Result<T, String> {
+    match tokio::time::timeout(POSTGRES_TIMEOUT, future).await {
+        Ok(result) => result.map_err(|error| error.reason()),
+        Err(_elapsed) => Err(format!("Postgres has not answered within {} s", POSTGRES_TIMEOUT.as_secs())),
+    }
+}

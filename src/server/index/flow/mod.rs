@@ -1,0 +1,44 @@
+//! The flow of data through the whole cluster, as each node knows it.
+//!
+//! The owner of an agent keeps its exports. Every node sends a [`Digest`] of its agents to all others, and each node
+//! merges the digests into its [`Board`]. See `docs/adr/2026-12-26-flow-outside-the-log.md`.
+
+mod archive;
+mod figures;
+mod questions;
+mod standing;
+mod tiers;
+
+use std::sync::Arc;
+
+use ampora_ids::{InstanceUid, NodeId};
+use parking_lot::RwLock;
+use serde::{Deserialize, Serialize};
+
+pub use self::archive::{Archive, Subject};
+pub use self::figures::{Figures, FlowKey, NO_GROUP, SharedLoss, Traffic};
+pub use self::questions::{AgentFigures, Answer, HourSums, LogPage, Question};
+pub use self::standing::{Standing, Standings};
+pub use self::tiers::Tiers;
+
+/// The summary of the agents that one node owns and has asked for their metrics.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Digest {
+    /// The sums of their rates.
+    pub figures: Figures,
+    /// The standing of each of them.
+    pub standings: Vec<(InstanceUid, Standing)>,
+}
+
+/// The digests of all nodes, merged.
+#[derive(Debug, Default)]
+pub struct Board {
+    /// The current rates.
+    pub figures: Figures,
+    /// The standings that owners have reported.
+    pub standings: Standings,
+    /// The live nodes from which no recent digest has arrived.
+    pub missing: Vec<NodeId>,
+    /// The rates of the last week. All boards of a node share it.
+    pub archive: Arc<RwLock<Archive>>,
+}

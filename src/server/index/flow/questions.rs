@@ -1,0 +1,97 @@
+//! The questions about agents that only their owner can answer.
+
+use std::collections::BTreeMap;
+
+use ampora_flow::{AgentPoint, LogLine, Report, Signal};
+use ampora_ids::InstanceUid;
+use ampora_time::WallTime;
+use serde::{Deserialize, Serialize};
+
+use super::{Figures, Standing};
+
+/// A question to the owner of agents. Nodes exchange it, so new variants belong at the end.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Question {
+    /// Asks for [`Answer::Agent`].
+    Agent(InstanceUid),
+    /// Asks for [`Answer::Selection`].
+    Selection {
+        /// The agents to sum.
+        uids: Vec<InstanceUid>,
+        /// Whether to sum their last hour too, which costs far more than their current rates.
+        with_hour: bool,
+    },
+    /// Asks for [`Answer::Log`].
+    Log {
+        /// The agent.
+        uid: InstanceUid,
+        /// The number of the last line that the caller has.
+        after: u64,
+    },
+}
+
+/// The answer to a [`Question`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Answer {
+    /// The figures of one agent; `None` if the node has not asked it for its metrics.
+    Agent(Option<Box<AgentFigures>>),
+    /// The sums of several agents.
+    Selection(Box<Figures>, HourSums),
+    /// The lines of a collector's own log.
+    Log(LogPage),
+}
+
+/// The figures of one agent.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AgentFigures {
+    /// Its standing.
+    pub standing: Standing,
+    /// Its last known rates.
+    pub report: Option<Report>,
+    /// The time since which it has been losing data.
+    pub losing_since: Option<WallTime>,
+    /// Its last hour.
+    pub hour: Vec<AgentPoint>,
+}
+
+/// The newest lines of a collector's own log.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct LogPage {
+    /// The redacted lines with their numbers, oldest first.
+    pub lines: Vec<(u64, LogLine)>,
+    /// The number of lines that have made room for newer ones.
+    pub dropped: u64,
+}
+
+/// The last hour of several agents: for each minute, their number and the sum of their points.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct HourSums(BTreeMap<WallTime, (u32, AgentPoint)>);
+
+impl HourSums {
+    /// Adds a minute of as many `agents` as `point` is the sum of.
+    pub fn add(&mut self, agents: u32, point: &AgentPoint) {
+        let (count, sum) = self.0.entry(point.at).or_default();
+        *count += agents;
+        sum.at = point.at;
+        for signal in Signal::ALL {
+            sum.signals[signal] += point.signals[signal];
+            sum.queue_share[signal] = sum.queue_share[signal].max(point.queue_share[signal]);
+        }
+        sum.memory_bytes = sum.memory_bytes.saturating_add(point.memory_bytes);
+        sum.cpu_cores += point.cpu_cores;
+    }
+
+    /// Adds the sums of other agents.
+    pub fn merge(&mut self, other: &Self) {
+        other.0.values().for_each(|(agents, point)| self.add(*agents, point));
+    }
+
+    /// Returns the minutes with the sums of the rates, the fullest queues, and the means of memory and processor time.
+    pub fn into_points(self) -> impl Iterator<Item = AgentPoint> {
+        self.0.into_values().map(|(agents, sum)| AgentPoint {
+            memory_bytes: sum.memory_bytes / u64::from(agents.max(1)),
+            cpu_cores: sum.cpu_cores / f64::from(agents.max(1)),
+            ..sum
+        })
+    }
+}

@@ -1,0 +1,116 @@
+//! Whether the data of each agent arrives.
+
+use std::sync::Arc;
+
+use ampora_api_types::agents::AgentState;
+use ampora_api_types::flow::{FlowState, SilenceCause};
+use ampora_fleet::records::{AgentRecord, ReleaseRef};
+use ampora_flow::State;
+use ampora_ids::InstanceUid;
+use serde::{Deserialize, Serialize};
+
+/// A [`FlowState`] with the likely cause of silence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Standing {
+    /// See [`FlowState::Losing`].
+    Losing,
+    /// See [`FlowState::Flowing`].
+    Flowing,
+    /// See [`FlowState::Idle`].
+    Idle,
+    /// See [`FlowState::NoTelemetry`].
+    Silent(SilenceCause),
+    /// See [`FlowState::Off`].
+    Off,
+}
+
+impl Standing {
+    /// Returns the state in the API.
+    pub fn state(self) -> FlowState {
+        match self {
+            Self::Losing => FlowState::Losing,
+            Self::Flowing => FlowState::Flowing,
+            Self::Idle => FlowState::Idle,
+            Self::Silent(_) => FlowState::NoTelemetry,
+            Self::Off => FlowState::Off,
+        }
+    }
+
+    /// Returns `true` if the agent has current rates.
+    pub fn is_reporting(self) -> bool {
+        matches!(self, Self::Losing | Self::Flowing | Self::Idle)
+    }
+}
+
+impl From<State> for Standing {
+    fn from(state: State) -> Self {
+        match state {
+            State::Flowing => Self::Flowing,
+            State::Idle => Self::Idle,
+            State::Losing => Self::Losing,
+        }
+    }
+}
+
+/// The standings that owners have reported, sorted by uid. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct Standings(Arc<[(InstanceUid, Standing)]>);
+
+impl Standings {
+    /// Returns the standings in `reported`, which are the same as these if none has changed.
+    #[must_use]
+    pub fn replaced_by(&self, mut reported: Vec<(InstanceUid, Standing)>) -> Self {
+        // Two nodes report an agent that has just moved.
+        reported.sort();
+        reported.dedup_by_key(|(uid, _)| *uid);
+        if *self.0 == *reported { self.clone() } else { Self(reported.into()) }
+    }
+
+    /// Returns `true` if one is a clone of the other, or both are empty.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.0.is_empty() && other.0.is_empty()
+    }
+
+    fn get(&self, uid: InstanceUid) -> Option<Standing> {
+        self.0.binary_search_by_key(&uid, |(uid, _)| *uid).ok().map(|index| self.0[index].1)
+    }
+
+    /// Returns the agents whose standing differs from that in `old`, some of them twice.
+    pub(crate) fn changed_since(&self, old: &Self) -> Vec<InstanceUid> {
+        if self.is_same(old) {
+            return Vec::new();
+        }
+        let differences = [(self, old), (old, self)].into_iter().flat_map(|(one, other)| {
+            one.0.iter().filter(|(uid, standing)| other.get(*uid) != Some(*standing)).map(|(uid, _)| *uid)
+        });
+        differences.collect()
+    }
+
+    /// Returns the standing of an agent that should run the release `desired`.
+    pub(crate) fn of(&self, record: &AgentRecord, desired: Option<&ReleaseRef>, state: AgentState) -> Standing {
+        if !record.sent_telemetry() && !desired.is_some_and(|release| release.telemetry) {
+            Standing::Off
+        } else if !record.reports_own_metrics() {
+            Standing::Silent(SilenceCause::NoCapability)
+        } else if state == AgentState::Disconnected {
+            Standing::Silent(SilenceCause::Offline)
+        } else {
+            self.get(record.uid).unwrap_or(Standing::Silent(SilenceCause::Starting))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_agents_that_came_went_or_changed_count_as_changed() {
+        let [a, b, c, d] = [1, 2, 3, 4].map(InstanceUid::from_u128);
+        let first = vec![(c, Standing::Idle), (b, Standing::Flowing), (a, Standing::Flowing)];
+        let old = Standings::default().replaced_by(first.clone());
+        assert!(old.replaced_by(first).is_same(&old));
+        let new = old.replaced_by(vec![(a, Standing::Flowing), (b, Standing::Losing), (d, Standing::Idle)]);
+        assert_eq!(new.changed_since(&old), [b, d, b, c]);
+    }
+}

@@ -1,0 +1,207 @@
+//! The entry that the agent index stores for each agent.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use ampora_api_types::agents::{AgentState, Condition, ConfigCondition};
+use ampora_fleet::records::{AgentRecord, Group, ReleaseRef, Role};
+use ampora_fleet::state::Fleet;
+use ampora_ids::{InstanceUid, NodeId, RolloutId};
+use ampora_time::WallTime;
+
+use super::Trigrams;
+use crate::flow::{Standing, Standings};
+use crate::state::{StateContext, condition, config_condition, config_error, is_stranded, keeps_ended_part, withheld};
+
+/// An agent's record, together with the values that depend on the rest of the fleet, such as its group and state.
+///
+/// The order of the fields is fixed, so that those which scans read are neighbors.
+#[derive(Debug, PartialEq, Eq)]
+#[repr(C)]
+pub struct IndexedAgent {
+    /// A copy of the uid in `record`.
+    pub uid: InstanceUid,
+    /// The trigrams of the texts that any role can search.
+    pub trigrams: Trigrams,
+    /// A copy of the name in `record`. It avoids two cache misses per agent when sorting by name.
+    name: Arc<str>,
+    /// The start of that name, padded with zeros. It avoids the third cache miss for most agents.
+    name_prefix: [u8; 16],
+    /// The replicated record, with its secrets.
+    pub record: Arc<AgentRecord>,
+    /// The record with secrets redacted from its description, labels and errors. Same as `record` if it has no secrets.
+    pub(crate) redacted: Arc<AgentRecord>,
+    /// The agent's group and desired version.
+    pub assignment: Arc<Assignment>,
+    /// The node that owns the agent's session.
+    pub owner: Option<NodeId>,
+    /// Whether the agent can be reached.
+    pub state: AgentState,
+    /// The state combined with the reported health.
+    pub condition: Condition,
+    /// Whether the agent runs its desired version, or why it does not.
+    pub config: ConfigCondition,
+    /// Whether the agent's data arrives.
+    pub flow: Standing,
+    /// Wall time of the last message, if the agent is silent.
+    pub(super) silent_since: Option<WallTime>,
+}
+
+// With its reference counts, an entry fills an allocation of 160 bytes. The allocator's next size is 192.
+const _: () = assert!(size_of::<IndexedAgent>() <= 144);
+
+/// An agent's group and the configuration that the agent should run. Most members of a group share one value.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub struct Assignment {
+    pub group: Option<Arc<str>>,
+    pub desired: Option<ReleaseRef>,
+    /// The group's release, if the agent is not offered it.
+    pub withheld: Option<ReleaseRef>,
+    /// Whether the group's release has failed on the agent.
+    pub has_failed: bool,
+    /// Whether the agent keeps a withdrawn release for lack of a rollback target.
+    pub is_stranded: bool,
+    /// Whether the agent keeps a temporary part that has ended.
+    pub keeps_ended_part: bool,
+    /// Why the agent does not run the target release of its group, although it accepts remote configuration.
+    pub shortfall: Option<Shortfall>,
+    /// The latest rollout of the group.
+    pub rollout: Option<RolloutId>,
+    /// The rollout that made the agent's last offer, or that continues it.
+    pub offered_in: Option<RolloutId>,
+}
+
+/// The reason why a member does not run the target release of its group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Shortfall {
+    /// The member can run the release.
+    Outdated,
+    /// The release is made for another kind of agent.
+    WrongKind,
+    /// The release cannot be rendered for the member.
+    Unrenderable,
+}
+
+impl Shortfall {
+    /// Returns the shortfall of a member of `group`; `None` if it has none, or accepts no remote configuration.
+    pub fn of(fleet: &Fleet, group: &Group, member: &AgentRecord) -> Option<Self> {
+        let target = fleet.target_release(group).filter(|_| member.accepts_config())?;
+        if !member.has_kind_for(target) {
+            Some(Self::WrongKind)
+        } else if !member.can_render(target) {
+            Some(Self::Unrenderable)
+        } else {
+            (!member.runs(target)).then_some(Self::Outdated)
+        }
+    }
+}
+
+/// The distinct assignments of the agents in one update of the index.
+#[derive(Default)]
+pub(super) struct Assignments(HashSet<Arc<Assignment>>);
+
+impl Assignments {
+    fn intern(&mut self, assignment: Assignment) -> Arc<Assignment> {
+        if let Some(shared) = self.0.get(&assignment) {
+            return Arc::clone(shared);
+        }
+        let shared = Arc::new(assignment);
+        self.0.insert(Arc::clone(&shared));
+        shared
+    }
+}
+
+impl IndexedAgent {
+    pub(super) fn new(
+        fleet: &Fleet,
+        record: &Arc<AgentRecord>,
+        redacted: Arc<AgentRecord>,
+        group: Option<&Arc<Group>>,
+        (context, standings): (StateContext, &Standings),
+        assignments: &mut Assignments,
+    ) -> Self {
+        let state = context.state(fleet, record);
+        let desired = fleet.desired_in(group.cloned(), record);
+        let name = &record.description.name;
+        Self {
+            uid: record.uid,
+            record: Arc::clone(record),
+            name: Arc::clone(name),
+            name_prefix: std::array::from_fn(|at| name.as_bytes().get(at).copied().unwrap_or(0)),
+            // If the description contains a secret, disable the trigram shortcut. Otherwise the duration of a viewer's
+            // search could reveal the secret.
+            trigrams: if redacted.description == record.description {
+                Trigrams::of_agent(record)
+            } else {
+                Trigrams::ALL
+            },
+            redacted,
+            state,
+            condition: condition(record, state),
+            config: config_condition(record, &desired, fleet, state),
+            flow: standings.of(record, desired.version.as_ref(), state),
+            assignment: assignments.intern(Assignment {
+                group: group.map(|group| Arc::clone(&group.name)),
+                withheld: withheld(record, &desired).cloned(),
+                has_failed: desired.has_failed,
+                is_stranded: is_stranded(record, &desired, fleet),
+                keeps_ended_part: keeps_ended_part(record, &desired),
+                shortfall: group.and_then(|group| Shortfall::of(fleet, group, record)),
+                desired: desired.version,
+                rollout: group.and_then(|group| group.rollout),
+                offered_in: record
+                    .attempt()
+                    .and_then(|attempt| fleet.rollout_of(attempt).map(|it| it.id).or(attempt.rollout)),
+            }),
+            owner: context.session(fleet, record).map(|session| session.node),
+            silent_since: fleet.silence(record).map(|silence| silence.since),
+        }
+    }
+
+    /// Reads from each cache line of the fields that scans use; see [`super::prefetched`].
+    pub(super) fn touch(&self) -> usize {
+        usize::from(self.uid.as_bytes()[0]) ^ self.name.len() ^ self.condition as usize
+    }
+
+    /// Returns the record as `role` may see it: redacted for viewers, and unchanged for other roles.
+    ///
+    /// Queries read only this record, so no filter, order or count depends on a secret that the caller cannot read.
+    pub fn visible_to(&self, role: Role) -> &AgentRecord {
+        if role > Role::Viewer { &self.record } else { &self.redacted }
+    }
+
+    /// Returns the name that a role may see.
+    pub fn name(&self, role: Role) -> &str {
+        let visible = self.visible_to(role);
+        if std::ptr::eq(visible, &*self.record) { &self.name } else { &visible.description.name }
+    }
+
+    /// Returns the first 16 bytes of the name as a big-endian number, unless the role sees a redacted record.
+    pub(crate) fn name_prefix(&self, role: Role) -> Option<u128> {
+        std::ptr::eq(self.visible_to(role), &*self.record).then(|| u128::from_be_bytes(self.name_prefix))
+    }
+
+    /// Returns the agent's redacted configuration error, if its configuration has failed.
+    pub(crate) fn config_error(&self) -> Option<&Arc<str>> {
+        (self.config == ConfigCondition::Failed).then(|| config_error(&self.redacted, self.assignment.has_failed))
+    }
+
+    /// Returns the agent's redacted configuration error, or else its health error.
+    pub fn error(&self) -> Option<&Arc<str>> {
+        let unhealthy = self.redacted.health.iter().filter(|health| !health.healthy);
+        let mut errors = self.config_error().into_iter().chain(unhealthy.map(|health| &health.last_error));
+        errors.find(|error| !error.is_empty())
+    }
+
+    /// Returns `true` if the agent lost its node and is expected to reconnect. If it does not reconnect in time, it
+    /// counts as disconnected.
+    pub(super) fn is_awaiting_reconnect(&self) -> bool {
+        self.state == AgentState::Stale && self.owner.is_none()
+    }
+
+    /// Returns `true` if the agent's state or owner has changed although its record has not.
+    pub(super) fn is_outdated(&self, fleet: &Fleet, context: StateContext) -> bool {
+        let owner = context.session(fleet, &self.record).map(|session| session.node);
+        owner != self.owner || context.state(fleet, &self.record) != self.state
+    }
+}

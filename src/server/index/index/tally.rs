@@ -1,0 +1,53 @@
+//! A set of indexed agents with their counts. The index has one for all agents, and one for each team.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_api_types::agents::{Condition, ConfigCondition};
+use ampora_ids::{InstanceUid, NodeId};
+use immutable_chunkmap::map::Map;
+
+use super::problems::{Problems, adjust_count};
+use super::{IndexedAgent, LEAF_SIZE};
+use crate::flow::Standing;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Tally {
+    pub(super) agents: Map<InstanceUid, Arc<IndexedAgent>, LEAF_SIZE>,
+    pub(super) by_condition: [usize; Condition::ALL.len()],
+    pub(super) by_config: [usize; ConfigCondition::ALL.len()],
+    pub(super) by_owner: BTreeMap<NodeId, usize>,
+    pub(super) by_group: Map<Arc<str>, usize, LEAF_SIZE>,
+    pub(super) by_standing: Map<(Option<Arc<str>>, Standing), usize, LEAF_SIZE>,
+    /// The number of agents that lost their node and are expected to reconnect.
+    pub(super) awaiting_reconnect: usize,
+    pub(super) problems: Problems,
+}
+
+impl Tally {
+    /// Replaces an agent's entry, or removes it if `new` is `None`, and updates all counts. Returns the old entry.
+    pub(super) fn replace(&mut self, uid: InstanceUid, new: Option<&Arc<IndexedAgent>>) -> Option<Arc<IndexedAgent>> {
+        let old = match new {
+            Some(new) => self.agents.insert_cow(uid, Arc::clone(new)),
+            None => self.agents.remove_cow(&uid),
+        };
+        for (agent, delta) in [(old.as_ref(), -1), (new, 1)] {
+            let Some(agent) = agent else { continue };
+            let adjust = |count: &mut usize| *count = count.saturating_add_signed(delta);
+            adjust(&mut self.by_condition[agent.condition as usize]);
+            adjust(&mut self.by_config[agent.config as usize]);
+            if let Some(owner) = agent.owner {
+                adjust(self.by_owner.entry(owner).or_default());
+            }
+            if let Some(group) = &agent.assignment.group {
+                adjust_count(&mut self.by_group, Arc::clone(group), delta);
+            }
+            adjust_count(&mut self.by_standing, (agent.assignment.group.clone(), agent.flow), delta);
+            if agent.is_awaiting_reconnect() {
+                adjust(&mut self.awaiting_reconnect);
+            }
+            self.problems.update(agent, delta);
+        }
+        old
+    }
+}

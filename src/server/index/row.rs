@@ -1,0 +1,47 @@
+//! Builds the short form of an agent, for tables and events.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_api_types::agents::{AgentRow, DesiredVersion, RowConfig, RowHealth};
+use ampora_fleet::records::{AgentRecord, ReleaseRef, Role};
+use ampora_time::timestamp::rfc3339;
+
+use crate::index::IndexedAgent;
+
+/// Returns the name and number of a version, and the parts that an agent gets with it.
+pub fn desired_version(agent: &AgentRecord, version: &ReleaseRef) -> DesiredVersion {
+    let parts = agent.parts_of(version).map(|part| format!("{}@{}", part.configuration, part.version)).collect();
+    DesiredVersion { name: Arc::clone(&version.configuration), version: version.version, parts }
+}
+
+/// Returns the row as a role may see it, without labels. `component` is the failing component.
+pub fn agent_row(agent: &IndexedAgent, role: Role, component: Option<Arc<str>>) -> AgentRow {
+    let description = &agent.visible_to(role).description;
+    AgentRow {
+        instance_uid: agent.uid,
+        name: Arc::clone(&description.name),
+        agent_type: Arc::clone(&description.agent_type),
+        agent_version: Arc::clone(&description.agent_version),
+        state: agent.state,
+        flow: agent.flow.state(),
+        health: agent.redacted.health.as_ref().map(|health| RowHealth {
+            healthy: health.healthy,
+            status: Arc::clone(&health.status),
+            last_error: Arc::clone(&health.last_error),
+            component,
+        }),
+        config: RowConfig {
+            why: agent.config,
+            desired: agent.assignment.desired.as_ref().map(|it| desired_version(&agent.record, it)),
+            withheld: agent.assignment.withheld.as_ref().map(|it| desired_version(&agent.record, it)),
+            error: agent.config_error().cloned().unwrap_or_default(),
+        },
+        group: agent.assignment.group.clone(),
+        labels: BTreeMap::new(),
+        last_change: rfc3339(agent.record.last_change),
+        last_seen: None,
+        matches: None,
+        region: None,
+    }
+}

@@ -1,0 +1,175 @@
+//! The state of an agent and of its configuration, as pure functions of the replicated fleet and the time.
+
+use std::sync::Arc;
+
+use ampora_api_types::agents::{AgentState, Condition, ConfigCondition};
+use ampora_fleet::records::{Admission, AgentRecord, Attempt, ReleaseReason, ReleaseRef, RolloutState, SessionRecord};
+use ampora_fleet::state::{Desired, Fleet};
+use ampora_ids::NodeId;
+use ampora_time::{FleetTime, WallTime};
+
+/// The grace period, in addition to the liveness TTL, in which the agents of a stopped node may reconnect.
+const RECONNECT_GRACE_MS: u64 = 30_000;
+
+/// The values, other than the fleet, from which an agent's state is computed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StateContext {
+    /// The current fleet time.
+    pub fleet_time: FleetTime,
+    /// The current wall time.
+    pub wall_time: WallTime,
+    /// The duration of a node's liveness lease.
+    pub ttl_ms: u64,
+    /// This node's ID while it is starting. Its sessions are then ignored, because those of its previous process look
+    /// valid until the node registers.
+    pub starting_node: Option<NodeId>,
+}
+
+impl StateContext {
+    /// Returns the agent's session if a running node owns it.
+    pub fn session(self, fleet: &Fleet, record: &AgentRecord) -> Option<SessionRecord> {
+        fleet.valid_session(record).filter(|session| Some(session.node) != self.starting_node)
+    }
+
+    /// Returns the state of an agent.
+    pub fn state(self, fleet: &Fleet, record: &AgentRecord) -> AgentState {
+        if self.session(fleet, record).is_some() {
+            return match fleet.silence(record) {
+                None => AgentState::Connected,
+                Some(silence) if silence.is_long => AgentState::Disconnected,
+                Some(_) => AgentState::Stale,
+            };
+        }
+        match self.ms_without_owner(fleet, record) {
+            Some(ms) if ms < self.ttl_ms.saturating_add(RECONNECT_GRACE_MS) => AgentState::Stale,
+            Some(_) | None => AgentState::Disconnected,
+        }
+    }
+
+    /// Returns the time since the agent's node stopped or died, or `None` if the agent is not expected to reconnect.
+    fn ms_without_owner(self, fleet: &Fleet, record: &AgentRecord) -> Option<u64> {
+        let Some(session) = record.session else {
+            let released = record.released()?;
+            let is_drained = released.reason == ReleaseReason::Drained;
+            return is_drained.then(|| self.fleet_time.ms_since(released.at));
+        };
+        let node = fleet.node(session.node)?;
+        if node.epoch > session.epoch {
+            // The node has restarted. Only the wall time of its registration is recorded.
+            return Some(self.wall_time.ms_since(node.registered_at));
+        }
+        let lost_at = fleet.liveness(node.id).and_then(|lease| lease.lost_at);
+        Some(lost_at.map_or(0, |lost_at| self.fleet_time.ms_since(lost_at)))
+    }
+}
+
+/// Combines the state of an agent with the health that it reports.
+pub(crate) fn condition(record: &AgentRecord, state: AgentState) -> Condition {
+    match (state, &record.health) {
+        (AgentState::Connected, Some(health)) if health.healthy => Condition::Healthy,
+        (AgentState::Connected, Some(_)) => Condition::Unhealthy,
+        (AgentState::Connected, None) => Condition::Unknown,
+        (AgentState::Stale, _) => Condition::Stale,
+        (AgentState::Disconnected, _) => Condition::Disconnected,
+    }
+}
+
+/// Returns whether an agent runs the version that it should, or why it does not.
+pub fn config_condition(record: &AgentRecord, desired: &Desired, fleet: &Fleet, state: AgentState) -> ConfigCondition {
+    let is_assigned = desired.group.as_ref().is_some_and(|group| group.assigned.is_some());
+    let withheld = why_withheld(record, desired, fleet);
+    match &desired.version {
+        version if !is_assigned && version.as_ref().is_none_or(|rollback_target| record.runs(rollback_target)) => {
+            ConfigCondition::Unmanaged
+        }
+        _ if !record.accepts_config() => ConfigCondition::NoCapability,
+        _ if desired.has_failed => ConfigCondition::Failed,
+        Some(version) if record.runs(version) => {
+            let condition = evidence(record, version);
+            withheld.filter(|_| condition != ConfigCondition::Diverged).unwrap_or(condition)
+        }
+        Some(version) if record.has_refused(version) => ConfigCondition::Failed,
+        version => {
+            let pending =
+                if state == AgentState::Connected { ConfigCondition::Applying } else { ConfigCondition::Offline };
+            withheld.filter(|_| version.is_none()).unwrap_or(pending)
+        }
+    }
+}
+
+/// Returns how far the reports of an agent show that it runs `version`, which it has confirmed or was sent.
+fn evidence(record: &AgentRecord, version: &ReleaseRef) -> ConfigCondition {
+    if record.config.pipelines.is_some_and(|reported| !reported.covers(version.synopsis.pipelines)) {
+        ConfigCondition::Diverged
+    } else if record.reports_status() {
+        ConfigCondition::Current
+    } else {
+        ConfigCondition::Unknown
+    }
+}
+
+/// Returns the release that is assigned to the agent's group, if the agent neither is offered it nor is stranded on it.
+pub fn withheld<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a ReleaseRef> {
+    let has_it = |it: &ReleaseRef| record.rollout_history.release == Some(it.id) && !record.runs_other_than(it);
+    not_offered(record, desired).filter(|assigned| desired.version.is_some() || !has_it(assigned))
+}
+
+/// Returns the release that is assigned to the agent's group, if the agent is not offered it. After a restore, that is
+/// unknown until the agent has said what it runs.
+fn not_offered<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a ReleaseRef> {
+    let assigned = desired.group.as_ref()?.assigned.as_ref()?;
+    let is_offered =
+        desired.version.as_ref().is_some_and(|version| record.offer_of(version) == record.offer_of(assigned));
+    (!is_offered && !record.rollout_history.is_unverified).then_some(assigned)
+}
+
+/// Returns the reason why a release is [`not_offered`] to an agent on which it has not failed.
+fn why_withheld(record: &AgentRecord, desired: &Desired, fleet: &Fleet) -> Option<ConfigCondition> {
+    let (assigned, group) = (not_offered(record, desired)?, desired.group.as_deref()?);
+    let open = fleet.open_rollout(&group.name).filter(|open| open.is_active());
+    let is_unknown_to_backup = group.admission == Admission::Restored && record.rollout_history.release.is_none();
+    let is_held = is_unknown_to_backup && !record.is_unconfigured();
+    Some(if !record.has_kind_for(assigned) {
+        ConfigCondition::WrongKind
+    } else if !record.can_render(assigned) && fleet.assigned_quarantine(group).is_none() {
+        ConfigCondition::CannotRender
+    } else if fleet.assigned_quarantine(group).is_some() {
+        ConfigCondition::Quarantined
+    } else if open.is_some_and(|open| open.state == RolloutState::Running || !is_held) {
+        ConfigCondition::Waiting
+    } else {
+        ConfigCondition::Held
+    })
+}
+
+/// Returns the error that explains [`ConfigCondition::Failed`]. `has_failed` is [`Desired::has_failed`]; the agent may
+/// then have reported success with its rollback target since.
+pub fn config_error(record: &AgentRecord, has_failed: bool) -> &Arc<str> {
+    let failure = record.attempt().and_then(|attempt| attempt.failure.as_ref()).filter(|_| has_failed);
+    failure.map_or(&record.config.error, |failure| &failure.message)
+}
+
+/// Returns `true` if the agent keeps the release of a withdrawn rollout, because there is nothing else to offer it and
+/// no other rollout is on its way.
+pub fn is_stranded(record: &AgentRecord, desired: &Desired, fleet: &Fleet) -> bool {
+    let attempt = record.attempt().filter(|attempt| record.rollout_history.release == Some(attempt.release));
+    let keeps_withdrawn = |attempt: &Attempt| {
+        fleet.rollout_of(attempt).filter(|rollout| rollout.is_withdrawn()).is_some_and(|rollout| {
+            // An agent that has failed may have refused the release, or gone back by itself.
+            attempt.failure.is_none() || !record.runs_other_than(&rollout.to)
+        })
+    };
+    let open = || desired.group.as_ref().and_then(|group| fleet.open_rollout(&group.name));
+    desired.version.is_none()
+        && !record.rollout_history.is_unverified
+        && attempt.is_some_and(keeps_withdrawn)
+        && open().is_none_or(|open| !open.is_active())
+}
+
+/// Returns `true` if the agent still runs a temporary part that has ended, because it can be offered nothing.
+pub fn keeps_ended_part(record: &AgentRecord, desired: &Desired) -> bool {
+    desired.version.is_none()
+        && !record.rollout_history.is_unverified
+        && record.running_hash().is_some()
+        && record.rollout_history.overlay.as_ref().is_some_and(|overlay| overlay.has_ended_part())
+}

@@ -1,0 +1,264 @@
+//! The wording of messages, and their bodies in each format.
+
+use std::sync::Arc;
+
+use ampora_fleet::records::{GroupLoss, MessageFormat, Notice, NoticeKind, Subject};
+use ampora_time::WallTime;
+use ampora_time::timestamp::rfc3339;
+use aws_lc_rs::digest::{SHA256, digest};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde_json::{Value, json};
+
+/// A notice in words, or the message of a test.
+#[derive(Clone, Debug)]
+pub struct Message {
+    /// The same in every attempt, so that a receiver can recognize a repetition.
+    pub(crate) id: String,
+    kind: &'static str,
+    at: WallTime,
+    /// One sentence. It contains nothing that an agent wrote.
+    text: String,
+    /// The cause or the details. It may quote an agent.
+    reason: String,
+    /// The path of a page of the dashboard.
+    page: String,
+    /// The facts, for programs.
+    data: Value,
+}
+
+impl Message {
+    /// Creates the message that an administrator sends to try a notification. Its id depends only on `request_key`.
+    pub fn test(notification: &str, actor: &str, request_key: &str, at: WallTime) -> Self {
+        Self {
+            id: format!("msg_{}", URL_SAFE_NO_PAD.encode(digest(&SHA256, request_key.as_bytes()))),
+            kind: "test",
+            at,
+            text: format!("This is a test of the notification {notification}."),
+            reason: format!("sent by {actor}"),
+            page: "/settings".to_owned(),
+            data: json!({"notification": notification}),
+        }
+    }
+
+    /// Returns the body. `dashboard` is a URL without a trailing slash, and `cluster` the name among regions.
+    pub(crate) fn body(&self, format: MessageFormat, dashboard: &str, cluster: Option<&str>) -> Value {
+        let Self { id, kind, at, text, reason, page, data } = self;
+        let link = format!("{dashboard}{page}");
+        match format {
+            MessageFormat::Json => json!({
+                "id": id, "type": kind, "timestamp": rfc3339(*at), "cluster": cluster,
+                "text": text, "reason": reason, "link": link, "data": data,
+            }),
+            MessageFormat::Slack => {
+                let prefix = cluster.map(|name| format!("[{name}] ")).unwrap_or_default();
+                // In a code block, an agent's text can neither mention people nor format itself.
+                let [text, reason, link] = [text, &reason.replace('`', "'"), &link].map(|text| escape_for_slack(text));
+                let text = format!("{prefix}{text} <{link}|Open in Ampora>\n```\n{reason}\n```");
+                json!({"text": text, "unfurl_links": false, "unfurl_media": false})
+            }
+        }
+    }
+}
+
+impl From<&Notice> for Message {
+    fn from(notice: &Notice) -> Self {
+        let (group, predicate) = (notice.group.as_deref(), predicate(notice.kind));
+        let (subject, reason, page, mut data) = match &notice.subject {
+            Subject::Rollout { id, configuration, version, title, actor, reason, confirmed, stranded } => (
+                format!("The rollout of {title} to {}", group.unwrap_or_default()),
+                rollout_reason(notice.kind, actor, &ampora_redact::text(reason), (*confirmed, *stranded)),
+                format!("/rollouts/{id}"),
+                json!({"rollout": id.to_string(), "configuration": configuration, "version": version}),
+            ),
+            Subject::Loss(loss) => {
+                let destinations: Vec<_> = loss.destinations.iter().map(ampora_redact::shared).collect();
+                (
+                    group.map_or("Agents without a group".to_owned(), |group| format!("Agents of {group}")),
+                    loss_reason(loss, &destinations),
+                    "/flow".to_owned(),
+                    json!({"agents": loss.agents, "signals": loss.signals, "destinations": destinations}),
+                )
+            }
+            Subject::Node { id, name } => {
+                let is_down = notice.kind == NoticeKind::NodeDown;
+                let reason = if is_down { "it stopped renewing its liveness lease" } else { "it registered again" };
+                (format!("Node {name}"), reason.to_owned(), "/cluster".to_owned(), json!({"node": id.0, "name": name}))
+            }
+            Subject::Approval { request, groups, omitted, actor, comment, is_excerpt } => {
+                let reason = approval_reason(request.as_ref().map(|(_, title)| &**title), actor.as_deref(), comment);
+                let data = json!({"change_request": request.as_ref().map(|(id, _)| id.to_string()), "groups": groups});
+                let more = if *omitted > 0 { format!(" and {omitted} more") } else { String::new() };
+                let (groups, id) = (groups.join(", ") + &more, request.as_ref().map(|(id, _)| id));
+                let subject =
+                    id.map_or(format!("A change of {groups}"), |id| format!("Change request {id} for {groups}"));
+                // The team of an excerpt cannot open the request.
+                let page =
+                    id.filter(|_| !is_excerpt).map_or("/activity".to_owned(), |id| format!("/change-requests/{id}"));
+                (subject, reason, page, data)
+            }
+        };
+        (data["group"], data["team"]) = (json!(group), json!(notice.team));
+        let (id, text) = (format!("msg_{:032x}_{}", notice.lineage, notice.seq), format!("{subject} {predicate}."));
+        Self { id, kind: notice.kind.as_str(), at: notice.at, text, reason, page, data }
+    }
+}
+
+/// Returns the end of the sentence that begins with the subject of a notice.
+fn predicate(kind: NoticeKind) -> &'static str {
+    match kind {
+        NoticeKind::RolloutStarted => "has started",
+        NoticeKind::RolloutWaiting => "waits for an operator",
+        NoticeKind::RolloutPaused => "is paused",
+        NoticeKind::RolloutResumed => "continues",
+        NoticeKind::RolloutRollingBack => "is being rolled back",
+        NoticeKind::RolloutRolledBack => "has been rolled back",
+        NoticeKind::RolloutFailed => "has failed",
+        NoticeKind::RolloutSucceeded => "has succeeded",
+        NoticeKind::RolloutCancelled => "was cancelled",
+        NoticeKind::RolloutReplaced => "was replaced",
+        NoticeKind::DataLoss => "lose data",
+        NoticeKind::DataLossEnded => "no longer report lost data",
+        NoticeKind::NodeDown => "is down",
+        NoticeKind::NodeUp => "is back",
+        NoticeKind::RequestOpened => "waits for approval",
+        NoticeKind::RequestApplied => "was approved and applied",
+        NoticeKind::RequestRejected => "was rejected",
+        NoticeKind::RequestWithdrawn => "was withdrawn",
+        NoticeKind::RequestOutdated => "is outdated",
+        NoticeKind::RequestExpired => "has expired",
+        NoticeKind::Emergency => "was made without approval, as an emergency",
+    }
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "the rollout itself has the reason for the other kinds")]
+fn rollout_reason(kind: NoticeKind, actor: &str, stored: &str, (confirmed, stranded): (u32, u32)) -> String {
+    match kind {
+        NoticeKind::RolloutStarted => format!("started by {actor}"),
+        NoticeKind::RolloutWaiting => "a manual stage has passed".to_owned(),
+        NoticeKind::RolloutResumed => format!("resumed by {actor}"),
+        NoticeKind::RolloutReplaced => format!("{actor} started another rollout"),
+        NoticeKind::RolloutSucceeded => format!("confirmed by {}", agents(confirmed)),
+        NoticeKind::RolloutFailed => format!("{stored}; {} had no way back", agents(stranded)),
+        _ => stored.to_owned(),
+    }
+}
+
+/// Returns one line with the title of a request, and one with the actor and the comment.
+fn approval_reason(title: Option<&str>, actor: Option<&str>, comment: &str) -> String {
+    let remark = match (actor, ampora_redact::text(comment)) {
+        (Some(actor), comment) if comment.is_empty() => format!("by {actor}"),
+        (Some(actor), comment) => format!("by {actor}: {comment}"),
+        (None, comment) => comment.into_owned(),
+    };
+    format!("{}\n{remark}", title.unwrap_or_default()).trim().to_owned()
+}
+
+fn loss_reason(loss: &GroupLoss, destinations: &[Arc<str>]) -> String {
+    let signals: Vec<_> = loss.signals.iter().map(|signal| signal.name()).collect();
+    let way = if destinations.is_empty() { "" } else { " on the way to " };
+    format!("at least {} lost {}{way}{}", agents(loss.agents), signals.join(", "), destinations.join(", "))
+}
+
+fn agents(count: u32) -> String {
+    format!("{count} agent{}", if count == 1 { "" } else { "s" })
+}
+
+fn escape_for_slack(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_flow::Signal;
+    use ampora_ids::RolloutId;
+    use ampora_time::FleetTime;
+
+    use super::*;
+
+    fn body(format: MessageFormat, kind: NoticeKind, subject: Subject) -> Value {
+        let (at, at_fleet, group) = (WallTime::from_ms(1_700_000_000_000), FleetTime::ZERO, Some("prod".into()));
+        let notice = Notice { seq: 7, lineage: 0xa1, at, at_fleet, kind, team: Some("pay".into()), group, subject };
+        Message::from(&notice).body(format, "https://ampora.example", Some("eu"))
+    }
+
+    fn rollout(reason: &str) -> Subject {
+        let (configuration, actor, reason) = ("edge".into(), "ada".into(), reason.into());
+        Subject::Rollout {
+            id: RolloutId(52),
+            configuration,
+            version: 2,
+            title: "edge@2+logs@4".into(),
+            actor,
+            reason,
+            confirmed: 3,
+            stranded: 0,
+        }
+    }
+
+    #[test]
+    fn a_message_has_a_sentence_a_redacted_reason_and_a_link() {
+        let message = body(MessageFormat::Json, NoticeKind::RolloutRollingBack, rollout("refused: password=hunter22"));
+        let expected = json!({
+            "id": "msg_000000000000000000000000000000a1_7",
+            "type": "rollout.rolling_back",
+            "timestamp": "2023-11-14T22:13:20.000Z",
+            "cluster": "eu",
+            "text": "The rollout of edge@2+logs@4 to prod is being rolled back.",
+            "reason": "refused: password=[REDACTED]",
+            "link": "https://ampora.example/rollouts/52",
+            "data": {"group": "prod", "team": "pay", "rollout": "52", "configuration": "edge", "version": 2},
+        });
+        assert_eq!(message, expected);
+    }
+
+    #[test]
+    fn a_loss_names_its_signals_and_destinations() {
+        let loss = GroupLoss {
+            team: None,
+            agents: 1,
+            signals: [Signal::Logs].into(),
+            destinations: ["logs.example:443".into()].into(),
+        };
+        let message = body(MessageFormat::Json, NoticeKind::DataLoss, Subject::Loss(loss));
+        assert_eq!(message["text"], "Agents of prod lose data.");
+        assert_eq!(message["reason"], "at least 1 agent lost logs on the way to logs.example:443");
+    }
+
+    #[test]
+    fn a_change_request_has_its_title_and_its_link() {
+        let request = Some((ampora_ids::ChangeRequestId(214), "2 agents will send logs to a new host".into()));
+        let (groups, actor, comment) = (vec!["prod".into()], Some("mara".into()), "SEC-1182".into());
+        let subject = Subject::Approval { request, groups, omitted: 0, actor, comment, is_excerpt: false };
+        let message = body(MessageFormat::Json, NoticeKind::RequestOpened, subject);
+        assert_eq!(message["text"], "Change request 214 for prod waits for approval.");
+        assert_eq!(message["reason"], "2 agents will send logs to a new host\nby mara: SEC-1182");
+        assert_eq!(message["link"], "https://ampora.example/change-requests/214");
+    }
+
+    #[test]
+    fn an_excerpt_links_to_the_activity_of_its_team() {
+        let (request, groups) = (Some((ampora_ids::ChangeRequestId(214), "".into())), vec!["prod".into()]);
+        let subject =
+            Subject::Approval { request, groups, omitted: 2, actor: None, comment: "".into(), is_excerpt: true };
+        let message = body(MessageFormat::Json, NoticeKind::RequestExpired, subject);
+        assert_eq!(message["text"], "Change request 214 for prod and 2 more has expired.");
+        assert_eq!(message["link"], "https://ampora.example/activity");
+    }
+
+    #[test]
+    fn an_agents_text_stays_inside_its_code_block_in_slack() {
+        let message = body(MessageFormat::Slack, NoticeKind::RolloutPaused, rollout("bad `key` in <receiver> & more"));
+        let expected = "[eu] The rollout of edge@2+logs@4 to prod is paused. <https://ampora.example/rollouts/52|Open in Ampora>\n\
+                        ```\nbad 'key' in &lt;receiver&gt; &amp; more\n```";
+        assert_eq!(message["text"], expected);
+    }
+
+    #[test]
+    fn the_documentation_lists_every_kind() {
+        let page = include_str!("../../../docs/guides/notifications.md");
+        for kind in NoticeKind::ALL {
+            assert!(page.contains(&format!("| `{}` |", kind.as_str())), "{kind:?}");
+        }
+    }
+}

@@ -1,0 +1,283 @@
+//! The interface between the transports (WebSocket and HTTP polling) and the server that handles OpAMP messages.
+//!
+//! Transports handle framing, limits and timeouts without interpreting messages. [`AgentHandler`] interprets messages
+//! and has no access to sockets.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use ampora_base::net::limits::QuotaKey;
+use ampora_base::observability::names;
+use ampora_fleet::records::Principal;
+use ampora_ids::InstanceUid;
+use ampora_time::BootTime;
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use rustls::pki_types::CertificateDer;
+
+/// The client at the other end of a connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientInfo {
+    /// The client's address, as reported by trusted proxies if there are any.
+    pub client: IpAddr,
+    /// Number of the TCP connection, unique within the process.
+    pub connection: u64,
+    /// The result of [`AgentHandler::authenticate`]; `None` if tokens are not required.
+    pub principal: Option<Principal>,
+    /// Whether a client certificate of the cluster's authority would reach this node on the client's way.
+    pub can_use_certificate: bool,
+    /// The URL by which the client reaches the listener, without a path: `opamp.public_url`, or else the one that its
+    /// request names.
+    pub server_url: Option<Arc<str>>,
+}
+
+impl ClientInfo {
+    /// Returns the party that is charged for the client's use of shared limits.
+    pub fn quota_key(&self) -> QuotaKey {
+        QuotaKey::of(self.principal.as_ref().map(Principal::account), Some(self.client))
+    }
+}
+
+/// The agent to which the client certificate of a connection belongs, or the reason why it belongs to none.
+pub type Certified = Result<Principal, &'static str>;
+
+/// A host's request for a credential.
+#[derive(Debug)]
+pub struct CredentialRequest<'a> {
+    /// See [`ClientInfo::client`].
+    pub client: IpAddr,
+    /// The headers, which may authenticate the host.
+    pub headers: &'a HeaderMap,
+    /// The result for the client certificate, if there is one.
+    pub certified: Option<&'a Certified>,
+    /// See [`ClientInfo::can_use_certificate`].
+    pub can_use_certificate: bool,
+    /// The body.
+    pub body: Bytes,
+}
+
+/// The reason why a host gets no credential.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Denial {
+    /// The status of the response.
+    pub status: StatusCode,
+    /// The reason, for people.
+    pub text: Cow<'static, str>,
+    /// The seconds after which another attempt may succeed.
+    pub retry_after_seconds: Option<u64>,
+}
+
+/// The reason why authentication failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AuthFailure {
+    /// The client sent no valid token.
+    Unknown,
+    /// The client's credential or certificate is not accepted, for this reason.
+    Refused(&'static str),
+    /// The client failed too often and may retry after this many seconds.
+    TooMany(u64),
+}
+
+impl AuthFailure {
+    /// Returns the status of the refusal: 401 (C-283), or 429 after repeated failures (C-290).
+    pub fn status(self) -> StatusCode {
+        match self {
+            Self::Unknown | Self::Refused(_) => StatusCode::UNAUTHORIZED,
+            Self::TooMany(_) => StatusCode::TOO_MANY_REQUESTS,
+        }
+    }
+
+    /// Returns the header that accompanies the status (C-284).
+    pub fn header(self) -> (HeaderName, HeaderValue) {
+        match self {
+            Self::Unknown | Self::Refused(_) => {
+                (WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"ampora agents\""))
+            }
+            Self::TooMany(seconds) => (RETRY_AFTER, HeaderValue::from(seconds)),
+        }
+    }
+
+    /// Returns the text for the log, given the headers of the request.
+    pub fn log_text(self, headers: &HeaderMap) -> &'static str {
+        match self {
+            Self::TooMany(_) => "too many requests without a valid enrollment token",
+            Self::Refused(reason) => reason,
+            Self::Unknown if headers.contains_key(AUTHORIZATION) => "its enrollment token is not valid",
+            Self::Unknown => "it sends no enrollment token",
+        }
+    }
+}
+
+/// The reason why a WebSocket closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::VariantArray)]
+#[strum(serialize_all = "snake_case")]
+pub enum CloseReason {
+    /// The client sent a Close frame.
+    #[strum(serialize = "client")]
+    ByPeer,
+    /// The connection was lost without a Close frame: end of stream, reset, or a failed read or write.
+    Lost,
+    /// No frame arrived for two ping intervals.
+    Silent,
+    /// The client stopped reading, and the write timed out (C-028).
+    SlowReader,
+    /// The client broke the WebSocket protocol or a limit and was sent close code 1002, 1003, 1008 or 1009.
+    Violation,
+    /// The handler requested the close with [`Push::Close`].
+    #[strum(serialize = "revoked")]
+    ByUs,
+    /// This node is draining; the client was sent close code 1001.
+    Draining,
+}
+
+impl CloseReason {
+    /// Returns the counter of the sockets that have closed for this reason.
+    pub(crate) fn counter(self) -> metrics::Counter {
+        metrics::counter!(names::SOCKETS_CLOSED, "reason" => <&str>::from(self))
+    }
+}
+
+/// A server-initiated action on a socket. This is more general than the instruction that operators call a push.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Push {
+    /// Sends a complete OpAMP message, including the header byte that precedes each message on a WebSocket.
+    Message(Bytes),
+    /// Sends a ping, to check that the client is alive.
+    Ping,
+    /// Closes the socket, for example because its token was revoked.
+    Close {
+        /// Close code of RFC 6455, such as 1008.
+        code: u16,
+        /// The text for the client's log. It is truncated to 123 bytes.
+        reason: &'static str,
+    },
+}
+
+/// The reply to one message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MessageReply {
+    /// The reply, framed for the transport. On a WebSocket, it is empty if the reply follows later as a push.
+    pub bytes: Bytes,
+    /// Whether the message was malformed. A client that sends many malformed messages is throttled (C-298).
+    pub malformed: bool,
+}
+
+/// Tells a polling client to retry after this many seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RetryAfter(pub u64);
+
+/// The kind of telemetry that a collector exports about itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExportKind {
+    /// Its own metrics.
+    Metrics,
+    /// Its own log.
+    Logs,
+}
+
+/// The body of an export is not a request of OTLP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MalformedExport;
+
+/// The handler to which the transports pass agents' messages.
+pub trait AgentHandler: Send + Sync + 'static {
+    /// The state of one WebSocket.
+    type Connection: AgentConnection;
+
+    /// Judges the certificate chain of a new connection, whose key the client has.
+    ///
+    /// # Errors
+    /// Fails if the certificate belongs to no agent. A token may still authenticate the connection's requests.
+    fn certify(&self, chain: &[CertificateDer<'_>]) -> Certified;
+
+    /// Authenticates a request and returns its principal, or `None` if tokens are not required.
+    ///
+    /// Each poll is authenticated separately, because credentials may change between polls (C-285).
+    ///
+    /// # Errors
+    /// Fails if a token is required and the request has no valid one.
+    fn authenticate(
+        &self,
+        client: IpAddr,
+        headers: &HeaderMap,
+        certified: Option<&Certified>,
+    ) -> Result<Option<Principal>, AuthFailure>;
+
+    /// Answers a request for a credential, and returns the body of the response.
+    ///
+    /// # Errors
+    /// Fails if the request is refused, or cannot be served now.
+    fn issue(&self, request: CredentialRequest<'_>) -> impl Future<Output = Result<Bytes, Denial>> + Send;
+
+    /// Whether the client recently failed to authenticate several times.
+    fn is_suspect(&self, client: IpAddr) -> bool;
+
+    /// Waits until a new WebSocket may be accepted. Returns `false` if the client has to try again later.
+    fn admit_socket(&self, _client: &ClientInfo) -> impl Future<Output = bool> + Send {
+        std::future::ready(true)
+    }
+
+    /// Creates the state for an accepted WebSocket.
+    fn connect(&self, client: ClientInfo) -> Self::Connection;
+
+    /// Answers one poll. The reply is sent with status 200, even if the request is malformed (C-037, C-293).
+    ///
+    /// `body` is uncompressed and has no header byte. The future is dropped if the client
+    /// disconnects.
+    ///
+    /// # Errors
+    /// Fails if the poll cannot be served now and the client should retry.
+    fn poll(&self, client: ClientInfo, body: Bytes) -> impl Future<Output = Result<MessageReply, RetryAfter>> + Send;
+
+    /// Reports that a poll was refused with the retry delay `wait`. `uid` is the instance UID from the request header.
+    fn poll_deferred(&self, uid: &str, wait: Duration);
+
+    /// Returns the agent whose credential for telemetry a request carries, or `None` if it has no valid one.
+    fn exporter(&self, headers: &HeaderMap) -> Option<InstanceUid>;
+
+    /// Takes an uncompressed export of an agent's own telemetry, without waiting for anything.
+    ///
+    /// # Errors
+    /// Fails if the body cannot be decoded.
+    fn export(&self, sender: InstanceUid, kind: ExportKind, body: Bytes) -> Result<(), MalformedExport>;
+}
+
+/// The handler of one WebSocket.
+///
+/// One task owns it and calls one method at a time. Futures of [`AgentConnection::message`] always
+/// run to completion.
+pub trait AgentConnection: Send + Sync + 'static {
+    /// Answers one binary message. Both the message and the reply include the header byte.
+    ///
+    /// Messages are handled one at a time, in order (C-024). A reply must not exceed
+    /// `opamp.max_message_bytes`, or it is dropped and counted (C-034).
+    fn message(&mut self, payload: Bytes) -> impl Future<Output = MessageReply> + Send;
+
+    /// Whether answering the next message may take seconds. If so, the transport flushes earlier replies first.
+    fn may_wait(&self) -> bool;
+
+    /// Whether a push may be pending.
+    fn has_push(&self) -> bool;
+
+    /// Polls until a push may be pending.
+    fn poll_push(&mut self, cx: &mut Context<'_>) -> Poll<()>;
+
+    /// Takes the next push; `None` if it has become unnecessary. The future always runs to
+    /// completion.
+    fn next_push(&mut self) -> impl Future<Output = Option<Push>> + Send;
+
+    /// Called when all replies and pushes so far have been written. If a write fails,
+    /// [`AgentConnection::on_closed`] is called instead.
+    fn on_written(&mut self);
+
+    /// Called when a ping or pong arrives. If it answers a ping of this node, `pinged_at` is the boot time at which
+    /// that ping was sent.
+    fn on_pong(&mut self, pinged_at: Option<BootTime>);
+
+    /// Called exactly once, when the socket has closed.
+    fn on_closed(self, reason: CloseReason) -> impl Future<Output = ()> + Send;
+}

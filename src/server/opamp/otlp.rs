@@ -1,0 +1,223 @@
+//! Receives the own metrics and logs of collectors by OTLP/HTTP.
+//!
+//! A collector sends a last export while it shuts down, after it has closed its receivers. It repeats the export after
+//! 429 or 503 and waits for a slow answer, until its supervisor declares the next configuration failed. This module
+//! therefore never sends those statuses and never waits for room: under overload it answers 200 and drops the export.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_base::net::limits::{QuotaKey, Shares};
+use ampora_base::observability::exports::{ExportOutcome, count_exports};
+use ampora_ids::InstanceUid;
+use bytes::{Bytes, BytesMut};
+use http::header::CONNECTION;
+use http::{HeaderValue, Method, Request, Response, StatusCode};
+use http_body_util::{BodyExt, Full};
+use hyper::body::{Body, Incoming};
+use parking_lot::Mutex;
+
+use super::coding::{self, Coding, GunzipError};
+use super::exchange::{AgentHandler, ExportKind};
+use super::listener::{HttpConnection, OpampListener};
+use super::{reply, route};
+
+/// The maximum size of an export, before and after decompression. Own metrics take less than 20 kB.
+const EXPORT_BYTES_MAX: usize = 1024 * 1024;
+
+/// Exports up to this size are decoded on the thread that has read them.
+const INLINE_BYTES_MAX: usize = 64 * 1024;
+
+/// The memory for all exports in progress.
+const BUDGET_BYTES: usize = 64 * 1024 * 1024;
+
+/// One agent's share of [`BUDGET_BYTES`].
+const BUDGET_PERCENT: usize = 5;
+
+/// The memory that an export is charged before its body arrives.
+const REQUEST_BYTES: usize = 8 * 1024;
+
+/// The time within which the body has to arrive.
+const BODY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The memory that exports in progress may use. Agents' messages have a budget of their own.
+#[derive(Clone, Debug)]
+pub(super) struct ExportBudget(Arc<Mutex<Shares>>);
+
+impl Default for ExportBudget {
+    fn default() -> Self {
+        Self(Arc::new(Mutex::new(Shares::new(BUDGET_BYTES, BUDGET_PERCENT))))
+    }
+}
+
+/// The part of the budget that one export holds until it is dropped.
+struct Charge {
+    budget: ExportBudget,
+    quota_key: QuotaKey,
+    bytes: usize,
+}
+
+impl Charge {
+    fn add(&mut self, bytes: usize) -> Result<(), Refusal> {
+        if !self.budget.0.lock().take(&self.quota_key, bytes) {
+            return Err(Refusal::Overloaded);
+        }
+        self.bytes += bytes;
+        Ok(())
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.budget.0.lock().give_back(&self.quota_key, self.bytes);
+    }
+}
+
+/// The reason why an export did not reach the handler, or was refused by it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Refusal {
+    Unauthorized,
+    WrongMethod,
+    WrongType,
+    TooLarge,
+    TooSlow,
+    Malformed,
+    Overloaded,
+}
+
+impl Refusal {
+    /// Counts the refusal and builds its response, which closes the connection.
+    fn into_response(self) -> Response<Full<Bytes>> {
+        let (outcome, status, text) = match self {
+            Self::Overloaded => {
+                count_exports(ExportOutcome::Overload, 1);
+                return success(false);
+            }
+            Self::Unauthorized => {
+                (ExportOutcome::Auth, StatusCode::UNAUTHORIZED, "telemetry needs the credential from the offer")
+            }
+            Self::WrongMethod => (ExportOutcome::Malformed, StatusCode::METHOD_NOT_ALLOWED, "use POST"),
+            Self::WrongType => (
+                ExportOutcome::Malformed,
+                StatusCode::UNSUPPORTED_MEDIA_TYPE,
+                "the body has to be application/x-protobuf, uncompressed or with gzip",
+            ),
+            Self::TooLarge => (ExportOutcome::Oversize, StatusCode::PAYLOAD_TOO_LARGE, "the export exceeds 1 MiB"),
+            Self::TooSlow => (ExportOutcome::Malformed, StatusCode::REQUEST_TIMEOUT, "the body took too long"),
+            Self::Malformed => (ExportOutcome::Malformed, StatusCode::BAD_REQUEST, "the body is not a valid export"),
+        };
+        count_exports(outcome, 1);
+        reply::text_and_close(status, text)
+    }
+}
+
+/// Returns the kind of the exports that are sent to a path.
+pub(super) fn kind_at(path: &str) -> Option<ExportKind> {
+    match path {
+        "/v1/metrics" => Some(ExportKind::Metrics),
+        "/v1/logs" => Some(ExportKind::Logs),
+        _ => None,
+    }
+}
+
+/// Answers one export.
+pub(super) async fn respond<A: AgentHandler>(
+    connection: &HttpConnection<A>,
+    kind: ExportKind,
+    request: Request<Incoming>,
+) -> Response<Full<Bytes>> {
+    connection.refund();
+    let Some(sender) = connection.shared.handler.exporter(request.headers()) else {
+        return Refusal::Unauthorized.into_response();
+    };
+    let quota_key = QuotaKey::Token(sender.to_string().into());
+    let may_stay_open = connection.admit_exports(&quota_key);
+    let charge = Charge { budget: connection.shared.export_budget.clone(), quota_key, bytes: 0 };
+    match receive(&connection.shared, (sender, kind), charge, request).await {
+        Ok(()) => success(may_stay_open),
+        Err(refusal) => refusal.into_response(),
+    }
+}
+
+/// Builds the answer of OTLP to an export that was taken in full, which is an empty message.
+fn success(may_stay_open: bool) -> Response<Full<Bytes>> {
+    let mut response = reply::protobuf(Bytes::new(), false);
+    if !may_stay_open {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    response
+}
+
+async fn receive<A: AgentHandler>(
+    shared: &Arc<OpampListener<A>>,
+    (sender, kind): (InstanceUid, ExportKind),
+    mut charge: Charge,
+    request: Request<Incoming>,
+) -> Result<(), Refusal> {
+    if request.method() != Method::POST {
+        return Err(Refusal::WrongMethod);
+    }
+    let headers = request.headers();
+    let coding = coding::of_request(headers).filter(|_| route::is_protobuf(headers)).ok_or(Refusal::WrongType)?;
+    let reading = tokio::time::timeout(BODY_TIMEOUT, read_body(request.into_body(), &mut charge));
+    let body = reading.await.map_err(|_| Refusal::TooSlow)??;
+    let listener = Arc::clone(shared);
+    let decode = move |limit: usize| {
+        let body = match coding {
+            _ if body.len() > limit => return Err(Refusal::TooLarge),
+            Coding::Identity => body.clone(),
+            Coding::Gzip => coding::gunzip(&body, limit).map_err(|error| match error {
+                GunzipError::Broken => Refusal::Malformed,
+                GunzipError::TooLarge => Refusal::TooLarge,
+            })?,
+        };
+        listener.handler.export(sender, kind, body).map_err(|_| Refusal::Malformed)
+    };
+    match decode(INLINE_BYTES_MAX) {
+        Err(Refusal::TooLarge) => charge.add(EXPORT_BYTES_MAX)?,
+        small => return small,
+    }
+    // The job owns the charge, because it runs to its end even if the client disconnects.
+    let decoding = shared.tasks.spawn_blocking(move || {
+        let _charge = charge;
+        decode(EXPORT_BYTES_MAX)
+    });
+    decoding.await.unwrap_or(Err(Refusal::Overloaded))
+}
+
+async fn read_body(mut body: Incoming, charge: &mut Charge) -> Result<Bytes, Refusal> {
+    if body.size_hint().lower() > EXPORT_BYTES_MAX as u64 {
+        return Err(Refusal::TooLarge);
+    }
+    charge.add(REQUEST_BYTES)?;
+    let mut joined = BytesMut::new();
+    while let Some(frame) = body.frame().await {
+        let Ok(data) = frame.map_err(|_| Refusal::Malformed)?.into_data() else { continue };
+        if joined.len() + data.len() > EXPORT_BYTES_MAX {
+            return Err(Refusal::TooLarge);
+        }
+        charge.add(data.len())?;
+        joined.extend_from_slice(&data);
+    }
+    Ok(joined.freeze())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn charge(budget: &ExportBudget, agent: &str) -> Charge {
+        Charge { budget: budget.clone(), quota_key: QuotaKey::Token(agent.into()), bytes: 0 }
+    }
+
+    #[test]
+    fn an_agent_that_fills_its_share_gets_200_and_leaves_room_for_others() {
+        let budget = ExportBudget::default();
+        let mut greedy = charge(&budget, "a");
+        let refusal = std::iter::repeat_with(|| greedy.add(EXPORT_BYTES_MAX)).find_map(Result::err).unwrap();
+        assert_eq!(refusal.into_response().status(), StatusCode::OK);
+        assert_eq!(charge(&budget, "b").add(2 * EXPORT_BYTES_MAX + REQUEST_BYTES), Ok(()));
+        drop(greedy);
+        assert_eq!(charge(&budget, "a").add(EXPORT_BYTES_MAX), Ok(()));
+    }
+}

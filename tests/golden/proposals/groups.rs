@@ -1,0 +1,108 @@
+//! Sample changes with every kind of edit, and every step of a rollout.
+
+use ampora_fleet::proposal::*;
+use ampora_fleet::records::*;
+use ampora_time::WallTime;
+
+use super::super::rows::rollouts::{ROLLOUT, plan, progress, release, rendered, temporary_part, variables};
+use super::{hash, selector, synopsis, uid};
+
+fn puts() -> [PutGroup; 5] {
+    let put = |assign| PutGroup { name: "edge".into(), assign, ..PutGroup::default() };
+    let rendered = Some(Box::new(rendered()));
+    [
+        put(Assign::Keep),
+        PutGroup { pace: Some(Pace::SlowStart), plan: Some(None), ..put(Assign::Nothing) },
+        PutGroup { start: Some(Start::default()), ..put(Assign::version("conf", None)) },
+        PutGroup {
+            telemetry: Some(true),
+            addresses: Some(vec!["gateway.example:4317".into()]),
+            start: Some(Start { plan: Some(plan(GateAction::Pause)) }),
+            ..put(Assign::version("conf", Some(3)))
+        },
+        PutGroup {
+            revision: Some(u64::MAX),
+            selector: Some(selector()),
+            priority: Some(-5),
+            pace: Some(Pace::AllAtOnce),
+            plan: Some(Some(plan(GateAction::RollBack))),
+            variables: Some(variables()),
+            approval: Some(Approval::Always),
+            temporary: Some(vec![temporary_part()]),
+            ..put(Assign::Version { configuration: "conf".into(), version: Some(3), rendered })
+        },
+    ]
+}
+
+fn edits() -> Vec<Edit> {
+    use RolloutCommand::{Advance, Cancel, Pause, Resume, RollBack};
+    let others = [
+        Edit::CreateVersion(CreateVersion {
+            configuration: "conf".into(),
+            hash: hash(1),
+            files: Vec::new(),
+            synopsis: synopsis(),
+            comment: "why".into(),
+            after: Some(7),
+            team: None,
+        }),
+        Edit::DeleteGroup { name: "edge".into(), revision: Some(9) },
+        Edit::Revert { name: "edge".into(), revision: Some(9), to: Some(Assign::version("conf", Some(1))) },
+        Edit::Lift { name: "edge".into(), revision: Some(9) },
+        Edit::SetLabels(SetLabels {
+            agent: uid(1),
+            labels: vec![("team".into(), "core".into()), ("zone".into(), "".into())],
+        }),
+        Edit::PauseAll,
+        Edit::Arrive(Arrival {
+            group: "edge".into(),
+            sources: vec!["core".into(), "old".into()],
+            only_source: Some("old".into()),
+            releases: vec![None, Some(release(1).id)],
+        }),
+    ];
+    let steers = [Pause, Resume, RollBack, Advance { stage: Some(-1) }, Cancel]
+        .map(|command| Edit::Steer { rollout: ROLLOUT, command });
+    puts().map(Edit::PutGroup).into_iter().chain(others).chain(steers).collect()
+}
+
+pub(crate) fn staged_edits() -> StageEdits {
+    StageEdits { change: u128::MAX - 1, part: 300, edits: vec![Edit::PauseAll] }
+}
+
+pub(super) fn proposals() -> Vec<Proposal> {
+    let steps = [
+        Step::Hold(Some(WallTime::from_ms(5))),
+        Step::Open { threshold: u64::MAX - 1, named: vec![uid(1)], size: 70_000 },
+        Step::Replace(vec![uid(1), uid(2)]),
+        Step::Soak,
+        Step::Suspend,
+        Step::Pass,
+        Step::Settle,
+        Step::MarkFailed(vec![uid(3)]),
+        Step::Stop { gate: Gate::Disconnected, agents: 300 },
+        Step::End,
+    ];
+    let idle =
+        RolloutMove { rollout: ROLLOUT, revision: 301, failures_seen: 302, progress: Progress::default(), step: None };
+    let moves = steps.map(|step| RolloutMove { step: Some(step), ..idle.clone() });
+    let census = RolloutMove { progress: progress(Some(Obstacle::NoAgent)), ..idle };
+    let change = Change {
+        basis: Some(300),
+        staged: Some((u128::MAX - 1, 2)),
+        edits: Vec::new(),
+        now: Some("outage".into()),
+        replaces: vec![ROLLOUT],
+        expected_drop: Some(ExpectedDrop { traces: 1, metrics: 2, logs: 100 }),
+        cluster: Some("us".into()),
+        keeps_destinations: vec!["edge".into()],
+        emergency: Some("fire".into()),
+    };
+    let rules = RolloutRules { quarantine_failures: 1_000, confirm_timeout_ms: u64::MAX };
+    let mut samples = vec![change.into(), staged_edits().into(), PutRolloutRules { rules }.into()];
+    let ended = vec![EndedPart { group: "edge".into(), part: temporary_part(), failure: Some("no".into()) }];
+    samples.push(MoveOverlays { ended, agents: vec![uid(1)] }.into());
+    samples.extend(edits().into_iter().map(Proposal::from));
+    samples.extend([vec![census], moves.into()].map(|moves| MoveRollouts { moves }.into()));
+    samples
+}

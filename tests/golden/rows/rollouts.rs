@@ -1,0 +1,263 @@
+//! Sample rows for releases, rollouts and the rollout histories of agents.
+
+use std::sync::Arc;
+
+use ampora_fleet::outcome::{Outcome, Rejection};
+use ampora_fleet::proposal::Rendered;
+use ampora_fleet::records::*;
+use ampora_fleet::rows::Row;
+use ampora_fleet::selector::Selector;
+use ampora_flow::{Cause, Counts, Figures, Judgment, Loss, PerSignal, Signal, SignalFigures, Verdict};
+use ampora_ids::{ReleaseId, RolloutId, TraceContext};
+use ampora_time::{FleetTime, WallTime};
+
+use super::{hash, synopsis, uid};
+
+pub(crate) const ROLLOUT: RolloutId = RolloutId(300);
+pub(super) const ADMISSIONS: [Admission; 3] = [Admission::All, Admission::Natives, Admission::Restored];
+const PER_GATE: PerGate = PerGate { failed: 7, unhealthy: 8, disconnected: 9 };
+
+const STATES: [RolloutState; 8] = [
+    RolloutState::Running,
+    RolloutState::Paused,
+    RolloutState::RollingBack,
+    RolloutState::Succeeded,
+    RolloutState::RolledBack,
+    RolloutState::Cancelled,
+    RolloutState::Replaced,
+    RolloutState::Failed,
+];
+
+pub(crate) fn variables() -> Variables {
+    Variables::from([("rate".into(), "".into()), ("site".into(), "oslo".into())])
+}
+
+/// Returns a release. Its identity is computed, so that the samples also record how.
+pub(crate) fn release(version: u32) -> ReleaseRef {
+    let (template, hash) = (hash(1), hash(2));
+    ReleaseRef {
+        id: ampora_fleet::records::release_id(template, hash, true),
+        telemetry: true,
+        configuration: "conf".into(),
+        version,
+        template,
+        hash,
+        synopsis: synopsis(),
+        recipe: None,
+        team: None,
+    }
+}
+
+fn source() -> Source {
+    Source {
+        template: hash(1),
+        hash: hash(2),
+        labels: vec![LabelUse { key: "zone".into(), has_default: true }],
+        secrets: [("token".into(), Some(crate::secrets::VALUE))].into(),
+    }
+}
+
+pub(crate) fn rendered() -> Rendered {
+    Rendered { base: source(), parts: vec![temporary_part().part.clone()], variables: variables() }
+}
+
+/// Returns a release with a part and labels. Its hash is computed, so that the samples also record how.
+pub(crate) fn release_with_parts() -> ReleaseRef {
+    let Rendered { base, parts, .. } = rendered();
+    release(3).made_of(base, parts, HashKey([5; 32]))
+}
+
+pub(crate) fn temporary_part() -> Arc<TemporaryPart> {
+    let selector = Some(Selector::everyone());
+    let part = Part { configuration: "debug".into(), version: 300, source: source(), selector, overrides: true };
+    Arc::new(TemporaryPart { part, variables: variables(), until: WallTime::from_ms(6) })
+}
+
+pub(crate) fn plan(on_gate: GateAction) -> Arc<StagedPlan> {
+    let scopes = [StageScope::Selector(Selector::everyone()), StageScope::Percent(100)];
+    Arc::new(StagedPlan {
+        stages: scopes
+            .map(|scope| Stage { name: Some("canary".into()), scope, soak_seconds: 600, is_manual: true })
+            .into(),
+        gates: Gates { percent: PER_GATE, min_agents: 3, requires_data: true },
+        on_gate,
+        start_at: Some(WallTime::from_ms(70_000)),
+        window: Some(ChangeWindow {
+            days: std::array::from_fn(|day| day < 5),
+            from_minute: 1_320,
+            to_minute: 240,
+            time_zone: "Europe/Berlin".into(),
+        }),
+    })
+}
+
+pub(crate) fn progress(obstacle: Option<Obstacle>) -> Progress {
+    let counts = RolloutCounts { agents: 70_000, confirmed: 300, failed: 4, unhealthy: 3, silent: 2, stranded: 1 };
+    let failure = RolloutFailure { message: "no such exporter".into(), agents: 3, examples: vec![uid(1), uid(2)] };
+    let stages = vec![StageProgress { counts, counted: PER_GATE, limits: PerGate::default() }];
+    let data = obstacle.filter(|it| *it != Obstacle::CannotRender).map(|it| data_check(it as usize));
+    Progress { counts, stages, failures: vec![failure], obstacle, is_untried: true, data }
+}
+
+/// Returns a check with the verdict and the cause that have this index.
+fn data_check(n: usize) -> Arc<DataCheck> {
+    use {Cause::*, Verdict::*};
+    let verdict = [Pending, Suspect, Ok, Losing, Backend, TooLittleTraffic, NoTelemetry][n];
+    let cause = [Failing, Stuck, Refusing, Backlog, Filtered, Missing, Silent][n];
+    let loss =
+        Loss { signal: Signal::ALL[n % 3], cause, component: Some("otlp".into()), destination: Some("a:1".into()) };
+    let per_minute = Counts { accepted: 1, refused: 2, filtered: 3, sent: 4, failed: 5 };
+    let signals = PerSignal { logs: SignalFigures { per_minute, queue_percent: 6 }, ..PerSignal::default() };
+    let before = Some(PerSignal { traces: per_minute, ..PerSignal::default() });
+    let new = Figures { agents: 9, reporting: 8, losing: 7, memory_bytes: 300, signals, before };
+    let judgment =
+        Judgment { verdict, may_roll_back: true, text: "no".into(), loss: Some(loss), new, old: Figures::default() };
+    let (at, at_fleet, doubted_since) = (WallTime::from_ms(1), FleetTime::from_ms(2), Some(FleetTime::from_ms(3)));
+    Arc::new(DataCheck { judgment, examples: vec![uid(1)], at, at_fleet, doubted_since })
+}
+
+pub(super) fn rollout_history() -> Arc<RolloutHistory> {
+    let attempt = Attempt {
+        release: ReleaseId([2; 16]),
+        rollout: Some(ROLLOUT),
+        rollback_target: Some(ReleaseId([3; 16])),
+        offered_at: FleetTime::from_ms(4),
+        confirmed_at: Some(FleetTime::from_ms(5)),
+        bad_health: BadHealth {
+            expects_restart: true,
+            precedes_offer: false,
+            has_worked: true,
+            episodes: 5,
+            past_ms: 6,
+            since: Some(FleetTime::from_ms(7)),
+        },
+        timed_out_at: Some(FleetTime::from_ms(8)),
+        failure: Some(Box::new(Failure {
+            gate: Gate::Unhealthy,
+            hash: hash(3),
+            at: FleetTime::from_ms(9),
+            message: "no".into(),
+        })),
+    };
+    let (group, release) = (Some("edge".into()), Some(ReleaseId([1; 16])));
+    Arc::new(RolloutHistory {
+        group,
+        is_native: true,
+        is_unverified: false,
+        has_unknown_files: false,
+        has_foreign_files: true,
+        release,
+        attempt: Some(attempt),
+        telemetry: Some(crate::rows::telemetry_offer()),
+        overlay: Some(Arc::new(Overlay {
+            key: HashKey([5; 32]),
+            parts: vec![temporary_part()],
+            failure: Some("no".into()),
+            was_failing: true,
+            sent: vec![hash(6)],
+        })),
+        unrenderable: [Unrenderable { hash: hash(4), reason: "conflict".into() }].into(),
+        team_since: ampora_time::WallTime::ZERO,
+    })
+}
+
+fn stages() -> Vec<OpenedStage> {
+    let states = [
+        StageState::Running,
+        StageState::Soaking { since: FleetTime::from_ms(1) },
+        StageState::Waiting,
+        StageState::Closed { closed_at: WallTime::from_ms(2) },
+    ];
+    let opened_at = WallTime::from_ms(4);
+    states
+        .map(|state| OpenedStage { state, threshold: 1 << 40, named: vec![uid(1)], size: 3, opened_at, soaked_ms: 5 })
+        .into()
+}
+
+/// Returns a rollout in every state. Together they have every plan, gate and obstacle.
+fn rollouts() -> impl Iterator<Item = Rollout> {
+    let obstacles = [
+        Obstacle::NoAgent,
+        Obstacle::NoWorkingAgent,
+        Obstacle::Outnumbered,
+        Obstacle::GateAtRisk,
+        Obstacle::NoVerdict,
+        Obstacle::DataInDoubt,
+        Obstacle::NoData,
+        Obstacle::CannotRender,
+    ];
+    let plans = [RolloutPlan::Staged(plan(GateAction::Pause)), RolloutPlan::SlowStart, RolloutPlan::AllAtOnce];
+    STATES.into_iter().enumerate().map(move |(n, state)| Rollout {
+        current_stage: 1,
+        id: ROLLOUT,
+        continues: RolloutId(299),
+        continued_by: Some(RolloutId(301)),
+        group: "edge".into(),
+        from: (n == 0).then(|| release(1)),
+        to: release(2),
+        plan: plans[n.min(2)].clone(),
+        plan_of: Some(RolloutId(298)),
+        expected_drop: ExpectedDrop { traces: 1, metrics: 2, logs: 100 },
+        is_revert: n == 2,
+        admission: ADMISSIONS[n % 3],
+        rollback_targets: vec![ReleaseId([3; 16])],
+        started_by: "admin".into(),
+        started_at: WallTime::from_ms(5),
+        state,
+        reason: "why".into(),
+        gate: Gate::ALL.get(n).copied(),
+        changed_at: WallTime::from_ms(6),
+        changed_at_fleet: FleetTime::from_ms(7),
+        revision: 8,
+        failures_seen: 9,
+        counted_since: FleetTime::from_ms(10),
+        cluster: Some("us".into()),
+        loss_accepted_at: Some(FleetTime::from_ms(14)),
+        offering_since: FleetTime::from_ms(11),
+        held_until: Some(WallTime::from_ms(12)),
+        stages: if n == 0 { stages() } else { Vec::new() },
+        settled_at: Some(FleetTime::from_ms(13)),
+        progress: progress(obstacles.get(n).copied()),
+        trace: (n == 0).then_some(TraceContext { trace_id: [15; 16], span_id: [16; 8] }),
+    })
+}
+
+pub(super) fn rows() -> Vec<Row> {
+    let quarantined = Quarantined {
+        release: release(3),
+        twin: Some(release(3).twin()),
+        gate: Gate::Failed,
+        message: "no".into(),
+        failures: 3,
+        since: WallTime::from_ms(5),
+    };
+    let mut rows = vec![
+        Row::Release(Arc::new(Release { reference: release_with_parts(), variables: variables() })),
+        Row::Quarantines(Arc::new(Quarantines { group: "edge".into(), releases: vec![quarantined] })),
+        Row::RolloutRules(Arc::new(RolloutRules { quarantine_failures: 3, confirm_timeout_ms: 60_000 })),
+        Row::StagedEdits(Arc::new(crate::proposals::groups::staged_edits())),
+    ];
+    rows.extend(rollouts().map(Arc::new).map(Row::Rollout));
+    rows
+}
+
+pub(super) fn rejections() -> [Outcome; 15] {
+    let rejections = [
+        Rejection::NothingQuarantined("edge".into()),
+        Rejection::NothingToRevert("edge".into()),
+        Rejection::UnknownRollout(ROLLOUT),
+        Rejection::RolloutOver(ROLLOUT),
+        Rejection::RolloutSettled(ROLLOUT),
+        Rejection::ConfigurationInUse { configuration: "conf".into(), group: "edge".into() },
+        Rejection::ChangeOutdated,
+        Rejection::InvalidPlan { pointer: "/stages".into(), detail: "why".into() },
+        Rejection::RolloutOpen { rollout: ROLLOUT, started_by: "admin".into() },
+        Rejection::NoChange("edge".into()),
+        Rejection::VersionQuarantined("edge".into()),
+        Rejection::RolloutStarted(ROLLOUT),
+        Rejection::RolloutPaused(ROLLOUT),
+        Rejection::GateExceeded(ROLLOUT),
+        Rejection::BlindsDataGate(ROLLOUT),
+    ];
+    rejections.map(Outcome::Rejected)
+}
