@@ -1,42 +1,32 @@
 #!/usr/bin/env bash
-# Counts the instructions of the hot path with callgrind and compares them with benches/hotpath.txt. Unlike time, the
-# count does not depend on the load of the machine. `count.sh accept` writes the new numbers to the file instead.
+# count.sh core|node [accept]: counts instructions with callgrind, and compares them with benches/hotpath.txt. Unlike time,
+# the count hardly depends on the load of the machine. `accept` writes the new numbers to the file instead.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-within_percent=3
+case "${1:-}" in
+core) within_percent=3 ;;
+# The threads of a node divide its work into other batches in each run.
+node) within_percent=10 ;;
+*) echo "usage: $0 core|node [accept]" >&2 && exit 2 ;;
+esac
 kept=benches/hotpath.txt
-program="${CARGO_TARGET_DIR:-target}/release/hotpath"
 
-if ! command -v valgrind > /dev/null; then
+if ! command -v valgrind >/dev/null; then
 	echo "valgrind is missing; it is installed now, which needs the rights of root" >&2
 	apt-get update -qq
-	apt-get install -y -qq valgrind > /dev/null
+	apt-get install -y -qq valgrind >/dev/null
 fi
 
-# Measure the same build profile that is released.
-cargo build --locked --quiet --release -p ampora-hotpath
+counted="$("benches/hotpath/$1.sh")"
 
-instructions() {
-	valgrind --tool=callgrind --callgrind-out-file=/dev/null "$program" "$1" "$2" 2>&1 |
-		awk '$2 == "Collected" { found = $4 } END { if (!found) exit 1; print found }'
-}
-
-counted="$(mktemp)"
-trap 'rm -f "$counted"' EXIT
-for work in session apply; do
-	run="$(instructions "$work" run)"
-	prepare="$(instructions "$work" prepare)"
-	echo "$work $((run - prepare))" >> "$counted"
-done
-
-if [ "${1:-}" = accept ]; then
-	cp "$counted" "$kept"
+if [ "${2:-}" = accept ]; then
+	echo "$counted" | sort --stable --unique --key 1,1 --output "$kept" - "$kept"
 	cat "$kept"
 	exit
 fi
 
-awk -v within="$within_percent" '
+awk -v within="$within_percent" -v part="$1" '
 	NR == FNR { kept[$1] = $2; next }
 	{
 		if (!kept[$1]) { printf "%s: no number is kept\n", $1; failed = 1; next }
@@ -46,8 +36,8 @@ awk -v within="$within_percent" '
 	}
 	END {
 		if (!failed) exit
-		printf "The hot path changed by more than %d %%. If that is meant, run `make hotpath-accept`, commit ", within
-		print "benches/hotpath.txt with the change, and say in the message what the instructions are spent on or saved by."
+		printf "The hot path changed by more than %d %%. If that is meant, run `benches/hotpath/count.sh %s accept`, ", within, part
+		print "commit benches/hotpath.txt with the change, and say in the message what the instructions are spent on or saved by."
 		exit 1
 	}
-' "$kept" "$counted"
+' "$kept" - <<<"$counted"
