@@ -13,24 +13,14 @@ const QUERY_DIRS: [&str; 2] = ["deploy/prometheus/", "deploy/grafana/"];
 ///
 /// Series from recording rules are skipped, because their names have a colon after `ampora`.
 pub(crate) fn on_unknown_metrics(tree: &Tree) -> Vec<String> {
-    let file_at = |path: &str| tree.files.iter().find(|file| file.path == path);
-    let names = file_at(NAMES_FILE).and_then(|file| file.text.as_deref());
-    let Some(names) = names else {
-        return Vec::new();
-    };
-    let rules = tree.files.iter();
-    let rules = rules.filter(|file| QUERY_DIRS.iter().any(|dir| file.path.starts_with(dir)));
-    rules
-        .flat_map(|file| {
-            let words = file.text.as_deref().unwrap_or_default();
-            let words = words.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-            words
-                .filter(|word| word.starts_with("ampora_"))
-                .map(|word| word.strip_suffix("_bucket").unwrap_or(word))
-                .filter(|word| !names.contains(&format!("\"{word}\"")))
-                .map(|word| format!("{}: {word}", file.path))
-        })
-        .collect()
+    let names: String = tree.texts(|path| path == NAMES_FILE).map(|(_, text)| text).collect();
+    let mut found = Vec::new();
+    for (path, text) in tree.texts(|path| QUERY_DIRS.iter().any(|dir| path.starts_with(dir))) {
+        let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+        let metrics = words.filter(|word| word.starts_with("ampora_")).map(|word| word.trim_end_matches("_bucket"));
+        found.extend(metrics.filter(|it| !names.contains(&format!("\"{it}\""))).map(|it| format!("{path}: {it}")));
+    }
+    found
 }
 
 #[test]

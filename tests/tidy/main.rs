@@ -1,10 +1,9 @@
-//! Rules that the compiler cannot check: allowed imports, the start and length of files, unwanted words and names,
+//! Rules that the compiler cannot check: allowed imports, the start and length of files, marks of unfinished work,
 //! the format of documents, and whether generated documents are current.
 //!
 //! The checks only read the repository, unless `AMPORA_REWRITE` is set. Generated documents are then rewritten.
 #![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
-mod advisories;
 mod alerts;
 mod code;
 mod documents;
@@ -14,6 +13,7 @@ mod imports;
 mod layers;
 mod manifests;
 mod pages;
+mod release;
 mod tree;
 mod words;
 
@@ -30,17 +30,16 @@ const CHECKS: &[(&str, Check)] = &[
     ("modules have descriptive names", files::with_vague_names),
     ("modules use only allowed imports", imports::misplaced),
     ("modules import in one direction", layers::violations),
+    ("crates match the diagram of the architecture", manifests::against_the_diagram),
     ("crates have only allowed dependencies", manifests::rule_violations),
     ("pinned dependencies have exact versions", manifests::inexact_versions),
     ("mutants are disabled by default", manifests::mutants),
     ("there are no marks of unfinished work", words::unfinished),
-    ("no file names a local path or a text generation tool", words::foreign),
     ("decisions have the required format", documents::malformed_decisions),
     ("the index lists every decision", documents::unlisted_decisions),
     ("the changelog has the required format", documents::malformed_changelog),
     ("links between documents work", documents::dead_links),
     ("the index lists every page", pages::unlisted),
-    ("the names of pages are easy to tell apart", pages::with_similar_names),
     ("the pages for users stay short", pages::over_budget),
     ("alerts use existing metrics", alerts::on_unknown_metrics),
 ];

@@ -1,33 +1,24 @@
-//! Checks the manifests: allowed dependencies between crates, shared versions in the root manifest, and exact
+//! Checks the manifests: the direction of dependencies between crates, shared versions in the root manifest, and exact
 //! versions of crates whose upgrades need a decision.
 
 use super::tree::Tree;
 
+/// The document whose diagram orders the folders. A row names a folder and the crates in it.
+const DIAGRAM: &str = "docs/architecture.md";
+
 /// Crates whose next version may change the format of stored data or of messages between nodes.
 const PINNED_CRATES: [&str; 5] = ["bincode", "openraft", "openraft-rt", "openraft-rt-tokio", "sled"];
 
-/// Dependencies that a crate must not have, with the reason. A name that ends with `*` is a prefix.
+/// The crates that perform I/O, or would bring one along.
+const IMPURE: &[&str] = &["ampora-base", "ampora-files", "hyper", "reqwest", "tokio"];
+
+/// The prefix of some crates' folders, the dependencies that they must not have, and the reason.
 const FORBIDDEN: &[(&str, &[&str], &str)] = &[
-    ("proto", &["ampora", "ampora-raft", "ampora-storage", "tokio", "openraft"], "the protocol must not perform I/O"),
-    ("raft", &["ampora", "ampora-proto", "ampora-storage", "sled", "prost"], "`raft` may only depend on `time`"),
-    ("storage", &["ampora", "ampora-proto", "prost"], "`storage` may only depend on `time` and `raft`"),
-    (
-        "tests/kit",
-        &["ampora", "ampora-base", "ampora-raft", "ampora-simulate", "ampora-storage"],
-        "the tests of `storage` use the kit, so it must not depend on the server",
-    ),
-    (
-        "src/domain/flow",
-        &["ampora-base", "ampora-raft", "ampora-api-types", "tokio"],
-        "the rules of the data flow are pure",
-    ),
-    ("src/foundation/api-types", &["ampora*"], "a client must not need the crates of the server"),
-    ("src/interfaces/api", &["ampora-agents"], "handlers reach agents only through the backend"),
-    (
-        "src/interfaces/cli",
-        &["ampora-agents", "ampora-api", "ampora-index"],
-        "commands reach a node only through `rest`",
-    ),
+    ("proto/", IMPURE, "the protocol must not perform I/O"),
+    ("src/domain/", IMPURE, "the domain must not perform I/O"),
+    ("src/domain/fleet/", &["ampora-proto"], "the fleet does not know OpAMP"),
+    ("src/interfaces/api/", &["ampora-agents"], "handlers reach agents only through the backend"),
+    ("src/interfaces/cli/", &["ampora-agents", "ampora-api", "ampora-index"], "commands use the REST API"),
 ];
 
 /// A dependency as written in a manifest.
@@ -59,19 +50,49 @@ fn dependencies(manifest: &str) -> Vec<Dependency<'_>> {
     found
 }
 
+/// Returns the folder of each crate in the diagram, with the number of its row from the top.
+fn diagram(tree: &Tree) -> Vec<(String, usize)> {
+    let lines = tree.texts(|path| path == DIAGRAM).flat_map(|(_, text)| text.lines());
+    let rows = lines.filter_map(|line| line.strip_prefix("│ ")?.split_once('│'));
+    let mut crates = Vec::new();
+    for (row, (folder, rest)) in rows.enumerate() {
+        let names = rest.split('│').next().unwrap_or_default().split_whitespace();
+        crates.extend(names.chain([""]).map(|name| (format!("{}{name}", folder.trim()), row)));
+    }
+    crates
+}
+
+/// Checks that the diagram has exactly the crates of the product, and that none depends on a crate of a higher row.
+pub(crate) fn against_the_diagram(tree: &Tree) -> Vec<String> {
+    let crates = diagram(tree);
+    let row_of = |folder: &str| crates.iter().find(|(it, _)| it.trim_end_matches('/') == folder).map(|(_, row)| *row);
+    let declared: Vec<_> = tree.texts(|path| path == "Cargo.toml").flat_map(|(_, text)| dependencies(text)).collect();
+    let folder_of = |name: &str| {
+        let paths = declared.iter().filter(|it| it.name == name && it.requirement.contains("path"));
+        paths.filter_map(|it| it.requirement.split('"').nth(1)).next()
+    };
+    let absent = crates.iter().filter(|(folder, _)| !tree.has(folder.trim_end_matches('/')));
+    let mut found: Vec<_> = absent.map(|(folder, _)| format!("{DIAGRAM}: {folder} does not exist")).collect();
+    for (path, text) in tree.texts(|path| path.ends_with("/Cargo.toml")) {
+        let folder = path.trim_end_matches("/Cargo.toml");
+        let Some(row) = row_of(folder) else {
+            found.extend(folder.starts_with("src/").then(|| format!("{DIAGRAM}: the diagram lacks {folder}")));
+            continue;
+        };
+        let is_higher = |name: &&str| folder_of(name).and_then(row_of).is_some_and(|other| other < row);
+        let higher = dependencies(text).into_iter().map(|it| it.name).filter(is_higher);
+        found.extend(higher.map(|name| format!("{path} depends on {name}, which stands above it in {DIAGRAM}")));
+    }
+    found
+}
+
 pub(crate) fn rule_violations(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in tree.texts(|path| path.ends_with("Cargo.toml")) {
-        let crate_dir = path.trim_end_matches("Cargo.toml").trim_end_matches('/');
         for dependency in dependencies(text) {
             let name = dependency.name;
-            let is_match =
-                |pattern: &&str| pattern.strip_suffix('*').map_or(name == *pattern, |prefix| name.starts_with(prefix));
-            for (restricted, names, why) in FORBIDDEN {
-                if *restricted == crate_dir && names.iter().any(is_match) {
-                    found.push(format!("{path} depends on {name}: {why}"));
-                }
-            }
+            let rules = FORBIDDEN.iter().filter(|(prefix, names, _)| path.starts_with(prefix) && names.contains(&name));
+            found.extend(rules.map(|(_, _, why)| format!("{path} depends on {name}: {why}")));
             let is_shared = dependency.is_in_workspace_table || dependency.requirement.contains("workspace = true");
             if !is_shared && !is_separate_workspace(path, text) {
                 found.push(format!("{path}: {name} has a version of its own; versions belong in the root manifest"));
@@ -115,23 +136,36 @@ pub(crate) fn inexact_versions(tree: &Tree) -> Vec<String> {
 
 #[test]
 fn forbidden_dependencies_and_separate_versions_are_found() {
-    let bad = "[package]\nname = \"x\"\n[dependencies]\nampora-proto.workspace = true\nserde = \"1\"\n\
-               hex = { workspace = true }\n[dev-dependencies]\nprost = { workspace = true }\n";
-    let found = rule_violations(&Tree::of(&[("raft/Cargo.toml", bad)]));
+    let bad = "[package]\nname = \"x\"\n[dependencies]\nserde = \"1\"\nhex = { workspace = true }\n\
+               [dev-dependencies]\ntokio.workspace = true\n";
     assert_eq!(
-        found,
+        rule_violations(&Tree::of(&[("proto/Cargo.toml", bad)])),
         [
-            "raft/Cargo.toml depends on ampora-proto: `raft` may only depend on `time`",
-            "raft/Cargo.toml: serde has a version of its own; versions belong in the root manifest",
-            "raft/Cargo.toml depends on prost: `raft` may only depend on `time`",
+            "proto/Cargo.toml: serde has a version of its own; versions belong in the root manifest",
+            "proto/Cargo.toml depends on tokio: the protocol must not perform I/O",
         ]
     );
 }
 
 #[test]
-fn a_prefix_forbids_every_crate_of_this_repository() {
-    let manifest = "[dependencies]\nampora-base.workspace = true\nserde.workspace = true\n";
-    assert_eq!(rule_violations(&Tree::of(&[("src/foundation/api-types/Cargo.toml", manifest)])).len(), 1);
+fn crates_that_differ_from_the_diagram_are_found() {
+    let uses_a = "[dependencies]\na.workspace = true\n";
+    let tree = Tree::of(&[
+        (DIAGRAM, "│ src/high/ │ a b gone │ text │\n│ low/ │ │ text │\n"),
+        ("Cargo.toml", "[workspace.dependencies]\na = { path = \"src/high/a\" }\n"),
+        ("low/Cargo.toml", uses_a),
+        ("src/high/a/Cargo.toml", ""),
+        ("src/high/b/Cargo.toml", uses_a),
+        ("src/high/new/Cargo.toml", ""),
+    ]);
+    assert_eq!(
+        against_the_diagram(&tree),
+        [
+            "docs/architecture.md: src/high/gone does not exist",
+            "low/Cargo.toml depends on a, which stands above it in docs/architecture.md",
+            "docs/architecture.md: the diagram lacks src/high/new",
+        ]
+    );
 }
 
 #[test]

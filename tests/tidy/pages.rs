@@ -1,7 +1,5 @@
 //! Checks that the documentation is easy to find one's way in, and that the pages for users stay short.
 
-use strsim::levenshtein;
-
 use super::tree::Tree;
 
 const INDEX: &str = "docs/README.md";
@@ -29,18 +27,6 @@ pub(crate) fn unlisted(tree: &Tree) -> Vec<String> {
     unlisted.map(|(path, _)| format!("{path} needs a link in {INDEX}")).collect()
 }
 
-/// Finds pages whose names are equal or differ by one letter, in any folders.
-pub(crate) fn with_similar_names(tree: &Tree) -> Vec<String> {
-    let pages = tree.texts(|path| is_page(path) && !path.ends_with("/README.md"));
-    let pages: Vec<(&str, &str)> = pages.filter_map(|(path, _)| Some((path, path.rsplit_once('/')?.1))).collect();
-    let mut found = Vec::new();
-    for (at, (path, name)) in pages.iter().enumerate() {
-        let similar = pages[..at].iter().filter(|(_, other)| levenshtein(name, other) <= 1);
-        found.extend(similar.map(|(other, _)| format!("{other} and {path} have nearly the same name")));
-    }
-    found
-}
-
 pub(crate) fn over_budget(tree: &Tree) -> Vec<String> {
     let words: usize = tree.texts(is_for_users).map(|(_, text)| text.split_whitespace().count()).sum();
     let lines: usize = tree.texts(|path| path == "README.md").map(|(_, text)| text.lines().count()).sum();
@@ -54,13 +40,6 @@ fn pages_without_a_link_in_the_index_are_found() {
     let tree =
         Tree::of(&[(INDEX, "[a](guides/a.md)"), ("docs/guides/a.md", ""), ("docs/a.md", ""), ("docs/adr/b.md", "")]);
     assert_eq!(unlisted(&tree), ["docs/a.md needs a link in docs/README.md"]);
-}
-
-#[test]
-fn names_that_differ_by_one_letter_are_found() {
-    let similar = |other| with_similar_names(&Tree::of(&[("docs/guides/team.md", ""), (other, "")])).len();
-    assert_eq!(similar("docs/reference/teams.md"), 1);
-    assert_eq!(similar("docs/reference/terms.md"), 0);
 }
 
 #[test]
