@@ -1,7 +1,7 @@
-# `verify` checks the sources and `fix` edits them. `test` installs what the tests need and runs them.
+# `verify` checks the sources and `fix` edits them. `test` is the quick suite, and `test-all` has every test of the gate.
 # See docs/internals/testing.md.
 .DEFAULT_GOAL := verify
-.PHONY: verify fmt clippy doc tidy policy advisories lock fix test-build test interop fuzz chaos chaos-ci nightly collector-files collector-settings simulator field trouble soak hotpath hotpath-accept run demo dist web-tools test-dashboard screenshots
+.PHONY: verify fmt clippy doc tidy policy advisories releasable lock fix test test-rest test-all test-build test-all-build interop fuzz chaos chaos-ci nightly collector-files collector-settings simulator field trouble soak hotpath hotpath-node run demo dist web-tools test-dashboard screenshots
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 # .ci/setup links a newer Go here if the system's Go is too old.
@@ -13,8 +13,10 @@ FUZZ_VERSION := 0.13.2
 FUZZER := $(TARGET)/tools/cargo-fuzz-$(FUZZ_VERSION)/bin/cargo-fuzz
 FUZZ_SECONDS ?= 30
 # Tests with real clients mostly wait, so more of them run at once than there are cores. Other tests keep a core busy.
-INTEROP := interop:: --test-threads 6 --skip ::soak::
-# System tests that `nightly` runs and `test` leaves out.
+INTEROP := --test-threads 6 --skip ::soak::
+# The tests of real clients that `test` runs.
+QUICK_INTEROP := interop::contact::a_supervisor_reports_its_state interop::configurations::a_connected_agent_receives
+# System tests that `nightly` runs and `test-all` leaves out.
 # docs/internals/testing.md lists the bugs that only these tests catch.
 NIGHTLY_TESTS := nightly:: crash::power_cuts:: interop::schemathesis:: interop::all_at_once:: interop::bridge:: \
 	::reconnects_after_a_shutdown_of_the_server and_started_over_http is_not_offered_again_over_http \
@@ -39,9 +41,13 @@ tidy:
 policy: $(DENY)
 	$(DENY) check --hide-inclusion-graph bans licenses sources
 
-# Checks dependencies for known vulnerabilities. The last line of the output says whether the check could run.
+# Checks dependencies for known vulnerabilities.
 advisories: $(DENY)
 	.ci/advisories $(DENY)
+
+# Checks that this commit may be published under its version.
+releasable: advisories
+	.ci/releasable
 
 # Tools run for seconds, so they are not worth the minutes of an optimized build.
 $(DENY):
@@ -61,16 +67,25 @@ fix: web-tools
 	$(NPM) run types
 
 test-build: setup-test web-tools
-	tests/interop/build.sh
-	tests/kit/nodes/proxy/install.sh
+	tests/interop/build.sh supervisor collector
 	tests/kit/postgres/install.sh
 	cargo test --workspace --locked --no-run
 
+test-all-build: setup-test-all test-build
+	tests/interop/build.sh
+
 test: test-build
-	cargo test --workspace --locked --no-fail-fast -- $(addprefix --skip ,interop:: deploy:: $(NIGHTLY_TESTS))
-	cargo test --workspace --locked --test system -- $(INTEROP) $(addprefix --skip ,$(NIGHTLY_TESTS))
-	$(NPM) run check
+	cargo test --workspace --locked --no-fail-fast -- $(addprefix --skip ,interop:: deploy:: real_postgres:: $(NIGHTLY_TESTS))
+	cargo test --workspace --locked --test system -- $(QUICK_INTEROP) $(INTEROP) $(addprefix --skip ,$(NIGHTLY_TESTS))
 	$(NPM) test
+
+# Adds the other real clients, three versions of Postgres, and the dashboard's lints.
+test-rest: test-all-build
+	cargo test --workspace --locked --test history -- real_postgres::
+	cargo test --workspace --locked --test system -- interop:: $(INTEROP) $(addprefix --skip ,$(QUICK_INTEROP) $(NIGHTLY_TESTS))
+	$(NPM) run check
+
+test-all: test test-rest
 
 web-tools:
 	src/interfaces/dashboard/web/scripts/install.sh
@@ -88,7 +103,7 @@ screenshots: web-tools
 
 interop: tests/interop/build.sh
 	tests/interop/build.sh
-	cargo test --locked --test system -- $(INTEROP)
+	cargo test --locked --test system -- interop:: $(INTEROP)
 
 # Fuzzes each target for FUZZ_SECONDS, starting from the stored corpus.
 fuzz: $(FUZZER)
@@ -125,7 +140,9 @@ chaos-ci: simulator
 NIGHTLY_SEEDS ?= 300
 NIGHTLY_MODEL_CASES ?= 5000
 NIGHTLY_FUZZ_SECONDS ?= 300
-nightly: test-build simulator $(FUZZER) advisories $(if $(COLLECTOR_FILES),collector-files)
+nightly: test-all-build simulator $(FUZZER) $(DENY) $(if $(COLLECTOR_FILES),collector-files)
+	.ci/advisories $(DENY) --if-reachable
+	$(MAKE) hotpath-node
 	tests/interop/build.sh collector-common
 	old="$${AMPORA_OLD_BUILD:-$$(.ci/last-release)}" && AMPORA_OLD_BUILD="$$old" AMPORA_KILLS=100 \
 		cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS) crash::kills::
@@ -171,22 +188,24 @@ soak: setup-test
 	AMPORA_BUILD=$(or $(AMPORA_BUILD),$(TARGET)/release/ampora) SOAK_MINUTES=$(SOAK_MINUTES) SOAK_AGENTS=$(SOAK_AGENTS) \
 		cargo test --workspace --locked --test system -- ::soak:: --nocapture
 
-# Compares the instruction count of the hot path with the stored baseline.
+# Compares the instructions for a heartbeat and for applying a report with the stored baseline.
 hotpath:
-	benches/hotpath/count.sh
+	benches/hotpath/count.sh core
 
-hotpath-accept:
-	benches/hotpath/count.sh accept
+# Does the same for a supervisor's start and for a change in the released program, and prints the size of that program.
+hotpath-node:
+	benches/hotpath/count.sh node
+	@wc -c $(or $(AMPORA_BUILD),$(TARGET)/release/ampora)
 
 .PHONY: try test-deploy test-s3
 
-# Installs or lists the programs that a task needs: build, dist, test or deploy.
+# Installs or lists the programs that a task needs: build, dist, test, test-all or deploy.
 setup-%:
 	@.ci/setup $*
 
-# A demo needs neither debug information nor jemalloc, and nobody edits it.
+# A demo needs neither jemalloc nor the state for incremental builds.
 try: setup-build
-	CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 cargo run --locked --no-default-features -- demo
+	CARGO_INCREMENTAL=0 cargo run --locked --no-default-features -- demo
 
 dist: setup-dist
 	deploy/package/compile.sh

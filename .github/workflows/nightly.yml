@@ -28,9 +28,8 @@ jobs:
           init-shell: none
       - run: make nightly
         env:
-          # Incremental builds and debug information would not fit into the cache.
+          # Incremental builds would not fit into the cache.
           CARGO_INCREMENTAL: "0"
-          CARGO_PROFILE_DEV_DEBUG: "0"
       - name: Keep the inputs that made a fuzz target fail
         if: failure()
         uses: actions/upload-artifact@v4

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the set-up steps of `make try` and `make test` on a Debian that has nothing but git, curl and make.
+# Runs the set-up steps of `make try` and `make test-all` on a Debian that has nothing but git, curl and make.
 # shellcheck source=tests/deploy/roots.sh
 . "$(dirname "$0")/roots.sh"
 
@@ -10,7 +10,7 @@ make=(make --silent -C /src)
 
 echo "== without apt, one message lists everything"
 mv "$root/usr/bin/apt-get" "$root"
-message="$(fails inside "${make[@]}" test 2>&1)"
+message="$(fails inside "${make[@]}" setup-test-all 2>&1)"
 contains "$message" '- Rust' '- a C compiler' '- Node.js' '- Go' '- Python' '- JDK' '- Postgres' '- Chromium'
 mv "$root/apt-get" "$root/usr/bin"
 
@@ -28,9 +28,11 @@ inside "${make[@]}" setup-build
 inside sh -c 'cd /src && cargo new --quiet hello && cd hello && cargo run --quiet && npm --version'
 fails inside sh -c 'command -v go'
 inside "${make[@]}" setup-test
+fails inside sh -c 'command -v mvn'
+inside "${make[@]}" setup-test-all
 contains "$(inside "${make[@]}" --eval 'versions: ; GOTOOLCHAIN=local go version; mvn -version' versions)" 'go1\.26' Maven
 
 echo "== the second time, it does nothing"
-message="$(inside unshare --net "${make[@]}" setup-test 2>&1)"
+message="$(inside unshare --net "${make[@]}" setup-test-all 2>&1)"
 [ -z "$message" ]
 echo "== set-up passed"

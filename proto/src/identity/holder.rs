@@ -145,8 +145,8 @@ impl Holder {
         Some(self.handle_sign_of_life(holder, position, None, now)).filter(|verdict| *verdict != UidAction::Bystander)
     }
 
-    /// Ends the probe that [`UidAction::Probe`] started for the agent on `connection`. The result takes effect with that
-    /// agent's next sign of life.
+    /// Ends the probe that [`UidAction::Probe`] started for the agent on `connection`. The result takes effect with
+    /// that agent's next sign of life.
     ///
     /// `is_alive` is `None` if the other node cannot tell yet. The probe is then repeated, until [`CONTEST_MS`] after
     /// the takeover.

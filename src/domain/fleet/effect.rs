@@ -23,7 +23,8 @@ pub enum Effect {
     AgentChanged {
         /// The agent.
         uid: InstanceUid,
-        /// Whether labels, name, type or version changed or the agent's rollout history did, so that its desired release may differ.
+        /// Whether labels, name, type or version changed or the agent's rollout history did, so that its desired
+        /// release may differ.
         may_change_desired: bool,
     },
     /// A group was created, changed or removed, so that desired configurations may differ.

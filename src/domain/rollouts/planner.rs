@@ -40,8 +40,8 @@ const SCHEDULE_CHECK_MS: u64 = 10_000;
 /// The time that a rollback leaves for offers that were on their way to reach the log.
 const IN_FLIGHT_MS: u64 = 1_000;
 
-/// The time after which an agent that has not confirmed its rollback target counts as stranded, unless the confirmation timeout
-/// is longer.
+/// The time after which an agent that has not confirmed its rollback target counts as stranded, unless the confirmation
+/// timeout is longer.
 const RETURN_TIMEOUT_MS: u64 = 300_000;
 
 /// The same for each agent of a very large rollout, because nodes pace their offers.

@@ -126,8 +126,8 @@ async fn survey(
     survey
 }
 
-/// Reads the list of some agents. If their body node lacks it, any other live node may have it from an agent of the same
-/// build.
+/// Reads the list of some agents. If their body node lacks it, any other live node may have it from an agent of the
+/// same build.
 async fn read_list(bodies: &dyn Bodies, fleet: &Fleet, agents: AgentsWithList) -> Option<(AgentsWithList, Value)> {
     let others = fleet.nodes().filter(|node| node.live && node.id != agents.body_node).map(|node| node.id);
     let nodes: Vec<_> = std::iter::once(agents.body_node).chain(others).collect();

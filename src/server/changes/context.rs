@@ -22,7 +22,8 @@ pub trait Bodies: Sync {
     /// Fails if the store cannot be read.
     fn version(&self, hash: ConfigHash) -> BoxFuture<'_, io::Result<Option<Vec<u8>>>>;
 
-    /// Reads a list of components that an agent reported. Returns `None` if neither this node nor `body_node` provides it.
+    /// Reads a list of components that an agent reported. Returns `None` if neither this node nor `body_node` provides
+    /// it.
     ///
     /// # Errors
     /// Fails if the store cannot be read.

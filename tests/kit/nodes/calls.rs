@@ -1,4 +1,4 @@
-//! Calls the endpoints of `ampora_rest` with its client.
+//! Calls the endpoints of `ampora_api_types` with its client.
 
 use std::fmt::Debug;
 use std::sync::Arc;

@@ -102,7 +102,8 @@ pub struct Account {
     pub title: Arc<str>,
     /// The requester's reason, with the same limit.
     pub comment: Arc<str>,
-    /// All that the approver is shown, as redacted JSON of at most [`crate::state::limits::DESCRIPTION_BYTES_MAX`] bytes.
+    /// All that the approver is shown, as redacted JSON of at most [`crate::state::limits::DESCRIPTION_BYTES_MAX`]
+    /// bytes.
     pub description: Arc<str>,
 }
 

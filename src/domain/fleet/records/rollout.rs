@@ -148,8 +148,8 @@ impl Rollout {
         self.stages.last().is_none_or(|stage| matches!(stage.state, StageState::Closed { .. }))
     }
 
-    /// Returns `true` if the attempt counts as an offer of this rollout. An agent that failed in an earlier rollout of the
-    /// series is tried again.
+    /// Returns `true` if the attempt counts as an offer of this rollout. An agent that failed in an earlier rollout of
+    /// the series is tried again.
     pub fn has_made(&self, attempt: &Attempt) -> bool {
         attempt.rollout.is_some_and(|id| {
             let is_inherited = (self.continues..self.id).contains(&id) && attempt.failure.is_none();

@@ -20,8 +20,8 @@ pub fn encoded_bytes(value: &(impl Serialize + ?Sized)) -> usize {
     serialize(value, Counter(0)).0
 }
 
-/// An upper bound for the size of an encoded agent record, with any session and without its rollout history. A claim or a release therefore never makes
-/// a record too large.
+/// An upper bound for the size of an encoded agent record, with any session and without its rollout history. A claim or
+/// a release therefore never makes a record too large.
 pub fn record_bytes(agent: &AgentRecord) -> usize {
     let session_bytes = encoded_bytes(&(&agent.session, &agent.released));
     debug_assert!(session_bytes <= SESSION_BYTES);

@@ -31,7 +31,8 @@ const ENCODING_HINT: &str = "one of / ? # @ in a user name or password has to be
 pub enum PostgresTls {
     /// No encryption.
     Disable,
-    /// Encrypted; the server's certificate is not verified. If the URL has `sslrootcert`, this is `VerifyCa`, as in libpq.
+    /// Encrypted; the server's certificate is not verified. If the URL has `sslrootcert`, this is `VerifyCa`, as in
+    /// libpq.
     Require,
     /// Encrypted; the server's certificate must be signed by a trusted CA.
     VerifyCa,

@@ -97,7 +97,7 @@ pub trait Backend: Send + Sync + 'static {
     fn row(&self, key: &RowKey) -> io::Result<Option<Row>>;
 
     /// Reads the files of a reported effective configuration. Returns `None` if neither this node
-    /// nor the body's body node provides them.
+    /// nor the agent's body node provides them.
     ///
     /// # Errors
     ///
@@ -111,7 +111,7 @@ pub trait Backend: Send + Sync + 'static {
     }
 
     /// Reads a reported health tree or component list as JSON. Returns `None` if neither this node
-    /// nor the body's body node provides it.
+    /// nor the agent's body node provides it.
     ///
     /// # Errors
     ///

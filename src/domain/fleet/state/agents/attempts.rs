@@ -261,8 +261,9 @@ impl Fleet {
         self.offer_to(agent, agent.rollout_history.release)
     }
 
-    /// Returns `true` if the offer is that of the agent's rollback target, now or when its last attempt began. Offers are compared
-    /// instead of releases, because the rollback target can be a release that changed nothing for the agent.
+    /// Returns `true` if the offer is that of the agent's rollback target, now or when its last attempt began. Offers
+    /// are compared instead of releases, because the rollback target can be a release that changed nothing for the
+    /// agent.
     pub fn is_proven_on(&self, agent: &AgentRecord, offer: Option<Offer>) -> bool {
         let mut rollback_targets =
             [self.rollback_target_of(agent)].into_iter().chain(agent.attempt().map(|attempt| attempt.rollback_target));

@@ -116,7 +116,7 @@ impl Fleet {
                 let has_other_files = |it: &Failure| release.recipe.is_some() && it.hash != agent.hash_of(release);
                 attempt.failure.as_deref().is_some_and(|failure| basis != Basis::Settled || !has_other_files(failure))
             } else {
-                // The agent skipped the release before this attempt, and must not get it on the rollback target.
+                // The agent skipped the release before this attempt, and must not get it in a rollback.
                 let was_skipped = ![attempt.rollback_target, agent.rollout_history.release].contains(&Some(release.id));
                 was_skipped && agent.has_refused(release) && self.is_given_up(attempt)
             };
@@ -151,7 +151,7 @@ fn admitted_release<'a>(fleet: &Fleet, group: &'a Group, agent: &AgentRecord) ->
         return None;
     }
     let rollout_history = &agent.rollout_history;
-    // An agent that got its first release from a rollout has no other rollback target than that of the group.
+    // An agent that got its first release from a rollout has no rollback target but that of the group.
     let is_rollback_target = agent.attempt().is_some_and(|attempt| {
         let from = || fleet.rollout_of(attempt).filter(|it| it.group == group.name)?.from.as_ref();
         let is_stranded =

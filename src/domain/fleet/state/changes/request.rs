@@ -194,8 +194,8 @@ pub struct Arrival {
     pub sources: Vec<Arc<str>>,
     /// The group from which all of them come, if there is one.
     pub only_source: Option<Arc<str>>,
-    /// The releases that they have, at most [`crate::state::limits::ROLLBACK_TARGETS_MAX`]. `None` stands for a configuration
-    /// that is no release. Agents that have nothing to lose, or take no configuration, are left out.
+    /// The releases that they have, at most [`crate::state::limits::ROLLBACK_TARGETS_MAX`]. `None` stands for a
+    /// configuration that is no release. Agents that have nothing to lose, or take no configuration, are left out.
     pub releases: Vec<Option<ReleaseId>>,
 }
 

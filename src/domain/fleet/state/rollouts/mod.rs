@@ -56,7 +56,8 @@ impl Fleet {
         self.rollouts.before(before)
     }
 
-    /// Returns the rollout that is responsible for an attempt: the one that made the offer, or the latest that continues it.
+    /// Returns the rollout that is responsible for an attempt: the one that made the offer, or the latest that
+    /// continues it.
     pub fn rollout_of(&self, attempt: &Attempt) -> Option<&Arc<Rollout>> {
         let maker = self.rollouts.follow(&attempt.rollout?)?;
         if maker.state != RolloutState::Replaced {

@@ -66,7 +66,7 @@ impl<R: Record> Default for Table<R> {
 }
 
 impl<R: Record + HasAudience> Table<R> {
-    /// Returns the team of the team filter.
+    /// Returns the team of the filter.
     pub(in crate::state) fn scope(&self) -> Option<&Arc<str>> {
         self.1.as_ref().map(|filter| &filter.team)
     }

@@ -112,7 +112,8 @@ pub(super) fn check_same_team(
     }
 }
 
-/// Lets an agent whose team differs from that in `before` start afresh, so that no rollback target leads out of its team.
+/// Lets an agent whose team differs from that in `before` start afresh, so that no rollback target leads out of its
+/// team.
 pub(super) fn note_team(cx: &Context<'_>, before: &AgentRecord, agent: &mut AgentRecord) {
     if before.team() != agent.team() {
         agent.rollout_history = Arc::new(RolloutHistory {

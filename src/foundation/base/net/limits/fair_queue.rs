@@ -5,7 +5,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use super::shares::QuotaKey;
 
-/// Holds the waiting items of each quota key in the order of their keys. The caller limits the number of items.
+/// Holds the waiting items of each quota key sorted by the item's own key. The caller limits the number of items.
 #[derive(Debug)]
 pub struct FairQueue<K, V> {
     /// Quota keys without items have no entry.

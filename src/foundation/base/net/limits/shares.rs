@@ -1,7 +1,7 @@
 //! Divides a limit between tokens or addresses, so that none of them can take all of it.
 //!
-//! A quota key may hold a fixed percentage of the capacity that the others leave. No list of quota keys is needed, and a
-//! quota key that is alone can use nearly everything.
+//! A quota key may hold a fixed percentage of the capacity that the others leave. No list of quota keys is needed, and
+//! a quota key that is alone can use nearly everything.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};

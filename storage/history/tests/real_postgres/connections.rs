@@ -7,7 +7,7 @@ use ampora_storage_history::postgres::{Error, PoolStatus, Postgres, Purpose, Ser
 use ampora_test_kit::postgres::{Listen, PASSWORD, Server, Version};
 use tokio_postgres::types::Type;
 
-use crate::postgres::observer::{TestObserver, TestRow, open, options};
+use crate::real_postgres::observer::{TestObserver, TestRow, open, options};
 
 /// Returns the value of a query with one row and one column.
 async fn query_number(postgres: &Postgres, sql: &str) -> Result<i64, Error> {

@@ -15,7 +15,9 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, TestRunner};
 
-use crate::export::fixtures::{CLUSTER_NUMBER, Store, agent, batch, event, now, pool, test_stream, write};
+use crate::real_postgres::export::fixtures::{
+    CLUSTER_NUMBER, Store, agent, batch, event, now, pool, test_stream, write,
+};
 
 /// Returns a strategy for events spread over four days, many with identical timestamps. Each event is given as
 /// an agent number, an index into `EventKind::ALL` and a time.

@@ -13,7 +13,7 @@ use ampora_time::WallTime;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
-use crate::export::fixtures::{CLUSTER_NUMBER, Store, agent, batch, event, hash, now, test_stream};
+use crate::real_postgres::export::fixtures::{CLUSTER_NUMBER, Store, agent, batch, event, hash, now, test_stream};
 
 /// The agent number, index into `EventKind::ALL`, fence and time offset from which an event is built.
 type EventSpec = (u128, usize, u64, u64);

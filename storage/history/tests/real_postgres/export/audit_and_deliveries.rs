@@ -17,7 +17,7 @@ use ampora_storage_history::postgres::{CursorMove, Error};
 use ampora_test_kit::postgres::{Server, Version};
 use ampora_time::{DeadlineTime, WallTime};
 
-use crate::export::fixtures::{LEASE_FENCE, Store, agent};
+use crate::real_postgres::export::fixtures::{LEASE_FENCE, Store, agent};
 
 const LINEAGE: u128 = 0xfeed;
 

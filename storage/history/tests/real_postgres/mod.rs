@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 mod connections;
+mod export;
 mod harness;
 mod observer;
 mod pooled;

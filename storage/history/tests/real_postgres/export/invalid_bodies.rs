@@ -10,7 +10,9 @@ use ampora_storage_history::postgres::read::{document, history};
 use ampora_storage_history::query::Query;
 use ampora_test_kit::postgres::{Database, Server, Version};
 
-use crate::export::fixtures::{CLUSTER_NUMBER, Store, agent, batch, event, hash, now, test_stream, write};
+use crate::real_postgres::export::fixtures::{
+    CLUSTER_NUMBER, Store, agent, batch, event, hash, now, test_stream, write,
+};
 
 /// Returns problematic bodies, each with a flag that is `true` if reading it back unescapes it. The other bodies stay
 /// escaped, because JSON parsers reject them too.

@@ -7,8 +7,8 @@ use ampora_storage_history::postgres::export::write_events;
 use ampora_test_kit::postgres::{Listen, Server, Version};
 use futures_util::future::join_all;
 
-use crate::export::fixtures::{CLUSTER_NUMBER, Store, batch, events, pool, test_stream, write};
-use crate::export::proxy::drop_commit_response;
+use crate::real_postgres::export::fixtures::{CLUSTER_NUMBER, Store, batch, events, pool, test_stream, write};
+use crate::real_postgres::export::proxy::drop_commit_response;
 
 #[tokio::test]
 async fn repeated_batches_are_stored_once_on_every_version_and_through_a_pooler() {

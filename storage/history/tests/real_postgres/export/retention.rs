@@ -13,7 +13,9 @@ use ampora_storage_history::postgres::retention::{DeletedCounts, RetentionPeriod
 use ampora_storage_history::postgres::{Error, Purpose};
 use ampora_test_kit::postgres::{Server, Version};
 
-use crate::export::fixtures::{CLUSTER_NUMBER, LEASE_FENCE, Store, agent, batch, event, hash, now, test_stream, write};
+use crate::real_postgres::export::fixtures::{
+    CLUSTER_NUMBER, LEASE_FENCE, Store, agent, batch, event, hash, now, test_stream, write,
+};
 
 fn keep_days(history_days: u64) -> RetentionPeriods {
     RetentionPeriods { now: now(), history_days, audit_days: 365 }

@@ -4,7 +4,7 @@ use ampora_storage_history::postgres::schema::{Migrated, known_version};
 use ampora_storage_history::postgres::{Error, Purpose};
 use ampora_test_kit::postgres::{Server, Version};
 
-use crate::postgres::observer::open;
+use crate::real_postgres::observer::open;
 
 /// Counts the advisory locks of the current database only, because other tests share the server.
 const COUNT_LOCKS: &str = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' \

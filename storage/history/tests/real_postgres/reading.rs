@@ -9,7 +9,7 @@ use ampora_storage_history::postgres::{Postgres, Purpose, ServerRole};
 use ampora_test_kit::postgres::{Listen, PASSWORD, Server, Version};
 use ampora_test_kit::{TIMEOUT, within};
 
-use crate::postgres::observer::{TestObserver, open, options};
+use crate::real_postgres::observer::{TestObserver, open, options};
 
 /// Repeats the replica check until it returns `expected`, because replay may be slow on a busy machine. The client's
 /// manual clock does not advance meanwhile.

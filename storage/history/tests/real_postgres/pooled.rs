@@ -5,7 +5,7 @@ use ampora_test_kit::postgres::{Server, Version, sql_at};
 use ampora_test_kit::{TIMEOUT, within};
 use tokio_postgres::types::Type;
 
-use crate::postgres::observer::{TestRow, open};
+use crate::real_postgres::observer::{TestRow, open};
 
 /// Imitates the export of a batch of history events: locks a row, runs statements with parameters, and copies rows.
 async fn write_batch(postgres: &Postgres, node: i64) -> Result<(), Error> {

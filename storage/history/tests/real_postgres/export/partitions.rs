@@ -9,7 +9,7 @@ use ampora_test_kit::postgres::{Server, Version};
 use ampora_time::WallTime;
 use futures_util::future::join_all;
 
-use crate::export::fixtures::{Store, agent, event, now, test_stream, write};
+use crate::real_postgres::export::fixtures::{Store, agent, event, now, test_stream, write};
 
 /// Sets a non-default time zone and date format. The zone is abbreviated `IST`, which Postgres parses as Israel
 /// Standard Time by default, so timestamps do not survive a round trip through text.

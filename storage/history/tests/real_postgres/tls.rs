@@ -9,7 +9,7 @@ use ampora_test_kit::postgres::{Listen, Server, Version};
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair};
 use tokio_postgres::SimpleQueryMessage;
 
-use crate::postgres::observer::options;
+use crate::real_postgres::observer::options;
 
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
