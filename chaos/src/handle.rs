@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use ampora_agents::duties::leases::LeaseGuard;
 use ampora_agents::server::AgentServer;
+use ampora_duties::leases::LeaseGuard;
 use ampora_fleet::proposal::{Origin, Proposal};
 use ampora_ids::{InstanceUid, NodeId};
 use ampora_raft::{Committed, Consensus, MemberStep, ProposeError, View};

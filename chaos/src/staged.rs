@@ -1,6 +1,6 @@
 //! Runs a staged rollout under a second series of faults, after the cluster has recovered from the first.
 
-use ampora_agents::duties::leases;
+use ampora_duties::leases;
 use ampora_ids::ConfigHash;
 use tokio::sync::oneshot;
 

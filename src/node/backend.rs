@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ampora_agents::body_nodes;
 use ampora_agents::flow;
+use ampora_agents::reports::body_nodes;
 use ampora_agents::server::AgentServer;
 use ampora_api::http::backend::{
     Backend, ClusterError, ClusterUsage, Committed, LastSeen, MemberStep, NodeHealth, Now, Presence, Progress,
@@ -154,11 +154,11 @@ impl NodeBackend {
         let Some(server) = self.server.get() else {
             return Ok(None);
         };
-        let bodies = server.bodies.clone();
+        let bodies = server.reports.bodies.clone();
         if let Some(body) = heavy(move || bodies.get(reported.hash)).await?? {
             return Ok(Some(body));
         }
-        Ok(body_nodes::fetch(server, reported.hash, reported.body_node).await.map(Vec::from))
+        Ok(body_nodes::fetch(&server.node, reported.hash, reported.body_node).await.map(Vec::from))
     }
 
     /// Opens the peer listener and announces its address to the cluster.
@@ -253,15 +253,15 @@ impl Backend for NodeBackend {
 
     fn dispatch_accepted(&self, dispatch: DispatchId) {
         if let Some(server) = self.server.get() {
-            server.accepted.add(dispatch);
+            server.offers.accepted.add(dispatch);
             // The deliveries of the dispatch may already exist, so check for them now.
-            server.changes.check_dispatches();
+            server.node.changes.check_dispatches();
         }
     }
 
     fn last_seen(&self, owners: BTreeMap<NodeId, Vec<InstanceUid>>) -> BoxFuture<'_, BTreeMap<InstanceUid, LastSeen>> {
         async move {
-            let Some(remote) = self.server.get().and_then(|server| server.remote_nodes.get()) else {
+            let Some(remote) = self.server.get().and_then(|server| server.node.remote_nodes.get()) else {
                 return BTreeMap::new();
             };
             let queries = owners.into_iter().map(|(node, uids)| async move {
@@ -281,11 +281,11 @@ impl Backend for NodeBackend {
     }
 
     fn flow(&self) -> Arc<Board> {
-        self.server.get().map(|server| server.telemetry.board()).unwrap_or_default()
+        self.server.get().map(|server| server.flow.board()).unwrap_or_default()
     }
 
     fn ask_owner(&self, owner: NodeId, question: Question) -> BoxFuture<'_, Option<Answer>> {
-        async move { flow::ask(self.server.get()?, owner, question).await }.boxed()
+        async move { flow::ask(&self.server.get()?.flow, owner, question).await }.boxed()
     }
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
@@ -356,7 +356,7 @@ impl Backend for NodeBackend {
 
     fn presence(&self, uid: InstanceUid) -> Option<Presence> {
         let server = self.server.get()?;
-        let presence = server.presence(uid)?;
+        let presence = server.sessions.presence(uid)?;
         Some(Presence { transport: presence.transport, last_seen: presence.seen_at })
     }
 

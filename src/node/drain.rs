@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_agents::agent::POLLS;
+use ampora_agents::ownership::transitions;
 use ampora_agents::server::AgentServer;
-use ampora_agents::transitions;
+use ampora_agents::sessions::agent::POLLS;
 use ampora_base::config::Config;
 use ampora_cluster::origin;
 use ampora_fleet::proposal::{DrainNode, LeaveNode};
@@ -56,7 +56,7 @@ pub(super) async fn wait_and_drain(
         signal_name = signals.wait() => (ShutdownReason::Signal, signal_name),
         () = backend.wait_for_move() => (ShutdownReason::Moved, "none: the node joins another cluster"),
         () = removal_notice => (ShutdownReason::Removed, "none: the node was removed from its cluster"),
-        () = wait_for_divergence(&server.consensus) => (ShutdownReason::Diverged, "none: the node rebuilds its state from the leader"),
+        () = wait_for_divergence(&server.node.consensus) => (ShutdownReason::Diverged, "none: the node rebuilds its state from the leader"),
         () = wait_for_removal(server) => (ShutdownReason::Removed, "none: the node was removed from its cluster"),
     };
     notify_systemd(&[sd_notify::NotifyState::Stopping]);
@@ -76,7 +76,7 @@ async fn wait_for_removal(server: &AgentServer) {
     let mut tick = tokio::time::interval(POLL_INTERVAL);
     loop {
         tick.tick().await;
-        if server.consensus.view().fleet.is_removed(server.proposer.node) {
+        if server.node.consensus.view().fleet.is_removed(server.node.id) {
             tracing::error!("this node was removed from its cluster: it stops serving");
             return;
         }
@@ -96,23 +96,23 @@ pub(super) async fn wait_for_divergence(consensus: &Consensus) {
 /// Stops the tasks of the node in order, each within a part of `time_limit`.
 async fn drain(time_limit: Duration, server: &AgentServer, tasks: NodeTasks, reason: ShutdownReason) {
     // A removed node is treated like a standalone one, because it cannot propose anything.
-    let has_no_peers = server.liveness.is_alone() || reason == ShutdownReason::Removed;
+    let has_no_peers = server.node.liveness.is_alone() || reason == ShutdownReason::Removed;
     tasks.duties.stop();
     if !has_no_peers && tokio::time::timeout(time_limit / 4, hand_over(server)).await.is_err() {
         tracing::warn!("leadership and leases could not be handed over in time");
     }
     tasks.opamp.stop();
-    let began_at = server.clock.boot_time();
+    let began_at = server.node.clock.boot_time();
     let socket_time = time_limit.mul_f64(SOCKET_TIME_SHARE);
     if !tasks.opamp.finished(socket_time).await {
         tracing::warn!(left = tasks.opamp.running_count(), "sockets did not close in time");
     }
     // Polling agents have no socket to close, so their sessions are ended here.
-    for uid in server.registry.uids() {
-        if server.registry.transport(uid) == Some(Transport::Http)
-            && let Some(agent) = server.registry.get(uid)
+    for uid in server.sessions.registry.uids() {
+        if server.sessions.registry.transport(uid) == Some(Transport::Http)
+            && let Some(agent) = server.sessions.registry.get(uid)
         {
-            transitions::leave(server, &agent, POLLS, ReleaseReason::Drained);
+            transitions::leave(&server.owner, &agent, POLLS, ReleaseReason::Drained);
         }
     }
     tasks.admin.stop();
@@ -124,12 +124,12 @@ async fn drain(time_limit: Duration, server: &AgentServer, tasks: NodeTasks, rea
         tracing::warn!("the last sessions could not be released in time");
     }
     // No more agent events can occur.
-    server.history.close();
+    server.reports.history.close();
     // The history gets half of `step_time`, plus half of any time that closing the sockets did not use.
-    let used = Duration::from_millis(server.clock.boot_time().ms_since(began_at));
+    let used = Duration::from_millis(server.node.clock.boot_time().ms_since(began_at));
     let unused = socket_time.saturating_sub(used);
     let writing_history = tokio::time::timeout((step_time + unused) / 2, async {
-        server.history.wait_for_writer().await;
+        server.reports.history.wait_for_writer().await;
         tasks.export.finished(EXPORT_TIMEOUT).await
     });
     let leaving = async { has_no_peers || tokio::time::timeout(step_time / 2, leave(server)).await.is_ok() };
@@ -144,14 +144,14 @@ async fn drain(time_limit: Duration, server: &AgentServer, tasks: NodeTasks, rea
 
 /// Releases the named leases and transfers leadership. Sessions stay valid until they are closed.
 async fn hand_over(server: &AgentServer) {
-    let (node, epoch) = (server.proposer.node, server.liveness.epoch());
+    let (node, epoch) = (server.node.id, server.node.liveness.epoch());
     let drain = DrainNode { node, epoch };
     let origin = origin::of_node(node);
-    if let Err(error) = server.consensus.propose(origin, drain).await {
+    if let Err(error) = server.node.consensus.propose(origin, drain).await {
         tracing::warn!(%error, "the leases of this node were not released");
     }
-    if server.consensus.status().leader == Some(node)
-        && let Err(error) = server.consensus.change_membership(MemberStep::TransferLeadership(None)).await
+    if server.node.consensus.status().leader == Some(node)
+        && let Err(error) = server.node.consensus.change_membership(MemberStep::TransferLeadership(None)).await
     {
         tracing::warn!(%error, "leadership was not handed over");
     }
@@ -159,10 +159,10 @@ async fn hand_over(server: &AgentServer) {
 
 /// Ends this node's registration (its epoch), so that peers need not wait for its liveness lease to expire.
 async fn leave(server: &AgentServer) {
-    let (node, epoch) = (server.proposer.node, server.liveness.epoch());
+    let (node, epoch) = (server.node.id, server.node.liveness.epoch());
     let leave = LeaveNode { node, epoch };
     let origin = origin::of_node(node);
-    if let Err(error) = server.consensus.propose(origin, leave).await {
+    if let Err(error) = server.node.consensus.propose(origin, leave).await {
         tracing::warn!(%error, "the shutdown of this node could not be recorded in the cluster");
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use ampora_agents::capacity;
+use ampora_agents::ownership::capacity;
 use ampora_agents::server::AgentServer;
 use ampora_api::http::backend::{NodeHealth, SubsystemHealth, SubsystemState};
 use ampora_base::net::DateProblem;
@@ -65,11 +65,11 @@ pub(super) fn listeners(
 ) -> SubsystemHealth {
     let (problems, mut reasons): (Vec<_>, Vec<_>) = certificate_problems.into_iter().unzip();
     let has_invalid_certificate = problems.iter().any(|problem| *problem != DateProblem::ExpiresSoon);
-    let is_full = server.is_some_and(capacity::is_full);
+    let is_full = server.is_some_and(|server| capacity::is_full(&server.owner));
     if is_full {
         reasons.push("new agents are refused: raise agents.max or agents.max_per_token".to_owned());
     } else {
-        reasons.extend(server.and_then(capacity::nearly_full_warning));
+        reasons.extend(server.and_then(|server| capacity::nearly_full_warning(&server.node)));
     }
     SubsystemHealth {
         state: if has_invalid_certificate || is_full { SubsystemState::Degraded } else { SubsystemState::Ok },

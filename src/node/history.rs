@@ -68,9 +68,9 @@ impl HistoryParts {
     /// Creates the reader for queries by operators and peers.
     pub(super) fn reader(&self, server: &AgentServer, peers: Peers) -> HistoryReader {
         HistoryReader {
-            node: server.proposer.node,
+            node: server.node.id,
             spool: self.spool.clone(),
-            consensus: server.consensus.clone(),
+            consensus: server.node.consensus.clone(),
             peers,
             postgres: self.postgres.clone(),
             postgres_config_error: self.postgres_config_error.clone(),
@@ -88,8 +88,8 @@ impl HistoryParts {
             postgres: postgres.clone(),
             spool: self.spool.clone(),
             flushed: self.flushed.clone(),
-            clock: server.clock.clone(),
-            consensus: server.consensus.clone(),
+            clock: server.node.clock.clone(),
+            consensus: server.node.consensus.clone(),
             retention_days: config.history.retention_days,
         };
         tasks.spawn(exporter::drive(context, tasks.stopping()));

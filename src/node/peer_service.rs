@@ -2,9 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
+use ampora_agents::connections::forward;
 use ampora_agents::flow;
+use ampora_agents::identity::probe;
 use ampora_agents::server::AgentServer;
-use ampora_agents::{forward, probe};
 use ampora_api::http::backend::ClusterUsage;
 use ampora_cluster::Peering;
 use ampora_cluster::peer::{
@@ -271,18 +272,18 @@ impl PeerHandler for PeerService {
         let server = self.server.get();
         let seen = uids.into_iter().map(|uid| {
             let server = server?;
-            let presence = server.presence(uid)?;
+            let presence = server.sessions.presence(uid)?;
             Some(AgentActivity { seen_at: presence.seen_at, silent_ms: presence.silent_ms })
         });
         std::future::ready(seen.collect()).boxed()
     }
 
     fn probe(&self, uid: InstanceUid, within_ms: u64) -> ProbeResult {
-        self.server.get().map_or(ProbeResult::Silent, |server| probe::answer(server, uid, within_ms))
+        self.server.get().map_or(ProbeResult::Silent, |server| probe::answer(&server.sessions, uid, within_ms))
     }
 
     fn telemetry(&self, from: NodeId, message: Bytes) -> BoxFuture<'_, Option<Bytes>> {
-        async move { flow::serve(self.server.get()?, from, message).await }.boxed()
+        async move { flow::serve(&self.server.get()?.flow, from, message).await }.boxed()
     }
 
     fn fetch_key(&self, id: KeyId) -> Option<Key> {
@@ -320,7 +321,7 @@ impl PeerHandler for PeerService {
         async move {
             let server = self.server.get()?.clone();
             // Reading the file blocks.
-            let read = tokio::task::spawn_blocking(move || server.bodies.get(hash)).await;
+            let read = tokio::task::spawn_blocking(move || server.reports.bodies.get(hash)).await;
             match read.map_err(std::io::Error::other).and_then(|read| read) {
                 Ok(body) => body.map(Bytes::from),
                 Err(error) => {

@@ -6,13 +6,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use ampora_agents::batches::Proposer;
-use ampora_agents::bodies::ReportedBodies;
-use ampora_agents::changes::Changes;
-use ampora_agents::connection::AgentEndpoint;
-use ampora_agents::full_states::FullStateLimiter;
-use ampora_agents::liveness::LocalLiveness;
-use ampora_agents::server::{AgentServer, AgentSettings, ServerParts};
+use ampora_agents::connections::endpoint::AgentEndpoint;
+use ampora_agents::node::changes::Changes;
+use ampora_agents::node::liveness::LocalLiveness;
+use ampora_agents::node::settings::AgentSettings;
+use ampora_agents::reports::bodies::ReportedBodies;
+use ampora_agents::server::{AgentServer, Proposer, ServerParts};
+use ampora_agents::sessions::full_states::FullStateLimiter;
 use ampora_api::{Api, Dashboard};
 use ampora_base::clock::SystemClock;
 use ampora_base::config::Config;
@@ -235,8 +235,8 @@ fn expose_agents(
     peer_service: &PeerService,
     backend: &NodeBackend,
 ) {
-    drop(server.remote_nodes.set(Arc::new(peering.peers.clone())));
-    drop(server.telemetry.peers.set(peering.peers.clone()));
+    drop(server.node.remote_nodes.set(Arc::new(peering.peers.clone())));
+    drop(server.flow.peers.set(peering.peers.clone()));
     let reader = Arc::new(history.reader(server, peering.peers.clone()));
     peer_service.set_meter(UsageMeter::new(config, server, &reader));
     peer_service.set_server(server.clone(), reader.clone());
@@ -290,7 +290,7 @@ fn start_cluster_tasks(
     (lag, keys): (LagStatus, KeySharing),
     background: &Tasks,
 ) {
-    let consensus = &server.consensus;
+    let consensus = &server.node.consensus;
     let lag_task = catch_up::watch(consensus.clone(), lag, background.stopping());
     background.spawn(lag_task);
     let peering_task = peering.clone().drive(consensus.clone(), background.stopping());
@@ -300,7 +300,7 @@ fn start_cluster_tasks(
     background.spawn(membership_task);
     background.spawn(ampora_cluster::watch_quorum(consensus.clone(), peering.peers.clone(), background.stopping()));
     let server = Arc::clone(server);
-    background.spawn(keys.drive(move || server.repeat_omitted_offers(), background.stopping()));
+    background.spawn(keys.drive(move || server.sessions.repeat_omitted_offers(), background.stopping()));
 }
 
 /// Opens the data directory. Returns the state of its log, the identity that it holds, and its store.
@@ -358,7 +358,7 @@ fn build_server(
             now,
         ),
     });
-    drop(server.issuance.keys.set(keys.clone()));
+    drop(server.identities.issuance.keys.set(keys.clone()));
     Ok((server, history))
 }
 
@@ -418,7 +418,7 @@ fn serve(
     let duties = duties::start(config, server, history, &background, opamp_runtime.handle(), raft_runtime.handle());
     let export = history.start_export(config, server, &background);
     background.spawn(run_metrics_upkeep(metrics, background.stopping()));
-    let batches = server.tasks.clone();
+    let batches = server.node.tasks.clone();
 
     let opamp = Tasks::new();
     certificates.watch(&background);

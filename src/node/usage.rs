@@ -58,7 +58,7 @@ impl UsageMeter {
 
     /// Measures all members.
     pub(super) async fn measure_cluster(self: &Arc<Self>) -> ClusterUsage {
-        let (own_id, view) = (self.history.node, self.server.consensus.view());
+        let (own_id, view) = (self.history.node, self.server.node.consensus.view());
         let others: Vec<Peer> =
             view.fleet.peers().filter(|peer| peer.id != own_id).map(|peer| (**peer).clone()).collect();
         let (local, remote) = tokio::join!(
@@ -72,13 +72,13 @@ impl UsageMeter {
     }
 
     async fn measure_peer(&self, peer: &Peer) -> Result<Vec<Reading>, String> {
-        let sent_at = self.server.clock.wall_time();
+        let sent_at = self.server.node.clock.wall_time();
         let answer = self.history.peers.request(peer.id, &PeerCall::Usage, NODE_TIMEOUT).await;
         let PeerAnswer::Usage(Some(mut usage)) = answer.map_err(|error| error.to_string())? else {
             return Err("it is starting or overloaded".to_owned());
         };
         // The peer read its clock during the call, so only a time before or after the call counts as skew.
-        let ahead_ms = usage.wall_time.ms_since(self.server.clock.wall_time());
+        let ahead_ms = usage.wall_time.ms_since(self.server.node.clock.wall_time());
         let skew_ms = ahead_ms.max(sent_at.ms_since(usage.wall_time));
         usage.readings.push(Reading::new("clock_skew", skew_ms / 1000, SKEW_SECONDS_MAX));
         Ok(usage.readings)
@@ -94,24 +94,27 @@ impl UsageMeter {
             Tasks::new().spawn_blocking(move || meter.readings().chain(connections).collect()).await
         });
         let readings = task.await.ok()?.ok()?;
-        Some(NodeUsage { wall_time: self.server.clock.wall_time(), readings })
+        Some(NodeUsage { wall_time: self.server.node.clock.wall_time(), readings })
     }
 
     /// Takes the local readings. Blocks, because it visits all agents and reads files.
     fn readings(&self) -> impl Iterator<Item = Reading> + use<> {
         let (config, server) = (&self.config, &self.server);
-        let (fleet, status) = (&server.consensus.view().fleet, server.consensus.status());
+        let (fleet, status) = (&server.node.consensus.view().fleet, server.node.consensus.status());
         let process = metrics_process::collector::collect();
         let memory_max = memory_limits(Path::new("/")).into_iter().chain(config.node.memory_limit_bytes).min();
         let disk = Disk::new(&config.node.data_dir, None).state().ok().map(|disk| {
             let size = disk.used_bytes + disk.free_bytes;
             (disk.used_bytes, size.saturating_sub(disk.watermark_bytes))
         });
-        let report_lag_seconds = server.batches.lag_ms(server.clock.boot_time()) / 1000;
+        let report_lag_seconds = server.reports.batches.lag_ms(server.node.clock.boot_time()) / 1000;
         let entries_max = config.cluster.log_max_entries;
         // Each reading has a name and, if available, the amount used and its limit.
         let readings = [
-            ("sessions", Some((server.registry.connection_count() as u64, config.opamp.max_connections.into()))),
+            (
+                "sessions",
+                Some((server.sessions.registry.connection_count() as u64, config.opamp.max_connections.into())),
+            ),
             ("agents", Some((fleet.agents_len() as u64, config.agents.max.into()))),
             ("memory", process.resident_memory_bytes.zip(memory_max)),
             ("files", process.open_fds.zip(process.max_fds)),
@@ -125,7 +128,7 @@ impl UsageMeter {
 
     fn postgres_lag_seconds(&self) -> Option<u64> {
         self.config.postgres.url.as_ref()?;
-        let now = self.server.clock.wall_time();
+        let now = self.server.node.clock.wall_time();
         let oldest_at = self.history.spool.oldest_at();
         Some(now.ms_since(oldest_at.unwrap_or(now)) / 1000)
     }
@@ -133,7 +136,7 @@ impl UsageMeter {
     async fn postgres_connections(&self) -> Option<Reading> {
         let query = self.history.postgres.as_ref()?.servers.max_connections();
         let limit = tokio::time::timeout(POSTGRES_TIMEOUT, query).await.ok()?.ok()?;
-        let status = self.server.consensus.status();
+        let status = self.server.node.consensus.status();
         let nodes = (status.voters.len() + status.learners.len()) as u64;
         let used = nodes * u64::from(self.config.postgres.max_pool_size);
         Some(Reading::new("postgres_connections", used, limit))

@@ -17,7 +17,7 @@ const FORBIDDEN: &[(&str, &[&str], &str)] = &[
     ("proto/", IMPURE, "the protocol must not perform I/O"),
     ("src/domain/", IMPURE, "the domain must not perform I/O"),
     ("src/domain/fleet/", &["ampora-proto"], "the fleet does not know OpAMP"),
-    ("src/interfaces/api/", &["ampora-agents"], "handlers reach agents only through the backend"),
+    ("src/interfaces/api/", &["ampora-agents", "ampora-duties"], "handlers reach agents only through the backend"),
     ("src/interfaces/cli/", &["ampora-agents", "ampora-api", "ampora-index"], "commands use the REST API"),
 ];
 

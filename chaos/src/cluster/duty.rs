@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use ampora_agents::duties::leases::LeaseGuard;
+use ampora_duties::leases::LeaseGuard;
 use ampora_fleet::proposal::{ExpireDeliveries, Proposal};
 
 use crate::handle::NodeHandle;

@@ -5,19 +5,21 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use ampora_agents::batches::{self, Proposer};
-use ampora_agents::bodies::ReportedBodies;
-use ampora_agents::changes::Changes;
-use ampora_agents::duties::leases;
-use ampora_agents::duties::rollout;
-use ampora_agents::full_states::FullStateLimiter;
-use ampora_agents::liveness::{self, LocalLiveness};
-use ampora_agents::server::{AgentServer, AgentSettings, ServerParts};
-use ampora_agents::wall_time;
-use ampora_agents::{delivery, reconcile, silence, timers};
+use ampora_agents::node::changes::Changes;
+use ampora_agents::node::liveness::LocalLiveness;
+use ampora_agents::node::settings::AgentSettings;
+use ampora_agents::node::wall_time;
+use ampora_agents::offers::delivery;
+use ampora_agents::ownership::{reconcile, renewal, timers};
+use ampora_agents::reports::batches;
+use ampora_agents::reports::bodies::ReportedBodies;
+use ampora_agents::server::{AgentServer, Proposer, ServerParts};
+use ampora_agents::sessions::full_states::FullStateLimiter;
+use ampora_agents::sessions::silence;
 use ampora_base::entropy::Entropy;
 use ampora_base::tasks::Tasks;
 use ampora_cluster::origin;
+use ampora_duties::{deliveries, leases, rollout};
 use ampora_fleet::outcome::Outcome;
 use ampora_fleet::proposal::{Initialize, Proposal, RegisterNode};
 use ampora_ids::{Epoch, NodeId};
@@ -187,23 +189,21 @@ fn open_store(environment: &mut Environment, tasks: &Tasks) -> anyhow::Result<(L
 /// Starts the background tasks and duties that `ampora::node` starts in production.
 fn spawn_duties(server: &Arc<AgentServer>, environment: &Environment, tasks: &Tasks) {
     let stop = tasks.stopping();
-    tasks.spawn(reconcile::drive(server.clone(), stop.clone()));
-    tasks.spawn(wall_time::drive(server.clone(), stop.clone()));
-    tasks.spawn(timers::drive(server.clone(), stop.clone()));
-    tasks.spawn(silence::drive(server.clone(), stop.clone()));
-    tasks.spawn(delivery::drive_deliveries(server.clone(), stop.clone()));
-    tasks.spawn(delivery::drive_marks(server.clone(), stop.clone()));
-    tasks.spawn(batches::drive(server.clone(), server.tasks.stopping()));
-    tasks.spawn(liveness::drive(server.clone(), tokio::runtime::Handle::current(), server.tasks.stopping()));
-    server.changes.check_all();
-    let hold = |name| (server.clone(), name, LOCK_DELAY, stop.clone());
-    let (agent_server, name, delay, until) = hold(leases::ROLLOUT);
-    tasks.spawn(leases::hold(agent_server, name, delay, until, rollout::perform));
-    let (agent_server, name, delay, until) = hold(leases::DELIVERIES);
-    tasks.spawn(leases::hold(agent_server, name, delay, until, ampora_agents::duties::deliveries::perform));
-    let (agent_server, name, delay, until) = hold(duty::NAME);
+    tasks.spawn(reconcile::drive(server.owner.clone(), stop.clone()));
+    tasks.spawn(wall_time::drive(server.node.clone(), stop.clone()));
+    tasks.spawn(timers::drive(server.owner.clone(), stop.clone()));
+    tasks.spawn(silence::drive(server.sessions.clone(), stop.clone()));
+    tasks.spawn(delivery::drive_deliveries(server.offers.clone(), stop.clone()));
+    tasks.spawn(delivery::drive_marks(server.offers.clone(), stop.clone()));
+    tasks.spawn(batches::drive(server.reports.clone(), server.node.tasks.stopping()));
+    tasks.spawn(renewal::drive(server.owner.clone(), tokio::runtime::Handle::current(), server.node.tasks.stopping()));
+    server.node.changes.check_all();
+    let (node, flow) = (&server.node, server.flow.clone());
+    let roll_out = move |lease| rollout::perform(lease, flow.clone());
+    tasks.spawn(leases::hold(node.clone(), leases::ROLLOUT, LOCK_DELAY, stop.clone(), roll_out));
+    tasks.spawn(leases::hold(node.clone(), leases::DELIVERIES, LOCK_DELAY, stop.clone(), deliveries::perform));
     let (handle, oracle) = (environment.handle.clone(), environment.oracle.clone());
-    tasks.spawn(leases::hold(agent_server, name, delay, until, move |lease| {
+    tasks.spawn(leases::hold(node.clone(), duty::NAME, LOCK_DELAY, stop, move |lease| {
         duty::perform(lease, handle.clone(), oracle.clone())
     }));
 }

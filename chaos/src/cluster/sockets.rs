@@ -5,7 +5,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use ampora_agents::connection::AgentEndpoint;
+use ampora_agents::connections::endpoint::AgentEndpoint;
 use ampora_agents::server::AgentServer;
 use ampora_opamp::{AgentConnection, AgentHandler, ClientInfo, CloseReason, Push};
 
@@ -21,7 +21,7 @@ pub(super) async fn serve(server: Arc<AgentServer>, oracle: Oracle, number: u64,
         principal: None,
         server_url: None,
     });
-    let stopping = server.tasks.stopping();
+    let stopping = server.node.tasks.stopping();
     let close_reason = loop {
         let received = tokio::select! {
             biased;
@@ -37,7 +37,7 @@ pub(super) async fn serve(server: Arc<AgentServer>, oracle: Oracle, number: u64,
                         socket.on_written();
                     }
                     // a simulated agent is always responsive: a closed connection is detected by the closed channel
-                    Some(Push::Ping) => socket.on_pong(Some(server.clock.boot_time())),
+                    Some(Push::Ping) => socket.on_pong(Some(server.node.clock.boot_time())),
                     Some(Push::Close { .. }) => break CloseReason::ByUs,
                     None => {}
                 }

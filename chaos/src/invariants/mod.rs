@@ -127,7 +127,7 @@ impl Oracle {
         }
         // prefer the UID in the message, because the agent may have been assigned a new one since it connected
         let uid = recipient(bytes).unwrap_or(uid);
-        let node = server.proposer.node;
+        let node = server.node.id;
         for instruction in instructions {
             self.trace.note(&format!("n{node}"), format_args!("tells {uid} {instruction:?}"));
         }

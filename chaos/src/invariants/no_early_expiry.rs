@@ -24,7 +24,7 @@ pub(super) fn on_row_changed(changed: &RowChange<'_>) {
     };
     let may_act = handle.with(|process| {
         let server = process.server.as_ref()?;
-        Some(server.liveness.epoch() == after.epoch && server.may_act())
+        Some(server.node.liveness.epoch() == after.epoch && server.node.may_act())
     });
     if may_act == Some(true) {
         changed.trace.violation("no_early_expiry", format_args!("n{} acts in epoch {}", after.id, after.epoch));

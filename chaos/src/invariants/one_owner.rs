@@ -62,17 +62,17 @@ pub(super) fn check_instruction(
     newest: &Fleet,
     drift_in_bound: bool,
 ) {
-    let (node, epoch) = (server.proposer.node, server.liveness.epoch());
-    let agent = server.registry.get(uid);
+    let (node, epoch) = (server.node.id, server.node.liveness.epoch());
+    let agent = server.sessions.registry.get(uid);
     let Some(fence) = agent.and_then(|agent| agent.fence()) else {
         let message = format_args!("n{node} acts for {uid} without a session");
         return trace.violation("one_owner", message);
     };
-    if !server.may_act() {
+    if !server.node.may_act() {
         let message = format_args!("n{node} acts for {uid} past its lease");
         return trace.violation("one_owner", message);
     }
-    let local_view = server.consensus.view();
+    let local_view = server.node.consensus.view();
     let session = local_view.fleet.agent_record(uid).and_then(|record| local_view.fleet.valid_session(record));
     let has_valid_session =
         session.is_some_and(|session| (session.node, session.epoch, session.fence) == (node, epoch, fence));

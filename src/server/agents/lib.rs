@@ -1,67 +1,28 @@
-//! Serves the agents connected to this node: ownership, sessions, reports and deliveries.
+//! Serves the agents connected to this node.
 //!
-//! Transports pass messages to [`connection`], and [`exchange`] runs them through the session state machine of
-//! `ampora_proto`. Only one node owns an agent at a time; [`ownership`] decides when this node claims and releases it.
-//! [`batches`] proposes claims, releases and reports to the replicated log. [`reconcile`] and [`delivery`] pass
-//! configurations and instructions from the replicated state (the fleet) to sessions, and [`timers`] handles their
-//! deadlines.
+//! The files stand in folders by purpose, called *rooms*. A room imports only from those before it:
 //!
-//! [`server::AgentServer`] only holds state, and none of its parts refers back to it. The logic is in free functions
-//! that take the server as an argument.
+//! 1. [`node`]: what all rooms share, such as the clock, the lease and the fleet.
+//! 2. [`sessions`]: the state of each agent.
+//! 3. [`reports`]: the way from a report to the log, to history and to the disk.
+//! 4. [`offers`]: configurations, settings and instructions for agents.
+//! 5. [`flow`]: the own metrics and logs of collectors.
+//! 6. [`ownership`]: claims and releases, and the tasks that tend owned sessions.
+//! 7. [`identity`]: authentication, enrollment, credentials and duplicate uids.
+//! 8. [`connections`]: the messages of sockets and polls.
+//!
+//! Each of the first seven has one struct that holds its state and refers to the lower rooms that it needs. The logic
+//! is in free functions, and each takes the lowest of these structs that is enough for it. [`server::AgentServer`]
+//! holds all seven, and only [`connections`] takes it.
 
-mod admission;
-pub mod agent;
-pub mod agent_types;
-mod attached;
-mod authentication;
-pub mod batches;
-pub mod bodies;
-pub mod body_nodes;
-pub mod budget;
-pub mod capacity;
-pub mod changes;
-pub mod claims;
-mod components;
-pub mod connection;
-mod connection_settings;
-pub mod convert;
-pub mod delivery;
-pub mod desired;
-pub mod duties;
-pub mod enrollment;
-pub mod exchange;
+pub mod connections;
 pub mod flow;
-pub mod forward;
-pub mod full_states;
-mod gateway;
 pub mod identity;
-pub mod interval;
-pub mod issuance;
-pub mod labels;
-pub mod last_seen;
-pub mod liveness;
+pub mod node;
 pub mod offers;
-pub mod outgoing;
 pub mod ownership;
-pub mod probe;
-pub mod reconcile;
-pub mod recorder;
-pub mod registry;
-pub mod report_limiter;
 pub mod reports;
-pub mod revocation;
-mod scrub;
 pub mod server;
-pub mod shared_uid;
-pub mod silence;
-pub mod sockets;
-pub mod source;
-pub mod sweep;
-pub mod takeovers;
-#[cfg(test)]
-pub(crate) mod testing;
-pub mod timers;
-pub mod transitions;
-pub mod undescribed;
-pub mod wake;
-pub mod wall_time;
+pub mod sessions;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;

@@ -1,6 +1,9 @@
 //! Test support: several agent servers that share one log, in-memory agents, and an adjustable
-//! clock.
+//! clock. The feature `testing` offers it to the tests of other crates.
+#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
+mod agent;
+#[cfg(test)]
 pub(crate) mod link;
 
 use std::sync::Arc;
@@ -18,9 +21,6 @@ use ampora_fleet::records::SessionRecord;
 use ampora_fleet::time::STEP_MAX_MS;
 use ampora_history::queue::HistoryQueue;
 use ampora_ids::{Epoch, InstanceUid, NodeId};
-use ampora_proto::frame;
-use ampora_proto::session::ConnectionKey;
-use ampora_proto::wire;
 use ampora_raft::type_config::Runtime;
 use ampora_raft::{Consensus, ConsensusConfig, EffectSink, LogLimits, ProposeError, Timings};
 use ampora_storage::bodies::Bodies;
@@ -29,29 +29,27 @@ use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
 use ampora_storage::rows::Rows;
 use ampora_time::{BootTime, Clock, WallTime};
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use prost::Message as _;
 
-use super::batches::Proposer;
-use super::bodies::ReportedBodies;
-use super::changes::Changes;
-use super::full_states::FullStateLimiter;
-use super::liveness::{LeaseRenewer, LocalLiveness};
-use super::server::{AgentServer, AgentSettings, ServerParts};
-use super::source::{Channel, MessageSource};
-use super::wake::{SocketWakeup, Wakeup};
-use super::{batches, delivery, exchange, identity, liveness, reconcile};
+pub use self::agent::TestAgent;
+use super::server::{AgentServer, ServerParts};
+use crate::node::changes::Changes;
+use crate::node::liveness::LocalLiveness;
+use crate::node::settings::AgentSettings;
+use crate::offers::delivery;
+use crate::ownership::renewal::LeaseRenewer;
+use crate::ownership::{reconcile, renewal};
+use crate::reports::batches;
+use crate::reports::bodies::ReportedBodies;
+use crate::server::Proposer;
+use crate::sessions::full_states::FullStateLimiter;
 
 /// The TTL of liveness leases in tests.
-pub(crate) const TTL: Duration = Duration::from_secs(10);
+pub const TTL: Duration = Duration::from_secs(10);
 
 /// The time after which a test is considered to hang.
 const TIMEOUT: Duration = Duration::from_secs(20);
-
-/// The capabilities of test agents: status, remote configuration and restart.
-const CAPABILITIES: u64 = 0x1 | 0x2 | 0x400 | 0x1000;
 
 /// Publishes effects to every node.
 struct FanOut(Vec<Arc<Changes>>);
@@ -72,7 +70,7 @@ impl Timings for NoopTimings {
 
 /// The system clock, with an adjustable offset on boot time.
 #[derive(Default)]
-pub(crate) struct OffsetClock {
+struct OffsetClock {
     offset_ms: AtomicU64,
     /// The system's boot time at which the clock was frozen.
     frozen_at: Mutex<Option<BootTime>>,
@@ -108,7 +106,7 @@ impl LeaseRenewer for TickRenewals {
 
 fn spawn_renewals(server: &Arc<AgentServer>) -> Tasks {
     let tasks = Tasks::new();
-    tasks.spawn(liveness::drive(server.clone(), tokio::runtime::Handle::current(), tasks.stopping()));
+    tasks.spawn(renewal::drive(server.owner.clone(), tokio::runtime::Handle::current(), tasks.stopping()));
     tasks
 }
 
@@ -125,9 +123,10 @@ async fn tick(consensus: &Consensus, renewals: Vec<(NodeId, Epoch)>) -> Vec<Node
 }
 
 /// Agent servers that share one log, numbered from 1.
-pub(crate) struct TestNodes {
-    pub(crate) consensus: Consensus,
-    pub(crate) servers: Vec<Arc<AgentServer>>,
+pub struct TestNodes {
+    /// The log that all nodes share.
+    pub consensus: Consensus,
+    servers: Vec<Arc<AgentServer>>,
     clock: Arc<OffsetClock>,
     /// The lease renewal task of each node.
     renewal_tasks: Mutex<Vec<Tasks>>,
@@ -135,13 +134,14 @@ pub(crate) struct TestNodes {
 }
 
 /// Runs a test on the runtime that the log needs.
-pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
+pub fn run<T>(test: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(Runtime::scope(7, test))
 }
 
 impl TestNodes {
-    pub(crate) async fn start(count: u64) -> Self {
+    /// Starts `count` nodes, and waits until each may act.
+    pub async fn start(count: u64) -> Self {
         let clock = Arc::new(OffsetClock::default());
         let kv: Arc<dyn Kv> = Arc::new(CrashKv::default());
         let flusher = Flusher::start(kv.clone(), untimed()).unwrap();
@@ -164,7 +164,7 @@ impl TestNodes {
         }
         for server in &nodes.servers {
             // The first node starts alone. It gives up that lease when it notices the second node.
-            until(|| (count == 1 || !server.liveness.is_alone()) && server.may_act()).await;
+            until(|| (count == 1 || !server.node.liveness.is_alone()) && server.node.may_act()).await;
         }
         nodes
     }
@@ -183,11 +183,11 @@ impl TestNodes {
         };
         let renewals = Arc::new(TickRenewals { consensus: self.consensus.clone(), node });
         let server = self.build_server(node, epoch, changes, renewals);
-        let tasks = &server.tasks;
-        tasks.spawn(batches::drive(server.clone(), tasks.stopping()));
-        tasks.spawn(reconcile::drive(server.clone(), tasks.stopping()));
-        tasks.spawn(delivery::drive_deliveries(server.clone(), tasks.stopping()));
-        tasks.spawn(delivery::drive_marks(server.clone(), tasks.stopping()));
+        let tasks = &server.node.tasks;
+        tasks.spawn(batches::drive(server.reports.clone(), tasks.stopping()));
+        tasks.spawn(reconcile::drive(server.owner.clone(), tasks.stopping()));
+        tasks.spawn(delivery::drive_deliveries(server.offers.clone(), tasks.stopping()));
+        tasks.spawn(delivery::drive_marks(server.offers.clone(), tasks.stopping()));
         self.renewal_tasks.lock().push(spawn_renewals(&server));
         self.servers.push(server);
     }
@@ -222,52 +222,53 @@ impl TestNodes {
         })
     }
 
-    pub(crate) async fn propose(&self, proposal: Proposal) -> Outcome {
+    /// Commits a proposal of node 1.
+    pub async fn propose(&self, proposal: Proposal) -> Outcome {
         let origin = origin::of_node(NodeId(1));
         let committed = self.consensus.submit(origin, proposal).await;
         committed.unwrap().outcome
     }
 
     /// Returns a node by its number, starting at 1.
-    pub(crate) fn node(&self, number: usize) -> &Arc<AgentServer> {
+    pub fn node(&self, number: usize) -> &Arc<AgentServer> {
         &self.servers[number - 1]
     }
 
     /// Advances the clock of all nodes.
-    pub(crate) fn advance(&self, ms: u64) {
+    pub fn advance(&self, ms: u64) {
         self.clock.offset_ms.fetch_add(ms, Ordering::Relaxed);
     }
 
     /// Stops boot time, so that only [`Self::advance`] moves it, however long a thread stalls.
-    pub(crate) fn freeze_clock(&self) {
+    pub fn freeze_clock(&self) {
         let mut frozen_at = self.clock.frozen_at.lock();
         *frozen_at = Some(SystemClock.boot_time());
     }
 
     /// Advances the clock in steps and renews all leases after each, so that fleet time advances too.
-    pub(crate) async fn advance_with_ticks(&self, ms: u64) {
+    pub async fn advance_with_ticks(&self, ms: u64) {
         for _ in 0..ms / STEP_MAX_MS {
             self.advance(STEP_MAX_MS);
             let servers = self.servers.iter();
-            let renewals = servers.map(|server| (server.proposer.node, server.liveness.epoch()));
+            let renewals = servers.map(|server| (server.node.id, server.node.liveness.epoch()));
             tick(&self.consensus, renewals.collect()).await;
         }
     }
 
     /// Stops the node's lease renewals, as a partition would.
-    pub(crate) async fn stop_renewals(&self, number: usize) {
+    pub async fn stop_renewals(&self, number: usize) {
         let tasks = self.renewal_tasks.lock()[number - 1].clone();
         tasks.stop();
         assert!(tasks.finished(TIMEOUT).await);
     }
 
     /// Resumes the node's lease renewals.
-    pub(crate) fn resume_renewals(&self, number: usize) {
+    pub fn resume_renewals(&self, number: usize) {
         self.renewal_tasks.lock()[number - 1] = spawn_renewals(self.node(number));
     }
 
     /// Advances time, renewing only the leases of the other nodes, until node `number` is declared dead.
-    pub(crate) async fn expire_lease(&self, number: usize) {
+    pub async fn expire_lease(&self, number: usize) {
         self.stop_renewals(number).await;
         let id = NodeId(number as u64);
         let is_live = || {
@@ -279,22 +280,22 @@ impl TestNodes {
                 return;
             }
             self.advance(1_000);
-            let others = self.servers.iter().filter(|server| server.proposer.node != id);
-            let renewals = others.map(|server| (server.proposer.node, server.liveness.epoch()));
+            let others = self.servers.iter().filter(|server| server.node.id != id);
+            let renewals = others.map(|server| (server.node.id, server.node.liveness.epoch()));
             tick(&self.consensus, renewals.collect()).await;
         }
         panic!("node {number} was not declared dead");
     }
 
     /// Returns the session of an agent, or `None` if it has no valid one.
-    pub(crate) fn session(&self, uid: InstanceUid) -> Option<SessionRecord> {
+    pub fn session(&self, uid: InstanceUid) -> Option<SessionRecord> {
         let view = self.consensus.view();
         let record = view.fleet.agent_record(uid)?;
         view.fleet.valid_session(record)
     }
 
     /// Returns the number of the node that owns the session of an agent.
-    pub(crate) fn owner(&self, uid: InstanceUid) -> Option<u64> {
+    pub fn owner(&self, uid: InstanceUid) -> Option<u64> {
         self.session(uid).map(|session| session.node.0)
     }
 }
@@ -302,7 +303,7 @@ impl TestNodes {
 impl Drop for TestNodes {
     fn drop(&mut self) {
         for server in &self.servers {
-            server.tasks.stop();
+            server.node.tasks.stop();
         }
         for tasks in &*self.renewal_tasks.lock() {
             tasks.stop();
@@ -310,124 +311,8 @@ impl Drop for TestNodes {
     }
 }
 
-/// A simulated agent that is connected to one node by an in-memory socket.
-pub(crate) struct TestAgent {
-    pub(crate) uid: InstanceUid,
-    pub(crate) server: Arc<AgentServer>,
-    pub(crate) source: MessageSource,
-    pub(crate) wake: Arc<SocketWakeup>,
-    pub(crate) capabilities: u64,
-    sequence: u64,
-    host_name: String,
-}
-
-impl TestAgent {
-    pub(crate) fn new(server: &Arc<AgentServer>, uid: u128, connection: u64) -> Self {
-        let wake = Arc::new(SocketWakeup::default());
-        Self {
-            // The high bits set the version and variant of a UUIDv7.
-            uid: InstanceUid::from_u128(uid | 7 << 76 | 8 << 60),
-            server: server.clone(),
-            source: MessageSource {
-                channel: Channel::Socket(ConnectionKey(connection), wake.clone()),
-                client: None,
-                can_use_certificate: false,
-                principal: None,
-                server_url: None,
-            },
-            wake,
-            capabilities: CAPABILITIES,
-            sequence: 0,
-            host_name: "host".to_owned(),
-        }
-    }
-
-    /// Returns the same agent on a new socket to `server`.
-    pub(crate) fn reconnect_to(&self, server: &Arc<AgentServer>, connection: u64) -> Self {
-        let mut client = Self::new(server, 0, connection);
-        client.uid = self.uid;
-        client.sequence = self.sequence;
-        client
-    }
-
-    pub(crate) async fn send(&mut self, mut message: wire::AgentToServer) -> wire::ServerToAgent {
-        message.instance_uid = Bytes::copy_from_slice(self.uid.as_bytes());
-        message.sequence_num = self.sequence;
-        message.capabilities = self.capabilities;
-        self.sequence += 1;
-        // An OpAMP message on a WebSocket starts with a header byte of zero.
-        let mut bytes = vec![0];
-        bytes.extend(message.encode_to_vec());
-        let incoming = frame::decode_websocket(bytes.into());
-        let reply = exchange::handle(&self.server, &self.source, None, incoming);
-        let (encoded, _) = reply.resolve().await;
-        wire::ServerToAgent::decode(&encoded.bytes[1..]).unwrap()
-    }
-
-    /// Sends the agent's description.
-    pub(crate) async fn send_description(&mut self) -> wire::ServerToAgent {
-        let host = wire::KeyValue {
-            key: "host.name".to_owned(),
-            value: Some(wire::AnyValue { value: Some(wire::any_value::Value::StringValue(self.host_name.clone())) }),
-        };
-        let description = wire::AgentDescription { identifying_attributes: vec![host], ..Default::default() };
-        self.send(wire::AgentToServer { agent_description: Some(description), ..Default::default() }).await
-    }
-
-    /// Sends the description and waits until the node owns the session, which may happen after the reply arrives.
-    pub(crate) async fn connect(&mut self) -> wire::ServerToAgent {
-        let reply = self.send_description().await;
-        self.wait_until_owned().await;
-        reply
-    }
-
-    /// Waits until the node owns the session.
-    pub(crate) async fn wait_until_owned(&self) {
-        let agents = &self.server.registry;
-        until(|| {
-            let agent = agents.get(self.uid);
-            agent.is_some_and(|agent| agent.with(|state| state.ownership.is_owned()))
-        })
-        .await;
-    }
-
-    pub(crate) async fn heartbeat(&mut self) -> wire::ServerToAgent {
-        self.send(wire::AgentToServer::default()).await
-    }
-
-    pub(crate) async fn report_health(&mut self, status: &str) -> wire::ServerToAgent {
-        self.send(wire::AgentToServer {
-            health: Some(wire::ComponentHealth { healthy: true, status: status.to_owned(), ..Default::default() }),
-            ..Default::default()
-        })
-        .await
-    }
-
-    pub(crate) async fn report_unhealthy(&mut self, error: &str) -> wire::ServerToAgent {
-        self.send(wire::AgentToServer {
-            health: Some(wire::ComponentHealth { last_error: error.to_owned(), ..Default::default() }),
-            ..Default::default()
-        })
-        .await
-    }
-
-    /// Waits for a ping, and answers it as an agent that has the socket to itself. Returns whether the agent must use
-    /// another uid.
-    pub(crate) async fn answer_ping(&self) -> bool {
-        until(|| self.was_woken(Wakeup::Ping)).await;
-        let now = self.server.clock.boot_time();
-        self.wake.record_pong(Some(now), now);
-        identity::handle_pong(&self.server, &self.source, &self.server.registry.get(self.uid).unwrap())
-    }
-
-    /// Consumes the socket's wakeups until the given one is found.
-    pub(crate) fn was_woken(&self, wakeup: Wakeup) -> bool {
-        std::iter::from_fn(|| self.wake.take()).any(|taken| taken == wakeup)
-    }
-}
-
 /// Waits until the condition holds.
-pub(crate) async fn until(mut condition: impl FnMut() -> bool) {
+pub async fn until(mut condition: impl FnMut() -> bool) {
     let waited = tokio::time::timeout(TIMEOUT, async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(5)).await;

@@ -7,14 +7,14 @@ mod bulk;
 
 use std::time::Duration;
 
+use ampora_agents::offers::delivery::{MARKS_MAX, infer_outcome};
 use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::proposal::{ExpandDispatch, ExpireDeliveries, Mark, MarkDeliveries};
 use ampora_fleet::records::DispatchState;
 use ampora_fleet::state::Fleet;
 use ampora_ids::{DispatchId, InstanceUid};
 
-use crate::delivery::{MARKS_MAX, infer_outcome};
-use crate::duties::leases::LeaseGuard;
+use crate::leases::LeaseGuard;
 
 /// The interval between expiry checks. Deadlines have a resolution of seconds.
 const EXPIRY_PERIOD: Duration = Duration::from_secs(1);
@@ -24,7 +24,7 @@ const EXPIRED_PER_ENTRY_MAX: u16 = 256;
 
 /// Performs the duty while the lease is held.
 pub async fn perform(lease: LeaseGuard) {
-    let server = lease.server().clone();
+    let node = lease.node().clone();
     let mut tick = tokio::time::interval(EXPIRY_PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // The previous lease holder may have left work unfinished.
@@ -37,7 +37,7 @@ pub async fn perform(lease: LeaseGuard) {
         expire(&lease).await;
         bulk_actions.advance(&lease).await;
         tokio::select! {
-            () = server.changes.next_deliveries_duty() => has_work = true,
+            () = node.changes.next_deliveries_duty() => has_work = true,
             _ = tick.tick() => {}
         }
     }
@@ -46,7 +46,7 @@ pub async fn perform(lease: LeaseGuard) {
 /// Creates the deliveries of all dispatches with a selector, one log entry at a time. Returns `false` on failure.
 async fn expand(lease: &LeaseGuard) -> bool {
     loop {
-        let view = lease.server().consensus.view();
+        let view = lease.node().consensus.view();
         let Some(dispatch) = view.fleet.expanding_dispatches().next() else {
             return true;
         };
@@ -67,7 +67,7 @@ async fn expand(lease: &LeaseGuard) -> bool {
 /// Expires the deliveries whose deadline has passed.
 async fn expire(lease: &LeaseGuard) {
     loop {
-        let consensus = &lease.server().consensus;
+        let consensus = &lease.node().consensus;
         let view = consensus.view();
         let now = view.fleet.deadline_time(consensus.fleet_time());
         if view.fleet.next_expiry().is_none_or(|due| due > now) {
@@ -90,14 +90,14 @@ async fn expire(lease: &LeaseGuard) {
 /// The outcome of such a restart is unknown, and the restart is never resent. The outcome of a configuration
 /// push is inferred from the agent's last report.
 async fn finish_orphaned(lease: &LeaseGuard) -> bool {
-    let server = lease.server();
+    let node = lease.node();
     loop {
-        let view = server.consensus.view();
+        let view = node.consensus.view();
         let marks = marks_for_orphans(&view.fleet, view.fleet.sent_deliveries());
         if marks.is_empty() || mutants::is_active(Mutant::DeadUnfinished) {
             return true;
         }
-        let step = MarkDeliveries { node: server.proposer.node, epoch: server.liveness.epoch(), marks };
+        let step = MarkDeliveries { node: node.id, epoch: node.liveness.epoch(), marks };
         match lease.propose(step).await {
             Ok(Ok(changed)) if !changed.taken.is_empty() => {}
             Ok(outcome) => {

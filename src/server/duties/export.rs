@@ -20,7 +20,7 @@ use ampora_storage_history::postgres::envelopes::{FinishedDelivery, write_delive
 use ampora_storage_history::postgres::lease::LeaseFence;
 use ampora_storage_history::postgres::{CursorMove, Error, audit, cursor, lineage};
 
-use crate::duties::leases::LeaseGuard;
+use crate::leases::LeaseGuard;
 
 /// The interval between export passes.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -113,7 +113,7 @@ async fn export_pending(
 /// Starts a new lineage if the last exported audit record is missing from the fleet or differs from
 /// the fleet's copy. Either means that an older disk was restored.
 async fn resolve_lineage(lease: &LeaseGuard, postgres: &PostgresHandle, fleet_lineage: u128) -> Result<u128, Error> {
-    let consensus = &lease.server().consensus;
+    let consensus = &lease.node().consensus;
     // A new lease holder may not have applied everything that its predecessor exported.
     let is_caught_up = consensus.read_barrier().await.is_ok();
     let mut connection = postgres.servers.primary().await?;
@@ -146,7 +146,7 @@ async fn export_audit_batch(
     lease_fence: LeaseFence,
     position: &mut ExportPosition,
 ) -> Result<bool, Error> {
-    let consensus = &lease.server().consensus;
+    let consensus = &lease.node().consensus;
     let head = consensus.view().fleet.audit().clone();
     let exported_seq = match position.audit_seq {
         Some(exported_seq) => exported_seq,
@@ -203,7 +203,7 @@ async fn export_delivery_batch(
         }
     };
     let exported = position.deliveries.insert(exported);
-    let view = lease.server().consensus.view();
+    let view = lease.node().consensus.view();
     let batch = exported.next_batch(&view.fleet).await;
     if batch.adds_nothing_to(exported) {
         return Ok(false);

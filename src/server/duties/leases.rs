@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_agents::node::LocalNode;
 use ampora_base::observability::names;
 use ampora_cluster::origin;
 use ampora_fleet::mutants::{self, Mutant};
@@ -15,8 +16,6 @@ use ampora_ids::{Epoch, Fence};
 use ampora_raft::{Committed, ProposeError};
 use ampora_storage_history::postgres;
 use tokio_util::sync::CancellationToken;
-
-use crate::server::AgentServer;
 
 /// The interval between checks of a lease in the local copy of the fleet.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -42,7 +41,7 @@ pub const HISTORY_RETENTION: &str = "history-retention";
 /// A lease that this node holds.
 #[derive(Clone, Debug)]
 pub struct LeaseGuard {
-    server: Arc<AgentServer>,
+    node: Arc<LocalNode>,
     name: &'static str,
     fence: Fence,
     epoch: Epoch,
@@ -51,9 +50,9 @@ pub struct LeaseGuard {
 }
 
 impl LeaseGuard {
-    /// Returns the agent server of this node.
-    pub fn server(&self) -> &Arc<AgentServer> {
-        &self.server
+    /// Returns the node that holds the lease.
+    pub fn node(&self) -> &Arc<LocalNode> {
+        &self.node
     }
 
     /// Returns the fence of the lease.
@@ -62,9 +61,9 @@ impl LeaseGuard {
     }
 
     /// Returns the lease in the form that Postgres checks before a write.
-    pub(super) fn for_postgres(&self) -> postgres::lease::LeaseFence {
+    pub(crate) fn for_postgres(&self) -> postgres::lease::LeaseFence {
         postgres::lease::LeaseFence {
-            lineage: self.server.consensus.view().fleet.meta().lineage,
+            lineage: self.node.consensus.view().fleet.meta().lineage,
             name: self.name,
             fence: self.fence.0,
         }
@@ -75,7 +74,7 @@ impl LeaseGuard {
         if mutants::is_active(Mutant::HolderSure) {
             return !self.revoked.is_cancelled();
         }
-        !self.revoked.is_cancelled() && self.server.liveness.epoch() == self.epoch && self.server.may_act()
+        !self.revoked.is_cancelled() && self.node.liveness.epoch() == self.epoch && self.node.may_act()
     }
 
     /// Makes a proposal that is fenced by the lease, and returns its output.
@@ -95,8 +94,8 @@ impl LeaseGuard {
             return Err(ProposeError::Unavailable(format!("the lease {} is not held at the moment", self.name)));
         }
         let proposal = proposal.under_lease(self.name.into(), self.fence);
-        let origin = origin::of_node(self.server.proposer.node);
-        let committed = self.server.consensus.submit(origin, proposal).await?;
+        let origin = origin::of_node(self.node.id);
+        let committed = self.node.consensus.submit(origin, proposal).await?;
         if matches!(committed.outcome, Outcome::Rejected(Rejection::StaleLease(_))) {
             self.revoked.cancel();
             return Err(ProposeError::Unavailable(format!("the lease {} was lost", self.name)));
@@ -111,8 +110,8 @@ impl LeaseGuard {
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
                 () = self.revoked.cancelled() => return,
             }
-            let is_ours = self.server.consensus.view().fleet.holds(self.name, self.fence);
-            if !is_ours || self.server.liveness.epoch() != self.epoch {
+            let is_ours = self.node.consensus.view().fleet.holds(self.name, self.fence);
+            if !is_ours || self.node.liveness.epoch() != self.epoch {
                 return;
             }
         }
@@ -123,7 +122,7 @@ impl LeaseGuard {
 ///
 /// If the holder fails, other nodes must wait for `lock_delay` before they can acquire the lease.
 pub async fn hold<F>(
-    server: Arc<AgentServer>,
+    node: Arc<LocalNode>,
     name: &'static str,
     lock_delay: Duration,
     stop: CancellationToken,
@@ -137,7 +136,7 @@ pub async fn hold<F>(
     metrics::counter!(names::LEADER_LEASE_ACQUISITIONS, "leader" => name).increment(0);
     loop {
         let lease = tokio::select! {
-            lease = acquire(&server, name, lock_delay) => lease,
+            lease = acquire(&node, name, lock_delay) => lease,
             () = stop.cancelled() => return,
         };
         held_gauge.set(1.0);
@@ -157,28 +156,28 @@ pub async fn hold<F>(
 }
 
 /// Waits until this node has acquired the lease.
-async fn acquire(server: &Arc<AgentServer>, name: &'static str, lock_delay: Duration) -> LeaseGuard {
+async fn acquire(node: &Arc<LocalNode>, name: &'static str, lock_delay: Duration) -> LeaseGuard {
     loop {
-        let epoch = server.liveness.epoch();
-        if !server.may_act() || !is_available(server, name, epoch) {
+        let epoch = node.liveness.epoch();
+        if !node.may_act() || !is_available(node, name, epoch) {
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
         let proposal = AcquireLease {
             name: name.into(),
-            node: server.proposer.node,
+            node: node.id,
             epoch,
             lock_delay_ms: u64::try_from(lock_delay.as_millis()).unwrap_or(u64::MAX),
         };
-        let origin = origin::of_node(server.proposer.node);
-        match server.consensus.propose(origin, proposal).await {
+        let origin = origin::of_node(node.id);
+        match node.consensus.propose(origin, proposal).await {
             Ok(Ok(AcquiredLease { fence })) => {
                 count_acquisition(name);
-                return LeaseGuard { server: server.clone(), name, fence, epoch, revoked: CancellationToken::new() };
+                return LeaseGuard { node: node.clone(), name, fence, epoch, revoked: CancellationToken::new() };
             }
             Ok(Err(rejection)) => {
                 if matches!(rejection, Rejection::Fenced(_)) {
-                    server.liveness.recheck(epoch);
+                    node.liveness.recheck(epoch);
                 }
                 tracing::debug!(lease = name, %rejection, "a lease was not granted");
             }
@@ -189,17 +188,17 @@ async fn acquire(server: &Arc<AgentServer>, name: &'static str, lock_delay: Dura
 }
 
 /// Returns whether the lease appears to be available to this node.
-fn is_available(server: &AgentServer, name: &str, epoch: Epoch) -> bool {
-    let view = server.consensus.view();
+fn is_available(node: &LocalNode, name: &str, epoch: Epoch) -> bool {
+    let view = node.consensus.view();
     let Some(lease) = view.fleet.lease(name) else {
         return true;
     };
-    let is_own = lease.node == server.proposer.node;
+    let is_own = lease.node == node.id;
     if view.fleet.is_lease_held(lease) {
         return is_own && lease.epoch == epoch;
     }
     // The lock delay does not apply if this node held the lease itself, in an earlier epoch.
-    is_own || server.consensus.fleet_time() >= lease.not_before
+    is_own || node.consensus.fleet_time() >= lease.not_before
 }
 
 fn count_acquisition(name: &'static str) {

@@ -1,4 +1,7 @@
-//! Work that one node does for the whole cluster while it holds a named lease.
+//! The *duties*: work that one node does for the whole cluster while it holds a named lease.
+//!
+//! [`leases::hold`] runs a duty. The lease gives it the [`ampora_agents::node::LocalNode`], and a duty that needs more,
+//! such as the data flow or Postgres, takes that as an argument.
 
 pub mod backup;
 pub mod deliveries;

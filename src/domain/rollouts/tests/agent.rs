@@ -260,7 +260,7 @@ impl Agent {
         arrived
     }
 
-    /// Returns the offer that is due, by the rules of `src/server/agents/desired.rs` and `proto/src/session/offers.rs`.
+    /// Returns the offer that is due, by the rules of `src/server/agents/offers/desired.rs` and `proto/src/session/offers.rs`.
     pub(super) fn due_offer(&mut self, fleet: &Fleet) -> Option<Files> {
         let session = self.session.as_mut().filter(|session| session.is_outdated && !session.is_stale)?;
         let record = fleet.agent(self.uid)?;

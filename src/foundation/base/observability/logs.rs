@@ -350,7 +350,7 @@ mod tests {
             logs.set_level("ampora::api=debug,ampora::net=debug").unwrap();
             tracing::debug!(target: "ampora_api::router", "a crate");
             tracing::debug!(target: "ampora_base::net::serve", "a module");
-            tracing::debug!(target: "ampora_agents::exchange", "another part");
+            tracing::debug!(target: "ampora_agents::connections", "another part");
         });
         assert!(text.contains("a crate") && text.contains("a module") && !text.contains("another part"), "{text}");
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ampora_ids::InstanceUid;
 use smallvec::SmallVec;
 
-use super::agent::Agent;
+use crate::sessions::agent::Agent;
 
 /// A set of agents, sorted by uid.
 #[derive(Debug, Default)]

@@ -28,14 +28,18 @@ use rustls::pki_types::CertificateDer;
 use super::attached::AttachedAgents;
 use super::exchange::{self, Attachment, Reply};
 use super::forward::{self, ForwardResult};
-use super::gateway::{ConnectRequest, Gateway};
 use super::outgoing::{self, WriteReceipt};
-use super::server::AgentServer;
-use super::source::{Channel, MessageSource};
-use super::wake::{SocketWakeup, Wakeup};
-use super::{admission, authentication, enrollment, identity, issuance, last_seen, revocation, transitions};
 use crate::flow;
-use crate::flow::credential;
+use crate::identity::gateway::{ConnectRequest, Gateway};
+use crate::identity::{authentication, enrollment, issuance, revocation, uids};
+use crate::node::LocalNode;
+use crate::offers::credential;
+use crate::ownership::transitions;
+use crate::reports::admission;
+use crate::server::AgentServer;
+use crate::sessions::last_seen;
+use crate::sessions::source::{Channel, MessageSource};
+use crate::sessions::wake::{SocketWakeup, Wakeup};
 
 /// The maximum number of agents on one socket. Gateways typically carry hundreds.
 const AGENTS_PER_SOCKET_MAX: usize = 4096;
@@ -66,8 +70,8 @@ impl AgentHandler for AgentEndpoint {
     type Connection = AgentSocket;
 
     fn certify(&self, chain: &[CertificateDer<'_>]) -> Certified {
-        let fleet = &self.server.consensus.view().fleet;
-        ampora_credentials::certify(fleet, chain, self.server.clock.wall_time()).map_err(CertificateRefusal::text)
+        let fleet = &self.server.node.consensus.view().fleet;
+        ampora_credentials::certify(fleet, chain, self.server.node.clock.wall_time()).map_err(CertificateRefusal::text)
     }
 
     fn authenticate(
@@ -76,20 +80,20 @@ impl AgentHandler for AgentEndpoint {
         headers: &HeaderMap,
         certified: Option<&Certified>,
     ) -> Result<Option<Principal>, AuthFailure> {
-        authentication::authenticate(&self.server, client, headers, certified)
+        authentication::authenticate(&self.server.identities, client, headers, certified)
     }
 
     async fn issue(&self, request: CredentialRequest<'_>) -> Result<Bytes, Denial> {
-        issuance::answer_host(&self.server, request).await
+        issuance::answer_host(&self.server.identities, request).await
     }
 
     fn is_suspect(&self, client: IpAddr) -> bool {
-        let now = self.server.clock.boot_time();
-        self.server.attempts.is_suspect(client, now)
+        let now = self.server.node.clock.boot_time();
+        self.server.identities.attempts.is_suspect(client, now)
     }
 
     async fn admit_socket(&self, peer: &ClientInfo) -> bool {
-        admission::admit_socket(&self.server, &peer.quota_key()).await
+        admission::admit_socket(&self.server.reports, &peer.quota_key()).await
     }
 
     fn connect(&self, peer: ClientInfo) -> AgentSocket {
@@ -104,7 +108,7 @@ impl AgentHandler for AgentEndpoint {
             server_url: peer.server_url,
         };
         if let Some(principal) = &source.principal {
-            revocation::watch_socket(&self.server, &source, principal);
+            revocation::watch_socket(&self.server.identities, &source, principal);
         }
         AgentSocket {
             server: self.server.clone(),
@@ -120,19 +124,19 @@ impl AgentHandler for AgentEndpoint {
 
     fn poll_deferred(&self, uid: &str, wait: Duration) {
         let uid = InstanceUid::try_parse(uid).ok();
-        let agent = uid.and_then(|uid| self.server.registry.get(uid));
+        let agent = uid.and_then(|uid| self.server.sessions.registry.get(uid));
         if let Some(agent) = agent {
-            last_seen::extend_deadline(&self.server, &agent, wait);
+            last_seen::extend_deadline(&self.server.node, &agent, wait);
         }
     }
 
     fn exporter(&self, headers: &HeaderMap) -> Option<InstanceUid> {
         let presented = authentication::bearer_token(headers)?;
-        credential::verify(&self.server.consensus.view().fleet, presented, self.server.settings.needs_token)
+        credential::verify(&self.server.node.consensus.view().fleet, presented, self.server.node.settings.needs_token)
     }
 
     fn export(&self, sender: InstanceUid, kind: ExportKind, body: Bytes) -> Result<(), MalformedExport> {
-        flow::take(&self.server, sender, kind, credential::erase(body))
+        flow::take(&self.server.flow, sender, kind, credential::erase(body))
     }
 
     async fn poll(&self, peer: ClientInfo, body: Bytes) -> Result<MessageReply, RetryAfter> {
@@ -140,17 +144,17 @@ impl AgentHandler for AgentEndpoint {
         let body = credential::erase(body);
         let incoming = frame::decode_http(body.clone());
         let mut is_owner_unresponsive = false;
-        let uid = incoming.as_ref().ok().map(|incoming| identity::served_uid(peer.principal.as_ref(), incoming.uid));
+        let uid = incoming.as_ref().ok().map(|incoming| uids::served_uid(peer.principal.as_ref(), incoming.uid));
         if let Some(uid) = uid {
-            match forward::try_forward(&self.server, &peer, uid, &body).await {
+            match forward::try_forward(&self.server.owner, &peer, uid, &body).await {
                 ForwardResult::Local => {}
                 ForwardResult::Unanswered => is_owner_unresponsive = true,
                 ForwardResult::Answered(bytes) => return Ok(forwarded_reply(bytes)),
-                ForwardResult::RetryLater => return Err(retry_later(&self.server)),
+                ForwardResult::RetryLater => return Err(retry_later(&self.server.node)),
             }
         }
         // Keep the body across the await only if the poll may still have to be forwarded.
-        let unowned_uid = uid.filter(|uid| !forward::is_owned_here(&self.server, *uid));
+        let unowned_uid = uid.filter(|uid| !forward::is_owned_here(&self.server.sessions, *uid));
         let poll_to_forward = unowned_uid.map(|uid| (uid, body.clone()));
         drop(body);
         let source = MessageSource {
@@ -165,11 +169,11 @@ impl AgentHandler for AgentEndpoint {
         let (reply, _) = reply.resolve().await;
         if reply.is_claim_lost {
             let Some((uid, body)) = poll_to_forward else {
-                return Err(retry_later(&self.server));
+                return Err(retry_later(&self.server.node));
             };
-            return match forward::forward_to_winner(&self.server, &peer, uid, &body).await {
+            return match forward::forward_to_winner(&self.server.node, &peer, uid, &body).await {
                 Some(bytes) => Ok(forwarded_reply(bytes)),
-                None => Err(retry_later(&self.server)),
+                None => Err(retry_later(&self.server.node)),
             };
         }
         // If the reply is lost, the agent repeats its message and gets the offer again.
@@ -187,8 +191,8 @@ fn forwarded_reply(bytes: Bytes) -> MessageReply {
 }
 
 /// Asks the agent to retry a message that was not processed.
-fn retry_later(server: &AgentServer) -> RetryAfter {
-    RetryAfter(1 + server.entropy.number() % POLL_RETRY_JITTER_SECONDS)
+fn retry_later(node: &LocalNode) -> RetryAfter {
+    RetryAfter(1 + node.entropy.number() % POLL_RETRY_JITTER_SECONDS)
 }
 
 /// One WebSocket and the agents that use it.
@@ -213,13 +217,13 @@ impl AgentSocket {
     fn handle_incoming(&mut self, incoming: Result<Incoming, Box<Malformed>>) -> (Reply, bool) {
         let mut agent = None;
         let incoming = incoming.and_then(|incoming| {
-            agent = self.agents.get(identity::served_uid(self.source.principal.as_ref(), incoming.uid)).cloned();
+            agent = self.agents.get(uids::served_uid(self.source.principal.as_ref(), incoming.uid)).cloned();
             if agent.is_some() || self.make_room() { Ok(incoming) } else { Err(too_many_agents(incoming.uid)) }
         });
         let forwarded_source;
         let source = match (&mut self.gateway, &incoming) {
-            (Some(gateway), Ok(incoming)) if self.server.settings.needs_token => {
-                let Some(principal) = gateway.principal_for(&self.server, incoming, self.agents.len()) else {
+            (Some(gateway), Ok(incoming)) if self.server.node.settings.needs_token => {
+                let Some(principal) = gateway.principal_for(&self.server.node, incoming, self.agents.len()) else {
                     let denial = enrollment::denial_reply(&self.source, incoming.uid, NO_FORWARDED_TOKEN);
                     return (Reply::without_session(&self.source, &denial), false);
                 };
@@ -246,7 +250,7 @@ impl AgentSocket {
         let request = ConnectRequest::parse(malformed.custom_message.as_ref()?)?;
         let address = self.source.client?;
         let gateway = self.gateway.get_or_insert_with(|| Gateway::new(address));
-        let bytes = gateway.answer(&self.server, &self.source, &request).unwrap_or_default();
+        let bytes = gateway.answer(&self.server.identities, &self.source, &request).unwrap_or_default();
         Some(MessageReply { bytes, malformed: false })
     }
 
@@ -256,9 +260,9 @@ impl AgentSocket {
         if self.agents.len() >= AGENTS_PER_SOCKET_MAX {
             let (server, connection) = (&self.server, self.source.connection());
             self.agents.retain(|agent| {
-                let has_gone = last_seen::has_left_socket(server, agent, connection);
+                let has_gone = last_seen::has_left_socket(&server.node, agent, connection);
                 if has_gone {
-                    transitions::leave(server, agent, connection, ReleaseReason::Lost);
+                    transitions::leave(&server.owner, agent, connection, ReleaseReason::Lost);
                 }
                 !has_gone
             });
@@ -273,8 +277,8 @@ impl AgentSocket {
             let request = full_state_request(Bytes::copy_from_slice(uid.as_bytes()));
             return Some(Push::Message(frame::encode_websocket(&request.message, None)));
         }
-        let now = self.server.clock.boot_time();
-        if !self.server.liveness.may_act(now) && !mutants::is_active(Mutant::ActsPastLease) {
+        let now = self.server.node.clock.boot_time();
+        if !self.server.node.liveness.may_act(now) && !mutants::is_active(Mutant::ActsPastLease) {
             // All sockets are woken when the lease is renewed.
             return None;
         }
@@ -296,9 +300,9 @@ impl AgentConnection for AgentSocket {
         let started = SystemClock.micros();
         let is_new_agent = |uid| self.agents.get(uid).is_none();
         if self.may_wait() && frame::peek_uid(&payload).is_none_or(is_new_agent) {
-            let _waiting = self.server.admission.count_gateway(self.quota_key());
+            let _waiting = self.server.reports.admission.count_gateway(self.quota_key());
             // Wait before decoding, because the decoded message is several times larger.
-            self.admitted_messages = Box::pin(self.server.batches.wait_for_room()).await;
+            self.admitted_messages = Box::pin(self.server.reports.batches.wait_for_room()).await;
         }
         self.admitted_messages = self.admitted_messages.saturating_sub(1);
         let (reply, malformed) = {
@@ -330,11 +334,11 @@ impl AgentConnection for AgentSocket {
     /// while the node has no lease, because the log may then be unavailable for a long time.
     fn may_wait(&self) -> bool {
         let server = &self.server;
-        let is_admitted = self.agents.is_empty() || self.admitted_messages > 0 && !server.batches.is_overrun();
-        server.batches.is_congested()
+        let is_admitted = self.agents.is_empty() || self.admitted_messages > 0 && !server.reports.batches.is_overrun();
+        server.reports.batches.is_congested()
             && !is_admitted
-            && server.batches.has_backlog(&self.quota_key())
-            && server.may_act()
+            && server.reports.batches.has_backlog(&self.quota_key())
+            && server.node.may_act()
     }
 
     fn has_push(&self) -> bool {
@@ -375,12 +379,12 @@ impl AgentConnection for AgentSocket {
     }
 
     fn on_pong(&mut self, pinged_at: Option<BootTime>) {
-        self.wake.record_pong(pinged_at, self.server.clock.boot_time());
+        self.wake.record_pong(pinged_at, self.server.node.clock.boot_time());
         // A gateway answers pings itself, so its pong does not show that its only agent is alive.
         if self.agents.len() == 1
             && self.gateway.is_none()
             && let Some(agent) = self.agents.iter().next()
-            && identity::handle_pong(&self.server, &self.source, agent)
+            && uids::handle_pong(&self.server.identities, &self.source, agent)
         {
             self.must_prompt = true;
             self.wake.wake_for(agent.uid);
@@ -388,12 +392,12 @@ impl AgentConnection for AgentSocket {
     }
 
     async fn on_closed(mut self, close_reason: CloseReason) {
-        self.server.sockets.remove(self.source.connection().0);
+        self.server.identities.sockets.remove(self.source.connection().0);
         for uid in self.wake.take_detached() {
             self.agents.remove(uid);
         }
         // The agents behind a gateway may still have valid tokens of their own.
-        let has_ended = |principal| self.server.consensus.view().fleet.check_standing(principal).is_err();
+        let has_ended = |principal| self.server.node.consensus.view().fleet.check_standing(principal).is_err();
         let reason = match close_reason {
             _ if self.source.principal.as_ref().is_some_and(has_ended) => ReleaseReason::Revoked,
             CloseReason::Draining => ReleaseReason::Drained,
@@ -405,9 +409,9 @@ impl AgentConnection for AgentSocket {
             | CloseReason::ByUs => ReleaseReason::Lost,
         };
         for agent in self.agents.iter() {
-            transitions::leave(&self.server, agent, self.source.connection(), reason);
+            transitions::leave(&self.server.owner, agent, self.source.connection(), reason);
         }
-        self.server.aliases.lock().connection_gone(self.source.connection());
+        self.server.identities.aliases.lock().connection_gone(self.source.connection());
     }
 }
 

@@ -21,18 +21,19 @@ use ampora_time::BootTime;
 use parking_lot::MutexGuard;
 use prost::Message as _;
 
-use super::agent::{Agent, ConnectionState};
-use super::claims::{self, ClaimStatus};
-use super::convert::LargeParts;
-use super::enrollment::{self, EnrollError};
-use super::identity::{self, Arrival, MessageRoute};
 use super::outgoing::{self, EncodedMessage, acknowledgement, encode};
-use super::server::AgentServer;
-use super::source::MessageSource;
-use super::{
-    body_nodes, components, connection_settings, convert, delivery, desired, issuance, last_seen, recorder, scrub,
-    shared_uid, transitions,
-};
+use crate::identity::enrollment::{self, EnrollError};
+use crate::identity::uids::{self, Arrival, MessageRoute};
+use crate::identity::{issuance, shared_uid};
+use crate::offers::{Offers, connection_settings, delivery, desired};
+use crate::ownership::claims::{self, ClaimStatus};
+use crate::ownership::transitions;
+use crate::reports::convert::LargeParts;
+use crate::reports::{Reports, components, scrub, updates};
+use crate::server::AgentServer;
+use crate::sessions::agent::{Agent, ConnectionState};
+use crate::sessions::last_seen;
+use crate::sessions::source::MessageSource;
 
 /// The error for an agent whose credential is in use.
 const CLONE_ERROR: &str = "another live agent has the same credential: enroll each host by itself";
@@ -102,12 +103,12 @@ pub fn handle(
         }
     };
     let sent_uid = incoming.uid;
-    let is_withheld = scrub::clean(server, sent_uid, source.principal.as_ref(), &mut incoming.message);
+    let is_withheld = scrub::clean(&server.sessions, sent_uid, source.principal.as_ref(), &mut incoming.message);
     frames::count_received(message_kind(&incoming.message));
-    match identity::identify(server, source, incoming) {
+    match uids::identify(&server.identities, source, incoming) {
         Ok(arrival) => serve(server, source, attached_agent, Arrival { is_withheld, ..arrival }, false),
         Err(why) => {
-            let reply = enrollment::error_reply(server, source, sent_uid, EnrollError::Refused(why));
+            let reply = enrollment::error_reply(&server.node, source, sent_uid, EnrollError::Refused(why));
             Reply::without_session(source, &reply)
         }
     }
@@ -127,17 +128,17 @@ fn serve(
     let is_poll = source.transport() == Transport::Http;
     loop {
         let uid = arrival.uid();
-        let needs_commit = !enrollment::is_enrolled(server, source, uid)
+        let needs_commit = !enrollment::is_enrolled(&server.node, source, uid)
             || issuance::is_requested(&arrival.incoming.message)
-            || is_poll && delivery::has_pending_deliveries(server, uid);
+            || is_poll && delivery::has_pending_deliveries(&server.offers, uid);
         let agent = attached_agent.take().filter(|agent| agent.uid == uid);
-        let agent = agent.unwrap_or_else(|| server.agent(uid, source.transport()));
+        let agent = agent.unwrap_or_else(|| server.sessions.agent(uid, source.transport()));
         let mut state = agent.lock();
         if state.is_removed {
             continue;
         }
-        let now = server.clock.boot_time();
-        match identity::route(server, source, &mut state, &arrival, now) {
+        let now = server.node.clock.boot_time();
+        match uids::route(&server.identities, source, &mut state, &arrival, now) {
             MessageRoute::Serve => {}
             MessageRoute::Bystander => {
                 return Reply::without_session(source, &acknowledgement(sent_uid));
@@ -153,7 +154,7 @@ fn serve(
         let guard = agent.message_lock.try_lock().ok();
         // A poll that overlaps another one must not be used to measure the agent's message interval.
         let sequence = guard.is_some().then_some(arrival.incoming.message.sequence_num);
-        last_seen::record(server, uid, &mut state, source, sequence, now);
+        last_seen::record(&server.node, uid, &mut state, source, sequence, now);
         last_seen::update_expectation(&mut state, source, kind, arrival.incoming.message.capabilities);
         if !needs_commit && state.ownership.is_owned() && guard.is_some() {
             return process(server, source, &agent, state, arrival, now);
@@ -169,19 +170,19 @@ fn serve(
             if let Err(refusal) = prepare(&server, &source, &agent, &mut arrival).await {
                 let is_goodbye = arrival.incoming.message.agent_disconnect.is_some();
                 if is_goodbye || !(refusal.is_claim_lost && is_taking_over(&source, &agent)) {
-                    transitions::leave(&server, &agent, source.connection(), ReleaseReason::Lost);
+                    transitions::leave(&server.owner, &agent, source.connection(), ReleaseReason::Lost);
                 }
                 return (refusal, Attachment::Unchanged);
             }
             if issuance::is_requested(&arrival.incoming.message) {
                 // The agent stays attached after a refusal. It is asked for the rest of the message with its next one.
-                match Box::pin(issuance::answer_agent(&server, &source, &agent, &arrival.incoming)).await {
+                match Box::pin(issuance::answer_agent(&server.identities, &source, &agent, &arrival.incoming)).await {
                     Ok(settings) => arrival.certificate = Some(Box::new(settings)),
                     Err(refusal) => return (encode(source.transport(), &refusal), Attachment::Attached(agent.clone())),
                 }
             }
             let has_certificate = arrival.certificate.is_some();
-            let reply = process(&server, &source, &agent, agent.lock(), arrival, server.clock.boot_time());
+            let reply = process(&server, &source, &agent, agent.lock(), arrival, server.node.clock.boot_time());
             if has_certificate {
                 agent.wake();
             }
@@ -207,28 +208,28 @@ async fn prepare(
     arrival: &mut Arrival,
 ) -> Result<(), EncodedMessage> {
     let (uid, transport) = (arrival.incoming.uid, source.transport());
-    if let Err(error) = enrollment::enroll(server, source, agent.uid).await {
-        let reply = enrollment::error_reply(server, source, uid, error);
+    if let Err(error) = enrollment::enroll(&server.owner, source, agent.uid).await {
+        let reply = enrollment::error_reply(&server.node, source, uid, error);
         return Err(encode(transport, &reply));
     }
     let is_poll = transport == Transport::Http;
     let message = &arrival.incoming.message;
-    let first_report = desired::first_report(server, source, agent, message, &mut arrival.parts);
-    match claims::ensure_owned(server, agent, source, first_report).await {
+    let first_report = updates::first_report(&server.reports, source, agent, message, &mut arrival.parts);
+    match claims::ensure_owned(&server.owner, agent, source, first_report).await {
         ClaimStatus::Refused => {
-            let reply = enrollment::overload_reply(server, source, uid, EnrollmentRefusal::AgentLimit.text());
+            let reply = enrollment::overload_reply(&server.node, source, uid, EnrollmentRefusal::AgentLimit.text());
             return Err(encode(transport, &reply));
         }
         // Another node claimed the session for an earlier poll, and this node has only just applied that claim.
         // Alternatively, this node's takeover of the session is not committed yet.
-        ClaimStatus::Pending if is_poll && server.owned_elsewhere(agent.uid).is_some() => {
+        ClaimStatus::Pending if is_poll && server.node.owned_elsewhere(agent.uid).is_some() => {
             return Err(EncodedMessage { is_claim_lost: true, ..encode(transport, &acknowledgement(uid)) });
         }
         ClaimStatus::Owned(_) | ClaimStatus::Pending => {}
     }
     if is_poll {
         // Boxed, so that the many sockets that wait for a claim do not each reserve memory for this large future.
-        Box::pin(delivery::hand_over(server, agent.uid)).await;
+        Box::pin(delivery::hand_over(&server.offers, agent.uid)).await;
     }
     Ok(())
 }
@@ -250,23 +251,23 @@ fn process(
     if message.agent_description.is_some() {
         MutexGuard::unlocked(&mut state, || {
             let parts = parts.get_or_insert_with(|| LargeParts::of_message(uid, message));
-            desired::apply_description(server, agent, parts);
+            desired::apply_description(&server.sessions, agent, parts);
         });
-        now = server.clock.boot_time();
+        now = server.node.clock.boot_time();
     }
     state.was_withheld |= arrival.is_withheld;
     connection_settings::note_message(&mut state, message);
     let (certificate, is_heartbeat) =
         (arrival.certificate.take(), message_kind(&arrival.incoming.message) == MessageKind::Heartbeat);
     // Agents ignore connection settings beside a command, so nothing else is offered beside a certificate.
-    let mut outcome = run_session(server, source, &mut state, arrival, certificate.is_none(), now);
+    let mut outcome = run_session(&server.reports, source, &mut state, arrival, certificate.is_none(), now);
     if !outcome.goodbye {
-        connection_settings::offer(server, &mut state, &mut outcome.reply.message, certificate, is_heartbeat);
+        connection_settings::offer(&server.offers, &mut state, &mut outcome.reply.message, certificate, is_heartbeat);
     }
-    scrub::request_withheld(server, uid, &mut state);
+    scrub::request_withheld(&server.sessions, uid, &mut state);
     if let Some(report) = &mut outcome.report {
-        record_apply_duration(server, uid, &mut state, report);
-        shared_uid::append_conflict_hint(server, &state, report);
+        record_apply_duration(&server.offers, uid, &mut state, report);
+        shared_uid::append_conflict_hint(&server.node, &state, report);
     }
     if !state.ownership.is_connected() {
         // The agent left this connection while the message waited. Detach the session, or it would never be dropped.
@@ -281,11 +282,11 @@ fn process(
     };
     drop(state);
     if let Some(report) = outcome.report {
-        record_report(server, source, agent, &report, parts);
+        updates::record_report(&server.reports, source, agent, &report, parts);
     }
-    server.pending_marks.finish_deliveries(uid, outcome.events);
+    server.offers.pending_marks.finish_deliveries(uid, outcome.events);
     if outcome.goodbye {
-        transitions::leave(server, agent, source.connection(), ReleaseReason::Goodbye);
+        transitions::leave(&server.owner, agent, source.connection(), ReleaseReason::Goodbye);
     }
     let reply = outcome.reply;
     if reply.offer.is_none() && reply.telemetry.is_none() {
@@ -298,28 +299,9 @@ fn process(
     }))
 }
 
-/// Stores the bodies of a report, and queues it for history and for the log. `parts` are converted now if necessary.
-fn record_report(
-    server: &AgentServer,
-    source: &MessageSource,
-    agent: &Agent,
-    report: &Report,
-    parts: Option<Box<LargeParts>>,
-) {
-    let mut parts = parts.map_or_else(|| LargeParts::of_report(agent.uid, report), |parts| *parts);
-    let (reporter, wall_time) = (server.body_reporter(agent.uid), server.clock.wall_time());
-    parts.compact(&server.bodies, || server.body_scope(agent.uid, source));
-    let mut update = convert::to_update(&reporter, report, &mut parts, &server.bodies, wall_time);
-    components::share(server, source, agent.uid, &mut update);
-    update.moves_body_node = body_nodes::completes_move(server, agent.uid, &update);
-    recorder::record_report(server, agent, report, &update, &parts);
-    let (consensus, now) = (&server.consensus, server.clock.boot_time());
-    server.batches.report(agent.uid, source.quota_key(), update, consensus, now);
-}
-
 /// Lets the session handle the message, and schedules the session's next timeout.
 fn run_session(
-    server: &AgentServer,
+    reports: &Reports,
     source: &MessageSource,
     state: &mut ConnectionState,
     arrival: Arrival,
@@ -330,17 +312,17 @@ fn run_session(
     if state.full_state_reserved.is_outstanding() && incoming.message.agent_description.is_some() {
         let reserved = std::mem::take(&mut state.full_state_reserved);
         let bytes = incoming.message.encoded_len();
-        server.full_states.settle(reserved, bytes, now);
+        reports.sessions.full_states.settle(reserved, bytes, now);
     }
     let mut reservation = None;
     let mut full_state_allowed = || {
-        reservation = server.full_states.reserve(now);
+        reservation = reports.sessions.full_states.reserve(now);
         if reservation.is_none() {
-            server.deferred_full_states.lock().insert(uid);
+            reports.sessions.deferred_full_states.lock().insert(uid);
         }
         reservation.is_some()
     };
-    let components_known = |hash: &[u8]| components::is_known(server, source, uid, hash);
+    let components_known = |hash: &[u8]| components::is_known(reports, source, uid, hash);
     let mut context = MessageContext {
         now,
         connection: source.connection(),
@@ -352,31 +334,31 @@ fn run_session(
         full_state_allowed: &mut full_state_allowed,
         components_known: &components_known,
     };
-    let may_act = may_instruct && state.ownership.is_owned() && server.liveness.may_act(now);
+    let may_act = may_instruct && state.ownership.is_owned() && reports.node.liveness.may_act(now);
     state.session.set_owned(may_act);
     let outcome = state.session.handle_message(incoming, &mut context);
     if let Some(reservation) = reservation {
         state.full_state_reserved = reservation;
     }
-    server.schedule(uid, state.session.poll_timeout());
+    reports.sessions.schedule(uid, state.session.poll_timeout());
     outcome
 }
 
 /// Records the time from writing an offer until the agent reports it as applied.
-fn record_apply_duration(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, report: &Report) {
+fn record_apply_duration(offers: &Offers, uid: InstanceUid, state: &mut ConnectionState, report: &Report) {
     let Some(status) = &report.remote_config_status else {
         return;
     };
     if status.status() != wire::RemoteConfigStatuses::Applied {
         return;
     }
-    let now = server.clock.boot_time();
+    let now = offers.node.clock.boot_time();
     let hash = &status.last_remote_config_hash[..];
     if let Some(offered) = state.offered.take_if(|offered| offered.0 == hash) {
         let (_, written_at) = *offered;
         let seconds = Duration::from_millis(now.ms_since(written_at)).as_secs_f64();
-        let view = server.consensus.view();
-        let agent_type = view.fleet.agent(uid).map(|record| server.agent_types.label(&record.description.agent_type));
+        let view = offers.node.consensus.view();
+        let agent_type = view.fleet.agent(uid).map(|record| offers.agent_types.label(&record.description.agent_type));
         let agent_type = agent_type.unwrap_or_default();
         metrics::histogram!(names::APPLY_DURATION, "agent_type" => agent_type).record(seconds);
     }

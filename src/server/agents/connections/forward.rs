@@ -3,22 +3,24 @@
 //! Forwarding takes at most one hop. An agent therefore keeps a single session, even if a load balancer sends each of
 //! its polls to a different node.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::observability::names;
-use ampora_cluster::peer::{AgentActivity, ForwardedPoll, ForwardedReply, Peers, ProbeResult};
+use ampora_cluster::peer::{ForwardedPoll, ForwardedReply};
 use ampora_fleet::records::SessionRecord;
-use ampora_ids::{BodyHash, InstanceUid, NodeId};
+use ampora_ids::{InstanceUid, NodeId};
 use ampora_opamp::ClientInfo;
 use ampora_proto::frame;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 
-use super::server::AgentServer;
-use super::source::{Channel, MessageSource};
-use super::{exchange, identity, outgoing};
+use super::{exchange, outgoing};
+use crate::identity::uids;
+use crate::node::LocalNode;
+use crate::ownership::Owner;
+use crate::server::AgentServer;
+use crate::sessions::Sessions;
+use crate::sessions::source::{Channel, MessageSource};
 
 /// The time that the owner has to answer a forwarded poll.
 const FORWARD_TIMEOUT: Duration = Duration::from_millis(400);
@@ -36,83 +38,6 @@ const BAD_REQUEST: u16 = 400;
 /// This node does not own the session. It refuses the poll instead of forwarding it a second time.
 const MISDIRECTED: u16 = 421;
 
-/// The requests that this node sends to other nodes in order to serve agents.
-pub trait RemoteNodes: Send + Sync + 'static {
-    /// Forwards a poll to the owner of the session.
-    ///
-    /// # Errors
-    /// Fails if the node does not answer in time.
-    fn exchange(
-        &self,
-        node: NodeId,
-        poll: ForwardedPoll,
-        timeout: Duration,
-    ) -> BoxFuture<'_, io::Result<ForwardedReply>>;
-
-    /// Asks a node when it last saw the given agents.
-    ///
-    /// # Errors
-    /// Fails if the node does not answer in time.
-    fn last_seen(
-        &self,
-        node: NodeId,
-        uids: Vec<InstanceUid>,
-        timeout: Duration,
-    ) -> BoxFuture<'_, io::Result<Vec<Option<AgentActivity>>>>;
-
-    /// Asks a node whether one of its agents has proven to be alive in the last `within_ms`.
-    ///
-    /// # Errors
-    /// Fails if the node does not answer in time.
-    fn probe(
-        &self,
-        node: NodeId,
-        uid: InstanceUid,
-        within_ms: u64,
-        timeout: Duration,
-    ) -> BoxFuture<'_, io::Result<ProbeResult>>;
-
-    /// Fetches a body that an agent reported to a node. Returns `None` if the node does not have it.
-    ///
-    /// # Errors
-    /// Fails if the node does not answer in time.
-    fn body(&self, node: NodeId, hash: BodyHash, timeout: Duration) -> BoxFuture<'_, io::Result<Option<Bytes>>>;
-}
-
-impl RemoteNodes for Peers {
-    fn exchange(
-        &self,
-        node: NodeId,
-        poll: ForwardedPoll,
-        timeout: Duration,
-    ) -> BoxFuture<'_, io::Result<ForwardedReply>> {
-        Box::pin(Peers::exchange(self, node, poll, timeout))
-    }
-
-    fn last_seen(
-        &self,
-        node: NodeId,
-        uids: Vec<InstanceUid>,
-        timeout: Duration,
-    ) -> BoxFuture<'_, io::Result<Vec<Option<AgentActivity>>>> {
-        Box::pin(Peers::last_seen(self, node, uids, timeout))
-    }
-
-    fn probe(
-        &self,
-        node: NodeId,
-        uid: InstanceUid,
-        within_ms: u64,
-        timeout: Duration,
-    ) -> BoxFuture<'_, io::Result<ProbeResult>> {
-        Box::pin(Peers::probe(self, node, uid, within_ms, timeout))
-    }
-
-    fn body(&self, node: NodeId, hash: BodyHash, timeout: Duration) -> BoxFuture<'_, io::Result<Option<Bytes>>> {
-        Box::pin(Peers::body(self, node, hash, timeout))
-    }
-}
-
 /// The result of trying to forward a poll.
 #[derive(Debug)]
 pub(super) enum ForwardResult {
@@ -128,19 +53,14 @@ pub(super) enum ForwardResult {
 }
 
 /// Forwards a poll to the owner of the session, if that is another node.
-pub(super) async fn try_forward(
-    server: &AgentServer,
-    peer: &ClientInfo,
-    uid: InstanceUid,
-    body: &Bytes,
-) -> ForwardResult {
-    let Some(owner) = remote_session(server, uid) else {
+pub(super) async fn try_forward(owner: &Owner, peer: &ClientInfo, uid: InstanceUid, body: &Bytes) -> ForwardResult {
+    let Some(session) = remote_session(&owner.sessions, uid) else {
         return ForwardResult::Local;
     };
-    let (outcome, result) = match send_to_owner(server, owner.node, peer, body).await {
+    let (outcome, result) = match send_to_owner(&owner.node, session.node, peer, body).await {
         Some(bytes) => ("answered", ForwardResult::Answered(bytes)),
         // Take the session over, but at most once a minute, so that it does not move between nodes on every poll.
-        None if !server.takeovers.is_recent(uid, server.clock.boot_time()) => ("claimed", ForwardResult::Unanswered),
+        None if !owner.takeovers.is_recent(uid, owner.node.clock.boot_time()) => ("claimed", ForwardResult::Unanswered),
         None => ("refused", ForwardResult::RetryLater),
     };
     metrics::counter!(names::POLLS_FORWARDED, "outcome" => outcome).increment(1);
@@ -149,34 +69,34 @@ pub(super) async fn try_forward(
 
 /// Forwards a poll to the node that won a concurrent claim.
 pub(super) async fn forward_to_winner(
-    server: &AgentServer,
+    node: &LocalNode,
     peer: &ClientInfo,
     uid: InstanceUid,
     body: &Bytes,
 ) -> Option<Bytes> {
-    let owner = server.owned_elsewhere(uid)?;
-    let reply = send_to_owner(server, owner.node, peer, body).await;
+    let owner = node.owned_elsewhere(uid)?;
+    let reply = send_to_owner(node, owner.node, peer, body).await;
     let outcome = if reply.is_some() { "answered" } else { "refused" };
     metrics::counter!(names::POLLS_FORWARDED, "outcome" => outcome).increment(1);
     reply
 }
 
 /// Whether this node owns the session.
-pub(super) fn is_owned_here(server: &AgentServer, uid: InstanceUid) -> bool {
-    let agent = server.registry.get(uid);
+pub(super) fn is_owned_here(sessions: &Sessions, uid: InstanceUid) -> bool {
+    let agent = sessions.registry.get(uid);
     agent.is_some_and(|agent| agent.with(|state| state.ownership.is_owned()))
 }
 
-fn remote_session(server: &AgentServer, uid: InstanceUid) -> Option<SessionRecord> {
-    if is_owned_here(server, uid) {
+fn remote_session(sessions: &Sessions, uid: InstanceUid) -> Option<SessionRecord> {
+    if is_owned_here(sessions, uid) {
         return None;
     }
-    server.owned_elsewhere(uid)
+    sessions.node.owned_elsewhere(uid)
 }
 
 /// Returns the body of the owner's reply, or `None` if the owner refuses the poll or does not answer in time.
-async fn send_to_owner(server: &AgentServer, owner: NodeId, peer: &ClientInfo, body: &Bytes) -> Option<Bytes> {
-    let remote_nodes = server.remote_nodes.get()?;
+async fn send_to_owner(node: &LocalNode, owner: NodeId, peer: &ClientInfo, body: &Bytes) -> Option<Bytes> {
+    let remote_nodes = node.remote_nodes.get()?;
     let headers = peer.server_url.iter().map(|url| (SERVER_URL.into(), Bytes::copy_from_slice(url.as_bytes())));
     let headers = headers.chain(peer.can_use_certificate.then(|| (CAN_USE_CERTIFICATE.into(), Bytes::new())));
     let poll = ForwardedPoll {
@@ -206,15 +126,15 @@ pub async fn serve_poll(server: &Arc<AgentServer>, request: ForwardedPoll) -> Fo
     let Ok(incoming) = frame::decode_http(request.body) else {
         return empty_reply(BAD_REQUEST);
     };
-    let Some(agent) = server.registry.get(identity::served_uid(request.principal.as_ref(), incoming.uid)) else {
+    let Some(agent) = server.sessions.registry.get(uids::served_uid(request.principal.as_ref(), incoming.uid)) else {
         return empty_reply(MISDIRECTED);
     };
-    if !is_owned_here(server, agent.uid) {
+    if !is_owned_here(&server.sessions, agent.uid) {
         // The forwarding node may have applied this node's claim before this node did. Wait until the message that
         // started the claim has been processed.
         drop(agent.message_lock.lock().await);
     }
-    if !is_owned_here(server, agent.uid) {
+    if !is_owned_here(&server.sessions, agent.uid) {
         return empty_reply(MISDIRECTED);
     }
     let server_url = request.headers.iter().find(|(name, _)| **name == *SERVER_URL);

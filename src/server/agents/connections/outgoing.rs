@@ -1,7 +1,6 @@
 //! Encodes messages to agents, and records a message's offer and instructions once it is written to the transport.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use ampora_base::observability::{names, traces};
 use ampora_fleet::records::{AgentRecord, AgentUpdate, TelemetryOffer, Transport, Unrenderable};
@@ -14,16 +13,15 @@ use ampora_proto::{frame, wire};
 use bytes::Bytes;
 use tracing::Span;
 
-use super::agent::Agent;
-use super::offers::OfferError;
-use super::server::AgentServer;
-use super::source::MessageSource;
 use crate::flow::note_offer;
-use crate::flow::offer::Destination;
-
-/// The shortest retry delay for an agent that is refused because of a limit: the protocol's recommended minimum
-/// (C-304 in `docs/internals/conformance.md`).
-const RETRY_DELAY_MIN: Duration = Duration::from_secs(30);
+use crate::node::LocalNode;
+use crate::offers::Offers;
+use crate::offers::cache::OfferError;
+use crate::offers::own_telemetry::Destination;
+use crate::reports::Reports;
+use crate::server::AgentServer;
+use crate::sessions::agent::Agent;
+use crate::sessions::source::MessageSource;
 
 /// An encoded message to an agent: a reply, or a message that the server sends on its own initiative.
 #[derive(Debug)]
@@ -54,13 +52,13 @@ pub async fn build(
     source: &MessageSource,
     mut outgoing: Outgoing,
 ) -> EncodedMessage {
-    let destination = Destination::of(server, source, agent, &outgoing);
+    let destination = Destination::of(&server.node, source, agent, &outgoing);
     let telemetry = destination.add_settings(agent, &mut outgoing);
     let mut body = None;
     if let Some(hash) = outgoing.offer {
-        let loaded = load_offer(server, agent, hash).await;
+        let loaded = load_offer(&server.offers, agent, hash).await;
         match loaded.map(|files| destination.complete_reader(&files).unwrap_or(files)) {
-            Ok(encoded) if fits_size_limit(server, &outgoing.message, &encoded) => body = Some(encoded),
+            Ok(encoded) if fits_size_limit(&server.node, &outgoing.message, &encoded) => body = Some(encoded),
             Ok(encoded) => {
                 outgoing.offer = None;
                 agent.with(|state| state.session.offer_discarded(hash));
@@ -68,27 +66,27 @@ pub async fn build(
                 tracing::warn!(
                     agent.id = %agent.uid,
                     offer_bytes = encoded.len(),
-                    limit_bytes = server.settings.message_bytes_max,
+                    limit_bytes = server.node.settings.message_bytes_max,
                     "an offer exceeds the message size limit and was not sent"
                 );
             }
             Err(error) => {
                 outgoing.offer = None;
-                note_failed_offer(server, agent, hash, &error);
+                note_failed_offer(&server.reports, agent, hash, &error);
             }
         }
     } else if telemetry.is_some()
         && let Some(hash) = agent.with(|state| state.session.delivered_config())
-        && let Ok(files) = load_offer(server, agent, hash).await
+        && let Ok(files) = load_offer(&server.offers, agent, hash).await
     {
         // A reader in the files takes the place of the offered one, so it needs the same URL and credential.
-        body = destination.complete_reader(&files).filter(|it| fits_size_limit(server, &outgoing.message, it));
+        body = destination.complete_reader(&files).filter(|it| fits_size_limit(&server.node, &outgoing.message, it));
     }
     frame_message(agent, source.transport(), outgoing, body.as_ref(), telemetry)
 }
 
 /// Renders the offer with this hash from the agent's latest labels.
-async fn load_offer(server: &AgentServer, agent: &Agent, hash: [u8; 32]) -> Result<Bytes, Arc<OfferError>> {
+async fn load_offer(offers: &Offers, agent: &Agent, hash: [u8; 32]) -> Result<Bytes, Arc<OfferError>> {
     let latest_record = |fleet: &Fleet| {
         let record = fleet.agent_record(agent.uid)?;
         Some(match agent.with(|state| state.pending_description.clone()) {
@@ -96,17 +94,17 @@ async fn load_offer(server: &AgentServer, agent: &Agent, hash: [u8; 32]) -> Resu
             None => Arc::clone(record),
         })
     };
-    server.offers.get(ConfigHash(hash), &server.consensus, &server.vault, latest_record).await
+    offers.cache.get(ConfigHash(hash), &offers.node.consensus, &offers.node.vault, latest_record).await
 }
 
 /// Tells the fleet that an offer cannot be rendered, so that no rollout waits for the agent. Logs other errors.
-fn note_failed_offer(server: &AgentServer, agent: &Agent, hash: [u8; 32], error: &OfferError) {
+fn note_failed_offer(reports: &Reports, agent: &Agent, hash: [u8; 32], error: &OfferError) {
     if let OfferError::Unrenderable(reason) = error {
         let mut reason = reason.to_string();
         reason.truncate(reason.floor_char_boundary(TEXT_BYTES_MAX));
         let unrenderable = Some(Arc::new(Unrenderable { hash: ConfigHash(hash), reason: reason.into() }));
-        let (update, now) = (AgentUpdate { unrenderable, ..AgentUpdate::default() }, server.clock.boot_time());
-        server.batches.report(agent.uid, agent.with(|state| state.quota_key()), update, &server.consensus, now);
+        let (update, now) = (AgentUpdate { unrenderable, ..AgentUpdate::default() }, reports.node.clock.boot_time());
+        reports.batches.report(agent.uid, agent.with(|state| state.quota_key()), update, &reports.node.consensus, now);
     } else if !matches!(error, OfferError::Outdated) {
         metrics::counter!(names::OFFERS_DISCARDED, "reason" => "unreadable").increment(1);
         // The readiness of the node tells of a missing key, which would otherwise be logged for every message.
@@ -139,13 +137,13 @@ pub(super) fn frame_message(
     EncodedMessage { bytes, receipt, is_claim_lost: false }
 }
 
-fn fits_size_limit(server: &AgentServer, message: &wire::ServerToAgent, offer: &Bytes) -> bool {
-    frame::encoded_len(message, Some(offer)) <= server.settings.message_bytes_max
+fn fits_size_limit(node: &LocalNode, message: &wire::ServerToAgent, offer: &Bytes) -> bool {
+    frame::encoded_len(message, Some(offer)) <= node.settings.message_bytes_max
 }
 
 /// Records that a message was completely handed to its transport.
 pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
-    let now = server.clock.boot_time();
+    let now = server.node.clock.boot_time();
     let agent = &receipt.agent;
     let (change, sent_telemetry) = receipt.telemetry.map(|it| *it).unzip();
     agent.with(|state| {
@@ -156,22 +154,28 @@ pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
         if let Some(hash) = receipt.offer {
             state.offered = Some(Box::new((hash, now)));
         }
-        server.schedule(agent.uid, state.session.poll_timeout());
+        server.sessions.schedule(agent.uid, state.session.poll_timeout());
     });
     if let Some(hash) = receipt.offer
         && traces::is_on()
     {
-        drop(offer_span(&server.consensus.view().fleet, agent.uid, ConfigHash(hash)));
+        drop(offer_span(&server.node.consensus.view().fleet, agent.uid, ConfigHash(hash)));
     }
     let sent_hash = receipt.offer.or(change.and_then(|change| change.kept_hash)).map(ConfigHash);
     if sent_hash.is_none() && sent_telemetry.is_none() {
         return;
     }
     if sent_hash.is_some() {
-        note_offer(server, agent.uid, matches!(sent_telemetry, Some(Some(_))));
+        note_offer(&server.flow, agent.uid, matches!(sent_telemetry, Some(Some(_))));
     }
     let update = AgentUpdate { sent_hash, sent_telemetry, ..AgentUpdate::default() };
-    server.batches.report(agent.uid, agent.with(|state| state.quota_key()), update, &server.consensus, now);
+    server.reports.batches.report(
+        agent.uid,
+        agent.with(|state| state.quota_key()),
+        update,
+        &server.node.consensus,
+        now,
+    );
 }
 
 /// Starts the span of an offer in the trace of the rollout that caused it, or from which the agent returns.
@@ -213,17 +217,4 @@ pub(super) fn encode(transport: Transport, reply: &wire::ServerToAgent) -> Encod
         Transport::Http => frame::encode_http(reply, None),
     };
     EncodedMessage { bytes, receipt: None, is_claim_lost: false }
-}
-
-/// Builds the reply to an agent that is refused because a limit is reached. The delay has jitter, so that refused
-/// agents do not all retry at once.
-pub fn unavailable_reply(server: &AgentServer, uid: InstanceUid, text: &str) -> wire::ServerToAgent {
-    let jitter_delay = Duration::from_millis(server.entropy.number() % 30_000);
-    let retry_after_ns = u64::try_from((RETRY_DELAY_MIN + jitter_delay).as_nanos()).unwrap_or(u64::MAX);
-    frame::refusal(
-        Bytes::copy_from_slice(uid.as_bytes()),
-        wire::ServerErrorResponseType::Unavailable,
-        text.to_owned(),
-        Some(retry_after_ns),
-    )
 }

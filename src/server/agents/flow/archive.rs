@@ -15,9 +15,9 @@ use ampora_index::flow::Subject;
 use ampora_storage::codec::{EnvelopeKind, decode, encode};
 use tokio_util::sync::CancellationToken;
 
+use super::Flow;
 use super::digests::other_nodes;
 use super::messages::{self, Message, Reply};
-use crate::server::AgentServer;
 
 /// The name of the file in the data directory. It is a sequence of pages, each after its length in four bytes.
 const FILE: &str = "flow.series";
@@ -36,34 +36,34 @@ const FILL_MS: u64 = 60_000;
 const FILL_RETRY_MS: u64 = 10_000;
 
 /// Returns the page of series after `after`.
-pub(super) fn page(server: &AgentServer, after: Option<&Subject>) -> Vec<(Subject, Series)> {
-    server.telemetry.board().archive.read().page(after, PAGE_SERIES)
+pub(super) fn page(flow: &Flow, after: Option<&Subject>) -> Vec<(Subject, Series)> {
+    flow.board().archive.read().page(after, PAGE_SERIES)
 }
 
-fn fill(server: &AgentServer, page: Vec<(Subject, Series)>) {
-    let board = server.telemetry.board();
+fn fill(flow: &Flow, page: Vec<(Subject, Series)>) {
+    let board = flow.board();
     let mut archive = board.archive.write();
     page.into_iter().for_each(|(subject, series)| archive.fill_from(subject, &series));
 }
 
 /// Loads the archive, and keeps it complete and saved until `stop` is cancelled.
-pub(super) async fn drive(server: &Arc<AgentServer>, data_dir: &Path, stop: &CancellationToken) {
-    let (telemetry, path) = (&server.telemetry, data_dir.join(FILE));
-    if let Err(error) = on_disk(server, path.clone(), load).await {
+pub(super) async fn drive(flow: &Arc<Flow>, data_dir: &Path, stop: &CancellationToken) {
+    let path = data_dir.join(FILE);
+    if let Err(error) = on_disk(flow, path.clone(), load).await {
         tracing::warn!(%error, path = %path.display(), "the series of the data flow cannot be read in full");
     }
-    telemetry.has_gap.store(true, Ordering::Relaxed);
-    let (mut fill_at, mut save_at) = (server.clock.boot_time(), server.clock.boot_time());
+    flow.has_gap.store(true, Ordering::Relaxed);
+    let (mut fill_at, mut save_at) = (flow.node.clock.boot_time(), flow.node.clock.boot_time());
     loop {
-        let now = server.clock.boot_time();
-        if now >= fill_at && telemetry.has_gap.swap(false, Ordering::Relaxed) {
-            let is_filled = stop.run_until_cancelled(fill_from_peers(server)).await == Some(true);
-            telemetry.has_gap.fetch_or(!is_filled, Ordering::Relaxed);
+        let now = flow.node.clock.boot_time();
+        if now >= fill_at && flow.has_gap.swap(false, Ordering::Relaxed) {
+            let is_filled = stop.run_until_cancelled(fill_from_peers(flow)).await == Some(true);
+            flow.has_gap.fetch_or(!is_filled, Ordering::Relaxed);
             fill_at = now + if is_filled { FILL_MS } else { FILL_RETRY_MS };
         }
         let is_last = stop.run_until_cancelled(tokio::time::sleep(TICK)).await.is_none();
-        if (is_last || now >= save_at) && telemetry.is_unsaved.swap(false, Ordering::Relaxed) {
-            let pages = on_disk(server, path.clone(), save).await.unwrap_or_else(|error| {
+        if (is_last || now >= save_at) && flow.is_unsaved.swap(false, Ordering::Relaxed) {
+            let pages = on_disk(flow, path.clone(), save).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, path = %path.display(), "the series of the data flow cannot be saved");
                 0
             });
@@ -76,36 +76,36 @@ pub(super) async fn drive(server: &Arc<AgentServer>, data_dir: &Path, stop: &Can
 }
 
 /// Returns whether all other nodes have sent their series.
-async fn fill_from_peers(server: &AgentServer) -> bool {
-    let nodes = other_nodes(server, &server.consensus.view().fleet);
+async fn fill_from_peers(flow: &Flow) -> bool {
+    let nodes = other_nodes(&flow.node, &flow.node.consensus.view().fleet);
     let mut is_filled = true;
     for node in nodes {
-        is_filled &= fill_from(server, node).await;
+        is_filled &= fill_from(flow, node).await;
     }
     is_filled
 }
 
-async fn fill_from(server: &AgentServer, node: NodeId) -> bool {
+async fn fill_from(flow: &Flow, node: NodeId) -> bool {
     let mut after = None;
-    while let Some(Reply::Series(page)) = messages::send(server, node, &Message::Series(after.clone())).await {
+    while let Some(Reply::Series(page)) = messages::send(flow, node, &Message::Series(after.clone())).await {
         let Some((last, _)) = page.last().filter(|(last, _)| Some(last) > after.as_ref()) else { return true };
         after = Some(last.clone());
-        fill(server, page);
-        server.telemetry.is_unsaved.store(true, Ordering::Relaxed);
+        fill(flow, page);
+        flow.is_unsaved.store(true, Ordering::Relaxed);
     }
     false
 }
 
 async fn on_disk<T: Send + 'static>(
-    server: &Arc<AgentServer>,
+    flow: &Arc<Flow>,
     path: PathBuf,
-    work: fn(&AgentServer, &Path) -> io::Result<T>,
+    work: fn(&Flow, &Path) -> io::Result<T>,
 ) -> io::Result<T> {
-    let worker = Arc::clone(server);
-    server.tasks.spawn_blocking(move || work(&worker, &path)).await?
+    let worker = Arc::clone(flow);
+    flow.node.tasks.spawn_blocking(move || work(&worker, &path)).await?
 }
 
-fn load(server: &AgentServer, path: &Path) -> io::Result<()> {
+fn load(flow: &Flow, path: &Path) -> io::Result<()> {
     let mut file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         opened => BufReader::new(opened?),
@@ -117,20 +117,20 @@ fn load(server: &AgentServer, path: &Path) -> io::Result<()> {
             return Ok(());
         }
         file.by_ref().take(u32::from_be_bytes(length).into()).read_to_end(&mut bytes)?;
-        fill(server, decode(EnvelopeKind::FlowSeries, &bytes)?);
+        fill(flow, decode(EnvelopeKind::FlowSeries, &bytes)?);
     }
 }
 
 /// Replaces the file, which ends with the length 0. Returns the number of its pages.
-fn save(server: &AgentServer, path: &Path) -> io::Result<u64> {
+fn save(flow: &Flow, path: &Path) -> io::Result<u64> {
     let temporary = path.with_extension("new");
     let mut file = BufWriter::new(File::create(&temporary)?);
-    let (mut series, mut pages) = (page(server, None), 0);
+    let (mut series, mut pages) = (page(flow, None), 0);
     while let Some((last, _)) = series.last() {
         let bytes = encode(EnvelopeKind::FlowSeries, &series)?;
         file.write_all(&u32::try_from(bytes.len()).map_err(io::Error::other)?.to_be_bytes())?;
         file.write_all(&bytes)?;
-        (series, pages) = (page(server, Some(last)), pages + 1);
+        (series, pages) = (page(flow, Some(last)), pages + 1);
     }
     file.write_all(&[0; 4])?;
     file.into_inner()?.sync_all()?;

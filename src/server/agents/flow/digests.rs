@@ -15,8 +15,8 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::messages::{self, Message};
-use super::{intake, outlets, tracks};
-use crate::server::AgentServer;
+use super::{Flow, intake, outlets, tracks};
+use crate::node::LocalNode;
 
 /// The time between digests grows with the fleet, so that they take a small and constant share of a core.
 const PERIOD_PER_AGENT: Duration = Duration::from_micros(100);
@@ -46,38 +46,35 @@ impl Digests {
 }
 
 /// Returns the live nodes other than this one.
-pub(super) fn other_nodes(server: &AgentServer, fleet: &Fleet) -> Vec<NodeId> {
-    fleet.nodes().filter(|node| node.live && node.id != server.proposer.node).map(|node| node.id).collect()
+pub(super) fn other_nodes(node: &LocalNode, fleet: &Fleet) -> Vec<NodeId> {
+    fleet.nodes().filter(|other| other.live && other.id != node.id).map(|other| other.id).collect()
 }
 
 /// Exchanges digests until `stop` is cancelled. A cluster that has never used telemetry exchanges none.
-pub(super) async fn drive(server: &Arc<AgentServer>, stop: &CancellationToken) {
+pub(super) async fn drive(flow: &Arc<Flow>, stop: &CancellationToken) {
     let mut was_in_use = false;
     loop {
-        let fleet = server.consensus.view().fleet.clone();
+        let fleet = flow.node.consensus.view().fleet.clone();
         let agents = u32::try_from(fleet.agent_records_len()).unwrap_or(u32::MAX);
         let pause = tokio::time::sleep(PERIOD_PER_AGENT.saturating_mul(agents).clamp(PERIOD_MIN, PERIOD_MAX));
-        let round = async { tokio::join!(exchange(server, fleet, was_in_use), pause).0 };
+        let round = async { tokio::join!(exchange(flow, fleet, was_in_use), pause).0 };
         let Some(is_in_use) = stop.run_until_cancelled(round).await else { return };
         was_in_use = is_in_use;
     }
 }
 
 /// Makes one digest and one board. Returns whether telemetry is in use.
-async fn exchange(server: &Arc<AgentServer>, fleet: Fleet, was_in_use: bool) -> bool {
-    let (fleet_time, own) = (server.consensus.fleet_time(), Some(server.proposer.node));
-    server
-        .telemetry
-        .logs
-        .retain(|uid| fleet.log_stream(uid, fleet_time).is_some() && intake::owner(&fleet, uid) == own);
+async fn exchange(flow: &Arc<Flow>, fleet: Fleet, was_in_use: bool) -> bool {
+    let (fleet_time, own) = (flow.node.consensus.fleet_time(), Some(flow.node.id));
+    flow.logs.retain(|uid| fleet.log_stream(uid, fleet_time).is_some() && intake::owner(&fleet, uid) == own);
     // Agents go on reporting while a rollout switches telemetry off.
     let has_telemetry = fleet.groups(None).any(|it| it.telemetry || it.settled.as_ref().is_some_and(|it| it.telemetry));
     let summing = {
-        let (server, fleet) = (Arc::clone(server), fleet.clone());
+        let (flow, fleet) = (Arc::clone(flow), fleet.clone());
         heavy(move || {
-            let digest = Arc::new(tracks::sweep(&server, &fleet, has_telemetry));
-            server.telemetry.digests.insert(server.proposer.node, Arc::clone(&digest), server.clock.boot_time());
-            publish(&server, &fleet, has_telemetry);
+            let digest = Arc::new(tracks::sweep(&flow, &fleet, has_telemetry));
+            flow.digests.insert(flow.node.id, Arc::clone(&digest), flow.node.clock.boot_time());
+            publish(&flow, &fleet, has_telemetry);
             digest
         })
     };
@@ -85,30 +82,30 @@ async fn exchange(server: &Arc<AgentServer>, fleet: Fleet, was_in_use: bool) -> 
     let is_in_use = has_telemetry || !digest.standings.is_empty();
     if is_in_use || was_in_use {
         let message = Message::Digest(digest);
-        join_all(other_nodes(server, &fleet).into_iter().map(|node| messages::send(server, node, &message))).await;
+        join_all(other_nodes(&flow.node, &fleet).into_iter().map(|node| messages::send(flow, node, &message))).await;
     }
-    outlets::load_requested(server, &fleet).await;
+    outlets::load_requested(flow, &fleet).await;
     is_in_use
 }
 
 /// Merges the digests into a new board, and records its rates in the archive.
-fn publish(server: &AgentServer, fleet: &Fleet, has_telemetry: bool) {
-    let (telemetry, old) = (&server.telemetry, server.telemetry.board());
-    let digests = telemetry.digests.current(fleet, server.clock.boot_time());
+fn publish(flow: &Flow, fleet: &Fleet, has_telemetry: bool) {
+    let old = flow.board();
+    let digests = flow.digests.current(fleet, flow.node.clock.boot_time());
     let mut figures = Figures::default();
     figures.at = old.figures.at;
     digests.values().for_each(|digest| figures.merge(&digest.figures.within(fleet)));
     let standings = digests.values().flat_map(|digest| digest.standings.iter().copied()).collect();
-    let mut missing = other_nodes(server, fleet);
+    let mut missing = other_nodes(&flow.node, fleet);
     missing.retain(|node| has_telemetry && !digests.contains_key(node));
     let traffic = figures.traffic(None);
     if !missing.is_empty() {
         // A part of the rates would look like a loss of data.
-        telemetry.has_gap.store(true, Ordering::Relaxed);
+        flow.has_gap.store(true, Ordering::Relaxed);
     } else if !traffic.groups.is_empty() {
-        old.archive.write().record(server.clock.wall_time(), &traffic, &Tiers::of(fleet));
-        telemetry.is_unsaved.store(true, Ordering::Relaxed);
+        old.archive.write().record(flow.node.clock.wall_time(), &traffic, &Tiers::of(fleet));
+        flow.is_unsaved.store(true, Ordering::Relaxed);
     }
     let (standings, archive) = (old.standings.replaced_by(standings), Arc::clone(&old.archive));
-    *telemetry.board.write() = Arc::new(Board { figures, standings, missing, archive });
+    *flow.board.write() = Arc::new(Board { figures, standings, missing, archive });
 }

@@ -18,9 +18,9 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use super::messages::{self, Message, Reply};
-use super::tracks;
-use crate::scrub::Scrub;
-use crate::server::AgentServer;
+use super::{Flow, tracks};
+use crate::node::LocalNode;
+use crate::reports::scrub::Scrub;
 
 /// The maximum number of samples that wait. A usual one takes 1 kB.
 const QUEUE_MAX: usize = 16_384;
@@ -51,35 +51,30 @@ impl Default for Intake {
 }
 
 /// Takes an export. It counts for the agent whose credential it came with, whichever agent its content names.
-pub(crate) fn take(
-    server: &Arc<AgentServer>,
-    uid: InstanceUid,
-    kind: ExportKind,
-    body: Bytes,
-) -> Result<(), MalformedExport> {
+pub(crate) fn take(flow: &Arc<Flow>, uid: InstanceUid, kind: ExportKind, body: Bytes) -> Result<(), MalformedExport> {
     match kind {
         ExportKind::Metrics => match decode_metrics(body).map_err(|_| MalformedExport)? {
             None => count_exports(ExportOutcome::Unwanted, 1),
             Some(mut sample) => {
-                if let Some(scrub) = Scrub::of(server, uid) {
+                if let Some(scrub) = Scrub::of(&flow.sessions, uid) {
                     scrub.sample(&mut sample);
                 }
-                if server.telemetry.intake.queue.try_send((uid, sample)).is_err() {
+                if flow.intake.queue.try_send((uid, sample)).is_err() {
                     count_exports(ExportOutcome::Overload, 1);
                 }
             }
         },
-        ExportKind::Logs => take_lines(server, uid, decode_logs(body).map_err(|_| MalformedExport)?),
+        ExportKind::Logs => take_lines(flow, uid, decode_logs(body).map_err(|_| MalformedExport)?),
     }
     Ok(())
 }
 
-fn take_lines(server: &Arc<AgentServer>, uid: InstanceUid, mut lines: Vec<ampora_flow::LogLine>) {
-    let view = server.consensus.view();
-    if view.fleet.log_stream(uid, server.consensus.fleet_time()).is_none() {
+fn take_lines(flow: &Arc<Flow>, uid: InstanceUid, mut lines: Vec<ampora_flow::LogLine>) {
+    let view = flow.node.consensus.view();
+    if view.fleet.log_stream(uid, flow.node.consensus.fleet_time()).is_none() {
         return count_exports(ExportOutcome::Unwanted, 1);
     }
-    let scrub = Scrub::of(server, uid);
+    let scrub = Scrub::of(&flow.sessions, uid);
     for line in &mut lines {
         if let Some(scrub) = &scrub {
             scrub.text(&mut line.text);
@@ -89,10 +84,8 @@ fn take_lines(server: &Arc<AgentServer>, uid: InstanceUid, mut lines: Vec<ampora
     }
     match owner(&view.fleet, uid) {
         None => count_exports(ExportOutcome::NoOwner, 1),
-        Some(node) if node == server.proposer.node => {
-            server.telemetry.logs.append(uid, lines, server.clock.wall_time())
-        }
-        Some(node) => forward(server, node, Message::Lines(uid, lines), 1),
+        Some(node) if node == flow.node.id => flow.logs.append(uid, lines, flow.node.clock.wall_time()),
+        Some(node) => forward(flow, node, Message::Lines(uid, lines), 1),
     }
 }
 
@@ -102,16 +95,16 @@ pub(super) fn owner(fleet: &Fleet, uid: InstanceUid) -> Option<NodeId> {
 }
 
 /// Passes samples to their owners until `stop` is cancelled.
-pub(super) async fn drive(server: &Arc<AgentServer>, stop: &CancellationToken) {
-    let mut waiting = server.telemetry.intake.waiting.lock().await;
+pub(super) async fn drive(flow: &Arc<Flow>, stop: &CancellationToken) {
+    let mut waiting = flow.intake.waiting.lock().await;
     let mut batch = Vec::new();
     while let Some(size) = stop.run_until_cancelled(waiting.recv_many(&mut batch, BATCH_MAX)).await {
-        for (node, samples) in by_owner(server, std::mem::take(&mut batch)) {
+        for (node, samples) in by_owner(&flow.node, std::mem::take(&mut batch)) {
             let exports = samples.len();
             match node {
                 None => count_exports(ExportOutcome::NoOwner, exports),
-                Some(node) if node == server.proposer.node => tracks::record(server, samples).await,
-                Some(node) => forward(server, node, Message::Samples(samples), exports),
+                Some(node) if node == flow.node.id => tracks::record(flow, samples).await,
+                Some(node) => forward(flow, node, Message::Samples(samples), exports),
             }
         }
         if size < BATCH_MAX {
@@ -122,10 +115,10 @@ pub(super) async fn drive(server: &Arc<AgentServer>, stop: &CancellationToken) {
 
 /// Sorts items by the owners of their agents.
 pub(super) fn by_owner<T>(
-    server: &AgentServer,
+    node: &LocalNode,
     items: impl IntoIterator<Item = (InstanceUid, T)>,
 ) -> BTreeMap<Option<NodeId>, Vec<(InstanceUid, T)>> {
-    let view = server.consensus.view();
+    let view = node.consensus.view();
     let mut sorted = BTreeMap::<_, Vec<_>>::new();
     for item in items {
         sorted.entry(owner(&view.fleet, item.0)).or_default().push(item);
@@ -134,17 +127,17 @@ pub(super) fn by_owner<T>(
 }
 
 /// Sends a message with this many `exports` in the background.
-fn forward(server: &Arc<AgentServer>, node: NodeId, message: Message, exports: usize) {
+fn forward(flow: &Arc<Flow>, node: NodeId, message: Message, exports: usize) {
     let permits = {
-        let mut in_flight = server.telemetry.intake.in_flight.lock();
+        let mut in_flight = flow.intake.in_flight.lock();
         let entry = in_flight.entry((node, matches!(message, Message::Lines(..))));
         Arc::clone(entry.or_insert_with(|| Arc::new(Semaphore::new(IN_FLIGHT_MAX))))
     };
     let Ok(permit) = permits.try_acquire_owned() else {
         return count_exports(ExportOutcome::Overload, exports);
     };
-    let (sender, stop) = (Arc::clone(server), server.tasks.stopping());
-    server.tasks.spawn(async move {
+    let (sender, stop) = (Arc::clone(flow), flow.node.tasks.stopping());
+    flow.node.tasks.spawn(async move {
         let _permit = permit;
         let reply = stop.run_until_cancelled(messages::send(&sender, node, &message)).await;
         if !matches!(reply, Some(Some(Reply::Taken))) {

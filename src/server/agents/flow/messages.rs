@@ -17,8 +17,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::{archive, intake, tracks};
-use crate::server::AgentServer;
+use super::{Flow, archive, intake, tracks};
 
 /// The time that another node has to reply.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -54,8 +53,8 @@ pub enum Reply {
 }
 
 /// Sends a message to another node. Returns `None` if it does not reply in time.
-pub(super) async fn send(server: &AgentServer, node: NodeId, message: &Message) -> Option<Reply> {
-    let peers = server.telemetry.peers.get()?;
+pub(super) async fn send(flow: &Flow, node: NodeId, message: &Message) -> Option<Reply> {
+    let peers = flow.peers.get()?;
     let exchange = async {
         let call = PeerCall::Telemetry(encode_message(EnvelopeKind::PeerCall, message)?.into());
         let PeerAnswer::Telemetry(Some(reply)) = peers.request(node, &call, TIMEOUT).await? else {
@@ -68,47 +67,46 @@ pub(super) async fn send(server: &AgentServer, node: NodeId, message: &Message) 
 }
 
 /// Replies to the encoded message of another node. Returns `None` if it cannot be read.
-pub async fn serve(server: &Arc<AgentServer>, from: NodeId, message: Bytes) -> Option<Bytes> {
+pub async fn serve(flow: &Arc<Flow>, from: NodeId, message: Bytes) -> Option<Bytes> {
     let message = decode_message(EnvelopeKind::PeerCall, &message).ok()?;
-    encode_message(EnvelopeKind::PeerAnswer, &handle(server, from, message).await?).ok().map(Bytes::from)
+    encode_message(EnvelopeKind::PeerAnswer, &handle(flow, from, message).await?).ok().map(Bytes::from)
 }
 
-async fn handle(server: &Arc<AgentServer>, from: NodeId, message: Message) -> Option<Reply> {
-    let telemetry = &server.telemetry;
+async fn handle(flow: &Arc<Flow>, from: NodeId, message: Message) -> Option<Reply> {
     match message {
-        Message::Samples(samples) => tracks::record(server, samples).await,
-        Message::Lines(uid, lines) => telemetry.logs.append(uid, lines, server.clock.wall_time()),
-        Message::Digest(digest) => telemetry.digests.insert(from, digest, server.clock.boot_time()),
-        Message::Question(question) => return answer(server, question).await.map(Reply::Answer),
+        Message::Samples(samples) => tracks::record(flow, samples).await,
+        Message::Lines(uid, lines) => flow.logs.append(uid, lines, flow.node.clock.wall_time()),
+        Message::Digest(digest) => flow.digests.insert(from, digest, flow.node.clock.boot_time()),
+        Message::Question(question) => return answer(flow, question).await.map(Reply::Answer),
         Message::Evidence(agents) => {
-            let of = |(uid, since)| (uid, tracks::evidence(server, uid, since));
+            let of = |(uid, since)| (uid, tracks::evidence(flow, uid, since));
             return Some(Reply::Evidence(agents.into_iter().map(of).collect()));
         }
-        Message::Series(after) => return Some(Reply::Series(archive::page(server, after.as_ref()))),
+        Message::Series(after) => return Some(Reply::Series(archive::page(flow, after.as_ref()))),
     }
     Some(Reply::Taken)
 }
 
-async fn answer(server: &Arc<AgentServer>, question: Question) -> Option<Answer> {
+async fn answer(flow: &Arc<Flow>, question: Question) -> Option<Answer> {
     match question {
-        Question::Agent(uid) => Some(Answer::Agent(tracks::agent_figures(server, uid).await.map(Box::new))),
-        Question::Log { uid, after } => Some(Answer::Log(server.telemetry.logs.page(uid, after))),
+        Question::Agent(uid) => Some(Answer::Agent(tracks::agent_figures(flow, uid).await.map(Box::new))),
+        Question::Log { uid, after } => Some(Answer::Log(flow.logs.page(uid, after))),
         Question::Selection { uids, with_hour } => {
-            let server = Arc::clone(server);
-            let (figures, hour) = heavy(move || tracks::sum(&server, &uids, with_hour)).await.ok()?;
+            let flow = Arc::clone(flow);
+            let (figures, hour) = heavy(move || tracks::sum(&flow, &uids, with_hour)).await.ok()?;
             Some(Answer::Selection(Box::new(figures), hour))
         }
     }
 }
 
 /// Sends a message to any node, including this one.
-async fn call(server: &Arc<AgentServer>, node: NodeId, message: Message) -> Option<Reply> {
-    if node == server.proposer.node { handle(server, node, message).await } else { send(server, node, &message).await }
+async fn call(flow: &Arc<Flow>, node: NodeId, message: Message) -> Option<Reply> {
+    if node == flow.node.id { handle(flow, node, message).await } else { send(flow, node, &message).await }
 }
 
 /// Asks the owner of agents, which may be this node. Returns `None` if it does not answer within three seconds.
-pub async fn ask(server: &Arc<AgentServer>, owner: NodeId, question: Question) -> Option<Answer> {
-    let Reply::Answer(answer) = call(server, owner, Message::Question(question)).await? else { return None };
+pub async fn ask(flow: &Arc<Flow>, owner: NodeId, question: Question) -> Option<Answer> {
+    let Reply::Answer(answer) = call(flow, owner, Message::Question(question)).await? else { return None };
     Some(answer)
 }
 
@@ -116,14 +114,11 @@ pub async fn ask(server: &Arc<AgentServer>, owner: NodeId, question: Question) -
 ///
 /// The result has every agent. If an agent has no owner, or its owner does not answer within three seconds, it gets
 /// [`Evidence::none`] as if it had just changed owners, for which the gate waits.
-pub async fn evidence(
-    server: &Arc<AgentServer>,
-    agents: &[(InstanceUid, FleetTime)],
-) -> BTreeMap<InstanceUid, Evidence> {
-    let now = server.clock.wall_time();
+pub async fn evidence(flow: &Arc<Flow>, agents: &[(InstanceUid, FleetTime)]) -> BTreeMap<InstanceUid, Evidence> {
+    let now = flow.node.clock.wall_time();
     let mut found: BTreeMap<_, _> = agents.iter().map(|(uid, _)| (*uid, Evidence::none(now, now, now))).collect();
-    let owners = intake::by_owner(server, agents.iter().copied()).into_iter();
-    let calls = owners.filter_map(|(node, agents)| Some(call(server, node?, Message::Evidence(agents))));
+    let owners = intake::by_owner(&flow.node, agents.iter().copied()).into_iter();
+    let calls = owners.filter_map(|(node, agents)| Some(call(flow, node?, Message::Evidence(agents))));
     for reply in join_all(calls).await {
         if let Some(Reply::Evidence(evidence)) = reply {
             found.extend(evidence);

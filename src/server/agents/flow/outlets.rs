@@ -13,8 +13,8 @@ use ampora_ids::{ConfigHash, InstanceUid};
 use lru::LruCache;
 use parking_lot::Mutex;
 
-use crate::offers::read_files;
-use crate::server::AgentServer;
+use super::Flow;
+use crate::offers::cache::read_files;
 
 /// The maximum number of cached combinations. A group without parts has one or two at a time.
 const COMBINATIONS_MAX: NonZeroUsize = NonZeroUsize::new(2048).expect("the number is not zero");
@@ -44,22 +44,22 @@ impl OutletCache {
 }
 
 /// Loads the outlets that were requested since the last call.
-pub(super) async fn load_requested(server: &AgentServer, fleet: &Fleet) {
-    let requested = std::mem::take(&mut *server.telemetry.outlets.requested.lock());
+pub(super) async fn load_requested(flow: &Flow, fleet: &Fleet) {
+    let requested = std::mem::take(&mut *flow.outlets.requested.lock());
     for agent in requested.into_values().filter_map(|uid| fleet.agent_record(uid)) {
-        load(server, fleet, agent).await;
+        load(flow, fleet, agent).await;
     }
 }
 
 /// Returns the outlets of an agent. They are empty if it has no release, or the files are gone or cannot be read.
-pub(super) async fn load(server: &AgentServer, fleet: &Fleet, agent: &AgentRecord) -> Arc<Outlets> {
+pub(super) async fn load(flow: &Flow, fleet: &Fleet, agent: &AgentRecord) -> Arc<Outlets> {
     let Some(release) = release_of(fleet, agent) else { return Arc::default() };
-    let (cache, combination) = (&server.telemetry.outlets.cached, agent.combination_of(&release.reference));
+    let (cache, combination) = (&flow.outlets.cached, agent.combination_of(&release.reference));
     if let Some(outlets) = cache.lock().get(&combination) {
         return Arc::clone(outlets);
     }
     let reading = async {
-        let files = read_files(Layer::of_agent(release, agent), &server.consensus).await.ok()?;
+        let files = read_files(Layer::of_agent(release, agent), &flow.node.consensus).await.ok()?;
         heavy(move || destinations::outlets(&files)).await.ok()
     };
     let Some(outlets) = reading.await.map(Arc::new) else { return Arc::default() };

@@ -15,11 +15,15 @@ use super::intake::{self, Intake};
 use super::logs::Logs;
 use super::outlets::OutletCache;
 use super::tracks::Tracks;
-use crate::server::AgentServer;
+use crate::node::LocalNode;
+use crate::sessions::Sessions;
 
 /// The telemetry of agents on this node. None of it enters the replicated log.
-#[derive(Debug, Default)]
-pub struct Telemetry {
+#[derive(Debug)]
+pub struct Flow {
+    /// This node.
+    pub node: Arc<LocalNode>,
+    pub(super) sessions: Arc<Sessions>,
     /// The client for other nodes, once it is available.
     pub peers: OnceLock<Peers>,
     pub(super) intake: Intake,
@@ -34,7 +38,23 @@ pub struct Telemetry {
     pub(super) is_unsaved: AtomicBool,
 }
 
-impl Telemetry {
+impl Flow {
+    pub(crate) fn new(sessions: &Arc<Sessions>) -> Self {
+        Self {
+            node: sessions.node.clone(),
+            sessions: sessions.clone(),
+            peers: OnceLock::new(),
+            intake: Intake::default(),
+            tracks: Tracks::default(),
+            outlets: OutletCache::default(),
+            logs: Logs::default(),
+            digests: Digests::default(),
+            board: RwLock::default(),
+            has_gap: AtomicBool::default(),
+            is_unsaved: AtomicBool::default(),
+        }
+    }
+
     /// Returns the current figures of the whole cluster, in constant time.
     pub fn board(&self) -> Arc<Board> {
         Arc::clone(&self.board.read())
@@ -42,10 +62,6 @@ impl Telemetry {
 }
 
 /// Passes on samples, exchanges digests and keeps the archive in `data_dir`, until `stop` is cancelled.
-pub async fn drive(server: Arc<AgentServer>, data_dir: PathBuf, stop: CancellationToken) {
-    tokio::join!(
-        intake::drive(&server, &stop),
-        digests::drive(&server, &stop),
-        archive::drive(&server, &data_dir, &stop)
-    );
+pub async fn drive(flow: Arc<Flow>, data_dir: PathBuf, stop: CancellationToken) {
+    tokio::join!(intake::drive(&flow, &stop), digests::drive(&flow, &stop), archive::drive(&flow, &data_dir, &stop));
 }

@@ -16,8 +16,8 @@ use ampora_index::flow::{AgentFigures, Digest, Figures, HourSums, NO_GROUP, Stan
 use ampora_time::{FleetTime, WallTime};
 use parking_lot::Mutex;
 
-use super::{intake, outlets};
-use crate::server::AgentServer;
+use super::{Flow, intake, outlets};
+use crate::node::LocalNode;
 
 /// The number of locks. A pass over all tracks holds one at a time.
 const SHARDS: usize = 64;
@@ -164,11 +164,11 @@ impl Watched {
 }
 
 /// Notes that this node has sent an offer that restarts the collector. An offer of telemetry begins a track.
-pub(crate) fn note_offer(server: &AgentServer, uid: InstanceUid, offers_telemetry: bool) {
-    let (tracks, at) = (&server.telemetry.tracks, server.clock.wall_time() - CLOCK_SLACK_MS);
-    let is_first = offers_telemetry && !is_asked(&server.consensus.view().fleet, uid);
+pub(crate) fn note_offer(flow: &Flow, uid: InstanceUid, offers_telemetry: bool) {
+    let (tracks, at) = (&flow.tracks, flow.node.clock.wall_time() - CLOCK_SLACK_MS);
+    let is_first = offers_telemetry && !is_asked(&flow.node.consensus.view().fleet, uid);
     if offers_telemetry || tracks.read(uid, |_| ()).is_some() {
-        let fleet_time = server.consensus.fleet_time();
+        let fleet_time = flow.node.consensus.fleet_time();
         tracks.update(uid, at, |watched| {
             watched.offered_at = Some((at, fleet_time));
             watched.was_asked_before &= !is_first;
@@ -180,17 +180,17 @@ fn is_asked(fleet: &Fleet, uid: InstanceUid) -> bool {
     fleet.agent_record(uid).is_some_and(|record| record.sent_telemetry())
 }
 
-fn owned<'a>(server: &AgentServer, fleet: &'a Fleet, uid: InstanceUid) -> Option<&'a Arc<AgentRecord>> {
-    let is_own = |session: SessionRecord| session.node == server.proposer.node;
+fn owned<'a>(node: &LocalNode, fleet: &'a Fleet, uid: InstanceUid) -> Option<&'a Arc<AgentRecord>> {
+    let is_own = |session: SessionRecord| session.node == node.id;
     fleet.agent_record(uid).filter(|record| fleet.valid_session(record).is_some_and(is_own))
 }
 
 /// Records samples of this node's agents.
-pub(super) async fn record(server: &AgentServer, samples: Vec<(InstanceUid, Sample)>) {
-    let (fleet, now) = (server.consensus.view().fleet.clone(), server.clock.wall_time());
+pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Sample)>) {
+    let (fleet, now) = (flow.node.consensus.view().fleet.clone(), flow.node.clock.wall_time());
     let mut items = BTreeMap::<Arc<str>, PerSignal<Counts>>::new();
     for (uid, sample) in samples {
-        let Some(record) = owned(server, &fleet, uid) else {
+        let Some(record) = owned(&flow.node, &fleet, uid) else {
             count_exports(ExportOutcome::NoOwner, 1);
             continue;
         };
@@ -201,11 +201,11 @@ pub(super) async fn record(server: &AgentServer, samples: Vec<(InstanceUid, Samp
             continue;
         }
         let group = group.map_or_else(|| NO_GROUP.into(), |group| Arc::clone(&group.name));
-        let outlets = outlets::load(server, &fleet, record).await;
+        let outlets = outlets::load(flow, &fleet, record).await;
         let offer = fleet.given_offer(record);
         let is_answered = offer.is_some_and(|offer| record.config.reported() == Some(offer.hash));
         let process = Process { start: sample.start, offer, is_answered, outlets };
-        let counts = server.telemetry.tracks.update(uid, now, |watched| {
+        let counts = flow.tracks.update(uid, now, |watched| {
             watched.group = Some(Arc::clone(&group));
             watched.follow(&fleet, record);
             watched.record(sample, process, now)
@@ -229,24 +229,25 @@ fn count_items(group: &Arc<str>, counts: &PerSignal<Counts>) {
 
 /// Begins the tracks of new agents, drops those of agents that have gone, and sums up the rest. Takes some microseconds
 /// for each agent.
-pub(super) fn sweep(server: &AgentServer, fleet: &Fleet, has_telemetry: bool) -> Digest {
-    let (tracks, now) = (&server.telemetry.tracks, server.clock.wall_time());
+pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> Digest {
+    let (tracks, now) = (&flow.tracks, flow.node.clock.wall_time());
     let is_due = |uid: &InstanceUid| {
-        tracks.read(*uid, |_| ()).is_none() && owned(server, fleet, *uid).is_some_and(|record| record.sent_telemetry())
+        tracks.read(*uid, |_| ()).is_none()
+            && owned(&flow.node, fleet, *uid).is_some_and(|record| record.sent_telemetry())
     };
     if has_telemetry {
-        server.registry.uids().into_iter().filter(is_due).for_each(|uid| tracks.update(uid, now, |_| ()));
+        flow.sessions.registry.uids().into_iter().filter(is_due).for_each(|uid| tracks.update(uid, now, |_| ()));
     }
     let mut digest = Digest::default();
     for shard in &tracks.0 {
         shard.lock().retain(|uid, watched| {
-            let Some(record) = owned(server, fleet, *uid).filter(|record| record.sent_telemetry()) else {
-                let has_left = intake::owner(fleet, *uid).is_some_and(|owner| owner != server.proposer.node);
+            let Some(record) = owned(&flow.node, fleet, *uid).filter(|record| record.sent_telemetry()) else {
+                let has_left = intake::owner(fleet, *uid).is_some_and(|owner| owner != flow.node.id);
                 // The fleet may not have recorded the offer yet, or the agent may be reconnecting.
                 let active_at = watched.asked_at().max(watched.heard_at.unwrap_or_default());
                 return !has_left && now.abs_diff(active_at) < OFFER_LAG_MS;
             };
-            let outlets = || server.telemetry.outlets.get_or_request(fleet, record);
+            let outlets = || flow.outlets.get_or_request(fleet, record);
             digest.standings.push((*uid, watched.standing(now, outlets)));
             // Another team may take the name of a deleted group, and must not see these figures under it.
             let is_foreign =
@@ -263,11 +264,11 @@ pub(super) fn sweep(server: &AgentServer, fleet: &Fleet, has_telemetry: bool) ->
 }
 
 /// Sums the current rates of some agents, and their complete minutes of the last hour if `with_hour` is set.
-pub(super) fn sum(server: &AgentServer, uids: &[InstanceUid], with_hour: bool) -> (Figures, HourSums) {
-    let now = server.clock.wall_time();
+pub(super) fn sum(flow: &Flow, uids: &[InstanceUid], with_hour: bool) -> (Figures, HourSums) {
+    let now = flow.node.clock.wall_time();
     let (mut figures, mut hour) = (Figures::default(), HourSums::default());
     for uid in uids {
-        server.telemetry.tracks.read(*uid, |watched| {
+        flow.tracks.read(*uid, |watched| {
             watched.add_to(&mut figures, *uid, now);
             let points = if with_hour { watched.track.series(now) } else { Vec::new() };
             // Some of the agents have not yet exported in the current minute.
@@ -278,10 +279,10 @@ pub(super) fn sum(server: &AgentServer, uids: &[InstanceUid], with_hour: bool) -
 }
 
 /// Returns the figures of one agent.
-pub(super) async fn agent_figures(server: &AgentServer, uid: InstanceUid) -> Option<AgentFigures> {
-    let (fleet, now) = (server.consensus.view().fleet.clone(), server.clock.wall_time());
-    let outlets = outlets::load(server, &fleet, fleet.agent_record(uid)?).await;
-    server.telemetry.tracks.read(uid, |watched| AgentFigures {
+pub(super) async fn agent_figures(flow: &Flow, uid: InstanceUid) -> Option<AgentFigures> {
+    let (fleet, now) = (flow.node.consensus.view().fleet.clone(), flow.node.clock.wall_time());
+    let outlets = outlets::load(flow, &fleet, fleet.agent_record(uid)?).await;
+    flow.tracks.read(uid, |watched| AgentFigures {
         standing: watched.standing(now, || Some(outlets)),
         report: watched.track.report(now),
         losing_since: watched.losing_since,
@@ -290,13 +291,13 @@ pub(super) async fn agent_figures(server: &AgentServer, uid: InstanceUid) -> Opt
 }
 
 /// Returns the evidence of an agent whose past ends with an offer that the fleet recorded at `since`.
-pub(super) fn evidence(server: &AgentServer, uid: InstanceUid, since: FleetTime) -> Evidence {
-    let now = server.clock.wall_time();
-    let recorded = now - server.consensus.fleet_time().ms_since(since);
+pub(super) fn evidence(flow: &Flow, uid: InstanceUid, since: FleetTime) -> Evidence {
+    let now = flow.node.clock.wall_time();
+    let recorded = now - flow.node.consensus.fleet_time().ms_since(since);
     // The gate waits for the first export of an agent that may have reported before, and for no other.
     let unheard = |awaited_since: Option<WallTime>| Evidence::none(awaited_since.unwrap_or_default(), recorded, now);
-    let fleet = server.consensus.view().fleet.clone();
-    let known = server.telemetry.tracks.shard(uid).lock().get_mut(&uid).map(|watched| {
+    let fleet = flow.node.consensus.view().fleet.clone();
+    let known = flow.tracks.shard(uid).lock().get_mut(&uid).map(|watched| {
         if watched.heard_at.is_none() {
             return unheard(watched.was_asked_before.then_some(watched.since));
         }
@@ -324,12 +325,12 @@ mod tests {
         run(async {
             let nodes = TestNodes::start(1).await;
             let (server, [arrived, first_asked]) = (nodes.node(1), [1, 2].map(InstanceUid::from_u128));
-            server.telemetry.tracks.update(arrived, server.clock.wall_time() - 10_000, |_| ());
-            note_offer(server, arrived, false);
-            note_offer(server, first_asked, true);
+            server.flow.tracks.update(arrived, server.node.clock.wall_time() - 10_000, |_| ());
+            note_offer(&server.flow, arrived, false);
+            note_offer(&server.flow, first_asked, true);
             let verdict_of = |uid| {
                 let canary = Canary {
-                    evidence: evidence(server, uid, server.consensus.fleet_time()),
+                    evidence: evidence(&server.flow, uid, server.node.consensus.fleet_time()),
                     confirmed_ms_ago: Some(0),
                 };
                 verdict(&[canary], &[], &Change::default()).verdict

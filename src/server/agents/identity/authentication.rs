@@ -12,7 +12,7 @@ use ampora_fleet::state::Fleet;
 use ampora_opamp::{AuthFailure, Certified};
 use http::{HeaderMap, header};
 
-use super::server::AgentServer;
+use super::Identities;
 
 /// The maximum length of a bearer token. An enrollment token has 47 characters, and the secret of an agent 68.
 const TOKEN_BYTES_MAX: usize = 256;
@@ -21,18 +21,18 @@ const TOKEN_BYTES_MAX: usize = 256;
 ///
 /// # Errors
 /// Fails if tokens are required and the request has no valid token or credential. The failure is counted.
-pub(super) fn authenticate(
-    server: &AgentServer,
+pub(crate) fn authenticate(
+    identities: &Identities,
     client: IpAddr,
     headers: &HeaderMap,
     certified: Option<&Certified>,
 ) -> Result<Option<Principal>, AuthFailure> {
-    if !server.settings.needs_token {
+    if !identities.node.settings.needs_token {
         return Ok(None);
     }
-    principal_of(&server.consensus.view().fleet, headers, certified).map(Some).map_err(|failure| {
+    principal_of(&identities.node.consensus.view().fleet, headers, certified).map(Some).map_err(|failure| {
         count_rejected(RejectReason::Auth);
-        let recorded = server.attempts.record_failure(client, server.clock.boot_time());
+        let recorded = identities.attempts.record_failure(client, identities.node.clock.boot_time());
         recorded.map_or_else(|too_many| AuthFailure::TooMany(too_many.retry_after_seconds), |()| failure)
     })
 }
@@ -81,7 +81,7 @@ fn refused(why: EnrollmentRefusal) -> AuthFailure {
 }
 
 /// Returns the enrollment token that has this secret.
-pub(super) fn enrollment_token<'a>(fleet: &'a Fleet, text: &str) -> Option<&'a Arc<EnrollmentToken>> {
+pub(crate) fn enrollment_token<'a>(fleet: &'a Fleet, text: &str) -> Option<&'a Arc<EnrollmentToken>> {
     let hash = secrets::hash(text);
     fleet.enrollment_token_by_hash(&hash).filter(|token| secrets::equal(&token.hash, &hash))
 }

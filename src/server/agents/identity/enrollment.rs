@@ -4,11 +4,12 @@
 //! If tokens are not required, every agent is admitted.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ampora_base::observability::frames::{RejectReason, count_rejected};
 use ampora_fleet::outcome::{EnrollmentRefusal, OpOutcome};
 use ampora_fleet::records::Principal;
-use ampora_fleet::state::{EnrollmentCheck, EnrollmentLimits, Fleet};
+use ampora_fleet::state::{EnrollmentCheck, EnrollmentLimits};
 use ampora_ids::InstanceUid;
 use ampora_proto::capabilities::server::ANNOUNCED;
 use ampora_proto::frame;
@@ -16,19 +17,21 @@ use ampora_proto::wire;
 use ampora_time::DeadlineTime;
 use bytes::Bytes;
 
-use super::claims::CLAIM_WAIT;
-use super::server::AgentServer;
-use super::source::MessageSource;
-use super::{capacity, outgoing};
+use crate::node::LocalNode;
+use crate::ownership::barred::{UNUSED_TIME, barred_in};
+use crate::ownership::claims::CLAIM_WAIT;
+use crate::ownership::{Owner, capacity};
+use crate::sessions::source::MessageSource;
 
 /// `ServerToAgent.flags`: asks the agent to report its full state.
 const REPORT_FULL_STATE: u64 = 0x1;
 
+/// The shortest retry delay for an agent that is refused because of a limit: the protocol's recommended minimum
+/// (C-304 in `docs/internals/conformance.md`).
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(30);
+
 /// The number of attempts per enrollment. Another new agent may take the slot that an eviction has freed.
 const ENROLL_ATTEMPTS: usize = 3;
-
-/// A placeholder for checks whose result does not depend on the time. Reading the clock would take a lock per message.
-const UNUSED_TIME: DeadlineTime = DeadlineTime::from_ms(0);
 
 /// The reason why an agent is not enrolled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,75 +43,47 @@ pub enum EnrollError {
 }
 
 /// Returns the reason why the sender may never use the uid, if there is one. Its message must then not touch the agent.
-pub fn barred(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> Option<EnrollmentRefusal> {
-    barred_in(&server.consensus.view().fleet, source.principal.as_ref()?, uid)
-}
-
-/// Like [`barred`], in one state of the fleet.
-pub(super) fn barred_in(fleet: &Fleet, principal: &Principal, uid: InstanceUid) -> Option<EnrollmentRefusal> {
-    let unlimited = EnrollmentLimits { agents: u32::MAX, per_token: None };
-    let EnrollmentCheck::Refused(why) = fleet.check_principal(uid, principal, UNUSED_TIME, unlimited) else {
-        return None;
-    };
-    match why {
-        EnrollmentRefusal::Expired
-        | EnrollmentRefusal::Spent
-        | EnrollmentRefusal::TokenLimit
-        | EnrollmentRefusal::AgentLimit => None,
-        EnrollmentRefusal::Revoked
-        | EnrollmentRefusal::Foreign
-        | EnrollmentRefusal::NeedsApproval
-        | EnrollmentRefusal::ExchangeOnly
-        | EnrollmentRefusal::AgentRevoked
-        | EnrollmentRefusal::OtherAgent
-        | EnrollmentRefusal::Ended => Some(why),
-    }
+pub fn barred(node: &LocalNode, source: &MessageSource, uid: InstanceUid) -> Option<EnrollmentRefusal> {
+    barred_in(&node.consensus.view().fleet, source.principal.as_ref()?, uid)
 }
 
 /// Whether the agent is already enrolled or needs no token.
-pub fn is_enrolled(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> bool {
-    enrollment_status(server, source, uid, UNUSED_TIME).is_none_or(|status| status == EnrollmentCheck::Enrolled)
+pub fn is_enrolled(node: &LocalNode, source: &MessageSource, uid: InstanceUid) -> bool {
+    enrollment_status(node, source, uid, UNUSED_TIME).is_none_or(|status| status == EnrollmentCheck::Enrolled)
 }
 
 /// Checks the agent's enrollment against the fleet. Returns `None` if the sender used no token.
 fn enrollment_status(
-    server: &AgentServer,
+    node: &LocalNode,
     source: &MessageSource,
     uid: InstanceUid,
     now: DeadlineTime,
 ) -> Option<EnrollmentCheck> {
     let principal = source.principal.as_ref()?;
-    let limits =
-        EnrollmentLimits { agents: server.proposer.agents_max, per_token: server.settings.agents_per_token_max };
-    Some(server.consensus.view().fleet.check_principal(uid, principal, now, limits))
-}
-
-/// Returns the current *deadline time*, the replicated time against which token expiry is checked.
-pub(crate) fn deadline_time(server: &AgentServer) -> DeadlineTime {
-    let fleet_time = server.consensus.fleet_time();
-    server.consensus.view().fleet.deadline_time(fleet_time)
+    let limits = EnrollmentLimits { agents: node.agents_max, per_token: node.settings.agents_per_token_max };
+    Some(node.consensus.view().fleet.check_principal(uid, principal, now, limits))
 }
 
 /// Enrolls the agent if necessary, waiting briefly for the commit.
 ///
 /// # Errors
 /// Fails if the enrollment is refused or still pending.
-pub async fn enroll(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> Result<(), EnrollError> {
+pub async fn enroll(owner: &Owner, source: &MessageSource, uid: InstanceUid) -> Result<(), EnrollError> {
     let Some(principal) = &source.principal else {
         return Ok(());
     };
     let enrollment = Box::pin(async {
-        let mut refusal = match enrollment_status(server, source, uid, deadline_time(server)) {
+        let mut refusal = match enrollment_status(&owner.node, source, uid, owner.node.deadline_time()) {
             None | Some(EnrollmentCheck::Enrolled) => return Ok(()),
             Some(EnrollmentCheck::Refused(why)) => Some(why),
             Some(EnrollmentCheck::Eligible) => None,
         };
         for _ in 0..ENROLL_ATTEMPTS {
             if let Some(why) = refusal {
-                make_room(server, uid, principal, why).await?;
+                make_room(owner, uid, principal, why).await?;
             }
-            let per_token_max = server.settings.agents_per_token_max;
-            let outcome = server.batches.enroll(uid, principal.clone(), per_token_max).await;
+            let per_token_max = owner.node.settings.agents_per_token_max;
+            let outcome = owner.reports.batches.enroll(uid, principal.clone(), per_token_max).await;
             if matches!(outcome, Ok(OpOutcome::Done)) {
                 tracing::debug!(agent.id = %uid, token.id = %principal.account(), "an agent enrolled");
                 return Ok(());
@@ -125,20 +100,20 @@ pub async fn enroll(server: &AgentServer, source: &MessageSource, uid: InstanceU
 
 /// Removes a disconnected agent if the only obstacle to an enrollment is `agents.max` or `agents.max_per_token`.
 async fn make_room(
-    server: &AgentServer,
+    owner: &Owner,
     uid: InstanceUid,
     principal: &Principal,
     why: EnrollmentRefusal,
 ) -> Result<(), EnrollError> {
-    let view = server.consensus.view();
+    let view = owner.node.consensus.view();
     // Checks the enrollment as if `agents.max` were unlimited.
     let check_with_token_limit = |per_token| {
         let limits = EnrollmentLimits { agents: u32::MAX, per_token };
-        view.fleet.check_principal(uid, principal, deadline_time(server), limits)
+        view.fleet.check_principal(uid, principal, owner.node.deadline_time(), limits)
     };
     let is_refused_by_limit = matches!(why, EnrollmentRefusal::AgentLimit | EnrollmentRefusal::TokenLimit);
     let is_token_full = why == EnrollmentRefusal::TokenLimit
-        || check_with_token_limit(server.settings.agents_per_token_max) != EnrollmentCheck::Eligible;
+        || check_with_token_limit(owner.node.settings.agents_per_token_max) != EnrollmentCheck::Eligible;
     let scope = match (principal.token().filter(|_| is_token_full), view.fleet.team_of(principal)) {
         (Some(token), _) => capacity::Scope::Token(Arc::clone(token)),
         (None, Some(team)) => capacity::Scope::Team(Arc::clone(team)),
@@ -146,13 +121,13 @@ async fn make_room(
     };
     let has_room = is_refused_by_limit
         && check_with_token_limit(None) == EnrollmentCheck::Eligible
-        && capacity::evict_one(server, &scope).await;
+        && capacity::evict_one(owner, &scope).await;
     has_room.then_some(()).ok_or(EnrollError::Refused(why))
 }
 
 /// Builds the reply to an agent that is not enrolled. The agent's socket stays open.
 pub fn error_reply(
-    server: &AgentServer,
+    node: &LocalNode,
     source: &MessageSource,
     uid: InstanceUid,
     error: EnrollError,
@@ -170,7 +145,7 @@ pub fn error_reply(
         }
     };
     if matches!(why, EnrollmentRefusal::AgentLimit | EnrollmentRefusal::TokenLimit) {
-        return overload_reply(server, source, uid, why.text());
+        return overload_reply(node, source, uid, why.text());
     }
     denial_reply(source, uid, why.text())
 }
@@ -188,13 +163,26 @@ pub fn denial_reply(source: &MessageSource, uid: InstanceUid, text: &'static str
 }
 
 /// Counts and logs a message that a limit keeps out, and builds the reply.
-pub(super) fn overload_reply(
-    server: &AgentServer,
+pub(crate) fn overload_reply(
+    node: &LocalNode,
     source: &MessageSource,
     uid: InstanceUid,
     text: &'static str,
 ) -> wire::ServerToAgent {
     source.log_refusal(text, "");
     count_rejected(RejectReason::Overload);
-    outgoing::unavailable_reply(server, uid, text)
+    unavailable_reply(node, uid, text)
+}
+
+/// Builds the reply to an agent that is refused because a limit is reached. The delay has jitter, so that refused
+/// agents do not all retry at once.
+pub(super) fn unavailable_reply(node: &LocalNode, uid: InstanceUid, text: &str) -> wire::ServerToAgent {
+    let jitter_delay = Duration::from_millis(node.entropy.number() % 30_000);
+    let retry_after_ns = u64::try_from((RETRY_DELAY_MIN + jitter_delay).as_nanos()).unwrap_or(u64::MAX);
+    frame::refusal(
+        Bytes::copy_from_slice(uid.as_bytes()),
+        wire::ServerErrorResponseType::Unavailable,
+        text.to_owned(),
+        Some(retry_after_ns),
+    )
 }

@@ -12,8 +12,9 @@ use ampora_ids::{InstanceUid, NodeId};
 use ampora_proto::identity::GRACE_MS;
 use ampora_time::BootTime;
 
-use super::server::AgentServer;
-use super::source::MessageSource;
+use crate::node::LocalNode;
+use crate::sessions::Sessions;
+use crate::sessions::source::MessageSource;
 
 /// The pause before each call to the owner. The first lets an agent that is moving leave its old socket, and the others
 /// add up to the time that the owner's socket has to answer.
@@ -23,19 +24,19 @@ const PAUSES_MS: [u64; 4] = [GRACE_MS, 100, 400, 2_500];
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Probes the owner's agent in the background, for the agent on `source` that was displaced at `since`.
-pub(super) fn start(server: &Arc<AgentServer>, source: &MessageSource, uid: InstanceUid, since: BootTime) {
-    server.tasks.spawn(run(server.clone(), source.clone(), uid, since));
+pub(crate) fn start(sessions: &Arc<Sessions>, source: &MessageSource, uid: InstanceUid, since: BootTime) {
+    sessions.node.tasks.spawn(run(sessions.clone(), source.clone(), uid, since));
 }
 
-async fn run(server: Arc<AgentServer>, source: MessageSource, uid: InstanceUid, since: BootTime) {
-    let owner = || server.owned_elsewhere(uid).map(|session| session.node);
+async fn run(sessions: Arc<Sessions>, source: MessageSource, uid: InstanceUid, since: BootTime) {
+    let owner = || sessions.node.owned_elsewhere(uid).map(|session| session.node);
     let is_alive = match owner() {
         // The answer of an earlier owner says nothing about the agent that holds the uid now.
-        Some(node) => ask(&server, node, uid, since).await.filter(|_| owner().is_none_or(|owner| owner == node)),
+        Some(node) => ask(&sessions.node, node, uid, since).await.filter(|_| owner().is_none_or(|owner| owner == node)),
         None => Some(false),
     };
-    if let Some(agent) = server.registry.get(uid) {
-        agent.lock().holder.record_probe(source.connection(), is_alive, server.clock.boot_time());
+    if let Some(agent) = sessions.registry.get(uid) {
+        agent.lock().holder.record_probe(source.connection(), is_alive, sessions.node.clock.boot_time());
     }
     if is_alive.is_some() {
         // The result takes effect with the next sign of life.
@@ -45,13 +46,13 @@ async fn run(server: Arc<AgentServer>, source: MessageSource, uid: InstanceUid, 
 
 /// Returns whether the agent of `owner` is alive, or `None` if only its next message can tell. The agent of an
 /// unreachable node does not count as alive.
-async fn ask(server: &AgentServer, owner: NodeId, uid: InstanceUid, since: BootTime) -> Option<bool> {
+async fn ask(node: &LocalNode, owner: NodeId, uid: InstanceUid, since: BootTime) -> Option<bool> {
     for pause_ms in PAUSES_MS {
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-        let Some(remote_nodes) = server.remote_nodes.get() else {
+        let Some(remote_nodes) = node.remote_nodes.get() else {
             break;
         };
-        let within_ms = server.clock.boot_time().ms_since(since);
+        let within_ms = node.clock.boot_time().ms_since(since);
         match remote_nodes.probe(owner, uid, within_ms, CALL_TIMEOUT).await {
             Ok(ProbeResult::Alive) => return Some(true),
             Ok(ProbeResult::Undecided) => return None,
@@ -63,11 +64,11 @@ async fn ask(server: &AgentServer, owner: NodeId, uid: InstanceUid, since: BootT
 }
 
 /// Tells another node whether an agent has proven to be alive in the last `within_ms`. Pings a socket that has not.
-pub fn answer(server: &AgentServer, uid: InstanceUid, within_ms: u64) -> ProbeResult {
-    let Some(agent) = server.registry.get(uid) else {
+pub fn answer(sessions: &Sessions, uid: InstanceUid, within_ms: u64) -> ProbeResult {
+    let Some(agent) = sessions.registry.get(uid) else {
         return ProbeResult::Silent;
     };
-    let now = server.clock.boot_time();
+    let now = sessions.node.clock.boot_time();
     let is_recent = |at: BootTime| at != BootTime::ZERO && now.ms_since(at) <= within_ms;
     let state = agent.lock();
     if !state.ownership.is_connected() {

@@ -6,10 +6,11 @@ use std::time::Duration;
 use ampora_fleet::records::{Principal, ReleaseReason};
 use tokio_util::sync::CancellationToken;
 
-use super::agent::Agent;
-use super::server::AgentServer;
-use super::source::MessageSource;
-use super::{enrollment, transitions};
+use super::Identities;
+use crate::ownership::barred::barred_in;
+use crate::ownership::{Owner, transitions};
+use crate::sessions::agent::Agent;
+use crate::sessions::source::MessageSource;
 
 /// The number of agents processed before yielding to other tasks.
 const AGENTS_PER_YIELD: usize = 256;
@@ -21,55 +22,55 @@ const CHECK_PERIOD: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// Makes sure that the source's socket closes when `principal` is no longer valid.
-pub fn watch_socket(server: &AgentServer, source: &MessageSource, principal: &Principal) {
+pub fn watch_socket(identities: &Identities, source: &MessageSource, principal: &Principal) {
     let Some(wake) = source.socket() else {
         return;
     };
-    server.sockets.add(source.connection().0, wake, principal.clone());
+    identities.sockets.add(source.connection().0, wake, principal.clone());
     // The revocation may have come since the request was authenticated.
-    if server.consensus.view().fleet.check_standing(principal).is_err() {
+    if identities.node.consensus.view().fleet.check_standing(principal).is_err() {
         wake.revoke();
     }
 }
 
 /// Disconnects agents after each revocation, until `stop` is cancelled.
-pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
+pub async fn drive(identities: Arc<Identities>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(CHECK_PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            () = server.changes.next_tokens() => {}
+            () = identities.node.changes.next_tokens() => {}
             _ = tick.tick() => {}
             () = stop.cancelled() => return,
         }
-        if server.settings.needs_token {
-            disconnect_revoked(&server).await;
+        if identities.node.settings.needs_token {
+            disconnect_revoked(&identities).await;
             stop.run_until_cancelled(tokio::time::sleep(PAUSE)).await;
         }
     }
 }
 
-async fn disconnect_revoked(server: &AgentServer) {
-    server.sockets.close_revoked(|| server.consensus.view().fleet.clone()).await;
-    for chunk in server.registry.uids().chunks(AGENTS_PER_YIELD) {
-        for agent in chunk.iter().filter_map(|uid| server.registry.get(*uid)) {
-            drop_if_barred(server, &agent);
+async fn disconnect_revoked(identities: &Identities) {
+    identities.sockets.close_revoked(|| identities.node.consensus.view().fleet.clone()).await;
+    for chunk in identities.sessions.registry.uids().chunks(AGENTS_PER_YIELD) {
+        for agent in chunk.iter().filter_map(|uid| identities.sessions.registry.get(*uid)) {
+            drop_if_barred(&identities.owner, &agent);
         }
         tokio::task::yield_now().await;
     }
 }
 
 /// Ends the session of an agent that may no longer use its uid. A socket closes once it has lost its last agent.
-fn drop_if_barred(server: &AgentServer, agent: &Agent) {
+fn drop_if_barred(owner: &Owner, agent: &Agent) {
     let connection = agent.with(|state| {
-        enrollment::barred_in(&server.consensus.view().fleet, state.principal.as_ref()?, agent.uid)?;
+        barred_in(&owner.node.consensus.view().fleet, state.principal.as_ref()?, agent.uid)?;
         if let Some(socket) = &state.socket {
             socket.detach(agent.uid);
         }
         state.ownership.connection()
     });
     if let Some(connection) = connection {
-        transitions::leave(server, agent, connection, ReleaseReason::Lost);
+        transitions::leave(owner, agent, connection, ReleaseReason::Lost);
     }
 }
 
@@ -85,9 +86,9 @@ mod tests {
             let server = nodes.node(1);
             let mut client = TestAgent::new(server, 7, 1);
             client.connect().await;
-            server.registry.get(client.uid).unwrap().with(|state| state.principal = Some("revoked".into()));
-            disconnect_revoked(server).await;
-            let reason = || Some(server.consensus.view().fleet.agent_record(client.uid)?.released()?.reason);
+            server.sessions.registry.get(client.uid).unwrap().with(|state| state.principal = Some("revoked".into()));
+            disconnect_revoked(&server.identities).await;
+            let reason = || Some(server.node.consensus.view().fleet.agent_record(client.uid)?.released()?.reason);
             until(|| reason().is_some()).await;
             assert_eq!(reason(), Some(ReleaseReason::Revoked));
         });

@@ -9,10 +9,10 @@ use ampora_proto::session::Report;
 use ampora_proto::wire;
 use ampora_time::BootTime;
 
-use super::agent::ConnectionState;
-use super::convert;
-use super::server::AgentServer;
-use super::source::MessageSource;
+use crate::node::LocalNode;
+use crate::reports::convert;
+use crate::sessions::agent::ConnectionState;
+use crate::sessions::source::MessageSource;
 
 /// How long after a uid conflict a failed configuration is attributed to that conflict.
 const RECENT_CONFLICT_MS: u64 = 600_000;
@@ -22,14 +22,14 @@ const CONFLICT_HINT: &str = " (another connection used the uid of this agent, pr
     extension `opamp` from the configuration, so that the collector reports to its supervisor)";
 
 /// Appends the hint to a reported failure if there was a recent uid conflict.
-pub fn append_conflict_hint(server: &AgentServer, state: &ConnectionState, report: &mut Report) {
+pub fn append_conflict_hint(node: &LocalNode, state: &ConnectionState, report: &mut Report) {
     let Some(status) = &mut report.remote_config_status else {
         return;
     };
     if status.status() != wire::RemoteConfigStatuses::Failed {
         return;
     }
-    let now = server.clock.boot_time();
+    let now = node.clock.boot_time();
     let is_recent = |at: BootTime| now.ms_since(at) < RECENT_CONFLICT_MS;
     let conflict = state.conflict.as_ref();
     if conflict.is_some_and(|conflict| conflict.shared_at.is_some_and(is_recent)) {
@@ -58,17 +58,17 @@ pub fn log_uid_replaced(
 }
 
 /// Logs that polling agents share a uid and cannot be told apart.
-pub fn log_indistinguishable_agents(server: &AgentServer, uid: InstanceUid) {
+pub fn log_indistinguishable_agents(node: &LocalNode, uid: InstanceUid) {
     tracing::warn!(
         agent.id = %uid,
-        agent.name = &*agent_name(server, uid),
+        agent.name = &*agent_name(node, uid),
         "several processes with equal descriptions seem to poll with one uid, so changes may not reach all of them: \
          give each its own instance uid or host.name"
     );
 }
 
-fn agent_name(server: &AgentServer, uid: InstanceUid) -> std::sync::Arc<str> {
-    let view = server.consensus.view();
+fn agent_name(node: &LocalNode, uid: InstanceUid) -> std::sync::Arc<str> {
+    let view = node.consensus.view();
     let record = view.fleet.agent(uid);
     record.map(|record| record.description.name.clone()).unwrap_or_default()
 }

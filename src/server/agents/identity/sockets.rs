@@ -9,7 +9,7 @@ use ampora_fleet::state::Fleet;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
-use super::wake::SocketWakeup;
+use crate::sessions::wake::SocketWakeup;
 
 /// The number of sockets that are checked while new ones wait for the lock.
 const SOCKETS_PER_LOCK: usize = 256;
@@ -67,7 +67,7 @@ impl OpenSockets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wake::Wakeup;
+    use crate::sessions::wake::Wakeup;
 
     #[tokio::test]
     async fn sockets_of_a_revoked_token_are_woken_once() {

@@ -20,42 +20,43 @@ use ampora_proto::session::ConnectionKey;
 use ampora_proto::wire;
 use ampora_time::BootTime;
 
-use super::agent::{Agent, ConnectionState, OTHER_NODE, POLLS};
-use super::convert::LargeParts;
-use super::ownership::OwnershipEvent;
-use super::server::AgentServer;
-use super::source::MessageSource;
-use super::{claims, enrollment, probe, shared_uid, transitions};
+use super::{Identities, enrollment, probe, shared_uid};
+use crate::node::LocalNode;
+use crate::ownership::{Owner, claims, transitions};
+use crate::reports::convert::LargeParts;
+use crate::sessions::agent::{Agent, ConnectionState, OTHER_NODE, POLLS};
+use crate::sessions::ownership::OwnershipEvent;
+use crate::sessions::source::MessageSource;
 
 /// `AgentToServer.flags`: the agent asks for a uid (C-065).
 const REQUEST_INSTANCE_UID: u64 = 0x1;
 
 /// A decoded message with the facts that identify its sender.
 #[derive(Debug)]
-pub(super) struct Arrival {
-    pub(super) incoming: Incoming,
+pub(crate) struct Arrival {
+    pub(crate) incoming: Incoming,
     /// The uid that replaces the one in the message. It is sent to the agent in the reply.
-    pub(super) new_uid: Option<InstanceUid>,
+    pub(crate) new_uid: Option<InstanceUid>,
     /// The fingerprint of the description in the message.
-    pub(super) fingerprint: Option<u64>,
+    pub(crate) fingerprint: Option<u64>,
     /// The converted parts of the message, if they were needed before the message reached the session.
-    pub(super) parts: Option<Box<LargeParts>>,
+    pub(crate) parts: Option<Box<LargeParts>>,
     /// The answer to the certificate request in the message.
-    pub(super) certificate: Option<Box<wire::OpAmpConnectionSettings>>,
+    pub(crate) certificate: Option<Box<wire::OpAmpConnectionSettings>>,
     /// Whether the free text of the message was withheld.
-    pub(super) is_withheld: bool,
+    pub(crate) is_withheld: bool,
 }
 
 impl Arrival {
     /// Returns the uid under which the message is served.
-    pub(super) fn uid(&self) -> InstanceUid {
+    pub(crate) fn uid(&self) -> InstanceUid {
         self.new_uid.unwrap_or(self.incoming.uid)
     }
 }
 
 /// How a message is to be treated.
 #[derive(Debug)]
-pub(super) enum MessageRoute {
+pub(crate) enum MessageRoute {
     /// Serve the message under its current uid.
     Serve,
     /// Only acknowledge the message, because another connection holds the uid.
@@ -69,7 +70,7 @@ pub(super) enum MessageRoute {
 /// Returns the uid under which a message with the uid `sent` is served, unless duplicates give it another.
 ///
 /// An agent with a foreign certificate cannot know the uid that its rule has chosen, and is told with each reply.
-pub(super) fn served_uid(principal: Option<&Principal>, sent: InstanceUid) -> InstanceUid {
+pub(crate) fn served_uid(principal: Option<&Principal>, sent: InstanceUid) -> InstanceUid {
     principal.and_then(Principal::identity).filter(|identity| identity.grant.is_some()).map_or(sent, |it| it.agent)
 }
 
@@ -77,27 +78,27 @@ pub(super) fn served_uid(principal: Option<&Principal>, sent: InstanceUid) -> In
 ///
 /// # Errors
 /// Fails if the sender may not use the uid.
-pub(super) fn identify(
-    server: &AgentServer,
+pub(crate) fn identify(
+    identities: &Identities,
     source: &MessageSource,
     incoming: Incoming,
 ) -> Result<Arrival, EnrollmentRefusal> {
     let uid = incoming.uid;
     let requests_uid = incoming.message.flags & REQUEST_INSTANCE_UID != 0;
-    let check = |uid| enrollment::barred(server, source, uid).map_or(Ok(()), Err);
+    let check = |uid| enrollment::barred(&identities.node, source, uid).map_or(Ok(()), Err);
     let new_uid = if let Some(identity) = source.identity() {
         let served = if requests_uid { identity.agent } else { served_uid(source.principal.as_ref(), uid) };
         check(served)?;
         (requests_uid || served != uid).then_some(served)
     } else {
         check(uid)?;
-        let new_uid = replacement_uid(server, source, uid, requests_uid);
+        let new_uid = replacement_uid(identities, source, uid, requests_uid);
         if let Some(new) = new_uid {
             // The replacement uid may also be bound to another token.
             check(new)?;
-            if requests_uid && server.consensus.view().fleet.agent_record(uid).is_some() {
+            if requests_uid && identities.node.consensus.view().fleet.agent_record(uid).is_some() {
                 // The outcome is irrelevant: a concurrent rename has the same result (C-068).
-                drop(server.batches.rename(uid, new, source.quota_key()));
+                drop(identities.reports.batches.rename(uid, new, source.quota_key()));
             }
         }
         new_uid
@@ -108,8 +109,8 @@ pub(super) fn identify(
 }
 
 /// Decides whether the source's connection may use the uid, and if so links the agent to that connection.
-pub(super) fn route(
-    server: &Arc<AgentServer>,
+pub(crate) fn route(
+    identities: &Identities,
     source: &MessageSource,
     state: &mut ConnectionState,
     arrival: &Arrival,
@@ -133,27 +134,29 @@ pub(super) fn route(
     };
     match state.holder.message(sender, now) {
         UidAction::Serve | UidAction::TakeOver { .. } => {
-            link_connection(server, uid, state, source);
+            link_connection(&identities.owner, uid, state, source);
             if state.holder.is_ambiguous() {
                 state.session.request_full_state_without_delay();
             }
             if state.holder.take_duplicate_warning() {
-                shared_uid::log_indistinguishable_agents(server, uid);
+                shared_uid::log_indistinguishable_agents(&identities.node, uid);
             }
         }
-        UidAction::Keep { newcomer, fingerprint } => restore_holder(server, uid, state, source, newcomer, fingerprint),
+        UidAction::Keep { newcomer, fingerprint } => {
+            restore_holder(identities, uid, state, source, newcomer, fingerprint)
+        }
         UidAction::Bystander | UidAction::NewUid { .. } if has_new_uid => {}
         UidAction::Bystander => {
             source.ping();
             return MessageRoute::Bystander;
         }
         UidAction::Probe { since } => {
-            probe::start(server, source, uid, since);
+            probe::start(&identities.sessions, source, uid, since);
             return MessageRoute::Bystander;
         }
         UidAction::NewUid { .. } if source.identity().is_some() => return MessageRoute::Clone,
         UidAction::NewUid { fingerprint } => {
-            let new = issue_uid(server, uid, state, sender.connection, fingerprint);
+            let new = issue_uid(identities, uid, state, sender.connection, fingerprint);
             return MessageRoute::Redirect(new);
         }
     }
@@ -164,13 +167,13 @@ pub(super) fn route(
 /// Handles a pong on a single-agent socket, which may prove that a previous holder of the uid is alive.
 ///
 /// Returns `true` if the agent must use another uid, which it gets with the reply to its next message.
-pub fn handle_pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Arc<Agent>) -> bool {
-    let now = server.clock.boot_time();
+pub fn handle_pong(identities: &Identities, source: &MessageSource, agent: &Arc<Agent>) -> bool {
+    let now = identities.node.clock.boot_time();
     let verdict = agent.with(|state| {
         let proven_at = source.proven_at(now);
         let verdict = state.holder.pong(source.connection(), proven_at, now);
         if let Some(UidAction::Keep { newcomer, fingerprint }) = verdict {
-            restore_holder(server, agent.uid, state, source, newcomer, fingerprint);
+            restore_holder(identities, agent.uid, state, source, newcomer, fingerprint);
         }
         if state.ownership.uses(source.connection()) {
             state.proven_at = proven_at;
@@ -178,34 +181,34 @@ pub fn handle_pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Ar
         verdict
     });
     if let Some(UidAction::Probe { since }) = verdict {
-        probe::start(server, source, agent.uid, since);
+        probe::start(&identities.sessions, source, agent.uid, since);
     }
     if let Some(UidAction::Keep { newcomer, .. }) = verdict {
         // There is no message to reply to, so the full state is requested in a message of its own.
-        server.deferred_full_states.lock().insert(agent.uid);
+        identities.sessions.deferred_full_states.lock().insert(agent.uid);
         if newcomer == OTHER_NODE {
-            claims::claim_in_background(server, agent);
+            claims::claim_in_background(&identities.owner, agent);
         }
     }
     matches!(verdict, Some(UidAction::NewUid { .. }))
-        || source.identity().is_none() && replacement_uid(server, source, agent.uid, false).is_some()
+        || source.identity().is_none() && replacement_uid(identities, source, agent.uid, false).is_some()
 }
 
 /// Returns the replacement for `old`, issuing one if the agent asks for it.
 fn replacement_uid(
-    server: &AgentServer,
+    identities: &Identities,
     source: &MessageSource,
     old: InstanceUid,
     requests_uid: bool,
 ) -> Option<InstanceUid> {
-    if !requests_uid && !server.has_aliases.load(Ordering::Acquire) {
+    if !requests_uid && !identities.has_aliases.load(Ordering::Acquire) {
         return None;
     }
-    let now = server.clock.boot_time();
-    let mut aliases = server.aliases.lock();
-    server.has_aliases.store(requests_uid || !aliases.is_empty(), Ordering::Release);
+    let now = identities.node.clock.boot_time();
+    let mut aliases = identities.aliases.lock();
+    identities.has_aliases.store(requests_uid || !aliases.is_empty(), Ordering::Release);
     if requests_uid {
-        let generated = generate_uid(server);
+        let generated = generate_uid(&identities.node);
         return Some(aliases.issue(&[Scope::Anywhere], old, generated, now));
     }
     aliases.resolve(source.connection(), old, now)
@@ -213,7 +216,7 @@ fn replacement_uid(
 
 /// Issues a new uid to an agent that may not use `old`.
 fn issue_uid(
-    server: &AgentServer,
+    identities: &Identities,
     old: InstanceUid,
     state: &mut ConnectionState,
     connection: ConnectionKey,
@@ -225,10 +228,10 @@ fn issue_uid(
         scopes.push(Scope::Connection(connection));
     }
     scopes.extend(fingerprint.map(Scope::Description));
-    let generated = generate_uid(server);
-    let now = server.clock.boot_time();
-    let mut aliases = server.aliases.lock();
-    server.has_aliases.store(true, Ordering::Release);
+    let generated = generate_uid(&identities.node);
+    let now = identities.node.clock.boot_time();
+    let mut aliases = identities.aliases.lock();
+    identities.has_aliases.store(true, Ordering::Release);
     let new = aliases.issue(&scopes, old, generated, now);
     drop(aliases);
     state.conflict.get_or_insert_default().shared_at = Some(now);
@@ -239,36 +242,36 @@ fn issue_uid(
     new
 }
 
-fn generate_uid(server: &AgentServer) -> InstanceUid {
-    uuid_v7(server.clock.wall_time(), server.entropy.bytes())
+fn generate_uid(node: &LocalNode) -> InstanceUid {
+    uuid_v7(node.clock.wall_time(), node.entropy.bytes())
 }
 
 /// Gives the uid back to the source's connection. The session is reset, because its state came from the newcomer's
 /// messages.
 fn restore_holder(
-    server: &AgentServer,
+    identities: &Identities,
     uid: InstanceUid,
     state: &mut ConnectionState,
     source: &MessageSource,
     newcomer: ConnectionKey,
     fingerprint: Option<u64>,
 ) {
-    link_connection(server, uid, state, source);
+    link_connection(&identities.owner, uid, state, source);
     state.session.sender_changed();
     state.pending_description = None;
     state.record_is_foreign = true;
     if newcomer != OTHER_NODE && source.identity().is_none() {
-        issue_uid(server, uid, state, newcomer, fingerprint);
+        issue_uid(identities, uid, state, newcomer, fingerprint);
     }
 }
 
 /// Makes the source's connection the one on which the agent is served.
-fn link_connection(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, source: &MessageSource) {
+fn link_connection(owner: &Owner, uid: InstanceUid, state: &mut ConnectionState, source: &MessageSource) {
     let connection = source.connection();
     if !state.ownership.uses(connection) {
         state.heartbeat_count = 0;
         state.socket = source.socket().cloned();
-        transitions::apply(server, uid, state, OwnershipEvent::Connected(connection));
+        transitions::apply(owner, uid, state, OwnershipEvent::Connected(connection));
     }
     state.principal.clone_from(&source.principal);
     state.client = source.client;

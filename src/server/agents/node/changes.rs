@@ -48,8 +48,14 @@ impl AgentSet {
     }
 }
 
-/// The sessions that this node has lost, each identified by its agent and fence.
-pub type MovedSessions = BTreeSet<(InstanceUid, Fence)>;
+/// The changes that concern the sessions of this node.
+#[derive(Debug)]
+pub struct SessionChanges {
+    /// The agents whose desired configuration may have changed.
+    pub agents: AgentSet,
+    /// The sessions that this node has lost, each identified by its agent and fence.
+    pub moved: BTreeSet<(InstanceUid, Fence)>,
+}
 
 /// Unprocessed effects, grouped by the task that waits for them.
 #[derive(Debug)]
@@ -70,7 +76,7 @@ struct ChangeSets {
     desired: AgentSet,
     deliveries: AgentSet,
     dispatches_changed: bool,
-    moved: MovedSessions,
+    moved: BTreeSet<(InstanceUid, Fence)>,
 }
 
 impl Changes {
@@ -89,22 +95,21 @@ impl Changes {
         })
     }
 
-    /// Waits until desired configurations may have changed or sessions have moved. Returns the agents to check and the
-    /// sessions that this node has lost.
-    pub async fn next_desired(&self) -> (AgentSet, MovedSessions) {
+    /// Waits until desired configurations may have changed or sessions have moved.
+    pub async fn next_desired(&self) -> SessionChanges {
         loop {
-            let (agents, moved) = self.take_desired();
-            if !agents.is_empty() || !moved.is_empty() {
-                return (agents, moved);
+            let changes = self.take_desired();
+            if !changes.agents.is_empty() || !changes.moved.is_empty() {
+                return changes;
             }
             self.desired.notified().await;
         }
     }
 
     /// Like [`Self::next_desired`], but does not wait.
-    pub fn take_desired(&self) -> (AgentSet, MovedSessions) {
+    pub fn take_desired(&self) -> SessionChanges {
         let mut state = self.state.lock();
-        (std::mem::take(&mut state.desired), std::mem::take(&mut state.moved))
+        SessionChanges { agents: std::mem::take(&mut state.desired), moved: std::mem::take(&mut state.moved) }
     }
 
     /// Waits until a rollout may have progressed.
@@ -288,8 +293,7 @@ mod tests {
     async fn snapshot_wakes_every_task() {
         let changes = Changes::new(NodeId(1));
         changes.fleet_replaced(9);
-        let (agents, _) = changes.next_desired().await;
-        assert_eq!(agents, AgentSet::All);
+        assert_eq!(changes.next_desired().await.agents, AgentSet::All);
         let (agents, dispatches_changed) = changes.next_deliveries().await;
         assert!(agents == AgentSet::All && dispatches_changed);
         changes.next_rollout().await;
@@ -304,7 +308,7 @@ mod tests {
         let changes = Changes::new(NodeId(1));
         let uid = InstanceUid::from_u128(7);
         changes.publish(3, vec![Effect::AgentChanged { uid, may_change_desired: true }]);
-        let (agents, moved) = changes.next_desired().await;
+        let SessionChanges { agents, moved } = changes.next_desired().await;
         assert_eq!(agents, AgentSet::Named(BTreeSet::from([uid])));
         assert!(moved.is_empty());
     }

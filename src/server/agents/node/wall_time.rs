@@ -16,7 +16,7 @@ use ampora_raft::ClockComparison;
 use ampora_time::{BootTime, FleetTime, WallTime};
 use tokio_util::sync::CancellationToken;
 
-use crate::server::AgentServer;
+use super::LocalNode;
 
 /// The interval between checks of the clocks.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -28,10 +28,10 @@ const DRIFT_MAX_MS: u64 = 1_000;
 const CLOCK_QUERY_PERIOD_MS: u64 = 30_000;
 
 /// Records the offset whenever this node is the leader. Runs until `stop` is cancelled.
-pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
+pub async fn drive(node: Arc<LocalNode>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let status = server.consensus.status();
+    let status = node.consensus.status();
     // If this node is the only voter, it has already recorded the offset for this term during startup.
     let mut recorded_term = (status.voters == [status.node]).then_some(status.term);
     // `clock_correction` holds the time of the last query and the amount to add to this node's wall time.
@@ -41,26 +41,26 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             _ = tick.tick() => {}
             () = stop.cancelled() => return,
         }
-        let status = server.consensus.status();
+        let status = node.consensus.status();
         if status.leader != Some(status.node) {
             (recorded_term, clock_correction) = (None, None);
             continue;
         }
         let is_new_term = recorded_term != Some(status.term);
-        let now = server.clock.boot_time();
+        let now = node.clock.boot_time();
         let is_fresh = |(queried_at, _): &(BootTime, i64)| now.ms_since(*queried_at) < CLOCK_QUERY_PERIOD_MS;
         let cached_correction = clock_correction.filter(is_fresh).filter(|_| !is_new_term);
         if cached_correction.is_none() {
-            let clocks = server.consensus.clocks().await;
+            let clocks = node.consensus.clocks().await;
             log_wrong_clocks(&clocks, &mut logged_nodes);
             clock_correction = clocks.correction_ms.map(|correction_ms| (now, correction_ms));
         }
         let Some((_, correction_ms)) = clock_correction else {
             continue;
         };
-        let recorded = server.consensus.view().fleet.downtime();
-        let wall_time = server.clock.wall_time().offset_by(correction_ms);
-        if !is_new_term && !has_drifted(recorded, server.consensus.fleet_time(), wall_time) {
+        let recorded = node.consensus.view().fleet.downtime();
+        let wall_time = node.clock.wall_time().offset_by(correction_ms);
+        if !is_new_term && !has_drifted(recorded, node.consensus.fleet_time(), wall_time) {
             continue;
         }
         if cached_correction.is_some() {
@@ -68,9 +68,9 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             clock_correction = None;
             continue;
         }
-        let proposal = server.consensus.clock_proposal(is_new_term, correction_ms);
-        let origin = origin::of_node(server.proposer.node);
-        match server.consensus.propose(origin, proposal).await {
+        let proposal = node.consensus.clock_proposal(is_new_term, correction_ms);
+        let origin = origin::of_node(node.id);
+        match node.consensus.propose(origin, proposal).await {
             Ok(_) => recorded_term = Some(status.term),
             Err(error) => tracing::warn!(%error, "wall time could not be recorded"),
         }

@@ -226,7 +226,10 @@ async fn read_layers(layers: Vec<Layer>, consensus: &Consensus) -> Result<Vec<(L
 }
 
 /// Returns the merged files of some layers, for finding out what they configure. Labels and secrets are still references.
-pub(crate) async fn read_files(layers: Vec<Layer>, consensus: &Consensus) -> anyhow::Result<Files> {
+///
+/// # Errors
+/// Fails if a body cannot be read, or the files cannot be merged.
+pub async fn read_files(layers: Vec<Layer>, consensus: &Consensus) -> anyhow::Result<Files> {
     let layers = read_layers(layers, consensus).await?;
     Ok(heavy(move || Composition::lenient(layers)).await??.template().files().clone())
 }
@@ -300,8 +303,8 @@ mod tests {
             let mut agent = TestAgent::new(server, 1, 1);
             agent.connect().await;
             until(|| fleet().agent(agent.uid).is_some()).await;
-            nodes.propose(server.vault.new_keyring(&fleet()).unwrap().into()).await.check().unwrap();
-            let value = server.vault.contents(&fleet()).seal(fleet().keyring(), "key", "first-value").unwrap();
+            nodes.propose(server.node.vault.new_keyring(&fleet()).unwrap().into()).await.check().unwrap();
+            let value = server.node.vault.contents(&fleet()).seal(fleet().keyring(), "key", "first-value").unwrap();
             let hosts = Some(vec!["a.example".into()]);
             let put = PutSecret { name: "key".into(), value: Some(value), hosts, ..PutSecret::default() };
             nodes.propose(Edit::PutSecret(put).into()).await.check().unwrap();
@@ -313,7 +316,7 @@ mod tests {
                 let file = config::File { name: String::new(), content_type: "text/yaml".into(), body };
                 let layer = Layer::of_agent(&release, record).remove(0);
                 let template = Composition::new(&[(layer, Files::new(vec![file]).unwrap())]).unwrap();
-                fill(&template, record, &release.reference, &fleet, &server.vault)
+                fill(&template, record, &release.reference, &fleet, &server.node.vault)
             };
             let allowed = files_for("a.example").unwrap();
             assert!(allowed.iter().any(|file| String::from_utf8_lossy(&file.body).contains("first-value")));

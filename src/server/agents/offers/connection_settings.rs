@@ -11,26 +11,15 @@ use ampora_proto::wire;
 use prost::Message as _;
 use sha2::{Digest, Sha256};
 
-use super::agent::ConnectionState;
-use super::server::{AgentServer, AgentSettings};
+use super::Offers;
+use crate::node::settings::AgentSettings;
+use crate::sessions::agent::{ConnectionState, HashTag};
 
 /// An interval that the budget demands is a multiple of this many seconds, so that it changes rarely.
 const STEP_SECONDS: u64 = 5;
 
-/// The first bytes of the hash of connection settings.
-type HashTag = [u8; 4];
-
-/// The connection settings that an agent was offered, and that it has reported, since it came to this node.
-#[derive(Debug, Default)]
-pub(crate) struct KnownSettings {
-    offered: Option<HashTag>,
-    reported: Option<HashTag>,
-    /// The heartbeat interval that the agent was offered; 0 if it may have its own.
-    heartbeat_seconds: u16,
-}
-
 /// Returns the heartbeat interval to offer on a node with this many agents, in seconds; 0 for none.
-pub(super) fn heartbeat_seconds(settings: &AgentSettings, agents: usize) -> u16 {
+pub(crate) fn heartbeat_seconds(settings: &AgentSettings, agents: usize) -> u16 {
     let wanted = settings.heartbeat_interval.map(|interval| interval.as_secs());
     let needed = (agents as u64).div_ceil(settings.heartbeat_budget.max(1).into());
     let base = wanted.unwrap_or(USUAL_HEARTBEAT_INTERVAL.as_secs());
@@ -41,12 +30,14 @@ pub(super) fn heartbeat_seconds(settings: &AgentSettings, agents: usize) -> u16 
 }
 
 /// Adapts the heartbeat interval to the number of agents. Each agent gets it with its next reply.
-pub(super) fn adjust_heartbeats(server: &AgentServer) {
-    server.heartbeat_seconds.store(heartbeat_seconds(&server.settings, server.registry.count()), Ordering::Relaxed);
+pub(crate) fn adjust_heartbeats(offers: &Offers) {
+    offers
+        .heartbeat_seconds
+        .store(heartbeat_seconds(&offers.node.settings, offers.sessions.registry.count()), Ordering::Relaxed);
 }
 
 /// Notes what a message says about the agent's settings. Call this before the session handles it.
-pub(super) fn note_message(state: &mut ConnectionState, message: &wire::AgentToServer) {
+pub(crate) fn note_message(state: &mut ConnectionState, message: &wire::AgentToServer) {
     // An agent forgets the interval when it restarts, and then describes itself.
     if message.agent_description.is_some() {
         state.settings.heartbeat_seconds = 0;
@@ -63,14 +54,14 @@ pub(super) fn note_message(state: &mut ConnectionState, message: &wire::AgentToS
 /// Adds a certificate to a reply, or the heartbeat interval if that is due.
 ///
 /// `is_heartbeat` describes the agent's message.
-pub(super) fn offer(
-    server: &AgentServer,
+pub(crate) fn offer(
+    offers: &Offers,
     state: &mut ConnectionState,
     reply: &mut wire::ServerToAgent,
     certificate: Option<Box<wire::OpAmpConnectionSettings>>,
     is_heartbeat: bool,
 ) {
-    let (wanted, offered) = (server.heartbeat_seconds.load(Ordering::Relaxed), state.settings.heartbeat_seconds);
+    let (wanted, offered) = (offers.heartbeat_seconds.load(Ordering::Relaxed), state.settings.heartbeat_seconds);
     if certificate.is_none() {
         let capabilities = state.session.capabilities();
         // An agent that accepts settings may reconnect for each offer, so it gets at most one per heartbeat (C-179).

@@ -20,7 +20,7 @@ const DIGITS: usize = 2 * (16 + 32);
 
 /// Returns the credential for a connection that has authenticated as `principal`, if at all. If its proof has just been
 /// revoked, so has the credential. It consists of letters, digits and `_`.
-pub(super) fn issue(fleet: &Fleet, uid: InstanceUid, principal: Option<&Principal>) -> String {
+pub(crate) fn issue(fleet: &Fleet, uid: InstanceUid, principal: Option<&Principal>) -> String {
     let code = fleet.meta().hash_key.telemetry_code(uid, &basis(fleet, uid, principal));
     format!("{PREFIX}{}{}", uid.simple(), hex::encode(code))
 }
@@ -119,15 +119,15 @@ mod tests {
         };
         operate(nodes, CreateEnrollmentToken { token }).await;
         let server = nodes.node(1);
-        assert!(matches!(server.batches.enroll(UID, id.into(), None).await, Ok(OpOutcome::Done)));
-        issue(&server.consensus.view().fleet, UID, Some(&id.into()))
+        assert!(matches!(server.reports.batches.enroll(UID, id.into(), None).await, Ok(OpOutcome::Done)));
+        issue(&server.node.consensus.view().fleet, UID, Some(&id.into()))
     }
 
     #[test]
     fn a_credential_ends_with_its_token_and_with_its_agent() {
         run(async {
             let nodes = TestNodes::start(1).await;
-            let fleet = || nodes.node(1).consensus.view().fleet.clone();
+            let fleet = || nodes.node(1).node.consensus.view().fleet.clone();
             let is_valid = |credential: &str, needs_token| verify(&fleet(), credential, needs_token) == Some(UID);
             TestAgent::new(nodes.node(1), 7, 1).connect().await;
             let (tokenless, first) = (issue(&fleet(), UID, None), enroll(&nodes, "first").await);

@@ -16,18 +16,19 @@ use bytes::Bytes;
 use memchr::memmem;
 use prost::Message as _;
 
-use super::credential;
-use crate::agent::{Agent, ConnectionState};
-use crate::server::AgentServer;
-use crate::source::MessageSource;
-use crate::{connection_settings, desired};
+use super::{connection_settings, credential, desired};
+use crate::node::LocalNode;
+use crate::sessions::Sessions;
+use crate::sessions::agent::{Agent, ConnectionState};
+use crate::sessions::source::MessageSource;
 
 /// Returns the telemetry that an agent should send while it is given `release`. An agent that is given nothing keeps
 /// sending its metrics, as it keeps its files.
 pub(crate) fn desired(
-    server: &AgentServer,
+    node: &LocalNode,
     fleet: &Fleet,
-    (uid, state): (InstanceUid, &ConnectionState),
+    uid: InstanceUid,
+    state: &ConnectionState,
     release: Option<&ReleaseRef>,
 ) -> Option<OwnTelemetry> {
     let is_on = release.map_or_else(|| state.session.offered_telemetry().is_some(), |release| release.telemetry);
@@ -36,19 +37,19 @@ pub(crate) fn desired(
         let stream = fleet.log_stream(uid, fleet.meta().fleet_time);
         OwnTelemetry {
             credential_tag: credential::tag(fleet, uid, state.principal.as_ref()),
-            has_logs: stream.is_some_and(|stream| server.consensus.fleet_time() < stream.until),
+            has_logs: stream.is_some_and(|stream| node.consensus.fleet_time() < stream.until),
         }
     })
 }
 
 /// Withdraws the offers of logs whose streams have run out. No log entry announces that.
-pub(crate) fn end_log_streams(server: &AgentServer) {
-    let view = server.consensus.view();
-    for stream in view.fleet.log_streams().filter(|stream| stream.until <= server.consensus.fleet_time()) {
-        if let Some((agent, record)) = server.registry.get(stream.agent).zip(view.fleet.agent_record(stream.agent))
+pub(crate) fn end_log_streams(sessions: &Sessions) {
+    let view = sessions.node.consensus.view();
+    for stream in view.fleet.log_streams().filter(|stream| stream.until <= sessions.node.consensus.fleet_time()) {
+        if let Some((agent, record)) = sessions.registry.get(stream.agent).zip(view.fleet.agent_record(stream.agent))
             && agent.with(|state| state.session.offered_telemetry().is_some_and(|offered| offered.has_logs))
         {
-            agent.with(|state| desired::update_session(server, &view.fleet, record, state));
+            agent.with(|state| desired::update_session(sessions, &view.fleet, record, state));
             agent.wake();
         }
     }
@@ -64,8 +65,8 @@ pub(crate) struct Destination {
 
 impl Destination {
     /// Chooses the destination for a message to an agent.
-    pub(crate) fn of(server: &AgentServer, source: &MessageSource, agent: &Agent, outgoing: &Outgoing) -> Self {
-        let fleet = &server.consensus.view().fleet;
+    pub(crate) fn of(node: &LocalNode, source: &MessageSource, agent: &Agent, outgoing: &Outgoing) -> Self {
+        let fleet = &node.consensus.view().fleet;
         let record = fleet.agent_record(agent.uid);
         let principal = agent.with(|state| state.principal.clone());
         let earlier = record.and_then(|record| record.rollout_history.telemetry.as_ref());
@@ -78,7 +79,7 @@ impl Destination {
         });
         let offered = earlier.map(|offer| &offer.url);
         let url = offered.filter(|_| !is_renewed && !has_new_files).or(source.server_url.as_ref()).or(offered).cloned();
-        let own_address = || fleet.node(server.proposer.node).map_or("", |node| &node.opamp_address);
+        let own_address = || fleet.node(node.id).map_or("", |own| &own.opamp_address);
         let url = url.unwrap_or_else(|| format!("http://{}", own_address()).into());
         let credential = credential::issue(fleet, agent.uid, principal.as_ref());
         Self { has_moved: offered.is_some_and(|offered| *offered != url), url, credential }

@@ -15,7 +15,8 @@ use ampora_fleet::state::Fleet;
 use ampora_ids::InstanceUid;
 use ampora_time::{BootTime, FleetTime};
 
-use super::server::AgentServer;
+use super::Owner;
+use crate::node::LocalNode;
 
 /// The maximum number of eviction candidates cached from one pass over the fleet.
 const CANDIDATES_MAX: usize = 4_096;
@@ -58,7 +59,7 @@ struct EvictionCandidates {
 
 /// The agents that a new one may replace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Scope {
+pub(crate) enum Scope {
     /// All agents.
     Fleet,
     /// The agents of this team, which the new one joins.
@@ -68,16 +69,16 @@ pub(super) enum Scope {
 }
 
 /// Evicts one disconnected agent. Returns `false` if none can be removed.
-pub(super) async fn evict_one(server: &AgentServer, scope: &Scope) -> bool {
+pub(crate) async fn evict_one(owner: &Owner, scope: &Scope) -> bool {
     for _ in 0..EVICTION_ATTEMPTS {
-        let Some(uid) = next_candidate(server, scope).await else {
-            let until = server.clock.boot_time() + DEGRADED_AFTER_REFUSAL_MS;
-            server.capacity.full_until_ms.store(until.as_ms(), Ordering::Relaxed);
+        let Some(uid) = next_candidate(owner, scope).await else {
+            let until = owner.node.clock.boot_time() + DEGRADED_AFTER_REFUSAL_MS;
+            owner.capacity.full_until_ms.store(until.as_ms(), Ordering::Relaxed);
             return false;
         };
         let forget = Retention::ForgetAgents { agents: vec![uid], after_ms: 0, bare_after_ms: 0 };
-        let origin = origin::of_node(server.proposer.node);
-        let Ok(verdict) = server.consensus.propose(origin, forget).await else {
+        let origin = origin::of_node(owner.node.id);
+        let Ok(verdict) = owner.node.consensus.propose(origin, forget).await else {
             return false;
         };
         if verdict.is_ok_and(|removal| removal.count == 1) {
@@ -89,9 +90,9 @@ pub(super) async fn evict_one(server: &AgentServer, scope: &Scope) -> bool {
 }
 
 /// Takes the next agent to evict from the cache. If the cache is empty, refills it with a pass over the fleet.
-async fn next_candidate(server: &AgentServer, scope: &Scope) -> Option<InstanceUid> {
-    let mut by_scope = server.capacity.candidates.lock().await;
-    let view = server.consensus.view();
+async fn next_candidate(owner: &Owner, scope: &Scope) -> Option<InstanceUid> {
+    let mut by_scope = owner.capacity.candidates.lock().await;
+    let view = owner.node.consensus.view();
     let fleet = &view.fleet;
     by_scope.retain(|scope, _| match scope {
         Scope::Fleet => true,
@@ -104,7 +105,7 @@ async fn next_candidate(server: &AgentServer, scope: &Scope) -> Option<InstanceU
             return Some(uid);
         }
     }
-    let began_at = server.clock.boot_time();
+    let began_at = owner.node.clock.boot_time();
     if began_at < candidates.next_pass_at {
         return None;
     }
@@ -119,7 +120,7 @@ async fn next_candidate(server: &AgentServer, scope: &Scope) -> Option<InstanceU
         }
         if examined % RECORDS_PER_YIELD == RECORDS_PER_YIELD - 1 {
             tokio::task::yield_now().await;
-            let now = server.clock.boot_time();
+            let now = owner.node.clock.boot_time();
             candidates.next_pass_at = now + now.ms_since(began_at) * PAUSE_FACTOR;
         }
     }
@@ -158,33 +159,33 @@ fn token_of(fleet: &Fleet, uid: InstanceUid) -> Option<&Arc<str>> {
 }
 
 /// Returns `true` if this node recently refused a new agent because no agent could be evicted.
-pub fn is_full(server: &AgentServer) -> bool {
-    server.clock.boot_time() < BootTime::from_ms(server.capacity.full_until_ms.load(Ordering::Relaxed))
+pub fn is_full(owner: &Owner) -> bool {
+    owner.node.clock.boot_time() < BootTime::from_ms(owner.capacity.full_until_ms.load(Ordering::Relaxed))
 }
 
 /// Returns a warning if the number of agents has reached 90 % of `agents.max`.
-pub fn nearly_full_warning(server: &AgentServer) -> Option<String> {
-    let count = server.consensus.view().fleet.agent_records_len();
-    usage_warning(count as u64, server.proposer.agents_max, "agents.max")
+pub fn nearly_full_warning(node: &LocalNode) -> Option<String> {
+    let count = node.consensus.view().fleet.agent_records_len();
+    usage_warning(count as u64, node.agents_max, "agents.max")
 }
 
 /// Logs once an hour that the fleet or this agent's enrollment token has reached 90 % of its agent limit.
-pub(super) fn warn_if_nearly_full(server: &AgentServer, uid: InstanceUid) {
-    let now = server.clock.boot_time();
+pub(super) fn warn_if_nearly_full(owner: &Owner, uid: InstanceUid) {
+    let now = owner.node.clock.boot_time();
     let reschedule_if_due = |next_ms: &AtomicU64| {
         let postpone = |next_ms| (now >= BootTime::from_ms(next_ms)).then_some((now + WARNING_INTERVAL_MS).as_ms());
         next_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, postpone).is_ok()
     };
-    if let Some(text) = nearly_full_warning(server)
-        && reschedule_if_due(&server.capacity.next_warning_ms)
+    if let Some(text) = nearly_full_warning(&owner.node)
+        && reschedule_if_due(&owner.capacity.next_warning_ms)
     {
         tracing::warn!("{text}");
     }
-    let view = server.consensus.view();
-    if let Some(max) = server.settings.agents_per_token_max
+    let view = owner.node.consensus.view();
+    if let Some(max) = owner.node.settings.agents_per_token_max
         && let Some(token) = token_of(&view.fleet, uid)
         && let Some(text) = usage_warning(view.fleet.present_agent_count(token).into(), max, "agents.max_per_token")
-        && reschedule_if_due(&server.capacity.next_token_warning_ms)
+        && reschedule_if_due(&owner.capacity.next_token_warning_ms)
     {
         tracing::warn!(token.id = %token, "{text}");
     }

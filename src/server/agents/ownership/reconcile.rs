@@ -11,10 +11,11 @@ use std::time::Duration;
 use ampora_ids::{ConfigHash, InstanceUid};
 use tokio_util::sync::CancellationToken;
 
-use super::changes::{AgentSet, MovedSessions};
-use super::registry::pause_after_scan;
-use super::server::AgentServer;
-use super::{claims, desired};
+use super::{Owner, claims};
+use crate::node::changes::{AgentSet, SessionChanges};
+use crate::offers::desired;
+use crate::sessions::Sessions;
+use crate::sessions::registry::pause_after_scan;
 
 /// The number of agents processed before yielding, which takes a few hundred microseconds.
 const AGENTS_PER_YIELD: usize = 256;
@@ -58,14 +59,14 @@ impl Backlog {
 }
 
 /// Applies changes of the fleet to this node's sessions until `stop` is cancelled.
-pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
+pub async fn drive(owner: Arc<Owner>, stop: CancellationToken) {
     let work = async {
         let mut backlog = Backlog::default();
         loop {
-            let mut is_scan_due = apply(&server, server.changes.next_desired().await).await;
+            let mut is_scan_due = apply(&owner, owner.node.changes.next_desired().await).await;
             while is_scan_due {
-                is_scan_due = scan(&server, &mut backlog).await;
-                is_scan_due = work_off(&server, &mut backlog, is_scan_due).await;
+                is_scan_due = scan(&owner, &mut backlog).await;
+                is_scan_due = work_off(&owner, &mut backlog, is_scan_due).await;
             }
         }
     };
@@ -73,20 +74,20 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
 }
 
 /// Starts the offers of the backlog until it is empty or must make way for a scan. Returns whether a scan is due.
-async fn work_off(server: &Arc<AgentServer>, backlog: &mut Backlog, mut is_scan_due: bool) -> bool {
+async fn work_off(owner: &Arc<Owner>, backlog: &mut Backlog, mut is_scan_due: bool) -> bool {
     // Frequent changes must leave time for the backlog.
-    let mut until_scan = pause_after_scan(Duration::ZERO, server.registry.count());
+    let mut until_scan = pause_after_scan(Duration::ZERO, owner.sessions.registry.count());
     while (!is_scan_due || !until_scan.is_zero())
         && let Some(turn) = backlog.next_turn()
     {
         for uid in &turn {
-            reconcile(server, *uid);
+            reconcile(owner, *uid);
         }
-        let mut pause = Pause::new(turn.len(), server.batches.taken_ops());
-        let lag_ms = || server.batches.lag_ms(server.clock.boot_time());
-        while let Some(step) = pause.next_step(lag_ms(), server.batches.taken_ops()) {
+        let mut pause = Pause::new(turn.len(), owner.reports.batches.taken_ops());
+        let lag_ms = || owner.reports.batches.lag_ms(owner.node.clock.boot_time());
+        while let Some(step) = pause.next_step(lag_ms(), owner.reports.batches.taken_ops()) {
             tokio::time::sleep(step).await;
-            is_scan_due |= apply(server, server.changes.take_desired()).await;
+            is_scan_due |= apply(owner, owner.node.changes.take_desired()).await;
         }
         until_scan = until_scan.saturating_sub(pause.waited);
     }
@@ -94,14 +95,14 @@ async fn work_off(server: &Arc<AgentServer>, backlog: &mut Backlog, mut is_scan_
 }
 
 /// Handles the changes of single agents. Returns `true` if all agents must be checked.
-async fn apply(server: &Arc<AgentServer>, (agents, lost_sessions): (AgentSet, MovedSessions)) -> bool {
-    for (uid, fence) in lost_sessions {
-        claims::session_moved(server, uid, fence);
+async fn apply(owner: &Arc<Owner>, changes: SessionChanges) -> bool {
+    for (uid, fence) in changes.moved {
+        claims::session_moved(owner, uid, fence);
     }
-    let AgentSet::Named(uids) = agents else { return true };
+    let AgentSet::Named(uids) = changes.agents else { return true };
     for chunk in Vec::from_iter(uids).chunks(AGENTS_PER_YIELD) {
         for uid in chunk {
-            reconcile(server, *uid);
+            reconcile(owner, *uid);
         }
         tokio::task::yield_now().await;
     }
@@ -110,21 +111,21 @@ async fn apply(server: &Arc<AgentServer>, (agents, lost_sessions): (AgentSet, Mo
 
 /// Checks all agents, and replaces the backlog. Returns `true` if the fleet has meanwhile changed so that they must be
 /// checked again.
-async fn scan(server: &Arc<AgentServer>, backlog: &mut Backlog) -> bool {
+async fn scan(owner: &Arc<Owner>, backlog: &mut Backlog) -> bool {
     let mut unpaced = if std::mem::take(&mut backlog.by_group).is_empty() { UNPACED_OFFERS } else { 0 };
     let mut is_scan_due = false;
-    for chunk in server.registry.uids_by_connection().chunks(AGENTS_PER_YIELD) {
+    for chunk in owner.sessions.registry.uids_by_connection().chunks(AGENTS_PER_YIELD) {
         for &uid in chunk {
-            match group_of_new_offer(server, uid) {
+            match group_of_new_offer(&owner.sessions, uid) {
                 Some(group) if unpaced == 0 => backlog.by_group.entry(group).or_default().push_back(uid),
                 group => {
                     unpaced -= usize::from(group.is_some());
-                    reconcile(server, uid);
+                    reconcile(owner, uid);
                 }
             }
         }
         tokio::task::yield_now().await;
-        is_scan_due |= apply(server, server.changes.take_desired()).await;
+        is_scan_due |= apply(owner, owner.node.changes.take_desired()).await;
     }
     is_scan_due
 }
@@ -132,12 +133,12 @@ async fn scan(server: &Arc<AgentServer>, backlog: &mut Backlog) -> bool {
 /// Returns the group of an agent whose update would only start another offer, and can therefore wait.
 ///
 /// An update cannot wait if it ends the session, or replaces an offer that the agent has yet to fetch.
-fn group_of_new_offer(server: &AgentServer, uid: InstanceUid) -> Option<GroupName> {
-    let (fence, hash, has_telemetry) = server
+fn group_of_new_offer(sessions: &Sessions, uid: InstanceUid) -> Option<GroupName> {
+    let (fence, hash, has_telemetry) = sessions
         .registry
         .get(uid)?
         .with(|state| (state.ownership.fence(), state.session.desired(), state.session.offered_telemetry().is_some()));
-    let view = server.consensus.view();
+    let view = sessions.node.consensus.view();
     let record =
         view.fleet.agent_record(uid).filter(|record| record.session.is_some_and(|it| Some(it.fence) == fence))?;
     let desired = view.fleet.desired(record);
@@ -173,26 +174,26 @@ impl Pause {
 }
 
 /// Updates the session of one agent.
-fn reconcile(server: &Arc<AgentServer>, uid: InstanceUid) {
-    let Some(agent) = server.registry.get(uid) else {
+fn reconcile(owner: &Arc<Owner>, uid: InstanceUid) {
+    let Some(agent) = owner.sessions.registry.get(uid) else {
         return;
     };
     // The fence is read before the view, so that the view includes its grant.
-    let (fence, view) = (agent.fence(), server.consensus.view());
+    let (fence, view) = (agent.fence(), owner.node.consensus.view());
     let record = view.fleet.agent_record(uid);
     // Installing a snapshot does not report which sessions this node has lost, so check each one.
     if let Some(fence) = fence.filter(|fence| record.and_then(|it| it.session).is_none_or(|it| it.fence != *fence)) {
-        claims::session_moved(server, uid, fence);
+        claims::session_moved(owner, uid, fence);
     }
     let Some(record) = record else {
         return;
     };
     let deadline = agent.with(|state| {
-        let is_unassigned = desired::update_session(server, &view.fleet, record, state);
+        let is_unassigned = desired::update_session(&owner.sessions, &view.fleet, record, state);
         is_unassigned.then(|| state.session.poll_timeout()).flatten()
     });
     // If the configuration is no longer assigned, this timer ends any pending push.
-    server.schedule(uid, deadline);
+    owner.sessions.schedule(uid, deadline);
     agent.wake();
 }
 

@@ -10,30 +10,24 @@
 //! run beside Raft, and leave all work that grows with the number of agents to the node's *main* runtime.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ampora_base::tasks::Tasks;
 use ampora_cluster::origin;
 use ampora_fleet::proposal::{Origin, RegisterNode};
 use ampora_fleet::state::Fleet;
-use ampora_fleet::time::{LeaseClock, RenewalStart};
 use ampora_ids::{Epoch, NodeId};
 use ampora_raft::{Consensus, ProposeError, RaftStatus};
 use ampora_time::BootTime;
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::Notify;
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::claims;
-use super::server::AgentServer;
-
-/// The lease expiry time of a standalone node, which no other node could declare dead.
-const NEVER_EXPIRES: BootTime = BootTime::MAX;
+use super::{Owner, claims};
+use crate::node::LocalNode;
+use crate::node::liveness::NEVER_EXPIRES;
 
 /// The number of renewals per TTL. Three in a row may be lost.
 const RENEWALS_PER_TTL: u32 = 4;
@@ -62,17 +56,6 @@ impl LeaseRenewer for Consensus {
     }
 }
 
-/// This node's epoch and lease, checked before every action on an agent.
-#[derive(Debug)]
-pub struct LocalLiveness {
-    ttl: Duration,
-    epoch: AtomicU64,
-    /// Boot time at which the lease expires.
-    valid_until_ms: AtomicU64,
-    lease: Mutex<LeaseClock>,
-    wake: Notify,
-}
-
 /// The result of checking the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LeaseCheck {
@@ -80,71 +63,6 @@ enum LeaseCheck {
     Current,
     /// The fleet has ended the epoch.
     Fenced,
-}
-
-impl LocalLiveness {
-    /// Creates the state for a newly registered epoch. The node may act after the first renewal, or
-    /// immediately if it is alone.
-    pub fn new(epoch: Epoch, ttl: Duration) -> Self {
-        Self {
-            ttl,
-            epoch: AtomicU64::new(epoch.0),
-            valid_until_ms: AtomicU64::new(0),
-            lease: Mutex::default(),
-            wake: Notify::new(),
-        }
-    }
-
-    /// Returns the current epoch.
-    pub fn epoch(&self) -> Epoch {
-        Epoch(self.epoch.load(Ordering::Acquire))
-    }
-
-    /// Whether the lease is valid at this boot time, so that the node may send offers and instructions.
-    pub fn may_act(&self, now: BootTime) -> bool {
-        now < self.valid_until()
-    }
-
-    /// Whether this is the only node of the cluster.
-    pub fn is_alone(&self) -> bool {
-        self.valid_until() == NEVER_EXPIRES
-    }
-
-    /// Triggers a lease check after a proposal from `epoch` was rejected because that epoch has ended.
-    pub fn recheck(&self, epoch: Epoch) {
-        if self.epoch() == epoch {
-            self.wake.notify_one();
-        }
-    }
-
-    fn valid_until(&self) -> BootTime {
-        BootTime::from_ms(self.valid_until_ms.load(Ordering::Acquire))
-    }
-
-    fn set_valid_until(&self, until: BootTime) {
-        self.valid_until_ms.store(until.as_ms(), Ordering::Release);
-    }
-
-    fn record_renewal(&self, renewal_start: RenewalStart, ttl_ms: u64) {
-        let mut lease = self.lease.lock();
-        lease.extend(renewal_start, ttl_ms);
-        self.set_valid_until(lease.valid_until());
-    }
-
-    fn set_alone(&self) {
-        self.set_valid_until(NEVER_EXPIRES);
-    }
-
-    /// Invalidates the lease until the next successful renewal.
-    fn invalidate(&self) {
-        let mut lease = self.lease.lock();
-        lease.invalidate();
-        self.set_valid_until(BootTime::ZERO);
-    }
-
-    fn set_epoch(&self, epoch: Epoch) {
-        self.epoch.store(epoch.0, Ordering::Release);
-    }
 }
 
 fn to_millis(duration: Duration) -> u64 {
@@ -196,31 +114,31 @@ impl Watchdog {
 }
 
 /// Renews the lease until `stop` is cancelled. `main` is the runtime of the node's duties.
-pub async fn drive(server: Arc<AgentServer>, main: Handle, stop: CancellationToken) {
+pub async fn drive(owner: Arc<Owner>, main: Handle, stop: CancellationToken) {
     let mut could_act = false;
-    let mut watchdog = Watchdog::new(&main, server.clock.boot_time());
+    let mut watchdog = Watchdog::new(&main, owner.node.clock.boot_time());
     loop {
-        if stop.run_until_cancelled(watchdog.check(&main, server.clock.boot_time())).await.is_none() {
+        if stop.run_until_cancelled(watchdog.check(&main, owner.node.clock.boot_time())).await.is_none() {
             return;
         }
-        let previous_expiry = server.liveness.valid_until();
+        let previous_expiry = owner.node.liveness.valid_until();
         let lease_check = tokio::select! {
-            lease_check = check_lease(&server) => lease_check,
+            lease_check = check_lease(&owner) => lease_check,
             () = stop.cancelled() => return,
         };
         // If the lease is valid now, but its previous expiry has passed, the renewal came late. Treat that as losing
         // and regaining the lease, so that the work deferred in between is resumed.
         // The same holds if the node was alone until now, because its lease was then invalid until the renewal.
         let has_gap = match previous_expiry {
-            NEVER_EXPIRES => !server.liveness.is_alone(),
-            expiry => server.clock.boot_time() >= expiry,
+            NEVER_EXPIRES => !owner.node.liveness.is_alone(),
+            expiry => owner.node.clock.boot_time() >= expiry,
         };
-        could_act &= !(server.may_act() && has_gap);
+        could_act &= !(owner.node.may_act() && has_gap);
         let pause = match lease_check {
-            LeaseCheck::Current => server.liveness.ttl / RENEWALS_PER_TTL,
+            LeaseCheck::Current => owner.node.liveness.ttl / RENEWALS_PER_TTL,
             LeaseCheck::Fenced => {
                 tokio::select! {
-                    () = start_new_epoch(&server, &main) => {}
+                    () = start_new_epoch(&owner, &main) => {}
                     () = stop.cancelled() => return,
                 }
                 // The loss of the lease has already been logged.
@@ -228,24 +146,24 @@ pub async fn drive(server: Arc<AgentServer>, main: Handle, stop: CancellationTok
                 Duration::ZERO
             }
         };
-        could_act = handle_lease_change(&server, could_act);
-        let until = server.liveness.valid_until();
+        could_act = handle_lease_change(&owner.node, could_act);
+        let until = owner.node.liveness.valid_until();
         // Retry quickly while there is no valid lease.
         let pause = if could_act { pause } else { pause.min(RETRY_DELAY) };
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
-            () = server.liveness.wake.notified() => {}
-            () = server.changes.next_nodes() => {}
-            () = wait_for_expiry(&server, until), if could_act => {}
+            () = owner.node.liveness.next_recheck() => {}
+            () = owner.node.changes.next_nodes() => {}
+            () = wait_for_expiry(&owner.node, until), if could_act => {}
             () = stop.cancelled() => return,
         }
     }
 }
 
 /// Waits until the boot time reaches `until`.
-async fn wait_for_expiry(server: &AgentServer, until: BootTime) {
+async fn wait_for_expiry(node: &LocalNode, until: BootTime) {
     loop {
-        let left_ms = until.ms_since(server.clock.boot_time());
+        let left_ms = until.ms_since(node.clock.boot_time());
         if left_ms == 0 {
             return;
         }
@@ -255,12 +173,12 @@ async fn wait_for_expiry(server: &AgentServer, until: BootTime) {
 
 /// Logs the loss of the lease, or wakes deferred work when it is regained. Returns whether the node
 /// may act.
-fn handle_lease_change(server: &AgentServer, could_act: bool) -> bool {
-    let can_act = server.may_act();
+fn handle_lease_change(node: &LocalNode, could_act: bool) -> bool {
+    let can_act = node.may_act();
     match (could_act, can_act) {
-        (false, true) => server.changes.check_all(),
+        (false, true) => node.changes.check_all(),
         (true, false) => tracing::warn!(
-            epoch = server.liveness.epoch().0,
+            epoch = node.liveness.epoch().0,
             "cannot renew the liveness lease without a quorum: agents stay connected and are acknowledged, but get no offers"
         ),
         (true, true) | (false, false) => {}
@@ -269,14 +187,14 @@ fn handle_lease_change(server: &AgentServer, could_act: bool) -> bool {
 }
 
 /// Checks whether the epoch has ended and, if not, tries once to renew the lease. A standalone node needs no renewal.
-async fn check_lease(server: &AgentServer) -> LeaseCheck {
-    let liveness = &server.liveness;
+async fn check_lease(owner: &Owner) -> LeaseCheck {
+    let liveness = &owner.node.liveness;
     {
-        let view = server.consensus.view();
-        if has_epoch_ended(&view.fleet, server.proposer.node, liveness.epoch()) {
+        let view = owner.node.consensus.view();
+        if has_epoch_ended(&view.fleet, owner.node.id, liveness.epoch()) {
             return LeaseCheck::Fenced;
         }
-        if is_alone(&server.consensus.status(), &view.fleet, server.proposer.node) {
+        if is_alone(&owner.node.consensus.status(), &view.fleet, owner.node.id) {
             liveness.set_alone();
             return LeaseCheck::Current;
         }
@@ -286,12 +204,12 @@ async fn check_lease(server: &AgentServer) -> LeaseCheck {
         }
     }
     let epoch = liveness.epoch();
-    let renewal_start = liveness.lease.lock().start_renewal(server.clock.boot_time());
-    match renew(server, epoch).await {
+    let renewal_start = liveness.start_renewal(owner.node.clock.boot_time());
+    match renew(owner, epoch).await {
         Some(true) => {
             // A leader with a different configuration may grant a shorter TTL.
-            let view = server.consensus.view();
-            let granted = view.fleet.liveness(server.proposer.node);
+            let view = owner.node.consensus.view();
+            let granted = view.fleet.liveness(owner.node.id);
             let granted_ms = granted.map(|granted| granted.ttl_ms).filter(|ms| *ms > 0);
             let ttl_ms = to_millis(liveness.ttl);
             liveness.record_renewal(renewal_start, granted_ms.unwrap_or(ttl_ms).min(ttl_ms));
@@ -303,53 +221,53 @@ async fn check_lease(server: &AgentServer) -> LeaseCheck {
 }
 
 /// Tries once to renew the lease. Returns whether the epoch goes on, or `None` if the leader gave no answer.
-async fn renew(server: &AgentServer, epoch: Epoch) -> Option<bool> {
-    let timeout = (server.liveness.ttl / RENEWALS_PER_TTL).max(RENEWAL_TIMEOUT_MIN);
-    let answer = tokio::time::timeout(timeout, server.renewals.renew(epoch)).await.ok()?;
+async fn renew(owner: &Owner, epoch: Epoch) -> Option<bool> {
+    let timeout = (owner.node.liveness.ttl / RENEWALS_PER_TTL).max(RENEWAL_TIMEOUT_MIN);
+    let answer = tokio::time::timeout(timeout, owner.renewals.renew(epoch)).await.ok()?;
     answer.inspect_err(|error| tracing::debug!(%error, "cannot renew the liveness lease")).ok()
 }
 
 /// Registers a new epoch, discards the work of the old one, and reclaims all connected agents.
-async fn start_new_epoch(server: &Arc<AgentServer>, main: &Handle) {
-    let ended_epoch = server.liveness.epoch();
+async fn start_new_epoch(owner: &Arc<Owner>, main: &Handle) {
+    let ended_epoch = owner.node.liveness.epoch();
     tracing::warn!(epoch = ended_epoch.0, "this node was declared dead; registering a new epoch");
-    server.liveness.invalidate();
-    let suspended = server.clone();
-    run_on(main, async move { suspended.batches.suspend() }).await;
+    owner.node.liveness.invalidate();
+    let reports = owner.reports.clone();
+    run_on(main, async move { reports.batches.suspend() }).await;
     // Idempotent, so that a late retry cannot end the epoch that an earlier attempt registered.
-    let origin = origin::of_node_idempotent(server.proposer.node, server.entropy.bytes());
+    let origin = origin::of_node_idempotent(owner.node.id, owner.node.entropy.bytes());
     let epoch = loop {
-        if let Some(epoch) = register(&server.consensus, server.proposer.node, &origin).await {
+        if let Some(epoch) = register(&owner.node.consensus, owner.node.id, &origin).await {
             break epoch;
         }
         tokio::time::sleep(RETRY_DELAY).await;
     };
-    let mut entering = Box::pin(run_on(main, enter_epoch(server.clone(), epoch)));
+    let mut entering = Box::pin(run_on(main, enter_epoch(owner.clone(), epoch)));
     tokio::select! {
         biased;
         () = &mut entering => {}
-        _ = tokio::time::timeout(STALL_MAX, keep_alive(server, epoch)) => entering.await,
+        _ = tokio::time::timeout(STALL_MAX, keep_alive(owner, epoch)) => entering.await,
     }
 }
 
 /// Keeps the cluster from ending an epoch in which this node may not act yet. Never returns.
-async fn keep_alive(server: &AgentServer, epoch: Epoch) {
+async fn keep_alive(owner: &Owner, epoch: Epoch) {
     loop {
-        tokio::time::sleep(server.liveness.ttl / RENEWALS_PER_TTL).await;
-        renew(server, epoch).await;
+        tokio::time::sleep(owner.node.liveness.ttl / RENEWALS_PER_TTL).await;
+        renew(owner, epoch).await;
     }
 }
 
 /// Moves all agents to a newly registered epoch, which can take longer than its first lease lasts.
-async fn enter_epoch(server: Arc<AgentServer>, epoch: Epoch) {
+async fn enter_epoch(owner: Arc<Owner>, epoch: Epoch) {
     // Set the epoch first, so that claims granted in the old epoch are rejected from now on. Then end the sessions that
     // were already granted.
-    server.liveness.set_epoch(epoch);
-    claims::clear_fences(&server).await;
-    let agents_with_lost_reports = server.batches.resume(epoch);
-    claims::request_full_states(&server, agents_with_lost_reports);
+    owner.node.liveness.set_epoch(epoch);
+    claims::clear_fences(&owner).await;
+    let agents_with_lost_reports = owner.reports.batches.resume(epoch);
+    owner.sessions.request_full_states(agents_with_lost_reports);
     tracing::info!(epoch = epoch.0, "registered a new epoch");
-    server.tasks.spawn(claims::reclaim_all(server.clone()));
+    owner.node.tasks.spawn(claims::reclaim_all(owner.clone()));
 }
 
 /// Tries to register a new epoch.
@@ -386,13 +304,13 @@ mod tests {
     use tokio::runtime::{Builder, Runtime};
 
     use super::*;
-    use crate::changes::AgentSet;
+    use crate::node::changes::AgentSet;
     use crate::testing::{TTL, TestNodes, run, until};
 
     /// Takes the pending changes, and returns whether they ask for a check of all agents.
-    fn take_full_check(server: &AgentServer) -> bool {
-        let changes = server.changes.next_desired().now_or_never();
-        changes.is_some_and(|(agents, _)| agents == AgentSet::All)
+    fn take_full_check(node: &LocalNode) -> bool {
+        let changes = node.changes.next_desired().now_or_never();
+        changes.is_some_and(|changes| changes.agents == AgentSet::All)
     }
 
     /// Returns a runtime that runs its tasks only during [`take_turn`].
@@ -421,8 +339,8 @@ mod tests {
             let nodes = TestNodes::start(2).await;
             let server = nodes.node(2);
             nodes.expire_lease(2).await;
-            let ended = server.liveness.epoch();
-            let mut starting = Box::pin(start_new_epoch(server, main.handle()));
+            let ended = server.node.liveness.epoch();
+            let mut starting = Box::pin(start_new_epoch(&server.owner, main.handle()));
             assert!((&mut starting).now_or_never().is_none());
             take_turn(&main);
             let renewed = async {
@@ -433,11 +351,11 @@ mod tests {
             };
             tokio::select! {
                 () = &mut starting => panic!("the main runtime has not had its turn"),
-                () = renewed => assert!(!server.may_act()),
+                () = renewed => assert!(!server.node.may_act()),
             }
             take_turn(&main);
             starting.await;
-            assert!(server.liveness.epoch() > ended);
+            assert!(server.node.liveness.epoch() > ended);
         });
     }
 
@@ -448,14 +366,14 @@ mod tests {
             let server = nodes.node(1);
             nodes.freeze_clock();
             // Stop the reconciler, so that only this test takes the changes.
-            server.tasks.stop();
-            assert!(server.tasks.finished(TTL).await);
+            server.node.tasks.stop();
+            assert!(server.node.tasks.finished(TTL).await);
             // The renewal task asks for one check when it starts. Restart it, in order to take exactly that check.
             nodes.stop_renewals(1).await;
-            take_full_check(server);
+            take_full_check(&server.node);
             nodes.resume_renewals(1);
-            until(|| take_full_check(server)).await;
-            assert!(server.liveness.is_alone());
+            until(|| take_full_check(&server.node)).await;
+            assert!(server.node.liveness.is_alone());
 
             let register = Proposal::RegisterNode(RegisterNode {
                 node: NodeId(2),
@@ -465,8 +383,8 @@ mod tests {
                 admin_address: "a:2".into(),
             });
             nodes.propose(register).await;
-            until(|| take_full_check(server)).await;
-            assert!(server.may_act() && !server.liveness.is_alone());
+            until(|| take_full_check(&server.node)).await;
+            assert!(server.node.may_act() && !server.node.liveness.is_alone());
         });
     }
 }

@@ -6,12 +6,12 @@ use std::time::Duration;
 use ampora_fleet::records::{ReleaseReason, Transport};
 use tokio_util::sync::CancellationToken;
 
-use super::agent::{ConnectionState, POLLS};
-use super::registry::pause_after_scan;
-use super::server::AgentServer;
-use super::undescribed::UndescribedTracker;
-use super::{connection_settings, delivery, transitions};
-use crate::flow;
+use super::{Owner, transitions};
+use crate::offers::{Offers, connection_settings, delivery, own_telemetry};
+use crate::sessions::Sessions;
+use crate::sessions::agent::{ConnectionState, POLLS};
+use crate::sessions::registry::pause_after_scan;
+use crate::sessions::undescribed::UndescribedTracker;
 
 /// The timer resolution, fine enough for deadlines that are given in seconds.
 const TICK: Duration = Duration::from_millis(250);
@@ -34,7 +34,7 @@ const TICKS_PER_SECOND: u32 = 4;
 const INSTRUCTION_TTL_MS: u64 = 10 * 60 * 1000;
 
 /// Runs the timers until `stop` is cancelled.
-pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
+pub async fn drive(owner: Arc<Owner>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(TICK);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (mut ticks, mut until_sweep) = (0_u32, SWEEP_INTERVAL);
@@ -44,32 +44,32 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             _ = tick.tick() => {}
             () = stop.cancelled() => return,
         }
-        fire_due_timers(&server);
-        request_deferred_full_states(&server);
+        fire_due_timers(&owner.offers);
+        request_deferred_full_states(&owner.sessions);
         ticks = ticks.wrapping_add(1);
         until_sweep = until_sweep.saturating_sub(TICK);
         if until_sweep.is_zero() {
-            release_silent_polling_agents(&server);
-            abandon_stranded_instructions(&server);
-            server.batches.forget_quiet_agents(server.clock.boot_time());
-            until_sweep = pause_after_scan(SWEEP_INTERVAL, server.registry.count());
+            release_silent_polling_agents(&owner);
+            abandon_stranded_instructions(&owner.offers);
+            owner.reports.batches.forget_quiet_agents(owner.node.clock.boot_time());
+            until_sweep = pause_after_scan(SWEEP_INTERVAL, owner.sessions.registry.count());
         }
         if ticks.is_multiple_of(TICKS_PER_ADJUSTMENT) {
-            connection_settings::adjust_heartbeats(&server);
-            server.batches.set_agent_count(server.registry.count());
+            connection_settings::adjust_heartbeats(&owner.offers);
+            owner.reports.batches.set_agent_count(owner.sessions.registry.count());
         }
         if ticks.is_multiple_of(TICKS_PER_SECOND) {
-            undescribed.check(&server, server.clock.boot_time());
-            flow::offer::end_log_streams(&server);
+            undescribed.check(&owner.sessions, owner.node.clock.boot_time());
+            own_telemetry::end_log_streams(&owner.sessions);
         }
     }
 }
 
-fn fire_due_timers(server: &AgentServer) {
-    let now = server.clock.boot_time();
+fn fire_due_timers(offers: &Offers) {
+    let now = offers.node.clock.boot_time();
     loop {
         let uid = {
-            let mut timers = server.timers.lock();
+            let mut timers = offers.sessions.timers.lock();
             match timers.first() {
                 Some((at, uid)) if *at <= now => {
                     let uid = *uid;
@@ -79,18 +79,18 @@ fn fire_due_timers(server: &AgentServer) {
                 Some(_) | None => return,
             }
         };
-        let Some(agent) = server.registry.get(uid) else {
+        let Some(agent) = offers.sessions.registry.get(uid) else {
             continue;
         };
         let next_at = agent.with(|state| {
             let events = state.session.handle_timeout(now);
-            delivery::finish(server, uid, state, events);
+            delivery::finish(offers, uid, state, events);
             state.session.poll_timeout()
         });
         agent.wake();
         // Always schedule in the future, so that this loop terminates.
-        server.schedule(uid, next_at.map(|at| at.max(now + 1)));
-        transitions::drop_if_idle(server, uid);
+        offers.sessions.schedule(uid, next_at.map(|at| at.max(now + 1)));
+        transitions::drop_if_idle(&offers.sessions, uid);
     }
 }
 
@@ -98,25 +98,25 @@ fn fire_due_timers(server: &AgentServer) {
 ///
 /// This does not wait for an agent's next message. Heartbeats often arrive in bursts, so requests that were only sent
 /// in replies would leave the budget unused in between.
-fn request_deferred_full_states(server: &AgentServer) {
-    let now = server.clock.boot_time();
-    if !server.liveness.may_act(now) {
+fn request_deferred_full_states(sessions: &Sessions) {
+    let now = sessions.node.clock.boot_time();
+    if !sessions.node.liveness.may_act(now) {
         return;
     }
     for _ in 0..REQUESTS_PER_TICK_MAX {
-        if server.full_states.is_exhausted(now) {
+        if sessions.full_states.is_exhausted(now) {
             return;
         }
-        let Some(uid) = server.deferred_full_states.lock().pop_first() else {
+        let Some(uid) = sessions.deferred_full_states.lock().pop_first() else {
             return;
         };
-        let Some(agent) = server.registry.get(uid) else {
+        let Some(agent) = sessions.registry.get(uid) else {
             continue;
         };
         let is_requested = agent.with(|state| {
             let mut reservation = None;
             let mut try_reserve = || {
-                reservation = server.full_states.reserve(now);
+                reservation = sessions.full_states.reserve(now);
                 reservation.is_some()
             };
             state.session.queue_full_state_request(now, &mut try_reserve);
@@ -132,17 +132,17 @@ fn request_deferred_full_states(server: &AgentServer) {
 }
 
 /// Releases polling agents that have been silent for two heartbeat windows.
-pub(super) fn release_silent_polling_agents(server: &AgentServer) {
-    let now = server.clock.boot_time();
-    let window_ms = server.settings.heartbeat_window_ms;
+pub(crate) fn release_silent_polling_agents(owner: &Owner) {
+    let now = owner.node.clock.boot_time();
+    let window_ms = owner.node.settings.heartbeat_window_ms;
     let is_silent = |state: &mut ConnectionState| {
         state.transport == Transport::Http
             && state.ownership.is_connected()
             && now.ms_since(state.last_seen) > state.intervals.window_ms(window_ms).saturating_mul(2)
     };
     // An agent may have polled since the registry was searched.
-    for agent in server.registry.select(is_silent).filter(|agent| agent.with(is_silent)) {
-        transitions::leave(server, &agent, POLLS, ReleaseReason::Lost);
+    for agent in owner.sessions.registry.select(is_silent).filter(|agent| agent.with(is_silent)) {
+        transitions::leave(owner, &agent, POLLS, ReleaseReason::Lost);
     }
 }
 
@@ -150,20 +150,20 @@ pub(super) fn release_silent_polling_agents(server: &AgentServer) {
 ///
 /// The fleet already records these instructions as `Sent`, so no other node would send or end them. The check is
 /// periodic because this node is not notified when another node claims a session that it has released.
-fn abandon_stranded_instructions(server: &AgentServer) {
-    let now = server.clock.boot_time();
+fn abandon_stranded_instructions(offers: &Offers) {
+    let now = offers.node.clock.boot_time();
     let is_stranded = |state: &mut ConnectionState| state.ownership.is_absent() && !state.session.is_idle();
-    for agent in server.registry.select(is_stranded) {
+    for agent in offers.sessions.registry.select(is_stranded) {
         let mut state = agent.lock();
         if !is_stranded(&mut state) {
             continue;
         }
-        let moved = server.owned_elsewhere(agent.uid).is_some();
+        let moved = offers.node.owned_elsewhere(agent.uid).is_some();
         if moved || now.ms_since(state.last_seen) > INSTRUCTION_TTL_MS {
             let events = state.session.abandon_instructions(moved);
-            delivery::finish(server, agent.uid, &state, events);
+            delivery::finish(offers, agent.uid, &state, events);
             drop(state);
-            transitions::drop_if_idle(server, agent.uid);
+            transitions::drop_if_idle(&offers.sessions, agent.uid);
         }
     }
 }

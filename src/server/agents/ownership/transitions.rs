@@ -1,4 +1,4 @@
-//! Passes events to an agent's [`super::ownership`] and carries out the resulting actions.
+//! Passes events to an agent's [`crate::sessions::ownership`] and carries out the resulting actions.
 //!
 //! The caller holds the agent's lock. Actions only change that agent and add to queues, so they never wait.
 
@@ -8,28 +8,26 @@ use ampora_ids::{Fence, InstanceUid};
 use ampora_proto::identity::Sender;
 use ampora_proto::session::ConnectionKey;
 
-use super::agent::{Agent, ConnectionState, OTHER_NODE, POLLS};
-use super::ownership::{OwnershipAction as Action, OwnershipEvent, SessionEnd};
-use super::server::AgentServer;
-use super::{delivery, desired, enrollment, recorder};
+use super::Owner;
+use super::barred::barred_in;
+use crate::offers::{delivery, desired};
+use crate::reports::{Reports, recorder};
+use crate::sessions::Sessions;
+use crate::sessions::agent::{Agent, ConnectionState, OTHER_NODE, POLLS};
+use crate::sessions::ownership::{OwnershipAction as Action, OwnershipEvent, SessionEnd};
 
 /// The interval between checks whether a release has been committed.
 const RELEASE_CHECK_MS: u64 = 500;
 
 /// Passes an event to the ownership state machine and performs its actions. Returns `true` if the caller must start a
 /// claim, which only `ClaimWanted` and `SessionEnded` can require.
-pub(super) fn apply(
-    server: &AgentServer,
-    uid: InstanceUid,
-    state: &mut ConnectionState,
-    event: OwnershipEvent,
-) -> bool {
+pub(crate) fn apply(owner: &Owner, uid: InstanceUid, state: &mut ConnectionState, event: OwnershipEvent) -> bool {
     let actions = state.ownership.handle(event);
     if !state.ownership.is_owned() {
         state.session.set_owned(false);
     }
     for action in &actions {
-        perform(server, uid, state, *action);
+        perform(owner, uid, state, *action);
     }
     if !state.ownership.is_connected() {
         state.last_seen = state.silent_since();
@@ -39,41 +37,42 @@ pub(super) fn apply(
     actions.contains(&Action::Claim)
 }
 
-fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, action: Action) {
+fn perform(owner: &Owner, uid: InstanceUid, state: &mut ConnectionState, action: Action) {
     match action {
         // A claim has to wait for a commit, so the caller starts it after releasing the agent's lock.
         Action::Claim => {}
         Action::SettleClaim => {
-            let record = || server.consensus.view().fleet.agent_record(uid).cloned();
-            server.batches.finish_claim(uid, record);
+            let record = || owner.node.consensus.view().fleet.agent_record(uid).cloned();
+            owner.reports.batches.finish_claim(uid, record);
         }
-        Action::Begin(fence) => begin_session(server, uid, state, fence),
+        Action::Begin(fence) => begin_session(&owner.reports, uid, state, fence),
         Action::RecordConnect(fence) => {
-            let view = server.consensus.view();
-            recorder::record_connected(server, uid, state, fence, view.fleet.agent_record(uid).map(|record| &**record));
+            let view = owner.node.consensus.view();
+            let record = view.fleet.agent_record(uid).map(|record| &**record);
+            recorder::record_connected(&owner.reports, uid, state, fence, record);
         }
         Action::RecordDisconnect(fence, reason) => {
-            let reason = DisconnectReason::from_release(reason, server.proposer.node);
-            recorder::record_disconnected(server, uid, state, fence, reason);
+            let reason = DisconnectReason::from_release(reason, owner.node.id);
+            recorder::record_disconnected(&owner.reports, uid, state, fence, reason);
         }
         Action::RecordEnd(fence, end) => {
             let reason = match end {
                 SessionEnd::Taken | SessionEnd::Vacant => DisconnectReason::Moved,
                 SessionEnd::Forgotten => DisconnectReason::Forgotten,
             };
-            recorder::record_disconnected(server, uid, state, fence, reason);
+            recorder::record_disconnected(&owner.reports, uid, state, fence, reason);
         }
         Action::Release(fence, reason) => {
             let last_sequence = state.session.resumable_sequence();
-            server.batches.release(uid, &state.quota_key(), fence, reason, last_sequence);
+            owner.reports.batches.release(uid, &state.quota_key(), fence, reason, last_sequence);
         }
         Action::ConnectionLost(connection) => {
             state.holder.connection_gone(connection);
             state.session.connection_lost(connection);
-            server.schedule(uid, state.session.poll_timeout());
+            owner.sessions.schedule(uid, state.session.poll_timeout());
         }
         Action::Displace => {
-            let now = server.clock.boot_time();
+            let now = owner.node.clock.boot_time();
             // The agent at the other node now holds the uid. An answer to the ping shows that this socket is alive too.
             state.holder.message(Sender::on(OTHER_NODE), now);
             state.ping();
@@ -86,14 +85,14 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
         }
         Action::DiscardReports => {
             state.last_reported.discard_held();
-            if server.batches.discard_pending_report(uid) {
+            if owner.reports.batches.discard_pending_report(uid) {
                 state.session.request_full_state();
             }
         }
         Action::RequestFullState => state.session.request_full_state(),
         Action::AbandonInstructions { moved } => {
             let events = state.session.abandon_instructions(moved);
-            delivery::finish(server, uid, state, events);
+            delivery::finish(&owner.offers, uid, state, events);
         }
         Action::ResetLastReported => state.last_reported.clear(),
         Action::ResetBaseline => state.last_reported.reset_baseline(),
@@ -101,46 +100,45 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
     }
 }
 
-fn begin_session(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, fence: Fence) {
-    let view = server.consensus.view();
+fn begin_session(reports: &Reports, uid: InstanceUid, state: &mut ConnectionState, fence: Fence) {
+    let view = reports.node.consensus.view();
     let record = view.fleet.agent_record(uid).map(|record| &**record);
-    recorder::record_connected(server, uid, state, fence, record);
+    recorder::record_connected(reports, uid, state, fence, record);
     state.session.set_owned(true);
     if let Some(record) = record {
-        desired::update_session(server, &view.fleet, record, state);
+        desired::update_session(&reports.sessions, &view.fleet, record, state);
     }
-    server.schedule(uid, state.session.poll_timeout());
+    reports.sessions.schedule(uid, state.session.poll_timeout());
     if let Some(socket) = &state.socket {
         socket.wake_for(uid);
     }
-    server.changes.agent_arrived(uid);
-    server.arrivals.lock().insert(uid);
+    reports.node.changes.agent_arrived(uid);
+    reports.arrivals.lock().insert(uid);
 }
 
 /// Handles a disconnect. Releases the session unless the agent already uses another connection.
-pub fn leave(server: &AgentServer, agent: &Agent, connection: ConnectionKey, reason: ReleaseReason) {
+pub fn leave(owner: &Owner, agent: &Agent, connection: ConnectionKey, reason: ReleaseReason) {
     agent.with(|state| {
         state.holder.connection_gone(connection);
         // A rollout counts a lost agent against its release, but not one that an operator has locked out.
-        let is_barred =
-            |principal| enrollment::barred_in(&server.consensus.view().fleet, principal, agent.uid).is_some();
+        let is_barred = |principal| barred_in(&owner.node.consensus.view().fleet, principal, agent.uid).is_some();
         let is_revoked = reason == ReleaseReason::Lost && state.principal.as_ref().is_some_and(is_barred);
         let event = OwnershipEvent::Disconnected(connection, if is_revoked { ReleaseReason::Revoked } else { reason });
-        apply(server, agent.uid, state, event);
+        apply(owner, agent.uid, state, event);
     });
-    drop_if_idle(server, agent.uid);
+    drop_if_idle(&owner.sessions, agent.uid);
 }
 
 /// Removes an idle agent from the registry once its release is committed. An agent that reconnects before then keeps
 /// its session state. The caller must not hold the agent's lock.
-pub(super) fn drop_if_idle(server: &AgentServer, uid: InstanceUid) {
-    server.registry.remove_if(uid, |state| {
+pub(crate) fn drop_if_idle(sessions: &Sessions, uid: InstanceUid) {
+    sessions.registry.remove_if(uid, |state| {
         if !(state.ownership.can_drop() && state.session.can_drop()) {
             return false;
         }
-        let awaits_release = server.recorded_fence(uid).is_some();
+        let awaits_release = sessions.node.recorded_fence(uid).is_some();
         if awaits_release {
-            server.schedule(uid, Some(server.clock.boot_time() + RELEASE_CHECK_MS));
+            sessions.schedule(uid, Some(sessions.node.clock.boot_time() + RELEASE_CHECK_MS));
         }
         !awaits_release
     });

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ampora_base::net::limits::QuotaKey;
 use parking_lot::Mutex;
 
-use super::server::AgentServer;
+use super::Reports;
 
 /// The time between two checks for room.
 const CHECK_INTERVAL: Duration = Duration::from_millis(1);
@@ -40,7 +40,7 @@ pub(crate) struct SocketQueue {
 
 impl SocketQueue {
     /// Counts a gateway as waiting until the result is dropped.
-    pub(super) fn count_gateway(&self, quota_key: QuotaKey) -> WaitingGateway<'_> {
+    pub(crate) fn count_gateway(&self, quota_key: QuotaKey) -> WaitingGateway<'_> {
         *self.waiting_gateways.lock().entry(quota_key.clone()).or_default() += 1;
         WaitingGateway(self, quota_key)
     }
@@ -54,7 +54,7 @@ impl SocketQueue {
 }
 
 /// A gateway that [`SocketQueue`] counts.
-pub(super) struct WaitingGateway<'a>(&'a SocketQueue, QuotaKey);
+pub(crate) struct WaitingGateway<'a>(&'a SocketQueue, QuotaKey);
 
 impl Drop for WaitingGateway<'_> {
     fn drop(&mut self) {
@@ -83,18 +83,19 @@ impl SocketLine {
 }
 
 /// Waits until the node can record the agent of a new WebSocket. Returns `false` if that takes too long.
-pub(super) async fn admit_socket(server: &AgentServer, quota_key: &QuotaKey) -> bool {
+pub(crate) async fn admit_socket(reports: &Reports, quota_key: &QuotaKey) -> bool {
     // Without a lease, the log may be unavailable for a long time.
-    let is_log_behind = || server.batches.is_congested() && server.batches.has_backlog(quota_key) && server.may_act();
-    let admission = &server.admission;
+    let is_log_behind =
+        || reports.batches.is_congested() && reports.batches.has_backlog(quota_key) && reports.node.may_act();
+    let admission = &reports.admission;
     admission.pass_crowd(quota_key).await
-        && admission.line.pass(TURN_MAX, || server.history.needs_relief() || is_log_behind()).await
+        && admission.line.pass(TURN_MAX, || reports.history.needs_relief() || is_log_behind()).await
 }
 
 /// Delays the next batch if it has claims, and history is behind.
-pub(super) async fn delay_claims(server: &AgentServer) {
-    if server.history.needs_relief() && server.batches.has_claims() {
-        wait_for_room(CLAIM_DELAY_MAX, || server.history.needs_relief()).await;
+pub(super) async fn delay_claims(reports: &Reports) {
+    if reports.history.needs_relief() && reports.batches.has_claims() {
+        wait_for_room(CLAIM_DELAY_MAX, || reports.history.needs_relief()).await;
     }
 }
 

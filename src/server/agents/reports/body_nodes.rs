@@ -2,7 +2,7 @@
 //!
 //! An agent's *body node* is the last node that stored all its bodies. A node that claims an agent copies the missing bodies
 //! from there, one at a time. If that fails, it requests the agent's full state, subject to the rate limit of
-//! [`super::full_states`]. It becomes the body node once it has them all.
+//! [`crate::sessions::full_states`]. It becomes the body node once it has them all.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -16,9 +16,9 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio_util::sync::CancellationToken;
 
+use super::Reports;
 use super::bodies::BodyScope;
-use super::claims;
-use super::server::AgentServer;
+use crate::node::LocalNode;
 
 /// How long a claimed agent is left alone. Most agents send their full state in this time without being asked.
 const ARRIVAL_DELAY: Duration = Duration::from_millis(500);
@@ -27,16 +27,16 @@ const ARRIVAL_DELAY: Duration = Duration::from_millis(500);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Collects the bodies of claimed agents until `stop` is cancelled.
-pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
+pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
     let work = async {
         loop {
-            let arrivals = server.arrivals.lock().clone();
+            let arrivals = reports.arrivals.lock().clone();
             tokio::time::sleep(ARRIVAL_DELAY).await;
             let mut unreachable = BTreeSet::new();
             for uid in arrivals {
-                let is_waiting = server.arrivals.lock().remove(&uid);
+                let is_waiting = reports.arrivals.lock().remove(&uid);
                 if is_waiting {
-                    collect(&server, uid, &mut unreachable).await;
+                    collect(&reports, uid, &mut unreachable).await;
                 }
                 tokio::task::consume_budget().await;
             }
@@ -47,55 +47,55 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
 
 /// Copies the bodies that this node lacks, or requests them from the agent. A body node that does not answer is added to
 /// `unreachable`, so that it delays only one agent.
-async fn collect(server: &AgentServer, uid: InstanceUid, unreachable: &mut BTreeSet<NodeId>) {
-    let Some((record, agent)) = owned_record(server, uid).zip(server.registry.get(uid)) else {
+async fn collect(reports: &Reports, uid: InstanceUid, unreachable: &mut BTreeSet<NodeId>) {
+    let Some((record, agent)) = owned_record(&reports.node, uid).zip(reports.sessions.registry.get(uid)) else {
         return;
     };
     let quota_key = agent.lock().quota_key();
     let mut update = AgentUpdate::default();
-    for hash in missing_bodies(server, &record, &update) {
+    for hash in missing_bodies(reports, &record, &update) {
         let fetched = if unreachable.contains(&record.body_node) {
             Ok(None)
         } else {
-            fetch_from(server, record.body_node, hash).await
+            fetch_from(&reports.node, record.body_node, hash).await
         };
         if fetched.is_err() {
             unreachable.insert(record.body_node);
         }
         let Ok(Some(body)) = fetched else {
-            claims::request_full_states(server, BTreeSet::from([uid]));
+            reports.sessions.request_full_states(BTreeSet::from([uid]));
             return;
         };
         let scope = BodyScope { quota_key: quota_key.clone(), team: record.team().cloned() };
         let is_effective = record.effective == Some(hash);
-        let body = if is_effective { server.bodies.compact(scope, hash, body) } else { body.into() };
-        server.bodies.put_untracked(hash, body);
+        let body = if is_effective { reports.bodies.compact(scope, hash, body) } else { body.into() };
+        reports.bodies.put_untracked(hash, body);
     }
-    update.moves_body_node = completes_move(server, uid, &update);
+    update.moves_body_node = completes_move(reports, uid, &update);
     if update.moves_body_node {
-        server.batches.report(uid, quota_key, update, &server.consensus, server.clock.boot_time());
+        reports.batches.report(uid, quota_key, update, &reports.node.consensus, reports.node.clock.boot_time());
     }
 }
 
 /// Returns whether this node, which has stored the bodies of `update`, can become the agent's new body node. If so, nothing
 /// remains to be collected.
-pub(super) fn completes_move(server: &AgentServer, uid: InstanceUid, update: &AgentUpdate) -> bool {
-    let record = owned_record(server, uid).filter(|record| record.body_node != server.proposer.node);
-    let is_complete = record.is_some_and(|record| missing_bodies(server, &record, update).is_empty());
+pub(super) fn completes_move(reports: &Reports, uid: InstanceUid, update: &AgentUpdate) -> bool {
+    let record = owned_record(&reports.node, uid).filter(|record| record.body_node != reports.node.id);
+    let is_complete = record.is_some_and(|record| missing_bodies(reports, &record, update).is_empty());
     if is_complete {
-        server.arrivals.lock().remove(&uid);
+        reports.arrivals.lock().remove(&uid);
     }
     is_complete
 }
 
 /// Returns the agent's record if this node owns the agent, so that no other node can add bodies to the record.
-fn owned_record(server: &AgentServer, uid: InstanceUid) -> Option<Arc<AgentRecord>> {
-    server.recorded_fence(uid)?;
-    server.consensus.view().fleet.agent_record(uid).cloned()
+fn owned_record(node: &LocalNode, uid: InstanceUid) -> Option<Arc<AgentRecord>> {
+    node.recorded_fence(uid)?;
+    node.consensus.view().fleet.agent_record(uid).cloned()
 }
 
 /// Returns the bodies of a record that this node lacks, and that `update` does not replace.
-fn missing_bodies(server: &AgentServer, record: &AgentRecord, update: &AgentUpdate) -> Vec<BodyHash> {
+fn missing_bodies(reports: &Reports, record: &AgentRecord, update: &AgentUpdate) -> Vec<BodyHash> {
     let has_other_components =
         update.components_hash.as_deref().is_some_and(|hash| record.components_hash.as_deref() != Some(hash));
     let kept = [
@@ -103,18 +103,20 @@ fn missing_bodies(server: &AgentServer, record: &AgentRecord, update: &AgentUpda
         record.health.as_ref().and_then(|health| health.body).filter(|_| update.health.is_none()),
         record.components.filter(|_| update.components.is_none() && !has_other_components),
     ];
-    kept.into_iter().flatten().filter(|hash| !server.bodies.retain(*hash)).collect()
+    kept.into_iter().flatten().filter(|hash| !reports.bodies.retain(*hash)).collect()
 }
 
-/// Fetches a body from an agent's `body_node`, or else from any other live node, because the bodies of an agent that has
-/// just moved can be on several nodes. Returns `None` if no reachable node has the body.
-pub async fn fetch(server: &AgentServer, hash: BodyHash, body_node: NodeId) -> Option<Bytes> {
-    if let Ok(Some(body)) = fetch_from(server, body_node, hash).await {
+/// Fetches a body from an agent's `body_node`, or else from any other live node, because the bodies of an agent that
+/// has just moved can be on several nodes.
+///
+/// Returns `None` if no reachable node has the body.
+pub async fn fetch(node: &LocalNode, hash: BodyHash, body_node: NodeId) -> Option<Bytes> {
+    if let Ok(Some(body)) = fetch_from(node, body_node, hash).await {
         return Some(body);
     }
-    let view = server.consensus.view();
-    let others = view.fleet.nodes().filter(|node| node.live && node.id != body_node);
-    let mut fetches: FuturesUnordered<_> = others.map(|node| fetch_from(server, node.id, hash)).collect();
+    let view = node.consensus.view();
+    let others = view.fleet.nodes().filter(|other| other.live && other.id != body_node);
+    let mut fetches: FuturesUnordered<_> = others.map(|other| fetch_from(node, other.id, hash)).collect();
     while let Some(fetched) = fetches.next().await {
         if let Ok(Some(body)) = fetched {
             return Some(body);
@@ -123,14 +125,14 @@ pub async fn fetch(server: &AgentServer, hash: BodyHash, body_node: NodeId) -> O
     None
 }
 
-/// Fetches a body from `node`. Returns `None` if that is this node, or if it has no intact copy.
-async fn fetch_from(server: &AgentServer, node: NodeId, hash: BodyHash) -> io::Result<Option<Bytes>> {
-    let Some(remote_nodes) = server.remote_nodes.get().filter(|_| node != server.proposer.node) else {
+/// Fetches a body from `peer`. Returns `None` if that is this node, or if it has no intact copy.
+async fn fetch_from(node: &LocalNode, peer: NodeId, hash: BodyHash) -> io::Result<Option<Bytes>> {
+    let Some(remote_nodes) = node.remote_nodes.get().filter(|_| peer != node.id) else {
         return Ok(None);
     };
-    let fetched = remote_nodes.body(node, hash, FETCH_TIMEOUT).await;
+    let fetched = remote_nodes.body(peer, hash, FETCH_TIMEOUT).await;
     let body = fetched
-        .inspect_err(|error| tracing::debug!(peer.id = node.0, %error, "could not fetch a body from another node"))?;
+        .inspect_err(|error| tracing::debug!(peer.id = peer.0, %error, "could not fetch a body from another node"))?;
     Ok(body.filter(|body| BodyHash::of(body) == hash))
 }
 

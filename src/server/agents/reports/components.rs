@@ -10,9 +10,9 @@ use ampora_ids::{BodyHash, InstanceUid};
 use lru::LruCache;
 use parking_lot::Mutex;
 
+use super::Reports;
 use super::bodies::BodyScope;
-use super::server::AgentServer;
-use super::source::MessageSource;
+use crate::sessions::source::MessageSource;
 
 /// The maximum number of lists that a node remembers.
 const LISTS_MAX: NonZeroUsize = NonZeroUsize::new(1_024).expect("the limit should not be zero");
@@ -36,7 +36,7 @@ impl Default for KnownComponents {
 
 impl KnownComponents {
     /// Returns the bodies of all lists. A sweep must keep them, because a record may refer to them at any moment.
-    pub(super) fn bodies(&self) -> Vec<BodyHash> {
+    pub(crate) fn bodies(&self) -> Vec<BodyHash> {
         self.0.lock().iter().map(|(_, list)| list.body).collect()
     }
 
@@ -52,31 +52,31 @@ impl KnownComponents {
 }
 
 /// Returns whether this node has the list for a hash that an agent reports.
-pub(super) fn is_known(server: &AgentServer, source: &MessageSource, uid: InstanceUid, hash: &[u8]) -> bool {
-    has_own_list(server, uid, hash) || shared_list(server, source, uid, hash).is_some()
+pub(crate) fn is_known(reports: &Reports, source: &MessageSource, uid: InstanceUid, hash: &[u8]) -> bool {
+    has_own_list(reports, uid, hash) || shared_list(reports, source, uid, hash).is_some()
 }
 
 /// Remembers the list of an update, or adds the list of other agents to an update that has only a hash.
-pub(super) fn share(server: &AgentServer, source: &MessageSource, uid: InstanceUid, update: &mut AgentUpdate) {
+pub(super) fn share(reports: &Reports, source: &MessageSource, uid: InstanceUid, update: &mut AgentUpdate) {
     let Some(hash) = &update.components_hash else {
         return;
     };
     if let Some(body) = update.components {
-        server.known_components.add((server.body_scope(uid, source), hash.clone()), body, uid);
-    } else if !has_own_list(server, uid, hash) {
-        update.components = shared_list(server, source, uid, hash);
+        reports.known_components.add((reports.body_scope(uid, source), hash.clone()), body, uid);
+    } else if !has_own_list(reports, uid, hash) {
+        update.components = shared_list(reports, source, uid, hash);
     }
 }
 
-fn has_own_list(server: &AgentServer, uid: InstanceUid, hash: &[u8]) -> bool {
-    let view = server.consensus.view();
+fn has_own_list(reports: &Reports, uid: InstanceUid, hash: &[u8]) -> bool {
+    let view = reports.node.consensus.view();
     let record = view.fleet.agent_record(uid).filter(|record| record.components_hash.as_deref() == Some(hash));
-    record.and_then(|record| record.components).is_some_and(|list| server.bodies.retain(list))
+    record.and_then(|record| record.components).is_some_and(|list| reports.bodies.retain(list))
 }
 
-fn shared_list(server: &AgentServer, source: &MessageSource, uid: InstanceUid, hash: &[u8]) -> Option<BodyHash> {
-    let list = server.known_components.get(&(server.body_scope(uid, source), hash.to_vec()));
-    list.filter(|list| server.bodies.retain(*list))
+fn shared_list(reports: &Reports, source: &MessageSource, uid: InstanceUid, hash: &[u8]) -> Option<BodyHash> {
+    let list = reports.known_components.get(&(reports.body_scope(uid, source), hash.to_vec()));
+    list.filter(|list| reports.bodies.retain(*list))
 }
 
 #[cfg(test)]

@@ -223,7 +223,7 @@ impl PendingReports {
 
     /// Whether no update is pending or in flight.
     #[cfg(test)]
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.pending.is_empty() && self.in_flight.is_empty()
     }
 

@@ -12,180 +12,71 @@
 //! the claim has put into the fleet are recorded, and the agent's full state is requested later.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::num::NonZeroU64;
 
-use ampora_base::observability::history::DropReason;
 use ampora_fleet::proposal::Retention;
-use ampora_fleet::records::{
-    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, PackageAggregate, ReleaseReason,
-};
+use ampora_fleet::records::{AgentRecord, AgentUpdate, ReleaseReason};
 use ampora_fleet::state::Fleet;
 use ampora_history::documents::ReportedConfig;
 use ampora_history::event::{AgentEvent, DisconnectReason};
-use ampora_history::queue::{EventReservation, PendingEvent};
+use ampora_history::queue::{HistoryQueue, PendingEvent};
 use ampora_ids::{Fence, InstanceUid};
 use ampora_proto::session::Report;
 use ampora_proto::wire;
 use ampora_storage_history::event::EventKind;
-use ampora_time::WallTime;
 use prost::Message;
 
-use super::agent::{Agent, ConnectionState};
+use super::Reports;
 use super::convert::LargeParts;
-use super::server::AgentServer;
-
-/// The number of event kinds that come from reports.
-const REPORT_KINDS: usize = 5;
-
-/// The maximum number of held reports of one kind. A supervisor reports its health about six times while it starts.
-const HELD_PER_KIND_MAX: usize = 8;
-
-/// The hashes of an agent's last recorded reports.
-#[derive(Debug, Default)]
-pub struct LastReported {
-    /// Indexed by [`index_of`]; `None` means that the fleet record is the baseline.
-    baselines: [Option<NonZeroU64>; REPORT_KINDS],
-    /// Reports held until a claim is granted; usually `None`.
-    #[expect(clippy::box_collection, reason = "takes 8 bytes per idle agent instead of 24")]
-    held: Option<Box<Vec<HeldReport>>>,
-}
-
-#[derive(Debug)]
-struct HeldReport {
-    hashes: ReportHashes,
-    at: WallTime,
-    event: AgentEvent,
-    /// Whether the agent has disconnected since. The report then reaches the fleet only if it is part of the claim.
-    is_discarded: bool,
-    /// The memory reserved in the history queue.
-    _reservation: EventReservation,
-}
-
-/// The hashes of one part of a report.
-#[derive(Clone, Copy, Debug)]
-struct ReportHashes {
-    kind: EventKind,
-    /// The hash of everything except timestamps and progress.
-    full: NonZeroU64,
-    /// The hash of the fields that a fleet record stores.
-    summary: u64,
-}
-
-impl LastReported {
-    /// Resets the baseline to the fleet record and drops held reports.
-    pub fn clear(&mut self) {
-        *self = Self::default();
-    }
-
-    /// Resets the baseline to the fleet record, and notes that the held reports will not be proposed.
-    pub fn discard_held(&mut self) {
-        self.reset_baseline();
-        self.held.iter_mut().flat_map(|reports| reports.iter_mut()).for_each(|report| report.is_discarded = true);
-    }
-
-    /// Resets the baseline to the fleet record.
-    pub fn reset_baseline(&mut self) {
-        self.baselines = Default::default();
-    }
-
-    /// Treats the next report of each kind as a change. Used when a claim included the first report: the fleet record
-    /// then has data that history still lacks.
-    pub fn treat_all_as_changed(&mut self) {
-        // A placeholder that, in practice, differs from the hash of every report.
-        self.baselines = [Some(NonZeroU64::MIN); REPORT_KINDS];
-    }
-
-    /// Makes the report the new baseline and returns whether it differs from the old one.
-    fn replace_baseline(&mut self, hashes: ReportHashes, record: Option<&AgentRecord>) -> bool {
-        let Some(baseline) = index_of(hashes.kind).and_then(|index| self.baselines.get_mut(index)) else {
-            return true;
-        };
-        match baseline.replace(hashes.full) {
-            // The first report of a new agent is no change if it lists no packages.
-            Some(NonZeroU64::MIN) if hashes.kind == EventKind::Packages => hashes.summary != 0,
-            Some(previous) => previous != hashes.full,
-            None => !hashes.is_in(record),
-        }
-    }
-
-    /// Whether the report equals the last one of its kind.
-    fn is_repeated(&self, hashes: ReportHashes) -> bool {
-        let held = self.held.iter().flat_map(|reports| reports.iter());
-        let held_hashes = held.filter(|report| !report.is_discarded).map(|report| report.hashes);
-        let last_held = held_hashes.rev().find(|held| held.kind == hashes.kind);
-        let recorded = || self.baselines.get(index_of(hashes.kind)?).copied().flatten();
-        last_held.map(|held| held.full).or_else(recorded) == Some(hashes.full)
-    }
-
-    /// Holds a report until the fence of its session is known. If too many of its kind are held, it replaces the
-    /// oldest.
-    fn hold(&mut self, report: HeldReport) {
-        let held = self.held.get_or_insert_default();
-        let is_of_kind = |earlier: &HeldReport| earlier.hashes.kind == report.hashes.kind;
-        if held.iter().filter(|earlier| is_of_kind(earlier)).count() >= HELD_PER_KIND_MAX
-            && let Some(oldest) = held.iter().position(is_of_kind)
-        {
-            held.remove(oldest);
-            DropReason::Superseded.count(1);
-        }
-        held.push(report);
-    }
-}
-
-/// Returns the array index for a kind of report.
-fn index_of(kind: EventKind) -> Option<usize> {
-    match kind {
-        EventKind::Connected | EventKind::Disconnected => None,
-        EventKind::Health => Some(0),
-        EventKind::Description => Some(1),
-        EventKind::ConfigStatus => Some(2),
-        EventKind::EffectiveConfig => Some(3),
-        EventKind::Packages => Some(4),
-    }
-}
+use crate::node::LocalNode;
+use crate::sessions::agent::{Agent, ConnectionState};
+use crate::sessions::last_reported::{HeldReport, ReportHashes, hash, hash_counts, hash_description, hash_status};
 
 /// Records the start of a session, followed by the reports held during the claim.
-pub(super) fn record_connected(
-    server: &AgentServer,
+pub(crate) fn record_connected(
+    reports: &Reports,
     uid: InstanceUid,
     state: &mut ConnectionState,
     fence: Fence,
     record: Option<&AgentRecord>,
 ) {
     let transport = state.transport;
-    let at = server.clock.wall_time();
-    record_event(server, uid, fence, at, AgentEvent::Connected { transport });
-    let held = state.last_reported.held.take();
-    for report in held.into_iter().flat_map(|reports| *reports) {
+    let at = reports.node.clock.wall_time();
+    reports.history.push(PendingEvent { at, agent: uid, fence, event: AgentEvent::Connected { transport } });
+    for report in state.last_reported.take_held() {
         let is_lost = report.is_discarded && !report.hashes.is_in(record);
         if !is_lost && state.last_reported.replace_baseline(report.hashes, record) {
-            record_event(server, uid, fence, report.at, report.event);
+            reports.history.push(PendingEvent { at: report.at, agent: uid, fence, event: report.event });
         }
     }
 }
 
 /// Records the end of a session. Resets the baseline, because the next owner may get newer
 /// reports.
-pub(super) fn record_disconnected(
-    server: &AgentServer,
+pub(crate) fn record_disconnected(
+    reports: &Reports,
     uid: InstanceUid,
     state: &mut ConnectionState,
     fence: Fence,
     why: DisconnectReason,
 ) {
     state.last_reported.clear();
-    record_event(server, uid, fence, server.clock.wall_time(), AgentEvent::Disconnected(why));
+    reports.history.push(PendingEvent {
+        at: reports.node.clock.wall_time(),
+        agent: uid,
+        fence,
+        event: AgentEvent::Disconnected(why),
+    });
 }
 
 /// Records a disconnect for each session that the retention task released because its owner was declared dead.
 ///
 /// `before` is the fleet before `removal` was applied. Agents that have reconnected are skipped.
-pub fn record_dead_owners(server: &AgentServer, before: &Fleet, removal: &Retention) {
+pub fn record_dead_owners(node: &LocalNode, history: &HistoryQueue, before: &Fleet, removal: &Retention) {
     let Retention::ForgetAgents { agents, .. } = removal else {
         return;
     };
-    let view = server.consensus.view();
-    let at = server.clock.wall_time();
+    let view = node.consensus.view();
+    let at = node.clock.wall_time();
     for uid in agents {
         let session = before.agent_record(*uid).and_then(|record| record.session);
         let sessionless_record = view.fleet.agent_record(*uid).filter(|record| record.session.is_none());
@@ -193,37 +84,38 @@ pub fn record_dead_owners(server: &AgentServer, before: &Fleet, removal: &Retent
         let has_owner_died = released.is_some_and(|released| released.reason == ReleaseReason::OwnerDied);
         if let Some(session) = session.filter(|_| has_owner_died) {
             let reason = DisconnectReason::OwnerDied(session.node);
-            record_event(server, *uid, session.fence, at, AgentEvent::Disconnected(reason));
+            history.push(PendingEvent {
+                at,
+                agent: *uid,
+                fence: session.fence,
+                event: AgentEvent::Disconnected(reason),
+            });
         }
     }
 }
 
-fn record_event(server: &AgentServer, agent: InstanceUid, fence: Fence, at: WallTime, event: AgentEvent) {
-    server.history.push(PendingEvent { at, agent, fence, event });
-}
-
 /// Records the parts of a report that have changed. `update` and `parts` are derived from
 /// `report`.
-pub(super) fn record_report(
-    server: &AgentServer,
+pub(crate) fn record_report(
+    reports: &Reports,
     agent: &Agent,
     report: &Report,
     update: &AgentUpdate,
     parts: &LargeParts,
 ) {
-    let view = server.consensus.view();
+    let view = reports.node.consensus.view();
     let record = view.fleet.agent_record(agent.uid).map(|record| &**record);
-    let at = server.clock.wall_time();
+    let at = reports.node.clock.wall_time();
     agent.with(|state| {
         let capabilities = state.session.capabilities();
         let mut observe = |hashes: ReportHashes, event: &dyn Fn() -> AgentEvent| {
             if let Some(fence) = state.ownership.fence() {
                 if state.last_reported.replace_baseline(hashes, record) {
-                    record_event(server, agent.uid, fence, at, event());
+                    reports.history.push(PendingEvent { at, agent: agent.uid, fence, event: event() });
                 }
             } else if state.ownership.is_connected() && !state.last_reported.is_repeated(hashes) {
                 let event = event();
-                if let Some(reservation) = server.history.reserve(&event) {
+                if let Some(reservation) = reports.history.reserve(&event) {
                     state.last_reported.hold(HeldReport {
                         hashes,
                         at,
@@ -292,70 +184,6 @@ fn record_description(
     let full = hash_description(description, capabilities);
     let hashes = ReportHashes::new(EventKind::Description, full, full);
     observe(hashes, &|| AgentEvent::Description { description: description.clone(), capabilities });
-}
-
-impl ReportHashes {
-    /// Whether the fleet record has this report.
-    fn is_in(self, record: Option<&AgentRecord>) -> bool {
-        record.is_some_and(|record| summary_hash(record, self.kind) == self.summary)
-    }
-
-    fn new(kind: EventKind, full: u64, summary: u64) -> Self {
-        Self { kind, full: NonZeroU64::new(full).unwrap_or(NonZeroU64::MIN), summary }
-    }
-}
-
-/// Computes the `summary` hash from a fleet record; 0 if the record has no such data.
-fn summary_hash(record: &AgentRecord, kind: EventKind) -> u64 {
-    let summary = match kind {
-        EventKind::Connected | EventKind::Disconnected => None,
-        EventKind::Health => record.health.as_ref().map(|health| {
-            let texts = (&*health.status, &*health.last_error);
-            hash(&(health.healthy, texts))
-        }),
-        EventKind::Description => Some(hash_description(&record.description, record.capabilities)),
-        EventKind::ConfigStatus => Some(hash_status(&ConfigReport {
-            hash: record.config.reported_hash.as_deref().unwrap_or_default().to_vec(),
-            status: record.config.status,
-            error: record.config.error.clone(),
-        })),
-        EventKind::EffectiveConfig => record.effective.as_ref().map(hash),
-        EventKind::Packages => record.packages.as_deref().map(hash_counts),
-    };
-    summary.unwrap_or(0)
-}
-
-fn hash(value: &impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
-}
-
-fn hash_description(description: &Description, capabilities: u64) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    let Description { name, agent_type, agent_version, labels, truncated } = description;
-    (name, agent_type, agent_version, truncated, capabilities).hash(&mut hasher);
-    for label in labels {
-        (&label.key, &label.value, label.scalar).hash(&mut hasher);
-    }
-    hasher.finish()
-}
-
-/// Hashes a status. The error is included only for a failure, because the fleet record keeps the old error after the
-/// status has changed.
-fn hash_status(config: &ConfigReport) -> u64 {
-    let error = match config.status {
-        ConfigStatus::Failed => &*config.error,
-        ConfigStatus::Unset | ConfigStatus::Applied | ConfigStatus::Applying => "",
-    };
-    hash(&(&config.hash, config.status as u8, error))
-}
-
-/// Every supervisor reports that it has no packages. That has the hash of no report, so it causes no event.
-fn hash_counts(aggregate: &PackageAggregate) -> u64 {
-    let PackageAggregate { offered_hash, installed, pending, failed } = aggregate;
-    let is_empty = offered_hash.is_empty() && [installed, pending, failed] == [&0; 3];
-    if is_empty { 0 } else { hash(&(offered_hash, installed, pending, failed)) }
 }
 
 /// Hashes a health tree without its timestamps, which change constantly.

@@ -6,7 +6,7 @@
 
 use ampora_time::BootTime;
 
-use super::budget::TokenBucket;
+use crate::sessions::budget::TokenBucket;
 
 /// The sustained number of updates per second and node.
 const UPDATES_PER_SECOND: u32 = 2_000;

@@ -21,9 +21,10 @@ use ampora_raft::View;
 use ampora_secrets::Contents;
 use bytes::Bytes;
 
-use super::agent::ConnectionState;
 use super::convert::config_report;
-use super::server::AgentServer;
+use crate::node::LocalNode;
+use crate::sessions::Sessions;
+use crate::sessions::agent::ConnectionState;
 
 /// The size of the shortest value that is removed from labels. A shorter one may equal a label by chance, and its removal
 /// would move agents between groups. No configuration can turn a secret into a label.
@@ -59,7 +60,7 @@ impl Contact {
 
 /// Cleans a message. Returns `true` if its free text was withheld.
 pub(crate) fn clean(
-    server: &AgentServer,
+    sessions: &Sessions,
     uid: InstanceUid,
     principal: Option<&Principal>,
     message: &mut wire::AgentToServer,
@@ -68,44 +69,46 @@ pub(crate) fn clean(
         return false;
     }
     let report = message.remote_config_status.as_ref().map(config_report);
-    Scrub::after(server, uid, principal, report.as_ref()).is_some_and(|scrub| {
+    Scrub::after(sessions, uid, principal, report.as_ref()).is_some_and(|scrub| {
         scrub.message(message);
         scrub.withholds
     })
 }
 
 /// Asks an agent for its full state if a report was withheld, and the next one would not be.
-pub(crate) fn request_withheld(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState) {
-    if state.was_withheld && !must_withhold(server, &server.consensus.view().fleet, uid, None, || Contact::of(state)) {
+pub(crate) fn request_withheld(sessions: &Sessions, uid: InstanceUid, state: &mut ConnectionState) {
+    if state.was_withheld
+        && !must_withhold(&sessions.node, &sessions.node.consensus.view().fleet, uid, None, || Contact::of(state))
+    {
         state.was_withheld = false;
         state.session.request_full_state();
-        server.deferred_full_states.lock().insert(uid);
+        sessions.deferred_full_states.lock().insert(uid);
     }
 }
 
 impl Scrub {
     /// Returns `None` if there is nothing to remove or to withhold. Locks the agent's state.
-    pub(crate) fn of(server: &AgentServer, uid: InstanceUid) -> Option<Self> {
-        Self::after(server, uid, None, None)
+    pub(crate) fn of(sessions: &Sessions, uid: InstanceUid) -> Option<Self> {
+        Self::after(sessions, uid, None, None)
     }
 
     /// Like [`Self::of`], for text that comes from a principal, and with the status of a configuration.
     fn after(
-        server: &AgentServer,
+        sessions: &Sessions,
         uid: InstanceUid,
         principal: Option<&Principal>,
         report: Option<&ConfigReport>,
     ) -> Option<Self> {
-        let view = server.consensus.view();
+        let view = sessions.node.consensus.view();
         let fleet = &view.fleet;
-        let contact = || server.registry.get(uid).map(|agent| Contact::of(&agent.lock())).unwrap_or_default();
-        let withholds = must_withhold(server, fleet, uid, report, contact);
+        let contact = || sessions.registry.get(uid).map(|agent| Contact::of(&agent.lock())).unwrap_or_default();
+        let withholds = must_withhold(&sessions.node, fleet, uid, report, contact);
         if !withholds && !has_secrets(fleet) {
             return None;
         }
         let granted = || fleet.team_of(principal?);
         let team = fleet.agent_record(uid).and_then(|agent| agent.team()).or_else(granted).cloned();
-        Some(Self { contents: server.vault.contents(fleet), withholds, view, uid, team })
+        Some(Self { contents: sessions.node.vault.contents(fleet), withholds, view, uid, team })
     }
 
     /// Cleans free text, such as an error or a line of a log.
@@ -252,19 +255,19 @@ fn has_secrets(fleet: &Fleet) -> bool {
 
 /// Returns `true` if an agent may have a value that this node would not find.
 fn must_withhold(
-    server: &AgentServer,
+    node: &LocalNode,
     fleet: &Fleet,
     uid: InstanceUid,
     report: Option<&ConfigReport>,
     contact: impl FnOnce() -> Contact,
 ) -> bool {
     let lacks_key = || {
-        let contents = server.vault.contents(fleet);
+        let contents = node.vault.contents(fleet);
         !contents.is_complete() && may_have_unreadable(fleet, &contents, uid)
     };
     has_secrets(fleet) && lacks_key()
         || may_be_ahead_of_backup(fleet, uid, report)
-        || !server.liveness.is_alone() && may_be_ahead_of_node(fleet, server.may_act(), uid, report, contact)
+        || !node.liveness.is_alone() && may_be_ahead_of_node(fleet, node.may_act(), uid, report, contact)
 }
 
 /// Returns `true` if an agent may have files that a restore has lost. The backup need not have any secret.

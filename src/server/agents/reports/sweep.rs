@@ -7,7 +7,7 @@ use ampora_fleet::state::Fleet;
 use ampora_ids::BodyHash;
 use tokio_util::sync::CancellationToken;
 
-use super::server::AgentServer;
+use super::Reports;
 
 /// The interval between sweeps.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(300);
@@ -21,7 +21,7 @@ const AGE_MIN: Duration = Duration::from_secs(600);
 const BODIES_BYTES_MAX: u64 = 8 * 1024 * 1024 * 1024;
 
 /// Deletes unreferenced bodies periodically until `stop` is cancelled.
-pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
+pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(SWEEP_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -29,19 +29,19 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             _ = tick.tick() => {}
             () = stop.cancelled() => return,
         }
-        let view = server.consensus.view();
-        let now = UNIX_EPOCH + Duration::from_millis(server.clock.wall_time().as_ms());
-        let task_server = server.clone();
-        let sweep_task = server.tasks.spawn_blocking(move || {
+        let view = reports.node.consensus.view();
+        let now = UNIX_EPOCH + Duration::from_millis(reports.node.clock.wall_time().as_ms());
+        let (tasks, reports) = (&reports.node.tasks, reports.clone());
+        let sweep_task = tasks.spawn_blocking(move || {
             let mut referenced = referenced_bodies(&view.fleet);
-            referenced.extend(task_server.known_components.bodies());
+            referenced.extend(reports.known_components.bodies());
             // An old view keeps every record alive that has been replaced since.
             drop(view);
             referenced.sort_unstable();
             let older_than = now.checked_sub(AGE_MIN).unwrap_or(SystemTime::UNIX_EPOCH);
-            let is_served_here = |uid| task_server.registry.get(uid).is_some();
+            let is_served_here = |uid| reports.sessions.registry.get(uid).is_some();
             let is_referenced = |hash| referenced.binary_search(&hash).is_ok();
-            let bodies = &task_server.bodies;
+            let bodies = &reports.bodies;
             bodies.sweep(BODIES_BYTES_MAX, older_than, is_referenced, is_served_here)
         });
         match sweep_task.await {

@@ -14,11 +14,10 @@ use ampora_proto::session::{ConnectionKey, InstructionError, InstructionId, Outg
 use ampora_time::{BootTime, WallTime};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::connection_settings::KnownSettings;
 use super::full_states::ReservedKib;
 use super::interval::Intervals;
+use super::last_reported::LastReported;
 use super::ownership::Ownership;
-use super::recorder::LastReported;
 use super::wake::SocketWakeup;
 
 /// An agent that this node serves.
@@ -81,7 +80,7 @@ pub struct ConnectionState {
     /// The size that is reserved for the answer to an outstanding request for the agent's full state.
     pub full_state_reserved: ReservedKib,
     /// The reports last recorded in history.
-    pub last_reported: LastReported,
+    pub(crate) last_reported: LastReported,
 }
 
 /// Details of a duplicate uid, kept for logs and error messages.
@@ -91,6 +90,18 @@ pub struct UidConflict {
     pub shared_at: Option<BootTime>,
     /// The duplicate uid that the agent had before it was assigned a new one. It is kept until the conflict is logged.
     pub former_uid: Option<InstanceUid>,
+}
+
+/// The first bytes of the hash of connection settings.
+pub(crate) type HashTag = [u8; 4];
+
+/// The connection settings that an agent was offered, and that it has reported, since it came to this node.
+#[derive(Debug, Default)]
+pub(crate) struct KnownSettings {
+    pub(crate) offered: Option<HashTag>,
+    pub(crate) reported: Option<HashTag>,
+    /// The heartbeat interval that the agent was offered; 0 if it may have its own.
+    pub(crate) heartbeat_seconds: u16,
 }
 
 impl ConnectionState {

@@ -2,8 +2,8 @@
 //!
 //! A node becomes the owner by proposing a claim to the replicated log. A granted claim has a fence: a number that
 //! grows with each new owner, so that operations of earlier owners can be rejected. The machine takes events and
-//! returns actions. It has no lock, clock or I/O. [`super::transitions`] carries out the actions of an event under the
-//! agent's lock, so other tasks never see half of a transition.
+//! returns actions. It has no lock, clock or I/O. `ownership::transitions` carries out the actions of an event under
+//! the agent's lock, so other tasks never see half of a transition.
 //!
 //! ```text
 //! Unowned ── ClaimWanted, if connected ──▶ Claiming ── Granted, if still connected ──▶ Owned

@@ -21,7 +21,7 @@ const PAUSE_PER_AGENT: Duration = Duration::from_micros(30);
 
 /// Returns the pause after a periodic scan of `agents`: the `usual` one, or longer if the scans would otherwise take more
 /// than a few percent of a core.
-pub(super) fn pause_after_scan(usual: Duration, agents: usize) -> Duration {
+pub(crate) fn pause_after_scan(usual: Duration, agents: usize) -> Duration {
     usual.max(PAUSE_PER_AGENT.saturating_mul(u32::try_from(agents).unwrap_or(u32::MAX)))
 }
 
@@ -51,7 +51,7 @@ pub struct Presence {
 
 impl Presence {
     /// Describes an agent at the boot time `now`. `window_ms` is the configured heartbeat window.
-    pub(super) fn of(state: &ConnectionState, now: BootTime, window_ms: u64) -> Self {
+    pub(crate) fn of(state: &ConnectionState, now: BootTime, window_ms: u64) -> Self {
         Self {
             connected: state.ownership.is_connected(),
             transport: state.transport,
@@ -62,7 +62,7 @@ impl Presence {
     }
 
     /// Returns whether the agent is connected, and its heartbeats are overdue.
-    pub(super) fn is_silent(&self, window_ms: u64) -> bool {
+    pub(crate) fn is_silent(&self, window_ms: u64) -> bool {
         self.connected && self.expects_heartbeats && self.silent_ms > window_ms
     }
 }

@@ -13,8 +13,8 @@ use ampora_fleet::state::limits::OPS_MAX;
 use ampora_ids::InstanceUid;
 use tokio_util::sync::CancellationToken;
 
+use super::Sessions;
 use super::registry::{Presence, pause_after_scan};
-use super::server::AgentServer;
 
 /// The interval between checks of the agents that are already recorded as silent.
 const TICK: Duration = Duration::from_millis(250);
@@ -22,18 +22,18 @@ const TICK: Duration = Duration::from_millis(250);
 const SWEEPS_PER_WINDOW: u64 = 20;
 
 /// Checks for silent agents periodically until `stop` is cancelled.
-pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
-    let sweep_interval = Duration::from_millis(server.settings.heartbeat_window_ms / SWEEPS_PER_WINDOW);
+pub async fn drive(sessions: Arc<Sessions>, stop: CancellationToken) {
+    let sweep_interval = Duration::from_millis(sessions.node.settings.heartbeat_window_ms / SWEEPS_PER_WINDOW);
     let work = async {
         let (mut pause, mut until_sweep) = (TICK, Duration::ZERO);
         loop {
             tokio::time::sleep(pause).await;
             until_sweep = until_sweep.saturating_sub(pause);
-            propose_changes(&server, until_sweep.is_zero()).await;
+            propose_changes(&sessions, until_sweep.is_zero()).await;
             if until_sweep.is_zero() {
-                until_sweep = pause_after_scan(sweep_interval, server.registry.count());
+                until_sweep = pause_after_scan(sweep_interval, sessions.registry.count());
             }
-            pause = pause_after_scan(TICK, server.consensus.view().fleet.silences().count());
+            pause = pause_after_scan(TICK, sessions.node.consensus.view().fleet.silences().count());
         }
     };
     stop.run_until_cancelled(work).await;
@@ -41,27 +41,27 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
 
 /// Proposes a note for each agent whose recorded silence differs from what this node observes. Failed proposals are
 /// repeated by a later call.
-async fn propose_changes(server: &AgentServer, check_all_agents: bool) {
-    let view = server.consensus.view();
+async fn propose_changes(sessions: &Sessions, check_all_agents: bool) {
+    let view = sessions.node.consensus.view();
     let fleet = &view.fleet;
-    if !server.liveness.may_act(server.clock.boot_time()) {
+    if !sessions.node.liveness.may_act(sessions.node.clock.boot_time()) {
         return;
     }
-    let is_leader = server.consensus.status().leader == Some(server.proposer.node);
+    let is_leader = sessions.node.consensus.status().leader == Some(sessions.node.id);
     let mut uids: Vec<_> = fleet.silences().map(|(uid, _)| uid).collect();
     if check_all_agents {
-        let (now, window_ms) = (server.clock.boot_time(), server.settings.heartbeat_window_ms);
-        let silent = server.registry.select(|state| Presence::of(state, now, window_ms).is_silent(window_ms));
+        let (now, window_ms) = (sessions.node.clock.boot_time(), sessions.node.settings.heartbeat_window_ms);
+        let silent = sessions.registry.select(|state| Presence::of(state, now, window_ms).is_silent(window_ms));
         uids.extend(silent.map(|agent| agent.uid).filter(|uid| fleet.recorded_silence(*uid).is_none()));
     }
     let mut notes = Vec::new();
     for uids in uids.chunks(OPS_MAX) {
-        notes.extend(uids.iter().filter_map(|uid| Some((*uid, note_to_propose(server, fleet, *uid, is_leader)?))));
+        notes.extend(uids.iter().filter_map(|uid| Some((*uid, note_to_propose(sessions, fleet, *uid, is_leader)?))));
         tokio::task::yield_now().await;
     }
     for notes in notes.chunks(OPS_MAX) {
         let proposal = NoteSilence { notes: notes.to_vec() };
-        if let Err(error) = server.consensus.propose(origin::of_node(server.proposer.node), proposal).await {
+        if let Err(error) = sessions.node.consensus.propose(origin::of_node(sessions.node.id), proposal).await {
             tracing::debug!(%error, "cannot report silent agents");
             return;
         }
@@ -70,9 +70,9 @@ async fn propose_changes(server: &AgentServer, check_all_agents: bool) {
 
 /// Returns the note that this node has to propose for an agent. If a silent agent's session has ended, the leader
 /// proposes the note that clears the silence.
-fn note_to_propose(server: &AgentServer, fleet: &Fleet, uid: InstanceUid, is_leader: bool) -> Option<SilenceNote> {
-    let window_ms = server.settings.heartbeat_window_ms;
-    let presence = server.presence(uid).filter(|presence| presence.connected);
+fn note_to_propose(sessions: &Sessions, fleet: &Fleet, uid: InstanceUid, is_leader: bool) -> Option<SilenceNote> {
+    let window_ms = sessions.node.settings.heartbeat_window_ms;
+    let presence = sessions.presence(uid).filter(|presence| presence.connected);
     let silent_presence = presence.filter(|presence| presence.is_silent(window_ms));
     let recorded = fleet.recorded_silence(uid);
     if silent_presence.is_none() && recorded.is_none() {
@@ -83,7 +83,7 @@ fn note_to_propose(server: &AgentServer, fleet: &Fleet, uid: InstanceUid, is_lea
         return is_leader.then_some(SilenceNote::Ended(outdated.fence));
     }
     // A disconnected agent stays recorded as silent until its session is released.
-    let fence = session.filter(|session| session.node == server.proposer.node && presence.is_some())?.fence;
+    let fence = session.filter(|session| session.node == sessions.node.id && presence.is_some())?.fence;
     let observed = silent_presence.map(|presence| Silence {
         fence,
         since: presence.seen_at,

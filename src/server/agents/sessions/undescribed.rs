@@ -7,7 +7,7 @@ use ampora_base::observability::names;
 use ampora_ids::InstanceUid;
 use ampora_time::BootTime;
 
-use super::server::AgentServer;
+use super::Sessions;
 
 /// The time that an agent has to send its description. It normally takes milliseconds.
 const GRACE_MS: u64 = 10_000;
@@ -34,14 +34,14 @@ struct UndescribedAgent {
 
 impl UndescribedTracker {
     /// Updates the gauge and logs overdue agents.
-    pub fn check(&mut self, server: &AgentServer, now: BootTime) {
-        let view = server.consensus.view();
+    pub fn check(&mut self, sessions: &Sessions, now: BootTime) {
+        let view = sessions.node.consensus.view();
         let owned = view.fleet.undescribed_agents().filter(|record| {
             let session = view.fleet.valid_session(record);
-            session.is_some_and(|session| session.node == server.proposer.node)
+            session.is_some_and(|session| session.node == sessions.node.id)
         });
         let connected = owned.filter_map(|record| {
-            let agent = server.registry.get(record.uid)?;
+            let agent = sessions.registry.get(record.uid)?;
             agent.with(|state| state.ownership.is_connected().then_some((record.uid, state.client)))
         });
         let clients: BTreeMap<_, _> = connected.collect();

@@ -1,18 +1,22 @@
-//! Test support: calls between two agent servers, without a network.
+//! Test support: sockets and calls between two agent servers, without a network.
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ampora_cluster::peer::{AgentActivity, ForwardedPoll, ForwardedReply, ProbeResult};
 use ampora_ids::{BodyHash, InstanceUid, NodeId};
+use ampora_opamp::{AgentHandler, ClientInfo};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::TestNodes;
-use crate::forward::{RemoteNodes, serve_poll};
-use crate::probe;
+use crate::connections::endpoint::{AgentEndpoint, AgentSocket};
+use crate::connections::forward::serve_poll;
+use crate::identity::probe;
+use crate::node::remote::RemoteNodes;
 use crate::server::AgentServer;
 
 /// An in-memory link to another node.
@@ -35,7 +39,7 @@ impl RemoteNodes for TestLink {
         exchange: ForwardedPoll,
         _: Duration,
     ) -> BoxFuture<'_, io::Result<ForwardedReply>> {
-        assert_eq!(node, self.to.proposer.node);
+        assert_eq!(node, self.to.node.id);
         self.forwarded_polls.fetch_add(1, Ordering::Relaxed);
         Box::pin(async move { Ok(serve_poll(self.reach()?, exchange).await) })
     }
@@ -56,11 +60,11 @@ impl RemoteNodes for TestLink {
         within_ms: u64,
         _: Duration,
     ) -> BoxFuture<'_, io::Result<ProbeResult>> {
-        Box::pin(async move { self.reach().map(|to| probe::answer(to, uid, within_ms)) })
+        Box::pin(async move { self.reach().map(|to| probe::answer(&to.sessions, uid, within_ms)) })
     }
 
     fn body(&self, _: NodeId, hash: BodyHash, _: Duration) -> BoxFuture<'_, io::Result<Option<Bytes>>> {
-        Box::pin(async move { Ok(self.reach()?.bodies.get(hash)?.map(Bytes::from)) })
+        Box::pin(async move { Ok(self.reach()?.reports.bodies.get(hash)?.map(Bytes::from)) })
     }
 }
 
@@ -72,7 +76,13 @@ pub(crate) fn link_nodes(nodes: &TestNodes) -> [Arc<TestLink>; 2] {
             is_connected: AtomicBool::new(true),
             forwarded_polls: AtomicU64::new(0),
         });
-        assert!(nodes.node(from).remote_nodes.set(link.clone()).is_ok());
+        assert!(nodes.node(from).node.remote_nodes.set(link.clone()).is_ok());
         link
     })
+}
+
+/// Opens a WebSocket from `client`, as the transport would.
+pub(crate) fn open_socket(server: &Arc<AgentServer>, client: IpAddr) -> AgentSocket {
+    let peer = ClientInfo { client, connection: 1, can_use_certificate: false, principal: None, server_url: None };
+    AgentEndpoint::new(server.clone()).connect(peer)
 }

@@ -28,7 +28,7 @@ use sha2::{Digest, Sha256};
 
 use self::bucket::Bucket;
 use self::directory::Directory;
-use super::leases::LeaseGuard;
+use crate::leases::LeaseGuard;
 
 /// The interval between checks of the schedule, and the first pause after a failure.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -71,7 +71,7 @@ trait Destination {
 impl BackupDuty {
     /// Makes a backup whenever one is due, until the future is dropped.
     pub async fn perform(self: Arc<Self>, lease: LeaseGuard) {
-        let consensus = &lease.server().consensus;
+        let consensus = &lease.node().consensus;
         let (mut pause, mut failed_backup) = (PERIOD, None);
         loop {
             tokio::time::sleep(pause).await;
@@ -96,7 +96,7 @@ impl BackupDuty {
         if let Some(path) = &self.settings.directory {
             return self.save(lease, &Directory(path), failed_backup).await;
         }
-        let bucket = Bucket::new(&self.settings.s3, &*lease.server().clock)?;
+        let bucket = Bucket::new(&self.settings.s3, &*lease.node().clock)?;
         self.save(lease, &bucket, failed_backup).await
     }
 
@@ -107,16 +107,16 @@ impl BackupDuty {
         destination: &impl Destination,
         failed_backup: &mut Option<String>,
     ) -> anyhow::Result<()> {
-        let server = lease.server();
-        let (view, wall_time) = (server.consensus.view(), server.clock.wall_time());
+        let node = lease.node();
+        let (view, wall_time) = (node.consensus.view(), node.clock.wall_time());
         // The prefix contains the lineage, so that a new cluster (such as an empty one after the loss of all disks)
         // cannot delete its predecessor's backups.
         let prefix = format!("ampora-{:032x}-", view.fleet.meta().lineage);
         let time = rfc3339(wall_time).replace(['-', ':'], "");
         let name = format!("{prefix}{:012}_{time}{SUFFIX}", view.applied_index);
         let record =
-            LastBackup { index: view.applied_index, taken_at: view.fleet.deadline_time(server.consensus.fleet_time()) };
-        let header = Header::new(name.clone(), &view.fleet, record.index, server.proposer.node, wall_time);
+            LastBackup { index: view.applied_index, taken_at: view.fleet.deadline_time(node.consensus.fleet_time()) };
+        let header = Header::new(name.clone(), &view.fleet, record.index, node.id, wall_time);
         let duty = self.clone();
         let prepared = heavy(move || duty.prepare(&view.fleet, &header)).await?;
         let prepared = prepared.context("cannot prepare it in the data directory")?;

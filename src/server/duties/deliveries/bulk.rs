@@ -9,7 +9,7 @@ use ampora_fleet::records::{Dispatch, DispatchState, StopReason};
 use ampora_ids::DispatchId;
 use ampora_time::FleetTime;
 
-use crate::duties::leases::LeaseGuard;
+use crate::leases::LeaseGuard;
 
 /// The minimum time between two plans for one dispatch. Planning reads all its deliveries, and the duty is woken by a
 /// change to any of them.
@@ -32,7 +32,7 @@ struct StepTimer {
 impl BulkActions {
     /// Proposes the steps that are due.
     pub(super) async fn advance(&mut self, lease: &LeaseGuard) {
-        let consensus = &lease.server().consensus;
+        let consensus = &lease.node().consensus;
         let (view, now) = (consensus.view(), consensus.fleet_time());
         let mut previous_timers = std::mem::take(&mut self.0);
         for dispatch in view.fleet.open_bulk_actions() {

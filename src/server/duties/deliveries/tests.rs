@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_agents::node::LocalNode;
+use ampora_agents::ownership::timers;
+use ampora_agents::testing::{TTL, TestAgent, TestNodes, run, until};
 use ampora_base::tasks::Tasks;
 use ampora_fleet::outcome::Outcome;
 use ampora_fleet::proposal::{CreateDispatch, Proposal};
@@ -14,11 +17,7 @@ use ampora_ids::{DispatchId, InstanceUid};
 use ampora_proto::session::RESTART_CONFIRM_MS;
 use ampora_time::BootTime;
 
-use crate::duties::leases;
-use crate::server::AgentServer;
-use crate::testing::{TTL, TestAgent, TestNodes, run, until};
-use crate::timers;
-use crate::transitions;
+use crate::leases;
 
 async fn create_restart(nodes: &TestNodes, target: Target) -> DispatchId {
     let create = Proposal::CreateDispatch(CreateDispatch {
@@ -43,14 +42,14 @@ fn delivery_state(nodes: &TestNodes, dispatch: DispatchId, agent: InstanceUid) -
 /// Waits until the agent's session has an instruction, which happens only after the delivery is marked as sent.
 async fn wait_until_instructed(client: &TestAgent) {
     until(|| {
-        let agent = client.server.registry.get(client.uid);
+        let agent = client.server.sessions.registry.get(client.uid);
         agent.is_some_and(|agent| agent.with(|state| !state.session.is_idle()))
     })
     .await;
 }
 
-fn spawn_duty(server: &Arc<AgentServer>, tasks: &Tasks) {
-    tasks.spawn(leases::hold(server.clone(), leases::DELIVERIES, Duration::ZERO, tasks.stopping(), super::perform));
+fn spawn_duty(node: &Arc<LocalNode>, tasks: &Tasks) {
+    tasks.spawn(leases::hold(node.clone(), leases::DELIVERIES, Duration::ZERO, tasks.stopping(), super::perform));
 }
 
 #[test]
@@ -58,7 +57,7 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let tasks = Tasks::new();
-        spawn_duty(nodes.node(1), &tasks);
+        spawn_duty(&nodes.node(1).node, &tasks);
         let mut client = TestAgent::new(nodes.node(2), 1, 10);
         client.send_description().await;
         client.heartbeat().await;
@@ -72,7 +71,7 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
         until(|| current_state() == Some(unknown.clone())).await;
         nodes.resume_renewals(2);
         until(|| nodes.owner(client.uid) == Some(2)).await;
-        let agent = nodes.node(2).registry.get(client.uid).unwrap();
+        let agent = nodes.node(2).sessions.registry.get(client.uid).unwrap();
         until(|| agent.fence().is_some()).await;
         let unsolicited = agent.next_unsolicited(client.source.connection(), BootTime::ZERO);
         assert!(unsolicited.is_none_or(|outgoing| outgoing.message.command.is_none()));
@@ -90,7 +89,7 @@ fn restart_succeeds_if_the_agent_reconnects_to_another_node() {
         client.send_description().await;
         until(|| nodes.owner(client.uid) == Some(2)).await;
         let dispatch = create_restart(&nodes, Target::Agent(client.uid)).await;
-        let agent = nodes.node(2).registry.get(client.uid).unwrap();
+        let agent = nodes.node(2).sessions.registry.get(client.uid).unwrap();
         let mut outgoing = None;
         until(|| {
             outgoing = agent.next_unsolicited(client.source.connection(), BootTime::ZERO);
@@ -110,7 +109,7 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let tasks = Tasks::new();
-        tasks.spawn(timers::drive(nodes.node(2).clone(), tasks.stopping()));
+        tasks.spawn(timers::drive(nodes.node(2).owner.clone(), tasks.stopping()));
         let mut client = TestAgent::new(nodes.node(2), 1, 10);
         client.send_description().await;
         until(|| nodes.owner(client.uid) == Some(2)).await;
@@ -118,8 +117,7 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
         let current_state = || delivery_state(&nodes, dispatch, client.uid);
         until(|| current_state() == Some(DeliveryState::Sent)).await;
         wait_until_instructed(&client).await;
-        let agent = nodes.node(2).registry.get(client.uid).unwrap();
-        transitions::leave(nodes.node(2), &agent, client.source.connection(), ReleaseReason::Lost);
+        client.leave(ReleaseReason::Lost);
         until(|| nodes.owner(client.uid).is_none()).await;
         let mut moved_client = client.reconnect_to(nodes.node(1), 20);
         moved_client.send_description().await;
@@ -133,15 +131,15 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
 /// Dispatches a restart to an agent on node 1 and waits until the delivery is marked as sent.
 async fn send_restart(nodes: &TestNodes, client: &TestAgent) -> DispatchId {
     let dispatch = create_restart(nodes, Target::Agent(client.uid)).await;
-    let agent = nodes.node(1).registry.get(client.uid).unwrap();
+    let agent = nodes.node(1).sessions.registry.get(client.uid).unwrap();
     let mut outgoing = None;
     until(|| {
-        outgoing = agent.next_unsolicited(client.source.connection(), nodes.node(1).clock.boot_time());
+        outgoing = agent.next_unsolicited(client.source.connection(), nodes.node(1).node.clock.boot_time());
         outgoing.is_some()
     })
     .await;
     let (ids, now) =
-        (outgoing.map(|outgoing| outgoing.instruction_ids).unwrap_or_default(), nodes.node(1).clock.boot_time());
+        (outgoing.map(|outgoing| outgoing.instruction_ids).unwrap_or_default(), nodes.node(1).node.clock.boot_time());
     agent.with(|state| state.session.record_written(None, &ids, now));
     until(|| delivery_state(nodes, dispatch, client.uid) == Some(DeliveryState::Sent)).await;
     dispatch
@@ -153,7 +151,7 @@ fn error_of_an_unconfirmed_restart_names_the_cause() {
         let nodes = TestNodes::start(1).await;
         let server = nodes.node(1);
         let tasks = Tasks::new();
-        tasks.spawn(timers::drive(server.clone(), tasks.stopping()));
+        tasks.spawn(timers::drive(server.owner.clone(), tasks.stopping()));
         for (number, expected) in [
             (1, "not healthy again within 120 s: out of disk"),
             (2, "came back as another agent"),
@@ -171,8 +169,7 @@ fn error_of_an_unconfirmed_restart_names_the_cause() {
                     until(|| view().fleet.agent(client.uid).is_some_and(|record| is_unhealthy(record))).await;
                 }
                 2 => {
-                    let agent = server.registry.get(client.uid).unwrap();
-                    transitions::leave(server, &agent, client.source.connection(), ReleaseReason::Lost);
+                    client.leave(ReleaseReason::Lost);
                     TestAgent::new(server, 99, 99).connect().await;
                     until(|| nodes.owner(client.uid).is_none()).await;
                 }
@@ -200,7 +197,7 @@ fn a_selector_is_expanded_by_the_holder_and_delivered_by_the_owners() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let tasks = Tasks::new();
-        spawn_duty(nodes.node(1), &tasks);
+        spawn_duty(&nodes.node(1).node, &tasks);
         let mut clients = Vec::new();
         for (node_number, uid) in [(1, 1_u64), (2, 2), (2, 3)] {
             let mut client = TestAgent::new(nodes.node(node_number), u128::from(uid), 10 + uid);
@@ -209,7 +206,7 @@ fn a_selector_is_expanded_by_the_holder_and_delivered_by_the_owners() {
             clients.push(client);
         }
         let dispatch = create_restart(&nodes, Target::Selector(Selector::everyone())).await;
-        nodes.node(2).accepted.add(dispatch);
+        nodes.node(2).offers.accepted.add(dispatch);
         until(|| {
             let clients = clients.iter();
             clients.filter(|client| delivery_state(&nodes, dispatch, client.uid) == Some(DeliveryState::Sent)).count()

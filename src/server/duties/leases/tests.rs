@@ -2,13 +2,13 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ampora_agents::testing::{TTL, TestNodes, run, until};
 use ampora_base::tasks::Tasks;
 use ampora_fleet::proposal::{DrainNode, MarkDeliveries};
 use ampora_ids::NodeId;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::testing::{TTL, TestNodes, run, until};
 
 /// The lock delay in these tests. It is longer than the lifetime of a lease that is not renewed.
 const LOCK_DELAY: Duration = Duration::from_secs(5);
@@ -30,11 +30,11 @@ impl Holders {
     }
 }
 
-fn spawn_holder(server: &Arc<AgentServer>, holders: &Arc<Holders>, tasks: &Tasks) {
-    let node = server.proposer.node.0;
+fn spawn_holder(node: &Arc<LocalNode>, holders: &Arc<Holders>, tasks: &Tasks) {
+    let number = node.id.0;
     let holders = holders.clone();
-    tasks.spawn(hold(server.clone(), "test", LOCK_DELAY, tasks.stopping(), move |lease| {
-        holders.guards.lock().push((node, lease));
+    tasks.spawn(hold(node.clone(), "test", LOCK_DELAY, tasks.stopping(), move |lease| {
+        holders.guards.lock().push((number, lease));
         let holders = holders.clone();
         async move {
             let _count_on_drop = CountOnDrop(&holders.ended_duties);
@@ -63,11 +63,11 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         nodes.freeze_clock();
         let holders = Arc::new(Holders::default());
         let tasks = Tasks::new();
-        spawn_holder(nodes.node(2), &holders, &tasks);
+        spawn_holder(&nodes.node(2).node, &holders, &tasks);
         until(|| holders.nodes() == [2]).await;
-        spawn_holder(nodes.node(1), &holders, &tasks);
+        spawn_holder(&nodes.node(1).node, &holders, &tasks);
         let old_lease = holders.last();
-        let epoch = nodes.node(2).liveness.epoch();
+        let epoch = nodes.node(2).node.liveness.epoch();
         assert!(old_lease.submit(no_op(2, epoch)).await.is_ok());
         nodes.expire_lease(2).await;
         assert!(!old_lease.is_held(), "the holder should see the expiry locally");
@@ -87,12 +87,12 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         until(|| holders.nodes() == [2, 1]).await;
         // The previous holder is fenced regardless of its clock.
         let fence = old_lease.fence;
-        let stale_proposal = no_op(1, nodes.node(1).liveness.epoch()).under_lease("test".into(), fence);
+        let stale_proposal = no_op(1, nodes.node(1).node.liveness.epoch()).under_lease("test".into(), fence);
         let outcome = nodes.propose(stale_proposal).await;
         assert_eq!(outcome, Outcome::Rejected(Rejection::StaleLease("test".into())));
         nodes.resume_renewals(2);
         until(|| holders.ended_duties.load(Ordering::Relaxed) == 1).await;
-        let epoch = nodes.node(2).liveness.epoch();
+        let epoch = nodes.node(2).node.liveness.epoch();
         assert!(old_lease.submit(no_op(2, epoch)).await.is_err());
         tasks.stop();
         assert!(tasks.finished(TTL).await);
@@ -105,7 +105,7 @@ fn a_restarted_node_reacquires_its_lease_immediately() {
         let nodes = TestNodes::start(2).await;
         let holders = Arc::new(Holders::default());
         let tasks = Tasks::new();
-        spawn_holder(nodes.node(2), &holders, &tasks);
+        spawn_holder(&nodes.node(2).node, &holders, &tasks);
         until(|| holders.nodes() == [2]).await;
         let old_lease = holders.last();
         nodes.expire_lease(2).await;
@@ -124,10 +124,10 @@ fn a_draining_node_releases_its_lease() {
         let nodes = TestNodes::start(2).await;
         let holders = Arc::new(Holders::default());
         let tasks = Tasks::new();
-        spawn_holder(nodes.node(2), &holders, &tasks);
+        spawn_holder(&nodes.node(2).node, &holders, &tasks);
         until(|| holders.nodes() == [2]).await;
-        spawn_holder(nodes.node(1), &holders, &tasks);
-        let drain = Proposal::DrainNode(DrainNode { node: NodeId(2), epoch: nodes.node(2).liveness.epoch() });
+        spawn_holder(&nodes.node(1).node, &holders, &tasks);
+        let drain = Proposal::DrainNode(DrainNode { node: NodeId(2), epoch: nodes.node(2).node.liveness.epoch() });
         nodes.propose(drain).await;
         until(|| holders.nodes() == [2, 1]).await;
         tasks.stop();

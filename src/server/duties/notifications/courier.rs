@@ -10,7 +10,7 @@ use ampora_fleet::state::Fleet;
 use ampora_notifications::{Message, SendError, Sender};
 
 use super::POLL_INTERVAL;
-use crate::duties::leases::LeaseGuard;
+use crate::leases::LeaseGuard;
 
 /// The longest pause between two attempts. It bounds the delay after a receiver has returned.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -20,11 +20,11 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 
 /// Delivers messages until the notification is deleted. Returns its name.
 pub(super) async fn run(lease: &LeaseGuard, sender: &Sender, name: Arc<str>) -> Arc<str> {
-    let server = lease.server();
+    let node = lease.node();
     // The cursor moves only with a delivery. `searched` saves an idle courier from reading the backlogs of others again.
     let (mut searched, mut failures) = (0, 0_u32);
     loop {
-        let fleet = server.consensus.view().fleet.clone();
+        let fleet = node.consensus.view().fleet.clone();
         let Some(notification) = fleet.notification(&name).cloned() else {
             return name;
         };
@@ -57,9 +57,8 @@ async fn attempt(
     notification: &Notification,
     notice: &Notice,
 ) -> Result<(), SendError> {
-    let (server, name) = (lease.server(), &notification.name);
-    let result =
-        sender.send((&fleet, &server.vault), notification, &Message::from(notice), server.clock.wall_time()).await;
+    let (node, name) = (lease.node(), &notification.name);
+    let result = sender.send((&fleet, &node.vault), notification, &Message::from(notice), node.clock.wall_time()).await;
     drop(fleet);
     let counter = if result.is_ok() { names::NOTIFICATIONS_DELIVERED } else { names::NOTIFICATION_FAILURES };
     metrics::counter!(counter).increment(1);
@@ -93,7 +92,7 @@ fn pause(failures: u32, error: &SendError) -> Duration {
 
 /// Waits until an administrator has changed or deleted the notification.
 async fn until_changed(lease: &LeaseGuard, seen: &Notification) {
-    let revision = || lease.server().consensus.view().fleet.notification(&seen.name).map(|it| it.revision);
+    let revision = || lease.node().consensus.view().fleet.notification(&seen.name).map(|it| it.revision);
     while revision() == Some(seen.revision) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }

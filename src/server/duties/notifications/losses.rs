@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_agents::flow::Flow;
 use ampora_fleet::proposal::NoteLosses;
 use ampora_fleet::records::GroupLoss;
 use ampora_fleet::state::Fleet;
@@ -12,7 +13,7 @@ use ampora_fleet::state::limits::{ADDRESS_BYTES_MAX, LOSS_DESTINATIONS_MAX, LOSS
 use ampora_index::flow::{Board, Figures};
 use ampora_time::FleetTime;
 
-use crate::duties::leases::LeaseGuard;
+use crate::leases::LeaseGuard;
 
 /// The interval between two comparisons.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -28,12 +29,12 @@ const RECOVERY_MS: u64 = 120_000;
 struct Differences(BTreeMap<(Arc<str>, bool), FleetTime>);
 
 /// Announces losses and their ends while the lease is held.
-pub(super) async fn watch(lease: &LeaseGuard) {
-    let (server, mut differences) = (lease.server(), Differences::default());
+pub(super) async fn watch(lease: &LeaseGuard, flow: &Flow) {
+    let (node, mut differences) = (lease.node(), Differences::default());
     loop {
         tokio::time::sleep(INTERVAL).await;
-        let (board, now) = (server.telemetry.board(), server.consensus.fleet_time());
-        let due = differences.update(&server.consensus.view().fleet, &board, now);
+        let (board, now) = (flow.board(), node.consensus.fleet_time());
+        let due = differences.update(&node.consensus.view().fleet, &board, now);
         for groups in due.chunks(LOSSES_STEP) {
             match lease.propose(NoteLosses { groups: groups.to_vec() }).await {
                 Ok(Ok(())) => {}

@@ -10,13 +10,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_agents::flow::Flow;
 use ampora_fleet::proposal::DropNotices;
 use ampora_fleet::state::limits::NOTICES_STEP;
 use ampora_notifications::Sender;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use crate::duties::leases::LeaseGuard;
+use crate::leases::LeaseGuard;
 
 /// The interval between two looks at the local copy of the fleet.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -25,15 +26,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Performs the duty while the lease is held.
-pub async fn perform(lease: LeaseGuard, sender: Sender) {
-    tokio::join!(run_couriers(&lease, &sender), sweep(&lease), losses::watch(&lease));
+pub async fn perform(lease: LeaseGuard, sender: Sender, flow: Arc<Flow>) {
+    tokio::join!(run_couriers(&lease, &sender), sweep(&lease), losses::watch(&lease, &flow));
 }
 
 /// Runs one courier for each notification, so that no receiver waits for another.
 async fn run_couriers(lease: &LeaseGuard, sender: &Sender) {
     let (mut names, mut couriers) = (BTreeSet::new(), FuturesUnordered::new());
     loop {
-        for notification in lease.server().consensus.view().fleet.notifications(None) {
+        for notification in lease.node().consensus.view().fleet.notifications(None) {
             if names.insert(Arc::clone(&notification.name)) {
                 couriers.push(courier::run(lease, sender, Arc::clone(&notification.name)));
             }
@@ -48,7 +49,7 @@ async fn run_couriers(lease: &LeaseGuard, sender: &Sender) {
 }
 
 async fn sweep(lease: &LeaseGuard) {
-    let consensus = &lease.server().consensus;
+    let consensus = &lease.node().consensus;
     loop {
         tokio::time::sleep(SWEEP_INTERVAL).await;
         let spent: Vec<_> = {

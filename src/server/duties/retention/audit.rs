@@ -10,8 +10,8 @@ use ampora_fleet::state::limits::AUDIT_TRIM_MAX;
 use ampora_raft::Consensus;
 use ampora_time::DeadlineTime;
 
-use crate::duties::leases::LeaseGuard;
-use crate::duties::retention::exported::ExportProgress;
+use crate::leases::LeaseGuard;
+use crate::retention::exported::ExportProgress;
 
 /// The interval between checks. It can be long, because retention periods are measured in days.
 const PERIOD: Duration = Duration::from_secs(600);
@@ -25,7 +25,7 @@ pub async fn perform(lease: LeaseGuard, retention_days: u32, export_progress: Ex
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        while let Some((first, count)) = next_expired(&lease.server().consensus, retention_ms, &export_progress).await {
+        while let Some((first, count)) = next_expired(&lease.node().consensus, retention_ms, &export_progress).await {
             let step = TrimAudit { first, count };
             if let Err(error) = lease.propose(step).await {
                 tracing::debug!(%error, "old audit records were not dropped");

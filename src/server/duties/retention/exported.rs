@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use ampora_history::postgres::PostgresHandle;
 use ampora_ids::DispatchId;
+use ampora_raft::Consensus;
 use ampora_storage_history::postgres::{Error, cursor, lineage};
 use tokio_util::sync::CancellationToken;
-
-use crate::server::AgentServer;
 
 /// The polling interval. It can be long, because retention periods are measured in days.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
@@ -44,10 +43,10 @@ impl ExportProgress {
 
     /// Polls the cursors until `stop` is cancelled. Runs on every node, because any of them may
     /// take over retention.
-    pub async fn poll_cursors(self, server: Arc<AgentServer>, postgres: PostgresHandle, stop: CancellationToken) {
+    pub async fn poll_cursors(self, consensus: Consensus, postgres: PostgresHandle, stop: CancellationToken) {
         let polling = async {
             loop {
-                let lineage = server.consensus.view().fleet.meta().lineage;
+                let lineage = consensus.view().fleet.meta().lineage;
                 if let Err(error) = self.refresh(&postgres, lineage).await {
                     tracing::debug!(%error, "cannot read the export progress from Postgres");
                 }

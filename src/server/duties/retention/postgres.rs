@@ -9,7 +9,7 @@ use ampora_history::postgres::{PostgresHandle, PostgresTask};
 use ampora_storage_history::postgres::Error;
 use ampora_storage_history::postgres::retention::{RetentionPeriods, sweep};
 
-use crate::duties::leases::LeaseGuard;
+use crate::leases::LeaseGuard;
 
 /// The interval between passes. It can be long, because retention periods are measured in days.
 const PERIOD: Duration = Duration::from_secs(600);
@@ -59,7 +59,7 @@ async fn run_pass(lease: &LeaseGuard, postgres: &PostgresHandle, days: Retention
             return Ok(());
         }
         let periods = RetentionPeriods {
-            now: lease.server().clock.wall_time(),
+            now: lease.node().clock.wall_time(),
             history_days: days.history.into(),
             audit_days: days.audit.into(),
         };

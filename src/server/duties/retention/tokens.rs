@@ -5,8 +5,7 @@ use std::time::Duration;
 use ampora_fleet::proposal::SweepTokens;
 use ampora_fleet::state::limits::SWEEP_STEP;
 
-use crate::duties::leases::LeaseGuard;
-use crate::enrollment::deadline_time;
+use crate::leases::LeaseGuard;
 
 /// The interval between two checks for expired tokens.
 const SWEEP_PERIOD: Duration = Duration::from_secs(60);
@@ -17,7 +16,7 @@ pub async fn perform(lease: LeaseGuard) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            () = lease.server().changes.next_token_sweep() => {}
+            () = lease.node().changes.next_token_sweep() => {}
             _ = tick.tick() => {}
         }
         sweep(&lease).await;
@@ -26,8 +25,8 @@ pub async fn perform(lease: LeaseGuard) {
 
 /// Removes tokens until none is due. Each entry removes at least one record, so the loop ends.
 async fn sweep(lease: &LeaseGuard) {
-    let server = lease.server();
-    let has_work = || server.consensus.view().fleet.has_tokens_to_sweep(deadline_time(server));
+    let node = lease.node();
+    let has_work = || node.consensus.view().fleet.has_tokens_to_sweep(node.deadline_time());
     while has_work() {
         let limit = u16::try_from(SWEEP_STEP).unwrap_or(u16::MAX);
         let proposal = SweepTokens { limit };

@@ -5,6 +5,9 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_agents::flow::{Flow, evidence};
+use ampora_agents::node::LocalNode;
+use ampora_agents::offers::cache::read_files;
 use ampora_base::tasks;
 use ampora_collector::composition::Layer;
 use ampora_collector::reception;
@@ -14,10 +17,6 @@ use ampora_rollouts::data_gate::{DataReading, DataSample};
 use futures_util::future::join_all;
 use lru::LruCache;
 use tokio::sync::watch;
-
-use crate::flow::evidence;
-use crate::offers::read_files;
-use crate::server::AgentServer;
 
 /// The number of rollouts whose owners are asked at the same time.
 const CONCURRENT_MAX: usize = 16;
@@ -33,13 +32,13 @@ type Comparisons = LruCache<[ConfigHash; 2], PerSignal<bool>>;
 
 /// Keeps `readings` current for the samples of the latest census. Returns when their sender is dropped.
 pub(super) async fn keep_current(
-    server: &Arc<AgentServer>,
+    flow: &Arc<Flow>,
     mut samples: watch::Receiver<Vec<DataSample>>,
     readings: watch::Sender<Readings>,
 ) {
     let mut comparisons = Comparisons::new(COMPARISONS_MAX);
     loop {
-        let now = server.consensus.fleet_time();
+        let now = flow.node.consensus.fleet_time();
         let (due, wait_ms) = {
             let (samples, mut schedule) = (samples.borrow_and_update(), Vec::new());
             readings.send_if_modified(|readings| {
@@ -54,7 +53,7 @@ pub(super) async fn keep_current(
             (due, schedule.first().and_then(|(at, _)| Some(at.as_ref()?.ms_since(now))))
         };
         if !due.is_empty() {
-            let taken = take(server, &due, &mut comparisons).await;
+            let taken = take(flow, &due, &mut comparisons).await;
             readings.send_modify(|readings| readings.extend(taken));
             continue;
         }
@@ -65,23 +64,23 @@ pub(super) async fn keep_current(
     }
 }
 
-async fn take(server: &Arc<AgentServer>, samples: &[DataSample], comparisons: &mut Comparisons) -> Readings {
+async fn take(flow: &Arc<Flow>, samples: &[DataSample], comparisons: &mut Comparisons) -> Readings {
     let mut touches = Vec::new();
     for sample in samples {
-        touches.push(touched_signals(server, sample, comparisons).await);
+        touches.push(touched_signals(&flow.node, sample, comparisons).await);
     }
     let read = samples.iter().zip(touches).map(|(sample, touches)| async move {
         // The time precedes the answers, so that no export is taken for later than it is.
-        let now = (server.consensus.fleet_time(), server.clock.wall_time());
-        (sample.rollout.id, sample.judge(evidence(server, &sample.agents()).await, touches, now))
+        let now = (flow.node.consensus.fleet_time(), flow.node.clock.wall_time());
+        (sample.rollout.id, sample.judge(evidence(flow, &sample.agents()).await, touches, now))
     });
     join_all(read).await.into_iter().collect()
 }
 
 /// Returns the signals that the agents on the new release receive differently than with the releases that they ran before.
-async fn touched_signals(server: &AgentServer, sample: &DataSample, known: &mut Comparisons) -> PerSignal<bool> {
+async fn touched_signals(node: &LocalNode, sample: &DataSample, known: &mut Comparisons) -> PerSignal<bool> {
     let (mut touches, mut seen) = (PerSignal::default(), BTreeSet::new());
-    let fleet = server.consensus.view().fleet.clone();
+    let fleet = node.consensus.view().fleet.clone();
     for (uid, earlier) in sample.earlier_releases() {
         let releases = fleet.release(earlier).zip(fleet.release(sample.rollout.to.id));
         let Some((agent, releases)) = fleet.agent(uid).zip(releases.map(<[_; 2]>::from)) else {
@@ -89,7 +88,7 @@ async fn touched_signals(server: &AgentServer, sample: &DataSample, known: &mut 
         };
         let pair = releases.map(|release| agent.combination_of(&release.reference));
         if seen.insert(pair) && !known.contains(&pair) {
-            match compare(server, releases.map(|release| Layer::of_agent(release, agent))).await {
+            match compare(node, releases.map(|release| Layer::of_agent(release, agent))).await {
                 Ok(changed) => drop(known.put(pair, changed)),
                 Err(error) => tracing::warn!(error = format!("{error:#}"), "cannot compare the receivers of releases"),
             }
@@ -101,8 +100,8 @@ async fn touched_signals(server: &AgentServer, sample: &DataSample, known: &mut 
     touches
 }
 
-async fn compare(server: &AgentServer, [earlier, new]: [Vec<Layer>; 2]) -> anyhow::Result<PerSignal<bool>> {
-    let (earlier, new) = (read_files(earlier, &server.consensus).await?, read_files(new, &server.consensus).await?);
+async fn compare(node: &LocalNode, [earlier, new]: [Vec<Layer>; 2]) -> anyhow::Result<PerSignal<bool>> {
+    let (earlier, new) = (read_files(earlier, &node.consensus).await?, read_files(new, &node.consensus).await?);
     let changed = tasks::heavy(move || reception::differs(&earlier, &new, Signal::ALL.map(Signal::name))).await?;
     let [traces, metrics, logs] = changed;
     Ok(PerSignal { traces, metrics, logs })

@@ -9,8 +9,10 @@ mod quarantine_log;
 mod temporary_parts;
 mod transitions;
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_agents::flow::Flow;
 use ampora_fleet::proposal::{MoveRollouts, RolloutMove};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::ROLLOUT_MOVES_MAX;
@@ -24,7 +26,7 @@ use tokio::sync::watch;
 use self::data_readings::Readings;
 use self::quarantine_log::QuarantineTracker;
 use self::transitions::Transitions;
-use crate::duties::leases::LeaseGuard;
+use crate::leases::LeaseGuard;
 
 /// The minimum pause between rounds, during which changes accumulate.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
@@ -50,14 +52,10 @@ struct Duty {
 }
 
 /// Performs the duty while the lease is held.
-pub async fn perform(lease: LeaseGuard) {
-    let server = lease.server().clone();
+pub async fn perform(lease: LeaseGuard, flow: Arc<Flow>) {
     let (samples, samples_seen) = watch::channel(Vec::new());
     let (readings, readings_seen) = watch::channel(Readings::new());
-    tokio::join!(
-        run_rounds(lease, samples, readings_seen),
-        data_readings::keep_current(&server, samples_seen, readings)
-    );
+    tokio::join!(run_rounds(lease, samples, readings_seen), data_readings::keep_current(&flow, samples_seen, readings));
 }
 
 /// Plans whenever the fleet changes, a deadline passes, or the data gate has a new reading.
@@ -66,16 +64,16 @@ async fn run_rounds(
     samples: watch::Sender<Vec<DataSample>>,
     mut readings: watch::Receiver<Readings>,
 ) {
-    let server = lease.server().clone();
-    let mut duty = Duty { lease, started_at: server.consensus.fleet_time(), progress_due_at: FleetTime::ZERO };
+    let node = lease.node().clone();
+    let mut duty = Duty { lease, started_at: node.consensus.fleet_time(), progress_due_at: FleetTime::ZERO };
     let mut quarantine_log = QuarantineTracker::default();
     let mut overlay_planner = OverlayPlanner::default();
-    let mut transitions = Transitions::new(&server.consensus.view().fleet);
+    let mut transitions = Transitions::new(&node.consensus.view().fleet);
     loop {
-        let view = server.consensus.view();
+        let view = node.consensus.view();
         transitions.update_metrics(&view.fleet);
-        quarantine_log.log_new(&view.fleet, server.clock.wall_time());
-        let (now, began_at) = (server.consensus.fleet_time(), server.clock.boot_time());
+        quarantine_log.log_new(&view.fleet, node.clock.wall_time());
+        let (now, began_at) = (node.consensus.fleet_time(), node.clock.boot_time());
         let mut censuses = take_census(&view.fleet, now).await;
         samples.send_replace(censuses.iter().filter_map(Census::data_sample).cloned().collect());
         readings.mark_unchanged();
@@ -85,10 +83,10 @@ async fn run_rounds(
         let has_overlays = overlays::are_in_use(&view.fleet);
         let outdated = if has_overlays { temporary_parts::find_outdated(&view.fleet).await } else { Vec::new() };
         // The wait for commits is not included: one that a leader failure delays would pause the duty for minutes.
-        let census_time = Duration::from_millis(server.clock.boot_time().ms_since(began_at));
+        let census_time = Duration::from_millis(node.clock.boot_time().ms_since(began_at));
         let mut check_at = duty.move_rollouts(&view.fleet, censuses, now).await;
         if has_overlays {
-            temporary_parts::move_overlays(&duty.lease, &mut overlay_planner, (&view.fleet, &outdated), now).await;
+            temporary_parts::move_overlays(&duty.lease, &mut overlay_planner, &view.fleet, &outdated, now).await;
             check_at = check_at.into_iter().chain([now + INTERVAL_MS]).min();
         } else {
             overlay_planner = OverlayPlanner::default();
@@ -96,9 +94,9 @@ async fn run_rounds(
         drop(outdated);
         drop(view);
         tokio::time::sleep(census_time.saturating_mul(PAUSE_FACTOR).clamp(ROUND_PAUSE, ROUND_PAUSE_MAX)).await;
-        let remaining = check_at.map(|at| Duration::from_millis(at.ms_since(server.consensus.fleet_time())));
+        let remaining = check_at.map(|at| Duration::from_millis(at.ms_since(node.consensus.fleet_time())));
         tokio::select! {
-            () = server.changes.next_rollout() => {}
+            () = node.changes.next_rollout() => {}
             Ok(()) = readings.changed() => {}
             () = tokio::time::sleep(remaining.unwrap_or(Duration::MAX)), if remaining.is_some() => {}
         }

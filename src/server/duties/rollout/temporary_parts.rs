@@ -8,7 +8,7 @@ use ampora_rollouts::overlays::OverlayPlanner;
 use ampora_time::FleetTime;
 
 use super::RECORDS_PER_YIELD;
-use crate::duties::leases::LeaseGuard;
+use crate::leases::LeaseGuard;
 
 /// Returns the agents whose temporary parts are not those that are due. Visits only the agents that have such parts, or
 /// that the selector of one may match.
@@ -39,7 +39,8 @@ pub(super) async fn find_outdated(fleet: &Fleet) -> Vec<&AgentRecord> {
 pub(super) async fn move_overlays(
     lease: &LeaseGuard,
     planner: &mut OverlayPlanner,
-    (fleet, outdated): (&Fleet, &[&AgentRecord]),
+    fleet: &Fleet,
+    outdated: &[&AgentRecord],
     now: FleetTime,
 ) {
     for moves in planner.plan(fleet, outdated, (now, fleet.agreed_wall_time(now))) {

@@ -9,11 +9,11 @@ use futures_util::FutureExt as _;
 use prost::Message as _;
 
 use super::*;
-use crate::connection::AgentEndpoint;
+use crate::connections::endpoint::AgentEndpoint;
+use crate::ownership::timers::release_silent_polling_agents;
+use crate::ownership::transitions::drop_if_idle;
 use crate::testing::link::{TestLink, link_nodes};
 use crate::testing::{TestNodes, run, until};
-use crate::timers::release_silent_polling_agents;
-use crate::transitions::drop_if_idle;
 
 /// An agent that polls over plain HTTP.
 struct Poller {
@@ -59,7 +59,7 @@ impl Poller {
         let uid = self.uid;
         let mut poll = Box::pin(self.poll(server));
         let early_reply = (&mut poll).now_or_never();
-        until(|| is_owned_here(server, uid)).await;
+        until(|| is_owned_here(&server.sessions, uid)).await;
         let reply = match early_reply {
             Some(reply) => reply,
             None => poll.await,
@@ -89,7 +89,7 @@ fn polls_to_different_nodes_share_one_session() {
             let reply = agent.poll(server).await.unwrap();
             assert!(iteration == 0 || reply.flags == 0, "{iteration}: the full state was requested again");
             // The owner refuses forwarded polls until it has seen its own grant.
-            until(|| is_owned_here(nodes.node(2), agent.uid)).await;
+            until(|| is_owned_here(&nodes.node(2).sessions, agent.uid)).await;
             assert_eq!(nodes.owner(agent.uid), Some(2));
         }
         // Half of the 20 polls reached node 1, which forwarded them.
@@ -116,7 +116,7 @@ fn poll_that_races_with_the_first_claim_joins_its_session() {
             let forwarded = link.forwarded_polls.load(Ordering::Relaxed) - forwarded_before;
             if flags == [0, 0] && forwarded == 1 && nodes.owner(uid) == Some(2) {
                 // The losing claim may end after the reply.
-                until(|| nodes.node(1).registry.get(uid).is_none()).await;
+                until(|| nodes.node(1).sessions.registry.get(uid).is_none()).await;
                 return;
             }
         }
@@ -138,12 +138,12 @@ fn takeover_from_an_unresponsive_owner_happens_at_most_once_a_minute() {
         agent.take_over(nodes.node(1)).await;
         until(|| nodes.owner(agent.uid) == Some(1)).await;
         let former_owner = nodes.node(2);
-        until(|| former_owner.registry.get(agent.uid).is_none()).await;
+        until(|| former_owner.sessions.registry.get(agent.uid).is_none()).await;
         // The other node may take the session back once.
         agent.take_over(former_owner).await;
         until(|| nodes.owner(agent.uid) == Some(2)).await;
         let former_owner = nodes.node(1);
-        until(|| former_owner.registry.get(agent.uid).is_none()).await;
+        until(|| former_owner.sessions.registry.get(agent.uid).is_none()).await;
         assert!(agent.poll(former_owner).await.is_none(), "the agent is told to retry");
         assert_eq!(nodes.owner(agent.uid), Some(2));
         nodes.advance(60_000);
@@ -156,9 +156,9 @@ fn takeover_from_an_unresponsive_owner_happens_at_most_once_a_minute() {
 async fn prepare_slow_takeover(nodes: &TestNodes, link: &TestLink) -> Poller {
     let mut agent = new_poller();
     assert!(agent.poll(nodes.node(2)).await.is_some());
-    until(|| is_owned_here(nodes.node(2), agent.uid)).await;
+    until(|| is_owned_here(&nodes.node(2).sessions, agent.uid)).await;
     link.is_connected.store(false, Ordering::Relaxed);
-    nodes.node(1).batches.set_paused(true);
+    nodes.node(1).reports.batches.set_paused(true);
     agent
 }
 
@@ -170,8 +170,8 @@ fn takeover_that_outlasts_its_poll_keeps_the_session() {
         let mut agent = prepare_slow_takeover(&nodes, &link).await;
         let server = nodes.node(1);
         assert!(agent.poll(server).await.is_none(), "the agent is told to retry");
-        server.batches.set_paused(false);
-        until(|| is_owned_here(server, agent.uid)).await;
+        server.reports.batches.set_paused(false);
+        until(|| is_owned_here(&server.sessions, agent.uid)).await;
         assert_eq!(nodes.owner(agent.uid), Some(1));
         assert!(agent.poll(server).await.is_some());
     });
@@ -187,7 +187,7 @@ fn goodbye_during_a_slow_takeover_disconnects_the_agent() {
         let goodbye =
             wire::AgentToServer { agent_disconnect: Some(wire::AgentDisconnect::default()), ..Default::default() };
         assert!(agent.send(server, goodbye).await.is_none());
-        assert_eq!(server.registry.transport(agent.uid), None);
+        assert_eq!(server.sessions.registry.transport(agent.uid), None);
     });
 }
 
@@ -222,26 +222,26 @@ fn agent_that_polls_every_ten_minutes_times_out_only_once() {
         let server = nodes.node(1);
         let mut agent = new_poller();
         for iteration in 0..4 {
-            until(|| server.may_act()).await;
+            until(|| server.node.may_act()).await;
             assert!(agent.poll(server).await.is_some());
-            until(|| is_owned_here(server, agent.uid)).await;
+            until(|| is_owned_here(&server.sessions, agent.uid)).await;
             // The first timeout comes after three minutes, and the node estimates the interval from the time of it.
             let checked_after_ms = if iteration == 0 { 200_000 } else { 600_000 };
             nodes.advance(checked_after_ms);
-            release_silent_polling_agents(server);
-            let presence = server.presence(agent.uid);
+            release_silent_polling_agents(&server.owner);
+            let presence = server.sessions.presence(agent.uid);
             let is_connected = presence.is_some_and(|presence| presence.connected && presence.silent_ms < 90_000);
             assert_eq!(is_connected, iteration > 0, "after poll {iteration}: {presence:?}");
             if iteration == 0 {
                 until(|| nodes.owner(agent.uid).is_none()).await;
-                drop_if_idle(server, agent.uid);
-                assert!(server.registry.get(agent.uid).is_none());
+                drop_if_idle(&server.sessions, agent.uid);
+                assert!(server.sessions.registry.get(agent.uid).is_none());
                 nodes.advance_with_ticks(600_000 - checked_after_ms).await;
             }
         }
         // The agent does time out after three of its intervals, which is 30 minutes.
         nodes.advance(1_300_000);
-        release_silent_polling_agents(server);
+        release_silent_polling_agents(&server.owner);
         until(|| nodes.owner(agent.uid).is_none()).await;
     });
 }

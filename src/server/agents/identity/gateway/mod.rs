@@ -24,9 +24,9 @@ use tokio::time::{Interval, MissedTickBehavior};
 
 use self::admissions::{Admissions, Decision, ForwardedMessage};
 pub(crate) use self::protocol::ConnectRequest;
-use super::server::AgentServer;
-use super::source::MessageSource;
-use super::{authentication, revocation};
+use super::{Identities, authentication, revocation};
+use crate::node::LocalNode;
+use crate::sessions::source::MessageSource;
 
 /// The time between two ticks of [`Admissions`].
 const TICK: Duration = Duration::from_secs(1);
@@ -72,7 +72,7 @@ impl Gateway {
     /// A gateway cannot be told to drop one agent, so the socket closes when any token or secret on it ends.
     pub(crate) fn answer(
         &mut self,
-        server: &AgentServer,
+        identities: &Identities,
         socket: &MessageSource,
         request: &ConnectRequest,
     ) -> Option<Bytes> {
@@ -85,12 +85,12 @@ impl Gateway {
             count_rejected(RejectReason::Auth);
             return refuse("it comes from a web page", StatusCode::FORBIDDEN, HeaderMap::new());
         }
-        let decision = match authentication::authenticate(server, self.address, &headers, None) {
+        let decision = match authentication::authenticate(identities, self.address, &headers, None) {
             Ok(None) => Decision::Admit,
             Ok(Some(Principal::Agent(identity))) => {
                 let (agent, principal) = (identity.agent, Principal::Agent(identity));
                 if self.identities.insert(agent, principal.clone()).is_none_or(|known| known != principal) {
-                    revocation::watch_socket(server, socket, &principal);
+                    revocation::watch_socket(identities, socket, &principal);
                 }
                 if let Some(wake) = socket.socket().filter(|_| self.identities.len() >= IDENTITIES_MAX) {
                     wake.revoke();
@@ -99,7 +99,7 @@ impl Gateway {
             }
             Ok(Some(Principal::Token(token))) => {
                 if self.tokens.insert(token.clone()) {
-                    revocation::watch_socket(server, socket, &Principal::Token(token.clone()));
+                    revocation::watch_socket(identities, socket, &Principal::Token(token.clone()));
                 }
                 self.admissions.request(id, token)?
             }
@@ -113,14 +113,14 @@ impl Gateway {
     /// Returns the principal as which an agent's message is served, or `None` if the gateway has not forwarded it.
     pub(crate) fn principal_for(
         &mut self,
-        server: &AgentServer,
+        node: &LocalNode,
         incoming: &Incoming,
         attached_agents: usize,
     ) -> Option<Principal> {
         if let Some(principal) = self.identities.get(&incoming.uid) {
             return Some(principal.clone());
         }
-        let view = server.consensus.view();
+        let view = node.consensus.view();
         let message = ForwardedMessage {
             uid: incoming.uid,
             sequence: incoming.message.sequence_num,

@@ -8,10 +8,9 @@ use ampora_proto::wire;
 use bytes::Bytes;
 
 use super::{Failure, Material, NO_DIRECT_TLS, Order, count, issue};
-use crate::agent::Agent;
-use crate::server::AgentServer;
-use crate::source::MessageSource;
-use crate::{enrollment, outgoing};
+use crate::identity::{Identities, enrollment};
+use crate::sessions::agent::Agent;
+use crate::sessions::source::MessageSource;
 
 /// Whether a message asks for settings of its OpAMP connection. Another request is only acknowledged (C-181).
 pub(crate) fn is_requested(message: &wire::AgentToServer) -> bool {
@@ -20,12 +19,12 @@ pub(crate) fn is_requested(message: &wire::AgentToServer) -> bool {
 
 /// Returns the settings with the agent's new certificate, or else the reply that refuses it.
 pub(crate) async fn answer_agent(
-    server: &AgentServer,
+    identities: &Identities,
     source: &MessageSource,
     agent: &Agent,
     incoming: &Incoming,
 ) -> Result<wire::OpAmpConnectionSettings, Box<wire::ServerToAgent>> {
-    let result = serve(server, source, agent, &incoming.message).await;
+    let result = serve(identities, source, agent, &incoming.message).await;
     count(true, &result);
     result.map_err(|failure| {
         Box::new(match failure {
@@ -34,14 +33,14 @@ pub(crate) async fn answer_agent(
             }
             Failure::Unavailable(text) => {
                 source.log_refusal("no credential can be issued now", &text);
-                outgoing::unavailable_reply(server, incoming.uid, &text)
+                enrollment::unavailable_reply(&identities.node, incoming.uid, &text)
             }
         })
     })
 }
 
 async fn serve(
-    server: &AgentServer,
+    identities: &Identities,
     source: &MessageSource,
     agent: &Agent,
     message: &wire::AgentToServer,
@@ -62,10 +61,11 @@ async fn serve(
 
     let material = Material::Key(CertificateRequest::parse(&request.csr, agent.uid)?);
     let (presented, quota_key) = (Some(principal.proof()), source.quota_key());
-    let certificate = issue(server, Order { agent: agent.uid, material, grant: None, presented, quota_key }).await?;
+    let certificate =
+        issue(identities, Order { agent: agent.uid, material, grant: None, presented, quota_key }).await?;
     let scheme = if source.transport() == Transport::WebSocket { "wss" } else { "https" };
     Ok(wire::OpAmpConnectionSettings {
-        destination_endpoint: format!("{scheme}://{host}{}", server.settings.path),
+        destination_endpoint: format!("{scheme}://{host}{}", identities.node.settings.path),
         certificate: certificate.map(|certificate| wire::TlsCertificate {
             cert: x509::to_pem(&certificate.der).into(),
             private_key: Bytes::new(),

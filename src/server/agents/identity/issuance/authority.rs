@@ -10,18 +10,19 @@ use ampora_fleet::proposal::Proposal;
 use ampora_fleet::records::Authority;
 
 use super::Failure;
-use crate::server::AgentServer;
+use crate::identity::Identities;
+use crate::node::LocalNode;
 
 type AnyError = Box<dyn Error + Send + Sync>;
 
 /// Returns the authority that signs.
-pub(super) async fn current(server: &AgentServer) -> Result<Arc<Authority>, Failure> {
-    let find = || server.consensus.view().fleet.authorities().next().cloned();
+pub(super) async fn current(identities: &Identities) -> Result<Arc<Authority>, Failure> {
+    let find = || identities.node.consensus.view().fleet.authorities().next().cloned();
     if let Some(authority) = find() {
         return Ok(authority);
     }
-    let _only_founder = server.issuance.founding.lock().await;
-    let created = if find().is_none() { create(server).await } else { Ok(()) };
+    let _only_founder = identities.issuance.founding.lock().await;
+    let created = if find().is_none() { create(identities).await } else { Ok(()) };
     // Another node may have been first.
     find().ok_or_else(|| {
         tracing::warn!(error = created.err().map(|error| error.to_string()), "cannot create the authority for agents");
@@ -29,20 +30,20 @@ pub(super) async fn current(server: &AgentServer) -> Result<Arc<Authority>, Fail
     })
 }
 
-async fn create(server: &AgentServer) -> Result<(), AnyError> {
-    let (fleet, vault) = (server.consensus.view().fleet.clone(), Arc::clone(&server.vault));
+async fn create(identities: &Identities) -> Result<(), AnyError> {
+    let (fleet, vault) = (identities.node.consensus.view().fleet.clone(), Arc::clone(&identities.node.vault));
     if fleet.keyring().key.is_none() {
         let keyring = heavy(move || vault.new_keyring(&fleet)).await??;
-        let keys = server.issuance.keys.get().ok_or("the node is starting")?;
+        let keys = identities.issuance.keys.get().ok_or("the node is starting")?;
         keys.spread(keyring.key).await.map_err(|nodes| format!("the secrets key has not reached {nodes:?}"))?;
-        propose_audited(server, keyring.into()).await?;
+        propose_audited(&identities.node, keyring.into()).await?;
     }
-    let signer = Signer::generate(server.clock.wall_time())?;
-    let proposal = signer.to_proposal(false, &server.consensus.view().fleet, &server.vault)?;
-    propose_audited(server, proposal.into()).await
+    let signer = Signer::generate(identities.node.clock.wall_time())?;
+    let proposal = signer.to_proposal(false, &identities.node.consensus.view().fleet, &identities.node.vault)?;
+    propose_audited(&identities.node, proposal.into()).await
 }
 
-async fn propose_audited(server: &AgentServer, proposal: Proposal) -> Result<(), AnyError> {
-    let origin = origin::of_node(server.proposer.node);
-    Ok(server.consensus.submit(origin, proposal.by_operator("".into())).await?.outcome.check()?)
+async fn propose_audited(node: &LocalNode, proposal: Proposal) -> Result<(), AnyError> {
+    let origin = origin::of_node(node.id);
+    Ok(node.consensus.submit(origin, proposal.by_operator("".into())).await?.outcome.check()?)
 }

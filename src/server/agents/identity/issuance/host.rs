@@ -18,8 +18,7 @@ use bytes::Bytes;
 use http::StatusCode;
 
 use super::{Failure, Material, NO_DIRECT_TLS, Order, count, issue, jwt};
-use crate::authentication;
-use crate::server::AgentServer;
+use crate::identity::{Identities, authentication};
 
 /// The time that a request waits for this node to catch up with the log.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(1);
@@ -31,14 +30,14 @@ const UNKNOWN_TOKEN: &str = "the enrollment token is unknown or was revoked";
 const NO_TOKEN: &str = "the host needs an enrollment token";
 
 /// Answers a request, and counts and logs a refusal.
-pub(crate) async fn answer_host(server: &AgentServer, from: CredentialRequest<'_>) -> Result<Bytes, Denial> {
+pub(crate) async fn answer_host(identities: &Identities, from: CredentialRequest<'_>) -> Result<Bytes, Denial> {
     let request = serde_json::from_slice::<Request>(&from.body).ok().filter(|request| !request.instance_uid.is_nil());
     let is_certificate = request.as_ref().is_some_and(|it| matches!(it.proof, Some(NewProof::CertificateRequest(_))));
     let result = match request {
-        Some(Request { instance_uid, proof: None, .. }) if !server.settings.needs_token => {
+        Some(Request { instance_uid, proof: None, .. }) if !identities.node.settings.needs_token => {
             return Ok(encode(&Issued { instance_uid, certificate: None, expires_at: None }));
         }
-        Some(request) => serve(server, &from, request).await,
+        Some(request) => serve(identities, &from, request).await,
         None => Err(Failure::Malformed("the body is not a request for a credential")),
     };
     count(is_certificate, &result);
@@ -54,7 +53,7 @@ pub(crate) async fn answer_host(server: &AgentServer, from: CredentialRequest<'_
     };
     count_rejected(if status == StatusCode::FORBIDDEN { RejectReason::Auth } else { RejectReason::Malformed });
     log_refusal_with(from.client, reason, &detail);
-    Err(match server.attempts.record_failure(from.client, server.clock.boot_time()) {
+    Err(match identities.attempts.record_failure(from.client, identities.node.clock.boot_time()) {
         Ok(()) => Denial { status, text: reason.into(), retry_after_seconds: None },
         Err(too_many) => Denial {
             status: StatusCode::TOO_MANY_REQUESTS,
@@ -68,28 +67,28 @@ fn encode(issued: &Issued) -> Bytes {
     serde_json::json!(issued).to_string().into()
 }
 
-async fn serve(server: &AgentServer, from: &CredentialRequest<'_>, request: Request) -> Result<Issued, Failure> {
+async fn serve(identities: &Identities, from: &CredentialRequest<'_>, request: Request) -> Result<Issued, Failure> {
     let proof = request.proof.ok_or(Failure::Refused(NO_TOKEN, String::new()))?;
     // The token may have been created on another node a moment ago. A renewal needs no quorum.
-    if request.token.is_some() && !server.attempts.is_suspect(from.client, server.clock.boot_time()) {
-        drop(tokio::time::timeout(CATCH_UP_WAIT, server.consensus.read_barrier()).await);
+    if request.token.is_some() && !identities.attempts.is_suspect(from.client, identities.node.clock.boot_time()) {
+        drop(tokio::time::timeout(CATCH_UP_WAIT, identities.node.consensus.read_barrier()).await);
     }
     let mut agent = request.instance_uid;
     let (grant, is_token_unknown) = match request.token.as_deref().map(|text| (text, Jwt::parse(text))) {
         Some((_, Ok(token))) => {
-            let (attested, grant) = jwt::attest(server, &token).await?;
+            let (attested, grant) = jwt::attest(identities, &token).await?;
             agent = attested;
             (Some(EnrollmentGrant::Rule(grant)), false)
         }
         Some((text, Err(_))) => {
-            let id =
-                authentication::enrollment_token(&server.consensus.view().fleet, text).map(|it| Arc::clone(&it.id));
+            let id = authentication::enrollment_token(&identities.node.consensus.view().fleet, text)
+                .map(|it| Arc::clone(&it.id));
             (id.clone().map(EnrollmentGrant::Token), id.is_none())
         }
         None => (None, false),
     };
     let material = material(&proof, agent, from.can_use_certificate)?;
-    let fleet = server.consensus.view().fleet.clone();
+    let fleet = identities.node.consensus.view().fleet.clone();
     let is_repeated = fleet.credential(agent).is_some_and(|credential| credential.proof == material.proof());
     if is_token_unknown && !is_repeated {
         return Err(Failure::Refused(UNKNOWN_TOKEN, String::new()));
@@ -103,7 +102,7 @@ async fn serve(server: &AgentServer, from: &CredentialRequest<'_>, request: Requ
         None => principal.as_ref().map(Principal::account),
     };
     let (presented, quota_key) = (principal.as_ref().map(Principal::proof), QuotaKey::of(account, Some(from.client)));
-    let certificate = issue(server, Order { agent, material, grant, presented, quota_key }).await?;
+    let certificate = issue(identities, Order { agent, material, grant, presented, quota_key }).await?;
     Ok(Issued {
         instance_uid: agent,
         expires_at: certificate.as_ref().map(|certificate| rfc3339(certificate.expires_at)),

@@ -6,15 +6,15 @@ use ampora_ids::InstanceUid;
 use ampora_oidc::{Jwt, KeySet, Moment, OidcError, Refusal};
 
 use super::Failure;
-use crate::server::AgentServer;
+use crate::identity::Identities;
 
 /// The text for the host. The reason is only logged, because it tells which issuers and claims the cluster trusts.
 const NO_RULE: &str = "no enrollment rule accepts the JWT: the node's log has the reason";
 
 /// Returns the agent that a JWT attests, and the verdict of the first rule, by name, that accepts it.
-pub(super) async fn attest(server: &AgentServer, jwt: &Jwt<'_>) -> Result<(InstanceUid, RuleGrant), Failure> {
-    let fleet = server.consensus.view().fleet.clone();
-    let now = Moment { boot_time: server.clock.boot_time(), wall_time: server.clock.wall_time() };
+pub(super) async fn attest(identities: &Identities, jwt: &Jwt<'_>) -> Result<(InstanceUid, RuleGrant), Failure> {
+    let fleet = identities.node.consensus.view().fleet.clone();
+    let now = Moment { boot_time: identities.node.clock.boot_time(), wall_time: identities.node.clock.wall_time() };
     let (mut reason, mut has_outage) = (Refusal::untrusted(jwt).to_string(), false);
     for rule in fleet.enrollment_rules(None).cloned().collect::<Vec<_>>() {
         let Attestation::Jwt { issuer, audience, claims: wanted, identity, keys } = &rule.attestation else {
@@ -26,7 +26,7 @@ pub(super) async fn attest(server: &AgentServer, jwt: &Jwt<'_>) -> Result<(Insta
         let verified = match keys.as_deref().map(KeySet::parse) {
             Some(Some(keys)) => keys.verify(jwt, issuer, &[audience], now.wall_time),
             Some(None) => continue,
-            None => server.issuance.issuers.verify(jwt, issuer, &[audience], now).await,
+            None => identities.issuance.issuers.verify(jwt, issuer, &[audience], now).await,
         };
         let fault = match verified {
             Err(OidcError::Unavailable(_)) => {

@@ -24,10 +24,9 @@ use ampora_oidc::Issuers;
 use ampora_time::{BootTime, WallTime};
 use parking_lot::Mutex;
 
-pub(super) use self::agent::{answer_agent, is_requested};
-pub(super) use self::host::answer_host;
-use super::enrollment::deadline_time;
-use super::server::AgentServer;
+pub(crate) use self::agent::{answer_agent, is_requested};
+pub(crate) use self::host::answer_host;
+use super::Identities;
 
 /// The number of credentials that a node stores or certifies per second.
 const ISSUES_PER_SECOND: u32 = 500;
@@ -117,21 +116,21 @@ struct Certificate {
 }
 
 /// Stores a credential unless the fleet has it, and signs the certificate if it is a key.
-async fn issue(server: &AgentServer, order: Order) -> Result<Option<Certificate>, Failure> {
+async fn issue(identities: &Identities, order: Order) -> Result<Option<Certificate>, Failure> {
     let Order { agent, material, grant, presented, quota_key } = order;
     let mut proposal = IssueCredential { agent, proof: material.proof(), certificate: None, grant, presented };
     // A request that is refused must not use the rate, or create the authority.
-    proposal.is_needed(&server.consensus.view().fleet, deadline_time(server))?;
-    if !server.issuance.rate.lock().take(&quota_key, server.clock.boot_time()) {
+    proposal.is_needed(&identities.node.consensus.view().fleet, identities.node.deadline_time())?;
+    if !identities.issuance.rate.lock().take(&quota_key, identities.node.clock.boot_time()) {
         return Err(Failure::Unavailable("too many credentials are being issued".into()));
     }
     let certificate = match material {
-        Material::Key(request) => Some(sign(server, agent, request).await?),
+        Material::Key(request) => Some(sign(identities, agent, request).await?),
         Material::Secret(_) => None,
     };
     proposal.certificate = certificate.as_ref().map(|it| (it.authority.number, it.expires_at));
-    if proposal.is_needed(&server.consensus.view().fleet, deadline_time(server))? {
-        let verdict = server.consensus.propose(origin::of_node(server.proposer.node), proposal).await;
+    if proposal.is_needed(&identities.node.consensus.view().fleet, identities.node.deadline_time())? {
+        let verdict = identities.node.consensus.propose(origin::of_node(identities.node.id), proposal).await;
         verdict.map_err(|error| Failure::Unavailable(error.to_string().into()))?.map_err(|rejection| {
             if let Rejection::NotEnrolled(refusal) = rejection {
                 refusal.into()
@@ -146,20 +145,24 @@ async fn issue(server: &AgentServer, order: Order) -> Result<Option<Certificate>
     Ok(certificate)
 }
 
-async fn sign(server: &AgentServer, agent: InstanceUid, request: CertificateRequest) -> Result<Certificate, Failure> {
-    let authority = authority::current(server).await?;
-    let (fleet, now) = (server.consensus.view().fleet.clone(), server.clock.wall_time());
+async fn sign(
+    identities: &Identities,
+    agent: InstanceUid,
+    request: CertificateRequest,
+) -> Result<Certificate, Failure> {
+    let authority = authority::current(identities).await?;
+    let (fleet, now) = (identities.node.consensus.view().fleet.clone(), identities.node.clock.wall_time());
     if authority.expires_at <= now {
         return Err(Failure::Unavailable("the cluster's authority has expired: run `ampora authority rotate`".into()));
     }
-    let lifetime_ms = server.settings.certificate_lifetime_ms;
+    let lifetime_ms = identities.node.settings.certificate_lifetime_ms;
     // A certificate counts in whole seconds.
     let latest = WallTime::from_ms((now + lifetime_ms).as_ms().next_multiple_of(1_000)).min(authority.expires_at);
     let stored = fleet.credential(agent).filter(|it| it.proof == request.proof()).and_then(|it| it.expires_at);
     let is_fresh = |end: &WallTime| *end <= latest && latest.ms_since(*end) < lifetime_ms / EXTENSION_DIVISOR;
     let expires_at = stored.filter(is_fresh).unwrap_or(latest);
 
-    let (signer, vault) = (Arc::clone(&authority), Arc::clone(&server.vault));
+    let (signer, vault) = (Arc::clone(&authority), Arc::clone(&identities.node.vault));
     let signed = heavy(move || Signer::open(&signer, &fleet, &vault)?.sign(&request, agent, now, expires_at)).await;
     match signed {
         Ok(Ok(der)) => Ok(Certificate { der, expires_at, authority }),

@@ -1,9 +1,9 @@
 //! Tests that tell an agent that moves between nodes from two agents that share a uid.
 
 use super::*;
+use crate::sessions::wake::Wakeup;
 use crate::testing::link::link_nodes;
 use crate::testing::{TestAgent, TestNodes, run, until};
-use crate::wake::Wakeup;
 
 /// Starts two linked nodes whose clock is frozen, and moves an agent from the first to the second. Returns its sockets.
 async fn start_with_a_move() -> (TestNodes, TestAgent, TestAgent) {
@@ -19,7 +19,7 @@ async fn start_with_a_move() -> (TestNodes, TestAgent, TestAgent) {
 }
 
 async fn wait_until_displaced(client: &TestAgent) {
-    let agent = client.server.registry.get(client.uid).unwrap();
+    let agent = client.server.sessions.registry.get(client.uid).unwrap();
     until(|| !agent.lock().ownership.is_connected()).await;
 }
 
@@ -71,7 +71,7 @@ fn late_messages_on_the_old_socket_do_not_take_the_session_back() {
             nodes.advance(1_500);
             first.heartbeat().await;
         }
-        assert!(!nodes.node(1).registry.get(first.uid).unwrap().lock().ownership.is_connected());
+        assert!(!nodes.node(1).sessions.registry.get(first.uid).unwrap().lock().ownership.is_connected());
         assert_eq!(second.heartbeat().await.agent_identification, None);
     });
 }
@@ -85,16 +85,16 @@ fn the_pong_of_a_gateway_counts_only_with_a_later_message_of_the_agent() {
         let mut client = TestAgent::new(server, 1, 10);
         client.connect().await;
         let uid = client.uid;
-        assert_eq!(answer(server, uid, 1_000), ProbeResult::Silent);
+        assert_eq!(answer(&server.sessions, uid, 1_000), ProbeResult::Silent);
         assert!(client.was_woken(Wakeup::Ping));
         client.heartbeat().await;
-        assert_eq!(answer(server, uid, 1_000), ProbeResult::Silent, "the message may be late");
-        let now = server.clock.boot_time();
+        assert_eq!(answer(&server.sessions, uid, 1_000), ProbeResult::Silent, "the message may be late");
+        let now = server.node.clock.boot_time();
         client.wake.record_pong(Some(now), now);
-        assert_eq!(answer(server, uid, 1_000), ProbeResult::Undecided);
+        assert_eq!(answer(&server.sessions, uid, 1_000), ProbeResult::Undecided);
         client.heartbeat().await;
-        assert_eq!(answer(server, uid, 1_000), ProbeResult::Alive);
+        assert_eq!(answer(&server.sessions, uid, 1_000), ProbeResult::Alive);
         nodes.advance(1_001);
-        assert_eq!(answer(server, uid, 1_000), ProbeResult::Silent, "the ping preceded the takeover");
+        assert_eq!(answer(&server.sessions, uid, 1_000), ProbeResult::Silent, "the ping preceded the takeover");
     });
 }

@@ -10,7 +10,7 @@ use ampora_fleet::records::{DeliveryError, DeliveryState, DispatchState};
 use ampora_ids::{DispatchId, InstanceUid};
 use parking_lot::Mutex;
 
-use crate::server::AgentServer;
+use crate::offers::Offers;
 
 /// The maximum number of tracked dispatches. Further ones are not counted.
 const TRACKED_DISPATCHES_MAX: usize = 4_096;
@@ -30,9 +30,9 @@ impl AcceptedDispatches {
 }
 
 /// Counts the deliveries created since the last call.
-pub(super) fn count_new_deliveries(server: &AgentServer) {
-    let mut accepted = server.accepted.0.lock();
-    let view = server.consensus.view();
+pub(super) fn count_new_deliveries(offers: &Offers) {
+    let mut accepted = offers.accepted.0.lock();
+    let view = offers.node.consensus.view();
     accepted.retain(|dispatch, last_counted| {
         for delivery in view.fleet.deliveries(*dispatch, *last_counted) {
             *last_counted = Some(delivery.agent);
@@ -41,7 +41,7 @@ pub(super) fn count_new_deliveries(server: &AgentServer) {
             }
             let record = view.fleet.agent_record(delivery.agent);
             let session = record.and_then(|record| view.fleet.valid_session(record));
-            dispatches::count_accepted(session.map(|session| session.node), server.proposer.node);
+            dispatches::count_accepted(session.map(|session| session.node), offers.node.id);
         }
         let record = view.fleet.dispatch(*dispatch);
         record.is_some_and(|record| matches!(record.state, DispatchState::Expanding { .. }))

@@ -6,8 +6,8 @@ use ampora_proto::session::InstructionId;
 use ampora_proto::wire;
 
 use super::{acquire_right_to_write, fail, record_dispatch_age, to_delivery_error};
-use crate::agent::Agent;
-use crate::server::AgentServer;
+use crate::offers::Offers;
+use crate::sessions::agent::Agent;
 
 /// An instruction that is never repeated.
 #[derive(Debug)]
@@ -17,19 +17,13 @@ pub(super) enum OneTimeAction {
 }
 
 /// Marks the delivery as sent, and then queues its instruction in the session that has `fence`.
-pub(super) async fn send(
-    server: &AgentServer,
-    agent: &Agent,
-    dispatch: DispatchId,
-    fence: Fence,
-    action: OneTimeAction,
-) {
-    if !acquire_right_to_write(server, dispatch, agent.uid, fence).await {
+pub(super) async fn send(offers: &Offers, agent: &Agent, dispatch: DispatchId, fence: Fence, action: OneTimeAction) {
+    if !acquire_right_to_write(offers, dispatch, agent.uid, fence).await {
         return;
     }
-    record_dispatch_age(server, dispatch);
+    record_dispatch_age(&offers.node, dispatch);
     if let Err(error) = queue(agent, dispatch, fence, action) {
-        fail(server, dispatch, agent.uid, error);
+        fail(offers, dispatch, agent.uid, error);
     }
 }
 
@@ -65,7 +59,6 @@ mod tests {
 
     use super::*;
     use crate::testing::{TestAgent, TestNodes, run, until};
-    use crate::transitions;
 
     #[test]
     fn restart_fails_if_its_session_ends_during_the_mark() {
@@ -74,11 +67,11 @@ mod tests {
             let server = nodes.node(1);
             let mut client = TestAgent::new(server, 1, 10);
             client.connect().await;
-            let agent = server.registry.get(client.uid).unwrap();
+            let agent = server.sessions.registry.get(client.uid).unwrap();
             let fence = agent.fence().unwrap();
             // The session ends on the node, but its release is delayed, so the fleet still accepts the mark.
-            server.batches.set_paused(true);
-            transitions::leave(server, &agent, client.source.connection(), ReleaseReason::Lost);
+            server.reports.batches.set_paused(true);
+            client.leave(ReleaseReason::Lost);
             let restart = Proposal::CreateDispatch(CreateDispatch {
                 action: Action::Restart,
                 target: Target::Agent(client.uid),
@@ -89,7 +82,7 @@ mod tests {
             let Outcome::Dispatch(dispatch) = outcome else {
                 panic!("{outcome:?}");
             };
-            send(server, &agent, dispatch.id, fence, OneTimeAction::Restart).await;
+            send(&server.offers, &agent, dispatch.id, fence, OneTimeAction::Restart).await;
             assert!(agent.with(|state| state.session.is_idle()));
             let unknown = DeliveryState::Failed(DeliveryError::OutcomeUnknown);
             until(|| {

@@ -9,7 +9,8 @@ use ampora_fleet::records::{DeliveryError, DeliveryState};
 use ampora_ids::{DispatchId, Fence, InstanceUid};
 use parking_lot::Mutex;
 
-use super::{AgentServer, fail};
+use super::fail;
+use crate::offers::Offers;
 
 /// Deliveries that are being marked or are in doubt. Bounded by the deliveries queued for this
 /// node's agents.
@@ -104,8 +105,8 @@ pub(super) enum MarkStatus {
 /// since ended.
 ///
 /// `fence` identifies the session that this node currently owns for the agent, if any.
-pub(super) fn check(server: &AgentServer, dispatch: DispatchId, uid: InstanceUid, fence: Option<Fence>) -> MarkStatus {
-    let view = server.consensus.view();
+pub(super) fn check(offers: &Offers, dispatch: DispatchId, uid: InstanceUid, fence: Option<Fence>) -> MarkStatus {
+    let view = offers.node.consensus.view();
     let Some(delivery) = view.fleet.delivery(dispatch, uid) else {
         return MarkStatus::Finished;
     };
@@ -121,22 +122,22 @@ pub(super) fn check(server: &AgentServer, dispatch: DispatchId, uid: InstanceUid
     let Some((node, epoch, sent_fence)) = delivery.sent_by else {
         return MarkStatus::Finished;
     };
-    if (node, epoch) == (server.proposer.node, server.liveness.epoch()) && fence == Some(sent_fence) {
+    if (node, epoch) == (offers.node.id, offers.node.liveness.epoch()) && fence == Some(sent_fence) {
         return MarkStatus::SentHere;
     }
-    if node == server.proposer.node {
-        fail(server, dispatch, uid, DeliveryError::OutcomeUnknown);
+    if node == offers.node.id {
+        fail(offers, dispatch, uid, DeliveryError::OutcomeUnknown);
     }
     MarkStatus::Finished
 }
 
 /// Resolves the deliveries in doubt of agents that this node no longer serves.
-pub(super) fn resolve_departed(server: &AgentServer) {
-    for (uid, dispatch) in server.pending_marks.in_doubt.all() {
-        let agent = server.registry.get(uid);
+pub(super) fn resolve_departed(offers: &Offers) {
+    for (uid, dispatch) in offers.pending_marks.in_doubt.all() {
+        let agent = offers.sessions.registry.get(uid);
         let fence = agent.and_then(|agent| agent.fence());
-        if fence.is_none() && check(server, dispatch, uid, None) == MarkStatus::Finished {
-            server.pending_marks.in_doubt.forget(uid, dispatch);
+        if fence.is_none() && check(offers, dispatch, uid, None) == MarkStatus::Finished {
+            offers.pending_marks.in_doubt.forget(uid, dispatch);
         }
     }
 }

@@ -29,12 +29,13 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::agent::{Agent, ConnectionState};
-use super::changes::AgentSet;
-use super::server::AgentServer;
+use super::Offers;
+use crate::node::LocalNode;
+use crate::node::changes::AgentSet;
+use crate::sessions::agent::{Agent, ConnectionState};
 
 /// The maximum number of marks per log entry.
-pub(crate) const MARKS_MAX: usize = 256;
+pub const MARKS_MAX: usize = 256;
 
 /// The retry interval for marks that could not be committed.
 const MARK_RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,6 +52,10 @@ pub struct PendingMarks {
 impl PendingMarks {
     /// Queues a mark for each session event that ends a delivery.
     pub fn finish_deliveries(&self, agent: InstanceUid, events: Vec<SessionEvent>) {
+        // Most messages have no events.
+        if events.is_empty() {
+            return;
+        }
         let marks: Vec<_> = events.into_iter().filter_map(|event| mark_for_event(agent, event)).collect();
         if !marks.is_empty() {
             self.marks.lock().extend(marks);
@@ -71,39 +76,35 @@ impl PendingMarks {
 
 /// Turns session events into marks. If this node no longer owns the agent, the outcome of a
 /// push is read from the fleet.
-pub(super) fn finish(server: &AgentServer, uid: InstanceUid, state: &ConnectionState, events: Vec<SessionEvent>) {
-    let events = fail_timed_out_restarts(server, uid, events);
+pub(crate) fn finish(offers: &Offers, uid: InstanceUid, state: &ConnectionState, events: Vec<SessionEvent>) {
+    let events = fail_timed_out_restarts(offers, uid, events);
     if events.is_empty() {
         return;
     }
     if state.ownership.is_owned() {
-        server.pending_marks.finish_deliveries(uid, events);
+        offers.pending_marks.finish_deliveries(uid, events);
         return;
     }
-    let view = server.consensus.view();
+    let view = offers.node.consensus.view();
     let (pushes, rest) = events
         .into_iter()
         .partition(|event| matches!(event, SessionEvent::PushSucceeded(_) | SessionEvent::PushUnconfirmed(_)));
-    server.pending_marks.finish_deliveries(uid, rest);
+    offers.pending_marks.finish_deliveries(uid, rest);
     let pushes: Vec<SessionEvent> = pushes;
     for mark in pushes.into_iter().filter_map(|event| mark_for_event(uid, event)) {
         let delivery = view.fleet.delivery(mark.dispatch, uid);
         let to = delivery.map(|delivery| infer_outcome(&view.fleet, delivery));
-        server.pending_marks.add(Mark { to: to.unwrap_or(mark.to), ..mark });
+        offers.pending_marks.add(Mark { to: to.unwrap_or(mark.to), ..mark });
     }
 }
 
 /// Marks timed-out restarts as failed, with an explanation, and returns all other events.
-fn fail_timed_out_restarts(
-    server: &AgentServer,
-    agent: InstanceUid,
-    mut events: Vec<SessionEvent>,
-) -> Vec<SessionEvent> {
+fn fail_timed_out_restarts(offers: &Offers, agent: InstanceUid, mut events: Vec<SessionEvent>) -> Vec<SessionEvent> {
     for event in events.extract_if(.., |event| matches!(event, SessionEvent::RestartTimedOut(_))) {
-        let view = server.consensus.view();
-        let error = restarts::timeout_error(&view.fleet, agent, server.clock.wall_time());
+        let view = offers.node.consensus.view();
+        let error = restarts::timeout_error(&view.fleet, agent, offers.node.clock.wall_time());
         if let Some(mark) = mark_for_event(agent, event) {
-            server.pending_marks.add(Mark { to: MarkTo::Failed(error), ..mark });
+            offers.pending_marks.add(Mark { to: MarkTo::Failed(error), ..mark });
         }
     }
     events
@@ -119,7 +120,7 @@ fn mark_for_event(agent: InstanceUid, event: SessionEvent) -> Option<Mark> {
         | SessionEvent::RestartUnconfirmed(id)
         | SessionEvent::PushUnconfirmed(id) => (id, MarkTo::Failed(DeliveryError::Unconfirmed)),
         SessionEvent::PushFailed(id, text) => {
-            let text = super::convert::clip_error(&text);
+            let text = crate::reports::convert::clip_error(&text);
             (id, MarkTo::Failed(DeliveryError::AgentFailed(text)))
         }
         SessionEvent::PushUnassigned(id) => (id, MarkTo::Failed(DeliveryError::NothingAssigned)),
@@ -139,55 +140,57 @@ fn to_delivery_error(error: &InstructionError) -> DeliveryError {
 }
 
 /// Hands deliveries to the sessions of WebSocket agents whenever the fleet changes, until `stop` is cancelled.
-pub async fn drive_deliveries(server: Arc<AgentServer>, stop: CancellationToken) {
+pub async fn drive_deliveries(offers: Arc<Offers>, stop: CancellationToken) {
     loop {
-        let any_in_doubt = !server.pending_marks.in_doubt.is_empty();
+        let any_in_doubt = !offers.pending_marks.in_doubt.is_empty();
         let (agents, dispatches_changed) = tokio::select! {
-            changes = server.changes.next_deliveries() => changes,
+            changes = offers.node.changes.next_deliveries() => changes,
             () = tokio::time::sleep(MARK_RETRY_INTERVAL), if any_in_doubt => {
-                in_doubt::resolve_departed(&server);
-                let unresolved = server.pending_marks.in_doubt.all().into_iter();
+                in_doubt::resolve_departed(&offers);
+                let unresolved = offers.pending_marks.in_doubt.all().into_iter();
                 (AgentSet::Named(unresolved.map(|(uid, _)| uid).collect()), false)
             }
             () = stop.cancelled() => return,
         };
         if dispatches_changed {
-            accepted::count_new_deliveries(&server);
+            accepted::count_new_deliveries(&offers);
         }
         let uids = match agents {
             AgentSet::Named(uids) => uids.into_iter().collect(),
-            AgentSet::All => server.registry.uids(),
+            AgentSet::All => offers.sessions.registry.uids(),
         };
         for uid in uids {
-            if has_pending_deliveries(&server, uid) && server.registry.transport(uid) == Some(Transport::WebSocket) {
-                hand_over(&server, uid).await;
+            if has_pending_deliveries(&offers, uid)
+                && offers.sessions.registry.transport(uid) == Some(Transport::WebSocket)
+            {
+                hand_over(&offers, uid).await;
             }
         }
     }
 }
 
 /// Proposes pending marks until `stop` is cancelled.
-pub async fn drive_marks(server: Arc<AgentServer>, stop: CancellationToken) {
+pub async fn drive_marks(offers: Arc<Offers>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(MARK_RETRY_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            () = server.pending_marks.wake.notified() => {}
+            () = offers.pending_marks.wake.notified() => {}
             // Retry marks that could not be committed.
             _ = tick.tick() => {}
             () = stop.cancelled() => return,
         }
-        while server.may_act() {
+        while offers.node.may_act() {
             let marks: Vec<_> = {
-                let mut marks = server.pending_marks.marks.lock();
+                let mut marks = offers.pending_marks.marks.lock();
                 let count = marks.len().min(MARKS_MAX);
                 marks.drain(..count).collect()
             };
             if marks.is_empty() {
                 break;
             }
-            if propose_marks(&server, marks.clone()).await.is_none() {
-                server.pending_marks.marks.lock().extend(marks);
+            if propose_marks(&offers.node, marks.clone()).await.is_none() {
+                offers.pending_marks.marks.lock().extend(marks);
                 break;
             }
         }
@@ -195,44 +198,44 @@ pub async fn drive_marks(server: Arc<AgentServer>, stop: CancellationToken) {
 }
 
 /// Whether deliveries wait for this agent.
-pub fn has_pending_deliveries(server: &AgentServer, uid: InstanceUid) -> bool {
+pub fn has_pending_deliveries(offers: &Offers, uid: InstanceUid) -> bool {
     let is_in_doubt =
-        !server.pending_marks.in_doubt.is_empty() && !server.pending_marks.in_doubt.dispatches_of(uid).is_empty();
-    is_in_doubt || server.consensus.view().fleet.sendable_to(uid).next().is_some()
+        !offers.pending_marks.in_doubt.is_empty() && !offers.pending_marks.in_doubt.dispatches_of(uid).is_empty();
+    is_in_doubt || offers.node.consensus.view().fleet.sendable_to(uid).next().is_some()
 }
 
 /// Hands an agent's queued deliveries to its session.
 ///
 /// The delivery task calls this for WebSocket agents. For polling agents, each poll calls it.
-pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
-    let Some(agent) = server.registry.get(uid) else {
+pub async fn hand_over(offers: &Offers, uid: InstanceUid) {
+    let Some(agent) = offers.sessions.registry.get(uid) else {
         return;
     };
-    let view = server.consensus.view();
-    let mut dispatches: Vec<_> = server.pending_marks.in_doubt.dispatches_of(uid);
+    let view = offers.node.consensus.view();
+    let mut dispatches: Vec<_> = offers.pending_marks.in_doubt.dispatches_of(uid);
     dispatches.extend(view.fleet.sendable_to(uid));
     // Deliver in creation order, without duplicates.
     dispatches.sort_unstable();
     dispatches.dedup();
     for dispatch in dispatches {
-        let Some(fence) = agent.fence().filter(|_| server.may_act()) else {
+        let Some(fence) = agent.fence().filter(|_| offers.node.may_act()) else {
             return;
         };
         let Some(action) = view.fleet.dispatch(dispatch).map(|d| d.action.clone()) else {
-            server.pending_marks.in_doubt.forget(uid, dispatch);
+            offers.pending_marks.in_doubt.forget(uid, dispatch);
             continue;
         };
         match action {
             Action::Restart => {
                 if mutants::is_active(Mutant::RestartBeforeMark) {
                     if at_most_once::queue(&agent, dispatch, fence, OneTimeAction::Restart).is_ok() {
-                        let _ = mark_sent(server, dispatch, uid, fence, None).await;
+                        let _ = mark_sent(&offers.node, dispatch, uid, fence, None).await;
                     }
                     continue;
                 }
-                at_most_once::send(server, &agent, dispatch, fence, OneTimeAction::Restart).await;
+                at_most_once::send(offers, &agent, dispatch, fence, OneTimeAction::Restart).await;
             }
-            Action::PushConfig => push_config(server, &view.fleet, dispatch, &agent, fence).await,
+            Action::PushConfig => push_config(offers, &view.fleet, dispatch, &agent, fence).await,
             Action::CustomMessage { capability, message_type, data } => {
                 // Later deliveries wait too, to preserve the order.
                 if !agent.can_queue_message() {
@@ -243,7 +246,7 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
                     r#type: message_type.to_string(),
                     data: data.into(),
                 });
-                at_most_once::send(server, &agent, dispatch, fence, action).await;
+                at_most_once::send(offers, &agent, dispatch, fence, action).await;
             }
         }
     }
@@ -251,13 +254,13 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
 
 /// Marks an at-most-once delivery as sent. Returns whether the caller has the exclusive right to
 /// write it.
-async fn acquire_right_to_write(server: &AgentServer, dispatch: DispatchId, uid: InstanceUid, fence: Fence) -> bool {
-    let Some(attempt) = server.pending_marks.in_doubt.begin(uid, dispatch) else {
+async fn acquire_right_to_write(offers: &Offers, dispatch: DispatchId, uid: InstanceUid, fence: Fence) -> bool {
+    let Some(attempt) = offers.pending_marks.in_doubt.begin(uid, dispatch) else {
         return false;
     };
-    let was_queued = in_doubt::check(server, dispatch, uid, Some(fence)) == MarkStatus::Queued;
+    let was_queued = in_doubt::check(offers, dispatch, uid, Some(fence)) == MarkStatus::Queued;
     if was_queued {
-        match mark_sent(server, dispatch, uid, fence, None).await {
+        match mark_sent(&offers.node, dispatch, uid, fence, None).await {
             Some(true) => {
                 attempt.resolve();
                 return true;
@@ -269,79 +272,79 @@ async fn acquire_right_to_write(server: &AgentServer, dispatch: DispatchId, uid:
     }
     // If the mark came from this attempt, or from an earlier one that ended in doubt, nothing has been written yet.
     let is_unwritten = attempt.resolve() || was_queued;
-    is_unwritten && in_doubt::check(server, dispatch, uid, Some(fence)) == MarkStatus::SentHere
+    is_unwritten && in_doubt::check(offers, dispatch, uid, Some(fence)) == MarkStatus::SentHere
 }
 
 /// Tells the session to offer the desired configuration again, and then marks the delivery as sent.
-async fn push_config(server: &AgentServer, fleet: &Fleet, dispatch: DispatchId, agent: &Agent, fence: Fence) {
+async fn push_config(offers: &Offers, fleet: &Fleet, dispatch: DispatchId, agent: &Agent, fence: Fence) {
     let uid = agent.uid;
-    let Some(attempt) = server.pending_marks.in_doubt.begin(uid, dispatch) else {
+    let Some(attempt) = offers.pending_marks.in_doubt.begin(uid, dispatch) else {
         return;
     };
-    if attempt.was_in_doubt && in_doubt::check(server, dispatch, uid, Some(fence)) != MarkStatus::Queued {
+    if attempt.was_in_doubt && in_doubt::check(offers, dispatch, uid, Some(fence)) != MarkStatus::Queued {
         // Already pushed and marked; the session is waiting for the agent's status.
         attempt.resolve();
         return;
     }
     let desired = fleet.agent(uid).and_then(|record| Some(record.hash_of(&fleet.desired(record).version?)));
     let Some(hash) = desired else {
-        fail(server, dispatch, uid, DeliveryError::NothingAssigned);
+        fail(offers, dispatch, uid, DeliveryError::NothingAssigned);
         attempt.resolve();
         return;
     };
     match agent.push_config(InstructionId(dispatch.0)) {
         // After a crash between the write and the mark, the push is repeated.
         Ok(()) => {
-            let took_effect = mark_sent(server, dispatch, uid, fence, Some(hash)).await;
+            let took_effect = mark_sent(&offers.node, dispatch, uid, fence, Some(hash)).await;
             if took_effect == Some(true) {
-                record_dispatch_age(server, dispatch);
+                record_dispatch_age(&offers.node, dispatch);
             }
             if took_effect.is_some() {
                 attempt.resolve();
             }
         }
         Err(error) => {
-            fail(server, dispatch, uid, to_delivery_error(&error));
+            fail(offers, dispatch, uid, to_delivery_error(&error));
             attempt.resolve();
         }
     }
 }
 
 /// Queues a mark that fails the delivery with `error`.
-fn fail(server: &AgentServer, dispatch: DispatchId, agent: InstanceUid, error: DeliveryError) {
-    server.pending_marks.add(Mark { dispatch, agent, to: MarkTo::Failed(error) });
+fn fail(offers: &Offers, dispatch: DispatchId, agent: InstanceUid, error: DeliveryError) {
+    offers.pending_marks.add(Mark { dispatch, agent, to: MarkTo::Failed(error) });
 }
 
 /// Proposes a `Sent` mark. Returns whether it took effect, or `None` if that is unknown.
 async fn mark_sent(
-    server: &AgentServer,
+    node: &LocalNode,
     dispatch: DispatchId,
     agent: InstanceUid,
     fence: Fence,
     hash: Option<ampora_ids::ConfigHash>,
 ) -> Option<bool> {
     let mark = Mark { dispatch, agent, to: MarkTo::Sent { fence, hash } };
-    let effective_indices = propose_marks(server, vec![mark]).await?;
+    let effective_indices = propose_marks(node, vec![mark]).await?;
     Some(!effective_indices.is_empty())
 }
 
-fn record_dispatch_age(server: &AgentServer, dispatch: DispatchId) {
-    if let Some(record) = server.consensus.view().fleet.dispatch(dispatch) {
-        let age_ms = server.clock.wall_time().ms_since(record.created_at);
+fn record_dispatch_age(node: &LocalNode, dispatch: DispatchId) {
+    if let Some(record) = node.consensus.view().fleet.dispatch(dispatch) {
+        let age_ms = node.clock.wall_time().ms_since(record.created_at);
         metrics::histogram!(names::DISPATCH_ENVELOPE_AGE).record(Duration::from_millis(age_ms).as_secs_f64());
     }
 }
 
 /// Proposes marks. Returns the indices of those that took effect, or `None` if the outcome is unknown.
-async fn propose_marks(server: &AgentServer, marks: Vec<Mark>) -> Option<Vec<u16>> {
-    let epoch = server.liveness.epoch();
-    let proposal = MarkDeliveries { node: server.proposer.node, epoch, marks };
-    let origin = origin::of_node(server.proposer.node);
-    match server.consensus.propose(origin, proposal).await {
+async fn propose_marks(node: &LocalNode, marks: Vec<Mark>) -> Option<Vec<u16>> {
+    let epoch = node.liveness.epoch();
+    let proposal = MarkDeliveries { node: node.id, epoch, marks };
+    let origin = origin::of_node(node.id);
+    match node.consensus.propose(origin, proposal).await {
         Ok(Ok(changed)) => Some(changed.taken),
         Ok(Err(Rejection::Fenced(_))) => {
             // The marks can be proposed again in the next epoch.
-            server.liveness.recheck(epoch);
+            node.liveness.recheck(epoch);
             None
         }
         Ok(Err(rejection)) => {
@@ -356,7 +359,7 @@ async fn propose_marks(server: &AgentServer, marks: Vec<Mark>) -> Option<Vec<u16
 }
 
 /// Returns the final state of a sent delivery, as far as it can be derived from the agent's record.
-pub(crate) fn infer_outcome(fleet: &Fleet, delivery: &Delivery) -> MarkTo {
+pub fn infer_outcome(fleet: &Fleet, delivery: &Delivery) -> MarkTo {
     let Some(hash) = delivery.sent_hash else {
         return MarkTo::Failed(DeliveryError::OutcomeUnknown);
     };

@@ -6,7 +6,7 @@ use ampora_ids::InstanceUid;
 use ampora_proto::session::RESTART_CONFIRM_MS;
 use ampora_time::WallTime;
 
-use crate::convert::clip_error;
+use crate::reports::convert::clip_error;
 
 /// A new agent still counts as the result of a restart if it appeared up to this long before the estimated time of the
 /// restart command.
@@ -73,7 +73,7 @@ mod tests {
             let (mut old, mut new) = (TestAgent::new(server, 1, 1), TestAgent::new(server, 2, 2));
             old.connect().await;
             new.connect().await;
-            let error = timeout_error(&server.consensus.view().fleet, old.uid, server.clock.wall_time());
+            let error = timeout_error(&server.node.consensus.view().fleet, old.uid, server.node.clock.wall_time());
             assert!(format!("{error:?}").contains(&new.uid.to_string()), "{error:?}");
         });
     }

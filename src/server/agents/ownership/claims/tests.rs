@@ -5,12 +5,12 @@ use ampora_fleet::proposal::{CreateDispatch, ForgetAgent, Proposal};
 use ampora_fleet::records::{Action, DeliveryState, ReleaseReason, Target};
 use ampora_ids::NodeId;
 
-use crate::agent::Agent;
-use crate::delivery::hand_over;
-use crate::server::AgentServer;
+use crate::offers::delivery::hand_over;
+use crate::ownership::transitions;
+use crate::sessions::Sessions;
+use crate::sessions::agent::Agent;
+use crate::sessions::wake::Wakeup;
 use crate::testing::{TestAgent, TestNodes, run, until};
-use crate::transitions;
-use crate::wake::Wakeup;
 
 /// The flag with which a reply requests the full state of the agent.
 const FULL_STATE: u64 = 1;
@@ -21,9 +21,9 @@ fn new_uid(reply: &ampora_proto::wire::ServerToAgent) -> Option<Vec<u8>> {
     Some(identification.new_instance_uid.to_vec())
 }
 
-/// Returns the state that `server` keeps for `client`.
-fn agent(server: &AgentServer, client: &TestAgent) -> std::sync::Arc<Agent> {
-    server.registry.get(client.uid).unwrap()
+/// Returns the state that a node keeps for `client`.
+fn agent(sessions: &Sessions, client: &TestAgent) -> std::sync::Arc<Agent> {
+    sessions.registry.get(client.uid).unwrap()
 }
 
 #[test]
@@ -36,15 +36,15 @@ fn later_connection_wins_and_the_previous_owner_detaches() {
         let mut second = first.reconnect_to(nodes.node(2), 20);
         second.connect().await;
         assert_eq!(nodes.owner(first.uid), Some(2));
-        let server_side = agent(nodes.node(1), &first);
+        let server_side = agent(&nodes.node(1).sessions, &first);
         until(|| server_side.with(|state| state.ownership.fence().is_none() && !state.ownership.is_connected())).await;
         until(|| first.was_woken(Wakeup::Ping)).await;
         // A late message on the old socket changes nothing.
         first.heartbeat().await;
         assert_eq!(nodes.owner(first.uid), Some(2));
         // Neither does closing that socket.
-        transitions::leave(nodes.node(1), &server_side, first.source.connection(), ReleaseReason::Lost);
-        assert!(nodes.node(1).registry.get(first.uid).is_none());
+        transitions::leave(&nodes.node(1).owner, &server_side, first.source.connection(), ReleaseReason::Lost);
+        assert!(nodes.node(1).sessions.registry.get(first.uid).is_none());
         assert_eq!(nodes.owner(first.uid), Some(2));
     });
 }
@@ -58,8 +58,8 @@ fn agent_that_alternates_between_nodes_keeps_its_uid() {
             assert_eq!(new_uid(&client.send_description().await), None);
             assert_eq!(new_uid(&client.heartbeat().await), None);
             let server = client.server.clone();
-            if let Some(agent) = server.registry.get(client.uid) {
-                transitions::leave(&server, &agent, client.source.connection(), ReleaseReason::Lost);
+            if let Some(agent) = server.sessions.registry.get(client.uid) {
+                transitions::leave(&server.owner, &agent, client.source.connection(), ReleaseReason::Lost);
             }
             let next = nodes.node(if connection % 2 == 0 { 1 } else { 2 });
             client = client.reconnect_to(next, connection);
@@ -72,14 +72,14 @@ fn agent_that_alternates_between_nodes_keeps_its_uid() {
 /// overtook it.
 async fn overtake_claim(nodes: &TestNodes) -> (TestAgent, TestAgent) {
     let server = nodes.node(1);
-    server.batches.suspend();
+    server.reports.batches.suspend();
     let mut late = TestAgent::new(server, 1, 10);
     late.send_description().await;
-    until(|| server.batches.backlog_len() == 1).await;
+    until(|| server.reports.batches.backlog_len() == 1).await;
     let mut newer = late.reconnect_to(nodes.node(2), 20);
     newer.connect().await;
     assert_eq!(nodes.owner(late.uid), Some(2));
-    server.batches.resume(server.liveness.epoch());
+    server.reports.batches.resume(server.node.liveness.epoch());
     until(|| late.was_woken(Wakeup::Ping)).await;
     (late, newer)
 }
@@ -89,7 +89,7 @@ fn a_late_claim_of_a_dead_connection_gives_up() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let (late, _newer) = overtake_claim(&nodes).await;
-        let agent = agent(nodes.node(1), &late);
+        let agent = agent(&nodes.node(1).sessions, &late);
         until(|| agent.with(|state| !state.ownership.is_claiming())).await;
         assert_eq!(nodes.owner(late.uid), Some(2));
     });
@@ -101,9 +101,9 @@ fn a_late_claim_of_a_live_connection_wins() {
         let nodes = TestNodes::start(2).await;
         nodes.freeze_clock();
         let (late, _newer) = overtake_claim(&nodes).await;
-        let agent = agent(nodes.node(1), &late);
+        let agent = agent(&nodes.node(1).sessions, &late);
         nodes.advance(1);
-        late.wake.record_pong(None, nodes.node(1).clock.boot_time());
+        late.wake.record_pong(None, nodes.node(1).node.clock.boot_time());
         until(|| nodes.owner(late.uid) == Some(1)).await;
         until(|| agent.with(|state| state.ownership.is_owned())).await;
     });
@@ -116,22 +116,22 @@ fn node_declared_dead_starts_a_new_epoch_and_reclaims_its_agents() {
         let (mut staying, mut moving) = (TestAgent::new(nodes.node(2), 1, 10), TestAgent::new(nodes.node(2), 2, 11));
         staying.connect().await;
         moving.connect().await;
-        let old_epoch = nodes.node(2).liveness.epoch();
+        let old_epoch = nodes.node(2).node.liveness.epoch();
         nodes.expire_lease(2).await;
         assert_eq!(nodes.owner(staying.uid), None);
-        assert!(!nodes.node(2).may_act());
+        assert!(!nodes.node(2).node.may_act());
         // One agent has moved to another node in the meantime.
         let mut elsewhere = moving.reconnect_to(nodes.node(1), 30);
         elsewhere.connect().await;
         assert_eq!(nodes.owner(moving.uid), Some(1));
         nodes.resume_renewals(2);
         until(|| nodes.owner(staying.uid) == Some(2)).await;
-        let epoch = nodes.node(2).liveness.epoch();
+        let epoch = nodes.node(2).node.liveness.epoch();
         assert!(epoch > old_epoch, "{epoch:?}");
         assert_eq!(nodes.session(staying.uid).map(|s| s.epoch), Some(epoch));
-        until(|| nodes.node(2).may_act()).await;
+        until(|| nodes.node(2).node.may_act()).await;
         assert_eq!(nodes.owner(moving.uid), Some(1));
-        let moved = agent(nodes.node(2), &moving);
+        let moved = agent(&nodes.node(2).sessions, &moving);
         until(|| moved.with(|state| !state.ownership.is_connected())).await;
         // Reports are committed again.
         staying.report_health("well").await;
@@ -157,16 +157,16 @@ fn pending_reports_are_dropped_when_the_session_moves() {
             record.health.as_ref().map(|health| health.status.to_string())
         };
         until(|| status().as_deref() == Some("one")).await;
-        until(|| nodes.node(1).batches.is_idle()).await;
+        until(|| nodes.node(1).reports.batches.is_idle()).await;
         // This report is throttled for a minute.
         first.report_health("old").await;
         let mut second = first.reconnect_to(nodes.node(2), 20);
         second.send_description().await;
-        let server_side = agent(nodes.node(1), &first);
+        let server_side = agent(&nodes.node(1).sessions, &first);
         until(|| server_side.with(|state| !state.ownership.is_connected())).await;
         transitions::leave(
-            nodes.node(2),
-            &agent(nodes.node(2), &second),
+            &nodes.node(2).owner,
+            &agent(&nodes.node(2).sessions, &second),
             second.source.connection(),
             ReleaseReason::Lost,
         );
@@ -194,8 +194,8 @@ fn a_node_with_an_expired_lease_acknowledges_messages_but_sends_no_instructions(
         client.connect().await;
         nodes.stop_renewals(2).await;
         nodes.advance(9_500);
-        assert!(!nodes.node(2).may_act());
-        assert!(nodes.node(1).liveness.epoch().0 > 0);
+        assert!(!nodes.node(2).node.may_act());
+        assert!(nodes.node(1).node.liveness.epoch().0 > 0);
         let reply = client.heartbeat().await;
         assert_eq!(&reply.instance_uid[..], client.uid.as_bytes());
         assert_eq!(nodes.owner(client.uid), Some(2), "the session is kept");
@@ -214,12 +214,15 @@ fn a_node_with_an_expired_lease_acknowledges_messages_but_sends_no_instructions(
             let delivery = view.fleet.delivery(dispatch.id, client.uid);
             delivery.map(|delivery| delivery.state.clone())
         };
-        hand_over(nodes.node(2), client.uid).await;
+        hand_over(&nodes.node(2).offers, client.uid).await;
         assert_eq!(state(), Some(DeliveryState::Queued));
         nodes.resume_renewals(2);
-        until(|| nodes.node(2).may_act()).await;
+        until(|| nodes.node(2).node.may_act()).await;
         until(|| state() == Some(DeliveryState::Sent)).await;
-        assert_eq!(nodes.consensus.view().fleet.node(NodeId(2)).map(|n| n.epoch), Some(nodes.node(2).liveness.epoch()));
+        assert_eq!(
+            nodes.consensus.view().fleet.node(NodeId(2)).map(|n| n.epoch),
+            Some(nodes.node(2).node.liveness.epoch())
+        );
     });
 }
 
@@ -233,7 +236,7 @@ fn forgotten_agent_is_detached() {
         let forget = Proposal::ForgetAgent(ForgetAgent { agent: client.uid, fence });
         nodes.propose(forget.by_operator("".into())).await;
         until(|| client.was_woken(Wakeup::Detached(client.uid))).await;
-        until(|| nodes.node(1).registry.get(client.uid).is_none()).await;
+        until(|| nodes.node(1).sessions.registry.get(client.uid).is_none()).await;
     });
 }
 
@@ -246,15 +249,15 @@ fn reports_ignored_before_the_grant_are_requested_again() {
         until(|| nodes.owner(first.uid) == Some(1)).await;
         let server = nodes.node(2);
         // Simulate a recent takeover, so that node 2 delays its claim.
-        let later = server.clock.boot_time() + 600_000;
-        server.takeovers.record(first.uid, later);
+        let later = server.node.clock.boot_time() + 600_000;
+        server.owner.takeovers.record(first.uid, later);
         let mut second = first.reconnect_to(server, 20);
         second.send_description().await;
-        until(|| server.batches.is_idle()).await;
+        until(|| server.reports.batches.is_idle()).await;
         let reply = second.send_description().await;
         assert_eq!(reply.flags & FULL_STATE, 0, "the agent has just sent its full state");
         second.report_health("sent too early").await;
-        until(|| server.batches.is_idle()).await;
+        until(|| server.reports.batches.is_idle()).await;
         assert_eq!(nodes.owner(first.uid), Some(1));
         let reply = second.heartbeat().await;
         assert_eq!(reply.flags & FULL_STATE, FULL_STATE, "the fleet ignored the report");
@@ -276,15 +279,15 @@ fn late_grant_drops_reports_from_a_closed_connection() {
         until(|| nodes.owner(live.uid) == Some(1)).await;
         // The first message is read late, and the claim is slow.
         let slow_node = nodes.node(2);
-        slow_node.batches.set_paused(true);
+        slow_node.reports.batches.set_paused(true);
         let mut dead = live.reconnect_to(slow_node, 20);
         dead.report_health("old").await;
-        until(|| slow_node.batches.backlog_len() == 1).await;
-        let server_side = agent(slow_node, &dead);
-        transitions::leave(slow_node, &server_side, dead.source.connection(), ReleaseReason::Lost);
+        until(|| slow_node.reports.batches.backlog_len() == 1).await;
+        let server_side = agent(&slow_node.sessions, &dead);
+        transitions::leave(&slow_node.owner, &server_side, dead.source.connection(), ReleaseReason::Lost);
         live.report_health("new").await;
         until(|| health_status(&nodes, &dead).as_deref() == Some("new")).await;
-        slow_node.batches.set_paused(false);
+        slow_node.reports.batches.set_paused(false);
         until(|| server_side.with(|state| !state.ownership.is_claiming())).await;
         // If the first node notices the takeover only after the release, it claims the agent again.
         until(|| nodes.owner(dead.uid) != Some(2)).await;
@@ -299,19 +302,19 @@ fn next_owner_requests_full_state_after_reports_were_dropped() {
         let mut client = TestAgent::new(nodes.node(1), 1, 10);
         client.connect().await;
         transitions::leave(
-            nodes.node(1),
-            &agent(nodes.node(1), &client),
+            &nodes.node(1).owner,
+            &agent(&nodes.node(1).sessions, &client),
             client.source.connection(),
             ReleaseReason::Lost,
         );
         until(|| nodes.session(client.uid).is_none()).await;
         let slow_node = nodes.node(2);
-        slow_node.batches.set_paused(true);
+        slow_node.reports.batches.set_paused(true);
         let mut client = client.reconnect_to(slow_node, 20);
         client.report_health("dropped").await;
-        let server_side = agent(slow_node, &client);
-        transitions::leave(slow_node, &server_side, client.source.connection(), ReleaseReason::Lost);
-        slow_node.batches.set_paused(false);
+        let server_side = agent(&slow_node.sessions, &client);
+        transitions::leave(&slow_node.owner, &server_side, client.source.connection(), ReleaseReason::Lost);
+        slow_node.reports.batches.set_paused(false);
         until(|| server_side.with(|state| !state.ownership.is_claiming())).await;
         until(|| nodes.session(client.uid).is_none()).await;
         let mut client = client.reconnect_to(nodes.node(3), 30);
@@ -326,12 +329,12 @@ fn held_reports_are_committed_after_a_late_grant() {
     run(async {
         let nodes = TestNodes::start(1).await;
         let slow_node = nodes.node(1);
-        slow_node.batches.set_paused(true);
+        slow_node.reports.batches.set_paused(true);
         let mut client = TestAgent::new(slow_node, 1, 10);
         client.send_description().await;
-        until(|| slow_node.batches.backlog_len() == 1).await;
+        until(|| slow_node.reports.batches.backlog_len() == 1).await;
         client.report_health("early").await;
-        slow_node.batches.set_paused(false);
+        slow_node.reports.batches.set_paused(false);
         until(|| health_status(&nodes, &client).as_deref() == Some("early")).await;
     });
 }
@@ -343,9 +346,9 @@ fn reports_dropped_when_an_earlier_session_moves_are_requested_again() {
         let slow_node = nodes.node(1);
         let mut client = TestAgent::new(slow_node, 1, 10);
         client.connect().await;
-        slow_node.batches.set_paused(true);
-        let on_node_1 = agent(slow_node, &client);
-        transitions::leave(slow_node, &on_node_1, client.source.connection(), ReleaseReason::Lost);
+        slow_node.reports.batches.set_paused(true);
+        let on_node_1 = agent(&slow_node.sessions, &client);
+        transitions::leave(&slow_node.owner, &on_node_1, client.source.connection(), ReleaseReason::Lost);
         let mut returned = client.reconnect_to(slow_node, 11);
         returned.report_health("back").await;
         // Another node takes the session before the release is committed.
@@ -353,11 +356,11 @@ fn reports_dropped_when_an_earlier_session_moves_are_requested_again() {
         on_node_2.send_description().await;
         until(|| nodes.owner(client.uid) == Some(2)).await;
         until(|| on_node_1.with(|state| state.session.resumable_sequence().is_none())).await;
-        let server_side = agent(nodes.node(2), &on_node_2);
+        let server_side = agent(&nodes.node(2).sessions, &on_node_2);
         let connection = on_node_2.source.connection();
-        transitions::leave(nodes.node(2), &server_side, connection, ReleaseReason::Lost);
+        transitions::leave(&nodes.node(2).owner, &server_side, connection, ReleaseReason::Lost);
         until(|| nodes.session(client.uid).is_none()).await;
-        slow_node.batches.set_paused(false);
+        slow_node.reports.batches.set_paused(false);
         until(|| nodes.owner(client.uid) == Some(1)).await;
         let reply = returned.heartbeat().await;
         assert_eq!(reply.flags & FULL_STATE, FULL_STATE, "the full state is requested");

@@ -79,7 +79,7 @@ impl Batcher {
 mod tests {
     use ampora_fleet::records::Transport;
     use ampora_ids::InstanceUid;
-    use ampora_opamp::{AgentConnection, AgentHandler, ClientInfo};
+    use ampora_opamp::AgentConnection;
     use ampora_proto::wire;
     use ampora_time::BootTime;
     use bytes::Bytes;
@@ -88,7 +88,7 @@ mod tests {
     use tokio::task::coop::unconstrained;
 
     use super::*;
-    use crate::connection::AgentEndpoint;
+    use crate::testing::link::open_socket;
     use crate::testing::{TestNodes, run};
 
     const CLIENT: [u8; 4] = [127, 0, 0, 1];
@@ -96,7 +96,7 @@ mod tests {
     fn congest(batches: &Batcher, client: [u8; 4]) {
         for number in 0..BACKLOG_MAX {
             let uid = InstanceUid::from_u128(number as u128);
-            drop(batches.claim(uid, QuotaKey::of(None, Some(client.into())), None, (Transport::WebSocket, None)));
+            drop(batches.claim(uid, QuotaKey::of(None, Some(client.into())), None, Transport::WebSocket, None));
         }
     }
 
@@ -118,15 +118,9 @@ mod tests {
         run(async {
             let nodes = TestNodes::start(1).await;
             let server = nodes.node(1);
-            server.batches.set_paused(true);
-            congest(&server.batches, CLIENT);
-            let mut socket = AgentEndpoint::new(server.clone()).connect(ClientInfo {
-                client: CLIENT.into(),
-                connection: 1,
-                can_use_certificate: false,
-                principal: None,
-                server_url: None,
-            });
+            server.reports.batches.set_paused(true);
+            congest(&server.reports.batches, CLIENT);
+            let mut socket = open_socket(server, CLIENT.into());
             assert!(!socket.may_wait());
             for _ in 0..2 {
                 let reply = tokio::time::timeout(WAIT_MAX, socket.message(heartbeat(1)));
@@ -134,17 +128,17 @@ mod tests {
             }
             assert!(socket.may_wait());
             // Discard the wakeup that the batch task leaves behind if it runs while the queue fills up.
-            let _ = server.batches.has_room.notified().now_or_never();
+            let _ = server.reports.batches.has_room.notified().now_or_never();
             let mut reply = Box::pin(socket.message(heartbeat(2)));
             assert!((&mut reply).now_or_never().is_none());
-            assert!(server.registry.get(uid(2)).is_none());
-            server.batches.set_paused(false);
+            assert!(server.sessions.registry.get(uid(2)).is_none());
+            server.reports.batches.set_paused(false);
             let reply = tokio::time::timeout(WAIT_MAX - Duration::from_secs(1), reply);
             let reply = reply.await.unwrap();
             assert!(!reply.malformed);
             // One wait admits sixteen messages.
-            server.batches.set_paused(true);
-            congest(&server.batches, CLIENT);
+            server.reports.batches.set_paused(true);
+            congest(&server.reports.batches, CLIENT);
             for agent in 3..=17 {
                 assert!(!socket.may_wait(), "agent {agent}");
                 socket.message(heartbeat(agent)).await;
@@ -158,18 +152,11 @@ mod tests {
         run(async {
             let nodes = TestNodes::start(1).await;
             let server = nodes.node(1);
-            let client = ClientInfo {
-                client: CLIENT.into(),
-                connection: 1,
-                can_use_certificate: false,
-                principal: None,
-                server_url: None,
-            };
-            let mut socket = AgentEndpoint::new(server.clone()).connect(client);
+            let mut socket = open_socket(server, CLIENT.into());
             socket.message(heartbeat(1)).await;
-            server.batches.set_paused(true);
-            congest(&server.batches, [192, 0, 2, 1]);
-            assert!(server.batches.is_congested() && !socket.may_wait());
+            server.reports.batches.set_paused(true);
+            congest(&server.reports.batches, [192, 0, 2, 1]);
+            assert!(server.reports.batches.is_congested() && !socket.may_wait());
         });
     }
 

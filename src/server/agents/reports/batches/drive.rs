@@ -20,9 +20,8 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::{Batcher, Completion, OpBatch, QueuedOp, SHUTDOWN_TIME};
-use crate::admission;
-use crate::claims::request_full_states;
-use crate::server::AgentServer;
+use crate::node::LocalNode;
+use crate::reports::{Reports, admission};
 
 /// The first delay before a failed batch is retried. It doubles up to [`RETRY_MAX`].
 const RETRY_FIRST: Duration = Duration::from_millis(100);
@@ -42,46 +41,48 @@ impl Batcher {
 }
 
 /// Proposes batches until `stop` is cancelled, then flushes the queue.
-pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
-    let batches = &server.batches;
-    let (mut epoch, mut number) = (server.liveness.epoch(), 1);
+pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
+    let batches = &reports.batches;
+    let (mut epoch, mut number) = (reports.node.liveness.epoch(), 1);
     // Stays empty unless `Mutant::ReportsOutOfOrder` is active.
     let mut withheld = Vec::new();
     loop {
-        stop.run_until_cancelled(admission::delay_claims(&server)).await;
+        stop.run_until_cancelled(admission::delay_claims(&reports)).await;
         let is_stopping = stop.is_cancelled();
-        let now = if is_stopping { SHUTDOWN_TIME } else { server.clock.boot_time() };
-        let batch = batches.next_batch(now, !server.consensus.is_store_behind());
+        let now = if is_stopping { SHUTDOWN_TIME } else { reports.node.clock.boot_time() };
+        let batch = batches.next_batch(now, !reports.node.consensus.is_store_behind());
         batches.wake_gateways(batch.ops.len());
         if batch.ops.is_empty() {
             if is_stopping {
                 return;
             }
-            batches.wait(&*server.clock, &stop).await;
+            batches.wait(&*reports.node.clock, &stop).await;
             continue;
         }
         if batch.epoch != epoch {
             (epoch, number) = (batch.epoch, 1);
         }
-        match commit(&server, number, batch, &mut withheld, &stop).await {
+        match commit(&reports.node, number, batch, &mut withheld, &stop).await {
             BatchResult::Committed(completed, ignored) => {
-                request_full_states(&server, ignored);
+                reports.sessions.request_full_states(ignored);
                 batches.mark_committed(&completed);
                 number += 1;
                 let ops = overtaken_reports(&completed, &mut withheld);
                 if !ops.is_empty() {
                     let batch = OpBatch { epoch, ops };
-                    drop(commit(&server, number, batch, &mut withheld, &stop).await);
+                    drop(commit(&reports.node, number, batch, &mut withheld, &stop).await);
                     number += 1;
                 }
             }
             BatchResult::Fenced(batch) => {
-                request_full_states(&server, batches.requeue(batch));
-                server.liveness.recheck(epoch);
+                reports.sessions.request_full_states(batches.requeue(batch));
+                reports.node.liveness.recheck(epoch);
             }
             BatchResult::Rejected(completed) => {
                 batches.mark_committed(&completed);
-                request_full_states(&server, completed.iter().filter_map(Completion::reporting_agent).collect());
+                reports
+                    .sessions
+                    .request_full_states(completed.iter().filter_map(Completion::reporting_agent).collect());
             }
             BatchResult::Stopped => return,
         }
@@ -111,23 +112,22 @@ fn overtaken_reports(completed: &[Completion], withheld: &mut Vec<QueuedOp>) -> 
 
 /// Retries one batch until it has an outcome, and passes the results to the waiting callers.
 async fn commit(
-    server: &AgentServer,
+    node: &LocalNode,
     number: u64,
     mut batch: OpBatch,
     withheld: &mut Vec<QueuedOp>,
     stop: &CancellationToken,
 ) -> BatchResult {
-    let (consensus, proposer) = (&server.consensus, server.proposer);
     let (mut retry_delay, mut has_warned) = (RETRY_FIRST, false);
     loop {
         let proposal = NodeBatch {
-            node: proposer.node,
+            node: node.id,
             epoch: batch.epoch,
             number,
-            agents_max: proposer.agents_max,
+            agents_max: node.agents_max,
             ops: batch.ops.iter().map(|queued| queued.op.clone()).collect(),
         };
-        let attempt = consensus.propose(origin::of_node(proposer.node), proposal);
+        let attempt = node.consensus.propose(origin::of_node(node.id), proposal);
         match attempt.await {
             Ok(verdict) => {
                 if has_warned {
@@ -139,7 +139,7 @@ async fn commit(
                         // An earlier attempt was applied but its response was lost. Derive the outcomes
                         // from the fleet.
                         let ops = batch.ops.iter();
-                        ops.map(|queued| infer_outcome(server, batch.epoch, &queued.op)).collect()
+                        ops.map(|queued| infer_outcome(node, batch.epoch, &queued.op)).collect()
                     }
                     Err(Rejection::Fenced(_)) => return BatchResult::Fenced(batch),
                     Err(rejection) => {
@@ -186,10 +186,10 @@ fn send_outcomes(senders: impl Iterator<Item = Option<oneshot::Sender<OpOutcome>
 }
 
 /// Derives the outcome of an operation from the fleet, for a batch that was applied but whose response was lost.
-fn infer_outcome(server: &AgentServer, epoch: Epoch, op: &SessionOp) -> OpOutcome {
-    let view = server.consensus.view();
+fn infer_outcome(node: &LocalNode, epoch: Epoch, op: &SessionOp) -> OpOutcome {
+    let view = node.consensus.view();
     let session = |uid| view.fleet.agent_record(uid).and_then(|record| record.session);
-    let is_ours = |recorded: &SessionRecord| recorded.node == server.proposer.node && recorded.epoch == epoch;
+    let is_ours = |recorded: &SessionRecord| recorded.node == node.id && recorded.epoch == epoch;
     let uid = match op {
         SessionOp::Claim { uid, .. } => *uid,
         // The caller checks the fleet again on the agent's next message.

@@ -22,7 +22,7 @@ use ampora_fleet::proposal::SessionOp;
 use ampora_fleet::records::{AgentRecord, AgentUpdate, Principal, ReleaseReason, Transport};
 use ampora_fleet::state::limits::{ENTRY_BYTES_MAX, OPS_PROPOSED_MAX};
 use ampora_fleet::state::sizes::encoded_bytes;
-use ampora_ids::{Epoch, Fence, InstanceUid, NodeId};
+use ampora_ids::{Epoch, Fence, InstanceUid};
 use ampora_raft::Consensus;
 use ampora_time::{BootTime, Clock};
 use parking_lot::Mutex;
@@ -32,8 +32,8 @@ use tokio_util::sync::CancellationToken;
 pub use self::drive::drive;
 use self::op::{Completion, QueuedOp, RequestKey};
 use self::session_ops::SessionOps;
+use super::pending::PendingReports;
 use super::report_limiter::ReportLimiter;
-use super::reports::PendingReports;
 
 /// The size at which a batch is closed. One more operation still fits into a log entry.
 const BATCH_BYTES_MAX: usize = ENTRY_BYTES_MAX - 2 * AgentRecord::BYTES_MAX;
@@ -49,15 +49,6 @@ const SHUTDOWN_TIME: BootTime = BootTime::MAX;
 
 /// The minimum delay before the rate limit is checked again.
 const RATE_LIMIT_RECHECK_MS: u64 = 10;
-
-/// This node's identity in its proposals. The epoch is kept in [`super::liveness`].
-#[derive(Clone, Copy, Debug)]
-pub struct Proposer {
-    /// The node.
-    pub node: NodeId,
-    /// New agents beyond this many are refused (`agents.max`).
-    pub agents_max: u32,
-}
 
 /// The queue of session operations waiting to be proposed.
 #[derive(Debug, Default)]
@@ -142,7 +133,8 @@ impl Batcher {
         uid: InstanceUid,
         quota_key: QuotaKey,
         expected_fence: Option<Fence>,
-        (transport, first_report): (Transport, Option<Box<AgentUpdate>>),
+        transport: Transport,
+        first_report: Option<Box<AgentUpdate>>,
     ) -> oneshot::Receiver<OpOutcome> {
         let (sender, receiver) = oneshot::channel();
         let op = SessionOp::Claim { uid, expect: expected_fence, transport, first: first_report };
@@ -237,12 +229,12 @@ impl Batcher {
     }
 
     /// Adapts the rate limit of reports to the number of agents that this node serves.
-    pub(super) fn set_agent_count(&self, agents: usize) {
+    pub(crate) fn set_agent_count(&self, agents: usize) {
         self.queue.lock().limiter.set_agent_count(agents);
     }
 
     /// See [`PendingReports::forget_quiet_agents`].
-    pub(super) fn forget_quiet_agents(&self, now: BootTime) {
+    pub(crate) fn forget_quiet_agents(&self, now: BootTime) {
         self.queue.lock().reports.forget_quiet_agents(now);
     }
 
@@ -258,14 +250,14 @@ impl Batcher {
 
     /// Whether no operation or report is waiting to be committed.
     #[cfg(test)]
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         let queue = self.queue.lock();
         queue.session_ops.is_empty() && queue.reports.is_idle()
     }
 
     /// Pauses or resumes proposing, to simulate a slow log.
     #[cfg(test)]
-    pub(super) fn set_paused(&self, is_paused: bool) {
+    pub(crate) fn set_paused(&self, is_paused: bool) {
         self.queue.lock().is_suspended = is_paused;
         self.wake.notify_one();
     }

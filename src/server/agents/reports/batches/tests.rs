@@ -10,7 +10,7 @@ fn token(id: &str) -> QuotaKey {
 }
 
 fn claim(batcher: &Batcher, agent: u128, token_id: &str) {
-    drop(batcher.claim(InstanceUid::from_u128(agent), token(token_id), None, (Transport::WebSocket, None)));
+    drop(batcher.claim(InstanceUid::from_u128(agent), token(token_id), None, Transport::WebSocket, None));
 }
 
 fn add_report(batcher: &Batcher, agent: u128, token_id: &str, ms: u64) {
@@ -66,7 +66,7 @@ fn batches_stay_within_the_entry_limits() {
         if n % 3 == 0 {
             drop(batcher.rename(uid(n), uid(n + 10_000), token("a")));
         } else {
-            drop(batcher.claim(uid(n), token("a"), None, (Transport::WebSocket, None)));
+            drop(batcher.claim(uid(n), token("a"), None, Transport::WebSocket, None));
         }
     }
     let large = || AgentUpdate { components_hash: Some(vec![1; 3_000]), ..AgentUpdate::default() };
@@ -104,7 +104,7 @@ fn reports_are_held_while_a_claim_is_pending() {
     };
     let next_ops = || batcher.next_batch(BootTime::from_ms(20_000), false).ops;
     add_report(claimed, "before");
-    drop(batcher.claim(claimed, token("a"), None, (Transport::WebSocket, None)));
+    drop(batcher.claim(claimed, token("a"), None, Transport::WebSocket, None));
     add_report(claimed, "after");
     add_report(owned, "healthy");
     let reporters: Vec<_> = next_ops().iter().map(QueuedOp::reporting_agent).collect();
@@ -117,7 +117,7 @@ fn reports_are_held_while_a_claim_is_pending() {
     let health = update.health.as_ref().unwrap();
     assert_eq!(&*health.status, "after");
     assert!(!batcher.discard_pending_report(claimed));
-    drop(batcher.claim(claimed, token("a"), None, (Transport::WebSocket, None)));
+    drop(batcher.claim(claimed, token("a"), None, Transport::WebSocket, None));
     add_report(claimed, "gone");
     assert!(batcher.discard_pending_report(claimed));
     batcher.finish_claim(claimed, || None);

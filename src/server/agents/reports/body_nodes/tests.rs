@@ -9,7 +9,6 @@ use ampora_proto::wire::{self, ServerToAgentFlags};
 use super::*;
 use crate::testing::link::link_nodes;
 use crate::testing::{TestAgent, TestNodes, run, until};
-use crate::transitions;
 
 fn full_state() -> wire::AgentToServer {
     let components = [("exporters".to_owned(), wire::ComponentDetails::default())].into();
@@ -27,8 +26,7 @@ async fn move_agent(nodes: &TestNodes) -> TestAgent {
     let mut client = TestAgent::new(nodes.node(1), 1, 10);
     client.send(full_state()).await;
     client.wait_until_owned().await;
-    let agent = nodes.node(1).registry.get(client.uid).unwrap();
-    transitions::leave(nodes.node(1), &agent, client.source.connection(), ReleaseReason::Drained);
+    client.leave(ReleaseReason::Drained);
     until(|| nodes.session(client.uid).is_none()).await;
     let mut client = client.reconnect_to(nodes.node(2), 20);
     assert_eq!(client.heartbeat().await.flags, 0);
@@ -37,15 +35,15 @@ async fn move_agent(nodes: &TestNodes) -> TestAgent {
 }
 
 fn record(client: &TestAgent) -> Arc<AgentRecord> {
-    owned_record(&client.server, client.uid).unwrap()
+    owned_record(&client.server.node, client.uid).unwrap()
 }
 
 /// Waits until the agent's node is its body node, and asserts that this node has all three bodies.
 async fn wait_for_new_body_node(client: &TestAgent) {
-    until(|| record(client).body_node == client.server.proposer.node).await;
+    until(|| record(client).body_node == client.server.node.id).await;
     let record = record(client);
     for hash in [record.effective, record.components, record.health.as_ref().unwrap().body] {
-        assert!(client.server.bodies.get(hash.unwrap()).unwrap().is_some());
+        assert!(client.server.reports.bodies.get(hash.unwrap()).unwrap().is_some());
     }
 }
 
@@ -55,8 +53,8 @@ fn the_new_owner_copies_the_bodies_without_asking_the_agent() {
         let nodes = TestNodes::start(2).await;
         link_nodes(&nodes);
         let mut client = move_agent(&nodes).await;
-        let tasks = &client.server.tasks;
-        tasks.spawn(drive(client.server.clone(), tasks.stopping()));
+        let tasks = &client.server.node.tasks;
+        tasks.spawn(drive(client.server.reports.clone(), tasks.stopping()));
         wait_for_new_body_node(&client).await;
         assert_eq!(client.heartbeat().await.flags, 0);
     });
@@ -69,7 +67,7 @@ fn the_new_owner_requests_the_full_state_if_the_body_node_is_unreachable() {
         link_nodes(&nodes)[1].is_connected.store(false, Ordering::Relaxed);
         let mut client = move_agent(&nodes).await;
         let mut unreachable = BTreeSet::new();
-        collect(&client.server, client.uid, &mut unreachable).await;
+        collect(&client.server.reports, client.uid, &mut unreachable).await;
         assert_eq!(unreachable, [NodeId(1)].into());
         assert_eq!(client.heartbeat().await.flags, ServerToAgentFlags::ReportFullState as u64);
         client.send(full_state()).await;
@@ -87,7 +85,9 @@ fn a_partial_report_leaves_the_body_node_unchanged_and_is_readable_there() {
         until(|| record(&client).health.as_ref().is_some_and(|health| !health.healthy)).await;
         let record = record(&client);
         assert_eq!(record.body_node, NodeId(1));
-        assert!(fetch(nodes.node(1), record.health.as_ref().unwrap().body.unwrap(), record.body_node).await.is_some());
+        assert!(
+            fetch(&nodes.node(1).node, record.health.as_ref().unwrap().body.unwrap(), record.body_node).await.is_some()
+        );
     });
 }
 

@@ -7,16 +7,15 @@ use bytes::Bytes;
 
 use super::*;
 use crate::testing::{TestAgent, TestNodes, run, until};
-use crate::transitions;
 
 /// Drains the history queue and returns the kinds of its events.
-fn take_kinds(server: &AgentServer) -> Vec<EventKind> {
-    let events = server.history.take(usize::MAX);
+fn take_kinds(reports: &Reports) -> Vec<EventKind> {
+    let events = reports.history.take(usize::MAX);
     events.iter().map(|pending| pending.event.kind()).collect()
 }
 
-fn take_disconnect_reasons(server: &AgentServer) -> Vec<DisconnectReason> {
-    let events = server.history.take(usize::MAX).into_iter();
+fn take_disconnect_reasons(reports: &Reports) -> Vec<DisconnectReason> {
+    let events = reports.history.take(usize::MAX).into_iter();
     let ends =
         events.filter_map(|pending| if let AgentEvent::Disconnected(why) = pending.event { Some(why) } else { None });
     ends.collect()
@@ -103,7 +102,7 @@ fn repeated_reports_are_recorded_once() {
         let server = nodes.node(1);
         let mut agent = TestAgent::new(server, 1, 10);
         agent.connect().await;
-        let events = server.history.take(usize::MAX);
+        let events = server.reports.history.take(usize::MAX);
         let fence = nodes.session(agent.uid).unwrap().fence;
         assert!(events.iter().all(|pending| pending.fence == fence && pending.agent == agent.uid));
         let recorded: Vec<_> = events.iter().map(|pending| pending.event.kind()).collect();
@@ -111,29 +110,29 @@ fn repeated_reports_are_recorded_once() {
 
         agent.send(typical_report(1)).await;
         use EventKind::{ConfigStatus, EffectiveConfig, Health, Packages};
-        assert_eq!(take_kinds(server), [Health, ConfigStatus, EffectiveConfig, Packages]);
+        assert_eq!(take_kinds(&server.reports), [Health, ConfigStatus, EffectiveConfig, Packages]);
         // Timestamps, progress and a repeated description are not changes.
         agent.send(typical_report(2)).await;
         agent.send_description().await;
         agent.heartbeat().await;
-        assert_eq!(take_kinds(server), []);
+        assert_eq!(take_kinds(&server.reports), []);
 
         // Each change and its reversal are recorded, even if the fleet record has not been updated yet.
         for _ in 0..2 {
             agent.send(health("StatusRecoverableError", 3)).await;
-            assert_eq!(take_kinds(server), [Health]);
+            assert_eq!(take_kinds(&server.reports), [Health]);
             agent.send(health("StatusOK", 4)).await;
-            assert_eq!(take_kinds(server), [Health]);
+            assert_eq!(take_kinds(&server.reports), [Health]);
         }
         let failed = wire::RemoteConfigStatuses::Failed;
         for error in ["pid 17", "pid 18"] {
             agent.send(config_status(failed, error)).await;
-            assert_eq!(take_kinds(server), [ConfigStatus]);
+            assert_eq!(take_kinds(&server.reports), [ConfigStatus]);
         }
         agent.send(effective_config("x: 2")).await;
-        assert_eq!(take_kinds(server), [EffectiveConfig]);
+        assert_eq!(take_kinds(&server.reports), [EffectiveConfig]);
         agent.send(packages("2", 0.5)).await;
-        assert_eq!(take_kinds(server), [Packages]);
+        assert_eq!(take_kinds(&server.reports), [Packages]);
     });
 }
 
@@ -151,11 +150,11 @@ fn an_empty_list_of_packages_is_recorded_only_after_another_list_or_with_an_erro
         for (number, reports, events) in cases {
             let mut agent = TestAgent::new(server, u128::from(number), number);
             agent.connect().await;
-            take_kinds(server);
+            take_kinds(&server.reports);
             for report in reports {
                 agent.send(report).await;
             }
-            assert_eq!(take_kinds(server), vec![EventKind::Packages; events]);
+            assert_eq!(take_kinds(&server.reports), vec![EventKind::Packages; events]);
         }
     });
 }
@@ -169,13 +168,13 @@ fn capabilities_are_recorded_with_the_description() {
         // The agent has no description yet.
         agent.heartbeat().await;
         agent.wait_until_owned().await;
-        assert_eq!(take_kinds(server), [EventKind::Connected]);
+        assert_eq!(take_kinds(&server.reports), [EventKind::Connected]);
         agent.send_description().await;
-        assert_eq!(take_kinds(server), [EventKind::Description]);
-        until(|| server.batches.is_idle()).await;
+        assert_eq!(take_kinds(&server.reports), [EventKind::Description]);
+        until(|| server.reports.batches.is_idle()).await;
         agent.capabilities |= 0x800;
         agent.heartbeat().await;
-        let events = server.history.take(usize::MAX);
+        let events = server.reports.history.take(usize::MAX);
         let [AgentEvent::Description { description, capabilities }] =
             &events.iter().map(|pending| pending.event.clone()).collect::<Vec<_>>()[..]
         else {
@@ -192,19 +191,18 @@ fn reconnect_with_unchanged_state_records_only_the_connection() {
         let mut agent = TestAgent::new(nodes.node(1), 1, 10);
         agent.connect().await;
         agent.send(typical_report(1)).await;
-        take_kinds(nodes.node(1));
+        take_kinds(&nodes.node(1).reports);
         for (number, connection) in [(1, 11), (2, 12), (1, 13)] {
             let previous_node = agent.server.clone();
-            let registered_agent = previous_node.registry.get(agent.uid).unwrap();
-            transitions::leave(&previous_node, &registered_agent, agent.source.connection(), ReleaseReason::Lost);
-            assert_eq!(take_disconnect_reasons(&previous_node), [DisconnectReason::Lost]);
+            agent.leave(ReleaseReason::Lost);
+            assert_eq!(take_disconnect_reasons(&previous_node.reports), [DisconnectReason::Lost]);
             agent = agent.reconnect_to(nodes.node(number), connection);
             agent.connect().await;
             agent.send(typical_report(connection)).await;
-            assert_eq!(take_kinds(nodes.node(number)), [EventKind::Connected], "{connection}");
+            assert_eq!(take_kinds(&nodes.node(number).reports), [EventKind::Connected], "{connection}");
         }
         agent.send(effective_config("x: 2")).await;
-        assert_eq!(take_kinds(nodes.node(1)), [EventKind::EffectiveConfig]);
+        assert_eq!(take_kinds(&nodes.node(1).reports), [EventKind::EffectiveConfig]);
     });
 }
 
@@ -218,20 +216,20 @@ fn baseline_follows_changes_made_on_another_node() {
         let mut second = first.reconnect_to(nodes.node(2), 20);
         second.connect().await;
         second.send(effective_config("x: 2")).await;
-        until(|| take_disconnect_reasons(nodes.node(1)) == [DisconnectReason::Moved]).await;
-        until(|| nodes.node(2).batches.is_idle()).await;
+        until(|| take_disconnect_reasons(&nodes.node(1).reports) == [DisconnectReason::Moved]).await;
+        until(|| nodes.node(2).reports.batches.is_idle()).await;
         let mut third = second.reconnect_to(nodes.node(1), 30);
         third.connect().await;
         // Node 1 saw `x: 1` in its earlier session, but it must compare the report with `x: 2` from node 2.
         third.send(effective_config("x: 1")).await;
         until(|| nodes.owner(third.uid) == Some(1)).await;
         until(|| {
-            let event_count = nodes.node(1).history.event_count();
+            let event_count = nodes.node(1).reports.history.event_count();
             event_count == 2
         })
         .await;
         let expected = [EventKind::Connected, EventKind::EffectiveConfig];
-        assert_eq!(take_kinds(nodes.node(1)), expected);
+        assert_eq!(take_kinds(&nodes.node(1).reports), expected);
     });
 }
 
@@ -245,28 +243,27 @@ fn disconnect_events_carry_their_reason() {
         agent
             .send(wire::AgentToServer { agent_disconnect: Some(wire::AgentDisconnect {}), ..Default::default() })
             .await;
-        assert_eq!(take_disconnect_reasons(server), [DisconnectReason::Goodbye]);
+        assert_eq!(take_disconnect_reasons(&server.reports), [DisconnectReason::Goodbye]);
         // Closing the socket after a goodbye adds no event.
-        if let Some(registered_agent) = server.registry.get(agent.uid) {
-            transitions::leave(server, &registered_agent, agent.source.connection(), ReleaseReason::Lost);
+        if server.sessions.registry.get(agent.uid).is_some() {
+            agent.leave(ReleaseReason::Lost);
         }
-        assert_eq!(take_disconnect_reasons(server), []);
+        assert_eq!(take_disconnect_reasons(&server.reports), []);
         for (connection, reason, expected_reason) in
             [(11, ReleaseReason::Drained, DisconnectReason::Drained), (12, ReleaseReason::Lost, DisconnectReason::Lost)]
         {
             agent = agent.reconnect_to(server, connection);
             agent.connect().await;
-            let registered_agent = server.registry.get(agent.uid).unwrap();
-            transitions::leave(server, &registered_agent, agent.source.connection(), reason);
-            assert_eq!(take_disconnect_reasons(server), [expected_reason]);
+            agent.leave(reason);
+            assert_eq!(take_disconnect_reasons(&server.reports), [expected_reason]);
         }
         agent = agent.reconnect_to(server, 13);
         agent.connect().await;
         let session = nodes.session(agent.uid).unwrap();
         let forget = Proposal::ForgetAgent(ForgetAgent { agent: agent.uid, fence: Some(session.fence) });
         nodes.propose(forget).await;
-        until(|| server.history.event_count() > 1).await;
-        assert_eq!(take_disconnect_reasons(server), [DisconnectReason::Forgotten]);
+        until(|| server.reports.history.event_count() > 1).await;
+        assert_eq!(take_disconnect_reasons(&server.reports), [DisconnectReason::Forgotten]);
     });
 }
 
@@ -275,16 +272,16 @@ fn reports_during_a_claim_are_recorded_after_the_grant() {
     run(async {
         let nodes = TestNodes::start(1).await;
         let server = nodes.node(1);
-        server.batches.set_paused(true);
+        server.reports.batches.set_paused(true);
         let mut agent = TestAgent::new(server, 1, 10);
         agent.send_description().await;
         for status in ["StatusOK", "StatusRecoverableError", "StatusRecoverableError"] {
             agent.send(health(status, 1)).await;
         }
-        assert_eq!(take_kinds(server), []);
-        server.batches.set_paused(false);
-        until(|| server.history.event_count() == 4).await;
-        let events = server.history.take(usize::MAX);
+        assert_eq!(take_kinds(&server.reports), []);
+        server.reports.batches.set_paused(false);
+        until(|| server.reports.history.event_count() == 4).await;
+        let events = server.reports.history.take(usize::MAX);
         let fence = nodes.session(agent.uid).unwrap().fence;
         assert!(events.iter().all(|pending| pending.fence == fence));
         let recorded: Vec<_> = events.iter().map(|pending| pending.event.kind()).collect();
@@ -292,8 +289,8 @@ fn reports_during_a_claim_are_recorded_after_the_grant() {
         assert_eq!(recorded, [Connected, Description, Health, Health]);
         // Later reports are compared with the newest one that arrived during the claim.
         agent.send(health("StatusRecoverableError", 2)).await;
-        assert_eq!(take_kinds(server), []);
-        assert_eq!(server.history.reserved_bytes(), 0);
+        assert_eq!(take_kinds(&server.reports), []);
+        assert_eq!(server.reports.history.reserved_bytes(), 0);
     });
 }
 
@@ -302,22 +299,24 @@ fn history_has_only_the_first_report_of_an_agent_that_leaves_during_its_claim() 
     run(async {
         let nodes = TestNodes::start(1).await;
         let server = nodes.node(1);
-        server.batches.set_paused(true);
+        server.reports.batches.set_paused(true);
         let mut agent = TestAgent::new(server, 1, 10);
         agent.send_description().await;
         agent.send(effective_config("x: 1")).await;
-        assert!(server.history.reserved_bytes() > 0);
-        let registered_agent = server.registry.get(agent.uid).unwrap();
-        transitions::leave(server, &registered_agent, agent.source.connection(), ReleaseReason::Lost);
-        server.batches.set_paused(false);
+        assert!(server.reports.history.reserved_bytes() > 0);
+        agent.leave(ReleaseReason::Lost);
+        server.reports.batches.set_paused(false);
         let is_released = || {
             let view = nodes.consensus.view();
             let record = view.fleet.agent_record(agent.uid);
             record.is_some_and(|record| record.released.is_some())
         };
         until(is_released).await;
-        assert_eq!(take_kinds(server), [EventKind::Connected, EventKind::Description, EventKind::Disconnected]);
-        assert_eq!(server.history.reserved_bytes(), 0);
+        assert_eq!(
+            take_kinds(&server.reports),
+            [EventKind::Connected, EventKind::Description, EventKind::Disconnected]
+        );
+        assert_eq!(server.reports.history.reserved_bytes(), 0);
     });
 }
 
@@ -332,15 +331,15 @@ fn retention_records_the_end_of_sessions_whose_owner_died() {
         let before = nodes.consensus.view();
         let removal = Retention::ForgetAgents { agents: vec![agent.uid], after_ms: u64::MAX, bare_after_ms: u64::MAX };
         let server = nodes.node(1);
-        super::record_dead_owners(server, &before.fleet, &removal);
+        super::record_dead_owners(&server.node, &server.reports.history, &before.fleet, &removal);
         assert_eq!(
-            take_disconnect_reasons(server),
+            take_disconnect_reasons(&server.reports),
             [],
             "no disconnect should be recorded before the removal is applied"
         );
         nodes.propose(Proposal::Retention(removal.clone())).await;
-        super::record_dead_owners(server, &before.fleet, &removal);
-        let events = server.history.take(usize::MAX);
+        super::record_dead_owners(&server.node, &server.reports.history, &before.fleet, &removal);
+        let events = server.reports.history.take(usize::MAX);
         assert_eq!(events.len(), 1);
         assert_eq!((events[0].agent, events[0].fence), (agent.uid, fence));
         let AgentEvent::Disconnected(why) = events[0].event else {
@@ -350,7 +349,7 @@ fn retention_records_the_end_of_sessions_whose_owner_died() {
         // A second run of retention records no further event.
         let before = nodes.consensus.view();
         nodes.propose(Proposal::Retention(removal.clone())).await;
-        super::record_dead_owners(server, &before.fleet, &removal);
-        assert_eq!(take_disconnect_reasons(server), []);
+        super::record_dead_owners(&server.node, &server.reports.history, &before.fleet, &removal);
+        assert_eq!(take_disconnect_reasons(&server.reports), []);
     });
 }

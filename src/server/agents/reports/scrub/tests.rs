@@ -17,11 +17,11 @@ const REFERENCE: &str = "${ampora:secret.key}";
 async fn scrub_with_secret() -> Scrub {
     let nodes = TestNodes::start(1).await;
     let (server, fleet) = (nodes.node(1), || nodes.consensus.view().fleet.clone());
-    nodes.propose(server.vault.new_keyring(&fleet()).unwrap().into()).await.check().unwrap();
-    let value = server.vault.contents(&fleet()).seal(fleet().keyring(), "key", VALUE).unwrap();
+    nodes.propose(server.node.vault.new_keyring(&fleet()).unwrap().into()).await.check().unwrap();
+    let value = server.node.vault.contents(&fleet()).seal(fleet().keyring(), "key", VALUE).unwrap();
     let put = PutSecret { name: "key".into(), value: Some(value), ..PutSecret::default() };
     nodes.propose(Edit::PutSecret(put).into()).await.check().unwrap();
-    Scrub::of(server, InstanceUid::from_u128(1)).unwrap()
+    Scrub::of(&server.sessions, InstanceUid::from_u128(1)).unwrap()
 }
 
 /// Returns a message with a text in a nested attribute of a component's health, and in a custom message.
@@ -71,19 +71,19 @@ fn a_team_can_neither_confirm_a_guess_nor_rewrite_the_labels_of_others() {
     run(async {
         let nodes = TestNodes::start(1).await;
         let (server, fleet) = (nodes.node(1), || nodes.consensus.view().fleet.clone());
-        nodes.propose(server.vault.new_keyring(&fleet()).unwrap().into()).await.check().unwrap();
+        nodes.propose(server.node.vault.new_keyring(&fleet()).unwrap().into()).await.check().unwrap();
         let teams = [Some("pay"), Some("web"), None].map(|team| team.map(Arc::<str>::from));
         let value_of = |team: &Option<Arc<str>>| format!("the long value of {}", team.as_deref().unwrap_or("all"));
         for team in &teams {
             if let Some(name) = team.clone() {
                 nodes.propose(PutTeam { name, description: None }.into()).await.check().unwrap();
             }
-            let value = server.vault.contents(&fleet()).seal(fleet().keyring(), "key", &value_of(team)).unwrap();
+            let value = server.node.vault.contents(&fleet()).seal(fleet().keyring(), "key", &value_of(team)).unwrap();
             let put = PutSecret { name: "key".into(), team: team.clone(), value: Some(value), ..PutSecret::default() };
             nodes.propose(Edit::PutSecret(put).into()).await.check().unwrap();
         }
         let removed = |team: &Option<Arc<str>>, value_bytes_min| {
-            let scrub = Scrub { team: team.clone(), ..Scrub::of(server, InstanceUid::from_u128(1)).unwrap() };
+            let scrub = Scrub { team: team.clone(), ..Scrub::of(&server.sessions, InstanceUid::from_u128(1)).unwrap() };
             teams.each_ref().map(|owner| scrub.without_values(value_of(owner).as_bytes(), value_bytes_min).is_some())
         };
         assert_eq!(removed(&teams[0], 0), [true, false, false]);
@@ -116,7 +116,7 @@ fn after_a_restore_the_first_report_is_withheld_unless_the_backup_knows_its_file
         let report = |hash| Some(ConfigReport { hash, status: ConfigStatus::Applied, error: "".into() });
         let reports = [report(vec![1; 32]), report(vec![2; 32]), report(Vec::new()), None];
         let withheld = |fleet: &Fleet, uid| {
-            reports.each_ref().map(|it| must_withhold(nodes.node(1), fleet, uid, it.as_ref(), Contact::default))
+            reports.each_ref().map(|it| must_withhold(&nodes.node(1).node, fleet, uid, it.as_ref(), Contact::default))
         };
         assert_eq!(withheld(&fleet, agent.uid), [false; 4]);
         let (wall_time, backup_at) = (WallTime::ZERO, WallTime::ZERO);
@@ -134,7 +134,7 @@ fn a_node_that_is_cut_off_withholds_reports_of_unknown_files_and_asks_for_them_l
         agent.connect().await;
         let (server, uid) = (nodes.node(2), agent.uid);
         let error_after_cleaning = |mut message| {
-            clean(server, uid, None, &mut message);
+            clean(&server.sessions, uid, None, &mut message);
             message.health.unwrap().last_error
         };
         let without_status = || wire::AgentToServer { remote_config_status: None, ..confirmation(0) };
@@ -142,15 +142,15 @@ fn a_node_that_is_cut_off_withholds_reports_of_unknown_files_and_asks_for_them_l
 
         nodes.stop_renewals(2).await;
         nodes.advance_with_ticks(2 * u64::try_from(TTL.as_millis()).unwrap()).await;
-        assert!(!server.may_act());
+        assert!(!server.node.may_act());
         assert_eq!(error_after_cleaning(without_status()), VALUE, "the agent has not been elsewhere");
         assert_eq!(error_after_cleaning(confirmation(1)), WITHHELD);
         agent.send(confirmation(1)).await;
         assert_eq!(error_after_cleaning(without_status()), WITHHELD);
-        assert!(!server.deferred_full_states.lock().contains(&uid));
+        assert!(!server.sessions.deferred_full_states.lock().contains(&uid));
 
         nodes.resume_renewals(2);
-        until(|| server.deferred_full_states.lock().contains(&uid)).await;
+        until(|| server.sessions.deferred_full_states.lock().contains(&uid)).await;
         assert_eq!(error_after_cleaning(confirmation(1)), VALUE);
     });
 }

@@ -16,27 +16,28 @@ use ampora_fleet::proposal::Retention;
 
 pub use self::planner::RetentionRules;
 use self::planner::{RetentionPlanner, RetentionStep};
-use crate::duties::leases::LeaseGuard;
-use crate::duties::retention::exported::ExportProgress;
-use crate::recorder::record_dead_owners;
+use crate::leases::LeaseGuard;
+use crate::retention::exported::ExportProgress;
+use ampora_agents::reports::recorder::record_dead_owners;
+use ampora_history::queue::HistoryQueue;
 
 /// The pause between proposals, so that proposals from operators and agents take priority.
 const ENTRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Performs the duty while the lease is held.
-pub async fn perform(lease: LeaseGuard, rules: RetentionRules, export_progress: ExportProgress) {
+pub async fn perform(lease: LeaseGuard, history: HistoryQueue, rules: RetentionRules, export_progress: ExportProgress) {
     let mut planner = RetentionPlanner::new(rules, export_progress);
     let mut tick = tokio::time::interval(rules.period());
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        run_pass(&lease, &mut planner).await;
+        run_pass(&lease, &history, &mut planner).await;
     }
 }
 
 /// Scans the whole fleet once. A failed proposal ends the pass, and the next pass starts over.
-async fn run_pass(lease: &LeaseGuard, planner: &mut RetentionPlanner) {
-    let consensus = &lease.server().consensus;
+async fn run_pass(lease: &LeaseGuard, history: &HistoryQueue, planner: &mut RetentionPlanner) {
+    let consensus = &lease.node().consensus;
     planner.begin();
     loop {
         let view = consensus.view();
@@ -49,7 +50,7 @@ async fn run_pass(lease: &LeaseGuard, planner: &mut RetentionPlanner) {
             }
             RetentionStep::Propose(removal) => removal,
         };
-        let Some(must_repeat) = propose(lease, removal.clone()).await else {
+        let Some(must_repeat) = propose(lease, history, removal.clone()).await else {
             return;
         };
         let after = consensus.view();
@@ -60,13 +61,13 @@ async fn run_pass(lease: &LeaseGuard, planner: &mut RetentionPlanner) {
 }
 
 /// Submits a proposal. Returns whether it must be repeated, or `None` if it failed.
-async fn propose(lease: &LeaseGuard, removal: Retention) -> Option<bool> {
+async fn propose(lease: &LeaseGuard, history: &HistoryQueue, removal: Retention) -> Option<bool> {
     let what = removal_label(&removal);
-    let server = lease.server();
-    let before = server.consensus.view();
+    let node = lease.node();
+    let before = node.consensus.view();
     match lease.propose(removal.clone()).await {
         Ok(verdict) => {
-            record_dead_owners(server, &before.fleet, &removal);
+            record_dead_owners(node, history, &before.fleet, &removal);
             let Removal { count, more } =
                 verdict.inspect_err(|rejection| tracing::warn!(%rejection, what, "retention was refused")).ok()?;
             if count > 0 {

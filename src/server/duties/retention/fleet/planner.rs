@@ -10,7 +10,7 @@ use ampora_fleet::state::{Fleet, is_bare, is_past_retention};
 use ampora_ids::{DispatchId, Epoch, InstanceUid, NodeId};
 use ampora_time::FleetTime;
 
-use crate::duties::retention::exported::ExportProgress;
+use crate::retention::exported::ExportProgress;
 
 /// The number of records scanned before yielding, which takes a few milliseconds.
 const SCANNED_MAX: usize = 4_096;

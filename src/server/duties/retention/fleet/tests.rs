@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ampora_agents::testing::{TTL, TestAgent, TestNodes, run, until};
 use ampora_base::tasks::Tasks;
 use ampora_cluster::origin;
 use ampora_fleet::outcome::{OpOutcome, Outcome};
@@ -18,9 +19,8 @@ use ampora_time::{FleetTime, WallTime};
 
 use super::planner::{RetentionPlanner, RetentionRules, RetentionStep};
 use super::propose;
-use crate::duties::leases;
-use crate::duties::retention::exported::ExportProgress;
-use crate::testing::{TTL, TestAgent, TestNodes, run, until};
+use crate::leases;
+use crate::retention::exported::ExportProgress;
 
 const NODE: NodeId = NodeId(1);
 const MINUTE_MS: u64 = 60_000;
@@ -367,25 +367,29 @@ fn retention_records_the_disconnect_of_agents_whose_owner_died() {
         nodes.expire_lease(2).await;
         let (server, tasks) = (nodes.node(1), Tasks::new());
         let rules = RetentionRules::new(None, TTL);
-        let duty = leases::hold(server.clone(), leases::RETENTION, TTL, tasks.stopping(), move |lease| async move {
-            let now = lease.server().consensus.fleet_time();
-            let mut planner = RetentionPlanner::new(rules, ExportProgress::default());
-            lease.server().history.take(usize::MAX);
-            let view = lease.server().consensus.view();
-            planner.begin();
-            // The grace period starts when a pass first sees the dead owner.
-            while planner.next(&view.fleet, 1, now) != RetentionStep::Done {}
-            let later = now + DAY_MS;
-            planner.begin();
-            if let RetentionStep::Propose(removal) = planner.next(&view.fleet, 1, later) {
-                propose(&lease, removal).await;
+        let history = server.reports.history.clone();
+        let duty = leases::hold(server.node.clone(), leases::RETENTION, TTL, tasks.stopping(), move |lease| {
+            let history = history.clone();
+            async move {
+                let now = lease.node().consensus.fleet_time();
+                let mut planner = RetentionPlanner::new(rules, ExportProgress::default());
+                history.take(usize::MAX);
+                let view = lease.node().consensus.view();
+                planner.begin();
+                // The grace period starts when a pass first sees the dead owner.
+                while planner.next(&view.fleet, 1, now) != RetentionStep::Done {}
+                let later = now + DAY_MS;
+                planner.begin();
+                if let RetentionStep::Propose(removal) = planner.next(&view.fleet, 1, later) {
+                    propose(&lease, &history, removal).await;
+                }
+                std::future::pending::<()>().await;
             }
-            std::future::pending::<()>().await;
         });
         tasks.spawn(duty);
-        until(|| server.history.event_count() > 0).await;
+        until(|| server.reports.history.event_count() > 0).await;
         tasks.stop();
-        let events = server.history.take(usize::MAX);
+        let events = server.reports.history.take(usize::MAX);
         assert_eq!(events.len(), 1);
         assert_eq!(events[0].agent, agent.uid);
         assert!(matches!(events[0].event, AgentEvent::Disconnected(DisconnectReason::OwnerDied(NodeId(2)))));

@@ -1,0 +1,11 @@
+//! Connects the transports to the other rooms.
+//!
+//! [`endpoint`] takes the messages of sockets and polls, and [`forward`] sends a poll to the node that owns its agent.
+//! [`exchange`] runs a message through its session, and [`outgoing`] builds the reply. A message can touch every room,
+//! so only this room takes the whole [`crate::server::AgentServer`].
+
+mod attached;
+pub mod endpoint;
+pub mod exchange;
+pub mod forward;
+pub mod outgoing;

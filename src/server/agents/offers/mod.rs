@@ -1,0 +1,54 @@
+//! What this node wants of its agents: configurations, connection settings and the instructions of operators.
+//!
+//! [`desired`] tells a session which configuration its agent should run, and [`cache`] renders the files.
+//! `own_telemetry` and `connection_settings` add settings to a message. [`delivery`] passes instructions to sessions.
+
+pub mod agent_types;
+pub mod cache;
+pub(crate) mod connection_settings;
+pub(crate) mod credential;
+pub mod delivery;
+pub mod desired;
+pub(crate) mod own_telemetry;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU16;
+
+use self::agent_types::AgentTypes;
+use self::cache::OfferCache;
+use self::connection_settings::heartbeat_seconds;
+use self::delivery::PendingMarks;
+use self::delivery::accepted::AcceptedDispatches;
+use crate::node::LocalNode;
+use crate::sessions::Sessions;
+
+/// The prepared offers of this node, and the progress of its deliveries.
+#[derive(Debug)]
+pub struct Offers {
+    pub(crate) node: Arc<LocalNode>,
+    pub(crate) sessions: Arc<Sessions>,
+    /// Encoded configurations.
+    pub(crate) cache: OfferCache,
+    /// The heartbeat interval to offer, in seconds; 0 for none.
+    heartbeat_seconds: AtomicU16,
+    /// Agent types that have their own label value in the metric of applied offers.
+    pub(crate) agent_types: AgentTypes,
+    /// Delivery outcomes that are not committed yet.
+    pub pending_marks: PendingMarks,
+    /// Dispatches that this node accepted and whose deliveries it has not counted yet.
+    pub accepted: AcceptedDispatches,
+}
+
+impl Offers {
+    pub(crate) fn new(sessions: &Arc<Sessions>) -> Self {
+        Self {
+            node: sessions.node.clone(),
+            sessions: sessions.clone(),
+            cache: OfferCache::default(),
+            heartbeat_seconds: heartbeat_seconds(&sessions.node.settings, 0).into(),
+            agent_types: AgentTypes::default(),
+            pending_marks: PendingMarks::default(),
+            accepted: AcceptedDispatches::default(),
+        }
+    }
+}

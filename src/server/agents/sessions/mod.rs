@@ -1,0 +1,126 @@
+//! The state of each agent that this node serves, and the registry that holds it.
+//!
+//! [`agent::Agent`] combines an agent's OpAMP session, its connection and its [`ownership`]. The higher rooms change
+//! that state under the agent's lock. This room also notices agents that are silent or have not described themselves.
+
+pub mod agent;
+pub mod budget;
+pub mod full_states;
+pub mod interval;
+pub(crate) mod last_reported;
+pub mod last_seen;
+pub mod ownership;
+pub mod registry;
+pub mod silence;
+pub mod source;
+pub mod undescribed;
+pub mod wake;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_fleet::records::{AgentRecord, ConfigStatus, Transport};
+use ampora_ids::InstanceUid;
+use ampora_proto::session::{OwnTelemetry, StoredState, still_unhealthy};
+use ampora_proto::wire;
+use ampora_time::BootTime;
+use parking_lot::Mutex;
+
+use self::agent::Agent;
+use self::full_states::FullStateLimiter;
+use self::registry::{Presence, Registry};
+use crate::node::LocalNode;
+
+/// The agents of this node, with the deadlines and requests that wait for them.
+#[derive(Debug)]
+pub struct Sessions {
+    pub(crate) node: Arc<LocalNode>,
+    /// Agents served here.
+    pub registry: Registry,
+    /// Session deadlines in boot time. Outdated entries are harmless.
+    pub timers: Mutex<BTreeSet<(BootTime, InstanceUid)>>,
+    /// The rate limiter for full state requests.
+    pub(crate) full_states: FullStateLimiter,
+    /// Agents whose full state request was deferred.
+    pub deferred_full_states: Mutex<BTreeSet<InstanceUid>>,
+}
+
+impl Sessions {
+    pub(crate) fn new(node: Arc<LocalNode>, full_states: FullStateLimiter) -> Self {
+        Self {
+            node,
+            registry: Registry::default(),
+            timers: Mutex::default(),
+            full_states,
+            deferred_full_states: Mutex::default(),
+        }
+    }
+
+    /// Sends the offers that this node could not make, such as for lack of the secrets key.
+    pub fn repeat_omitted_offers(&self) {
+        self.registry.select(|state| state.session.repeat_omitted_offer()).for_each(|agent| agent.wake());
+    }
+
+    /// Returns the agent from the registry. A missing agent is added, with a session restored from its fleet record.
+    pub(crate) fn agent(&self, uid: InstanceUid, transport: Transport) -> Arc<Agent> {
+        self.registry.get_or_insert(uid, || {
+            let view = self.node.consensus.view();
+            let record = view.fleet.agent_record(uid);
+            let stored = record.map_or_else(StoredState::default, |record| stored_state(record));
+            Agent::new(uid, &stored, transport)
+        })
+    }
+
+    /// Returns the connection state of an agent.
+    pub fn presence(&self, uid: InstanceUid) -> Option<Presence> {
+        let window_ms = self.node.settings.heartbeat_window_ms;
+        self.registry.presence(uid, self.node.clock.boot_time(), window_ms)
+    }
+
+    /// Schedules a timer for the agent's session. Does nothing if `at` is `None`.
+    pub(crate) fn schedule(&self, uid: InstanceUid, at: Option<BootTime>) {
+        if let Some(at) = at {
+            self.timers.lock().insert((at, uid));
+        }
+    }
+
+    /// Requests the full state of agents whose reports were lost, subject to the rate limit.
+    pub(crate) fn request_full_states(&self, uids: BTreeSet<InstanceUid>) {
+        for uid in uids {
+            let Some(agent) = self.registry.get(uid) else {
+                continue;
+            };
+            agent.with(|state| state.session.request_full_state());
+            self.deferred_full_states.lock().insert(uid);
+        }
+    }
+}
+
+/// Extracts the initial session state from a fleet record.
+fn stored_state(record: &AgentRecord) -> StoredState {
+    let config = &record.config;
+    StoredState {
+        known: true,
+        last_sequence: record.released().and_then(|released| released.last_sequence),
+        capabilities: record.capabilities,
+        has_description: record.is_described(),
+        reported_hash: config.reported_hash.clone().map(Into::into),
+        status: match config.status {
+            ConfigStatus::Unset => wire::RemoteConfigStatuses::Unset,
+            ConfigStatus::Applied => wire::RemoteConfigStatuses::Applied,
+            ConfigStatus::Applying => wire::RemoteConfigStatuses::Applying,
+            ConfigStatus::Failed => wire::RemoteConfigStatuses::Failed,
+        },
+        failed_hash: config.failed_hash.map(|hash| hash.0),
+        sent_hash: config.sent_hash.map(|hash| hash.0),
+        sent_telemetry: (record.rollout_history.telemetry.as_ref())
+            .map(|offer| OwnTelemetry { credential_tag: offer.credential_tag, has_logs: offer.has_logs }),
+        custom_capabilities: record.custom_capability_names().map(ToString::to_string).collect(),
+        has_more_custom_capabilities: record.has_more_custom_capabilities(),
+        unhealthy: record
+            .health
+            .as_ref()
+            .filter(|health| !health.healthy)
+            .map(|health| still_unhealthy(&health.last_error, &health.status)),
+    }
+}
