@@ -77,6 +77,17 @@ struct ActiveFault {
     until_us: u64,
 }
 
+/// The directions in which a node is cut off: to the other nodes, and from them.
+#[derive(Clone, Copy)]
+struct Directions {
+    to: bool,
+    from: bool,
+}
+
+impl Directions {
+    const BOTH: Self = Self { to: true, from: true };
+}
+
 /// Injects the faults of a run.
 #[derive(Debug)]
 pub struct Nemesis {
@@ -207,16 +218,16 @@ impl Nemesis {
             Fault::Partition => {
                 let is_partial = self.rng.chance(500);
                 let duration_us = self.rng.between(300_000, 9_000_000);
-                self.cut(world, index, (true, true), is_partial, duration_us);
+                self.cut(world, index, Directions::BOTH, is_partial, duration_us);
             }
             Fault::OneWayPartition => {
                 let to = self.rng.chance(500);
                 let duration_us = self.rng.between(300_000, 9_000_000);
-                self.cut(world, index, (to, !to), false, duration_us);
+                self.cut(world, index, Directions { to, from: !to }, false, duration_us);
             }
             Fault::Isolate => {
                 let duration_us = self.rng.between(LEASE_US, 9_000_000);
-                self.cut(world, index, (true, true), false, duration_us);
+                self.cut(world, index, Directions::BOTH, false, duration_us);
             }
             Fault::PowerOutage if self.outage_us.is_some() => return false,
             Fault::PowerOutage => {
@@ -277,7 +288,8 @@ impl Nemesis {
     }
 
     /// Cuts the connections of a node to all or some other nodes, in one or both directions.
-    fn cut(&mut self, world: &World, index: usize, (to, from): (bool, bool), is_partial: bool, duration_us: u64) {
+    fn cut(&mut self, world: &World, index: usize, directions: Directions, is_partial: bool, duration_us: u64) {
+        let Directions { to, from } = directions;
         let nodes = world.members();
         let Some(victim) = nodes.get(index).copied() else {
             return;

@@ -377,15 +377,16 @@ impl Backend for NodeBackend {
         let status = self.consensus().status();
         let missing_key = self.vault().missing_key(&self.consensus().view().fleet);
         let listeners = || health::listeners(certificates, self.server.get().map(Arc::as_ref));
-        health::of(
-            (&status, &self.unreachable()),
-            &self.parts.store.disk(),
-            self.history.get().and_then(|history| history.last_error()),
-            self.parts.lag.reason(),
-            missing_key.map_or_else(listeners, |key| health::without_key(key, &status)),
-            self.started.load(Ordering::Acquire),
-            self.draining.load(Ordering::Acquire),
-        )
+        health::of(health::Observations {
+            status: &status,
+            unreachable: &self.unreachable(),
+            disk: self.parts.store.disk(),
+            history_error: self.history.get().and_then(|history| history.last_error()),
+            lag_reason: self.parts.lag.reason(),
+            listeners: missing_key.map_or_else(listeners, |key| health::without_key(key, &status)),
+            started: self.started.load(Ordering::Acquire),
+            draining: self.draining.load(Ordering::Acquire),
+        })
     }
 
     fn vault(&self) -> &Arc<Vault> {

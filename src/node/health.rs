@@ -12,16 +12,21 @@ use ampora_ids::{KeyId, NodeId};
 use ampora_raft::RaftStatus;
 use ampora_storage::disk::DiskState;
 
+/// The state of the node's parts.
+pub(super) struct Observations<'a> {
+    pub(super) status: &'a RaftStatus,
+    pub(super) unreachable: &'a BTreeSet<NodeId>,
+    pub(super) disk: io::Result<DiskState>,
+    pub(super) history_error: Option<String>,
+    pub(super) lag_reason: Option<String>,
+    pub(super) listeners: SubsystemHealth,
+    pub(super) started: bool,
+    pub(super) draining: bool,
+}
+
 /// Computes the node's health from the state of its parts.
-pub(super) fn of(
-    (status, unreachable): (&RaftStatus, &BTreeSet<NodeId>),
-    disk: &io::Result<DiskState>,
-    history_error: Option<String>,
-    lag_reason: Option<String>,
-    listeners: SubsystemHealth,
-    started: bool,
-    draining: bool,
-) -> NodeHealth {
+pub(super) fn of(observed: Observations<'_>) -> NodeHealth {
+    let Observations { status, unreachable, disk, history_error, lag_reason, listeners, started, draining } = observed;
     NodeHealth {
         started,
         // A node that is behind would offer outdated configurations.

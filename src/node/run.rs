@@ -195,7 +195,7 @@ pub async fn run(
     let registering = async {
         let raft = &log.consensus;
         resume::serve_raft(log_state, &config, raft, &peering, &peer_service, &lag).await?;
-        register_node((&config, &listeners), raft, bootstrap, &peering, &*clock, &lag).await
+        register_node(&config, &listeners, raft, bootstrap, &peering, &*clock, &lag).await
     };
     let epoch = tokio::select! {
         epoch = registering => epoch?,
@@ -207,12 +207,12 @@ pub async fn run(
 
     // The first reports of agents may hold secrets, which only a node with the key can remove.
     keys.acquire_missing().await;
-    let (server, history) = build_server(&config, &keys, clock, changes, (node, epoch))?;
-    let agents = (&server, &history);
-    expose_agents(&config, agents, &peering, &peer_service, &backend);
-    let tasks = serve(&config, listeners, admin, &certificates, agents, metrics, &log.raft_runtime)?;
+    let (server, history) = build_server(&config, &keys, clock, changes, node, epoch)?;
+    expose_agents(&config, &server, &history, &peering, &peer_service, &backend);
+    let tasks = serve(&config, listeners, admin, &certificates, &server, &history, &log.raft_runtime)?;
+    tasks.background.spawn(run_metrics_upkeep(metrics, tasks.background.stopping()));
     duties::start_backups(&config, &server, &store, &tasks.duties);
-    start_cluster_tasks(&config, &server, &peering, (lag, keys), &tasks.background);
+    start_cluster_tasks(&config, &server, &peering, lag, keys, &tasks.background);
     let info = tasks.node_info(node, &config);
     // Signals and readiness probes may arrive as soon as `node.json` exists.
     let signals = drain::Signals::listen();
@@ -230,7 +230,8 @@ pub async fn run(
 /// Makes the agents and their history available to peers and to the REST API.
 fn expose_agents(
     config: &Config,
-    (server, history): (&Arc<AgentServer>, &HistoryParts),
+    server: &Arc<AgentServer>,
+    history: &HistoryParts,
     peering: &Peering,
     peer_service: &PeerService,
     backend: &NodeBackend,
@@ -260,7 +261,8 @@ fn outcome_of(why: ShutdownReason, node: NodeId, data_dir: &Path) -> Result<RunO
 
 /// Registers this node in its cluster, or founds one. Waits indefinitely for a leader.
 async fn register_node(
-    (config, listeners): (&Config, &BoundListeners),
+    config: &Config,
+    listeners: &BoundListeners,
     consensus: &Consensus,
     bootstrap: Bootstrap,
     peering: &Peering,
@@ -287,7 +289,8 @@ fn start_cluster_tasks(
     config: &Config,
     server: &Arc<AgentServer>,
     peering: &Arc<Peering>,
-    (lag, keys): (LagStatus, KeySharing),
+    lag: LagStatus,
+    keys: KeySharing,
     background: &Tasks,
 ) {
     let consensus = &server.node.consensus;
@@ -334,7 +337,8 @@ fn build_server(
     keys: &KeySharing,
     clock: Arc<dyn Clock>,
     changes: Arc<Changes>,
-    (node, epoch): (NodeId, Epoch),
+    node: NodeId,
+    epoch: Epoch,
 ) -> Result<(Arc<AgentServer>, HistoryParts), RunError> {
     let files = Bodies::open(&config.node.data_dir.join("bodies")).map_err(setup_error("bodies/"))?;
     let bodies = ReportedBodies::start(files).map_err(setup_error("the thread that writes bodies"))?;
@@ -408,8 +412,8 @@ fn serve(
     listeners: BoundListeners,
     admin: Tasks,
     certificates: &ListenerCertificates,
-    (server, history): (&Arc<AgentServer>, &HistoryParts),
-    metrics: Metrics,
+    server: &Arc<AgentServer>,
+    history: &HistoryParts,
     raft_runtime: &DedicatedRuntime,
 ) -> Result<NodeTasks, RunError> {
     let listener = listen_for_agents(listeners.opamp, listeners.opamp_address)?;
@@ -417,7 +421,6 @@ fn serve(
     let background = Tasks::new();
     let duties = duties::start(config, server, history, &background, opamp_runtime.handle(), raft_runtime.handle());
     let export = history.start_export(config, server, &background);
-    background.spawn(run_metrics_upkeep(metrics, background.stopping()));
     let batches = server.node.tasks.clone();
 
     let opamp = Tasks::new();

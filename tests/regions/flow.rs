@@ -26,7 +26,7 @@ fn reporting_agent(cluster: &Cluster, records: u64) -> Agent {
     agent.hello();
     agent.wait_until("the offer of telemetry", |agent| !agent.settings.is_empty());
     let start = WallTime::from_ms(1_800_000_000_000);
-    agent.export((start, start + 60_000), &[("exporter_sent_log_records", ["exporter", "otlp"], records)]);
+    agent.export(start, start + 60_000, &[("exporter_sent_log_records", ["exporter", "otlp"], records)]);
     agent
 }
 

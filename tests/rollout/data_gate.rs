@@ -53,7 +53,7 @@ impl Collector {
                 ("exporter_sent_log_records", ["exporter", "otlp_http"], self.sent),
                 ("exporter_send_failed_log_records", ["exporter", "otlp_http"], self.failed),
             ];
-            self.agent.export((self.started, now), &counters);
+            self.agent.export(self.started, now, &counters);
         }
     }
 }

@@ -152,7 +152,7 @@ impl Census {
     fn add(&mut self, fleet: &Fleet, agent: &AgentRecord, member_of: Option<&Group>, now: FleetTime) {
         let rollout = Arc::clone(&self.rollout);
         let attempt = agent.attempt().filter(|attempt| rollout.has_made(attempt));
-        let (standing, changes_at) = Standing::of(fleet, &rollout, (agent, attempt), now);
+        let (standing, changes_at) = Standing::of(fleet, &rollout, agent, attempt, now);
         match changes_at {
             Some(at) if at <= now => self.due.extend((self.due.len() < FAILED_STEP).then_some(agent.uid)),
             _ => self.changes_at = self.changes_at.into_iter().chain(changes_at).min(),
@@ -174,7 +174,7 @@ impl Census {
             count_message(&mut self.failures, agent.uid, &failure.message);
         }
         if let Some(attempt) = attempt.filter(|_| !rollout.is_active()) {
-            self.returns.add(fleet, &rollout, (agent, attempt));
+            self.returns.add(fleet, &rollout, agent, attempt);
         }
         let current = rollout.stages.len().checked_sub(1);
         let tally = if member_of.is_none() {
@@ -241,7 +241,7 @@ impl Census {
 
 impl Returns {
     /// Counts an agent that the withdrawn `rollout` has sent its release, unless the agent is rid of it.
-    fn add(&mut self, fleet: &Fleet, rollout: &Rollout, (agent, attempt): (&AgentRecord, &Attempt)) {
+    fn add(&mut self, fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord, attempt: &Attempt) {
         let desired = fleet.desired(agent);
         // The agent has refused the release, or gone back by itself.
         let is_rid_of_it = attempt.failure.is_some() && agent.runs_other_than(&rollout.to);

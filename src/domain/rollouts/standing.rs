@@ -58,7 +58,8 @@ impl Standing {
     pub(crate) fn of(
         fleet: &Fleet,
         rollout: &Rollout,
-        (agent, attempt): (&AgentRecord, Option<&Attempt>),
+        agent: &AgentRecord,
+        attempt: Option<&Attempt>,
         now: FleetTime,
     ) -> (Self, Option<FleetTime>) {
         let rules = fleet.rollout_rules();

@@ -56,7 +56,7 @@ impl SimulatedAgent {
     /// Builds a full state report.
     fn full_state(&mut self, plan: &SimulationPlan) -> Vec<u8> {
         let host = [("host.name", &*format!("host-{:06}", self.sender.number)), ("os.type", "linux")];
-        let description = self.sender.description(plan, ("simulated", env!("CARGO_PKG_VERSION")), &host);
+        let description = self.sender.description(plan, "simulated", env!("CARGO_PKG_VERSION"), &host);
         let message = wire::AgentToServer {
             agent_description: Some(description),
             health: Some(if plan.profile == Profile::Degraded {

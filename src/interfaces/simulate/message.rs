@@ -57,7 +57,8 @@ impl Sender {
     pub(super) fn description(
         &self,
         plan: &SimulationPlan,
-        (name, version): (&str, &str),
+        name: &str,
+        version: &str,
         host: &[(&str, &str)],
     ) -> wire::AgentDescription {
         let mut attributes: Vec<_> = host.iter().map(|(key, value)| key_value(key, value)).collect();

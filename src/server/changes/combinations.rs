@@ -76,7 +76,7 @@ pub(crate) async fn check(
         if starts && release.reference.recipe.is_some() || !temporary.is_empty() || restricted.contains(&group.name) {
             check.secrets = secrets::Values::of(after, &release.reference);
             let proven = comparison.before.group(&group.name).and_then(|old| old.settled.as_ref());
-            let found = check.group(after, &group.name, (&release, proven), temporary).await;
+            let found = check.group(after, &group.name, &release, proven, temporary).await;
             notes.extend(found.map_err(|error| error.in_group(&group.name))?.into_iter().take(NOTES_MAX));
             if starts && release.reference.secret_values().next().is_some() {
                 let found = check.reported_endpoints(comparison, &group.name, &release, &mut foreseen).await;
@@ -93,7 +93,8 @@ impl Check<'_, '_> {
         &mut self,
         fleet: &Fleet,
         name: &Arc<str>,
-        (release, proven): (&Release, Option<&ReleaseRef>),
+        release: &Release,
+        proven: Option<&ReleaseRef>,
         temporary: &[Arc<TemporaryPart>],
     ) -> Result<Vec<String>, ChangeError> {
         let (parts, proven_parts) = (release.reference.parts(), proven.map_or(&[][..], ReleaseRef::parts));

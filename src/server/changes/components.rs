@@ -116,7 +116,7 @@ async fn survey(
     while let Some(read) = reads.next().await {
         let Some((agents, list)) = read else { continue };
         survey.unread -= agents.count;
-        add_missing(&mut survey.missing, &agents.examples, agents.count, (&list, required));
+        add_missing(&mut survey.missing, &agents.examples, agents.count, &list, required);
         for section in ComponentKind::ALL.map(ComponentKind::section) {
             let types = list[section]["components"].as_object().into_iter().flatten().take(AVAILABLE_TYPES_MAX);
             let types = types.map(|(name, _)| ampora_redact::text(name).into_owned());
@@ -146,7 +146,8 @@ fn add_missing(
     missing: &mut Vec<MissingComponent>,
     examples: &[InstanceUid],
     agent_count: usize,
-    (list, required): (&Value, &[Component]),
+    list: &Value,
+    required: &[Component],
 ) {
     for component in required.iter().filter(|component| component.is_missing(list)) {
         let kind = component.kind.name();

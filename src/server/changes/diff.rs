@@ -44,7 +44,7 @@ pub fn compare(labels: &[String; 2], versions: [&Files; 2], is_raw: bool, limits
             "" => label.clone(),
             name => format!("{label}/{name}"),
         });
-        compare_file(name, sides, &paths, (timeout, is_raw), &mut bytes_left)
+        compare_file(name, sides, &paths, timeout, is_raw, &mut bytes_left)
     });
     files.collect()
 }
@@ -54,7 +54,8 @@ fn compare_file(
     name: &str,
     sides: [Option<&File>; 2],
     paths: &[String; 2],
-    (timeout, is_raw): (Duration, bool),
+    timeout: Duration,
+    is_raw: bool,
     bytes_left: &mut usize,
 ) -> FileDiff {
     let change = match sides {

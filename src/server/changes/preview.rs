@@ -66,7 +66,7 @@ impl Preview {
                 let is_affected = shortfall == Some(Shortfall::Outdated);
                 let verdict = PreviewedAgent { is_member: true, is_affected, is_connected: agent.owner.is_some() };
                 preview.unable.add(shortfall);
-                preview.add([fleet, fleet], (agent.uid, &agent.record), verdict, page);
+                preview.add([fleet, fleet], agent.uid, &agent.record, verdict, page);
             } else if rivals.contains(name) && group.selects(&agent.record) {
                 preview.taken_by.add(name);
             }
@@ -89,7 +89,7 @@ impl Preview {
                 }
                 let is_affected = AgentImpact::of(before, after, record).is_changed();
                 let verdict = PreviewedAgent { is_member, is_affected, is_connected: before.session_valid(record) };
-                preview.add([before, after], (record.uid, record), verdict, page);
+                preview.add([before, after], record.uid, record, verdict, page);
             }
         }
         preview
@@ -99,7 +99,8 @@ impl Preview {
     fn add(
         &mut self,
         fleets: [&Fleet; 2],
-        (uid, record): (InstanceUid, &AgentRecord),
+        uid: InstanceUid,
+        record: &AgentRecord,
         it: PreviewedAgent,
         page: PreviewPage,
     ) {

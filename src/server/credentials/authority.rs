@@ -93,7 +93,7 @@ impl Signer {
         }
         let signer = Self::new(certificate, KeyPair::from_pem(key).map_err(|_| AuthorityError::Key)?)?;
         let trial = signer.sign(&KeyPair::generate()?, InstanceUid::nil(), now, signer.expires_at)?;
-        let verified = x509::verify((&trial.into(), &[]), [&signer.certificate].into_iter(), now);
+        let verified = x509::verify(&trial.into(), &[], [&signer.certificate].into_iter(), now);
         verified.map(|()| signer).map_err(|_| AuthorityError::Unusable)
     }
 

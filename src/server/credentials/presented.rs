@@ -55,15 +55,15 @@ impl From<rustls::Error> for CertificateRefusal {
 /// # Errors
 /// Fails if the certificate belongs to no agent.
 pub fn certify(fleet: &Fleet, chain: &[CertificateDer<'_>], now: WallTime) -> Result<Principal, CertificateRefusal> {
-    let chain = chain.split_first().ok_or(CertificateRefusal::Unknown)?;
-    let leaf = x509::parse(chain.0).ok_or(CertificateRefusal::Unknown)?;
+    let (certificate, intermediates) = chain.split_first().ok_or(CertificateRefusal::Unknown)?;
+    let leaf = x509::parse(certificate).ok_or(CertificateRefusal::Unknown)?;
     let alternatives = leaf.subject_alternative_name().ok().flatten();
     let names: Vec<_> = alternatives.iter().flat_map(|it| &it.value.general_names).filter_map(text_of).collect();
 
     let proof = key_proof(leaf.public_key().raw);
     let own = names.first().and_then(|name| fleet.credential(InstanceUid::try_parse(name).ok()?));
     if let Some(credential) = own.filter(|credential| credential.proofs().any(|known| *known == proof)) {
-        x509::verify(chain, fleet.authorities().map(|authority| &authority.certificate), now)?;
+        x509::verify(certificate, intermediates, fleet.authorities().map(|authority| &authority.certificate), now)?;
         let identity = AgentIdentity { agent: credential.agent, source: credential.source.clone(), proof, grant: None };
         return Ok(Principal::Agent(Arc::new(identity)));
     }
@@ -76,7 +76,7 @@ pub fn certify(fleet: &Fleet, chain: &[CertificateDer<'_>], now: WallTime) -> Re
         let Some((name, parts)) = names.iter().find_map(|name| Some((name, rules::match_name(pattern, name)?))) else {
             continue;
         };
-        if let Err(error) = x509::verify(chain, authorities.iter(), now) {
+        if let Err(error) = x509::verify(certificate, intermediates, authorities.iter(), now) {
             refusal = if refusal == CertificateRefusal::Expired { refusal } else { error.into() };
             continue;
         }

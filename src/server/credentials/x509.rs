@@ -46,7 +46,8 @@ pub(crate) fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
 
 /// Checks that one of the `authorities` has signed a client's certificate, and that it is valid at the time `now`.
 pub(crate) fn verify<'a>(
-    (leaf, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+    leaf: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
     authorities: impl Iterator<Item = &'a Vec<u8>>,
     now: WallTime,
 ) -> Result<(), rustls::Error> {

@@ -67,7 +67,7 @@ impl From<&Notice> for Message {
         let (subject, reason, page, mut data) = match &notice.subject {
             Subject::Rollout { id, configuration, version, title, actor, reason, confirmed, stranded } => (
                 format!("The rollout of {title} to {}", group.unwrap_or_default()),
-                rollout_reason(notice.kind, actor, &ampora_redact::text(reason), (*confirmed, *stranded)),
+                rollout_reason(notice.kind, actor, &ampora_redact::text(reason), *confirmed, *stranded),
                 format!("/rollouts/{id}"),
                 json!({"rollout": id.to_string(), "configuration": configuration, "version": version}),
             ),
@@ -132,7 +132,7 @@ fn predicate(kind: NoticeKind) -> &'static str {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "the rollout itself has the reason for the other kinds")]
-fn rollout_reason(kind: NoticeKind, actor: &str, stored: &str, (confirmed, stranded): (u32, u32)) -> String {
+fn rollout_reason(kind: NoticeKind, actor: &str, stored: &str, confirmed: u32, stranded: u32) -> String {
     match kind {
         NoticeKind::RolloutStarted => format!("started by {actor}"),
         NoticeKind::RolloutWaiting => "a manual stage has passed".to_owned(),

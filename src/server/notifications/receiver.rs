@@ -71,7 +71,8 @@ impl Credential {
     /// Fails if this node cannot open the keyring.
     pub fn seal(
         &self,
-        (contents, keyring): (&Contents, &Keyring),
+        contents: &Contents,
+        keyring: &Keyring,
         name: &str,
         stored: Option<&Sealed>,
     ) -> Result<Sealed, MissingKey> {

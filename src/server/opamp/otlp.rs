@@ -133,7 +133,7 @@ pub(super) async fn respond<A: AgentHandler>(
     let quota_key = QuotaKey::Token(sender.to_string().into());
     let may_stay_open = connection.admit_exports(&quota_key);
     let charge = Charge { budget: connection.shared.export_budget.clone(), quota_key, bytes: 0 };
-    match receive(&connection.shared, (sender, kind), charge, request).await {
+    match receive(&connection.shared, sender, kind, charge, request).await {
         Ok(()) => success(may_stay_open),
         Err(refusal) => refusal.into_response(),
     }
@@ -150,7 +150,8 @@ fn success(may_stay_open: bool) -> Response<Full<Bytes>> {
 
 async fn receive<A: AgentHandler>(
     shared: &Arc<OpampListener<A>>,
-    (sender, kind): (InstanceUid, ExportKind),
+    sender: InstanceUid,
+    kind: ExportKind,
     mut charge: Charge,
     request: Request<Incoming>,
 ) -> Result<(), Refusal> {

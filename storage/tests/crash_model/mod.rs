@@ -119,7 +119,7 @@ async fn start(model: &mut Model, crashed_disk: CrashKv, moment: usize) -> Node 
         let appended = model.written.get(&entry.index());
         assert!(appended.is_some_and(|appended| appended.contains(entry)), "the entry was never appended");
     }
-    check_guarantees(model, moment, &mut log, (purged, applied), &log_entries).await;
+    check_guarantees(model, moment, &mut log, purged, applied, &log_entries).await;
     let machine = StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), last).expect("loads");
     let mut node = Node { disk, log, rows, machine, fleet, applied, last: last.max(applied) };
     check_bodies(&node);
@@ -145,7 +145,8 @@ async fn check_guarantees(
     model: &Model,
     moment: usize,
     log: &mut Log,
-    (purged, applied): (u64, u64),
+    purged: u64,
+    applied: u64,
     log_entries: &[Entry],
 ) {
     let voted_term = log.read_vote().await.unwrap().map_or(0, |vote| vote.leader_id.term);

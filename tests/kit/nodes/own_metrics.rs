@@ -14,7 +14,7 @@ impl Agent {
     ///
     /// # Panics
     /// If the agent has no offer of own metrics, or the node does not accept the request.
-    pub fn export(&self, (start, now): (WallTime, WallTime), counters: &[Counter<'_>]) {
+    pub fn export(&self, start: WallTime, now: WallTime, counters: &[Counter<'_>]) {
         let metrics = counters.iter().flat_map(|(name, [key, id], value)| {
             let mut point = field(7, [field(1, *key), field(2, field(1, *id))].concat());
             for (tag, number) in [(2, start.as_ms() * 1_000_000), (3, now.as_ms() * 1_000_000), (6, *value)] {

@@ -10,7 +10,7 @@ use crate::tree::{SourceRange, YamlNode};
 /// Checks the pipelines and `service::extensions`.
 pub(super) fn check(root: &YamlNode, outline: &Outline<'_>, findings: &mut Findings) {
     let path = ["service", "extensions"];
-    check_defined(outline, ("service", &path), ComponentKind::Extension, &outline.enabled_extensions, findings);
+    check_defined(outline, "service", &path, ComponentKind::Extension, &outline.enabled_extensions, findings);
     if outline.has_no_pipelines {
         let SourceRange { file, line, column, .. } = root.location;
         let message = "there are no pipelines: collectors that run this do nothing";
@@ -20,7 +20,7 @@ pub(super) fn check(root: &YamlNode, outline: &Outline<'_>, findings: &mut Findi
     for pipeline in &outline.pipelines {
         let referrer = format!("pipeline {}", pipeline.id.shown());
         for (role, ids) in pipeline.lists() {
-            check_defined(outline, (&referrer, &pipeline.path(role)), role, ids, findings);
+            check_defined(outline, &referrer, &pipeline.path(role), role, ids, findings);
             if ids.is_empty() && role != ComponentKind::Processor {
                 let message = format!("{referrer} has no {}", role.name());
                 findings.error("incomplete_pipeline", pipeline.id.location, &pipeline.path(role), message);
@@ -34,7 +34,8 @@ pub(super) fn check(root: &YamlNode, outline: &Outline<'_>, findings: &mut Findi
 /// Reports each of the `ids` that no component in that `role` has. `referrer` and `path` name their list.
 fn check_defined(
     outline: &Outline<'_>,
-    (referrer, path): (&str, &[&str]),
+    referrer: &str,
+    path: &[&str],
     role: ComponentKind,
     ids: &Ids,
     findings: &mut Findings,

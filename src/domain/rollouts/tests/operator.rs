@@ -105,7 +105,7 @@ impl World {
         let mut impact = Impact::default();
         self.fleet.agents(None).for_each(|agent| impact.add(&before, &self.fleet, agent));
         self.referee.overtake(&self.agents);
-        self.referee.changed(self.now, (&before, &self.fleet), &change, &impact);
+        self.referee.changed(self.now, &before, &self.fleet, &change, &impact);
         self.exchange();
         self.referee.change_took_effect();
         Ok(impact)

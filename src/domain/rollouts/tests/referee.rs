@@ -99,7 +99,7 @@ impl Referee {
         }
     }
 
-    pub(super) fn changed(&mut self, now: u64, (before, after): (&Fleet, &Fleet), change: &Change, impact: &Impact) {
+    pub(super) fn changed(&mut self, now: u64, before: &Fleet, after: &Fleet, change: &Change, impact: &Impact) {
         self.note(now, format_args!("a change affects {} agents", impact.affected()));
         let lifted =
             change.edits.iter().filter_map(|it| if let Edit::Lift { name, .. } = it { Some(name) } else { None });

@@ -157,7 +157,7 @@ fn count_fleet(api: &Api) -> GaugeCounts {
     };
     let soon = api.backend.now().wall_time + api.settings.certificate_lifetime_ms / 4;
     for record in fleet.agent_records(None) {
-        count_agent(&mut counts, record, &presenter, (fleet, local_node));
+        count_agent(&mut counts, record, &presenter, fleet, local_node);
         let expires_at = fleet.credential(record.uid).filter(|it| it.revoked_at.is_none()).and_then(|it| it.expires_at);
         // A host that is switched off renews its certificate when it starts.
         let is_expiring = expires_at.is_some_and(|at| at < soon) && fleet.valid_session(record).is_some();
@@ -171,7 +171,8 @@ fn count_agent(
     counts: &mut GaugeCounts,
     record: &AgentRecord,
     presenter: &AgentPresenter<'_>,
-    (fleet, local_node): (&Fleet, NodeId),
+    fleet: &Fleet,
+    local_node: NodeId,
 ) {
     let session = fleet.valid_session(record).filter(|session| session.node == local_node);
     match session.map(|session| session.transport) {

@@ -120,7 +120,7 @@ impl Supervisor {
             ("os.description", "Debian 12.11"),
             ("os.type", "linux"),
         ];
-        self.sender.description(plan, ("otelcol-contrib", distribution::VERSION), &host)
+        self.sender.description(plan, "otelcol-contrib", distribution::VERSION, &host)
     }
 
     fn health(&self) -> wire::ComponentHealth {

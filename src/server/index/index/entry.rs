@@ -117,7 +117,8 @@ impl IndexedAgent {
         record: &Arc<AgentRecord>,
         redacted: Arc<AgentRecord>,
         group: Option<&Arc<Group>>,
-        (context, standings): (StateContext, &Standings),
+        context: StateContext,
+        standings: &Standings,
         assignments: &mut Assignments,
     ) -> Self {
         let state = context.state(fleet, record);

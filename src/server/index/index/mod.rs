@@ -162,7 +162,7 @@ impl AgentIndex {
                     None => fleet.group_of(record),
                 };
                 let redacted = redactor.redact_record(record, previous.map(Arc::as_ref));
-                IndexedAgent::new(fleet, record, redacted, group, (context, standings), &mut assignments)
+                IndexedAgent::new(fleet, record, redacted, group, context, standings, &mut assignments)
             });
             next.replace(uid, new.map(Arc::new).as_ref());
         }

@@ -43,7 +43,7 @@ pub async fn write_audit(
     if exported_seq >= cursor_move.upto {
         return Ok(exported_seq);
     }
-    put::<AuditColumns>(connection, lease_fence, (&key, cursor_move), &rows).await?;
+    put::<AuditColumns>(connection, lease_fence, &key, cursor_move, &rows).await?;
     Ok(cursor_move.upto)
 }
 

@@ -57,7 +57,7 @@ pub async fn write_deliveries(
     let lineage = lease_fence.lineage;
     let rows: Vec<_> = deliveries.iter().map(|delivery| (lineage, delivery.clone())).collect();
     let key = cursor::dispatch_key(lineage);
-    put::<DeliveryColumns>(connection, lease_fence, (&key, cursor_move), &rows).await
+    put::<DeliveryColumns>(connection, lease_fence, &key, cursor_move, &rows).await
 }
 
 /// The columns of the rows to write.

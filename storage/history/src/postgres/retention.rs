@@ -102,7 +102,7 @@ pub async fn sweep(
     let now = periods.now.min(existing.now);
     let mut counts = DeletedCounts::default();
     let oldest = Day::of(now).before(periods.history_days);
-    drop_partitions(connection, lease_fence, (&existing, oldest), &mut counts).await?;
+    drop_partitions(connection, lease_fence, &existing, oldest, &mut counts).await?;
     let cutoff = |days: u64| now - days.saturating_mul(days::DAY_MS);
     let (history_cutoff, audit_cutoff) = (cutoff(periods.history_days), cutoff(periods.audit_days));
     let cursor_cutoff = cutoff(periods.history_days.saturating_add(CURSOR_EXTRA_DAYS));
@@ -145,7 +145,8 @@ async fn begin_fenced(connection: &mut PooledConnection, lease_fence: LeaseFence
 async fn drop_partitions(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
-    (existing, oldest): (&Partitions, Day),
+    existing: &Partitions,
+    oldest: Day,
     counts: &mut DeletedCounts,
 ) -> Result<(), Error> {
     let mut expired_days = existing.iter().filter_map(|range| range.day()).filter(|day| *day < oldest);

@@ -92,30 +92,32 @@ pub struct CursorMove {
 pub(super) async fn put<C: Columns>(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
-    (key, cursor_move): (&str, CursorMove),
+    key: &str,
+    cursor_move: CursorMove,
     rows: &[C::Row],
 ) -> Result<(), Error> {
     // single rows leave the cursor in place; a final insert without rows moves it
     let unmoved = CursorMove { upto: cursor_move.from, ..cursor_move };
-    match insert::<C>(connection, lease_fence, (key, cursor_move), rows, TextEncoding::Plain).await {
+    match insert::<C>(connection, lease_fence, key, cursor_move, rows, TextEncoding::Plain).await {
         Err(error) if error.is_data_error() => {}
         result => return result,
     }
     for row in rows.chunks(1) {
-        match insert::<C>(connection, lease_fence, (key, unmoved), row, TextEncoding::Plain).await {
+        match insert::<C>(connection, lease_fence, key, unmoved, row, TextEncoding::Plain).await {
             Err(error) if error.is_data_error() => {
-                insert::<C>(connection, lease_fence, (key, unmoved), row, TextEncoding::Ascii).await?;
+                insert::<C>(connection, lease_fence, key, unmoved, row, TextEncoding::Ascii).await?;
             }
             result => result?,
         }
     }
-    insert::<C>(connection, lease_fence, (key, cursor_move), &[], TextEncoding::Plain).await
+    insert::<C>(connection, lease_fence, key, cursor_move, &[], TextEncoding::Plain).await
 }
 
 async fn insert<C: Columns>(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
-    (key, cursor_move): (&str, CursorMove),
+    key: &str,
+    cursor_move: CursorMove,
     rows: &[C::Row],
     encoding: TextEncoding,
 ) -> Result<(), Error> {

@@ -67,7 +67,7 @@ impl Fleet {
         };
         let was_unhealthy = before.is_unhealthy();
         if let Some((release, basis)) = offer {
-            let is_new = self.note_offer(now, agent, (release, basis), was_unhealthy);
+            let is_new = self.note_offer(now, agent, release, basis, was_unhealthy);
             // An earlier failure of the same files must neither count against this offer nor keep it from being repeated.
             let fails_again = update.config.as_ref().is_some_and(|report| report.status == ConfigStatus::Failed);
             if is_new && !fails_again && update.sent_hash.is_some() && agent.config.failed_hash == update.sent_hash {
@@ -143,7 +143,7 @@ impl Fleet {
         if let Some(rollout) = reached_by {
             let rollback_target = self.rollback_target_of(before).or(rollout.from.as_ref().map(|from| from.id));
             Arc::make_mut(&mut agent.rollout_history).release = rollback_target;
-            self.note_offer(now, agent, (rollout.to.id, Basis::Rollout(rollout.id)), before.is_unhealthy());
+            self.note_offer(now, agent, rollout.to.id, Basis::Rollout(rollout.id), before.is_unhealthy());
         }
     }
 
@@ -185,10 +185,10 @@ impl Fleet {
         &self,
         now: FleetTime,
         agent: &mut AgentRecord,
-        offer: (ReleaseId, Basis),
+        release: ReleaseId,
+        basis: Basis,
         is_unhealthy: bool,
     ) -> bool {
-        let (release, basis) = offer;
         let rollout = if let Basis::Rollout(id) = basis { Some(id) } else { None };
         let (has_it, attempt) = (agent.rollout_history.release == Some(release), agent.attempt());
         let is_made_by =
@@ -291,7 +291,7 @@ impl Fleet {
         if !is_unhealthy {
             attempt.timed_out_at = None;
         }
-        count_health(&mut attempt.bad_health, now, (was_unhealthy, is_unhealthy), is_confirmed);
+        count_health(&mut attempt.bad_health, now, was_unhealthy, is_unhealthy, is_confirmed);
         let has_failed = update.config.is_some() && config.failed_hash == Some(hash);
         let may_recover = config.error.contains(APPLY_TIMEOUT) || *config.error == *STILL_UNHEALTHY;
         if has_failed && config.reported() == Some(hash) && may_recover {
@@ -419,7 +419,7 @@ impl Fleet {
     }
 }
 
-fn count_health(it: &mut BadHealth, now: FleetTime, (was_unhealthy, is_unhealthy): (bool, bool), is_confirmed: bool) {
+fn count_health(it: &mut BadHealth, now: FleetTime, was_unhealthy: bool, is_unhealthy: bool, is_confirmed: bool) {
     if !is_unhealthy {
         let passed_ms = it.since.take().filter(|_| !it.expects_restart).map_or(0, |since| now.ms_since(since));
         it.expects_restart &= !was_unhealthy;

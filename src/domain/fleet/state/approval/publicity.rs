@@ -68,7 +68,7 @@ impl Fleet {
             let (groups, omitted) = self.groups_to_name(share.groups);
             let subject =
                 Subject::Approval { request: None, groups, omitted, actor, comment, is_excerpt: share.is_excerpt };
-            self.announce(cx, NoticeKind::Emergency, (share.team.cloned(), share.groups.first().cloned()), subject);
+            self.announce(cx, NoticeKind::Emergency, share.team.cloned(), share.groups.first().cloned(), subject);
         }
     }
 
@@ -90,7 +90,7 @@ impl Fleet {
                 comment: share.text(comment),
                 is_excerpt: share.is_excerpt,
             };
-            self.announce(cx, kind, (share.team.cloned(), share.groups.first().cloned()), subject);
+            self.announce(cx, kind, share.team.cloned(), share.groups.first().cloned(), subject);
         }
     }
 

@@ -33,7 +33,7 @@ impl Command for NoteBackup {
         check_length(name, KEY_BYTES_MAX, "name of a backup")?;
         fleet.last_backup.set(cx, backup);
         let after = Json::object([("index", Json::from(backup.index))]);
-        fleet.record_event(cx, "backup", None, ("backup.save", name), after);
+        fleet.record_event(cx, "backup", None, "backup.save", name, after);
         Ok(())
     }
 }

@@ -49,7 +49,7 @@ impl Fleet {
     ///
     /// The result contains the audit record of the restore.
     pub fn restore(&mut self, restore: &Restore) -> Applied {
-        self.start_new_cluster(restore, ("restore", "cluster.restore"), Self::reset_tables)
+        self.start_new_cluster(restore, "restore", "cluster.restore", Self::reset_tables)
     }
 
     /// Like [`Fleet::restore`], for the fleet of a member that has lost its quorum.
@@ -57,7 +57,7 @@ impl Fleet {
     /// The node keeps its key and address. All other members count as removed, so that the surviving node can instruct
     /// them to stop if they reconnect.
     pub fn recover(&mut self, restore: &Restore) -> Applied {
-        self.start_new_cluster(restore, ("recovery", "cluster.recover"), |fleet, cx| {
+        self.start_new_cluster(restore, "recovery", "cluster.recover", |fleet, cx| {
             let members = fleet.peers().map(|peer| peer.id);
             let others: Vec<NodeId> = members.filter(|id| *id != restore.node).collect();
             for node in others {
@@ -78,7 +78,8 @@ impl Fleet {
     fn start_new_cluster(
         &mut self,
         restore: &Restore,
-        (actor, action): (&str, &'static str),
+        actor: &str,
+        action: &'static str,
         reset: impl FnOnce(&mut Self, &mut Context<'_>),
     ) -> Applied {
         let entry = Entry {

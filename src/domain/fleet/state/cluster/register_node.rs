@@ -69,11 +69,12 @@ impl Command for RegisterNode {
         cx.effect(Effect::NodeChanged { node: self.node });
         if was_lost {
             let after = Json::object([("node", Json::from(self.node.0))]);
-            fleet.record_event(cx, "cluster", None, ("node.up", &self.name), after);
+            fleet.record_event(cx, "cluster", None, "node.up", &self.name, after);
             fleet.announce(
                 cx,
                 NoticeKind::NodeUp,
-                (None, None),
+                None,
+                None,
                 Subject::Node { id: self.node, name: Arc::clone(&self.name) },
             );
         }

@@ -101,8 +101,8 @@ impl Fleet {
             self.mark_node_dead(cx, Arc::unwrap_or_clone(node));
             self.end_leases_after_failure(cx, id);
             let after = Json::object([("node", Json::from(id.0))]);
-            self.record_event(cx, "cluster", None, ("node.down", &name), after);
-            self.announce(cx, NoticeKind::NodeDown, (None, None), Subject::Node { id, name });
+            self.record_event(cx, "cluster", None, "node.down", &name, after);
+            self.announce(cx, NoticeKind::NodeDown, None, None, Subject::Node { id, name });
         }
     }
 

@@ -104,7 +104,7 @@ impl Fleet {
         let action = if failure.is_some() { "part.failed" } else { "part.expired" };
         let target = format!("{}@{} in {group}", part.part.configuration, part.part.version);
         let after = Json::object([("reason", Json::or_null(failure.as_ref()))]);
-        self.record_event(cx, ROLLOUT_ACTOR, team, (action, &target), after);
+        self.record_event(cx, ROLLOUT_ACTOR, team, action, &target, after);
     }
 
     fn update_overlay(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {

@@ -75,7 +75,8 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         kind: NoticeKind,
-        (team, group): (Option<Arc<str>>, Option<Arc<str>>),
+        team: Option<Arc<str>>,
+        group: Option<Arc<str>>,
         subject: Subject,
     ) {
         let (seq, lineage) = (self.outbox.last.saturating_add(1), self.meta.lineage);

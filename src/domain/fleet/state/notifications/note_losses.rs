@@ -51,8 +51,8 @@ impl Command for NoteLosses {
                 }
                 (Some(_) | None, Some(_)) | (None, None) => continue,
             };
-            let place = (loss.team.clone(), (!group.is_empty()).then(|| Arc::clone(group)));
-            fleet.announce(cx, kind, place, Subject::Loss(loss));
+            let group = (!group.is_empty()).then(|| Arc::clone(group));
+            fleet.announce(cx, kind, loss.team.clone(), group, Subject::Loss(loss));
         }
         Ok(())
     }

@@ -22,7 +22,7 @@ impl Fleet {
             confirmed: rollout.progress.counts.confirmed,
             stranded: rollout.progress.counts.stranded,
         };
-        self.announce(cx, kind, (rollout.to.team.clone(), Some(Arc::clone(&rollout.group))), subject);
+        self.announce(cx, kind, rollout.to.team.clone(), Some(Arc::clone(&rollout.group)), subject);
     }
 }
 

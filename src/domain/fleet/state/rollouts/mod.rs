@@ -145,7 +145,7 @@ impl Fleet {
     ) {
         let target = format!("{} to {}", subject(rollout), rollout.group);
         let after = Json::object([detail, ("rollout", Json::text(rollout.id))]);
-        self.record_event(cx, ROLLOUT_ACTOR, rollout.to.team.clone(), (action, &target), after);
+        self.record_event(cx, ROLLOUT_ACTOR, rollout.to.team.clone(), action, &target, after);
     }
 
     /// Appends an audit record for an event that no operator caused, and that `team` sees.
@@ -156,7 +156,8 @@ impl Fleet {
         cx: &mut Context<'_>,
         actor: &str,
         team: Option<Arc<str>>,
-        (action, target): (&'static str, &str),
+        action: &'static str,
+        target: &str,
         after: Json,
     ) {
         let end = target.floor_char_boundary(TEXT_BYTES_MAX.min(target.len()));

@@ -80,7 +80,7 @@ async fn list(
     let view = api.backend.view();
     let is_admin = reader.caller.role == Role::Admin;
     let mut items = Vec::new();
-    let next_token = audit::scan_page(&api, &view, (&page, after), |read| {
+    let next_token = audit::scan_page(&api, &view, &page, after, |read| {
         // Skip unreadable records; `/audit` reports them.
         let Ok(Some(record)) = read.row else {
             return ScanStep::Skip;

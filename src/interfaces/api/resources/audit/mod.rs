@@ -116,7 +116,7 @@ async fn list(State(api): State<Api>, QueryParams(query): QueryParams<AuditQuery
     let view = api.backend.view();
     let after = page.after(query.r#continue.as_deref())?;
     let mut items = Vec::new();
-    let next_token = scan_page(&api, &view, (&page, after), |AuditRow { seq, row }| {
+    let next_token = scan_page(&api, &view, &page, after, |AuditRow { seq, row }| {
         items.push(match row {
             Ok(Some(record)) if filter.matches(&record) => record::describe(&view.fleet, &record),
             Ok(Some(_)) => return ScanStep::Skip,
@@ -147,7 +147,8 @@ pub(crate) enum ScanStep {
 pub(crate) async fn scan_page(
     api: &Api,
     view: &View,
-    (page, after): (&PageRequest, Option<Vec<u8>>),
+    page: &PageRequest,
+    after: Option<Vec<u8>>,
     mut visit: impl FnMut(AuditRow) -> ScanStep,
 ) -> Result<Option<String>, Problem> {
     // `bounds.first` and `bounds.last` are the numbers of the oldest and the newest record.

@@ -46,7 +46,7 @@ pub(super) async fn show(
     if is_on_board {
         let (board, archive) = (api.backend.flow(), api.backend.flow_archive(group.as_deref()));
         let overview = Overview { group, ..overview };
-        blocking(move || of_board(overview, &index, (&board, &archive), since.is_some(), now)).await.map(Json)
+        blocking(move || of_board(overview, &index, &board, &archive, since.is_some(), now)).await.map(Json)
     } else {
         of_owners(overview, &api.for_counts(), filter).await.map(Json)
     }
@@ -70,7 +70,8 @@ fn parse_since(text: &str, now: WallTime) -> Result<WallTime, Problem> {
 fn of_board(
     mut overview: Overview,
     index: &AgentIndex,
-    (board, archive): (&Board, &RwLock<Archive>),
+    board: &Board,
+    archive: &RwLock<Archive>,
     wants_means: bool,
     now: WallTime,
 ) -> FleetFlow {

@@ -194,7 +194,7 @@ impl Edit {
         let seal_or_keep = |given: Option<Credential>, stored: Option<&Sealed>, pointer: &str| {
             let invalid = |detail| Err(Problem::at(Code::ValidationFailed, pointer, detail));
             match (given, stored) {
-                (Some(given), _) => Ok(given.seal((&contents, keyring), name, stored).map_err(ChangeError::from)?),
+                (Some(given), _) => Ok(given.seal(&contents, keyring, name, stored).map_err(ChangeError::from)?),
                 (None, Some(stored)) if !keyring.has_lost(stored) => Ok(stored.clone()),
                 (None, Some(_)) => invalid("the value was lost with the secrets key: set it again"),
                 (None, None) => invalid("a new notification needs a URL"),

@@ -59,7 +59,7 @@ pub(crate) fn demo(args: DemoArgs, process: &ProcessContext, server: &dyn Server
     let node_task = server.run_node(config, address_sender);
     let fleet_task = async {
         match address_receiver.await {
-            Ok(addresses) => run_fleet(addresses, directory.path(), args, process).await,
+            Ok((opamp, admin)) => run_fleet(opamp, admin, directory.path(), args, process).await,
             // The node did not start. `node_task` returns the error.
             Err(_) => std::future::pending().await,
         }
@@ -75,7 +75,8 @@ pub(crate) fn demo(args: DemoArgs, process: &ProcessContext, server: &dyn Server
 
 /// Creates the fleet, prints the login link, and keeps the agents running.
 async fn run_fleet(
-    (opamp, admin): (SocketAddr, SocketAddr),
+    opamp: SocketAddr,
+    admin: SocketAddr,
     directory: &Path,
     args: DemoArgs,
     process: &ProcessContext,

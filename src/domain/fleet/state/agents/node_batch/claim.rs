@@ -27,7 +27,8 @@ impl Fleet {
         owner: Owner,
         uid: InstanceUid,
         expected_fence: Option<Fence>,
-        (transport, first_report): (Transport, Option<&AgentUpdate>),
+        transport: Transport,
+        first_report: Option<&AgentUpdate>,
     ) -> OpOutcome {
         let stored = self.agents.get(&uid).cloned();
         let created = stored.is_none();

@@ -126,10 +126,10 @@ impl Command for NodeBatch {
             cx.reserve(reserved_rows);
             outcomes.push(match op {
                 SessionOp::Claim { uid, expect, transport, first } => {
-                    fleet.claim(cx, owner, *uid, *expect, (*transport, first.as_deref()))
+                    fleet.claim(cx, owner, *uid, *expect, *transport, first.as_deref())
                 }
                 SessionOp::Release { uid, fence, reason, last_sequence } => {
-                    fleet.release_session(cx, owner, *uid, *fence, (*reason, *last_sequence))
+                    fleet.release_session(cx, owner, *uid, *fence, *reason, *last_sequence)
                 }
                 SessionOp::Report { uid, update } => fleet.report(cx, owner, *uid, update),
                 SessionOp::Rename { from, to } => fleet.rename(cx, owner, *from, *to),

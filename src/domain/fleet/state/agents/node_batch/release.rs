@@ -19,7 +19,8 @@ impl Fleet {
         owner: Owner,
         uid: InstanceUid,
         fence: Fence,
-        (reason, last_sequence): (ReleaseReason, Option<u64>),
+        reason: ReleaseReason,
+        last_sequence: Option<u64>,
     ) -> OpOutcome {
         let Some(agent) = self.agents.get(&uid) else {
             return OpOutcome::NotOwner;
