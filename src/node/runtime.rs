@@ -74,7 +74,8 @@ pub(super) fn take_precedence() {
 /// Sets the nice value of the calling thread. On Linux, each thread has its own; see setpriority(2).
 fn set_nice_value(value: i32) {
     if let Err(error) = setpriority_process(None, value) {
-        tracing::debug!(%error, "cannot raise the priority of a Raft thread");
+        let thread = std::thread::current();
+        tracing::debug!(%error, thread = thread.name(), nice = value, "cannot raise the priority of a Raft thread");
     }
 }
 

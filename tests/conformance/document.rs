@@ -11,11 +11,14 @@ use crate::row::{GROUPS, Proof, ROWS, Row};
 const BEGIN: &str = "<!-- made from the code: make fix -->\n";
 const END: &str = "<!-- end -->";
 
+/// The result of a row that names the tests of other rows or suites. This suite does not claim that they pass.
+const COVERED: &str = "covered by";
+
 /// Returns the result of a row.
 fn result(row: &Row, results: &Results) -> &'static str {
     match row.proof {
         Proof::Open(_) => "open",
-        Proof::Elsewhere { .. } => "passes",
+        Proof::Elsewhere { .. } => COVERED,
         // a test that was filtered out of this run counts as passing
         Proof::Test { name, .. } => match results.get(name) {
             Some(false) => "fails",
@@ -24,17 +27,16 @@ fn result(row: &Row, results: &Results) -> &'static str {
     }
 }
 
-/// Returns a table for the terminal with every row that was run or is open.
+/// Returns a table for the terminal with every row that was run, is covered by other tests, or is open.
 pub(crate) fn table(rows: &[Row], results: &Results) -> String {
     let mut text = String::from("\nrow    result\n");
     for row in rows {
-        let ran = match row.proof {
-            Proof::Open(_) | Proof::Elsewhere { .. } => true,
-            Proof::Test { name, .. } => results.contains_key(name),
+        let tests = match row.proof {
+            Proof::Test { name, .. } if !results.contains_key(name) => continue,
+            Proof::Test { .. } | Proof::Open(_) => String::new(),
+            Proof::Elsewhere { names, .. } => format!(" {}", names.join(", ")),
         };
-        if ran {
-            line(&mut text, format_args!("C-{:03}  {}", row.id, result(row, results)));
-        }
+        line(&mut text, format_args!("C-{:03}  {}{tests}", row.id, result(row, results)));
     }
     text
 }
@@ -46,8 +48,10 @@ fn line(text: &mut String, line: std::fmt::Arguments<'_>) {
 /// Returns the generated part of the document.
 fn generate_part(rows: &[Row], results: &Results) -> String {
     let count = |word: &str| rows.iter().filter(|row| result(row, results) == word).count();
-    let mut text =
-        format!("\n{ROWS} rows: {} pass, {} fail, {} are open.\n", count("passes"), count("fails"), count("open"));
+    let [passing, failing, covered, open] = ["passes", "fails", COVERED, "open"].map(count);
+    let mut text = format!(
+        "\n{ROWS} rows: {passing} pass, {failing} fail, {covered} are covered by other tests, {open} are open.\n"
+    );
     for (at, (letter, first, title)) in GROUPS.iter().enumerate() {
         let end = GROUPS.get(at + 1).map_or(ROWS + 1, |next| next.1);
         line(&mut text, format_args!("\n### {letter}. {title}\n"));

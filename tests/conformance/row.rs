@@ -34,11 +34,11 @@ pub(crate) enum Proof {
         /// The test function. It panics if the requirement is not met.
         run: fn(),
     },
-    /// Tests of another suite.
+    /// Tests of other rows or of another suite.
     Elsewhere {
         /// The path of the file from the root of the repository.
         file: &'static str,
-        /// The names of the tests.
+        /// The names of the test functions, each with its module if a macro generates that module.
         names: &'static [&'static str],
     },
     /// There is no proof yet, for this reason.
@@ -64,8 +64,8 @@ macro_rules! open {
     };
 }
 
-/// Creates a row that another suite proves: `elsewhere!(320, "derived", "…", "tests/interop/libraries.rs",
-/// ["python_http"])`.
+/// Creates a row that other tests cover: `elsewhere!(320, "derived", "…", "tests/interop/libraries.rs",
+/// ["python_http::receives_configurations"])`.
 macro_rules! elsewhere {
     ($id:literal, $strength:literal, $text:literal, $file:literal, [$($name:literal),+]) => {
         $crate::row::Row {
@@ -116,7 +116,7 @@ pub(crate) const GROUPS: [(char, u16, &str); 26] = [
 ];
 
 /// Checks that every row of the checklist exists once and in order, that the names of tests contain the number of
-/// their row, and that the tests of other suites exist.
+/// their row, and that whatever a row names elsewhere is a test.
 pub(crate) fn check(rows: &[Row]) {
     let ids: Vec<u16> = rows.iter().map(|row| row.id).collect();
     assert_eq!(ids, (1..=ROWS).collect::<Vec<_>>(), "rows of the checklist");
@@ -130,10 +130,25 @@ pub(crate) fn check(rows: &[Row]) {
                 let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
                 let text = fs::read_to_string(path).unwrap();
                 for name in names {
-                    assert!(text.contains(name), "{file} has no {name}");
+                    assert!(has_test(&text, name, rows), "C-{:03}: {file} has no test {name}", row.id);
                 }
             }
             Proof::Open(_) => {}
         }
     }
+}
+
+/// Returns whether `source` defines `path` as the test of a row, or as a function that `cargo test` runs.
+fn has_test(source: &str, path: &str, rows: &[Row]) -> bool {
+    let (module, function) = path.rsplit_once("::").map_or((None, path), |(module, it)| (Some(module), it));
+    let Some((before, _)) = source.split_once(&format!("fn {function}()")) else {
+        return false;
+    };
+    // The last line is the beginning of the signature.
+    let earlier_lines = before.rsplit('\n').skip(1).map(str::trim);
+    let attributes: Vec<_> = earlier_lines.take_while(|line| line.starts_with("#[")).collect();
+    let has = |attribute: &str| attributes.iter().any(|line| line.starts_with(attribute));
+    let is_run = (has("#[test]") || has("#[tokio::test")) && !has("#[ignore");
+    let proves_row = rows.iter().any(|row| matches!(row.proof, Proof::Test { name, .. } if name == path));
+    proves_row || is_run && module.is_none_or(|module| source.contains(&format!(" {module}: ")))
 }

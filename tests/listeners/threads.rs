@@ -23,14 +23,21 @@ fn fields(pid: u32, thread_name: &str, field: usize) -> Vec<i32> {
     values.collect()
 }
 
+/// Only a privileged process may lower a nice value. For any other, the log shows what the thread has asked for.
 #[test]
-fn the_raft_thread_takes_precedence_if_the_system_permits() {
+fn the_raft_thread_takes_precedence_or_logs_the_refusal() {
     let ordinary = getpriority_process(None).unwrap();
-    let raise = move || setpriority_process(None, ordinary - 10).and_then(|()| getpriority_process(None));
-    let permitted = std::thread::spawn(raise).join().unwrap().unwrap_or(ordinary);
-    let node = AMPORA.start(&[]);
+    let wanted = ordinary - 10;
+    let raise = move || setpriority_process(None, wanted).and_then(|()| getpriority_process(None));
+    let permitted = std::thread::spawn(raise).join().unwrap();
+    let node = AMPORA.start(&["log.level=debug", "log.format=json"]);
+    if permitted.is_err() {
+        let refusal = [r#""thread":"raft""#.to_owned(), format!(r#""nice":{wanted}"#)];
+        eventually("the refusal", || node.log().lines().any(|line| refusal.iter().all(|field| line.contains(field))));
+    }
     let lowest = |name| fields(node.process.pid(), name, NICE).into_iter().min();
-    eventually("the nice values", || ["raft", "opamp"].map(lowest) == [Some(permitted), Some(ordinary)]);
+    let expected = [permitted.unwrap_or(ordinary), ordinary].map(Some);
+    eventually("the nice values", || ["raft", "opamp"].map(lowest) == expected);
 }
 
 #[test]

@@ -24,9 +24,6 @@ const AGENTS: usize = 400;
 const FIRST_BATCH: u64 = 10;
 /// How long a test watches a stopped rollout to verify that it does not continue.
 const OBSERVATION_TIME: Duration = Duration::from_secs(5);
-/// How long a batch waits for an agent that does not respond. A rollout that finishes sooner cannot have waited for
-/// such an agent.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the number of the group's quarantined version.
 fn quarantined(group: &Group) -> Option<u32> {
@@ -175,17 +172,16 @@ fn a_group_too_small_to_reach_the_failure_limit_is_rolled_back_if_all_agents_fai
 /// Agents that no longer exist neither delay a rollout nor count as affected.
 #[test]
 fn a_rollout_does_not_wait_for_disconnected_agents() {
-    let fleet = Fleet::start_configured(200, Profile::Idle, &[]);
+    // A batch that waited for such an agent would wait for a day, which is far longer than this test does.
+    let fleet = Fleet::start_configured(200, Profile::Idle, &["rollout.confirm_timeout_seconds=86400"]);
     let fleet = fleet.shrink_to(20);
     let good = fleet.create_version("good: 2\n");
     let change = put_group("all", &assigning("edge", Some(Pace::SlowStart)));
     let dry_run = change.clone().query(&ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() });
     let would_change = fleet.node.call(&dry_run).would_change.unwrap();
     assert_eq!((would_change.count, would_change.disconnected), (20, 180));
-    let began = std::time::Instant::now();
     fleet.node.call(&change);
     fleet.until("all connected agents run the version", |group| {
         group.settled.as_ref() == Some(&good) && group.confirmed == 20 && group.disconnected == 180
     });
-    assert!(began.elapsed() < CONFIRM_TIMEOUT, "{:?}", began.elapsed());
 }

@@ -112,29 +112,29 @@ pub(crate) const ROWS: &[Row] = &[
         158,
         "SHOULD",
         "Omitted TLS and proxy settings do not change those of the agent.",
-        "tests/conformance/invariants.rs",
-        ["check_settings"]
+        "tests/conformance/rows/p_liveness.rs",
+        ["c_206_the_interval_is_offered_alone"]
     ),
     elsewhere!(
         159,
         "MUST",
         "Proxy settings have a URL, or are omitted.",
-        "tests/conformance/invariants.rs",
-        ["check_settings"]
+        "tests/conformance/rows/p_liveness.rs",
+        ["c_206_the_interval_is_offered_alone"]
     ),
     elsewhere!(
         160,
         "derived",
         "TLS versions and cipher suites are written in the forms that agents read, or are omitted.",
-        "tests/conformance/invariants.rs",
-        ["check_settings"]
+        "tests/conformance/rows/p_liveness.rs",
+        ["c_206_the_interval_is_offered_alone"]
     ),
     elsewhere!(
         161,
         "derived",
         "Verification is never switched off by default.",
-        "tests/conformance/invariants.rs",
-        ["check_settings"]
+        "tests/conformance/rows/p_liveness.rs",
+        ["c_206_the_interval_is_offered_alone"]
     ),
     open!(
         162,

@@ -27,22 +27,22 @@ pub(crate) const ROWS: &[Row] = &[
         207,
         "derived",
         "Every offer for the OpAMP connection contains the heartbeat interval.",
-        "tests/conformance/invariants.rs",
-        ["check_settings"]
+        "tests/conformance/rows/n_requests.rs",
+        ["c_184_answered_with_a_certificate"]
     ),
     elsewhere!(
         208,
         "derived",
         "The interval is always explicit.",
-        "tests/conformance/invariants.rs",
-        ["check_settings"]
+        "tests/conformance/rows/p_liveness.rs",
+        ["c_206_the_interval_is_offered_alone"]
     ),
     elsewhere!(
         209,
         "derived",
         "Plain-HTTP clients refuse an interval of 0.",
-        "tests/conformance/invariants.rs",
-        ["check_settings"]
+        "tests/conformance/rows/p_liveness.rs",
+        ["c_206_the_interval_is_offered_alone"]
     ),
     row!(
         210,

@@ -37,7 +37,12 @@ pub(crate) const ROWS: &[Row] = &[
         "derived",
         "CI tests at least one client that is not written in Go.",
         "tests/interop/libraries.rs",
-        ["node_http", "python_http", "java_websocket", "java_http"]
+        [
+            "node_http::receives_configurations",
+            "python_http::receives_configurations",
+            "java_websocket::receives_configurations",
+            "java_http::receives_configurations"
+        ]
     ),
 ];
 

@@ -55,7 +55,7 @@ impl Poller {
     /// Polls a node that must take the session over and serve the poll.
     ///
     /// A poll that outlasts its wait for the claim is told to retry, so this one is suspended until the grant.
-    async fn take_over(&mut self, server: &Arc<AgentServer>) {
+    async fn take_over(&mut self, server: &Arc<AgentServer>) -> wire::ServerToAgent {
         let uid = self.uid;
         let mut poll = Box::pin(self.poll(server));
         let early_reply = (&mut poll).now_or_never();
@@ -64,7 +64,7 @@ impl Poller {
             Some(reply) => reply,
             None => poll.await,
         };
-        assert!(reply.is_some(), "the poll should be served");
+        reply.expect("the poll should be served")
     }
 }
 
@@ -97,30 +97,27 @@ fn polls_to_different_nodes_share_one_session() {
     });
 }
 
-/// A new agent's second poll reaches a node that has not seen the first claim yet.
-///
-/// That node should forward the poll. On a stalled machine, its own claim may win instead, so the test tries several
-/// agents and needs one success.
+/// A new agent's second poll reaches a node that has not seen the first claim yet. That node's own claim loses, so it
+/// forwards the poll.
 #[test]
 fn poll_that_races_with_the_first_claim_joins_its_session() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let [link, _reverse_link] = link_nodes(&nodes);
-        for number in 0..5 {
-            let uid = InstanceUid::from_u128(new_poller().uid.as_u128() + number);
-            let [mut first, mut second] = [0, 1].map(|sequence| Poller { uid, sequence });
-            let forwarded_before = link.forwarded_polls.load(Ordering::Relaxed);
-            let replies = tokio::join!(first.poll(nodes.node(2)), second.poll(nodes.node(1)));
-            // `None` means that the agent was told to retry because the claim was slow.
-            let flags = [replies.0, replies.1].map(|reply| reply.map_or(u64::MAX, |reply| reply.flags));
-            let forwarded = link.forwarded_polls.load(Ordering::Relaxed) - forwarded_before;
-            if flags == [0, 0] && forwarded == 1 && nodes.owner(uid) == Some(2) {
-                // The losing claim may end after the reply.
-                until(|| nodes.node(1).sessions.registry.get(uid).is_none()).await;
-                return;
-            }
-        }
-        panic!("no second poll joined the session by being forwarded once");
+        let (loser, winner, uid) = (nodes.node(1), nodes.node(2), new_poller().uid);
+        let [mut first, mut second] = [0, 1].map(|sequence| Poller { uid, sequence });
+        // The second poll queues a claim, and is suspended until the first claim has been granted.
+        loser.reports.batches.set_paused(true);
+        let mut second_poll = Box::pin(second.poll(loser));
+        assert_eq!((&mut second_poll).now_or_never(), None);
+        until(|| loser.reports.batches.backlog_len() == 1).await;
+        assert_eq!(first.take_over(winner).await.flags, 0);
+        loser.reports.batches.set_paused(false);
+        assert_eq!(second_poll.await.expect("the poll should be served").flags, 0);
+        assert_eq!(link.forwarded_polls.load(Ordering::Relaxed), 1);
+        // The losing claim may end after the reply.
+        until(|| loser.sessions.registry.get(uid).is_none()).await;
+        assert_eq!(nodes.owner(uid), Some(2));
     });
 }
 
