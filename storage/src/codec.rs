@@ -163,12 +163,18 @@ fn invalid(kind: EnvelopeKind, what: &dyn std::fmt::Display) -> io::Error {
 mod tests {
     use super::*;
 
+    #[track_caller]
+    fn assert_fails<T>(result: io::Result<T>, reason: &str) {
+        let error = result.map(drop).expect_err(reason).to_string();
+        assert!(error.contains(reason), "{error}");
+    }
+
     #[test]
     fn encoded_values_are_decoded() {
         let value = (7_u64, "text".to_owned(), vec![1_u8, 2, 3]);
         let bytes = encode(EnvelopeKind::Row, &value).unwrap();
         assert_eq!(decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Row, &bytes).unwrap(), value);
-        assert!(decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Vote, &bytes).is_err());
+        assert_fails(decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Vote, &bytes), "it has another kind");
     }
 
     #[test]
@@ -177,20 +183,21 @@ mod tests {
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 1;
-            assert!(decode::<(u64, String)>(EnvelopeKind::Row, &changed).is_err(), "byte {at}");
+            assert_fails(decode::<(u64, String)>(EnvelopeKind::Row, &changed), "the checksum does not match");
         }
         for end in 0..bytes.len() {
-            assert!(decode::<(u64, String)>(EnvelopeKind::Row, &bytes[..end]).is_err());
+            let reason = if end < HEADER_BYTES + CHECKSUM_BYTES { "is incomplete" } else { "does not match" };
+            assert_fails(decode::<(u64, String)>(EnvelopeKind::Row, &bytes[..end]), reason);
         }
     }
 
     #[test]
     fn malicious_lengths_are_errors_and_allocate_nothing() {
         let malicious = encode(EnvelopeKind::Row, &(1_u64 << 40)).unwrap();
-        assert!(decode::<Vec<u64>>(EnvelopeKind::Row, &malicious).is_err());
-        assert!(decode::<String>(EnvelopeKind::Row, &malicious).is_err());
+        assert_fails(decode::<Vec<u64>>(EnvelopeKind::Row, &malicious), "UnexpectedEnd");
+        assert_fails(decode::<String>(EnvelopeKind::Row, &malicious), "LimitExceeded");
         let left_over = encode(EnvelopeKind::Row, &(1_u8, 2_u8)).unwrap();
-        assert!(decode::<u8>(EnvelopeKind::Row, &left_over).is_err());
+        assert_fails(decode::<u8>(EnvelopeKind::Row, &left_over), "bytes are left over");
     }
 
     #[test]
@@ -199,9 +206,9 @@ mod tests {
         let bytes = encode_message(EnvelopeKind::PeerAnswer, &large).unwrap();
         let decoded: Vec<String> = decode_message(EnvelopeKind::PeerAnswer, &bytes).unwrap();
         assert!(decoded == large);
-        assert!(decode::<Vec<String>>(EnvelopeKind::PeerAnswer, &bytes).is_err());
-        assert!(encode(EnvelopeKind::PeerAnswer, &large).is_err());
+        assert_fails(decode::<Vec<String>>(EnvelopeKind::PeerAnswer, &bytes), "LimitExceeded");
+        assert_fails(encode(EnvelopeKind::PeerAnswer, &large), &format!("is larger than {VALUE_BYTES_MAX}"));
         let larger = "x".repeat(MESSAGE_BYTES_MAX + 1);
-        assert!(encode_message(EnvelopeKind::PeerAnswer, &larger).is_err());
+        assert_fails(encode_message(EnvelopeKind::PeerAnswer, &larger), &format!("is larger than {MESSAGE_BYTES_MAX}"));
     }
 }

@@ -162,10 +162,10 @@ mod tests {
         flusher.wait().unwrap();
         kv.batch(vec![Op::Put(b"a".to_vec(), Vec::new())]).unwrap();
         kv.fail();
-        assert!(flusher.wait().is_err());
+        assert_eq!(flusher.wait().unwrap_err().to_string(), "the disk fails");
         // the disk recovers, but the lost write stays lost
         kv.crash(0);
-        assert!(flusher.wait().is_err());
+        assert_eq!(flusher.wait().unwrap_err().to_string(), "the disk fails");
     }
 
     #[test]

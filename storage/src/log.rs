@@ -407,7 +407,7 @@ mod tests {
     fn replay_applies_unconfirmed_entries_skips_replaced_ones_and_rejects_gaps() {
         assert_eq!(replay(&[(1, 5), (1, 6), (2, 7)]).unwrap(), (vec![6, 7], 1));
         assert_eq!(replay(&[(0, 5), (0, 6)]).unwrap(), (vec![], 0));
-        assert!(replay(&[(1, 7)]).is_err());
+        assert_eq!(replay(&[(1, 7)]).unwrap_err().to_string(), "the log lacks entry 6");
     }
 
     /// A store that counts the calls of [`Kv::last`].

@@ -136,6 +136,6 @@ mod tests {
     async fn no_job_runs_after_a_failed_write() {
         let thread = LogThread::start(STALL_MAX, || {}).unwrap();
         thread.submit(|| Err(io::ErrorKind::StorageFull.into())).unwrap();
-        thread.run(|| Ok(())).await.unwrap_err();
+        assert_eq!(thread.run(|| Ok(())).await.unwrap_err().to_string(), earlier_failure().to_string());
     }
 }

@@ -280,7 +280,7 @@ mod tests {
         assert_eq!(kv.range(b"a", b"z", 99).unwrap().len(), 2);
         assert_eq!(get(&kv, b"key").unwrap(), Some(repetitive));
         kv.batch(vec![Op::Put(part_key(b"key", 1).unwrap(), noise(1_100))]).unwrap();
-        assert!(get(&kv, b"key").is_err());
+        assert_eq!(get(&kv, b"key").unwrap_err().kind(), io::ErrorKind::InvalidData);
     }
 
     #[test]
@@ -304,9 +304,9 @@ mod tests {
         set(&kv, b"key", &noise(9000));
         let second = part_key(b"key", 1).unwrap();
         kv.batch(vec![Op::Put(second.clone(), vec![8; PART_BYTES])]).unwrap();
-        assert!(get(&kv, b"key").is_err(), "a part of another value");
+        assert!(get(&kv, b"key").unwrap_err().to_string().ends_with("its checksum does not match"));
         kv.batch(vec![Op::Remove(second)]).unwrap();
-        assert!(get(&kv, b"key").is_err(), "a missing part");
-        assert!(walk(&kv, b"a", b"z", |_, _| Ok(true)).is_err());
+        assert!(get(&kv, b"key").unwrap_err().to_string().ends_with("a part is missing"));
+        assert!(walk(&kv, b"a", b"z", |_, _| Ok(true)).unwrap_err().to_string().ends_with("a part is missing"));
     }
 }

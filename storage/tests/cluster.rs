@@ -114,8 +114,10 @@ async fn the_others_continue_without_their_leader() {
     // the isolated node can neither write nor serve reads
     let isolated = &members.iter().find(|member| member.id == leader).unwrap();
     let refused = isolated.submit(create_group("alone")).await;
-    assert!(refused.is_err(), "{refused:?}");
-    assert!(isolated.consensus().read_barrier().await.is_err());
+    // the error depends on whether the node has already stepped down
+    assert!(matches!(refused, Err(ProposeError::NotLeader { .. } | ProposeError::OutcomeUnknown)), "{refused:?}");
+    let read = isolated.consensus().read_barrier().await;
+    assert!(matches!(read, Err(ProposeError::NotLeader { .. } | ProposeError::Unavailable(_))), "{read:?}");
     eventually("the isolated node knows that it has no quorum", || !isolated.consensus().status().quorum).await;
     cluster.reconnect(leader);
     eventually("the node catches up", || isolated.consensus().view().fleet.group("after-1").is_some()).await;
@@ -267,7 +269,7 @@ async fn a_step_is_rejected_if_the_state_it_was_based_on_is_outdated() {
         transfer_leadership(leader, to).await;
         // `basis` has the current membership but an earlier term, so it is stale even if the node leads again
         let stale = leader.change_membership_if_current(three_voters(), basis.clone()).await;
-        assert!(stale.is_err(), "{stale:?}");
+        assert!(matches!(stale, Err(ProposeError::NotLeader { .. } | ProposeError::Unavailable(_))), "{stale:?}");
     }
     leader.read_barrier().await.unwrap();
     assert!(!leader.status().voters.contains(&demoted.id));

@@ -32,8 +32,8 @@ fn labels_can_be_added_previewed_and_removed() {
     assert_contains(&output, &["server labels"]);
     let bad = run(&node, &["agents", "label", &uid, "a b=c"]).failed(1);
     assert_contains(&bad, &["code: validation_failed", "/a b"]);
-    for words in ["", "team", "=x"] {
-        run_line(&node, &format!("agents label {uid} {words}")).failed(2);
+    for (words, reason) in [("", "required arguments"), ("team", "expected KEY=VALUE"), ("=x", "expected KEY=VALUE")] {
+        assert_contains(&run_line(&node, &format!("agents label {uid} {words}")).failed(2), &[reason]);
     }
 }
 
@@ -72,7 +72,7 @@ fn differences_are_shown_as_patches() {
     let response = json(&node, "configs diff edge 2 1");
     assert_eq!(response["files"][0]["change"], "changed");
     assert_contains(&run_line(&node, "configs diff edge 1 9").failed(1), &["code: version_not_found"]);
-    run_line(&node, "configs diff edge 1 x").failed(2);
+    assert_contains(&run_line(&node, "configs diff edge 1 x").failed(2), &["expected a version number"]);
 }
 
 #[test]

@@ -175,7 +175,7 @@ fn a_failed_write_ends_the_process_and_loses_nothing() {
         stored.unwrap();
         (status.unwrap(), Vec::from_iter(clients.into_iter().flat_map(|client| client.join().unwrap())))
     });
-    assert!(!status.success(), "{status}");
+    assert_eq!(status.code(), Some(1), "{status}");
     let log = node.log();
     let reason = log.lines().find(|line| line.starts_with("ampora: "));
     assert!(reason.is_some(), "the log contains the reason: {log}");

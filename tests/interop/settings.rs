@@ -66,7 +66,8 @@ fn settings_that_the_collector_refuses_get_a_finding() {
     let collector = build("collector").join("otelcol");
     for case in INVALID {
         let verdicts = verdicts(&collector, case);
-        assert!(matches!(verdicts, (Err(_), false)), "{case}: {verdicts:?}");
+        let component_type = case.split([':', ' ']).nth(2).unwrap();
+        assert!(matches!(&verdicts, (Err(why), false) if why.contains(component_type)), "{case}: {verdicts:?}");
     }
 }
 

@@ -59,7 +59,8 @@ fn a_client_certificate_is_sent_if_the_server_requests_one() {
     let home = Home::new();
     let node = home.start(&["admin"], &["admin.tls.client_ca_file=ca.pem"]);
     let local_args = ["agents", "list", "--data-dir", "data"];
-    assert!(run(home.dir(), &local_args).is_err());
+    let refused = run(home.dir(), &local_args).unwrap_err();
+    assert!(refused.contains("no answer from https://"), "{refused}");
     let pair = home.authority.sign(2040);
     home.write("me.pem", &format!("{}{}", pair.certificate, pair.key));
     let args_with_cert = [&local_args[..], &["--client-cert", "me.pem"]].concat();

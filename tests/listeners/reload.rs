@@ -83,7 +83,8 @@ async fn an_expired_certificate_is_served_with_a_warning() {
     node.wait_for_log(problem);
     let client = http_client(&home.authority.pem, |client| client);
     let refused = client.get(format!("https://{}/v1/opamp", node.opamp_addr));
-    assert!(refused.send().await.is_err());
+    let error = format!("{:?}", refused.send().await.unwrap_err());
+    assert!(error.contains("InvalidCertificate(Expired"), "{error}");
     let ready = async || {
         let response = client.get(format!("{}/health/ready", node.admin_url())).send();
         response.await.unwrap().text().await.unwrap()

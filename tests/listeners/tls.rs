@@ -30,8 +30,9 @@ async fn agents_can_use_websocket_and_polls_with_both_http_versions() {
     assert_eq!((response.status().as_u16(), response.version()), (200, Version::HTTP_11));
     let mut other = tls_config(authority, &[&TLS13]);
     other.alpn_protocols = vec![b"spdy/1".to_vec()];
-    let refused = connect_tls(node.opamp_addr, other).await;
-    assert!(refused.is_err(), "the protocol is not supported");
+    let refused = connect_tls(node.opamp_addr, other).await.unwrap_err();
+    let alert = rustls::Error::AlertReceived(rustls::AlertDescription::NoApplicationProtocol);
+    assert_eq!(refused.downcast::<rustls::Error>().unwrap(), alert);
     node.stop();
 }
 
@@ -88,8 +89,9 @@ async fn client_certificates_are_required_if_an_authority_is_configured() {
         (expired, "an expired certificate"),
         (stranger, "an unknown authority"),
     ] {
-        let refused = poll(&client, &url, first_message(2), &[]).await;
-        assert!(refused.is_err(), "{case}: {refused:?}");
+        let refused = poll(&client, &url, first_message(2), &[]).await.expect_err(case);
+        // The closed connection may overtake the alert, so only the metrics below show the reason.
+        assert!(refused.is_request() && !refused.is_timeout(), "{case}: {refused:?}");
     }
     let failures = "ampora_tls_handshake_failures_total{listener=\"opamp\"}";
     let refused = "ampora_opamp_frames_rejected_total{reason=\"auth\"}";

@@ -16,7 +16,9 @@ use ampora_test_kit::TIMEOUT;
 use bytes::Bytes;
 use client::{Client, Key, as_node, frame, header, settings, with_stolen_certificate};
 use node::Node;
-use rustls::AlertDescription::{AccessDenied, CertificateRequired, DecryptError, NoApplicationProtocol};
+use rustls::AlertDescription::{
+    AccessDenied, CertificateRequired, DecryptError, NoApplicationProtocol, ProtocolVersion,
+};
 use rustls::version::{TLS12, TLS13};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -97,7 +99,8 @@ async fn check_handshakes(node: &Node, member: &Key) {
 
     let before = node.refusals();
     let old = Client::open(node.address, settings(Some(member), &TLS12, Some("ampora-peer/2")));
-    assert!(old.await.is_err(), "only TLS 1.3 is accepted");
+    let close_reason = old.await.err().expect("only TLS 1.3 is accepted");
+    assert_eq!(alert(&close_reason), Some(&rustls::Error::AlertReceived(ProtocolVersion)));
     for protocol in ["h2", "ampora-peer/1"] {
         let other = Client::open(node.address, settings(Some(member), &TLS13, Some(protocol))).await;
         let close_reason = other.err().unwrap();

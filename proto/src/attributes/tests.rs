@@ -160,5 +160,6 @@ fn the_deepest_message_is_converted_on_a_small_stack() {
     };
     let worker = std::thread::Builder::new().stack_size(512 * 1024).spawn(convert).unwrap();
     assert!(worker.join().unwrap() > deepest);
-    assert!(wire::AgentToServer::decode(encode_nested(200).as_slice()).is_err());
+    let error = wire::AgentToServer::decode(encode_nested(200).as_slice()).unwrap_err().to_string();
+    assert!(error.contains("recursion limit reached"), "{error}");
 }

@@ -72,7 +72,7 @@ fn a_name_can_be_empty_but_must_be_unique() {
 fn truncated_extended_or_unsorted_bytes_are_not_canonical() {
     let bytes = encode_files(&files(&[("a", "x", b"1"), ("b", "x", b"2")]));
     for cut in 0..bytes.len() {
-        assert!(decode_files(bytes.slice(..cut)).is_err(), "cut at {cut}");
+        assert_eq!(decode_files(bytes.slice(..cut)), Err(FilesError::NotCanonical), "cut at {cut}");
     }
     let mut longer = bytes.to_vec();
     longer.push(0);

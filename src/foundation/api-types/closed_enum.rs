@@ -81,7 +81,8 @@ mod tests {
     #[test]
     fn only_the_wrapper_accepts_an_unknown_name() {
         let names = json!(["stale", "asleep"]);
-        assert!(Vec::<AgentState>::deserialize(&names).is_err());
+        let error = Vec::<AgentState>::deserialize(&names).unwrap_err().to_string();
+        assert!(error.contains("asleep"), "{error}");
         let states = Vec::<OrOther<AgentState>>::deserialize(&names).unwrap();
         assert_eq!(states, [AgentState::Stale.into(), OrOther::Other("asleep".into())]);
         assert_eq!(json!(states), names);

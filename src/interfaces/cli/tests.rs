@@ -168,5 +168,5 @@ fn config_option_names_a_file_except_in_groups_put() {
         assert!(text.contains(missing), "{argv:?} {text}");
     }
     let argv = ["ampora", "groups", "put", "g", "--config", missing];
-    assert!(Cli::try_parse_from(argv).is_err());
+    assert_eq!(Cli::try_parse_from(argv).unwrap_err().kind(), clap::error::ErrorKind::ValueValidation);
 }

@@ -63,7 +63,8 @@ mod tests {
             assert!(validate_name(valid, "").is_ok(), "{valid}");
         }
         for invalid in ["", "-a", ".a", "A", "a/b", "ä", &"a".repeat(64)] {
-            assert!(validate_name(invalid, "").is_err(), "{invalid}");
+            let error = validate_name(invalid, "").expect_err(invalid).to_string();
+            assert!(error.starts_with("a name must have 1 to 63 characters"), "{error}");
         }
     }
 }

@@ -184,7 +184,8 @@ mod tests {
         for bad in ["", "zz", "1", "00000000000000000000000000000000", "+0000000000000000000000000000001"] {
             let text = format!(r#"{{"node_id":7,"cluster_id":"{bad}"}}"#);
             std::fs::write(&file, text).unwrap();
-            assert!(NodeIdentity::read(dir.path(), None).is_err(), "{bad}");
+            let read = NodeIdentity::read(dir.path(), None);
+            assert!(matches!(&read, Err(IdentityError::InvalidClusterId(id)) if id == bad), "{read:?}");
         }
     }
 }

@@ -258,14 +258,15 @@ mod tests {
         assert_eq!(try_remove(&voters(&[1, 2, 3], &[1, 2, 3]), 3), Ok(()));
         assert_eq!(try_remove(&voters(&[1, 2], &[1, 2]), 2), Ok(()));
         assert_eq!(try_remove(&voters(&[1, 2, 3, 4, 5], &[1, 2, 3]), 5), Ok(()));
-        assert!(try_remove(&voters(&[1, 2, 3, 4, 5], &[1, 2, 3]), 3).is_err());
+        let error = try_remove(&voters(&[1, 2, 3, 4, 5], &[1, 2, 3]), 3).unwrap_err();
+        assert!(error.ends_with("quorum needs 3"), "{error}");
     }
 
     #[test]
     fn learners_do_not_count_toward_the_quorum() {
         let learner = voters(&[1], &[1, 2]);
         assert_eq!(try_remove(&learner, 2), Ok(()));
-        assert!(try_remove(&learner, 1).is_err());
+        assert!(try_remove(&learner, 1).unwrap_err().starts_with("node 1 is the only voter"));
         assert!(!voters(&[1, 2, 3], &[1, 4, 5]).has_quorum());
         assert!(!Voters::default().has_quorum());
     }
@@ -297,7 +298,8 @@ mod tests {
     #[test]
     fn promotion_requires_a_live_majority_afterwards() {
         let one_voter = voters(&[1], &[1]);
-        assert!(one_voter.check_new_voters(&ids(&[1, 2, 3]), "promoting").is_err());
+        let checked = one_voter.check_new_voters(&ids(&[1, 2, 3]), "promoting");
+        assert!(matches!(checked, Err(QuorumError::WouldLose { live_after: 1, needs: 2, .. })), "{checked:?}");
         assert!(voters(&[1], &[1, 2]).check_new_voters(&ids(&[1, 2, 3]), "x").is_ok());
     }
 

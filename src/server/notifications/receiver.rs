@@ -128,7 +128,7 @@ mod tests {
         let is_valid = |bytes: usize| Credential::signing_secret(&STANDARD.encode(vec![7; bytes])).is_ok();
         assert_eq!([23, 24, 64, 65].map(is_valid), [false, true, true, false]);
         for text in ["file:///etc/passwd", "chat.example/hook", &format!("https://chat.example/{}", "a".repeat(2048))] {
-            assert!(parse_url(text).is_err(), "{text}");
+            assert!(parse_url(text).expect_err(text).0.starts_with("the URL must start with"), "{text}");
         }
     }
 }

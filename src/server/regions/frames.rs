@@ -118,8 +118,10 @@ mod tests {
     #[test]
     fn oversized_and_injected_lines_are_refused() {
         let injected = "data: {\"at\":\"\",\"kind\":\"agent.\\nid: 1\",\"object\":{}}\n\n";
-        for stream in [injected, "id: 1~us~2\n\n", &"x".repeat(FRAME_BYTES_MAX + 1)] {
-            FrameParser::default().push(stream.as_bytes()).unwrap_err();
+        let refusal = |stream: &str| FrameParser::default().push(stream.as_bytes()).unwrap_err();
+        for stream in [injected, "id: 1~us~2\n\n"] {
+            assert!(matches!(refusal(stream), CallError::Invalid(why) if why == "an event is malformed"), "{stream}");
         }
+        assert!(matches!(refusal(&"x".repeat(FRAME_BYTES_MAX + 1)), CallError::TooLarge(FRAME_BYTES_MAX)));
     }
 }

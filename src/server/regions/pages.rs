@@ -154,7 +154,8 @@ mod tests {
             r#"{"items": [1], "positions": [["0", "a"]]}"#,
             r#"{"items": [], "positions": [["0", "a"]]}"#,
         ] {
-            RegionPage::parse(body.as_bytes(), 1).unwrap_err();
+            let error = RegionPage::parse(body.as_bytes(), 1).unwrap_err();
+            assert!(matches!(&error, CallError::Invalid(why) if why == "the items do not form a page"), "{error}");
         }
         assert_eq!(with_region("{ }", "eu"), r#"{"region":"eu"}"#);
     }

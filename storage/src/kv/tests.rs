@@ -63,7 +63,8 @@ fn last_is_the_final_pair_of_any_range() {
 fn oversized_values_are_refused() {
     for_each_store(|kv| {
         let large = vec![0; VALUE_BYTES_MAX + 1];
-        assert!(kv.batch(vec![put(b"k", &large)]).is_err());
+        let error = kv.batch(vec![put(b"k", &large)]).unwrap_err().to_string();
+        assert!(error.contains("is larger than"), "{error}");
         assert_eq!(kv.get(b"k").unwrap(), None);
     });
 }

@@ -145,6 +145,6 @@ fn c_142_assignments_are_validated_and_authorized() {
     let body = json!({"selector": "env in (", "configuration": null});
     server.put("/groups/broken", &body).expect_status(422);
     let body = json!({"selector": "*", "configuration": {"name": "nowhere"}});
-    let problem = server.put("/groups/broken", &body);
-    assert!((400..500).contains(&problem.status), "{problem}");
+    let problem = server.put("/groups/broken", &body).expect_status(404);
+    assert_eq!(problem["code"], "configuration_not_found");
 }

@@ -93,7 +93,8 @@ fn a_wrapped_proposal_inside_another_is_rejected() {
         assert_eq!(decoded.proposal, wrapped);
         for wrapped_twice in [by_operator(wrapped.clone()), under_lease(wrapped.clone())] {
             let bytes = encode(EnvelopeKind::LogEntry, &entry(wrapped_twice)).unwrap();
-            assert!(decode::<Entry>(EnvelopeKind::LogEntry, &bytes).is_err());
+            let error = decode::<Entry>(EnvelopeKind::LogEntry, &bytes).unwrap_err().to_string();
+            assert!(error.contains("a wrapped proposal must not contain another"), "{error}");
         }
         // a rejected entry does not affect the next one
         assert!(decode::<Entry>(EnvelopeKind::LogEntry, &bytes).is_ok());

@@ -142,7 +142,7 @@ impl Scenario {
                 let accepts_custom = self.accepts_custom;
                 let session = &mut self.test.session;
                 let queued = session.custom_message(InstructionId(self.last_id), custom);
-                assert!(accepts_custom || queued.is_err(), "an unsupported message was accepted");
+                assert!(accepts_custom || queued == Err(InstructionError::Unsupported), "{queued:?}");
                 if queued.is_ok() {
                     self.custom_ids.push(InstructionId(self.last_id));
                 }

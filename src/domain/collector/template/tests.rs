@@ -170,7 +170,7 @@ fn the_first_step_leaves_labels_and_secrets_as_references() {
     assert_eq!(listed(&references(&files)), ["variable v false 3:5", "label k true 3:17"]);
     let values = [("v", "${ampora:w}"), ("w", "${ampora:secret.s}"), ("unused", "")];
     let template = Template::new(&files).unwrap();
-    assert!(template.fill(|_, _| Some("")).is_err());
+    assert_eq!(template.fill(|_, _| Some("")).unwrap_err().problem, Problem::MissingVariables(vec!["v".to_owned()]));
     let template = template.with_variables(&values.map(|(name, value)| (name.into(), value.into())).into()).unwrap();
     assert_eq!(listed(template.references()), ["secret s false 3:5", "label k true 3:24"]);
     assert_eq!(template.used_variables().keys().map(|name| &**name).collect::<Vec<_>>(), ["v", "w"]);

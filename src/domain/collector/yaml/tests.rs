@@ -84,7 +84,7 @@ fn invalid_files_are_rejected_with_a_position() {
     }
     let error = read(b"a: 1\nb: \xff").expect_err("invalid UTF-8 should be rejected");
     assert_eq!((error.line, error.column), (2, 4));
-    assert!(read(&[0xff, 0xfe, b'a']).is_err());
+    assert_eq!(read(&[0xff, 0xfe, b'a']).unwrap_err().message, "the bytes are not UTF-8");
 }
 
 #[test]
@@ -92,14 +92,18 @@ fn hostile_files_are_refused_early() {
     const SIZE: usize = 1024 * 1024;
     for fragment in ["[", "{", "{a: ", "[a, ", "- ", "? ", ": "] {
         let file = fragment.repeat(SIZE / fragment.len());
-        assert!(read(file.as_bytes()).is_err(), "{fragment:?}");
+        // The parser has its own limit for brackets.
+        let expected = if fragment.starts_with(['[', '{']) { "recursion limit" } else { "lists and maps are nested" };
+        let error = read(file.as_bytes()).expect_err(fragment);
+        assert!(error.message.contains(expected), "{fragment:?}: {error}");
     }
     let mut bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
     for n in 1..12 {
         let aliases = format!("*a{}, ", n - 1).repeat(10);
         bomb += &format!("a{n}: &a{n} [{aliases}]\n");
     }
-    assert!(read(bomb.as_bytes()).is_err());
+    let error = read(bomb.as_bytes()).unwrap_err().message;
+    assert!(error.contains("repetition limit exceeded"), "{error}");
     let many_aliases = format!("a: &a [{}]\nb: [{}]\n", "x,".repeat(9_000), "*a,".repeat(9_000));
     let error = read(many_aliases.as_bytes()).expect_err("81 million nodes should be rejected");
     assert!(error.message.contains("too large"), "{error}");

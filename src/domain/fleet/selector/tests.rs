@@ -306,19 +306,19 @@ fn exceeded_limits_are_reported_with_the_offset() {
     let parse = |text: &str| Selector::parse(text).map(drop).map_err(|e| e.message);
     let repeated = |count: usize, term: &str| vec![term; count].join("&&");
     assert_eq!(parse(&repeated(TERMS_MAX, "a")), Ok(()));
-    assert!(parse(&repeated(TERMS_MAX + 1, "a")).is_err());
-    assert!(parse(&repeated(TERMS_MAX + 1, "*")).is_err(), "`*` counts");
+    assert_eq!(parse(&repeated(TERMS_MAX + 1, "a")), Err("a selector has at most 64 comparisons".into()));
+    assert_eq!(parse(&repeated(TERMS_MAX + 1, "*")), Err("a selector has at most 64 comparisons".into()), "`*` counts");
     let values = |count: usize| format!("a in ({})", vec!["b"; count].join(","));
     assert_eq!(parse(&values(VALUES_MAX)), Ok(()));
-    assert!(parse(&values(VALUES_MAX + 1)).is_err());
+    assert_eq!(parse(&values(VALUES_MAX + 1)), Err("a list has at most 256 values".into()));
     let pattern = |bytes: usize| format!("a=~{}", "b".repeat(bytes));
     assert_eq!(parse(&pattern(PATTERN_BYTES_MAX)), Ok(()));
-    assert!(parse(&pattern(PATTERN_BYTES_MAX + 1)).is_err());
-    assert!(parse(&"a".repeat(SOURCE_BYTES_MAX + 1)).is_err());
+    assert_eq!(parse(&pattern(PATTERN_BYTES_MAX + 1)), Err("a pattern has at most 128 bytes".into()));
+    assert_eq!(parse(&"a".repeat(SOURCE_BYTES_MAX + 1)), Err("a selector has at most 4096 bytes".into()));
     let nested = |depth: usize| format!("{}a{}", "(".repeat(depth), ")".repeat(depth));
     assert_eq!(parse(&nested(14)), Ok(()));
-    assert!(parse(&nested(DEPTH_MAX)).is_err());
-    assert!(parse(&format!("{}a", "!".repeat(DEPTH_MAX))).is_err());
+    assert_eq!(parse(&nested(DEPTH_MAX)), Err("nested too deeply".into()));
+    assert_eq!(parse(&format!("{}a", "!".repeat(DEPTH_MAX))), Err("nested too deeply".into()));
 }
 
 fn word() -> impl Strategy<Value = String> {
@@ -409,7 +409,8 @@ proptest! {
 #[test]
 fn the_largest_selectors_fit_into_a_log_entry() {
     let stars = vec!["*"; SOURCE_BYTES_MAX / 2].join(",");
-    assert!(Selector::parse(&stars).is_err(), "the selector exceeds the limits of an encoded tree");
+    // This selector would exceed the limits of an encoded tree.
+    assert_eq!(Selector::parse(&stars).unwrap_err().message, "a selector has at most 64 comparisons");
     let values = vec!["b"; VALUES_MAX].join(",");
     let lists = vec![format!("a in({values})"); 7].join(",");
     let negations = vec![format!("{}a", "!".repeat(29)); TERMS_MAX].join(",");

@@ -121,7 +121,7 @@ fn revert_ignores_the_plan_but_not_a_quarantine() {
     world.settle(put("prod").version(2).standing_plan(canaries_first(60)));
     world.spoil(3, Flaw::Rejected);
     world.settle(put("prod").version(3));
-    assert!(world.try_edit(revert("prod", Some(3))).is_err());
+    assert_eq!(world.try_edit(revert("prod", Some(3))).err(), Some(Rejection::NothingToRevert("prod".into())));
     assert_eq!(world.edit(revert("prod", Some(1))).at_once, 6);
     assert!(matches!(world.try_edit(revert("prod", Some(3))), Err(Rejection::VersionQuarantined(_))));
 }

@@ -153,7 +153,8 @@ mod tests {
             assert_eq!(raw_text(good).host_and_port().unwrap(), good);
         }
         for bad in ["", "host", ":4320", "host:0", "host:99999", "::1:4320", "http://host:1"] {
-            assert!(raw_text(bad).host_and_port().is_err(), "{bad}");
+            let error = raw_text(bad).host_and_port().unwrap_err();
+            assert!(error.starts_with("expected a host and a port"), "{error}");
         }
     }
 
@@ -170,7 +171,8 @@ mod tests {
 
     #[test]
     fn redacted_placeholder_is_refused_as_a_secret() {
-        assert!(raw_text(REDACTED).secret().is_err());
+        let error = raw_text(REDACTED).secret().unwrap_err();
+        assert!(error.contains("a secret that was left out"), "{error}");
         assert_eq!(raw_text("s3cret").secret().unwrap().expose(), "s3cret");
     }
 

@@ -184,7 +184,8 @@ fn data_dir_flag_sets_its_key_and_conflicts_with_set() {
         ..Sources::default()
     };
     assert_eq!(load(&sources(&[])).unwrap().config.node.data_dir, PathBuf::from("/flag"));
-    assert!(load(&sources(&["node.data_dir=/set"])).is_err());
+    let error = load(&sources(&["node.data_dir=/set"])).unwrap_err().to_string();
+    assert!(error.contains("`node.data_dir` is set twice"), "{error}");
 }
 
 #[test]
@@ -193,7 +194,8 @@ fn explicit_file_is_required_but_default_files_are_optional() {
     let error = load(&named).unwrap_err().to_string();
     assert!(error.starts_with("cannot read /nowhere/ampora.yaml: "), "{error}");
     let variable = BTreeMap::from([("AMPORA_CONFIG".to_owned(), "/nowhere/a.yaml".to_owned())]);
-    assert!(load(&Sources { environment: variable, ..Sources::default() }).is_err());
+    let error = load(&Sources { environment: variable, ..Sources::default() }).unwrap_err().to_string();
+    assert!(error.starts_with("cannot read /nowhere/a.yaml: "), "{error}");
     let default = Sources { default_files: vec!["/nowhere/b.yaml".into()], ..Sources::default() };
     assert_eq!(load(&default).unwrap().file, None);
 }

@@ -320,7 +320,7 @@ mod tests {
             tracing::debug!("before the change");
             logs.set_level("debug").unwrap();
             tracing::debug!("after the change");
-            assert!(logs.set_level("info,=,").is_err());
+            assert!(matches!(logs.set_level("info,=,"), Err(LogsError::Level { .. })));
             tracing::debug!("after the error");
         });
         assert!(!text.contains("before the change"), "{text}");

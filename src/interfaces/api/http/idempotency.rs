@@ -130,7 +130,7 @@ mod tests {
         let mut headers = HeaderMap::new();
         headers.append(IDEMPOTENCY_KEY, HeaderValue::from_static("a"));
         headers.append(IDEMPOTENCY_KEY, HeaderValue::from_static("a"));
-        assert!(idempotency(&headers, REQUEST, [0; 16]).is_err());
+        assert_eq!(idempotency(&headers, REQUEST, [0; 16]).unwrap_err().code(), Code::IdempotencyKeyInvalid);
     }
 
     #[test]

@@ -189,7 +189,8 @@ mod tests {
             let mut mangled = token.into_bytes();
             let at = at.index(mangled.len());
             mangled[at] = if mangled[at] == b'A' { b'B' } else { b'A' };
-            prop_assert!(page.after(Some(std::str::from_utf8(&mangled).unwrap())).is_err());
+            let problem = page.after(Some(std::str::from_utf8(&mangled).unwrap())).unwrap_err();
+            prop_assert_eq!(problem.code(), Code::ContinueInvalid);
         }
     }
 }

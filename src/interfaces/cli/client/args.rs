@@ -254,7 +254,8 @@ mod tests {
             assert_eq!(parse_name(valid).as_deref(), Ok(valid));
         }
         for invalid in ["", "-a", ".", "..", "A", "a/b", "a@1", "ä", &"a".repeat(64)] {
-            assert!(parse_name(invalid).is_err(), "{invalid}");
+            let error = parse_name(invalid).expect_err(invalid);
+            assert!(error.starts_with("a name has 1 to 63 characters"), "{error}");
         }
     }
 
@@ -263,8 +264,10 @@ mod tests {
         let versioned = |name: &str, version| VersionName { name: name.to_owned(), version };
         assert_eq!(parse_version_name("edge"), Ok(versioned("edge", None)));
         assert_eq!(parse_version_name("edge@3"), Ok(versioned("edge", Some(3))));
-        for invalid in ["edge@", "edge@0", "edge@x", "edge@-1", "edge@1@2", "@1", "edge@4294967296"] {
-            assert!(parse_version_name(invalid).is_err(), "{invalid}");
+        for invalid in ["edge@", "edge@0", "edge@x", "edge@-1", "edge@1@2", "edge@4294967296"] {
+            let error = parse_version_name(invalid).expect_err(invalid);
+            assert!(error.contains("is not a version number"), "{error}");
         }
+        assert!(parse_version_name("@1").unwrap_err().starts_with("a name has"));
     }
 }

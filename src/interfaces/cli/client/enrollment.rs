@@ -193,6 +193,8 @@ mod tests {
     #[test]
     fn label_requires_a_key() {
         assert_eq!(parse_label("a=b=c"), Ok(("a".to_owned(), "b=c".to_owned())));
-        assert!(parse_label("a").is_err() && parse_label("=a").is_err());
+        for bad in ["a", "=a"] {
+            assert_eq!(parse_label(bad).expect_err(bad), "a label is KEY=VALUE");
+        }
     }
 }

@@ -358,7 +358,8 @@ mod tests {
         assert_eq!(error.to_string(), "dispatch 7: 1 of 1 delivery did not succeed");
         let none = DeliveryCounts::default();
         for counts in [DeliveryCounts { expired: 1, ..none }, DeliveryCounts { cancelled: 1, ..none }] {
-            assert!(ensure_succeeded("7", &DispatchSummary { counts, ..restart(0, 0) }, &[]).is_err());
+            let error = ensure_succeeded("7", &DispatchSummary { counts, ..restart(0, 0) }, &[]).unwrap_err();
+            assert_eq!(error.to_string(), "dispatch 7: 1 of 1 delivery did not succeed");
         }
     }
 }

@@ -142,7 +142,7 @@ mod tests {
         let uid = "01890a5d-ac96-774b-bcce-b302099a8057";
         assert_eq!(parse_agent_name(uid), Ok(AgentName::Uid(uid.parse().unwrap())));
         assert_eq!(parse_agent_name("vm"), Ok(AgentName::Text("vm".to_owned())));
-        assert!(parse_agent_name("").is_err());
+        assert_eq!(parse_agent_name("").unwrap_err(), "expected a uid, a uid prefix or a name");
         assert!(is_uid_prefix("0189-") && !is_uid_prefix("018") && !is_uid_prefix("web1"));
         assert_eq!(name_selector(r#"a"\b"#), r#"name="a\"\\b""#);
     }

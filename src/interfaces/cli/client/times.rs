@@ -110,7 +110,7 @@ mod tests {
             "99999999999999999999s",
             "18446744073709551615w",
         ] {
-            assert!(parse_seconds(bad).is_err(), "{bad}");
+            assert!(parse_seconds(bad).expect_err(bad).starts_with("expected seconds"), "{bad}");
         }
     }
 
@@ -129,7 +129,7 @@ mod tests {
             assert_eq!(time_relative_to(text, now).as_deref(), Ok(expected), "{text}");
         }
         for bad in ["", "today", "24", "2026", "2026-13-01", "2026-12-17T25:00", "17.12.2026", "-24h", "2026-12-1é"] {
-            assert!(time_relative_to(bad, now).is_err(), "{bad}");
+            assert!(time_relative_to(bad, now).expect_err(bad).starts_with("expected an age"), "{bad}");
         }
     }
 }

@@ -139,8 +139,9 @@ mod tests {
         let (files, others) = split(line).unwrap();
         assert_eq!(files, ["/srv/a.yaml", "/b:c", "env:C"]);
         assert_eq!(others, ["--set=a=b", "--config=yaml:d"]);
-        split("--config=a.yaml --config=https://example.com/b.yaml").unwrap_err();
-        split("run image").unwrap_err();
+        let remote = split("--config=a.yaml --config=https://example.com/b.yaml");
+        assert_eq!(remote, Err("a supervisor reads a --config only from a file or a variable"));
+        assert_eq!(split("run image"), Err("its main process has no file as --config"));
     }
 
     #[test]

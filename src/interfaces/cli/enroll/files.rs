@@ -176,6 +176,8 @@ mod tests {
         fs::write(&file, "key").unwrap();
         symlink(&file, &link).unwrap();
         assert_eq!(read_unless_link(&file).unwrap().as_deref(), Some("key"));
-        read_unless_link(&link).unwrap_err();
+        let error = read_unless_link(&link).unwrap_err();
+        let is_link = |source: &io::Error| source.raw_os_error() == Some(rustix::io::Errno::LOOP.raw_os_error());
+        assert!(matches!(&error, EnrollError::File { source, .. } if is_link(source)), "{error:?}");
     }
 }

@@ -161,6 +161,9 @@ mod tests {
             to_stage(&stage, 0).unwrap_err().to_string(),
             "unknown variant `later`, expected `auto` or `manual`"
         );
-        assert!(to_action(&"ignore".into()).is_err());
+        assert_eq!(
+            to_action(&"ignore".into()).unwrap_err().to_string(),
+            "unknown variant `ignore`, expected `rollback` or `pause`"
+        );
     }
 }

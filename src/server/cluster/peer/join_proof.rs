@@ -156,6 +156,7 @@ mod tests {
         assert_eq!(verify_proof(&public_key, &signature[1..], &CHANNEL), None);
         // A key derived from a token cannot be a node key.
         let token_key = NodeKey::from_join_secret(&[7; 32]).unwrap();
-        token_key.prove(&CHANNEL).expect_err("signing should fail");
+        let error = token_key.prove(&CHANNEL).expect_err("signing should fail");
+        assert_eq!(error.to_string(), "the key of this node is not an ECDSA P-256 key");
     }
 }

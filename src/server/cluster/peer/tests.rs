@@ -182,7 +182,8 @@ async fn a_former_member_is_refused_on_open_connections() {
     let (one, two) = connected_pair().await;
     one.poll(&two, "poll").await.unwrap();
     two.trust.set_members(&[].into());
-    one.poll(&two, "poll").await.expect_err("call should fail");
+    let error = one.poll(&two, "poll").await.expect_err("call should fail");
+    assert_eq!(error.kind(), io::ErrorKind::ConnectionReset, "{error}");
     assert_eq!(*two.handler.polls.borrow(), 1);
 }
 
@@ -285,7 +286,9 @@ async fn a_stalled_connection_is_reopened() {
     let until_reconnected = async {
         while proxy.relayed.borrow().len() < 2 {
             let failed = one.peers.exchange(two.id, forwarded_poll("poll"), short_timeout).await;
-            failed.expect_err("the proxy should block the response");
+            let error = failed.expect_err("the proxy should block the response");
+            // A call is not sent while the link replaces its connection.
+            assert!(matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::NotConnected), "{error}");
         }
     };
     let reconnected = tokio::time::timeout(LONG, until_reconnected).await;
@@ -339,7 +342,8 @@ async fn oversize_calls_are_refused_and_the_connection_stays_open() {
     assert!(error.to_string().contains("too large"), "{error}");
     let mut oversize_poll = forwarded_poll("poll");
     oversize_poll.body = Bytes::from(vec![0; LARGE_BYTES + 64 * 1024]);
-    peers.exchange(id, oversize_poll, LONG).await.expect_err("the size should be refused");
+    let error = peers.exchange(id, oversize_poll, LONG).await.expect_err("the size should be refused");
+    assert!(error.to_string().contains("is larger than"), "{error}");
     let uids = vec![InstanceUid::nil(); calls::UIDS_MAX];
     peers.last_seen(id, uids, LONG).await.unwrap();
     one.poll(&two, "poll").await.unwrap();

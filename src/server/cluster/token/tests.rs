@@ -69,7 +69,7 @@ fn every_truncation_and_changed_character_is_detected() {
         let mut changed = text.clone().into_bytes();
         changed[index] = if changed[index] == b'A' { b'B' } else { b'A' };
         let changed = String::from_utf8(changed).unwrap();
-        assert!(DecodedJoinToken::decode(&changed).is_err(), "{index}");
+        assert_eq!(DecodedJoinToken::decode(&changed), Err(JoinTokenError::Damaged), "{index}");
     }
 }
 

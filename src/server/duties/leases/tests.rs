@@ -93,7 +93,8 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         nodes.resume_renewals(2);
         until(|| holders.ended_duties.load(Ordering::Relaxed) == 1).await;
         let epoch = nodes.node(2).node.liveness.epoch();
-        assert!(old_lease.submit(no_op(2, epoch)).await.is_err());
+        let refusal = old_lease.submit(no_op(2, epoch)).await.unwrap_err().to_string();
+        assert!(refusal.starts_with("the lease test "), "{refusal}");
         tasks.stop();
         assert!(tasks.finished(TTL).await);
     });

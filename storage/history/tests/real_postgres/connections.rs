@@ -199,5 +199,6 @@ fn invalid_settings_are_rejected_without_connecting() {
         assert!(error_text.contains(expected_text) && !error_text.contains("hunter2"), "{error_text}");
         assert!(!error.is_transient());
     }
-    assert!(ampora_base::config::postgres_url::Address::parse("postgres:///d").is_err());
+    let error = ampora_base::config::postgres_url::Address::parse("postgres:///d").err();
+    assert_eq!(error.as_deref(), Some("it names no host"));
 }

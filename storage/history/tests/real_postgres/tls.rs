@@ -135,7 +135,7 @@ async fn a_server_without_tls_is_an_error_if_tls_is_required() {
         assert!(matches!(error, Error::Tls { .. }));
     }
     assert!(!connect(&url, None).await.unwrap());
-    assert!(connect(&(url + "?sslmode=require"), None).await.is_err());
+    assert!(matches!(connect(&(url + "?sslmode=require"), None).await, Err(Error::Tls { .. })));
     // Postgres does not support TLS on Unix sockets, and no data leaves the machine
     let socket = server.url("postgres");
     assert!(!connect(&socket, Some(PostgresTls::VerifyFull)).await.unwrap());

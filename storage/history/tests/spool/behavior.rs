@@ -1,5 +1,6 @@
 //! Tests individual behaviors of the spool, the on-disk queue of agent events that await export.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use ampora_ids::{BodyHash, Fence, InstanceUid, NodeId};
@@ -40,7 +41,7 @@ fn a_crash_ends_a_stream_and_no_number_is_reused() {
     spool.append(&[event(2, 2)], &[]).unwrap();
     assert_eq!(stored_seqs(&spool, StreamId(1)), [1], "only flushed events can be read");
     let disk = disk.after_crash(0);
-    assert!(open(&disk, 1).is_err(), "a stream ID can only be used once");
+    assert_eq!(open(&disk, 1).unwrap_err().kind(), ErrorKind::AlreadyExists, "a stream ID can only be used once");
     let spool = open(&disk, 2).unwrap();
     spool.append(&[event(3, 2)], &[]).unwrap();
     spool.flush().unwrap();
@@ -109,10 +110,10 @@ fn a_batch_with_an_oversized_event_is_rejected_completely() {
     let disk = CrashDisk::default();
     let spool = open(&disk, 1).unwrap();
     let large = [event(1, 2), event(2, EVENT_BYTES_MAX + 1)];
-    assert!(spool.append(&large, &[]).is_err());
+    assert_eq!(spool.append(&large, &[]).unwrap_err().kind(), ErrorKind::InvalidInput);
     for bytes in [0, DOCUMENT_BYTES_MAX + 1] {
         let document = Document { hash: BodyHash([7; 32]), body: Arc::from("d".repeat(bytes)) };
-        assert!(spool.append(&[event(1, 2)], &[document]).is_err());
+        assert_eq!(spool.append(&[event(1, 2)], &[document]).unwrap_err().kind(), ErrorKind::InvalidInput);
     }
     assert_eq!(spool.events(), 0);
     spool.append(&[event(1, EVENT_BYTES_MAX)], &[]).unwrap();

@@ -68,7 +68,7 @@ fn cursors_are_cached_until_an_error_occurs() {
     }
     assert_eq!(sink.tables.lock().cursor_requests, 1);
     sink.tables.lock().fault = Some((0, FailurePoint::After));
-    assert!(step(&mut exporter, &spool, &sink).is_err());
+    assert_eq!(step(&mut exporter, &spool, &sink).unwrap_err().to_string(), "the response was lost");
     sink.tables.lock().fault = None;
     // the response was lost, but the event was stored
     assert_eq!(step(&mut exporter, &spool, &sink).unwrap().exported, 1);
@@ -105,7 +105,7 @@ fn batches_shrink_after_a_failure_and_grow_again() {
     for _ in 0..2 {
         // the cursors are returned, but the batch is rejected
         sink.tables.lock().fault = Some((1, FailurePoint::Before));
-        assert!(step(&mut exporter, &spool, &sink).is_err());
+        assert_eq!(step(&mut exporter, &spool, &sink).unwrap_err().to_string(), "the sink is unavailable");
     }
     sink.tables.lock().fault = None;
     let sizes = [2, 4, 8, 8].map(|size| {
@@ -224,7 +224,7 @@ fn events_that_may_be_in_the_sink_are_not_counted_as_dropped() {
     append_and_flush(&spool, 6);
     step(&mut exporter, &spool, &sink).unwrap();
     sink.tables.lock().fault = Some((0, FailurePoint::After));
-    assert!(step(&mut exporter, &spool, &sink).is_err());
+    assert_eq!(step(&mut exporter, &spool, &sink).unwrap_err().to_string(), "the response was lost");
     let disk = disk.after_crash(0);
     let spool = open(&disk, 2);
     let mut dropped = 0;

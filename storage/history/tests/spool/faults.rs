@@ -1,6 +1,7 @@
 //! Tests the spool with failing writes, a full disk, damaged files, and power cuts at every step of a change.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use ampora_ids::{Fence, InstanceUid, NodeId};
@@ -134,7 +135,7 @@ fn a_rewrite_that_fails_briefly_deletes_no_segment() {
     for _ in 0..2 {
         disk.reject_writes(true);
         for _ in 0..2 {
-            assert!(shrink(&spool, 1000, ShrinkPolicy::Collapse).is_err());
+            assert_eq!(shrink(&spool, 1000, ShrinkPolicy::Collapse).unwrap_err().kind(), ErrorKind::StorageFull);
         }
         disk.reject_writes(false);
         let shrunk = shrink(&spool, 1000, ShrinkPolicy::Collapse).unwrap();

@@ -10,6 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use ampora_api_types::agents::AgentListQuery;
+use ampora_api_types::client::CallError;
 use ampora_test_kit::requests::{list_rows, put_empty_group};
 use ampora_test_kit::{Signal, eventually, sum_of_samples};
 
@@ -104,7 +105,9 @@ fn restart_during(site: &mut Site, trouble: Trouble) {
         Trouble::LostQuorum => {
             [2, 3].into_iter().for_each(|slot| cluster.kill(slot));
             let write = put_empty_group("unwritten");
-            assert!(cluster[1].try_call(&write).is_err(), "the node has a quorum");
+            let error = cluster[1].try_call(&write).expect_err("the node has a quorum");
+            let codes = ["not_leader", "outcome_unknown", "unavailable"];
+            assert!(matches!(&error, CallError::Refused(problem) if codes.contains(&&*problem.code)), "{error}");
             restart();
             cluster.start_together(&[2, 3]);
         }

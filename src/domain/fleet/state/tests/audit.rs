@@ -8,6 +8,7 @@ use crate::outcome::Rejection;
 use crate::proposal::{ForgetAgent, Initialize, NoteRead, PutToken, RawBody, TrimAudit};
 use crate::records::{AuditHead, AuditRecord, Role, Token};
 use crate::rows::{Row, RowKey};
+use crate::state::LoadError;
 use crate::state::limits::{AUDIT_RECORDS_MAX, TEXT_BYTES_MAX};
 
 /// Returns the audit record of an entry.
@@ -188,7 +189,10 @@ fn the_oldest_record_is_removed_when_there_are_too_many() {
     let applied = apply_as_operator(&mut log, put_group(5));
     assert!(applied.puts.contains(&(RowKey::Audit(1), None)));
     assert_eq!((log.fleet.audit().first, log.fleet.audit().last), (2, AUDIT_RECORDS_MAX + 1));
-    assert!(load_fleet(head(0)).is_err() && load_fleet(head(AUDIT_RECORDS_MAX + 2)).is_err());
+    for first in [0, AUDIT_RECORDS_MAX + 2] {
+        let error = load_fleet(head(first)).unwrap_err();
+        assert!(matches!(error, LoadError::Inconsistent { key: RowKey::AuditHead, .. }), "{error}");
+    }
 }
 
 #[test]

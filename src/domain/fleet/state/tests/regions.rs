@@ -127,7 +127,8 @@ fn only_a_later_roster_of_the_same_cluster_replaces_the_keys() {
         assert_eq!(eu.log.fleet.regions().added["us"].roster.keys, [[expected_key; 32]]);
     }
     let empty = Roster { keys: Vec::new(), ..roster(2, 12, 0) };
-    eu.change("us", RegionStep::UpdateRegion(empty)).unwrap_err();
+    let invalid = Rejection::TooLarge("keys and addresses of a cluster".into());
+    assert_eq!(eu.change("us", RegionStep::UpdateRegion(empty)), Err(invalid));
 }
 
 #[test]

@@ -118,7 +118,8 @@ mod tests {
             assert_eq!(normalize_log_filter(text).as_deref(), Ok(expected), "{text}");
         }
         for bad in ["wran", "verbose", "ampora::api", "info,ampora=loud", "=info", "info,", "info debug", "["] {
-            assert!(normalize_log_filter(bad).is_err(), "{bad}");
+            let error = normalize_log_filter(bad).unwrap_err();
+            assert!(error.ends_with(&format!("found `{bad}`")), "{error}");
         }
     }
 }

@@ -149,7 +149,11 @@ mod tests {
         assert_eq!(parse_change("a-="), set("a-", ""));
         assert_eq!(parse_change("zone-"), Ok(LabelChange::Remove("zone".to_owned())));
         for invalid in ["", "-", "=", "=v", "team", "=v-"] {
-            assert!(parse_change(invalid).is_err(), "{invalid}");
+            assert_eq!(
+                parse_change(invalid).expect_err(invalid),
+                "expected KEY=VALUE, or KEY- to remove a label",
+                "{invalid}"
+            );
         }
     }
 

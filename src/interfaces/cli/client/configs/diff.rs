@@ -104,7 +104,11 @@ mod tests {
     fn version_is_a_positive_number_or_newest() {
         assert!(parse_version("1").is_ok() && parse_version("newest").is_ok());
         for bad in ["", "0", "-1", "x", "4294967296"] {
-            assert!(parse_version(bad).is_err(), "{bad}");
+            assert_eq!(
+                parse_version(bad).expect_err(bad),
+                "expected a version number of 1 or more, or `newest`",
+                "{bad}"
+            );
         }
     }
 }

@@ -98,7 +98,8 @@ mod tests {
     fn file_that_is_too_large_is_not_read_to_its_end() {
         let error = read(Path::new("/dev/zero")).expect_err("the file should exceed the limit");
         assert!(matches!(&error, ClientError::File { source, .. } if source.to_string().contains("more than")));
-        assert!(read(Path::new("/nowhere")).is_err());
+        let error = read(Path::new("/nowhere")).unwrap_err();
+        assert!(matches!(&error, ClientError::File { source, .. } if source.kind() == std::io::ErrorKind::NotFound));
     }
 
     #[test]

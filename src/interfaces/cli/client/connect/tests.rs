@@ -213,7 +213,8 @@ fn a_context_applies_unless_a_node_or_a_token_is_named() {
     assert_eq!(found_token(&with(None, ("AMPORA_CONTEXT", "test")).unwrap()).0, "amp_test");
     let named = with(Some("test"), ("AMPORA_TOKEN", "amp_env")).unwrap();
     assert_eq!((named.url.as_str(), found_token(&named).0), ("https://test.example/", "amp_test"));
-    assert!(with(Some("other"), home).is_err());
+    let error = with(Some("other"), home).unwrap_err().to_string();
+    assert!(error.contains("there is no context `other`"), "{error}");
     searched_sources(&with(None, ("AMPORA_URL", "https://other.example")).unwrap());
     let local = with(None, ("AMPORA_TOKEN", "amp_env"));
     assert!(!local.is_ok_and(|settings| is_remote(&settings.url)), "a local token must not go to a context");

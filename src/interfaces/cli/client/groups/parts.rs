@@ -117,7 +117,8 @@ mod tests {
             until: None,
         };
         assert_eq!(parse_part("a.b@3+override:url=x:1@2+override"), Ok(expected));
-        assert!(parse_part("a+other").is_err() && parse_part("a:app=web+override").is_err());
+        assert!(parse_part("a+other").unwrap_err().starts_with("a name has"));
+        assert!(parse_part("a:app=web+override").unwrap_err().starts_with("+override goes before the selector"));
     }
 
     #[test]

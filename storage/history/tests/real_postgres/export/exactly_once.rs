@@ -1,9 +1,9 @@
 //! Every event is stored exactly once, despite failing batches, connections and servers.
 
 use ampora_storage_history::export::Batch;
-use ampora_storage_history::postgres::PooledConnection;
 use ampora_storage_history::postgres::cursor::events_key;
 use ampora_storage_history::postgres::export::write_events;
+use ampora_storage_history::postgres::{Error, PooledConnection};
 use ampora_test_kit::postgres::{Listen, Server, Version};
 use futures_util::future::join_all;
 
@@ -112,7 +112,8 @@ async fn a_commit_whose_response_is_lost_is_recognized_by_the_cursor() {
     // create the partition first, because it would need a commit of its own
     write(&mut store.connection().await, test_stream(9), &events(1..=1)).await.unwrap();
     tokio::join!(proxy, write_via_proxy);
-    assert!(write_result.unwrap().is_err());
+    let written = write_result.unwrap();
+    assert!(matches!(written, Err(Error::Unavailable { .. })), "{written:?}");
     let key = events_key(test_stream(1).id);
     assert_eq!(store.cursor(&key).await, 50, "the batch should be committed");
     let mut connection = store.connection().await;

@@ -72,7 +72,7 @@ fn edits_groups_and_staged_parts_are_limited() {
         assert!(matches!(log.outcome(change.into()), Outcome::Rejected(Rejection::LimitReached { .. })));
     }
     let stage = |change, part| Proposal::from(StageEdits { change, part, edits: Vec::new() });
-    log.outcome(stage(0, CHANGE_PARTS_MAX)).check().unwrap_err();
+    assert!(matches!(log.outcome(stage(0, CHANGE_PARTS_MAX)), Outcome::Rejected(Rejection::LimitReached { .. })));
     for change in 0..200 {
         log.outcome(stage(change, 0)).check().unwrap();
         assert!(log.fleet.staged_edits.len() <= 3 * usize::from(CHANGE_PARTS_MAX));

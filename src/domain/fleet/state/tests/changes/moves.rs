@@ -116,7 +116,7 @@ fn deleting_or_unassigning_a_group_returns_its_canaries() {
         log.follow_offer(1);
         log.change(edit).unwrap();
         assert_eq!((log.states(), log.desired()), (vec![RolloutState::RollingBack], [1, 0, 0, 0]));
-        log.delete_configuration("edge").unwrap_err();
+        assert!(matches!(log.delete_configuration("edge"), Err(Rejection::ConfigurationInUse { .. })));
         assert!(log.step(Step::End));
     }
 }

@@ -100,7 +100,7 @@ fn a_way_back_is_kept_until_its_rollout_ends() {
             log.add_version("edge", n);
         }
         assert_eq!(log.fleet.removable_versions(log.fleet.configuration("edge").unwrap()), [2, 3].into());
-        log.delete_configuration("edge").unwrap_err();
+        assert!(matches!(log.delete_configuration("edge"), Err(Rejection::ConfigurationInUse { .. })));
         log.step(Step::End);
         log.delete_configuration("edge").unwrap();
     }

@@ -97,7 +97,7 @@ fn a_rollback_restores_only_the_release_that_the_rollout_started_from() {
     log.assign(2, Pace::AllAtOnce);
     log.assign(3, Pace::SlowStart);
     log.assign(2, Pace::SlowStart);
-    log.steer(RolloutCommand::RollBack).unwrap_err();
+    assert_eq!(log.steer(RolloutCommand::RollBack).unwrap_err(), Rejection::RolloutOver(log.newest().id));
     assert_eq!(log.desired(), [2; 4]);
     log.put(unassign()).unwrap();
     log.assign(3, Pace::AllAtOnce);

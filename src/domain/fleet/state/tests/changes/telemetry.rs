@@ -109,7 +109,7 @@ fn a_log_stream_needs_the_capability_and_ends_by_itself() {
         log.outcome(proposal.by_operator("".into())).check()
     };
     assert_eq!(stream(2, 60), Err(Rejection::LacksCapability));
-    assert!(stream(1, 3601).is_err());
+    assert_eq!(stream(1, 3601), Err(Rejection::TooLarge("duration of a log stream".into())));
     assert_eq!(stream(1, 60), Ok(()));
     let now = log.fleet.meta().fleet_time;
     assert!(log.fleet.log_stream(uid(1), now + 59_999).is_some());
