@@ -8,7 +8,7 @@ use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::proposal::NoteClock;
 use ampora_ids::NodeId;
 use ampora_time::WallTime;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 
 use crate::handle::Consensus;
 use crate::wire::RaftRequest;
@@ -33,25 +33,27 @@ pub struct ClockComparison {
 
 impl Consensus {
     /// Compares the clocks of all voters. A single node uses its own clock.
-    pub async fn clocks(&self) -> ClockComparison {
-        let status = self.status();
-        let own_time = self.clock.wall_time();
-        let is_alone = status.voters == [status.node] || mutants::is_active(Mutant::LeaderClockTrusted);
-        if is_alone {
-            return compare_clocks(own_time, &[(status.node, own_time)], 1);
-        }
-        let others = status.voters.iter().filter(|voter| **voter != status.node);
-        let calls = others.map(|voter| async move {
-            let request = RaftRequest::member_state();
-            let call = self.network.call(*voter, request, REQUEST_TIMEOUT);
-            let response = tokio::time::timeout(REQUEST_TIMEOUT, call).await.ok()?.ok()?;
-            Some((*voter, response.into_member_state()?.wall_time))
-        });
-        let responses = join_all(calls).await;
-        let mut clocks: Vec<_> = responses.into_iter().flatten().collect();
-        let own_time = self.clock.wall_time();
-        clocks.push((status.node, own_time));
-        compare_clocks(own_time, &clocks, status.voters.len())
+    pub fn clocks(&self) -> BoxFuture<'_, ClockComparison> {
+        Box::pin(async move {
+            let status = self.status();
+            let own_time = self.clock.wall_time();
+            let is_alone = status.voters == [status.node] || mutants::is_active(Mutant::LeaderClockTrusted);
+            if is_alone {
+                return compare_clocks(own_time, &[(status.node, own_time)], 1);
+            }
+            let others = status.voters.iter().filter(|voter| **voter != status.node);
+            let calls = others.map(|voter| async move {
+                let request = RaftRequest::member_state();
+                let call = self.network.call(*voter, request, REQUEST_TIMEOUT);
+                let response = tokio::time::timeout(REQUEST_TIMEOUT, call).await.ok()?.ok()?;
+                Some((*voter, response.into_member_state()?.wall_time))
+            });
+            let responses = join_all(calls).await;
+            let mut clocks: Vec<_> = responses.into_iter().flatten().collect();
+            let own_time = self.clock.wall_time();
+            clocks.push((status.node, own_time));
+            compare_clocks(own_time, &clocks, status.voters.len())
+        })
     }
 
     /// Builds the proposal that records wall time, using the corrected clock of this node.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ampora_ids::NodeId;
+use futures_util::future::BoxFuture;
 use openraft::alias::{CommittedLeaderIdOf, LogIdOf};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
@@ -77,19 +78,21 @@ impl Consensus {
     ///
     /// # Errors
     /// [`ProposeError::Unavailable`] contains the reason for a rejection. Nothing has changed then.
-    pub async fn change_membership(&self, step: MemberStep) -> Result<(), ProposeError> {
-        let status = self.status();
-        match status.leader {
-            None => Err(ProposeError::not_leader(None)),
-            Some(leader) if leader == status.node => self.change_membership_as_leader(step).await,
-            Some(leader) => {
-                let response = self.call(leader, RaftRequest(Request::Member(step))).await?;
-                if let Response::Member(result) = response {
-                    return result;
+    pub fn change_membership(&self, step: MemberStep) -> BoxFuture<'_, Result<(), ProposeError>> {
+        Box::pin(async move {
+            let status = self.status();
+            match status.leader {
+                None => Err(ProposeError::not_leader(None)),
+                Some(leader) if leader == status.node => self.change_membership_as_leader(step).await,
+                Some(leader) => {
+                    let response = self.call(leader, RaftRequest(Request::Member(step))).await?;
+                    if let Response::Member(result) = response {
+                        return result;
+                    }
+                    Err(unexpected_response(&response))
                 }
-                Err(unexpected_response(&response))
             }
-        }
+        })
     }
 
     pub(super) async fn change_membership_as_leader(&self, step: MemberStep) -> Result<(), ProposeError> {

@@ -12,6 +12,7 @@ use ampora_fleet::proposal::{Command, CommandResult, Entry, Origin, Proposal, Se
 use ampora_fleet::state::limits::{ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES};
 use ampora_fleet::state::sizes::encoded_bytes;
 use ampora_ids::NodeId;
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
 
@@ -68,29 +69,31 @@ impl Consensus {
     ///
     /// # Errors
     /// See [`Self::propose`].
-    pub async fn submit(&self, origin: Origin, proposal: Proposal) -> Result<Committed, ProposeError> {
-        let started_at = self.clock.boot_time();
-        let mut pause = RETRY_FIRST;
-        let result = loop {
-            let attempt = match self.remote_leader() {
-                Some(leader) => self.forward(leader, &origin, &proposal).await,
-                None => self.propose_locally(origin.clone(), proposal.clone()).await,
+    pub fn submit(&self, origin: Origin, proposal: Proposal) -> BoxFuture<'_, Result<Committed, ProposeError>> {
+        Box::pin(async move {
+            let started_at = self.clock.boot_time();
+            let mut pause = RETRY_FIRST;
+            let result = loop {
+                let attempt = match self.remote_leader() {
+                    Some(leader) => self.forward(leader, &origin, &proposal).await,
+                    None => self.propose_locally(origin.clone(), proposal.clone()).await,
+                };
+                // After `NotLeader`, the proposal has had no effect, so it is safe to try again after an election.
+                let is_transient = matches!(attempt, Err(ProposeError::NotLeader { .. }));
+                let waited_ms = self.clock.boot_time().ms_since(started_at);
+                if !is_transient || waited_ms >= ELECTION_DEADLINE_MS {
+                    break attempt;
+                }
+                tokio::time::sleep(pause).await;
+                pause = (pause * 2).min(RETRY_MAX);
             };
-            // After `NotLeader`, the proposal has had no effect, so it is safe to try again after an election.
-            let is_transient = matches!(attempt, Err(ProposeError::NotLeader { .. }));
-            let waited_ms = self.clock.boot_time().ms_since(started_at);
-            if !is_transient || waited_ms >= ELECTION_DEADLINE_MS {
-                break attempt;
+            if let Ok(committed) = &result {
+                self.wait_applied(committed.index).await;
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_MAX);
-        };
-        if let Ok(committed) = &result {
-            self.wait_applied(committed.index).await;
-        }
-        let took_ms = self.clock.boot_time().ms_since(started_at);
-        self.timings.record_proposal(Duration::from_millis(took_ms));
-        result
+            let took_ms = self.clock.boot_time().ms_since(started_at);
+            self.timings.record_proposal(Duration::from_millis(took_ms));
+            result
+        })
     }
 
     /// The leader, if it is another node.

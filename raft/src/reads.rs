@@ -8,6 +8,7 @@ use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::records::AuditRecord;
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_ids::{ConfigHash, NodeId};
+use futures_util::future::BoxFuture;
 use openraft::ReadPolicy;
 use openraft::errors::{LinearizableReadError, RaftError};
 
@@ -23,16 +24,20 @@ impl Consensus {
     ///
     /// # Errors
     /// If no leader has a quorum. Reads have no side effects.
-    pub async fn read_barrier(&self) -> Result<u64, ProposeError> {
-        if mutants::is_active(Mutant::LocalReads) {
-            return Ok(self.view.load().applied_index);
-        }
-        let index = self.committed_index().await?;
-        self.wait_applied(index).await;
-        if self.view.load().applied_index < index {
-            return Err(ProposeError::Unavailable("this node has not caught up with the committed entries".to_owned()));
-        }
-        Ok(index)
+    pub fn read_barrier(&self) -> BoxFuture<'_, Result<u64, ProposeError>> {
+        Box::pin(async move {
+            if mutants::is_active(Mutant::LocalReads) {
+                return Ok(self.view.load().applied_index);
+            }
+            let index = self.committed_index().await?;
+            self.wait_applied(index).await;
+            if self.view.load().applied_index < index {
+                return Err(ProposeError::Unavailable(
+                    "this node has not caught up with the committed entries".to_owned(),
+                ));
+            }
+            Ok(index)
+        })
     }
 
     /// Returns a log index that covers every change that any node acknowledged before this call.
@@ -82,35 +87,39 @@ impl Consensus {
     ///
     /// # Errors
     /// If a row cannot be read.
-    pub async fn read_body(&self, hash: ConfigHash) -> io::Result<Option<Vec<u8>>> {
-        let Some(meta) = self.view().fleet.body(&hash).cloned() else {
-            return Ok(None);
-        };
-        let store = self.store.clone();
-        // The rows are usually in the page cache, but a read from disk would block the thread.
-        offload(move || {
-            let mut body = Vec::new();
-            for part in 0..meta.parts {
-                match store.read(&RowKey::BodyPart(hash, part))? {
-                    Some(Row::BodyPart(bytes)) => body.extend_from_slice(&bytes),
-                    Some(_) | None => return Ok(None),
+    pub fn read_body(&self, hash: ConfigHash) -> BoxFuture<'_, io::Result<Option<Vec<u8>>>> {
+        Box::pin(async move {
+            let Some(meta) = self.view().fleet.body(&hash).cloned() else {
+                return Ok(None);
+            };
+            let store = self.store.clone();
+            // The rows are usually in the page cache, but a read from disk would block the thread.
+            offload(move || {
+                let mut body = Vec::new();
+                for part in 0..meta.parts {
+                    match store.read(&RowKey::BodyPart(hash, part))? {
+                        Some(Row::BodyPart(bytes)) => body.extend_from_slice(&bytes),
+                        Some(_) | None => return Ok(None),
+                    }
                 }
-            }
-            Ok(Some(body))
+                Ok(Some(body))
+            })
+            .await?
         })
-        .await?
     }
 
     /// Reads the audit records with these numbers. Returns one result per number, in order.
     ///
     /// A result is `None` if there is no such record. An unreadable record fails only its own result.
-    pub async fn read_audit(&self, numbers: RangeInclusive<u64>) -> Vec<io::Result<Option<Arc<AuditRecord>>>> {
-        let (store, to_read) = (self.store.clone(), numbers.clone());
-        let read = move || to_read.map(|seq| read_record(&*store, seq)).collect();
-        let results = offload(read).await;
-        results.unwrap_or_else(|error| {
-            let failed = |_| Err(io::Error::other(error.to_string()));
-            numbers.map(failed).collect()
+    pub fn read_audit(&self, numbers: RangeInclusive<u64>) -> BoxFuture<'_, Vec<io::Result<Option<Arc<AuditRecord>>>>> {
+        Box::pin(async move {
+            let (store, to_read) = (self.store.clone(), numbers.clone());
+            let read = move || to_read.map(|seq| read_record(&*store, seq)).collect();
+            let results = offload(read).await;
+            results.unwrap_or_else(|error| {
+                let failed = |_| Err(io::Error::other(error.to_string()));
+                numbers.map(failed).collect()
+            })
         })
     }
 }

@@ -78,11 +78,18 @@ impl Peers {
     /// Fails if the node is unknown, unreachable or does not respond, and fails immediately while
     /// it is known to be down. [`io::ErrorKind::NotConnected`] means that the call was not sent.
     /// After any other error, it may have been processed.
-    pub async fn request(&self, node: NodeId, call: &PeerCall, time_limit: Duration) -> io::Result<PeerAnswer> {
-        let body = encode_message(EnvelopeKind::PeerCall, call)?;
-        let lane = choose_lane(call, body.len());
-        let answer = self.link(node, lane)?.request(body, time_limit).await?;
-        decode_answer(&answer)
+    pub fn request<'a>(
+        &'a self,
+        node: NodeId,
+        call: &'a PeerCall,
+        time_limit: Duration,
+    ) -> BoxFuture<'a, io::Result<PeerAnswer>> {
+        Box::pin(async move {
+            let body = encode_message(EnvelopeKind::PeerCall, call)?;
+            let lane = choose_lane(call, body.len());
+            let answer = self.link(node, lane)?.request(body, time_limit).await?;
+            decode_answer(&answer)
+        })
     }
 
     /// Sends a Raft request.

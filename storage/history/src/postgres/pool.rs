@@ -118,8 +118,8 @@ impl Postgres {
     ///
     /// # Errors
     /// Fails after at most 15 s if the server is unavailable, refuses the connection, or if the pool is exhausted.
-    pub async fn primary(&self) -> Result<PooledConnection, Error> {
-        self.primary.connection().await
+    pub fn primary(&self) -> BoxFuture<'_, Result<PooledConnection, Error>> {
+        Box::pin(async move { self.primary.connection().await })
     }
 
     /// Returns the number of connections that the primary accepts from ordinary users.
