@@ -115,13 +115,24 @@ fn restrict_to_ampora(directive: &str) -> String {
     }
 }
 
+/// Parts of the node, each with a target that its name would not find.
+const OTHER_TARGETS: [(&str, &str); 5] = [
+    ("agents", "ampora_duties"),
+    ("live", "ampora_index"),
+    ("raft::consensus", "ampora_raft"),
+    ("telemetry", "ampora_agents::flow"),
+    ("telemetry", "ampora_base::observability"),
+];
+
 /// Lets `ampora::api` select the crate `ampora_api`, and `ampora::net` the module `ampora_base::net`, so that an
 /// operator need not know in which crate a part of the node lives.
 fn with_crate_names(directive: String) -> String {
-    match directive.trim().strip_prefix("ampora::").filter(|rest| !rest.contains('[')) {
-        Some(rest) => format!("{directive},ampora_{rest},ampora_base::{rest},ampora_agents::{rest}"),
-        None => directive,
-    }
+    let Some(rest) = directive.trim().strip_prefix("ampora::").filter(|rest| !rest.contains('[')) else {
+        return directive;
+    };
+    let others =
+        OTHER_TARGETS.iter().filter_map(|(part, target)| Some(format!(",{target}{}", rest.strip_prefix(part)?)));
+    format!("{directive},ampora_{rest},ampora_base::{rest},ampora_agents::{rest}{}", String::from_iter(others))
 }
 
 fn parse_filter(directives: &str) -> Result<EnvFilter, LogsError> {
@@ -347,12 +358,17 @@ mod tests {
     fn a_directive_selects_a_part_of_the_node_in_any_crate() {
         let text = capture_logs(LogFormat::Text, |logs, unblock| {
             unblock.send(()).unwrap();
-            logs.set_level("ampora::api=debug,ampora::net=debug").unwrap();
+            logs.set_level("ampora::api=debug,ampora::net=debug,ampora::live=debug").unwrap();
             tracing::debug!(target: "ampora_api::router", "a crate");
             tracing::debug!(target: "ampora_base::net::serve", "a module");
+            tracing::debug!(target: "ampora_index::events", "a former name");
             tracing::debug!(target: "ampora_agents::connections", "another part");
         });
-        assert!(text.contains("a crate") && text.contains("a module") && !text.contains("another part"), "{text}");
+        assert!(
+            ["a crate", "a module", "a former name"].iter().all(|line| text.contains(line))
+                && !text.contains("another part"),
+            "{text}"
+        );
     }
 
     #[test]
