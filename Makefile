@@ -16,6 +16,8 @@ FUZZ_SECONDS ?= 30
 INTEROP := --test-threads 6 --skip ::soak::
 # The tests of real clients that `test` runs.
 QUICK_INTEROP := interop::contact::a_supervisor_reports_its_state interop::configurations::a_connected_agent_receives
+# Other tests that `test` leaves to `test-rest`. They start many Postgres servers, or need root to fill a disk.
+HEAVY_TESTS := real_postgres:: history::outages:: crash::disk::
 # System tests that `nightly` runs and `test-all` leaves out.
 # docs/internals/testing.md lists the bugs that only these tests catch.
 NIGHTLY_TESTS := nightly:: crash::power_cuts:: interop::schemathesis:: interop::all_at_once:: interop::bridge:: \
@@ -75,13 +77,13 @@ test-all-build: setup-test-all test-build
 	tests/interop/build.sh
 
 test: test-build
-	cargo test --workspace --locked --no-fail-fast -- $(addprefix --skip ,interop:: deploy:: real_postgres:: $(NIGHTLY_TESTS))
+	cargo test --workspace --locked --no-fail-fast -- $(addprefix --skip ,interop:: deploy:: $(HEAVY_TESTS) $(NIGHTLY_TESTS))
 	cargo test --workspace --locked --test system -- $(QUICK_INTEROP) $(INTEROP) $(addprefix --skip ,$(NIGHTLY_TESTS))
 	$(NPM) test
 
-# Adds the other real clients, three versions of Postgres, and the dashboard's lints.
+# Adds the other real clients, the heavy tests, and the dashboard's lints.
 test-rest: test-all-build
-	cargo test --workspace --locked --test history -- real_postgres::
+	cargo test --workspace --locked --no-fail-fast --test history --test system -- $(HEAVY_TESTS) $(addprefix --skip ,$(NIGHTLY_TESTS))
 	cargo test --workspace --locked --test system -- interop:: $(INTEROP) $(addprefix --skip ,$(QUICK_INTEROP) $(NIGHTLY_TESTS))
 	$(NPM) run check
 

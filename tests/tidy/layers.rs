@@ -8,8 +8,6 @@ use super::{code::code_of, tree::Tree};
 
 const DOCUMENT: &str = "docs/architecture.md";
 const HEADING: &str = "\n## Layers within crates\n";
-/// The layer that holds all modules that a row does not name.
-const OTHERS: &str = "all others";
 
 /// A crate and its layers, from the lowest to the highest.
 struct Layers<'a> {
@@ -19,8 +17,7 @@ struct Layers<'a> {
 
 impl Layers<'_> {
     fn rank(&self, module: &str) -> Option<usize> {
-        let position = |name| self.order.iter().position(|listed| *listed == name);
-        position(module).or_else(|| position(OTHERS))
+        self.order.iter().position(|listed| *listed == module)
     }
 }
 
@@ -62,7 +59,7 @@ fn violations_in(tree: &Tree, layers: &Layers<'_>) -> Vec<String> {
         }
     }
     let exists = |name: &str| tree.has(&format!("{folder}/{name}")) || tree.has(&format!("{folder}/{name}.rs"));
-    let missing = layers.order.iter().filter(|module| **module != OTHERS && !exists(module));
+    let missing = layers.order.iter().filter(|module| !exists(module));
     found.extend(missing.map(|module| format!("{DOCUMENT}: `{folder}/{module}` does not exist")));
     found
 }
@@ -126,10 +123,8 @@ fn an_import_of_a_later_module_is_found_in_any_syntax() {
         "use super::super::api;",
         "use crate::serve;",
     ] {
-        for order in ["`net`, `api`", "all others, `api`"] {
-            let found = violations_with(order, "x/net/tls.rs", code);
-            assert_eq!(found, ["x/net/tls.rs:1: `net` imports `api`"], "{code}");
-        }
+        let found = violations_with("`net`, `api`", "x/net/tls.rs", code);
+        assert_eq!(found, ["x/net/tls.rs:1: `net` imports `api`"], "{code}");
     }
 }
 
