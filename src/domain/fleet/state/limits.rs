@@ -126,8 +126,10 @@ pub const TEMPORARY_PART_BYTES_MAX: usize = 1024;
 /// The maximum number of different temporary parts in a group. The same part may be listed with several selectors.
 pub const OVERLAY_PARTS_MAX: usize = 4;
 
-/// The number of offers that could not be rendered which an agent remembers. It exceeds the number of releases between
-/// which an agent can fall back: that of a rollout, the settled one, and its rollback target.
+/// The number of offers that could not be rendered which an agent remembers.
+///
+/// It exceeds the number of releases between which an agent can fall back: that of a rollout, the settled one, and its
+/// rollback target.
 pub const UNRENDERABLE_MAX: usize = 4;
 
 /// The highest limit of a gate, and the highest value for `rollout.quarantine_failures`.
