@@ -1,8 +1,7 @@
 //! The node's initial admin token. It is stored in a file with mode 0600, and a new token is
 //! generated if the file is missing. The fleet stores only the token's hash.
 
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::Path;
 
 use ampora_base::access::secrets::{PREFIX, hash, text};
@@ -41,7 +40,7 @@ pub(super) fn renew(
         Some(stored) if is_first_start && stored.starts_with(PREFIX) && stored.len() == text([0; 32]).len() => stored,
         Some(_) | None => {
             let fresh = text(random);
-            write(&path, &fresh)?;
+            ampora_files::replace(&path, format!("{fresh}\n").as_bytes())?;
             fresh
         }
     };
@@ -58,19 +57,6 @@ pub(super) fn renew(
         owner: None,
         creator: None,
     }))
-}
-
-/// Writes the token and a newline atomically.
-fn write(path: &Path, text: &str) -> io::Result<()> {
-    let temporary = path.with_extension("token.new");
-    match std::fs::remove_file(&temporary) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        Ok(()) | Err(_) => {}
-    }
-    let mut file = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    writeln!(file, "{text}")?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, path)
 }
 
 #[cfg(test)]

@@ -3,8 +3,7 @@
 //! The file holds the feature level of the data, followed by a remark that names the required version of Ampora. An
 //! older program prints this remark in its error message, because it cannot know which version introduced the level.
 
-use std::fs::File;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
 use ampora_fleet::state::{FEATURE_LEVEL, first_version};
@@ -15,7 +14,7 @@ const PREFIX: &str = "ampora data";
 /// The highest number in a file of the retired format, which lacks the words `feature level`.
 const RETIRED_MAX: u16 = 5;
 
-/// Temporary name of the file while it is written.
+/// The name that [`ampora_files::replace`] gives the file while it is written.
 pub(crate) const FORMAT_TEMP_FILE: &str = "format.new";
 
 /// Tells an operator how to leave the retired format of data directories and backups behind.
@@ -57,10 +56,6 @@ pub(crate) fn read(path: &Path) -> io::Result<Format> {
 /// The file is replaced atomically. A partial file would make the directory look as if another program had created it.
 pub(crate) fn write(path: &Path, level: u16) -> io::Result<()> {
     let remark = first_version(level).map(|version| format!(" (needs ampora {version} or later)"));
-    let temporary = path.join(FORMAT_TEMP_FILE);
-    let mut file = File::create(&temporary)?;
-    file.write_all(format!("{PREFIX} feature level {level}{}\n", remark.unwrap_or_default()).as_bytes())?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, path.join("format"))?;
-    File::open(path)?.sync_all()
+    let text = format!("{PREFIX} feature level {level}{}\n", remark.unwrap_or_default());
+    ampora_files::replace(&path.join("format"), text.as_bytes())
 }

@@ -131,7 +131,7 @@ impl Store {
     /// Fails if the directory cannot be written.
     pub fn finish_restore(&self, path: &Path) -> io::Result<()> {
         std::fs::remove_file(path.join(RESTORE_MARKER))?;
-        File::open(path)?.sync_all()
+        ampora_files::sync_directory(path)
     }
 
     fn open_for(path: &Path, options: &StoreOptions, purpose: OpenPurpose) -> Result<Self, OpenError> {

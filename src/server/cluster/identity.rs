@@ -1,7 +1,7 @@
 //! Reads and writes the files that identify a node. `identity.json` stores the node ID and cluster ID, and `node.json`
 //! stores the addresses of the running node. Neither is part of the Raft log.
 
-use std::io::{self, Write};
+use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
@@ -110,7 +110,7 @@ impl NodeIdentity {
         let stored =
             StoredIdentity { node_id: self.node.0, cluster_id: self.cluster.map(|cluster| format!("{cluster:032x}")) };
         let bytes = serde_json::to_vec(&stored).map_err(io::Error::from)?;
-        Ok(replace_file(&data_dir.join(IDENTITY_FILE), &bytes)?)
+        Ok(ampora_files::replace(&data_dir.join(IDENTITY_FILE), &bytes)?)
     }
 
     /// Returns the identity of a node that is about to found a cluster. The ID defaults to 1.
@@ -127,7 +127,7 @@ impl RunningNode {
     /// Fails if the file cannot be written.
     pub fn write(&self, data_dir: &Path) -> io::Result<()> {
         let bytes = serde_json::to_vec_pretty(self).map_err(io::Error::from)?;
-        replace_file(&data_dir.join(RUNNING_FILE), &bytes)
+        ampora_files::replace(&data_dir.join(RUNNING_FILE), &bytes)
     }
 
     /// Removes `node.json`, so that clients do not read stale addresses.
@@ -139,19 +139,6 @@ impl RunningNode {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),
         }
-    }
-}
-
-/// Replaces a file atomically and durably.
-pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = path.with_extension("json.new");
-    let mut file = std::fs::File::create(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, path)?;
-    match path.parent() {
-        Some(directory) => std::fs::File::open(directory)?.sync_all(),
-        None => Ok(()),
     }
 }
 

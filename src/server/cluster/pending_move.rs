@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bootstrap::member_endpoints;
 use super::join::JoiningNode;
-use crate::identity::{IdentityError, NodeIdentity, replace_file};
+use crate::identity::{IdentityError, NodeIdentity};
 use crate::peer::{AddressBook, AddressBookError, JoinAccepted, KeyHash, PeerEndpoint};
 
 /// The file that holds a pending move.
@@ -78,7 +78,7 @@ impl PendingMove {
     /// Fails if the file cannot be written.
     pub fn save(&self, data_dir: &Path) -> io::Result<()> {
         let bytes = serde_json::to_vec(self).map_err(io::Error::from)?;
-        replace_file(&data_dir.join(MOVE_FILE), &bytes)
+        ampora_files::replace(&data_dir.join(MOVE_FILE), &bytes)
     }
 
     /// Completes a pending move, if any, and returns the path of the old data. Call this before
@@ -107,12 +107,12 @@ impl PendingMove {
             // If the target exists, an interrupted attempt has already archived the old file, and any file at `from`
             // belongs to the new cluster.
             if !to.try_exists()? && from.try_exists()? {
-                std::fs::rename(from, to)?;
+                ampora_files::rename(&from, &to)?;
             }
         }
         pending.install(data_dir)?;
         std::fs::remove_file(data_dir.join(MOVE_FILE))?;
-        std::fs::File::open(data_dir)?.sync_all()?;
+        ampora_files::sync_directory(data_dir)?;
         Ok(Some(archive_dir))
     }
 

@@ -16,7 +16,6 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::peering::Peering;
-use crate::identity::replace_file;
 
 /// The marker file that declares the store unusable until the leader has removed this node from the membership.
 const SCHEDULED_FILE: &str = "begin-again.json";
@@ -54,7 +53,7 @@ struct RebuildMarker {
 pub fn schedule(data_dir: &Path, wall_time: WallTime) -> io::Result<()> {
     let marker = RebuildMarker { noted_at: wall_time };
     let bytes = serde_json::to_vec(&marker).map_err(io::Error::from)?;
-    replace_file(&data_dir.join(SCHEDULED_FILE), &bytes)
+    ampora_files::replace(&data_dir.join(SCHEDULED_FILE), &bytes)
 }
 
 /// Sets the store aside if a rebuild is scheduled, and returns its new path. Call this before
@@ -78,10 +77,10 @@ pub fn set_aside(data_dir: &Path) -> io::Result<Option<PathBuf>> {
     // If the target exists, the old store was moved before a crash. Any store at `from` is then new, and can stay
     // because the node has not acknowledged any entries with it.
     if !to.try_exists()? && from.try_exists()? {
-        std::fs::rename(from, &to)?;
+        ampora_files::rename(&from, &to)?;
     }
     remove_older_stores(data_dir, &name)?;
-    std::fs::File::open(data_dir)?.sync_all()?;
+    ampora_files::sync_directory(data_dir)?;
     Ok(Some(to))
 }
 
@@ -125,8 +124,7 @@ pub async fn leave_membership(peering: &Arc<Peering>, node: NodeId, report_failu
         tokio::time::sleep(RETRY_PAUSE).await;
     }
     let data_dir = peering.data_dir();
-    std::fs::rename(data_dir.join(SCHEDULED_FILE), data_dir.join(CATCHING_UP_FILE))?;
-    std::fs::File::open(data_dir)?.sync_all()
+    ampora_files::rename(&data_dir.join(SCHEDULED_FILE), &data_dir.join(CATCHING_UP_FILE))
 }
 
 /// Returns `true` between [`schedule`] and [`finish`], even across restarts. Also returns `true` if the marker files
@@ -142,7 +140,7 @@ pub fn is_unfinished(data_dir: &Path) -> bool {
 /// Fails if the marker file cannot be removed.
 pub fn finish(data_dir: &Path) -> io::Result<()> {
     std::fs::remove_file(data_dir.join(CATCHING_UP_FILE))?;
-    std::fs::File::open(data_dir)?.sync_all()
+    ampora_files::sync_directory(data_dir)
 }
 
 /// Asks each of the other members once to remove this node from the membership.

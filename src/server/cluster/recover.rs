@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ampora_base::config::Config;
+use ampora_files::{rename, sync_directory};
 use ampora_ids::NodeId;
 use ampora_raft::RaftRequest;
 use ampora_storage::backup::Header;
@@ -129,8 +130,7 @@ impl StoppedNode {
             drop(fs::remove_dir_all(&building_dir));
             return Err(error);
         }
-        fs::rename(building_dir, self.data_dir.join(COMMITTED_DIR))?;
-        sync_directory(&self.data_dir)?;
+        rename(&building_dir, &self.data_dir.join(COMMITTED_DIR))?;
         swap_files(&self.data_dir).context("the next start of the node completes the recovery")
     }
 
@@ -211,26 +211,19 @@ fn swap_files(data_dir: &Path) -> io::Result<PathBuf> {
         let (new, current) = (committed.join(name), data_dir.join(name));
         if new.try_exists()? {
             if current.try_exists()? {
-                fs::rename(&current, previous.join(name))?;
-                sync_directory(&previous)?;
+                rename(&current, &previous.join(name))?;
             }
-            fs::rename(new, current)?;
-            sync_directory(data_dir)?;
+            rename(&new, &current)?;
         }
     }
     let identity = NodeIdentity::read(data_dir, None).map_err(io::Error::other)?;
     let lineage = identity.and_then(|identity| identity.cluster).unwrap_or_default();
     let set_aside_dir = data_dir.join(format!("set-aside-before-{lineage:032x}"));
     if previous.try_exists()? {
-        fs::rename(previous, &set_aside_dir)?;
-        sync_directory(data_dir)?;
+        rename(&previous, &set_aside_dir)?;
     }
     fs::remove_dir_all(committed)?;
     Ok(set_aside_dir)
-}
-
-fn sync_directory(directory: &Path) -> io::Result<()> {
-    File::open(directory)?.sync_all()
 }
 
 #[cfg(test)]
@@ -253,7 +246,7 @@ mod tests {
                 renames.push((committed.join(name), data.join(name)));
             }
             for (from, to) in &renames[..steps] {
-                fs::rename(from, to).unwrap();
+                rename(from, to).unwrap();
             }
             finish_interrupted(data).unwrap();
             let set_aside_dir = data.join(format!("set-aside-before-{:032}", 0));

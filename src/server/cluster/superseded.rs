@@ -15,7 +15,7 @@ use ampora_ids::NodeId;
 use ampora_raft::Consensus;
 use futures_util::future::join_all;
 
-use super::identity::{NodeIdentity, replace_file};
+use super::identity::NodeIdentity;
 use super::join::hello_request;
 use super::peer::removal_at;
 use super::peering::Peering;
@@ -67,7 +67,8 @@ impl Superseded {
         };
         let notice = serde_json::json!({"node_id": survivor.0, "cluster_id": format!("{new_cluster_id:032x}")});
         tracing::error!(peer.id = survivor.0, "another node has recovered the cluster without this one");
-        if let Err(error) = replace_file(&peering.data_dir().join(MARKER_FILE), notice.to_string().as_bytes()) {
+        if let Err(error) = ampora_files::replace(&peering.data_dir().join(MARKER_FILE), notice.to_string().as_bytes())
+        {
             tracing::error!(%error, "{MARKER_FILE} could not be written");
         }
         Err(Self)

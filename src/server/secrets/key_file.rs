@@ -1,8 +1,8 @@
 //! The file that holds a node's secrets keys, one per line, the newest first.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::io::{self, Read};
+use std::path::PathBuf;
 
 use ampora_base::config::Config;
 use ampora_ids::KeyId;
@@ -68,17 +68,7 @@ impl KeyFile {
         let keys = std::iter::once(key).chain(stored.iter().filter(|it| it.id() != key.id())).enumerate();
         let kept = keys.filter(|(index, key)| *index < KEYS_KEPT || Some(key.id()) == in_use);
         let text: String = kept.map(|(_, key)| key.to_text() + "\n").collect();
-        self.replace(&text).map_err(|cause| self.io_error(cause))
-    }
-
-    /// Replaces the file atomically. Only its owner can read it.
-    fn replace(&self, text: &str) -> io::Result<()> {
-        let directory = self.path.parent().unwrap_or(Path::new("."));
-        let mut file = tempfile::NamedTempFile::new_in(directory)?;
-        file.write_all(text.as_bytes())?;
-        file.as_file().sync_all()?;
-        file.persist(&self.path)?;
-        File::open(directory)?.sync_all()
+        ampora_files::replace_shared(&self.path, text.as_bytes()).map_err(|cause| self.io_error(cause))
     }
 
     fn io_error(&self, cause: io::Error) -> KeyFileError {

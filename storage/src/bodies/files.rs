@@ -47,6 +47,7 @@ impl BodyFiles {
         }
         let number = self.next_temp_number.fetch_add(1, Ordering::Relaxed);
         let temporary = self.dir.join(format!("{number}.new"));
+        #[expect(clippy::disallowed_methods, reason = "no file is replaced, and a crash may lose a body")]
         let result = write(&temporary, body).and_then(|()| std::fs::rename(&temporary, path));
         if result.is_err() {
             // otherwise each attempt on a full disk would leave a partial file

@@ -6,8 +6,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use ampora_files::Replacement;
 use rustix::fs::{Mode, OFlags};
-use tempfile::NamedTempFile;
 
 use super::{EnrollError, file_error};
 use crate::ProcessContext;
@@ -129,15 +129,13 @@ pub(super) fn write(path: &Path, text: &str, mode: u32, owner: Option<Owner>) ->
     if !is_changed && owner.is_none_or(|owner| Owner::of(path).is_some_and(|it| it.user == owner.user)) {
         return Ok(false);
     }
-    let directory = path.parent().unwrap_or(path);
     let replace = || {
-        let mut file = NamedTempFile::new_in(directory)?;
+        let replacement = Replacement::shared(path)?;
+        let mut file = replacement.file();
         file.write_all(text.as_bytes())?;
-        file.as_file().set_permissions(Permissions::from_mode(mode))?;
-        owner.map_or(Ok(()), |owner| owner.take(file.as_file()))?;
-        file.as_file().sync_all()?;
-        file.persist(path)?;
-        File::open(directory)?.sync_all()
+        file.set_permissions(Permissions::from_mode(mode))?;
+        owner.map_or(Ok(()), |owner| owner.take(file))?;
+        replacement.commit()
     };
     replace().map(|()| is_changed).map_err(file_error(path))
 }

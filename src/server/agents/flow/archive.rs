@@ -2,13 +2,14 @@
 //!
 //! Every node records the same sums, so the series outlive any one node. They are not part of a backup.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ampora_files::Replacement;
 use ampora_flow::Series;
 use ampora_ids::NodeId;
 use ampora_index::flow::Subject;
@@ -123,8 +124,8 @@ fn load(flow: &Flow, path: &Path) -> io::Result<()> {
 
 /// Replaces the file, which ends with the length 0. Returns the number of its pages.
 fn save(flow: &Flow, path: &Path) -> io::Result<u64> {
-    let temporary = path.with_extension("new");
-    let mut file = BufWriter::new(File::create(&temporary)?);
+    let replacement = Replacement::new(path)?;
+    let mut file = BufWriter::new(replacement.file());
     let (mut series, mut pages) = (page(flow, None), 0);
     while let Some((last, _)) = series.last() {
         let bytes = encode(EnvelopeKind::FlowSeries, &series)?;
@@ -133,7 +134,7 @@ fn save(flow: &Flow, path: &Path) -> io::Result<u64> {
         (series, pages) = (page(flow, Some(last)), pages + 1);
     }
     file.write_all(&[0; 4])?;
-    file.into_inner()?.sync_all()?;
-    fs::rename(temporary, path)?;
+    file.into_inner()?;
+    replacement.commit()?;
     Ok(pages)
 }

@@ -10,7 +10,7 @@ use ampora_ids::NodeId;
 use arc_swap::ArcSwap;
 use serde::{Deserialize, Serialize};
 
-use super::key::{KeyHash, replace_file};
+use super::key::KeyHash;
 
 /// The name of the address book's file in the data directory.
 const BOOK_FILE: &str = "peers.json";
@@ -117,7 +117,7 @@ impl AddressBook {
             })
             .collect();
         let bytes = serde_json::to_vec_pretty(&stored_peers).map_err(io::Error::from)?;
-        Ok(replace_file(&data_dir.join(BOOK_FILE), &bytes)?)
+        Ok(ampora_files::replace(&data_dir.join(BOOK_FILE), &bytes)?)
     }
 }
 

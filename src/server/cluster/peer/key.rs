@@ -3,8 +3,7 @@
 //!
 //! A self-signed certificate is generated at each start. Its names and dates are never checked.
 
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -61,7 +60,7 @@ impl NodeKey {
             Ok(pem) => Self::from_key_pair(&KeyPair::from_pem(&pem).map_err(KeyError::Damaged)?),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let pair = KeyPair::generate().map_err(KeyError::Generate)?;
-                replace_file(&path, pair.serialize_pem().as_bytes())?;
+                ampora_files::replace(&path, pair.serialize_pem().as_bytes())?;
                 Self::from_key_pair(&pair)
             }
             Err(error) => Err(error.into()),
@@ -103,24 +102,6 @@ fn read_key_file(path: &Path) -> io::Result<String> {
     let file = std::fs::File::open(path)?;
     io::Read::read_to_string(&mut io::Read::take(file, FILE_BYTES_MAX), &mut text)?;
     Ok(text)
-}
-
-/// Replaces a file atomically and durably. Only the owner of the new file can read it.
-pub(super) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = path.with_added_extension("new");
-    // A leftover temporary file may have other permissions.
-    match std::fs::remove_file(&temporary) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        Ok(()) | Err(_) => {}
-    }
-    let mut file = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, path)?;
-    match path.parent() {
-        Some(directory) => std::fs::File::open(directory)?.sync_all(),
-        None => Ok(()),
-    }
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 
 use std::path::Path;
 
+use ampora_base::tasks::Tasks;
 use anyhow::Context;
 use tokio::fs::{self, File};
 
@@ -28,8 +29,8 @@ impl Destination for Directory<'_> {
             let mut file = File::create_new(&partial_path).await?;
             tokio::io::copy(&mut File::from_std(backup.file), &mut file).await?;
             file.sync_all().await?;
-            fs::rename(&partial_path, self.0.join(name)).await?;
-            anyhow::Ok(File::open(self.0).await?.sync_all().await?)
+            let (from, to) = (partial_path.clone(), self.0.join(name));
+            anyhow::Ok(Tasks::new().spawn_blocking(move || ampora_files::rename(&from, &to)).await??)
         };
         let result = write.await;
         if result.is_err() {

@@ -85,6 +85,7 @@ impl Directory for DiskDirectory {
         Ok(Arc::new(options.open(self.path.join(name))?))
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the spool calls `sync` once it no longer blocks its readers")]
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         fs::rename(self.path.join(from), self.path.join(to))
     }

@@ -5,6 +5,7 @@ use std::io;
 
 use ampora_ids::BodyHash;
 
+use super::format::Name;
 use super::open::Spool;
 use super::segment::{Reader, log_unreadable};
 use crate::event::{Document, SpooledEvent, StreamId};
@@ -120,13 +121,20 @@ impl Spool {
             };
             if let Some(reader) = self.reader(name).map_err(with_name)?
                 && page.add(&reader, after, upto).map_err(with_name)?
-                && let Err(error) = self.rewrite(&mut self.writer.lock(), name, &|_, _| true)
+                && let Err(error) = self.repair(name)
             {
                 let file = name.file_name();
                 tracing::warn!(file, %error, "cannot repair a damaged history file");
             }
         }
         Ok(page.page)
+    }
+
+    /// Rewrites a segment without its damaged events.
+    fn repair(&self, name: Name) -> io::Result<()> {
+        let mut writer = self.writer.lock();
+        self.rewrite(&mut writer, name, &|_, _| true)?;
+        self.sync_directory(&mut writer)
     }
 
     /// Returns a document. It may still be found for a while after its last event was removed.

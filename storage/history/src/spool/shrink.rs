@@ -134,9 +134,7 @@ impl Spool {
         }
         let more = !matches!(state, ShrinkState::Idle) && exceeds(&state);
         writer.shrinking = if more { state } else { ShrinkState::Idle };
-        if writer.unreported != ShrinkResult::default() {
-            self.sync_directory(&mut writer)?;
-        }
+        self.sync_directory(&mut writer)?;
         let shrunk = std::mem::take(&mut writer.unreported);
         Ok(ShrinkResult { more, ..shrunk })
     }

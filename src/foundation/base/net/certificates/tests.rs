@@ -97,6 +97,7 @@ fn a_changed_symlink_is_detected() {
     }
     let watched = WatchedFiles::start(tls_dir);
     std::os::unix::fs::symlink("two", watched.tls_dir.path("..next")).unwrap();
+    #[expect(clippy::disallowed_methods, reason = "the test need not survive a crash")]
     std::fs::rename(watched.tls_dir.path("..next"), watched.tls_dir.path("..data")).unwrap();
     assert_eq!(watched.reload(false), (ReloadResult::Unstable, false));
     assert_eq!(watched.reload(false), (ReloadResult::Loaded, true));

@@ -1,10 +1,9 @@
 //! `ampora backup save`: downloads a snapshot to a temporary file, verifies the file, and then
 //! renames it. For `-`, it writes the snapshot to standard output as it arrives, which needs no disk.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, BufReader, IsTerminal, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use ampora_api_types::client::CallError;
@@ -12,9 +11,9 @@ use ampora_api_types::problem::Code;
 use ampora_api_types::snapshots::{READ_SNAPSHOT, TAKE_SNAPSHOT};
 use ampora_base::clock::SystemClock;
 use ampora_base::config;
-use ampora_base::entropy;
 use ampora_base::process::restrict_umask;
 use ampora_cluster::recover::StoppedNode;
+use ampora_files::Replacement;
 use ampora_storage::backup::Reader;
 use ampora_time::Clock;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -43,8 +42,8 @@ pub(super) async fn run(context: &CommandContext, args: &SaveArgs) -> Result<(),
     }
     let mut attempt = 1;
     let partial = loop {
-        let partial = PartialFile::create(path)?;
-        match download_snapshot(context, &partial.file, path).await {
+        let partial = create_partial(path)?;
+        match download_snapshot(context, partial.file(), path).await {
             Ok(()) => break partial,
             Err(error) if attempt < ATTEMPTS_MAX && is_retryable(&error) => {
                 print_note(&format!("{error}\ntaking another snapshot"));
@@ -71,8 +70,8 @@ pub(super) fn run_offline(
         node.save(io::stdout(), SystemClock.wall_time()).map_err(to_write_error(&args.file))?;
         return finish_stream(&args.file);
     }
-    let partial = PartialFile::create(&args.file)?;
-    node.save(&partial.file, SystemClock.wall_time()).map_err(to_write_error(&args.file))?;
+    let partial = create_partial(&args.file)?;
+    node.save(partial.file(), SystemClock.wall_time()).map_err(to_write_error(&args.file))?;
     verify_and_persist(partial, args, output)
 }
 
@@ -84,17 +83,17 @@ fn finish_stream(path: &Path) -> Result<(), CliError> {
 }
 
 /// Verifies the temporary file, renames it and prints its summary.
-fn verify_and_persist(partial: PartialFile, args: &SaveArgs, output: Output) -> Result<(), CliError> {
+fn verify_and_persist(partial: Replacement, args: &SaveArgs, output: Output) -> Result<(), CliError> {
     let path = &args.file;
-    partial.file.sync_all().map_err(to_write_error(path))?;
-    let file = File::open(&partial.path).map_err(to_write_error(path))?;
+    partial.file().sync_all().map_err(to_write_error(path))?;
+    let file = File::open(partial.path()).map_err(to_write_error(path))?;
     let backup_error = |error| ClientError::backup("verify", path, error);
     let reader = Reader::open(BufReader::new(file)).map_err(backup_error)?;
     let header = reader.header().clone();
     let summary = reader.summary().map_err(backup_error)?;
     // Check again, because the destination may have been created in the meantime.
     check_destination(args)?;
-    partial.persist(path)?;
+    partial.commit().map_err(to_write_error(path))?;
     output.show(&Backup::new(path, &header, &summary).into(), BACKUP_VIEW, SystemClock.wall_time())
 }
 
@@ -141,48 +140,11 @@ fn start_spinner(context: &CommandContext) -> ProgressBar {
     spinner
 }
 
-/// A temporary file that is deleted on drop unless it was persisted.
-#[derive(Debug)]
-struct PartialFile {
-    path: PathBuf,
-    file: File,
-    is_persisted: bool,
-}
-
-impl PartialFile {
-    fn create(destination: &Path) -> Result<Self, ClientError> {
-        let name = destination
-            .file_name()
-            .ok_or_else(|| ClientError::Usage(format!("{} is not the name of a file", destination.display())))?;
-        let random_suffix = hex::encode(entropy::bytes::<4>());
-        let path = destination.with_file_name(format!(".{}.{random_suffix}.new", name.to_string_lossy()));
-        let file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&path)
-            .map_err(to_write_error(destination))?;
-        Ok(Self { path, file, is_persisted: false })
+fn create_partial(destination: &Path) -> Result<Replacement, ClientError> {
+    if destination.file_name().is_none() {
+        return Err(ClientError::Usage(format!("{} is not the name of a file", destination.display())));
     }
-
-    /// Renames the file to `destination`, and syncs the directory so that the new name survives a crash.
-    fn persist(mut self, destination: &Path) -> Result<(), ClientError> {
-        std::fs::rename(&self.path, destination).map_err(to_write_error(destination))?;
-        self.is_persisted = true;
-        let dir = match destination.parent() {
-            Some(dir) if !dir.as_os_str().is_empty() => dir,
-            Some(_) | None => Path::new("."),
-        };
-        File::open(dir).and_then(|dir| dir.sync_all()).map_err(to_write_error(destination))
-    }
-}
-
-impl Drop for PartialFile {
-    fn drop(&mut self) {
-        if !self.is_persisted {
-            drop(std::fs::remove_file(&self.path));
-        }
-    }
+    Replacement::shared(destination).map_err(to_write_error(destination))
 }
 
 /// Returns a function that converts an I/O error into a [`ClientError::Write`] for `path`.

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use tempfile::NamedTempFile;
 
 use crate::ProcessContext;
 use crate::client::error::ClientError;
@@ -68,11 +67,7 @@ impl Contexts {
     fn write(&self, path: &Path) -> io::Result<()> {
         let directory = path.parent().unwrap_or(path);
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-        let mut file = NamedTempFile::new_in(directory)?;
-        file.write_all(&serde_json::to_vec_pretty(self)?)?;
-        file.as_file().sync_all()?;
-        file.persist(path)?;
-        Ok(())
+        ampora_files::replace_shared(path, &serde_json::to_vec_pretty(self)?)
     }
 
     /// Returns the name in `--context`, or else in `AMPORA_CONTEXT`, or else that of the current context.
