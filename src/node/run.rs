@@ -343,7 +343,6 @@ fn build_server(
     let files = Bodies::open(&config.node.data_dir.join("bodies")).map_err(setup_error("bodies/"))?;
     let bodies = ReportedBodies::start(files).map_err(setup_error("the thread that writes bodies"))?;
     let history = history::start(config, node, clock.clone()).map_err(setup_error("history/"))?;
-    let now = clock.boot_time();
     let server = AgentServer::new(ServerParts {
         consensus: keys.consensus.clone(),
         vault: Arc::clone(&keys.vault),
@@ -359,7 +358,6 @@ fn build_server(
         full_states: FullStateLimiter::new(
             config.opamp.full_states_per_second,
             config.opamp.full_state_bytes_per_second,
-            now,
         ),
     });
     drop(server.identities.issuance.keys.set(keys.clone()));

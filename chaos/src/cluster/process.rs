@@ -29,7 +29,6 @@ use ampora_storage::flush::Flusher;
 use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
 use ampora_storage::rows::Rows;
-use ampora_time::Clock;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
@@ -233,7 +232,7 @@ fn create_server(
         },
         changes,
         bodies: ReportedBodies::start(files)?,
-        full_states: FullStateLimiter::new(200, 8 * 1024 * 1024, environment.clocks.boot_time()),
+        full_states: FullStateLimiter::new(200, 8 * 1024 * 1024),
         history: Default::default(),
     }))
 }

@@ -217,7 +217,7 @@ impl TestNodes {
             },
             changes,
             bodies: ReportedBodies::start(files).unwrap(),
-            full_states: FullStateLimiter::new(200, 8 << 20, BootTime::ZERO),
+            full_states: FullStateLimiter::new(200, 8 << 20),
             history: HistoryQueue::new(),
         })
     }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::observability::log_limiter::FOR_TEN_SECONDS;
 use ampora_ids::NodeId;
 use ampora_raft::{PeerNetwork, ProposeError, RaftRequest};
 use ampora_storage::store::{OpenError, check_empty};
@@ -35,9 +36,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The pause between rounds of requests to all members.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-
-/// The number of rounds between warnings.
-const ROUNDS_PER_WARNING: u32 = 40;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct RebuildMarker {
@@ -102,7 +100,6 @@ fn remove_older_stores(data_dir: &Path, name_to_keep: &str) -> io::Result<()> {
 /// # Errors
 /// Fails if the marker file cannot be renamed.
 pub async fn leave_membership(peering: &Arc<Peering>, node: NodeId, report_failure: impl Fn(String)) -> io::Result<()> {
-    let mut rounds = 0_u32;
     loop {
         let peers = peering.peers.clone();
         let members = peering.addresses().into_keys();
@@ -116,11 +113,8 @@ pub async fn leave_membership(peering: &Arc<Peering>, node: NodeId, report_failu
             "this node has lost entries of the log that it had confirmed, and is waiting for \
              the leader to allow a rebuild: {why}"
         );
-        if rounds.is_multiple_of(ROUNDS_PER_WARNING) {
-            tracing::warn!("{text}");
-        }
+        tracing::warn!(suppressed = FOR_TEN_SECONDS, "{text}");
         report_failure(text);
-        rounds += 1;
         tokio::time::sleep(RETRY_PAUSE).await;
     }
     let data_dir = peering.data_dir();

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
 use ampora_base::entropy;
+use ampora_base::observability::log_limiter::FOR_TEN_SECONDS;
 use ampora_fleet::outcome::Outcome;
 use ampora_fleet::proposal::{CreateJoinToken, Proposal, RemoveNode, SetMemberRole};
 use ampora_fleet::records::{JoinToken, MemberRole};
@@ -25,9 +26,6 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The time limit for a seed to report its state.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The number of rounds between two log lines of a waiting node.
-const ROUNDS_PER_WARNING: u64 = 10;
 
 /// The lifetime of the join token that a member creates for a joining seed and then uses on that seed's behalf.
 const TOKEN_TTL_MS: u64 = 60_000;
@@ -97,7 +95,6 @@ pub(super) async fn find_cluster(
     joining_node: &JoiningNode,
 ) -> Result<Option<JoinAccepted>, JoinError> {
     let is_this_node = |seed: &String| **seed == *joining_node.address;
-    let mut rounds = 0_u64;
     loop {
         let others = seeds.iter().filter(|seed| !is_this_node(seed));
         let others = join_all(others.map(|seed| query_seed(seed, shared_key))).await;
@@ -120,10 +117,8 @@ pub(super) async fn find_cluster(
                 }
             }
         }
-        if rounds.is_multiple_of(ROUNDS_PER_WARNING) {
-            tracing::warn!(reason = reasons.join("; "), "this empty node is waiting for its seeds");
-        }
-        rounds += 1;
+        let reason = reasons.join("; ");
+        tracing::warn!(reason, suppressed = FOR_TEN_SECONDS, "this empty node is waiting for its seeds");
         tokio::time::sleep(RETRY_PAUSE).await;
     }
 }

@@ -11,6 +11,7 @@ use std::net::IpAddr;
 use ampora_base::net::limits::{QuotaKey, SharedRate};
 use ampora_base::observability::names;
 use ampora_time::BootTime;
+use ampora_time::rate::TokenBucket;
 
 use super::limits::SHARE_PERCENT;
 
@@ -26,11 +27,11 @@ pub(super) struct ConnectionLimits {
     handshake_rate: SharedRate,
     /// The estimated number of refused clients that have yet to retry, in thousandths. It shrinks at the accept rate.
     backlog: u64,
+    last_refusal_at: BootTime,
     /// The budget for TLS handshakes with refused clients.
-    refusal_budget: u64,
+    refusal_budget: TokenBucket,
     /// The budget for TLS handshakes with clients that recently failed to authenticate.
-    suspect_budget: u64,
-    last_refill_at: BootTime,
+    suspect_budget: TokenBucket,
 }
 
 /// A new connection was refused.
@@ -40,7 +41,7 @@ pub(super) struct Overloaded {
     pub(super) retry_after_seconds: u64,
 }
 
-/// The cost of one connection. Budgets are counted in thousandths of a connection.
+/// The cost of one connection. The backlog is counted in thousandths of a connection.
 const CONNECTION_COST: u64 = 1000;
 
 /// The backlog is at most what the accept rate admits in this time, so that a client that ignores its refusals cannot
@@ -64,9 +65,9 @@ impl ConnectionLimits {
             connection_rate: SharedRate::new(rate_per_second.max(1), SHARE_PERCENT, now),
             handshake_rate: SharedRate::new(rate_per_second.max(1), SHARE_PERCENT, now),
             backlog: 0,
-            refusal_budget: (u64::from(rate_per_second) * CONNECTION_COST / REFUSAL_DIVISOR).max(CONNECTION_COST),
-            suspect_budget: suspect_budget_max(rate_per_second),
-            last_refill_at: now,
+            last_refusal_at: now,
+            refusal_budget: TokenBucket::per_second(rate_per_second.max(1)).divided_by(REFUSAL_DIVISOR),
+            suspect_budget: TokenBucket::per_second(rate_per_second.max(1)).divided_by(SUSPECT_DIVISOR),
         }
     }
 
@@ -97,9 +98,10 @@ impl ConnectionLimits {
 
     /// Records that a client is refused, and chooses its retry delay with the random number `random`.
     pub(super) fn refuse(&mut self, now: BootTime, random: u64) -> Overloaded {
-        self.refill(now);
         let rate = u64::from(self.rate_per_second);
-        self.backlog = (self.backlog + CONNECTION_COST).min(BACKLOG_SECONDS_MAX * rate * CONNECTION_COST);
+        let remaining = self.backlog.saturating_sub(now.ms_since(self.last_refusal_at).saturating_mul(rate));
+        self.last_refusal_at = self.last_refusal_at.max(now);
+        self.backlog = (remaining + CONNECTION_COST).min(BACKLOG_SECONDS_MAX * rate * CONNECTION_COST);
         // Spread retries over 1.5 times the time needed to admit the backlog.
         let spread_ms = self.backlog.saturating_mul(3) / (2 * rate);
         let wait_ms = 1000 + random % (spread_ms + 1);
@@ -111,12 +113,7 @@ impl ConnectionLimits {
     /// A refused client needs the handshake to be told when to retry. Handshakes are expensive,
     /// so during a flood of reconnects most connections are closed without one.
     pub(super) fn try_refusal_handshake(&mut self, now: BootTime) -> bool {
-        self.refill(now);
-        let is_allowed = self.refusal_budget >= CONNECTION_COST;
-        if is_allowed {
-            self.refusal_budget -= CONNECTION_COST;
-        }
-        is_allowed
+        self.refusal_budget.take(1, now)
     }
 
     /// Takes one TLS handshake from the budget for clients that recently failed to authenticate. Returns `false` if
@@ -124,12 +121,7 @@ impl ConnectionLimits {
     ///
     /// Such a client is admitted only after it sends a valid token.
     pub(super) fn try_suspect_handshake(&mut self, now: BootTime) -> bool {
-        self.refill(now);
-        let is_allowed = self.suspect_budget >= CONNECTION_COST;
-        if is_allowed {
-            self.suspect_budget -= CONNECTION_COST;
-        }
-        is_allowed
+        self.suspect_budget.take(1, now)
     }
 
     /// Refunds the handshake of a client that has failed to authenticate.
@@ -156,22 +148,6 @@ impl ConnectionLimits {
     pub(super) fn open_connections(&self) -> usize {
         self.open_connections
     }
-
-    fn refill(&mut self, now: BootTime) {
-        let elapsed_ms = now.ms_since(self.last_refill_at);
-        self.last_refill_at = self.last_refill_at.max(now);
-        let refill_amount = elapsed_ms.saturating_mul(u64::from(self.rate_per_second));
-        let burst = u64::from(self.rate_per_second) * CONNECTION_COST;
-        self.backlog = self.backlog.saturating_sub(refill_amount);
-        let refusal_budget = self.refusal_budget.saturating_add(refill_amount / REFUSAL_DIVISOR);
-        self.refusal_budget = refusal_budget.min((burst / REFUSAL_DIVISOR).max(CONNECTION_COST));
-        let suspect_budget = self.suspect_budget.saturating_add(refill_amount / SUSPECT_DIVISOR);
-        self.suspect_budget = suspect_budget.min(suspect_budget_max(self.rate_per_second));
-    }
-}
-
-fn suspect_budget_max(rate_per_second: u32) -> u64 {
-    (u64::from(rate_per_second) * CONNECTION_COST / SUSPECT_DIVISOR).max(CONNECTION_COST)
 }
 
 #[cfg(test)]

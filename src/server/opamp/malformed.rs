@@ -3,11 +3,11 @@
 //! Replies are delayed but the connection stays open, because a broken agent may share its socket
 //! with healthy ones.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ampora_base::net::limits::ClientNetwork;
 use ampora_time::BootTime;
+use ampora_time::rate::{Buckets, TokenBucket};
 
 /// The number of proxied clients tracked individually. Further clients share one limiter.
 const CLIENTS_MAX: usize = 4096;
@@ -18,41 +18,46 @@ const BURST: u64 = 16;
 /// The delay added by each malformed message after the burst. This limits replies to four per second.
 const DELAY_PER_MESSAGE_MS: u64 = 250;
 
-/// The rate limiter for malformed messages of one connection or client.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct MalformedLimiter {
-    /// The time at which a full [`BURST`] is allowed again. Each malformed message adds [`DELAY_PER_MESSAGE_MS`].
-    refilled_at: BootTime,
+const FULL_BUCKET: TokenBucket = TokenBucket::new(BURST, BURST * DELAY_PER_MESSAGE_MS);
+
+/// Charges a malformed message and returns the delay for its reply, in milliseconds.
+fn charge(bucket: &mut TokenBucket, now: BootTime) -> u64 {
+    bucket.spend(1, u64::MAX, now);
+    bucket.wait_ms(0, now)
 }
+
+/// The rate limiter for malformed messages of one connection. Most connections never allocate its bucket.
+#[derive(Debug, Default)]
+pub(super) struct MalformedLimiter(Option<Box<TokenBucket>>);
 
 impl MalformedLimiter {
     /// Records a malformed message and returns the delay for its reply, in milliseconds.
     pub(super) fn record(&mut self, now: BootTime) -> u64 {
-        self.refilled_at = self.refilled_at.max(now) + DELAY_PER_MESSAGE_MS;
-        self.refilled_at.ms_since(now).saturating_sub(BURST * DELAY_PER_MESSAGE_MS)
+        charge(self.0.get_or_insert_with(|| Box::new(FULL_BUCKET)), now)
     }
 }
 
 /// The limiters of clients behind proxies, by network.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct PerClientLimiter {
-    clients: BTreeMap<ClientNetwork, MalformedLimiter>,
+    clients: Buckets<ClientNetwork>,
     shared_limiter: MalformedLimiter,
+}
+
+impl Default for PerClientLimiter {
+    fn default() -> Self {
+        Self { clients: Buckets::new(FULL_BUCKET, CLIENTS_MAX), shared_limiter: MalformedLimiter::default() }
+    }
 }
 
 impl PerClientLimiter {
     /// Records a client's malformed message and returns the delay for its reply, in milliseconds.
     pub(super) fn record(&mut self, client: IpAddr, now: BootTime) -> u64 {
         let client = ClientNetwork::from(client);
-        if self.clients.len() >= CLIENTS_MAX && !self.clients.contains_key(&client) {
-            self.clients.retain(|_, limiter| limiter.refilled_at > now);
+        if !self.clients.has_room_for(client, now) {
+            return self.shared_limiter.record(now);
         }
-        let limiter = if self.clients.len() < CLIENTS_MAX {
-            self.clients.entry(client).or_default()
-        } else {
-            self.clients.get_mut(&client).unwrap_or(&mut self.shared_limiter)
-        };
-        limiter.record(now)
+        self.clients.update(client, |bucket| charge(bucket, now))
     }
 }
 
@@ -72,14 +77,14 @@ mod tests {
         for number in 3..20_000 {
             client_limiters.record(client(number), BootTime::ZERO);
         }
-        assert_eq!(client_limiters.clients.len(), CLIENTS_MAX);
+        let is_tracked = |number: &u32| client_limiters.clients.get(client(*number).into()).full_at() > BootTime::ZERO;
+        assert_eq!((1..20_000).filter(is_tracked).count(), CLIENTS_MAX);
         assert!(
             client_limiters.record(client(30_000), BootTime::ZERO) > 0,
             "untracked clients should share one limiter"
         );
         assert!(client_limiters.record(client(1), BootTime::ZERO) > 0, "still tracked");
         assert_eq!(client_limiters.record(client(30_000), BootTime::from_ms(60_000)), 0);
-        assert_eq!(client_limiters.clients.len(), 1);
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! Rate-limits failed authentication attempts per client address. A valid token is never delayed.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ampora_time::BootTime;
+use ampora_time::rate::{Buckets, TokenBucket};
 use parking_lot::Mutex;
 
 use crate::net::limits::ClientNetwork;
@@ -22,17 +22,13 @@ const EXPIRY_MS: u64 = 1_000;
 const CLIENTS_MAX: usize = 16_384;
 
 /// The failed authentication attempts on one listener.
-#[derive(Debug, Default)]
-pub struct FailedAttempts {
-    table: Mutex<AttemptTable>,
-}
+#[derive(Debug)]
+pub struct FailedAttempts(Mutex<Buckets<ClientNetwork>>);
 
-#[derive(Debug, Default)]
-struct AttemptTable {
-    /// The time at which all failures of a client will have expired.
-    all_expired_at: BTreeMap<ClientNetwork, BootTime>,
-    /// The same entries, ordered by that time.
-    by_expiry: BTreeSet<(BootTime, ClientNetwork)>,
+impl Default for FailedAttempts {
+    fn default() -> Self {
+        Self(Mutex::new(Buckets::new(TokenBucket::new(BURST_FAILURES, BURST_FAILURES * EXPIRY_MS), CLIENTS_MAX)))
+    }
 }
 
 /// A client has failed too often.
@@ -49,37 +45,17 @@ impl FailedAttempts {
     /// Returns the time to wait if the client has failed too often. The response should then carry
     /// that time instead of the reason for the failure.
     pub fn record_failure(&self, client: IpAddr, now: BootTime) -> Result<(), TooManyAttempts> {
-        let client = ClientNetwork::from(client);
-        let mut table = self.table.lock();
-        let all_expired_at = table.all_expired_at.get(&client).copied().unwrap_or_default();
-        let new_expiry = all_expired_at.max(now) + EXPIRY_MS;
-        let excess_ms = new_expiry.ms_since(now + BURST_FAILURES * EXPIRY_MS);
-        if excess_ms > 0 {
-            return Err(TooManyAttempts { retry_after_seconds: excess_ms.div_ceil(1_000).max(1) });
-        }
-        table.put(client, all_expired_at, new_expiry);
-        Ok(())
+        self.0.lock().update(client.into(), |bucket| {
+            if bucket.take(1, now) {
+                return Ok(());
+            }
+            Err(TooManyAttempts { retry_after_seconds: bucket.wait_ms(1, now).div_ceil(1_000) })
+        })
     }
 
     /// Returns whether a client has failed several times recently.
     pub fn is_suspect(&self, client: IpAddr, now: BootTime) -> bool {
-        let table = self.table.lock();
-        let all_expired_at = table.all_expired_at.get(&ClientNetwork::from(client)).copied().unwrap_or_default();
-        all_expired_at >= now + SUSPECT_FAILURES * EXPIRY_MS
-    }
-}
-
-impl AttemptTable {
-    fn put(&mut self, client: ClientNetwork, old_expiry: BootTime, new_expiry: BootTime) {
-        if self.all_expired_at.insert(client, new_expiry).is_some() {
-            self.by_expiry.remove(&(old_expiry, client));
-        }
-        self.by_expiry.insert((new_expiry, client));
-        if self.all_expired_at.len() > CLIENTS_MAX
-            && let Some((_, evicted)) = self.by_expiry.pop_first()
-        {
-            self.all_expired_at.remove(&evicted);
-        }
+        self.0.lock().get(client.into()).full_at() >= now + SUSPECT_FAILURES * EXPIRY_MS
     }
 }
 
@@ -122,7 +98,8 @@ mod tests {
         for n in 0..40_000_u32 {
             assert_eq!(attempts.record_failure(Ipv4Addr::from_bits(n).into(), BootTime::from_ms(n.into())), Ok(()));
         }
-        let table = attempts.table.lock();
-        assert_eq!((table.all_expired_at.len(), table.by_expiry.len()), (CLIENTS_MAX, CLIENTS_MAX));
+        let is_tracked =
+            |n: &u32| attempts.0.lock().get(IpAddr::V4(Ipv4Addr::from_bits(*n)).into()).full_at() > BootTime::ZERO;
+        assert_eq!((0..40_000).filter(is_tracked).count(), CLIENTS_MAX);
     }
 }

@@ -13,12 +13,15 @@ use std::{
     time::Duration,
 };
 
+use ampora_time::Clock;
 use parking_lot::{Condvar, Mutex};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::{
     EnvFilter, Layer, Registry, fmt::MakeWriter, layer::SubscriberExt, reload, util::SubscriberInitExt,
 };
 
+use super::log_limiter::LogLimiter;
+use crate::clock::SystemClock;
 use crate::config::{LogFormat, LogSection};
 
 /// The queue capacity: enough for two seconds when 2 000 new connections are logged per second.
@@ -151,9 +154,16 @@ fn build(
     let format = log.format.unwrap_or(if stderr.is_terminal { LogFormat::Text } else { LogFormat::Json });
     let queue = LogQueue::start(out, format)?;
     let layer = tracing_subscriber::fmt::layer().with_writer(queue.clone());
+    let now = || SystemClock.boot_time();
     let layer = match format {
-        LogFormat::Text => layer.with_ansi(stderr.is_terminal && stderr.allows_color).boxed(),
-        LogFormat::Json => layer.json().flatten_event(true).with_span_list(false).boxed(),
+        LogFormat::Text => {
+            let text = layer.with_ansi(stderr.is_terminal && stderr.allows_color);
+            text.map_event_format(|format| LogLimiter::new(format, now)).boxed()
+        }
+        LogFormat::Json => {
+            let json = layer.json().flatten_event(true).with_span_list(false);
+            json.map_event_format(|format| LogLimiter::new(format, now)).boxed()
+        }
     };
     let subscriber = tracing_subscriber::registry().with(filter).with(layer);
     Ok((subscriber, Logs { filter: handle, queue }))
@@ -271,6 +281,7 @@ mod tests {
     use std::sync::mpsc::SyncSender;
 
     use super::*;
+    use crate::observability::log_limiter::FOR_AN_HOUR;
 
     const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -399,6 +410,17 @@ mod tests {
         assert_eq!(line["message"], "agent connected");
         assert_eq!(line["agent.id"], "a");
         assert_eq!(line["level"], "INFO");
+    }
+
+    #[test]
+    fn both_formats_limit_the_events_that_ask_for_it() {
+        for (format, count) in [(LogFormat::Text, "suppressed=0"), (LogFormat::Json, "\"suppressed\":0")] {
+            let text = capture_logs(format, |_, unblock| {
+                unblock.send(()).unwrap();
+                (0..2).for_each(|_| tracing::warn!(suppressed = FOR_AN_HOUR, "nearly full"));
+            });
+            assert!(text.lines().count() == 1 && text.contains(count), "{text}");
+        }
     }
 
     #[test]

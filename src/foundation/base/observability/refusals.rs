@@ -3,9 +3,9 @@
 //! Agents retry indefinitely, so each pair of address and reason is logged at most once per hour. An additional
 //! limit per minute keeps a whole fleet with a wrong token from flooding the log.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use ampora_time::rate::{Buckets, TokenBucket};
 use ampora_time::{BootTime, Clock};
 use parking_lot::Mutex;
 
@@ -15,8 +15,11 @@ use crate::clock::SystemClock;
 const REPEAT_AFTER_MS: u64 = 3_600_000;
 
 /// The maximum number of lines per minute.
-const LINES_PER_MINUTE_MAX: u32 = 10;
+const LINES_PER_MINUTE_MAX: u64 = 10;
 const MINUTE_MS: u64 = 60_000;
+
+/// The number of refusals that are remembered. It exceeds the lines of [`REPEAT_AFTER_MS`].
+const REMEMBERED_MAX: usize = 1_024;
 
 static REFUSALS: Mutex<RefusalLog> = Mutex::new(RefusalLog::new());
 
@@ -40,41 +43,34 @@ pub fn log_refusal_with(client: IpAddr, reason: &'static str, detail: &str) {
 }
 
 /// The recently logged refusals.
+///
+/// The limit of the call site would not do: a refusal that it suppressed would count as logged, and stay hidden.
 #[derive(Debug)]
 struct RefusalLog {
-    /// The time at which each address and reason was last logged. Entries expire after [`REPEAT_AFTER_MS`], so the rate
-    /// limit bounds the size.
-    logged: BTreeMap<(IpAddr, &'static str), BootTime>,
-    minute_began_at: BootTime,
-    lines_this_minute: u32,
+    repeats: Buckets<(IpAddr, &'static str)>,
+    lines: TokenBucket,
     /// The number of refusals that the limit per minute has suppressed since the last line.
     left_out: u64,
 }
 
 impl RefusalLog {
     const fn new() -> Self {
-        Self { logged: BTreeMap::new(), minute_began_at: BootTime::ZERO, lines_this_minute: 0, left_out: 0 }
+        let repeats = Buckets::new(TokenBucket::new(1, REPEAT_AFTER_MS), REMEMBERED_MAX);
+        Self { repeats, lines: TokenBucket::new(LINES_PER_MINUTE_MAX, MINUTE_MS), left_out: 0 }
     }
 
     /// Decides whether a refusal may be logged. Returns the number of refusals suppressed before it, or `None` if it
     /// must not be logged.
     fn admit(&mut self, client: IpAddr, reason: &'static str, now: BootTime) -> Option<u64> {
         let key = (client, reason);
-        let is_recent = |at: &BootTime| now.ms_since(*at) < REPEAT_AFTER_MS;
-        if self.logged.get(&key).is_some_and(is_recent) {
+        if !self.repeats.get(key).has(1, now) {
             return None;
         }
-        if now.ms_since(self.minute_began_at) >= MINUTE_MS {
-            self.minute_began_at = now;
-            self.lines_this_minute = 0;
-            self.logged.retain(|_, at| is_recent(at));
-        }
-        if self.lines_this_minute >= LINES_PER_MINUTE_MAX {
+        if !self.lines.take(1, now) {
             self.left_out += 1;
             return None;
         }
-        self.lines_this_minute += 1;
-        self.logged.insert(key, now);
+        self.repeats.update(key, |bucket| bucket.take(1, now));
         Some(std::mem::take(&mut self.left_out))
     }
 }
@@ -103,17 +99,17 @@ mod tests {
     fn lines_per_minute_are_limited_and_the_rest_is_counted() {
         let mut refusals = RefusalLog::new();
         let lines = (0..1_000).filter_map(|number| refusals.admit(address(number), "token", BootTime::from_ms(5)));
-        assert_eq!(lines.count(), LINES_PER_MINUTE_MAX as usize);
+        assert_eq!(lines.count() as u64, LINES_PER_MINUTE_MAX);
         assert_eq!(refusals.admit(address(2_000), "token", BootTime::from_ms(5 + MINUTE_MS)), Some(990));
     }
 
     #[test]
-    fn old_entries_expire_so_memory_is_bounded() {
+    fn a_flood_does_not_make_the_log_forget_a_recent_refusal() {
         let mut refusals = RefusalLog::new();
-        for number in 0..10_000 {
-            refusals.admit(address(number), "token", BootTime::from_ms(u64::from(number) * MINUTE_MS / 20));
-            // Entries live for 60 minutes and are removed once per minute.
-            assert!(refusals.logged.len() <= 61 * LINES_PER_MINUTE_MAX as usize);
+        for second in 0..3_600 {
+            refusals.admit(address(second), "token", BootTime::from_ms(u64::from(second) * 1_000));
         }
+        let late = BootTime::from_ms(REPEAT_AFTER_MS - 1);
+        assert!(!refusals.repeats.get((address(0), "token")).has(1, late));
     }
 }

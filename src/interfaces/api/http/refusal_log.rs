@@ -1,9 +1,9 @@
 //! Counts requests that the admin listener rejects, by reason, and logs them at a limited rate.
 
+use ampora_base::observability::log_limiter::IN_A_FLOOD;
 use ampora_base::observability::names;
 use http::StatusCode;
 
-use crate::Api;
 use crate::http::extract::ClientAddr;
 
 /// The `reason` label for each status.
@@ -23,7 +23,7 @@ pub(crate) fn register_counters() {
 }
 
 /// Counts and logs a response if it is a rejection. A 503 is never logged, and is counted only for paths under `/api/`.
-pub(crate) fn record(api: &Api, status: StatusCode, path: &str, client: Option<ClientAddr>) {
+pub(crate) fn record(status: StatusCode, path: &str, client: Option<ClientAddr>) {
     let is_api = path.starts_with("/api/");
     let reason = REASONS.iter().find(|(known, _)| *known == status);
     let Some((_, reason)) = reason.filter(|(_, reason)| is_api || *reason != "overload") else {
@@ -33,13 +33,11 @@ pub(crate) fn record(api: &Api, status: StatusCode, path: &str, client: Option<C
     if *reason == "overload" {
         return;
     }
-    if let Some(suppressed) = api.refusal_log_limiter.admit(api.backend.now().boot_time) {
-        tracing::warn!(
-            reason,
-            http.path = path,
-            client.address = client.map(|client| client.0.to_string()),
-            suppressed,
-            "a request at the admin listener was refused"
-        );
-    }
+    tracing::warn!(
+        reason,
+        http.path = path,
+        client.address = client.map(|client| client.0.to_string()),
+        suppressed = IN_A_FLOOD,
+        "a request at the admin listener was refused"
+    );
 }

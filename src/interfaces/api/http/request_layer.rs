@@ -45,7 +45,7 @@ pub(crate) async fn handle(State(api): State<Api>, mut request: Request, next: N
     let headers = response.headers_mut();
     headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    refusal_log::record(&api, response.status(), &path, client);
+    refusal_log::record(response.status(), &path, client);
     let duration_ms = api.backend.now().boot_time.ms_since(started.boot_time);
     let status = response.status();
     macro_rules! log_request {

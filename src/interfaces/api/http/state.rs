@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use ampora_base::access::attempts::FailedAttempts;
 use ampora_base::net::limits::{ConnectionSlots, SharedLimit};
-use ampora_base::observability::log_limiter::LogLimiter;
 use ampora_index::Journal;
 use http::Extensions;
 use parking_lot::Mutex;
@@ -69,8 +68,6 @@ pub struct Api {
     /// Failed authentication attempts by client.
     pub(crate) failed_attempts: Arc<FailedAttempts>,
     pub(crate) local_sessions: Arc<LocalSessions>,
-    /// Rate-limits log lines about rejected requests.
-    pub(crate) refusal_log_limiter: Arc<LogLimiter>,
     /// See [`Self::state`].
     pub(super) resource_states: Arc<Mutex<Extensions>>,
     /// Cancelled to end all event streams.
@@ -94,7 +91,6 @@ impl Api {
             anonymous_slots: ConnectionSlots::new("admin", ANONYMOUS_WAITS_MAX),
             failed_attempts: Arc::default(),
             local_sessions: Arc::default(),
-            refusal_log_limiter: Arc::default(),
             resource_states: Arc::default(),
             streams_closed: CancellationToken::new(),
             scope: None,

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ampora_base::observability::log_limiter::FOR_AN_HOUR;
 use ampora_cluster::origin;
 use ampora_fleet::proposal::Retention;
 use ampora_fleet::records::ReleaseReason;
@@ -34,18 +35,13 @@ const EVICTION_ATTEMPTS: usize = 8;
 /// How long an agent is protected from eviction after its node has shut down, so that it can reconnect to another node.
 const DRAIN_GRACE_MS: u64 = 120_000;
 
-/// The time between two warnings about one limit.
-const WARNING_INTERVAL_MS: u64 = 3_600_000;
-
 /// How long a refusal degrades the node's health. A refused agent tries again within a minute.
 const DEGRADED_AFTER_REFUSAL_MS: u64 = 120_000;
 
-/// Candidates for eviction, and the times of warnings. All times are boot time.
+/// Candidates for eviction, and the last refusal. All times are boot time.
 #[derive(Debug, Default)]
 pub struct Capacity {
     candidates: tokio::sync::Mutex<BTreeMap<Scope, EvictionCandidates>>,
-    next_warning_ms: AtomicU64,
-    next_token_warning_ms: AtomicU64,
     /// The time until which [`is_full`] returns `true`.
     full_until_ms: AtomicU64,
 }
@@ -171,23 +167,15 @@ pub fn nearly_full_warning(node: &LocalNode) -> Option<String> {
 
 /// Logs once an hour that the fleet or this agent's enrollment token has reached 90 % of its agent limit.
 pub(super) fn warn_if_nearly_full(owner: &Owner, uid: InstanceUid) {
-    let now = owner.node.clock.boot_time();
-    let reschedule_if_due = |next_ms: &AtomicU64| {
-        let postpone = |next_ms| (now >= BootTime::from_ms(next_ms)).then_some((now + WARNING_INTERVAL_MS).as_ms());
-        next_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, postpone).is_ok()
-    };
-    if let Some(text) = nearly_full_warning(&owner.node)
-        && reschedule_if_due(&owner.capacity.next_warning_ms)
-    {
-        tracing::warn!("{text}");
+    if let Some(text) = nearly_full_warning(&owner.node) {
+        tracing::warn!(suppressed = FOR_AN_HOUR, "{text}");
     }
     let view = owner.node.consensus.view();
     if let Some(max) = owner.node.settings.agents_per_token_max
         && let Some(token) = token_of(&view.fleet, uid)
         && let Some(text) = usage_warning(view.fleet.present_agent_count(token).into(), max, "agents.max_per_token")
-        && reschedule_if_due(&owner.capacity.next_token_warning_ms)
     {
-        tracing::warn!(token.id = %token, "{text}");
+        tracing::warn!(token.id = %token, suppressed = FOR_AN_HOUR, "{text}");
     }
 }
 

@@ -5,8 +5,7 @@
 //! and are then limited to the sustained rate.
 
 use ampora_time::BootTime;
-
-use crate::sessions::budget::TokenBucket;
+use ampora_time::rate::TokenBucket;
 
 /// The sustained number of updates per second and node.
 const UPDATES_PER_SECOND: u32 = 2_000;
@@ -26,28 +25,26 @@ const AGENTS_PER_RESERVE: usize = 75_000;
 /// The number of bytes that the smallest reserve regains per millisecond. It holds about 77 MB.
 const RESERVE_BYTES_PER_MS: u64 = 128;
 
+/// The reserve counts nanoseconds of refill, so that a large reserve does not round the cost of a report away.
+const NANOS_PER_MS: u64 = 1_000_000;
+
 /// A node's rate limiter for reports.
 #[derive(Debug)]
 pub struct ReportLimiter {
     updates: TokenBucket,
     bytes: TokenBucket,
-    /// Boot time at which the reserve is full again. Each use postpones it, and the reserve is empty when it is
-    /// [`RESERVE_REFILL_MS`] away.
-    reserve_full_at: BootTime,
+    reserve: TokenBucket,
     /// The size of the reserve, as a multiple of the smallest one.
     reserve_size: u64,
-    /// The cost that is too small to postpone `reserve_full_at` by a millisecond.
-    unbooked_ms: u64,
 }
 
 impl Default for ReportLimiter {
     fn default() -> Self {
         Self {
-            updates: TokenBucket::new(UPDATES_PER_SECOND, BootTime::ZERO),
-            bytes: TokenBucket::new(BYTES_PER_SECOND, BootTime::ZERO),
-            reserve_full_at: BootTime::ZERO,
+            updates: TokenBucket::per_second(UPDATES_PER_SECOND),
+            bytes: TokenBucket::per_second(BYTES_PER_SECOND),
+            reserve: TokenBucket::new(RESERVE_REFILL_MS * NANOS_PER_MS, RESERVE_REFILL_MS),
             reserve_size: 1,
-            unbooked_ms: 0,
         }
     }
 }
@@ -59,25 +56,25 @@ impl ReportLimiter {
     }
 
     /// Whether another report may be proposed. The reserve is used only if `may_burst` is set.
-    pub fn allows(&mut self, now: BootTime, may_burst: bool) -> bool {
-        self.is_within_rate(now) || may_burst && self.reserve_full_at.ms_since(now) < RESERVE_REFILL_MS
+    pub fn allows(&self, now: BootTime, may_burst: bool) -> bool {
+        self.is_within_rate(now) || may_burst && self.reserve.has(1, now)
     }
 
-    fn is_within_rate(&mut self, now: BootTime) -> bool {
-        self.updates.refill_and_check(1, now) && self.bytes.refill_and_check(1, now)
+    fn is_within_rate(&self, now: BootTime) -> bool {
+        self.updates.has(1, now) && self.bytes.has(1, now)
     }
 
     /// Charges a report to the sustained rate or, if that is exceeded, to the reserve. The report may be larger than
     /// the remaining bytes.
     pub fn charge(&mut self, bytes: usize, now: BootTime) {
-        if !self.is_within_rate(now) {
-            self.unbooked_ms += (bytes as u64).div_ceil(RESERVE_BYTES_PER_MS).max(RESERVE_MS_PER_UPDATE);
-            self.reserve_full_at = self.reserve_full_at.max(now) + self.unbooked_ms / self.reserve_size;
-            self.unbooked_ms %= self.reserve_size;
-            return;
+        let bytes = bytes as u64;
+        if self.is_within_rate(now) {
+            self.updates.spend(1, 0, now);
+            self.bytes.spend(bytes, 0, now);
+        } else {
+            let cost_ms = bytes.div_ceil(RESERVE_BYTES_PER_MS).max(RESERVE_MS_PER_UPDATE);
+            self.reserve.spend(cost_ms * NANOS_PER_MS / self.reserve_size, u64::MAX, now);
         }
-        self.updates.spend(1, now);
-        self.bytes.spend(u32::try_from(bytes).unwrap_or(u32::MAX), now);
     }
 }
 

@@ -4,9 +4,8 @@
 
 use ampora_base::observability::names;
 use ampora_time::BootTime;
+use ampora_time::rate::TokenBucket;
 use parking_lot::Mutex;
-
-use super::budget::TokenBucket;
 
 /// The initial estimate of the size of a full state.
 const FIRST_ESTIMATE_KIB: u16 = 32;
@@ -14,7 +13,10 @@ const FIRST_ESTIMATE_KIB: u16 = 32;
 /// The smoothing factor: each response corrects the size estimate by about `1 / ESTIMATE_SMOOTHING` of its error.
 const ESTIMATE_SMOOTHING: i32 = 8;
 
-const KIB: u32 = 1024;
+/// Responses that exceed the budget delay further requests by at most this time.
+const DEBT_MS_MAX: u64 = 60_000;
+
+const KIB: u64 = 1024;
 
 /// A node's rate limiter for full state requests.
 #[derive(Debug)]
@@ -41,8 +43,8 @@ impl ReservedKib {
 
 impl FullStateLimiter {
     /// Creates a limiter with its whole budget available.
-    pub fn new(agents_per_second: u32, bytes_per_second: u32, now: BootTime) -> Self {
-        Self(Mutex::new(Budgets::new(agents_per_second, bytes_per_second, now)))
+    pub fn new(agents_per_second: u32, bytes_per_second: u32) -> Self {
+        Self(Mutex::new(Budgets::new(agents_per_second, bytes_per_second)))
     }
 
     /// Reserves budget for one request. Returns `None` if the request must be deferred.
@@ -66,35 +68,35 @@ impl FullStateLimiter {
 }
 
 impl Budgets {
-    fn new(agents_per_second: u32, bytes_per_second: u32, now: BootTime) -> Self {
+    fn new(agents_per_second: u32, bytes_per_second: u32) -> Self {
         Self {
-            agents: TokenBucket::new(agents_per_second, now),
-            bytes: TokenBucket::new(bytes_per_second, now),
+            agents: TokenBucket::per_second(agents_per_second),
+            bytes: TokenBucket::per_second(bytes_per_second),
             bytes_per_second,
             estimate_kib: FIRST_ESTIMATE_KIB,
         }
     }
 
-    fn allows_request(&mut self, now: BootTime) -> bool {
+    fn allows_request(&self, now: BootTime) -> bool {
         // If the estimate exceeds the bucket's capacity, a full bucket is enough. Otherwise no request would ever pass.
-        let bytes = (u32::from(self.estimate_kib) * KIB).min(self.bytes_per_second);
-        self.bytes.refill_and_check(bytes, now) && self.agents.refill_and_check(1, now)
+        let bytes = (u64::from(self.estimate_kib) * KIB).min(self.bytes_per_second.into());
+        self.bytes.has(bytes, now) && self.agents.has(1, now)
     }
 
     fn reserve(&mut self, now: BootTime) -> Option<ReservedKib> {
         if !self.allows_request(now) {
             return None;
         }
-        self.agents.spend(1, now);
-        self.bytes.overdraw(u32::from(self.estimate_kib) * KIB, now);
+        self.agents.take(1, now);
+        self.bytes.spend(u64::from(self.estimate_kib) * KIB, DEBT_MS_MAX, now);
         Some(ReservedKib(self.estimate_kib))
     }
 
     fn settle(&mut self, reserved: ReservedKib, bytes: usize, now: BootTime) {
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let expected = u32::from(reserved.0) * KIB;
+        let bytes = bytes as u64;
+        let expected = u64::from(reserved.0) * KIB;
         match bytes.checked_sub(expected) {
-            Some(excess) => self.bytes.overdraw(excess, now),
+            Some(excess) => self.bytes.spend(excess, DEBT_MS_MAX, now),
             None => self.bytes.refund(expected - bytes),
         }
         let kib = u16::try_from(bytes.div_ceil(KIB)).unwrap_or(u16::MAX);
@@ -125,7 +127,7 @@ mod tests {
 
     #[test]
     fn small_states_are_bounded_by_their_number() {
-        let mut budgets = Budgets::new(200, 8 << 20, BootTime::ZERO);
+        let mut budgets = Budgets::new(200, 8 << 20);
         let (_, agents) = request_states(2_000, 10, &mut budgets);
         // The initial 200 requests, plus 200 in each of the 10 seconds.
         assert!((2_150..=2_200).contains(&agents), "{agents}");
@@ -134,7 +136,7 @@ mod tests {
     #[test]
     fn large_states_are_bounded_by_their_bytes() {
         for size in [100_000, 1 << 20, 20 << 20] {
-            let mut budgets = Budgets::new(200, 8 << 20, BootTime::ZERO);
+            let mut budgets = Budgets::new(200, 8 << 20);
             let (bytes, _) = request_states(size, 20, &mut budgets);
             // The initial budget, 20 seconds of refill, and one response that overdraws the budget.
             let bytes_max = 21 * (8 << 20) + size;
@@ -144,7 +146,7 @@ mod tests {
 
     #[test]
     fn unanswered_request_costs_its_estimate() {
-        let mut budgets = Budgets::new(1_000_000, 1 << 20, BootTime::ZERO);
+        let mut budgets = Budgets::new(1_000_000, 1 << 20);
         let granted = (0..).take_while(|_| budgets.reserve(BootTime::ZERO).is_some()).count();
         // 1 MiB of budget divided by the initial estimate of 32 KiB.
         assert_eq!(granted, 32);
@@ -153,12 +155,12 @@ mod tests {
 
     #[test]
     fn estimate_converges_to_the_actual_size() {
-        let mut budgets = Budgets::new(1_000_000, u32::MAX, BootTime::ZERO);
+        let mut budgets = Budgets::new(1_000_000, u32::MAX);
         for (size, kib) in [(5 << 20, 5 << 10), (1_000, 1)] {
             for _ in 0..200 {
                 let reserved = budgets.reserve(BootTime::ZERO).unwrap();
                 budgets.settle(reserved, size, BootTime::ZERO);
-                budgets.bytes.refund(u32::MAX);
+                budgets.bytes.refund(u64::MAX);
             }
             assert_eq!(budgets.estimate_kib, kib);
         }

@@ -4,7 +4,6 @@
 //! that state under the agent's lock. This room also notices agents that are silent or have not described themselves.
 
 pub mod agent;
-pub mod budget;
 pub mod full_states;
 pub mod interval;
 pub(crate) mod last_reported;

@@ -6,13 +6,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_base::clock::SystemClock;
 use ampora_base::net;
 use ampora_base::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, WriteTimeout, count_cut};
-use ampora_base::observability::log_limiter::LogLimiter;
+use ampora_base::observability::log_limiter::IN_A_FLOOD;
 use ampora_base::observability::peers::PeerRejection;
 use ampora_base::tasks::Tasks;
-use ampora_time::Clock;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -75,7 +73,6 @@ struct PeerListenerState {
     handler: Arc<dyn PeerHandler>,
     slots: Arc<ConnectionSlots>,
     non_member_slots: Semaphore,
-    log_limiter: LogLimiter,
     /// The key of this node.
     own_key: KeyHash,
     memory: CallMemory,
@@ -107,7 +104,6 @@ impl PeerListener {
             handler,
             slots: ConnectionSlots::new(LISTENER_NAME, CONNECTIONS_MAX),
             non_member_slots: Semaphore::new(NON_MEMBER_CONNECTIONS_MAX),
-            log_limiter: LogLimiter::default(),
             own_key: key.key_hash(),
             memory: CallMemory::new(),
             per_address: Mutex::default(),
@@ -189,14 +185,12 @@ async fn handshake(
             let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
             let (rejection, why) = classify_error(inner);
             rejection.count();
-            if let Some(suppressed) = state.log_limiter.admit(SystemClock.boot_time()) {
-                tracing::warn!(
-                    peer.address = %peer,
-                    %error,
-                    suppressed,
-                    "a connection to the peer listener was refused: {why}"
-                );
-            }
+            tracing::warn!(
+                peer.address = %peer,
+                %error,
+                suppressed = IN_A_FLOOD,
+                "a connection to the peer listener was refused: {why}"
+            );
             linger(&mut stream).await;
             None
         }
@@ -257,7 +251,7 @@ async fn serve_caller(
                 return PeerRejection::Overloaded.count();
             };
             if let PeerIdentity::Removed(notice) = caller {
-                log_removed(state, peer, notice);
+                log_removed(peer, notice);
             }
             let context = new_context(SMALL_FRAME_BYTES, NON_MEMBER_CALLS_MAX);
             let served = timeout(NON_MEMBER_LIFETIME, serve(stream, &context)).await;
@@ -266,7 +260,7 @@ async fn serve_caller(
         Some(PeerIdentity::Member(_)) => {
             drop(address_permit);
             if key == state.own_key {
-                log_duplicate(state, peer);
+                log_duplicate(peer);
             }
             // Mark the slot as busy, so that unauthenticated connections cannot evict a member's connection.
             slot.begin_request();
@@ -300,26 +294,22 @@ async fn serve_region(
 
 /// Logs a connection that presented this node's own key. A node never calls itself, so the other process must be
 /// running on a copy of this data directory.
-fn log_duplicate(state: &PeerListenerState, peer: SocketAddr) {
-    if let Some(suppressed) = state.log_limiter.admit(SystemClock.boot_time()) {
-        tracing::warn!(
-            peer.address = %peer,
-            suppressed,
-            "refusing another process that was started with a copy of the data directory of \
-             this node; this node keeps running"
-        );
-    }
+fn log_duplicate(peer: SocketAddr) {
+    tracing::warn!(
+        peer.address = %peer,
+        suppressed = IN_A_FLOOD,
+        "refusing another process that was started with a copy of the data directory of \
+         this node; this node keeps running"
+    );
 }
 
-fn log_removed(state: &PeerListenerState, peer: SocketAddr, notice: RemovalNotice) {
-    if let Some(suppressed) = state.log_limiter.admit(SystemClock.boot_time()) {
-        tracing::info!(
-            peer.address = %peer,
-            peer.id = %notice.node,
-            suppressed,
-            "notifying a node that it was removed from this cluster"
-        );
-    }
+fn log_removed(peer: SocketAddr, notice: RemovalNotice) {
+    tracing::info!(
+        peer.address = %peer,
+        peer.id = %notice.node,
+        suppressed = IN_A_FLOOD,
+        "notifying a node that it was removed from this cluster"
+    );
 }
 
 /// Counts a connection without a member's key against the limit of its address.

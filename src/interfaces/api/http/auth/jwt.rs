@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use ampora_base::observability::log_limiter::LogLimiter;
+use ampora_base::observability::log_limiter::IN_A_FLOOD;
 use ampora_base::observability::names;
 use ampora_fleet::records::{Person, PersonName, RoleBinding};
 use ampora_fleet::state::Fleet;
@@ -30,7 +30,7 @@ impl VerifiedJwt {
     /// 401 or 429 if the JWT is refused, and 502 if its issuer does not answer. Only the log has the reason.
     pub(super) async fn new(api: &Api, text: &str, client: ClientAddr) -> Result<Self, Problem> {
         let refused = |reason: &dyn Display| {
-            log_refusal(api, client, reason);
+            log_refusal(client, reason);
             let detail = "the JWT is not valid, or no role binding matches it; the node's log states the reason";
             refuse(api, client, invalid_bearer(detail))
         };
@@ -104,7 +104,7 @@ pub(crate) async fn ask_issuer<T>(
         Some(Err(OidcError::Refused(refusal))) => Ok(Err(refusal)),
         Some(Err(OidcError::Unavailable(reason))) => {
             metrics::counter!(names::ISSUER_FAILURES).increment(1);
-            log_refusal(api, client, &reason);
+            log_refusal(client, &reason);
             let detail = "the issuer does not answer as it should; the node's log states the reason. API tokens \
                           work without it";
             Err(Problem::new(Code::IssuerUnavailable, detail))
@@ -119,13 +119,7 @@ pub(crate) fn unbound(claims: &Claims) -> String {
     format!("no role binding matches the subject {:?}, whose claims are {names:?}", printable(claims.subject()))
 }
 
-/// Limits the lines of [`log_refusal`], apart from those about other refused requests.
-#[derive(Default)]
-struct ReasonLimiter(LogLimiter);
-
 /// Logs why a JWT or a sign-in at the provider was refused.
-pub(crate) fn log_refusal(api: &Api, client: ClientAddr, reason: &dyn Display) {
-    if let Some(suppressed) = api.state::<ReasonLimiter>().0.admit(api.backend.now().boot_time) {
-        tracing::warn!(%reason, client.address = %client.0, suppressed, "a sign-in or a JWT was refused");
-    }
+pub(crate) fn log_refusal(client: ClientAddr, reason: &dyn Display) {
+    tracing::warn!(%reason, client.address = %client.0, suppressed = IN_A_FLOOD, "a sign-in or a JWT was refused");
 }

@@ -53,7 +53,7 @@ async fn show(State(api): State<Api>) -> Json<Provider> {
 async fn begin(State(api): State<Api>, client: ClientAddr, request: Request) -> Result<Json<rest::Attempt>, Problem> {
     let NewAttempt { return_to } = read_anonymous_body(&api, client, request).await?;
     if !is_own_page(&return_to) {
-        log_refusal(&api, client, &format_args!("the redirect to {:?} leaves the dashboard", printable(&return_to)));
+        log_refusal(client, &format_args!("the redirect to {:?} leaves the dashboard", printable(&return_to)));
         let rule = "a sign-in can return only to a page of the dashboard";
         return Err(Problem::at(Code::ValidationFailed, "/return_to", rule));
     }
@@ -91,7 +91,7 @@ pub(super) async fn finish(
     let person = person.ok_or_else(|| refused(api, client, &"no claim can serve as the name of the person"))?;
     let (binding, earlier) = (fleet.binding_of(&person), Holder::with_id(api, &person.id));
     let Some(binding) = binding else {
-        log_refusal(api, client, &unbound(&claims));
+        log_refusal(client, &unbound(&claims));
         let detail = format!("no role binding matches {}; ask an administrator for access", person.name);
         if let Some(holder) = earlier {
             // The provider has withdrawn a claim, so the person's other sessions lose their role too.
@@ -115,7 +115,7 @@ async fn start_session(api: &Api, author: &Author, person: Person, is_known: boo
         }
         submitted => submitted?,
     };
-    committed.outcome.check().inspect_err(|rejection| log_refusal(api, author.client, rejection))?;
+    committed.outcome.check().inspect_err(|rejection| log_refusal(author.client, rejection))?;
     ticket.log_index = committed.index;
     Ok(ticket)
 }
@@ -137,6 +137,6 @@ fn relying_party(api: &Api) -> Result<&RelyingParty, Problem> {
 
 /// Logs the reason of a refusal, and returns an error that does not contain it.
 fn refused(api: &Api, client: ClientAddr, reason: &dyn Display) -> Problem {
-    log_refusal(api, client, reason);
+    log_refusal(client, reason);
     auth::refuse(api, client, unauthenticated(REFUSED))
 }

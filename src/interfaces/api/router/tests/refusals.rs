@@ -2,6 +2,8 @@
 
 use std::convert::Infallible;
 
+use ampora_base::observability::log_limiter::LogLimiter;
+use ampora_time::BootTime;
 use bytes::Bytes;
 use http::Method;
 
@@ -60,6 +62,12 @@ async fn the_stalled_bodies_of_one_token_do_not_block_the_bodies_of_another() {
 async fn refusals_are_counted_by_reason_and_logged_at_a_limited_rate() {
     let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
     let _recording = metrics::set_default_local_recorder(&recorder);
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap());
+    let subscriber = subscriber.map_event_format(|format| LogLimiter::new(format, || BootTime::ZERO)).finish();
+    // With only one subscriber, `tracing` disables a call site that another test's thread reaches first.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
+    let _logging = tracing::subscriber::set_default(subscriber);
     let app = TestApp::new();
     let request = || app.request(Method::GET, "/api/v1/tokens");
     request().send().await;
@@ -75,6 +83,6 @@ async fn refusals_are_counted_by_reason_and_logged_at_a_limited_rate() {
     for _ in 0..19 {
         request().role("viewer").send().await;
     }
-    let suppressed = app.api.refusal_log_limiter.admit(app.api.backend.now().boot_time + 3_600_000);
-    assert_eq!(suppressed, Some(2), "20 of 22 refusals are logged");
+    let text = std::fs::read_to_string(log.path()).unwrap();
+    assert_eq!(text.matches("was refused").count(), 20, "20 of 22 refusals are logged: {text}");
 }
