@@ -15,10 +15,3 @@ pub fn count_accepted(owner: Option<NodeId>, this_node: NodeId) {
     };
     counter!(name).increment(1);
 }
-
-/// Initializes all counters to 0, so that they are exported before their first increment.
-pub(super) fn register() {
-    for name in [names::DISPATCH_LOCAL, names::DISPATCH_FORWARDED, names::DISPATCH_NO_SESSION] {
-        counter!(name).absolute(0);
-    }
-}

@@ -2,14 +2,13 @@
 
 use std::sync::LazyLock;
 
-use metrics::{Counter, describe_counter};
-use strum::VariantArray;
+use metrics::Counter;
 
 use super::frames::counters;
 use super::names;
 
 /// The fate of one export of a collector's own metrics or logs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, VariantArray)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::VariantNames)]
 #[strum(serialize_all = "snake_case")]
 pub enum ExportOutcome {
     /// This node owns the agent and has used the export.
@@ -29,13 +28,6 @@ pub enum ExportOutcome {
 }
 
 static EXPORTS: LazyLock<Vec<Counter>> = LazyLock::new(|| counters::<ExportOutcome>(names::FLOW_EXPORTS, "outcome"));
-
-/// Describes the metrics, and initializes the counters to 0. The recorder must be installed first.
-pub(super) fn register() {
-    describe_counter!(names::FLOW_EXPORTS, "Exports of collectors' own metrics and logs, by outcome");
-    describe_counter!(names::FLOW_ITEMS, "Items that the agents of this node handled, by group, signal and outcome");
-    LazyLock::force(&EXPORTS);
-}
 
 /// Counts exports that had the same fate.
 pub fn count_exports(outcome: ExportOutcome, exports: usize) {

@@ -5,12 +5,12 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use metrics::{Counter, Histogram};
-use strum::VariantArray;
+use strum::VariantNames;
 
 use super::names;
 
 /// The kind of a message, by its most significant content.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, VariantArray)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantNames)]
 #[strum(serialize_all = "snake_case")]
 pub enum MessageKind {
     /// A message without any report.
@@ -36,7 +36,7 @@ pub enum MessageKind {
 }
 
 /// The reason why a frame, body or connection was rejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, VariantArray)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantNames)]
 #[strum(serialize_all = "snake_case")]
 pub enum RejectReason {
     /// Larger than `opamp.max_message_bytes`, in either direction.
@@ -59,11 +59,8 @@ struct Handles {
 }
 
 /// Returns one counter for each variant of `T`. Its `label` holds the name of the variant.
-pub(super) fn counters<T: VariantArray + Copy + Into<&'static str>>(
-    name: &'static str,
-    label: &'static str,
-) -> Vec<Counter> {
-    T::VARIANTS.iter().map(|variant| metrics::counter!(name, label => (*variant).into())).collect()
+pub(super) fn counters<T: VariantNames>(name: &'static str, label: &'static str) -> Vec<Counter> {
+    T::VARIANTS.iter().map(|variant| metrics::counter!(name, label => *variant)).collect()
 }
 
 static HANDLES: LazyLock<Handles> = LazyLock::new(|| Handles {
@@ -71,12 +68,6 @@ static HANDLES: LazyLock<Handles> = LazyLock::new(|| Handles {
     rejected: counters::<RejectReason>(names::FRAMES_REJECTED, "reason"),
     duration: metrics::histogram!(names::FRAME_DURATION),
 });
-
-/// Initializes all counters to 0, so that they are exported before their first increment. The recorder must be
-/// installed first.
-pub(super) fn register() {
-    LazyLock::force(&HANDLES);
-}
 
 /// Counts a received message.
 pub fn count_received(kind: MessageKind) {

@@ -1,12 +1,11 @@
 //! Metrics of the event stream.
 
-use metrics::{Gauge, counter, describe_counter, describe_gauge, gauge};
-use strum::VariantArray;
+use metrics::{Gauge, counter, gauge};
 
 use super::names;
 
 /// The reason why a subscriber must fetch the current state again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, VariantArray)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::VariantNames)]
 #[strum(serialize_all = "snake_case")]
 pub enum ResyncReason {
     /// This node cannot continue from the event id of the client.
@@ -47,21 +46,4 @@ pub fn count_resync(reason: ResyncReason) {
 /// Returns the gauge of open event streams.
 pub fn subscriber_gauge() -> Gauge {
     gauge!(names::LIVE_SUBSCRIBERS)
-}
-
-/// Describes the metrics and initializes them to 0.
-pub(super) fn register() {
-    describe_counter!(names::LIVE_EVENTS, "Events that were published, or delivered to a subscriber");
-    describe_counter!(names::LIVE_COALESCED, "Changes that were merged into another event");
-    describe_counter!(names::LIVE_RESYNCS, "Times that a subscriber had to read its lists again");
-    describe_counter!(names::LIVE_DROPPED, "Always 0: a subscriber that misses events gets a resync");
-    describe_gauge!(names::LIVE_SUBSCRIBERS, "Open event streams");
-    count_published("agent.changed", 0);
-    count_delivered("agent.changed", 0);
-    count_coalesced(0);
-    counter!(names::LIVE_DROPPED).absolute(0);
-    for reason in ResyncReason::VARIANTS {
-        counter!(names::LIVE_RESYNCS, "reason" => reason.as_str()).absolute(0);
-    }
-    subscriber_gauge().set(0);
 }

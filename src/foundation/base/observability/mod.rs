@@ -12,5 +12,4 @@ pub mod names;
 pub mod peers;
 pub mod refusals;
 pub mod regions;
-mod rollouts;
 pub mod traces;

@@ -1,159 +1,254 @@
-//! The names of all metrics.
+//! Declares every metric: its type, name, help text and first series.
 //!
-//! Each comment gives the metric's type and its labels. The values of a label follow it in parentheses.
+//! `zero` exports a series with the value 0 from the start, for each combination of the values of its labels. A rate
+//! over a counter would otherwise miss the first increment. A comment names the labels that the entry does not.
 
-/// Counter, `reason`: frames, bodies and connections that were refused.
-pub const FRAMES_REJECTED: &str = "ampora_opamp_frames_rejected_total";
-/// Counter, `reason` (`rate`, `disk`): bodies of reports that were not kept.
-pub const BODIES_DROPPED: &str = "ampora_reported_bodies_dropped_total";
-/// Counter, `reason`: WebSocket connections of agents that have closed.
-pub const SOCKETS_CLOSED: &str = "ampora_opamp_sockets_closed_total";
-/// Counter: failures of `accept`, such as no free file descriptor.
-pub const ACCEPT_ERRORS: &str = "ampora_opamp_accept_errors_total";
+use strum::VariantNames;
 
-/// Gauge, `transport`.
-pub const ACTIVE_SESSIONS: &str = "ampora_opamp_active_sessions";
-/// Gauge: the open connections that count toward [`MAX_SESSIONS`]. A gateway has one for all its agents.
-pub const CONNECTIONS: &str = "ampora_opamp_connections";
-/// Gauge: `opamp.max_connections`.
-pub const MAX_SESSIONS: &str = "ampora_opamp_max_sessions";
-/// Counter, `kind`.
-pub const FRAMES_RECEIVED: &str = "ampora_opamp_frames_received_total";
-/// Histogram.
-pub const FRAME_DURATION: &str = "ampora_opamp_frame_duration_seconds";
-/// Histogram, `agent_type`. The number of distinct label values is limited.
-pub const APPLY_DURATION: &str = "ampora_opamp_apply_duration_seconds";
-/// Counter.
-pub const DISPATCH_LOCAL: &str = "ampora_dispatch_local_total";
-/// Counter.
-pub const DISPATCH_FORWARDED: &str = "ampora_dispatch_forwarded_total";
-/// Counter.
-pub const DISPATCH_NO_SESSION: &str = "ampora_dispatch_no_session_total";
-/// Histogram: the time from accepting a dispatch to sending it.
-pub const DISPATCH_ENVELOPE_AGE: &str = "ampora_dispatch_envelope_age_seconds";
-/// Gauge: the delay in seconds of the oldest report that waits to be written to the log.
-pub const REPORT_LAG: &str = "ampora_opamp_report_lag_seconds";
-/// Counter, `outcome`.
-pub const OWNERSHIP_ACQUIRES: &str = "ampora_session_ownership_acquires_total";
-/// Counter, `outcome` (`answered`, `claimed`, `refused`): polls of agents whose session another node owns.
-pub const POLLS_FORWARDED: &str = "ampora_opamp_polls_forwarded_total";
-/// Counter, `leader`. The label holds the name of the lease.
-pub const LEADER_LEASE_ACQUISITIONS: &str = "ampora_leader_lease_acquisitions_total";
-/// The same counter under its legacy name.
-pub const LEADER_LEASE_ACQUISITIONS_OLD: &str = "leader_lease_acquisitions_total";
-/// Gauge, `leader`: 1 while this node holds the lease.
-pub const LEADER_LEASE_HELD: &str = "ampora_leader_lease_held";
-/// Gauge, `state`.
-pub const AGENTS: &str = "ampora_agents";
-/// Gauge: connected agents that have sent no description for 10 s. Other agent gauges exclude them.
-pub const AGENTS_UNDESCRIBED: &str = "ampora_agents_undescribed";
-/// Gauge, `status`.
-pub const AGENTS_CONFIG: &str = "ampora_agents_config";
-/// Gauge.
-pub const AGENTS_UNHEALTHY: &str = "ampora_agents_unhealthy";
-/// Gauge: versions that are quarantined, over all groups.
-pub const CONFIG_QUARANTINED: &str = "ampora_config_quarantined";
-/// Counter: messages that a receiver has accepted from this node.
-pub const NOTIFICATIONS_DELIVERED: &str = "ampora_notifications_delivered_total";
-/// Counter: failed attempts of this node to send a message.
-pub const NOTIFICATION_FAILURES: &str = "ampora_notification_failures_total";
-/// Gauge: events that some notification has yet to deliver.
-pub const NOTIFICATIONS_WAITING: &str = "ampora_notifications_waiting";
-/// Gauge: the age of the oldest of these events.
-pub const NOTIFICATION_DELAY: &str = "ampora_notification_delay_seconds";
-/// Gauge: messages that the existing notifications have given up.
-pub const NOTIFICATIONS_DROPPED: &str = "ampora_notifications_dropped";
-/// Gauge: stored change requests, by `state`.
-pub const CHANGE_REQUESTS: &str = "ampora_change_requests";
-/// Gauge: the age of the oldest open change request.
-pub const CHANGE_REQUEST_AGE: &str = "ampora_change_request_age_seconds";
-/// Gauge: stored rollouts, by `state`.
-pub const ROLLOUTS: &str = "ampora_rollouts";
-/// Counter: state changes of rollouts, by `from` and `to`.
-pub const ROLLOUT_TRANSITIONS: &str = "ampora_rollout_state_transitions_total";
-/// Counter: rollouts that a gate stopped, by `gate`.
-pub const ROLLOUT_GATE_FIRED: &str = "ampora_rollout_gate_fired_total";
-/// Counter, `outcome` (`used`, `overload`, `no_owner`, `unwanted`, `auth`, `oversize`, `malformed`): exports of
-/// collectors' own metrics and logs.
-pub const FLOW_EXPORTS: &str = "ampora_flow_exports_total";
-/// Counter, `group`, `signal`, `outcome` (`accepted`, `refused`, `filtered`, `sent`, `failed`): the items of the agents
-/// that this node owns.
-pub const FLOW_ITEMS: &str = "ampora_flow_items_total";
-/// Gauge, `region`.
-pub const REGION_REACHABLE: &str = "ampora_region_reachable";
-/// Histogram, `region`, `outcome` (`ok`, `refused`, `unreachable`, `timeout`, `invalid`, `busy`).
-pub const REGION_REQUEST_DURATION: &str = "ampora_region_request_duration_seconds";
-/// Gauge, `part`.
-pub const HEALTH_STATE: &str = "ampora_health_state";
-/// Gauge, `version`.
-pub const BUILD_INFO: &str = "ampora_build_info";
-/// Gauge.
-pub const RAFT_TERM: &str = "ampora_raft_term";
-/// Gauge.
-pub const RAFT_LEADER: &str = "ampora_raft_leader";
-/// Gauge.
-pub const RAFT_LAST_LOG_INDEX: &str = "ampora_raft_last_log_index";
-/// Gauge.
-pub const RAFT_APPLIED_INDEX: &str = "ampora_raft_applied_index";
-/// Gauge, `peer`.
-pub const RAFT_REPLICATION_LAG: &str = "ampora_raft_replication_lag";
-/// Histogram.
-pub const RAFT_APPEND_DURATION: &str = "ampora_raft_append_duration_seconds";
-/// Histogram.
-pub const RAFT_PROPOSE_DURATION: &str = "ampora_raft_propose_duration_seconds";
-/// Counter, `reason` (`oversize`, `unreadable`): offers that were left out of a message.
-pub const OFFERS_DISCARDED: &str = "ampora_opamp_offers_discarded_total";
-/// Counter: agents that were asked for their full state.
-pub const FULL_STATES_ASKED: &str = "ampora_opamp_full_states_asked_total";
-/// Counter: requests for full state deferred because the budget was exhausted.
-pub const FULL_STATES_DEFERRED: &str = "ampora_opamp_full_states_deferred_total";
-/// Counter: bytes of full state received on request.
-pub const FULL_STATE_BYTES: &str = "ampora_opamp_full_state_bytes_total";
-/// Counter, `listener` (`opamp`, `admin`, `metrics`, `peer`), `reason` (`silent`, `overloaded`, `unread`):
-/// connections that the server closed to protect its resources.
-pub const CONNECTIONS_CUT: &str = "ampora_connections_cut_total";
-/// Gauge, `listener`: the Unix time at which the certificate in use expires.
-pub const TLS_EXPIRY: &str = "ampora_tls_certificate_expiry_seconds";
-/// Counter, `kind` (`secret`, `certificate`), `result` (`issued`, `refused`, `deferred`): requests for a credential.
-pub const CREDENTIAL_REQUESTS: &str = "ampora_agent_credential_requests_total";
-/// Gauge: connected agents whose certificate from the cluster has less than a quarter of its lifetime left.
-pub const CERTIFICATES_EXPIRING: &str = "ampora_agent_certificates_expiring";
-/// Counter, `listener`, `result` (`reloaded`, `refused`).
-pub const TLS_RELOADS: &str = "ampora_tls_reloads_total";
-/// Counter, `listener`: failed TLS handshakes.
-pub const TLS_HANDSHAKE_FAILURES: &str = "ampora_tls_handshake_failures_total";
-/// Counter, `reason` (`token`, `role`, `host`, `attempts`, `overload`): requests that the admin listener refused.
-pub const ADMIN_REFUSED: &str = "ampora_admin_refused_total";
-/// Counter: sign-ins and JWTs that the admin listener could not check, because their issuer did not answer.
-pub const ISSUER_FAILURES: &str = "ampora_issuer_failures_total";
-/// Counter, `reason`: refused peer connections and messages.
-pub const PEER_REFUSED: &str = "ampora_peer_refused_total";
-/// Gauge.
-pub const HISTORY_SPOOL_BYTES: &str = "ampora_history_spool_bytes";
-/// Gauge.
-pub const HISTORY_LAG: &str = "ampora_history_lag_seconds";
-/// Counter.
-pub const HISTORY_WRITTEN: &str = "ampora_history_written_total";
-/// Counter, `reason` (`queue_full`, `superseded`, `collapsed`, `spool_full`, `spool_failed`, `stopped`, `damaged`,
-/// `set_back`, `overdue`).
-pub const HISTORY_DROPPED: &str = "ampora_history_dropped_total";
-/// Histogram, `query`, `target` (`primary`, `replica`, `embedded`).
-pub const DB_QUERY_DURATION: &str = "ampora_db_query_duration_seconds";
-/// Gauge, `state` (`idle`, `used`, `waiting`).
-pub const DB_POOL: &str = "ampora_db_pool_connections";
-/// Counter, `event_type`, `direction` (`published`, `delivered`).
-pub const LIVE_EVENTS: &str = "ampora_live_bus_events_total";
-/// Counter.
-pub const LIVE_COALESCED: &str = "ampora_live_bus_coalesced_total";
-/// Counter, `reason` (`expired`, `slow`, `restored`).
-pub const LIVE_RESYNCS: &str = "ampora_live_bus_resyncs_total";
-/// Counter: always 0, because a subscriber that misses events gets a `resync` event.
-pub const LIVE_DROPPED: &str = "ampora_live_bus_dropped_total";
-/// Gauge.
-pub const LIVE_SUBSCRIBERS: &str = "ampora_live_bus_subscribers";
-/// Gauge: seconds since the last scheduled backup.
-pub const BACKUP_AGE: &str = "ampora_backup_age_seconds";
-/// Gauge: the age at which a backup counts as old.
-pub const BACKUP_AGE_MAX: &str = "ampora_backup_max_age_seconds";
-/// Counter: scheduled backups that failed.
-pub const BACKUP_FAILURES: &str = "ampora_backup_failures_total";
+use super::exports::ExportOutcome;
+use super::frames::{MessageKind, RejectReason};
+use super::history::DropReason;
+use super::live::ResyncReason;
+use super::peers::PeerRejection;
+
+/// The declaration of a metric.
+pub(super) struct Metric {
+    pub(super) kind: Kind,
+    pub(super) name: &'static str,
+    pub(super) help: &'static str,
+    /// The labels of the series that start at 0, or `None` if no series exists before its first value.
+    pub(super) zero: Option<&'static [LabelValues]>,
+}
+
+/// The name of a label, and its values.
+pub(super) type LabelValues = (&'static str, &'static [&'static str]);
+
+/// The type of a metric. A histogram has the upper bounds of its buckets.
+pub(super) enum Kind {
+    Counter,
+    Gauge,
+    Histogram(&'static [f64]),
+}
+
+/// Declares a constant with the name of each metric, and the list `ALL`.
+macro_rules! declare {
+    (@option) => { None };
+    (@option $value:expr) => { Some($value) };
+    ($(
+        $(#[$note:meta])*
+        $constant:ident: $kind:ident $(($buckets:ident))? = $name:literal, $help:literal
+        $(, zero($($label:ident: $values:expr),*))?;
+    )*) => {
+        $(
+            #[doc = concat!($help, ".\n")]
+            $(#[$note])*
+            pub const $constant: &str = $name;
+        )*
+
+        pub(super) const ALL: &[Metric] = &[$(Metric {
+            kind: Kind::$kind $(($buckets))?,
+            name: $constant,
+            help: $help,
+            zero: declare!(@option $(&[$((stringify!($label), $values)),*])?),
+        }),*];
+    };
+}
+
+/// Buckets from 50 µs (a heartbeat) to 10 s (a timeout), about three per power of ten.
+const SECONDS_BUCKETS: &[f64] =
+    &[0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0];
+
+/// Buckets for the time until a dispatch is sent. The target is 50 ms; a disconnected agent takes
+/// much longer.
+const DISPATCH_BUCKETS: &[f64] =
+    &[0.002_5, 0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0, 300.0, 900.0, 3600.0];
+
+/// Buckets for the time until a configuration is applied, from 10 ms to an hour.
+const APPLY_BUCKETS: &[f64] = &[0.01, 0.1, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3600.0];
+
+declare! {
+    // Connections and messages of agents
+    ACTIVE_SESSIONS: Gauge = "ampora_opamp_active_sessions",
+        "Sessions that this node owns, by transport";
+    CONNECTIONS: Gauge = "ampora_opamp_connections",
+        "Open agent connections on this node; a gateway has one for all its agents", zero();
+    MAX_SESSIONS: Gauge = "ampora_opamp_max_sessions",
+        "Maximum number of agent connections on this node";
+    ACCEPT_ERRORS: Counter = "ampora_opamp_accept_errors_total",
+        "Failures to accept an agent connection", zero();
+    SOCKETS_CLOSED: Counter = "ampora_opamp_sockets_closed_total",
+        "WebSockets of agents that have closed, by reason";
+    FRAMES_RECEIVED: Counter = "ampora_opamp_frames_received_total",
+        "Messages received from agents, by kind", zero(kind: MessageKind::VARIANTS);
+    FRAMES_REJECTED: Counter = "ampora_opamp_frames_rejected_total",
+        "Messages and connections refused, by reason", zero(reason: RejectReason::VARIANTS);
+    FRAME_DURATION: Histogram(SECONDS_BUCKETS) = "ampora_opamp_frame_duration_seconds",
+        "Time from a received message to its reply", zero();
+    /// Label: `agent_type`. The number of distinct label values is limited.
+    APPLY_DURATION: Histogram(APPLY_BUCKETS) = "ampora_opamp_apply_duration_seconds",
+        "Time from the offer of a configuration to the agent's APPLIED";
+    REPORT_LAG: Gauge = "ampora_opamp_report_lag_seconds",
+        "Delay of the oldest report that waits to be written to the log";
+    BODIES_DROPPED: Counter = "ampora_reported_bodies_dropped_total",
+        "Reported bodies that were dropped, by reason", zero(reason: &["rate", "disk"]);
+    /// Label: `reason` (`oversize`, `unreadable`).
+    OFFERS_DISCARDED: Counter = "ampora_opamp_offers_discarded_total",
+        "Offers that were left out of a message, by reason";
+    FULL_STATES_ASKED: Counter = "ampora_opamp_full_states_asked_total",
+        "Agents that were asked for their full state", zero();
+    FULL_STATES_DEFERRED: Counter = "ampora_opamp_full_states_deferred_total",
+        "Requests for full state that were deferred because the budget was exhausted", zero();
+    FULL_STATE_BYTES: Counter = "ampora_opamp_full_state_bytes_total",
+        "Bytes of full state received on request", zero();
+
+    // Dispatches, ownership and leases
+    DISPATCH_LOCAL: Counter = "ampora_dispatch_local_total",
+        "Deliveries accepted on the node that owns the session", zero();
+    DISPATCH_FORWARDED: Counter = "ampora_dispatch_forwarded_total",
+        "Deliveries accepted on a node that does not own the session", zero();
+    DISPATCH_NO_SESSION: Counter = "ampora_dispatch_no_session_total",
+        "Deliveries accepted while no node owned the session", zero();
+    DISPATCH_ENVELOPE_AGE: Histogram(DISPATCH_BUCKETS) = "ampora_dispatch_envelope_age_seconds",
+        "Time from the acceptance of a dispatch to its sending";
+    OWNERSHIP_ACQUIRES: Counter = "ampora_session_ownership_acquires_total",
+        "Claims of session ownership, by outcome";
+    /// Label: `outcome` (`answered`, `claimed`, `refused`).
+    POLLS_FORWARDED: Counter = "ampora_opamp_polls_forwarded_total",
+        "Polls of agents whose session another node owns, by outcome";
+    /// Label: `leader`, the name of the lease.
+    LEADER_LEASE_ACQUISITIONS: Counter = "ampora_leader_lease_acquisitions_total",
+        "Named leases that this node acquired, by lease";
+    /// The legacy name of the counter above.
+    LEADER_LEASE_ACQUISITIONS_OLD: Counter = "leader_lease_acquisitions_total",
+        "Named leases that this node acquired, by lease";
+    /// Label: `leader`.
+    LEADER_LEASE_HELD: Gauge = "ampora_leader_lease_held",
+        "Whether this node holds the named lease";
+
+    // The fleet and its changes
+    AGENTS: Gauge = "ampora_agents",
+        "Agents known to the fleet, by state";
+    AGENTS_UNDESCRIBED: Gauge = "ampora_agents_undescribed",
+        "Agents connected to this node that have sent no description for 10 s and are not listed";
+    /// Label: `status`.
+    AGENTS_CONFIG: Gauge = "ampora_agents_config",
+        "Agents by the state of their remote configuration, each counted once";
+    AGENTS_UNHEALTHY: Gauge = "ampora_agents_unhealthy",
+        "Agents that report themselves as unhealthy";
+    CONFIG_QUARANTINED: Gauge = "ampora_config_quarantined",
+        "Configuration versions that failed on too many agents of a group and are not offered there";
+    CHANGE_REQUESTS: Gauge = "ampora_change_requests",
+        "Stored change requests, by state";
+    CHANGE_REQUEST_AGE: Gauge = "ampora_change_request_age_seconds",
+        "Age of the oldest open change request";
+    ROLLOUTS: Gauge = "ampora_rollouts",
+        "Stored rollouts, by state";
+    /// Labels: `from`, `to`.
+    ROLLOUT_TRANSITIONS: Counter = "ampora_rollout_state_transitions_total",
+        "State changes of rollouts while this node drove them";
+    /// Label: `gate`.
+    ROLLOUT_GATE_FIRED: Counter = "ampora_rollout_gate_fired_total",
+        "Rollouts that a gate paused or rolled back while this node drove them";
+    FLOW_EXPORTS: Counter = "ampora_flow_exports_total",
+        "Exports of collectors' own metrics and logs, by outcome", zero(outcome: ExportOutcome::VARIANTS);
+    /// Labels: `group`, `signal`, `outcome` (`accepted`, `refused`, `filtered`, `sent`, `failed`).
+    FLOW_ITEMS: Counter = "ampora_flow_items_total",
+        "Items that the agents of this node handled, by group, signal and outcome";
+
+    // Notifications
+    NOTIFICATIONS_DELIVERED: Counter = "ampora_notifications_delivered_total",
+        "Messages that a receiver has accepted from this node", zero();
+    NOTIFICATION_FAILURES: Counter = "ampora_notification_failures_total",
+        "Failed attempts of this node to send a message", zero();
+    NOTIFICATIONS_WAITING: Gauge = "ampora_notifications_waiting",
+        "Events that some notification has yet to deliver";
+    NOTIFICATION_DELAY: Gauge = "ampora_notification_delay_seconds",
+        "Age of the oldest event that waits for its delivery";
+    NOTIFICATIONS_DROPPED: Gauge = "ampora_notifications_dropped",
+        "Messages that the existing notifications have given up";
+
+    // The node and its cluster
+    /// Label: `part`.
+    HEALTH_STATE: Gauge = "ampora_health_state",
+        "State of a part of this node: 0 ok, 1 degraded, 2 failed";
+    /// Label: `version`.
+    BUILD_INFO: Gauge = "ampora_build_info",
+        "Always 1; its labels name the build";
+    RAFT_TERM: Gauge = "ampora_raft_term",
+        "The Raft term of this node";
+    RAFT_LEADER: Gauge = "ampora_raft_leader",
+        "Whether this node is the leader";
+    RAFT_LAST_LOG_INDEX: Gauge = "ampora_raft_last_log_index",
+        "The index of the last entry in this node's log";
+    RAFT_APPLIED_INDEX: Gauge = "ampora_raft_applied_index",
+        "The index of the last entry that this node has applied";
+    RAFT_REPLICATION_LAG: Gauge = "ampora_raft_replication_lag",
+        "Entries that a peer is behind, by peer";
+    RAFT_APPEND_DURATION: Histogram(SECONDS_BUCKETS) = "ampora_raft_append_duration_seconds",
+        "Time from an append to its durable flush";
+    RAFT_PROPOSE_DURATION: Histogram(SECONDS_BUCKETS) = "ampora_raft_propose_duration_seconds",
+        "Time from a proposal to its outcome";
+    PEER_REFUSED: Counter = "ampora_peer_refused_total",
+        "Connections and messages between nodes that were refused, by reason", zero(reason: PeerRejection::VARIANTS);
+    /// Label: `region`.
+    REGION_REACHABLE: Gauge = "ampora_region_reachable",
+        "1 if this node's last contact with a region succeeded, 0 if it failed, NaN after the region was removed";
+    /// Labels: `region`, `outcome` (`ok`, `refused`, `unreachable`, `timeout`, `invalid`, `busy`).
+    REGION_REQUEST_DURATION: Histogram(SECONDS_BUCKETS) = "ampora_region_request_duration_seconds",
+        "Duration of requests to other regions";
+    BACKUP_AGE: Gauge = "ampora_backup_age_seconds",
+        "Age of the last scheduled backup, or of the fleet if there is none";
+    BACKUP_AGE_MAX: Gauge = "ampora_backup_max_age_seconds",
+        "Age at which the last backup counts as old";
+    BACKUP_FAILURES: Counter = "ampora_backup_failures_total",
+        "Scheduled backups that failed on this node", zero();
+
+    // Listeners and credentials
+    /// Labels: `listener` (`opamp`, `admin`, `metrics`, `peer`), `reason` (`silent`, `overloaded`, `unread`).
+    CONNECTIONS_CUT: Counter = "ampora_connections_cut_total",
+        "Connections that the server closed to protect its resources, by listener and reason";
+    TLS_EXPIRY: Gauge = "ampora_tls_certificate_expiry_seconds",
+        "Unix time at which the certificate in use expires, by listener";
+    /// Labels: `listener`, `result` (`reloaded`, `refused`).
+    TLS_RELOADS: Counter = "ampora_tls_reloads_total",
+        "Certificate reloads, by listener and result";
+    TLS_HANDSHAKE_FAILURES: Counter = "ampora_tls_handshake_failures_total",
+        "Failed TLS handshakes, by listener";
+    CREDENTIAL_REQUESTS: Counter = "ampora_agent_credential_requests_total",
+        "Requests for the credential of an agent, by kind and result",
+        zero(kind: &["secret", "certificate"], result: &["issued", "refused", "deferred"]);
+    CERTIFICATES_EXPIRING: Gauge = "ampora_agent_certificates_expiring",
+        "Connected agents whose certificate is overdue for renewal";
+    /// Label: `reason` (`token`, `role`, `host`, `attempts`, `overload`).
+    ADMIN_REFUSED: Counter = "ampora_admin_refused_total",
+        "Requests that the admin listener refused, by reason";
+    ISSUER_FAILURES: Counter = "ampora_issuer_failures_total",
+        "Sign-ins and JWTs that failed because their issuer did not answer", zero();
+
+    // History and the event stream
+    HISTORY_SPOOL_BYTES: Gauge = "ampora_history_spool_bytes",
+        "Disk space used by the events in this node's spool";
+    HISTORY_LAG: Gauge = "ampora_history_lag_seconds",
+        "Age of the oldest event that has not reached history";
+    HISTORY_WRITTEN: Counter = "ampora_history_written_total",
+        "Events that this node has written to Postgres, or to its local history without Postgres", zero();
+    HISTORY_DROPPED: Counter = "ampora_history_dropped_total",
+        "History events dropped, by reason", zero(reason: DropReason::VARIANTS);
+    /// Labels: `query`, `target` (`primary`, `replica`, `embedded`).
+    DB_QUERY_DURATION: Histogram(SECONDS_BUCKETS) = "ampora_db_query_duration_seconds",
+        "Duration of history queries, by query and target";
+    /// Label: `state` (`idle`, `used`, `waiting`).
+    DB_POOL: Gauge = "ampora_db_pool_connections",
+        "Connections to Postgres, by state; `waiting` counts callers that wait for one";
+    LIVE_EVENTS: Counter = "ampora_live_bus_events_total",
+        "Events that were published, or delivered to a subscriber",
+        zero(event_type: &["agent.changed"], direction: &["published", "delivered"]);
+    LIVE_COALESCED: Counter = "ampora_live_bus_coalesced_total",
+        "Changes that were merged into another event", zero();
+    LIVE_RESYNCS: Counter = "ampora_live_bus_resyncs_total",
+        "Times that a subscriber had to read its lists again", zero(reason: ResyncReason::VARIANTS);
+    LIVE_DROPPED: Counter = "ampora_live_bus_dropped_total",
+        "Always 0: a subscriber that misses events gets a resync", zero();
+    LIVE_SUBSCRIBERS: Gauge = "ampora_live_bus_subscribers",
+        "Open event streams", zero();
+}

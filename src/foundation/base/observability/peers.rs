@@ -1,11 +1,9 @@
 //! Counts refused peer connections and messages by reason.
 
-use strum::VariantArray;
-
 use super::names;
 
 /// The reason why a peer connection or message was refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, VariantArray)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::VariantNames)]
 #[strum(serialize_all = "snake_case")]
 pub enum PeerRejection {
     /// The key is missing or not trusted.
@@ -31,12 +29,5 @@ impl PeerRejection {
     /// Counts one refusal.
     pub fn count(self) {
         metrics::counter!(names::PEER_REFUSED, "reason" => <&str>::from(self)).increment(1);
-    }
-}
-
-/// Initializes all counters to 0, so that they are exported before their first increment.
-pub fn register() {
-    for reason in PeerRejection::VARIANTS {
-        metrics::counter!(names::PEER_REFUSED, "reason" => <&str>::from(reason)).absolute(0);
     }
 }
