@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
+use ampora_cluster::Exclusion;
+use ampora_cluster::identity::NodeIdentity;
 use ampora_cluster::peer::{KeyHash, MemberAddress};
 use ampora_cluster::rendezvous::{Directory, Recipient};
 use ampora_ids::NodeId;
@@ -95,5 +97,10 @@ impl Directory for AddressBook {
 
     async fn record(&self, member: MemberAddress) {
         self.addresses.learn(self.node, member.node, &member.address);
+    }
+
+    /// No scenario removes a node or recovers a cluster.
+    async fn exclusion(&self, _: NodeIdentity, _: impl Fn(NodeId) -> bool + Send) -> Option<Exclusion> {
+        None
     }
 }

@@ -7,9 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ampora_base::clock::SystemClock;
-use ampora_base::config::Config;
 use ampora_cluster::identity::NodeIdentity;
-use ampora_cluster::{Peering, PendingMove, RestartCheck, Superseded, rebuild, rendezvous};
+use ampora_cluster::{Peering, PendingMove, RestartCheck, Superseded, rebuild};
 use ampora_raft::{Consensus, last_index};
 use ampora_storage::store::Store;
 use ampora_time::Clock;
@@ -68,7 +67,7 @@ pub(super) async fn may_use_log(
     let last_log_index = last_index(store.log(), &*store.rows()).await.map_err(setup_error("the log"))?;
     let checking = async { Ok(ampora_cluster::check_restart(peering.clone(), identity, last_log_index).await) };
     // Also ask all peers whether the cluster was recovered without this node.
-    let (check, ()) = tokio::try_join!(checking, Superseded::check_peers(peering, identity, |_| true))?;
+    let (check, ()) = tokio::try_join!(checking, Superseded::check_peers(peering, identity))?;
     match check {
         RestartCheck::Resume => Ok(true),
         RestartCheck::Copied { address } => Err(RunError::Copied { node: identity.node, address }),
@@ -94,14 +93,12 @@ pub(super) fn schedule_rebuild(data_dir: &Path) -> Result<(), RunError> {
     scheduled.map_err(|source| RunError::Setup { what: "begin-again.json", source })
 }
 
-/// Starts serving Raft calls from peers. A node with an emptied log first leaves the membership. Also starts the tasks
-/// that track the addresses of peers.
+/// Starts serving Raft calls from peers. A node with an emptied log first leaves the membership.
 ///
 /// # Errors
 /// Fails if the directory cannot be changed.
 pub(super) async fn serve_raft(
     log_state: LogState,
-    config: &Config,
     consensus: &Consensus,
     peering: &Arc<Peering>,
     peer_service: &PeerService,
@@ -115,10 +112,6 @@ pub(super) async fn serve_raft(
         lag.set(None);
     }
     peer_service.set_log(consensus.clone(), peering.clone());
-    let addresses = rendezvous::configured_addresses(config);
-    let discovery = rendezvous::discover_peers(peering.clone(), consensus.clone(), node, addresses);
-    peering.spawn(discovery);
-    peering.spawn(rendezvous::follow_addresses(peering.clone(), consensus.clone(), node));
     Ok(())
 }
 

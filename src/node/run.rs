@@ -191,15 +191,15 @@ pub async fn run(
     let api = Api::new(backend.clone(), api_settings(&config, dashboard), journal);
     let admin = serve_operators(&config, operator_listeners, &certificates, api, &peering);
 
-    let removal = ampora_cluster::wait_for_removal(&peering, &log.consensus, bootstrap.identity);
+    let excluded = ampora_cluster::rendezvous::start(&peering, &log.consensus, bootstrap.identity, &config);
     let registering = async {
         let raft = &log.consensus;
-        resume::serve_raft(log_state, &config, raft, &peering, &peer_service, &lag).await?;
+        resume::serve_raft(log_state, raft, &peering, &peer_service, &lag).await?;
         register_node(&config, &listeners, raft, bootstrap, &peering, &*clock, &lag).await
     };
     let epoch = tokio::select! {
         epoch = registering => epoch?,
-        () = removal => return outcome_of(ShutdownReason::Removed, node, &data_dir),
+        () = excluded.cancelled() => return outcome_of(ShutdownReason::Removed, node, &data_dir),
         () = drain::wait_for_divergence(&log.consensus) => {
             return outcome_of(ShutdownReason::Diverged, node, &data_dir);
         }
@@ -219,8 +219,7 @@ pub async fn run(
     backend.set_started();
     info.write(&data_dir).map_err(setup_error("node.json"))?;
     on_ready(&info, &config);
-    let removal = ampora_cluster::wait_for_removal(&peering, &log.consensus, bootstrap.identity);
-    let why = drain::wait_and_drain(&config, &server, &backend, tasks, removal, signals).await;
+    let why = drain::wait_and_drain(&config, &server, &backend, tasks, excluded.cancelled(), signals).await;
     log.stop().await;
     peering.stop();
     RunningNode::remove(&data_dir).map_err(setup_error("node.json"))?;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::tasks::Tasks;
+use ampora_cluster::identity::NodeIdentity;
 use ampora_cluster::{RestartCheck, drive_members, origin, rebuild, rendezvous, run_restart_checks};
 use ampora_fleet::proposal::{Proposal, PutPeer};
 use ampora_fleet::records::Peer;
@@ -92,7 +93,7 @@ pub(super) fn spawn(environment: &Environment, consensus: &Consensus, tasks: &Ta
     let book = AddressBook { node, members: environment.members.clone(), addresses: addresses.clone() };
     // `cluster.join` names the first node
     let configured = vec![addresses.of(NodeId(1))];
-    tasks.spawn(rendezvous::discover_peers(book, consensus.clone(), node, configured));
+    tasks.spawn(rendezvous::run_rounds(book, consensus.clone(), NodeIdentity { node, cluster: None }, configured));
     tasks.spawn(consensus.clone().drive_progress());
 
     let (log, nodes, stop) = (consensus.clone(), environment.members.len(), tasks.stopping());

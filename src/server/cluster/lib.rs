@@ -19,7 +19,6 @@ mod restart_check;
 mod restore;
 mod secrets_key;
 pub mod seeds;
-mod superseded;
 pub mod token;
 mod watch;
 
@@ -29,9 +28,8 @@ pub use members::{drive as drive_members, voters, wait_for_role};
 pub use peering::{Peering, PeeringError};
 pub use pending_move::{MoveError, PendingMove};
 pub use quorum::explain_no_leader;
-pub use removal::wait_for_removal;
+pub use removal::{Exclusion, Superseded};
 pub use restart_check::{RestartCheck, check_restart, run_restart_checks};
 pub use restore::{RestoreError, RestoreReport, restore};
 pub use secrets_key::KeySharing;
-pub use superseded::Superseded;
 pub use watch::watch_quorum;

@@ -121,6 +121,11 @@ pub async fn leave_membership(peering: &Arc<Peering>, node: NodeId, report_failu
     ampora_files::rename(&data_dir.join(SCHEDULED_FILE), &data_dir.join(CATCHING_UP_FILE))
 }
 
+/// Returns `true` between [`schedule`] and the end of [`leave_membership`].
+pub(crate) fn is_scheduled(data_dir: &Path) -> bool {
+    data_dir.join(SCHEDULED_FILE).is_file()
+}
+
 /// Returns `true` between [`schedule`] and [`finish`], even across restarts. Also returns `true` if the marker files
 /// cannot be checked.
 pub fn is_unfinished(data_dir: &Path) -> bool {

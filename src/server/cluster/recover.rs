@@ -88,7 +88,7 @@ impl StoppedNode {
         let peering = Peering::new(config, None)?;
         // Fail if this node or one of its peers knows that the cluster has already been recovered.
         Superseded::check_marker(&config.node.data_dir)?;
-        Superseded::check_peers(&peering, identity, |_| true).await?;
+        Superseded::check_peers(&peering, identity).await?;
         let answering = answering_members(&peering, identity.node).await?;
         let stopped = Self::open(config)?;
         let voters = &stopped.state.end.voters;

@@ -1,4 +1,4 @@
-//! Finds members whose addresses have changed.
+//! The round in which a node finds members whose addresses have changed, and learns whether it is still a member.
 //!
 //! A node without a quorum announces its own address to each member's last known address and to the addresses in
 //! `cluster.join`. Members are identified by their keys, not by addresses.
@@ -10,11 +10,16 @@ use std::time::Duration;
 
 use ampora_base::config::{Config, JoinBy};
 use ampora_fleet::mutants::{self, Mutant};
+use ampora_fleet::state::Fleet;
 use ampora_ids::NodeId;
 use ampora_raft::Consensus;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
+use tokio_util::sync::CancellationToken;
 
+use super::identity::NodeIdentity;
 use super::peering::Peering;
+use super::rebuild;
+use super::removal::{self, Exclusion};
 use super::token::DecodedJoinToken;
 use crate::peer::{KeyHash, MemberAddress, announce_address};
 
@@ -25,8 +30,7 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 const ROUNDS_PER_WARNING: u32 = 10;
 
 /// Returns the addresses in `cluster.join` or `cluster.seeds`, which are tried in addition to the last known ones.
-#[must_use]
-pub fn configured_addresses(config: &Config) -> Vec<Arc<str>> {
+fn configured_addresses(config: &Config) -> Vec<Arc<str>> {
     match &config.cluster.join {
         Some(JoinBy::Address(address)) => vec![address.as_str().into()],
         // A member no longer needs its token, so an obsolete one is not an error.
@@ -38,12 +42,12 @@ pub fn configured_addresses(config: &Config) -> Vec<Arc<str>> {
     }
 }
 
-/// A node's address book and the calls that update it. The simulator has its own implementation.
+/// A node's address book and the calls of a round. The simulator has its own implementation.
 pub trait Directory {
     /// Returns the last known address of each member.
     fn known_addresses(&self) -> BTreeMap<NodeId, Arc<str>>;
 
-    /// Returns the address of this node, or `None` while its peer listener is closed.
+    /// Returns the address of this node, or `None` while it has none to announce.
     fn own_address(&self, node: NodeId) -> impl Future<Output = Option<Arc<str>>> + Send;
 
     /// Announces to a recipient that `node` listens at `own_address`. Returns the address changes that the recipient
@@ -57,6 +61,13 @@ pub trait Directory {
 
     /// Records the address of a member.
     fn record(&self, member: MemberAddress) -> impl Future<Output = ()> + Send;
+
+    /// Asks the selected peers whether this node still belongs to the cluster.
+    fn exclusion(
+        &self,
+        identity: NodeIdentity,
+        is_selected: impl Fn(NodeId) -> bool + Send,
+    ) -> impl Future<Output = Option<Exclusion>> + Send;
 }
 
 /// The receiver of an announcement.
@@ -74,7 +85,8 @@ impl Directory for Arc<Peering> {
     }
 
     async fn own_address(&self, node: NodeId) -> Option<Arc<str>> {
-        self.own_peer(node).await.map(|own| own.address)
+        // A node that has lost its log keeps quiet until the leader has allowed the rebuild.
+        self.own_peer(node).await.filter(|_| !rebuild::is_scheduled(self.data_dir())).map(|own| own.address)
     }
 
     async fn announce(&self, node: NodeId, own_address: Arc<str>, to: Recipient) -> io::Result<Vec<MemberAddress>> {
@@ -92,35 +104,108 @@ impl Directory for Arc<Peering> {
     async fn record(&self, member: MemberAddress) {
         self.clone().update_address(member.node, member.key, member.address).await;
     }
+
+    async fn exclusion(
+        &self,
+        identity: NodeIdentity,
+        is_selected: impl Fn(NodeId) -> bool + Send,
+    ) -> Option<Exclusion> {
+        removal::ask_peers(self, identity, is_selected).await
+    }
 }
 
-/// Announces this node's address while it has no quorum. Runs until the future is dropped.
-pub async fn discover_peers(
+/// Starts the rounds of a node. The token is cancelled when the node no longer belongs to its cluster.
+pub fn start(
+    peering: &Arc<Peering>,
+    consensus: &Consensus,
+    identity: NodeIdentity,
+    config: &Config,
+) -> CancellationToken {
+    let rounds = run_rounds(peering.clone(), consensus.clone(), identity, configured_addresses(config));
+    let excluded = CancellationToken::new();
+    let signal = excluded.clone();
+    peering.spawn(async move {
+        rounds.await;
+        signal.cancel();
+    });
+    excluded
+}
+
+/// Runs rounds until a peer reports that this node no longer belongs to its cluster.
+pub async fn run_rounds(
     directory: impl Directory,
     consensus: Consensus,
-    node: NodeId,
+    identity: NodeIdentity,
     join_addresses: Vec<Arc<str>>,
 ) {
     let mut interval = tokio::time::interval(ROUND_INTERVAL);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut rounds = 0_u32;
+    let (node, last_addresses) = (identity.node, directory.known_addresses());
+    let mut search = AddressSearch { node, join_addresses, last_addresses, rounds_without_quorum: 0 };
     loop {
         interval.tick().await;
-        if consensus.status().quorum {
-            rounds = 0;
-            continue;
-        }
-        // There is no address to announce while the peer listener is closed.
-        let Some(own) = directory.own_address(node).await else {
-            continue;
+        let has_quorum = consensus.status().quorum;
+        let view = consensus.view();
+        let fleet = &view.fleet;
+        // The lineage is the cluster ID. It is 0 until this node has received it.
+        let cluster = Some(fleet.meta().lineage).filter(|lineage| *lineage != 0).or(identity.cluster);
+        // The old members can have a quorum after a recovery, but the survivor is then not live among them.
+        let should_ask = |peer| !has_quorum || fleet.node(peer).is_none_or(|peer| !peer.live);
+        let asking = directory.exclusion(NodeIdentity { node, cluster }, should_ask);
+        let searching = async {
+            if has_quorum { search.follow_fleet(&directory, fleet).await } else { search.announce(&directory).await }
         };
-        for member in announce_to_all(&directory, node, &own, &join_addresses).await {
+        match join(asking, searching).await.0 {
+            Some(Exclusion::Superseded) => return,
+            // A node with a quorum finds its removal in the log.
+            Some(Exclusion::Removed) if !has_quorum => {
+                let cluster = cluster.unwrap_or_default();
+                tracing::error!(node = node.0, "this node was removed from cluster {cluster:032x} while it was away");
+                return;
+            }
+            Some(Exclusion::Removed) | None => {}
+        }
+    }
+}
+
+/// What a node remembers between rounds about the addresses of the members.
+struct AddressSearch {
+    node: NodeId,
+    join_addresses: Vec<Arc<str>>,
+    /// The addresses that were last copied from the fleet, or else those known at the start.
+    last_addresses: BTreeMap<NodeId, Arc<str>>,
+    rounds_without_quorum: u32,
+}
+
+impl AddressSearch {
+    /// Copies the addresses that have changed in the fleet into the address book.
+    ///
+    /// A starting node can receive entries from a leader whose new address it does not know. The node then has a quorum
+    /// and announces nothing, yet it must call the leader to finish starting. [`Peering::drive`] cannot supply the
+    /// address either, because it only runs after startup.
+    async fn follow_fleet(&mut self, directory: &impl Directory, fleet: &Fleet) {
+        self.rounds_without_quorum = 0;
+        let peers: Vec<_> = fleet.peers().filter(|peer| peer.id != self.node).collect();
+        for peer in peers {
+            if self.last_addresses.insert(peer.id, peer.address.clone()).as_ref() != Some(&peer.address) {
+                directory.record(MemberAddress { node: peer.id, key: peer.key, address: peer.address.clone() }).await;
+            }
+        }
+    }
+
+    /// Announces this node's address, and records the addresses that peers report.
+    async fn announce(&mut self, directory: &impl Directory) {
+        let node = self.node;
+        let Some(own) = directory.own_address(node).await else {
+            return;
+        };
+        for member in announce_to_all(directory, node, &own, &self.join_addresses).await {
             if member.node != node {
                 directory.record(member).await;
             }
         }
-        rounds += 1;
-        if rounds.is_multiple_of(ROUNDS_PER_WARNING) {
+        self.rounds_without_quorum += 1;
+        if self.rounds_without_quorum.is_multiple_of(ROUNDS_PER_WARNING) {
             let others = directory.known_addresses();
             let others = others.iter().filter(|(other, _)| **other != node);
             let others: Vec<_> = others.map(|(_, address)| &**address).collect();
@@ -129,27 +214,6 @@ pub async fn discover_peers(
                 others = others.join(", "),
                 "no majority of the voters is in reach: if nodes have new addresses, start them with `cluster.join` set to the address of one of them"
             );
-        }
-    }
-}
-
-/// Copies peer addresses from the fleet into the address book. Runs until the future is dropped.
-///
-/// A starting node can receive entries from a leader whose new address it does not know. The node then has a quorum,
-/// so [`discover_peers`] does nothing, yet the node must call the leader to finish starting. [`Peering::drive`] cannot
-/// supply the address either, because it only runs after startup.
-pub async fn follow_addresses(peering: Arc<Peering>, consensus: Consensus, node: NodeId) {
-    let mut last_addresses = peering.addresses();
-    loop {
-        tokio::time::sleep(ROUND_INTERVAL).await;
-        if !consensus.status().quorum {
-            continue;
-        }
-        let peers: Vec<_> = consensus.view().fleet.peers().cloned().collect();
-        for peer in peers.iter().filter(|peer| peer.id != node) {
-            if last_addresses.insert(peer.id, peer.address.clone()).as_ref() != Some(&peer.address) {
-                peering.clone().update_address(peer.id, peer.key, peer.address.clone()).await;
-            }
         }
     }
 }
