@@ -34,13 +34,7 @@ pub struct ActivityQuery {
     pub r#continue: Option<String>,
 }
 
-/// A page of activity, newest first.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct ActivityList {
-    pub applied_index: u64,
-    pub r#continue: Option<String>,
-    pub items: Vec<Activity>,
-}
+page!(ActivityList of Activity: "A page of activity, newest first.");
 
 /// A change by an operator, or an event of the fleet.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

@@ -36,13 +36,7 @@ pub struct AuditQuery {
     pub r#continue: Option<String>,
 }
 
-/// A page of audit records, newest first.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct AuditList {
-    pub applied_index: u64,
-    pub r#continue: Option<String>,
-    pub items: Vec<AuditItem>,
-}
+page!(AuditList of AuditItem: "A page of audit records, newest first.");
 
 /// An audit record, or a placeholder for an unreadable one.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

@@ -104,13 +104,7 @@ pub struct Remark {
     pub comment: Option<String>,
 }
 
-/// A page of change requests, newest first. Their effects have no diffs.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct ChangeRequestList {
-    pub applied_index: u64,
-    pub r#continue: Option<String>,
-    pub items: Vec<ChangeRequest>,
-}
+page!(ChangeRequestList of ChangeRequest: "A page of change requests, newest first. Their effects have no diffs.");
 
 /// A change that needs the approval of a second person.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

@@ -191,13 +191,7 @@ pub struct SessionQuery {
     pub r#continue: Option<String>,
 }
 
-/// A page of sessions, in uid order.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct AgentSessionList {
-    pub applied_index: u64,
-    pub r#continue: Option<String>,
-    pub items: Vec<AgentSession>,
-}
+page!(AgentSessionList of AgentSession: "A page of sessions, in uid order.");
 
 /// An agent's session and its owner.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

@@ -124,13 +124,7 @@ pub struct NewFile {
     pub body_base64: Option<String>,
 }
 
-/// A page of configurations, sorted by name.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct ConfigurationList {
-    pub applied_index: u64,
-    pub r#continue: Option<String>,
-    pub items: Vec<ConfigurationSummary>,
-}
+page!(ConfigurationList of ConfigurationSummary: "A page of configurations, sorted by name.");
 
 /// A configuration in a list.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

@@ -59,13 +59,7 @@ pub struct JwtRule {
     pub keys: Option<Arc<str>>,
 }
 
-/// A page of enrollment rules, by name.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct EnrollmentRuleList {
-    pub applied_index: u64,
-    pub r#continue: Option<String>,
-    pub items: Vec<EnrollmentRule>,
-}
+page!(EnrollmentRuleList of EnrollmentRule: "A page of enrollment rules, by name.");
 
 /// An enrollment rule.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

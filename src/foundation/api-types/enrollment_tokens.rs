@@ -56,13 +56,7 @@ pub struct RevokeQuery {
     pub with_agents: Option<bool>,
 }
 
-/// A page of enrollment tokens, sorted by ID.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct EnrollmentTokenList {
-    pub applied_index: u64,
-    pub r#continue: Option<String>,
-    pub items: Vec<EnrollmentToken>,
-}
+page!(EnrollmentTokenList of EnrollmentToken: "A page of enrollment tokens, sorted by ID.");
 
 /// An enrollment token.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

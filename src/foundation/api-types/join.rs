@@ -58,13 +58,7 @@ pub struct JoinToken {
     pub uses: u32,
 }
 
-/// A page of join tokens, sorted by ID.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct JoinTokenList {
-    pub applied_index: u64,
-    pub r#continue: Option<String>,
-    pub items: Vec<JoinTokenSummary>,
-}
+page!(JoinTokenList of JoinTokenSummary: "A page of join tokens, sorted by ID.");
 
 /// A join token without its secret.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

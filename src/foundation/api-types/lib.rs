@@ -16,10 +16,11 @@ mod closed_enum;
 pub mod endpoint;
 #[macro_use]
 mod named_enum;
+#[macro_use]
+pub mod paging;
 
 #[cfg(feature = "client")]
 pub mod client;
-pub mod paging;
 pub mod problem;
 
 pub mod about;

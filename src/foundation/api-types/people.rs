@@ -15,13 +15,7 @@ endpoints! {
     DELETE_PERSON = DELETE "/api/v1/people/{id}";
 }
 
-/// A page of people, by ID.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct PersonList {
-    pub applied_index: u64,
-    pub r#continue: Option<String>,
-    pub items: Vec<Person>,
-}
+page!(PersonList of Person: "A page of people, by ID.");
 
 /// A person who has signed in at the identity provider.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

@@ -36,13 +36,7 @@ pub struct NewRoleBinding {
     pub team: Option<Arc<str>>,
 }
 
-/// A page of role bindings, by name.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct RoleBindingList {
-    pub applied_index: u64,
-    pub r#continue: Option<String>,
-    pub items: Vec<RoleBinding>,
-}
+page!(RoleBindingList of RoleBinding: "A page of role bindings, by name.");
 
 /// Gives a role to everyone who has certain claims at an issuer.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

@@ -61,13 +61,7 @@ impl fmt::Debug for PutSecret {
     }
 }
 
-/// A page of secrets, sorted by name.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct SecretList {
-    pub applied_index: u64,
-    pub r#continue: Option<String>,
-    pub items: Vec<Secret>,
-}
+page!(SecretList of Secret: "A page of secrets, sorted by name.");
 
 /// A secret, without its value.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

@@ -28,13 +28,7 @@ pub struct PutTeam {
     pub description: Option<Arc<str>>,
 }
 
-/// A page of teams, sorted by name.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct TeamList {
-    pub applied_index: u64,
-    pub r#continue: Option<String>,
-    pub items: Vec<Team>,
-}
+page!(TeamList of Team: "A page of teams, sorted by name.");
 
 /// A team.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

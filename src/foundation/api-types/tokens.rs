@@ -47,13 +47,7 @@ pub struct NewToken {
     pub team: Option<Arc<str>>,
 }
 
-/// A page of tokens, by id.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct TokenList {
-    pub applied_index: u64,
-    pub r#continue: Option<String>,
-    pub items: Vec<Token>,
-}
+page!(TokenList of Token: "A page of tokens, by id.");
 
 /// An API token.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

@@ -48,13 +48,7 @@ named_enum! {
     }
 }
 
-/// A page of dispatches, newest first.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct DispatchList {
-    pub applied_index: u64,
-    pub r#continue: Option<String>,
-    pub items: Vec<DispatchSummary>,
-}
+page!(DispatchList of DispatchSummary: "A page of dispatches, newest first.");
 
 /// A dispatch without its deliveries.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

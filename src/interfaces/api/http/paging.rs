@@ -5,10 +5,17 @@
 //! starts.
 
 pub use ampora_api_types::paging::{LIMIT_DEFAULT, LIMIT_MAX};
+use ampora_api_types::paging::{Page, PageQuery};
+use ampora_ids::InstanceUid;
+use axum::Json;
+use axum::extract::FromRequestParts;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use http::request::Parts;
 use sha2::{Digest, Sha256};
 
+use crate::Api;
+use crate::http::extract::QueryParams;
 use crate::http::problem::{Code, Problem};
 
 /// The version of the token format.
@@ -78,10 +85,15 @@ impl PageRequest {
     /// # Errors
     ///
     /// Returns 400 if the token is malformed, or was issued for another list or other filters.
-    pub fn after(&self, token: Option<&str>) -> Result<Option<Vec<u8>>, Problem> {
+    pub(crate) fn after<K: PageKey>(&self, token: Option<&str>) -> Result<Option<K>, Problem> {
         let Some(token) = token else {
             return Ok(None);
         };
+        K::decode(&self.key_in(token)?).map(Some).ok_or_else(|| self.invalid_token())
+    }
+
+    /// Checks a token like [`Self::after`], and returns the bytes of its key.
+    pub(crate) fn key_in(&self, token: &str) -> Result<Vec<u8>, Problem> {
         let invalid = |why: &str| Problem::at(Code::ContinueInvalid, "/query/continue", why);
         if token.len() > TOKEN_CHARS_MAX {
             return Err(invalid("the token is too long"));
@@ -98,18 +110,85 @@ impl PageRequest {
         if body[1..=FILTER_HASH_BYTES] != self.filter_hash {
             return Err(invalid("the token was issued for another list or other filters"));
         }
-        Ok(Some(body[1 + FILTER_HASH_BYTES..].to_vec()))
+        Ok(body[1 + FILTER_HASH_BYTES..].to_vec())
     }
 
-    /// Like [`Self::after`], for a list whose keys are texts.
-    pub(crate) fn after_id(&self, token: Option<&str>) -> Result<Option<String>, Problem> {
-        self.after(token)?.map(|key| String::from_utf8(key).map_err(|_| self.invalid_token())).transpose()
+    /// Collects up to `limit` items. If there are more, also returns a token that continues after the last item.
+    pub(crate) fn take<T, K: AsRef<[u8]>>(
+        &self,
+        items: impl Iterator<Item = T>,
+        key: impl Fn(&T) -> K,
+    ) -> (Vec<T>, Option<String>) {
+        let mut taken = Vec::new();
+        for item in items {
+            if taken.len() == self.limit {
+                let token = taken.last().map(|last| self.token(key(last).as_ref()));
+                return (taken, token);
+            }
+            taken.push(item);
+        }
+        (taken, None)
+    }
+
+    /// Answers with the first of `records`, each as `describe` presents it.
+    pub(crate) fn respond<T, K: AsRef<[u8]>, R>(
+        &self,
+        applied_index: u64,
+        records: impl Iterator<Item = T>,
+        key: impl Fn(&T) -> K,
+        describe: impl FnMut(T) -> R,
+    ) -> Json<Page<R>> {
+        let (records, r#continue) = self.take(records, key);
+        Json(Page { applied_index, r#continue, items: records.into_iter().map(describe).collect() })
     }
 
     /// Returns the error for a malformed key, which only a forged token can contain.
     #[must_use]
     pub fn invalid_token(&self) -> Problem {
         Problem::at(Code::ContinueInvalid, "/query/continue", "the token is malformed")
+    }
+}
+
+/// The key of an item, as a `continue` token holds it. Numbers are big-endian.
+pub(crate) trait PageKey: Sized {
+    /// Returns `None` if the bytes are no such key.
+    fn decode(bytes: &[u8]) -> Option<Self>;
+}
+
+impl PageKey for String {
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        str::from_utf8(bytes).ok().map(str::to_owned)
+    }
+}
+
+impl PageKey for u32 {
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        bytes.try_into().ok().map(Self::from_be_bytes)
+    }
+}
+
+impl PageKey for u64 {
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        bytes.try_into().ok().map(Self::from_be_bytes)
+    }
+}
+
+impl PageKey for InstanceUid {
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        Self::from_slice(bytes).ok()
+    }
+}
+
+/// Extracts the request for a page of a list without filters, and the key after which the page starts.
+pub(crate) struct Paged<K = String>(pub(crate) PageRequest, pub(crate) Option<K>);
+
+impl<K: PageKey> FromRequestParts<Api> for Paged<K> {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, Problem> {
+        let QueryParams(PageQuery { limit, r#continue }) = QueryParams::from_request_parts(parts, api).await?;
+        let page = PageRequest::new(parts.uri.path(), limit.as_deref(), &[])?;
+        Ok(Self(page, page.after(r#continue.as_deref())?))
     }
 }
 
@@ -124,19 +203,6 @@ pub(crate) struct PageKeys {
 /// Returns the first `N` bytes of a digest.
 fn digest_prefix<const N: usize>(digest: &[u8]) -> [u8; N] {
     std::array::from_fn(|at| digest[at])
-}
-
-/// Collects up to `page.limit` items. If there are more, also returns a token that continues after the last item.
-pub fn take<T, K: AsRef<[u8]>>(
-    items: impl Iterator<Item = T>,
-    page: &PageRequest,
-    key: impl Fn(&T) -> K,
-) -> (Vec<T>, Option<String>) {
-    let mut page_items: Vec<T> = items.take(page.limit + 1).collect();
-    let has_more = page_items.len() > page.limit;
-    page_items.truncate(page.limit);
-    let next_token = page_items.last().filter(|_| has_more).map(|last| page.token(key(last).as_ref()));
-    (page_items, next_token)
 }
 
 /// Returns whether `name`, which must be lowercase, contains `text` in any case. Returns `true` if `text` is `None`.
@@ -167,13 +233,13 @@ mod tests {
     #[test]
     fn a_token_issued_for_another_list_or_filter_is_refused() {
         let token = page("/agents", &[Some("a"), None]).token(b"key");
-        assert_eq!(page("/agents", &[Some("a"), None]).after(Some(&token)).unwrap().unwrap(), b"key");
+        assert_eq!(page("/agents", &[Some("a"), None]).key_in(&token).unwrap(), b"key");
         for other in [
             page("/groups", &[Some("a"), None]),
             page("/agents", &[None, Some("a")]),
             page("/agents", &[Some("b"), None]),
         ] {
-            assert_eq!(other.after(Some(&token)).unwrap_err().code(), Code::ContinueInvalid);
+            assert_eq!(other.key_in(&token).unwrap_err().code(), Code::ContinueInvalid);
         }
     }
 
@@ -185,11 +251,11 @@ mod tests {
         ) {
             let page = page("/deliveries", &[Some("7")]);
             let token = page.token(&key);
-            prop_assert_eq!(page.after(Some(&token)).unwrap().unwrap(), key);
+            prop_assert_eq!(page.key_in(&token).unwrap(), key);
             let mut mangled = token.into_bytes();
             let at = at.index(mangled.len());
             mangled[at] = if mangled[at] == b'A' { b'B' } else { b'A' };
-            let problem = page.after(Some(std::str::from_utf8(&mangled).unwrap())).unwrap_err();
+            let problem = page.key_in(std::str::from_utf8(&mangled).unwrap()).unwrap_err();
             prop_assert_eq!(problem.code(), Code::ContinueInvalid);
         }
     }

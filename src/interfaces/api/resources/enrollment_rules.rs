@@ -6,7 +6,6 @@ use ampora_api_types::enrollment_rules::{
     self as rest, CertificateRule, DELETE_ENROLLMENT_RULE, EnrollmentRuleList, JwtRule, LIST_ENROLLMENT_RULES,
     NewEnrollmentRule, PUT_ENROLLMENT_RULE, SHOW_ENROLLMENT_RULE,
 };
-use ampora_api_types::paging::PageQuery;
 use ampora_base::config::check_issuer;
 use ampora_changes::names::validate_name;
 use ampora_credentials::{rules, x509};
@@ -22,8 +21,8 @@ use serde_json::json;
 use super::enrollment_tokens::validate_labels;
 use super::role_bindings::{check_claims, check_text, invalid};
 use crate::Api;
-use crate::http::extract::{PathParams, QueryParams, WriteRequest};
-use crate::http::paging::{PageRequest, take};
+use crate::http::extract::{PathParams, WriteRequest};
+use crate::http::paging::Paged;
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{ADMIN, Route};
@@ -62,16 +61,10 @@ fn routes() -> Vec<Route> {
     ]
 }
 
-async fn list(
-    State(api): State<Api>,
-    QueryParams(query): QueryParams<PageQuery>,
-) -> Result<Json<EnrollmentRuleList>, Problem> {
-    let page = PageRequest::new(LIST_ENROLLMENT_RULES.signature.path, query.limit.as_deref(), &[])?;
-    let after = page.after_id(query.r#continue.as_deref())?;
+async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Json<EnrollmentRuleList> {
     let view = api.backend.view();
-    let (items, next) = take(view.fleet.enrollment_rules(after.as_deref()), &page, |rule| rule.name.as_bytes());
-    let items = items.into_iter().map(|rule| describe(rule)).collect();
-    Ok(Json(EnrollmentRuleList { applied_index: view.applied_index, r#continue: next, items }))
+    let rules = view.fleet.enrollment_rules(after.as_deref());
+    page.respond(view.applied_index, rules, |rule| rule.name.as_bytes(), |rule| describe(rule))
 }
 
 async fn show(

@@ -7,7 +7,6 @@ use ampora_api_types::enrollment_tokens::{
     self as rest, CREATE_ENROLLMENT_TOKEN, DELETE_ENROLLMENT_TOKEN, EnrollmentTokenList, EnrollmentTokenState,
     LIST_ENROLLMENT_TOKENS, NewEnrollmentToken, RevokeQuery,
 };
-use ampora_api_types::paging::PageQuery;
 use ampora_base::access::secrets;
 use ampora_fleet::proposal::{CreateEnrollmentToken, DeleteEnrollmentToken, RevokeAgents};
 use ampora_fleet::records::{EnrollmentToken, Role, TEAM_LABEL};
@@ -26,7 +25,7 @@ use crate::Api;
 use crate::http::auth::generate_secret;
 use crate::http::backend::{Now, View};
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
-use crate::http::paging::{PageRequest, take};
+use crate::http::paging::Paged;
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{ADMIN, OPERATOR, Route};
@@ -67,18 +66,10 @@ fn routes() -> Vec<Route> {
     ]
 }
 
-async fn list(
-    State(api): State<Api>,
-    QueryParams(query): QueryParams<PageQuery>,
-) -> Result<Json<EnrollmentTokenList>, Problem> {
-    let page = PageRequest::new(LIST_ENROLLMENT_TOKENS.signature.path, query.limit.as_deref(), &[])?;
-    let after = page.after_id(query.r#continue.as_deref())?;
-    let view = api.backend.view();
-    let now = api.backend.now();
+async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Json<EnrollmentTokenList> {
+    let (view, now) = (api.backend.view(), api.backend.now());
     let tokens = view.fleet.enrollment_tokens(after.as_deref());
-    let (items, next) = take(tokens, &page, |token| token.id.as_bytes());
-    let items = items.into_iter().map(|token| to_body(&view, now, token)).collect();
-    Ok(Json(EnrollmentTokenList { applied_index: view.applied_index, r#continue: next, items }))
+    page.respond(view.applied_index, tokens, |token| token.id.as_bytes(), |token| to_body(&view, now, token))
 }
 
 async fn create(State(api): State<Api>, reader: ReadRequest, write: WriteRequest) -> Result<Response, Problem> {

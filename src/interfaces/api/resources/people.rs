@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::paging::PageQuery;
 use ampora_api_types::people::{self as rest, DELETE_PERSON, LIST_PEOPLE, PersonList};
 use ampora_fleet::proposal::DeletePerson;
 use ampora_fleet::records::Person;
@@ -15,8 +14,8 @@ use http::StatusCode;
 
 use crate::Api;
 use crate::http::auth::role_name;
-use crate::http::extract::{PathParams, QueryParams, WriteRequest};
-use crate::http::paging::{PageRequest, take};
+use crate::http::extract::{PathParams, WriteRequest};
+use crate::http::paging::Paged;
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{ADMIN, Route};
@@ -42,14 +41,11 @@ fn routes() -> Vec<Route> {
     ]
 }
 
-async fn list(State(api): State<Api>, QueryParams(query): QueryParams<PageQuery>) -> Result<Json<PersonList>, Problem> {
-    let page = PageRequest::new(LIST_PEOPLE.signature.path, query.limit.as_deref(), &[])?;
-    let after = page.after_id(query.r#continue.as_deref())?;
+async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Json<PersonList> {
     let view = api.backend.view();
     let now = view.fleet.deadline_time(api.backend.now().fleet_time);
-    let (items, continue_token) = take(view.fleet.people(after.as_deref()), &page, |person| person.id.as_bytes());
-    let items = items.into_iter().map(|person| describe(&view.fleet, now, person)).collect();
-    Ok(Json(PersonList { applied_index: view.applied_index, r#continue: continue_token, items }))
+    let people = view.fleet.people(after.as_deref());
+    page.respond(view.applied_index, people, |person| person.id.as_bytes(), |person| describe(&view.fleet, now, person))
 }
 
 async fn delete(

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::paging::PageQuery;
 use ampora_api_types::teams::{self as rest, DELETE_TEAM, LIST_TEAMS, PUT_TEAM, SHOW_TEAM, TeamList};
 use ampora_changes::names::validate_name;
 use ampora_fleet::outcome::Rejection;
@@ -16,8 +15,8 @@ use http::StatusCode;
 use serde_json::json;
 
 use crate::Api;
-use crate::http::extract::{PathParams, QueryParams, WriteRequest};
-use crate::http::paging::{PageRequest, take};
+use crate::http::extract::{PathParams, WriteRequest};
+use crate::http::paging::Paged;
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{ADMIN, Route, VIEWER};
@@ -51,13 +50,10 @@ fn writing_routes() -> Vec<Route> {
     ]
 }
 
-async fn list(State(api): State<Api>, QueryParams(query): QueryParams<PageQuery>) -> Result<Json<TeamList>, Problem> {
-    let page = PageRequest::new(LIST_TEAMS.signature.path, query.limit.as_deref(), &[])?;
-    let after = page.after_id(query.r#continue.as_deref())?;
+async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Result<Json<TeamList>, Problem> {
     let index = api.index().await?;
-    let (items, next) = take(index.fleet.teams(after.as_deref()), &page, |team| team.name.as_bytes());
-    let items = items.into_iter().map(|team| to_body(&index, team)).collect();
-    Ok(Json(TeamList { applied_index: index.applied_index, r#continue: next, items }))
+    let teams = index.fleet.teams(after.as_deref());
+    Ok(page.respond(index.applied_index, teams, |team| team.name.as_bytes(), |team| to_body(&index, team)))
 }
 
 async fn show(State(api): State<Api>, PathParams(name): PathParams<String>) -> Result<Json<rest::Team>, Problem> {

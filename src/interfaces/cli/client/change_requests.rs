@@ -95,7 +95,7 @@ pub(super) async fn run(context: &CommandContext, command: ChangeRequestsCommand
         ChangeRequestsCommand::List { all, group, limit } => {
             let state = (!all).then_some(ChangeRequestState::Open);
             let call = LIST_CHANGE_REQUESTS.call().query(&ChangeRequestQuery { state, group, ..Default::default() });
-            return context.show_list(&context.client.list(call, limit.limit).await?, LIST);
+            return context.list(call, limit.limit, LIST).await;
         }
         ChangeRequestsCommand::Show(IdArgs { id }) => return context.show(&fetch(id).await?, DETAILS),
         ChangeRequestsCommand::Wait(IdArgs { id }) => return wait(context, fetch(id).await?).await,

@@ -82,10 +82,10 @@ pub(super) async fn run(context: &CommandContext, command: ClusterCommand) -> Re
             watch::show(context, args, STATUS, async || client.call(SHOW_CLUSTER.call()).await).await
         }
         ClusterCommand::JoinToken(args) => change::create_join_token(context, &args).await,
-        ClusterCommand::JoinTokens(limit) => {
-            context.show_list(&client.list(LIST_JOIN_TOKENS.call(), limit.limit).await?, JOIN_TOKENS)
+        ClusterCommand::JoinTokens(limit) => context.list(LIST_JOIN_TOKENS.call(), limit.limit, JOIN_TOKENS).await,
+        ClusterCommand::RevokeJoinToken { id } => {
+            tokens::revoke(context, DELETE_JOIN_TOKEN.at([&id]).request, &id, None).await
         }
-        ClusterCommand::RevokeJoinToken { id } => tokens::revoke(context, DELETE_JOIN_TOKEN.at([&id]), &id, None).await,
         ClusterCommand::Join(args) => change::join(context, args).await,
         ClusterCommand::Promote(args) => change::set_role(context, &args, NodeRole::Voter).await,
         ClusterCommand::Demote(args) => change::set_role(context, &args, NodeRole::Learner).await,

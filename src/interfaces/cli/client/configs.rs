@@ -28,7 +28,6 @@ use super::table::Table;
 use super::teams::TeamArgs;
 use super::text::{RenderOptions, card, counted, escape_lines};
 use super::{CommandContext, watch};
-use crate::args::Format;
 use crate::{CliError, print_bytes};
 
 /// The subcommands of `ampora configs`.
@@ -153,9 +152,6 @@ const CREATED: Renderers<CreatedVersion> = Renderers {
 const UNCHANGED: Renderers<CreatedVersion> =
     Renderers { text: |newest, _| put_text(newest, false), names: CREATED.names };
 
-const DELETED: Renderers<String> =
-    Renderers { text: |name, _| format!("{} deleted\n", cell(name)), names: |name| vec![name.clone()] };
-
 pub(super) async fn run(context: &CommandContext, command: ConfigsCommand) -> Result<(), CliError> {
     let client = &context.client;
     match command {
@@ -173,20 +169,8 @@ pub(super) async fn run(context: &CommandContext, command: ConfigsCommand) -> Re
         }
         ConfigsCommand::Diff(args) => diff::run(context, args).await,
         ConfigsCommand::Rollout(args) => rollout::run(context, args).await,
-        ConfigsCommand::Delete { name } => {
-            client.call(DELETE_CONFIGURATION.at([&name])).await?;
-            show_deleted(context, name)
-        }
+        ConfigsCommand::Delete { name } => context.delete(DELETE_CONFIGURATION.at([&name]).request, &name).await,
     }
-}
-
-/// Reports the deletion of a configuration or a group.
-pub(super) fn show_deleted(context: &CommandContext, name: String) -> Result<(), CliError> {
-    // The response has no body, so there is nothing to print as JSON or YAML.
-    if matches!(context.output.format, Format::Json | Format::Yaml | Format::Csv) {
-        return Ok(());
-    }
-    context.show(&name.into(), DELETED)
 }
 
 async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {

@@ -112,9 +112,7 @@ const CREATED: Renderers<EnrollmentToken> = Renderers {
 
 pub(super) async fn run(context: &CommandContext, command: EnrollmentCommand) -> Result<(), CliError> {
     match command {
-        EnrollmentCommand::List(limit) => {
-            context.show_list(&context.client.list(LIST_ENROLLMENT_TOKENS.call(), limit.limit).await?, LIST)
-        }
+        EnrollmentCommand::List(limit) => context.list(LIST_ENROLLMENT_TOKENS.call(), limit.limit, LIST).await,
         EnrollmentCommand::Create(CreateArgs { name, uses, exchange_only, ttl, labels, team }) => {
             let body = NewEnrollmentToken {
                 name,
@@ -139,7 +137,7 @@ pub(super) async fn run(context: &CommandContext, command: EnrollmentCommand) ->
             let id = token.map_or(which.as_str(), |token| &token.id);
             let call =
                 DELETE_ENROLLMENT_TOKEN.at([id]).query(&RevokeQuery { with_agents: with_agents.then_some(true) });
-            revoke(context, call, id, token.map(|token| &*token.name)).await
+            revoke(context, call.request, id, token.map(|token| &*token.name)).await
         }
     }
 }

@@ -11,7 +11,6 @@ use clap::{ArgGroup, Subcommand};
 
 use super::args::{LimitArgs, parse_name};
 use super::cells::{cell, joined, optional};
-use super::configs::show_deleted;
 use super::output::Renderers;
 use super::role_bindings::parse_claim;
 use super::table::Table;
@@ -126,9 +125,7 @@ fn labels_text(rule: &EnrollmentRule) -> String {
 pub(super) async fn run(context: &CommandContext, command: RulesCommand) -> Result<(), CliError> {
     let client = &context.client;
     match command {
-        RulesCommand::List(limit) => {
-            context.show_list(&client.list(LIST_ENROLLMENT_RULES.call(), limit.limit).await?, LIST)
-        }
+        RulesCommand::List(limit) => context.list(LIST_ENROLLMENT_RULES.call(), limit.limit, LIST).await,
         RulesCommand::Show { name } => context.show(&client.call(SHOW_ENROLLMENT_RULE.at([&name])).await?, RULE),
         RulesCommand::Put(args) => {
             let PutArgs { name, authorities, pattern, issuer, audience, claims, identity, keys, labels, team } = *args;
@@ -141,9 +138,6 @@ pub(super) async fn run(context: &CommandContext, command: RulesCommand) -> Resu
             let body = NewEnrollmentRule { certificate, jwt, labels: labels.into_iter().collect(), team: team.team };
             context.show(&client.call(PUT_ENROLLMENT_RULE.at([&name]).body(&body)).await?, RULE)
         }
-        RulesCommand::Delete { name } => {
-            client.call(DELETE_ENROLLMENT_RULE.at([&name])).await?;
-            show_deleted(context, name)
-        }
+        RulesCommand::Delete { name } => context.delete(DELETE_ENROLLMENT_RULE.at([&name]).request, &name).await,
     }
 }

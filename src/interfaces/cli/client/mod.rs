@@ -4,13 +4,16 @@
 //! The commands get all information about the fleet from the REST API.
 
 use ampora_api_types::client::{CallError, Reply};
+use ampora_api_types::endpoint::{Call, Request};
 use ampora_base::clock::SystemClock;
 use ampora_time::Clock;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 
 use self::{
     args::ClientCommand,
+    cells::cell,
     connect::ClientSettings,
     http::Client,
     output::{Output, Renderers},
@@ -18,6 +21,7 @@ use self::{
 use super::{
     CliError, ProcessContext,
     args::{ConnectionArgs, Format},
+    print,
 };
 
 mod agents;
@@ -114,6 +118,32 @@ impl CommandContext {
             print_note("there are more: raise --limit");
         }
         Ok(())
+    }
+
+    /// Fetches and prints up to `limit` items of a list.
+    async fn list<T: DeserializeOwned, Q>(
+        &self,
+        call: Call<T, Q>,
+        limit: Option<u32>,
+        renderers: Renderers<T>,
+    ) -> Result<(), CliError> {
+        self.show_list(&self.client.list(call, limit).await?, renderers)
+    }
+
+    /// Sends the request that deletes the object `name`, and confirms it.
+    async fn delete(&self, request: Request, name: &str) -> Result<(), CliError> {
+        self.remove(request, name, &format!("{} deleted", cell(name))).await
+    }
+
+    /// Sends the request that removes the object `id`, and confirms it with `text`.
+    async fn remove(&self, request: Request, id: &str, text: &str) -> Result<(), CliError> {
+        self.client.call(Call::<()>::from(request)).await?;
+        match self.output.format {
+            Format::Table | Format::Wide => print(&format!("{text}\n")),
+            Format::Name => print(&format!("{}\n", cell(id))),
+            // The response has no body.
+            Format::Json | Format::Yaml | Format::Csv => Ok(()),
+        }
     }
 }
 

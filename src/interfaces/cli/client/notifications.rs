@@ -12,7 +12,6 @@ use clap::Subcommand;
 use super::CommandContext;
 use super::args::{LimitArgs, parse_name};
 use super::cells::{age, cell, joined};
-use super::configs::show_deleted;
 use super::output::Renderers;
 use super::secrets::read_value;
 use super::table::Table;
@@ -108,9 +107,7 @@ const TESTED: Renderers<NotificationTest> =
 pub(super) async fn run(context: &CommandContext, command: NotificationsCommand) -> Result<(), CliError> {
     let client = &context.client;
     match command {
-        NotificationsCommand::List(limit) => {
-            context.show_list(&client.list(LIST_NOTIFICATIONS.call(), limit.limit).await?, LIST)
-        }
+        NotificationsCommand::List(limit) => context.list(LIST_NOTIFICATIONS.call(), limit.limit, LIST).await,
         NotificationsCommand::Show { name } => context.show(&client.call(SHOW_NOTIFICATION.at([&name])).await?, ONE),
         NotificationsCommand::Put(args) => {
             context.show(&client.call(PUT_NOTIFICATION.at([&args.name]).body(&args.body()?)).await?, ONE)
@@ -122,10 +119,7 @@ pub(super) async fn run(context: &CommandContext, command: NotificationsCommand)
                 None => context.show(&test, TESTED),
             }
         }
-        NotificationsCommand::Delete { name } => {
-            client.call(DELETE_NOTIFICATION.at([&name])).await?;
-            show_deleted(context, name)
-        }
+        NotificationsCommand::Delete { name } => context.delete(DELETE_NOTIFICATION.at([&name]).request, &name).await,
     }
 }
 

@@ -10,7 +10,6 @@ use super::cells::{age, cell, joined, optional};
 use super::naming::find_by_id_or_name;
 use super::output::{Renderers, print_note};
 use super::table::Table;
-use super::tokens::confirm_removal;
 use crate::CliError;
 
 /// The subcommands of `ampora people`.
@@ -42,9 +41,7 @@ const LIST: Renderers<PersonList> = Renderers {
 
 pub(super) async fn run(context: &CommandContext, command: PeopleCommand) -> Result<(), CliError> {
     match command {
-        PeopleCommand::List(limit) => {
-            context.show_list(&context.client.list(LIST_PEOPLE.call(), limit.limit).await?, LIST)
-        }
+        PeopleCommand::List(limit) => context.list(LIST_PEOPLE.call(), limit.limit, LIST).await,
         PeopleCommand::Remove { person } => remove(context, &person.to_lowercase()).await,
     }
 }
@@ -56,8 +53,7 @@ async fn remove(context: &CommandContext, which: &str) -> Result<(), CliError> {
     let (id, name) = person.map_or((which, which), |person| (&person.id, &person.name));
     // The tokens are read first, because callers may remove themselves.
     let tokens = context.client.list(LIST_TOKENS.call(), None).await?.body.items;
-    context.client.call(DELETE_PERSON.at([id])).await?;
-    confirm_removal(context, name, &format!("{} removed", cell(name)))?;
+    context.remove(DELETE_PERSON.at([id]).request, name, &format!("{} removed", cell(name))).await?;
     let owned = tokens.iter().filter(|token| token.owner.as_deref() == Some(name));
     let owned: Vec<String> = owned.map(|token| format!("{} ({})", token.id, token.name)).collect();
     if !owned.is_empty() {

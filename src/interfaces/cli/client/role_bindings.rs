@@ -17,7 +17,7 @@ use super::output::Renderers;
 use super::table::Table;
 use super::teams::{self, TeamArgs};
 use super::text::card;
-use super::tokens::{confirm_removal, role_parser};
+use super::tokens::role_parser;
 use crate::CliError;
 
 /// The subcommands of `ampora role-bindings`.
@@ -107,9 +107,7 @@ fn claims_text(binding: &RoleBinding) -> String {
 
 pub(super) async fn run(context: &CommandContext, command: RoleBindingsCommand) -> Result<(), CliError> {
     match command {
-        RoleBindingsCommand::List(limit) => {
-            context.show_list(&context.client.list(LIST_ROLE_BINDINGS.call(), limit.limit).await?, LIST)
-        }
+        RoleBindingsCommand::List(limit) => context.list(LIST_ROLE_BINDINGS.call(), limit.limit, LIST).await,
         RoleBindingsCommand::Show { name } => {
             context.show(&context.client.call(SHOW_ROLE_BINDING.at([&name])).await?, BINDING)
         }
@@ -128,8 +126,9 @@ pub(super) async fn run(context: &CommandContext, command: RoleBindingsCommand) 
             context.show(&context.client.call(PUT_ROLE_BINDING.at([&name]).body(&body)).await?, BINDING)
         }
         RoleBindingsCommand::Delete { name } => {
-            context.client.call(DELETE_ROLE_BINDING.at([&name])).await?;
-            confirm_removal(context, &name, &format!("role binding {name} deleted"))
+            context
+                .remove(DELETE_ROLE_BINDING.at([&name]).request, &name, &format!("role binding {name} deleted"))
+                .await
         }
     }
 }

@@ -8,7 +8,6 @@ use clap::Subcommand;
 use super::CommandContext;
 use super::args::{LimitArgs, parse_name};
 use super::cells::{age, cell};
-use super::configs::show_deleted;
 use super::output::Renderers;
 use super::table::Table;
 use super::text::card;
@@ -80,16 +79,11 @@ const ONE: Renderers<Team> = Renderers {
 
 pub(super) async fn run(context: &CommandContext, command: TeamsCommand) -> Result<(), CliError> {
     match command {
-        TeamsCommand::List(limit) => {
-            context.show_list(&context.client.list(LIST_TEAMS.call(), limit.limit).await?, LIST)
-        }
+        TeamsCommand::List(limit) => context.list(LIST_TEAMS.call(), limit.limit, LIST).await,
         TeamsCommand::Put { name, description } => {
             context.show(&context.client.call(PUT_TEAM.at([&name]).body(&PutTeam { description })).await?, ONE)
         }
-        TeamsCommand::Delete { name } => {
-            context.client.call(DELETE_TEAM.at([&name])).await?;
-            show_deleted(context, name)
-        }
+        TeamsCommand::Delete { name } => context.delete(DELETE_TEAM.at([&name]).request, &name).await,
     }
 }
 

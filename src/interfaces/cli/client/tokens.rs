@@ -1,6 +1,6 @@
 //! `ampora tokens`: manages API tokens. A secret is printed only when its token is created.
 
-use ampora_api_types::endpoint::Call;
+use ampora_api_types::endpoint::Request;
 use ampora_api_types::tokens::{CREATE_TOKEN, DELETE_TOKEN, LIST_TOKENS, NewToken, Role, Token, TokenList};
 use clap::Subcommand;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -14,8 +14,7 @@ use super::table::Table;
 use super::teams::{self, TeamArgs};
 use super::text::card;
 use super::times::parse_seconds;
-use crate::args::Format;
-use crate::{CliError, print};
+use crate::CliError;
 
 /// The subcommands of `ampora tokens`.
 #[derive(Debug, Subcommand)]
@@ -101,9 +100,7 @@ pub(super) fn secret(secret: Option<&str>) -> String {
 
 pub(super) async fn run(context: &CommandContext, command: TokensCommand) -> Result<(), CliError> {
     match command {
-        TokensCommand::List(limit) => {
-            context.show_list(&context.client.list(LIST_TOKENS.call(), limit.limit).await?, LIST)
-        }
+        TokensCommand::List(limit) => context.list(LIST_TOKENS.call(), limit.limit, LIST).await,
         TokensCommand::Create(CreateArgs { name, owner, no_owner, role, ttl, team }) => {
             let owner = if no_owner { Some(None) } else { owner.map(Some) };
             let call = CREATE_TOKEN.call().body(&NewToken { name, owner, role, ttl_seconds: ttl, team: team.team });
@@ -114,7 +111,7 @@ pub(super) async fn run(context: &CommandContext, command: TokensCommand) -> Res
             let token = find_by_id_or_name("token", &which, &tokens, |token| [cell(&token.id), cell(&token.name)])?;
             // If the token is not listed, send the request anyway, so that the node reports the error.
             let id = token.map_or(which.as_str(), |token| &token.id);
-            revoke(context, DELETE_TOKEN.at([id]), id, token.map(|token| &*token.name)).await?;
+            revoke(context, DELETE_TOKEN.at([id]).request, id, token.map(|token| &*token.name)).await?;
             if let Some(text) = token.and_then(|token| remaining_tokens_warning(&tokens, token)) {
                 print_note(&text);
             }
@@ -137,26 +134,15 @@ fn remaining_tokens_warning(tokens: &[Token], revoked: &Token) -> Option<String>
     })
 }
 
-/// Makes the call that revokes an API, enrollment or join token, and confirms it.
-pub(super) async fn revoke<Q>(
+/// Sends the request that revokes an API, enrollment or join token, and confirms it.
+pub(super) async fn revoke(
     context: &CommandContext,
-    call: Call<(), Q>,
+    request: Request,
     id: &str,
     name: Option<&str>,
 ) -> Result<(), CliError> {
-    context.client.call(call).await?;
     let name = name.map(|name| format!(" ({})", cell(name))).unwrap_or_default();
-    confirm_removal(context, id, &format!("{}{name} revoked", cell(id)))
-}
-
-/// Confirms with `text` that the object `id` is gone.
-pub(super) fn confirm_removal(context: &CommandContext, id: &str, text: &str) -> Result<(), CliError> {
-    match context.output.format {
-        Format::Table | Format::Wide => print(&format!("{text}\n")),
-        Format::Name => print(&format!("{}\n", cell(id))),
-        // The response has no body.
-        Format::Json | Format::Yaml | Format::Csv => Ok(()),
-    }
+    context.remove(request, id, &format!("{}{name} revoked", cell(id))).await
 }
 
 #[cfg(test)]

@@ -100,7 +100,7 @@ async fn list(
         items.push(activity);
         ScanStep::Take
     })
-    .await?;
+    .await;
     Ok(Json(ActivityList { applied_index: view.applied_index, r#continue: next_token, items }))
 }
 

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use super::parse_uid;
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, parse_time_parameter};
-use crate::http::paging::PageRequest;
+use crate::http::paging::{PageKey, PageRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::read_error;
 
@@ -97,7 +97,6 @@ pub(super) async fn history(
     )?;
     let (since, until) = parse_time_range(&query)?;
     let below = page.after(query.r#continue.as_deref())?;
-    let below = below.map(|key| decode_position(&page, &key)).transpose()?;
     let history_query = Query {
         agent,
         since,
@@ -177,15 +176,13 @@ fn encode_position(position: Position) -> [u8; POSITION_BYTES] {
     key
 }
 
-fn decode_position(page: &PageRequest, key: &[u8]) -> Result<Position, Problem> {
-    let (at, rest) = key.split_first_chunk().ok_or_else(|| page.invalid_token())?;
-    let (stream, seq) = rest.split_first_chunk().ok_or_else(|| page.invalid_token())?;
-    let seq = seq.try_into().map_err(|_| page.invalid_token())?;
-    Ok(Position {
-        at: WallTime::from_ms(u64::from_be_bytes(*at)),
-        stream: StreamId(u128::from_be_bytes(*stream)),
-        seq: u64::from_be_bytes(seq),
-    })
+impl PageKey for Position {
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (at, rest) = bytes.split_first_chunk()?;
+        let (stream, seq) = rest.split_first_chunk()?;
+        let (at, stream) = (WallTime::from_ms(u64::from_be_bytes(*at)), StreamId(u128::from_be_bytes(*stream)));
+        Some(Self { at, stream, seq: u64::decode(seq)? })
+    }
 }
 
 /// Converts a history error to a problem.

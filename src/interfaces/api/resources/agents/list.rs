@@ -21,7 +21,7 @@ use super::{authorize_selector, past};
 use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::{QueryParams, ReadRequest, invalid_parameter};
-use crate::http::paging::{PageKeys, PageRequest, take};
+use crate::http::paging::{PageKey, PageKeys, PageRequest};
 use crate::http::problem::Problem;
 
 /// The maximum number of label keys in the query parameter `labels`.
@@ -154,13 +154,12 @@ async fn list_current(api: &Api, query: &AgentListQuery, role: Role) -> Result<(
         query.limit.as_deref(),
         &criteria_parameters(query).map(|(value, _)| value),
     )?;
-    let after = page.after(query.r#continue.as_deref())?;
-    let after = after.map(|key| SortKey::from_bytes(&key).ok_or_else(|| page.invalid_token())).transpose()?;
+    let after: Option<SortKey> = page.after(query.r#continue.as_deref())?;
     let is_unfiltered = criteria.is_empty() && query.selector.is_none();
     let scan = api.scan(move |index| {
         let found = criteria.find(&index, &order, after.as_ref(), page.limit + 1);
         let key_of = |agent: &Arc<IndexedAgent>| order.key(agent);
-        let (agents, next_token) = take(found.into_iter(), &page, |agent| key_of(agent).to_bytes());
+        let (agents, next_token) = page.take(found.into_iter(), |agent| key_of(agent).to_bytes());
         let keys = agents.iter().map(key_of).map(|key| (key.to_ordered_bytes(), key.to_bytes())).collect();
         (agents, next_token, keys, index)
     });
@@ -190,4 +189,10 @@ async fn list_current(api: &Api, query: &AgentListQuery, role: Role) -> Result<(
         incomplete: None,
     };
     Ok((PageKeys { page, keys }, list))
+}
+
+impl PageKey for SortKey {
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        Self::from_bytes(bytes)
+    }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use ampora_api_types::agents::{AgentListQuery, AgentState, LIST_AGENTS, PastAgent, PastAgentList};
 use ampora_base::tasks::heavy;
-use ampora_ids::InstanceUid;
 use ampora_storage_history::event::EventKind;
 use ampora_storage_history::query::{AgentSnapshot, Item};
 use ampora_time::timestamp::rfc3339;
@@ -67,8 +66,6 @@ pub(super) async fn list(api: &Api, query: &AgentListQuery, at: &str) -> Result<
     }
     let page = PageRequest::new(LIST_AGENTS.signature.path, query.limit.as_deref(), &[Some(at)])?;
     let after = page.after(query.r#continue.as_deref())?;
-    let parse_uid = |key: Vec<u8>| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token());
-    let after = after.map(parse_uid).transpose()?;
     let view = api.backend.view();
     let limit = u16::try_from(page.limit).unwrap_or(u16::MAX);
     let response = api.backend.fleet_at(time, after, limit);

@@ -129,7 +129,7 @@ async fn list(State(api): State<Api>, QueryParams(query): QueryParams<AuditQuery
         });
         ScanStep::Take
     })
-    .await?;
+    .await;
     Ok(Json(AuditList { applied_index: view.applied_index, r#continue: next_token, items }))
 }
 
@@ -148,15 +148,12 @@ pub(crate) async fn scan_page(
     api: &Api,
     view: &View,
     page: &PageRequest,
-    after: Option<Vec<u8>>,
+    after: Option<u64>,
     mut visit: impl FnMut(AuditRow) -> ScanStep,
-) -> Result<Option<String>, Problem> {
+) -> Option<String> {
     // `bounds.first` and `bounds.last` are the numbers of the oldest and the newest record.
     let bounds = view.fleet.audit();
-    let mut next_seq = match after {
-        None => bounds.last,
-        Some(key) => decode_seq(page, key)?.saturating_sub(1).min(bounds.last),
-    };
+    let mut next_seq = after.map_or(bounds.last, |seq| seq.saturating_sub(1).min(bounds.last));
     let first = bounds.first.max(1);
     let (mut taken, mut scanned) = (0, 0);
     while next_seq >= first && scanned < SCANNED_MAX && taken < page.limit {
@@ -169,16 +166,10 @@ pub(crate) async fn scan_page(
             match visit(row) {
                 ScanStep::Take => taken += 1,
                 ScanStep::Skip => {}
-                ScanStep::End => return Ok(None),
+                ScanStep::End => return None,
             }
         }
     }
     let has_more = next_seq >= first;
-    Ok(has_more.then(|| page.token(&(next_seq + 1).to_be_bytes())))
-}
-
-/// Decodes the sequence number in the key of a `continue` token.
-fn decode_seq(page: &PageRequest, key: Vec<u8>) -> Result<u64, Problem> {
-    let bytes = key.try_into().map_err(|_| page.invalid_token())?;
-    Ok(u64::from_be_bytes(bytes))
+    has_more.then(|| page.token(&(next_seq + 1).to_be_bytes()))
 }

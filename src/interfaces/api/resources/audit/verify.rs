@@ -5,7 +5,7 @@ use ampora_api_types::audit::{AuditVerification, VERIFY_AUDIT, VerifyQuery};
 use axum::Json;
 use axum::extract::State;
 
-use super::{AuditRow, RECORDS_PER_READ, decode_seq, read_rows};
+use super::{AuditRow, RECORDS_PER_READ, read_rows};
 use crate::Api;
 use crate::http::extract::QueryParams;
 use crate::http::paging::PageRequest;
@@ -36,10 +36,7 @@ pub(super) async fn verify(
     QueryParams(query): QueryParams<VerifyQuery>,
 ) -> Result<Json<AuditVerification>, Problem> {
     let page = PageRequest::new(VERIFY_AUDIT.signature.path, None, &[])?;
-    let resume_at = match page.after(query.r#continue.as_deref())? {
-        None => 0,
-        Some(key) => decode_seq(&page, key)?,
-    };
+    let resume_at = page.after(query.r#continue.as_deref())?.unwrap_or(0);
     let view = api.backend.view();
     let head = view.fleet.audit();
     let first = head.first.max(1);

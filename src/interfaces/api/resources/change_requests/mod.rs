@@ -20,7 +20,7 @@ use serde_json::json;
 use crate::Api;
 use crate::http::approval::{approver, may_withdraw, request_body, state_name};
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest, invalid_parameter};
-use crate::http::paging::{PageRequest, take};
+use crate::http::paging::PageRequest;
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{OPERATOR, Route, VIEWER};
@@ -70,15 +70,13 @@ async fn list(
     }
     let filters = [query.group.as_deref(), query.state.as_ref().map(ChangeRequestState::as_str)];
     let page = PageRequest::new(LIST_CHANGE_REQUESTS.signature.path, query.limit.as_deref(), &filters)?;
-    let before = page.after(query.r#continue.as_deref())?.map(|key| key.try_into().map_err(|_| page.invalid_token()));
-    let before = before.transpose()?.map(|bytes| ChangeRequestId(u64::from_be_bytes(bytes)));
+    let before = page.after(query.r#continue.as_deref())?.map(ChangeRequestId);
     let (view, now) = (api.backend.view(), api.deadline_time());
     let is_wanted = |request: &&Arc<ChangeRequest>| {
         query.state.as_ref().is_none_or(|state| *state == state_name(request.ending(now)))
             && query.group.as_deref().is_none_or(|name| request.groups.iter().any(|group| **group == *name))
     };
-    let (requests, next) =
-        take(view.fleet.change_requests(before).filter(is_wanted), &page, |it| it.id.0.to_be_bytes());
+    let (requests, next) = page.take(view.fleet.change_requests(before).filter(is_wanted), |it| it.id.0.to_be_bytes());
     let mut items = Vec::new();
     for request in requests {
         let mut item = request_body(request, &read.caller, now)?;

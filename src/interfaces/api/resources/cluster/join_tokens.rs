@@ -1,7 +1,6 @@
 //! `/cluster/join-tokens`: lists and revokes join tokens.
 
 use ampora_api_types::join::{DELETE_JOIN_TOKEN, JoinTokenList, JoinTokenState, JoinTokenSummary, LIST_JOIN_TOKENS};
-use ampora_api_types::paging::PageQuery;
 use ampora_fleet::proposal::DeleteJoinToken;
 use ampora_fleet::records;
 use ampora_time::timestamp::rfc3339;
@@ -11,8 +10,8 @@ use http::StatusCode;
 
 use crate::Api;
 use crate::http::backend::{Now, View};
-use crate::http::extract::{PathParams, QueryParams, WriteRequest};
-use crate::http::paging::{PageRequest, take};
+use crate::http::extract::{PathParams, WriteRequest};
+use crate::http::paging::Paged;
 use crate::http::problem::{Code, Problem};
 use crate::http::route::{ADMIN, Route};
 
@@ -28,21 +27,10 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn list(
-    State(api): State<Api>,
-    QueryParams(query): QueryParams<PageQuery>,
-) -> Result<Json<JoinTokenList>, Problem> {
-    let page = PageRequest::new(LIST_JOIN_TOKENS.signature.path, query.limit.as_deref(), &[])?;
-    let after = page.after_id(query.r#continue.as_deref())?;
+async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Json<JoinTokenList> {
     let (view, now) = (api.backend.view(), api.backend.now());
-    let tokens = view.fleet.join_tokens();
-    let tokens = tokens.filter(|token| after.as_deref().is_none_or(|after| &*token.id > after));
-    let (items, next_token) = take(tokens, &page, |token| token.id.as_bytes());
-    Ok(Json(JoinTokenList {
-        applied_index: view.applied_index,
-        r#continue: next_token,
-        items: items.into_iter().map(|token| summarize(&view, now, token)).collect(),
-    }))
+    let tokens = view.fleet.join_tokens().filter(|token| after.as_deref().is_none_or(|after| &*token.id > after));
+    page.respond(view.applied_index, tokens, |token| token.id.as_bytes(), |token| summarize(&view, now, token))
 }
 
 async fn delete(

@@ -8,7 +8,6 @@ use ampora_changes::scan::STRIDE;
 use ampora_fleet::records::{AgentRecord, SessionRecord};
 use ampora_fleet::state::Fleet;
 use ampora_history::names::transport_name;
-use ampora_ids::InstanceUid;
 use axum::Json;
 use axum::extract::State;
 
@@ -32,13 +31,7 @@ async fn list(
 ) -> Result<Json<AgentSessionList>, Problem> {
     let page = PageRequest::new(LIST_SESSIONS.signature.path, query.limit.as_deref(), &[query.node.as_deref()])?;
     let node = query.node.as_deref().map(parse_node_id).transpose()?;
-    let mut after = match page.after(query.r#continue.as_deref())? {
-        None => None,
-        Some(key) => {
-            let uid: [u8; 16] = key.try_into().map_err(|_| page.invalid_token())?;
-            Some(InstanceUid::from_bytes(uid))
-        }
-    };
+    let mut after = page.after(query.r#continue.as_deref())?;
     let view = api.backend.view();
     let mut items: Vec<AgentSession> = Vec::new();
     let mut last_listed = None;

@@ -47,7 +47,7 @@ use self::response::{configuration_body, created_version, version_body, with_fil
 pub(super) use self::routes::RESOURCE;
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
-use crate::http::paging::{PageRequest, name_contains, take};
+use crate::http::paging::{PageRequest, name_contains};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::read_error;
 use crate::http::run_change::stage_files;
@@ -60,10 +60,7 @@ async fn list(
 ) -> Result<Json<ConfigurationList>, Problem> {
     let (text, contains) = (query.text.as_deref(), query.contains.as_deref());
     let page = PageRequest::new(LIST_CONFIGURATIONS.signature.path, query.limit.as_deref(), &[text, contains])?;
-    let after = page
-        .after(query.r#continue.as_deref())?
-        .map(|key| String::from_utf8(key).map_err(|_| page.invalid_token()))
-        .transpose()?;
+    let after: Option<String> = page.after(query.r#continue.as_deref())?;
     let index = api.index().await?;
     let found = index.fleet.configurations(after.as_deref());
     let found = found.filter(|item| name_contains(&item.name, text));
@@ -71,7 +68,7 @@ async fn list(
         let candidates = found.collect();
         search::page(&api, &index.fleet, candidates, wanted, &page).await?
     } else {
-        take(found.map(|item| (item, Vec::new())), &page, |(item, _)| item.name.to_string())
+        page.take(found.map(|item| (item, Vec::new())), |(item, _)| item.name.to_string())
     };
     let mut groups = groups_by_configuration(&index);
     let items = items.into_iter().map(|(item, matches)| {
@@ -115,12 +112,9 @@ async fn show(
     let view = api.backend.view();
     let configuration = find_configuration(&view.fleet, &name)?;
     let page = PageRequest::new(SHOW_CONFIGURATION.signature.path, query.limit.as_deref(), &[Some(&name)])?;
-    let before = match page.after(query.r#continue.as_deref())? {
-        None => u32::MAX,
-        Some(key) => u32::from_be_bytes(key.try_into().map_err(|_| page.invalid_token())?),
-    };
+    let before = page.after(query.r#continue.as_deref())?.unwrap_or(u32::MAX);
     let older = configuration.versions.iter().rev().filter(|version| version.number < before || before == u32::MAX);
-    let (versions, next_token) = take(older, &page, |version| version.number.to_be_bytes());
+    let (versions, next_token) = page.take(older, |version| version.number.to_be_bytes());
     let role = reader.caller.role;
     let versions = versions.into_iter().map(|version| version_body(&configuration.name, version, role)).collect();
     let body = configuration_body(configuration, versions, next_token, view.applied_index);

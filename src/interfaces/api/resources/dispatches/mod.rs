@@ -19,7 +19,7 @@ use ampora_fleet::proposal::{CancelDispatch, CreateDispatch, ExpandDispatch};
 use ampora_fleet::records::{Action, Dispatch, DispatchState, Target};
 use ampora_fleet::rows::RowKey;
 use ampora_fleet::state::limits::{EXPAND_SCAN_MAX, EXPIRY_MAX_MS, EXPIRY_MIN_MS};
-use ampora_ids::{DispatchId, InstanceUid};
+use ampora_ids::DispatchId;
 use ampora_proto::capabilities::agent;
 use axum::Json;
 use axum::extract::State;
@@ -33,7 +33,7 @@ use self::recipients::Recipients;
 use self::response::{describe_dispatch, summarize};
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
-use crate::http::paging::{PageRequest, take};
+use crate::http::paging::{PageRequest, Paged};
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{OPERATOR, Route, VIEWER};
@@ -210,25 +210,10 @@ fn first_delivery_page(dispatch: &Dispatch) -> Result<PageRequest, Problem> {
 }
 
 /// `GET /dispatches`, newest first, without deliveries.
-async fn list(
-    State(api): State<Api>,
-    QueryParams(query): QueryParams<PageQuery>,
-) -> Result<Json<DispatchList>, Problem> {
-    let page = PageRequest::new(LIST_DISPATCHES.signature.path, query.limit.as_deref(), &[])?;
-    let before = match page.after(query.r#continue.as_deref())? {
-        None => None,
-        Some(key) => {
-            let id: [u8; 8] = key.try_into().map_err(|_| page.invalid_token())?;
-            Some(DispatchId(u64::from_be_bytes(id)))
-        }
-    };
+async fn list(State(api): State<Api>, Paged(page, after): Paged<u64>) -> Json<DispatchList> {
     let view = api.backend.view();
-    let (items, next_token) = take(view.fleet.dispatches(before), &page, |dispatch| dispatch.id.0.to_be_bytes());
-    Ok(Json(DispatchList {
-        applied_index: view.applied_index,
-        r#continue: next_token,
-        items: items.into_iter().map(|item| summarize(&view.fleet, item)).collect(),
-    }))
+    let dispatches = view.fleet.dispatches(after.map(DispatchId));
+    page.respond(view.applied_index, dispatches, |it| it.id.0.to_be_bytes(), |it| summarize(&view.fleet, it))
 }
 
 fn parse_id(text: &str) -> Result<DispatchId, Problem> {
@@ -252,10 +237,7 @@ async fn show(
         .ok_or_else(|| Problem::new(Code::DispatchNotFound, format_args!("there is no dispatch {id}")))?;
     let limit = query.limit.as_deref();
     let page = PageRequest::new(SHOW_DISPATCH.signature.path, limit, &[Some(&id.to_string())])?;
-    let after = page
-        .after(query.r#continue.as_deref())?
-        .map(|key| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token()))
-        .transpose()?;
+    let after = page.after(query.r#continue.as_deref())?;
     Ok(Json(describe_dispatch(&view, &dispatch, &page, after)))
 }
 

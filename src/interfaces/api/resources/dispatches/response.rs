@@ -14,7 +14,7 @@ use ampora_time::timestamp::rfc3339;
 
 use super::recipients::skipped_by_reason;
 use crate::http::backend::View;
-use crate::http::paging::{self, PageRequest};
+use crate::http::paging::PageRequest;
 use crate::resources::agents::agent_name;
 
 fn progress(bulk: &Bulk) -> DispatchProgress {
@@ -103,7 +103,7 @@ pub(super) fn describe_dispatch(
     after: Option<InstanceUid>,
 ) -> rest::Dispatch {
     let deliveries = view.fleet.deliveries(dispatch.id, after);
-    let (deliveries, next_token) = paging::take(deliveries, page, |delivery| *delivery.agent.as_bytes());
+    let (deliveries, next_token) = page.take(deliveries, |delivery| *delivery.agent.as_bytes());
     rest::Dispatch {
         summary: summarize(&view.fleet, dispatch),
         page: rest::DeliveryPage {

@@ -26,7 +26,7 @@ pub(super) use self::routes::RESOURCE;
 use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest};
-use crate::http::paging::{PageKeys, PageRequest, name_contains, take};
+use crate::http::paging::{PageKeys, PageRequest, name_contains};
 use crate::http::precondition;
 use crate::http::problem::{Code, Problem};
 
@@ -38,15 +38,12 @@ async fn list(
 ) -> Result<(Extension<PageKeys>, Json<GroupList>), Problem> {
     let text = query.text.as_deref();
     let page = PageRequest::new(LIST_GROUPS.signature.path, query.limit.as_deref(), &[text])?;
-    let after = page
-        .after(query.r#continue.as_deref())?
-        .map(|key| String::from_utf8(key).map_err(|_| page.invalid_token()))
-        .transpose()?;
+    let after: Option<String> = page.after(query.r#continue.as_deref())?;
     let index = api.index().await?;
     let view = View::from(&*index);
     let groups = view.fleet.groups(after.as_deref());
     let groups = groups.filter(|group| name_contains(&group.name, text));
-    let (items, next) = take(groups, &page, |group| group.name.as_bytes());
+    let (items, next) = page.take(groups, |group| group.name.as_bytes());
     let names: Vec<_> = items.iter().map(|group| Arc::clone(&group.name)).collect();
     let keys = names.iter().map(|name| (name.as_bytes().to_vec(), name.as_bytes().to_vec())).collect();
     let member_counts = api.scan(move |_| count_members_by_group(&index, &names)).await?;

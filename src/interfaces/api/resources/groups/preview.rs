@@ -12,7 +12,6 @@ use ampora_changes::{ChangeError, RequestedChange};
 use ampora_fleet::proposal::{Assign, Edit, Origin, PutGroup};
 use ampora_fleet::records::Group;
 use ampora_fleet::state::Fleet;
-use ampora_ids::InstanceUid;
 use axum::Json;
 use axum::extract::State;
 
@@ -38,10 +37,7 @@ pub(super) async fn preview(
         query.limit.as_deref(),
         &[Some(&name), query.selector.as_deref(), priority.as_deref(), query.configuration.as_deref()],
     )?;
-    let after_uid = page
-        .after(query.r#continue.as_deref())?
-        .map(|key| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token()))
-        .transpose()?;
+    let after_uid = page.after(query.r#continue.as_deref())?;
     let role = reader.caller.role;
     let selectors = query.selector.as_deref().map(|text| ("/query/selector".to_owned(), text));
     secret_guessing::authorize_change(&api, Vec::from_iter(selectors), role).await?;

@@ -10,7 +10,6 @@ use ampora_api_types::notifications::{
     self as rest, DELETE_NOTIFICATION, LIST_NOTIFICATIONS, NotificationFailure, NotificationList, NotificationTest,
     PUT_NOTIFICATION, SHOW_NOTIFICATION, TEST_NOTIFICATION,
 };
-use ampora_api_types::paging::PageQuery;
 use ampora_changes::ChangeError;
 use ampora_changes::names::validate_name;
 use ampora_fleet::outcome::Rejection;
@@ -26,8 +25,8 @@ use serde_json::json;
 
 use super::secrets::key::prepare_to_encrypt;
 use crate::Api;
-use crate::http::extract::{PathParams, QueryParams, WriteRequest};
-use crate::http::paging::{PageRequest, take};
+use crate::http::extract::{PathParams, WriteRequest};
+use crate::http::paging::Paged;
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{ADMIN, Route};
@@ -84,20 +83,15 @@ fn routes() -> Vec<Route> {
     ]
 }
 
-async fn list(
-    State(api): State<Api>,
-    QueryParams(query): QueryParams<PageQuery>,
-) -> Result<Json<NotificationList>, Problem> {
-    let page = PageRequest::new(LIST_NOTIFICATIONS.signature.path, query.limit.as_deref(), &[])?;
-    let after = page.after_id(query.r#continue.as_deref())?;
+async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Json<NotificationList> {
     let view = api.backend.view();
-    let (items, next) = take(view.fleet.notifications(after.as_deref()), &page, |item| item.name.as_bytes());
-    Ok(Json(NotificationList {
+    let (items, next) = page.take(view.fleet.notifications(after.as_deref()), |item| item.name.as_bytes());
+    Json(NotificationList {
         applied_index: view.applied_index,
         r#continue: next,
         items: items.into_iter().map(|notification| to_body(&view.fleet, notification)).collect(),
         known_kinds: NoticeKind::ALL.iter().map(|kind| kind.as_str().to_owned()).collect(),
-    }))
+    })
 }
 
 async fn show(

@@ -171,7 +171,7 @@ pub(super) async fn list(api: &Api, scope: &Scope, local: LocalCall) -> Result<R
         Some(token) => {
             // The first part ties the token to these filters. The second holds each region's own `continue` token.
             let (filter_token, cursor) = token.split_once(SEPARATOR).ok_or_else(|| page.invalid_token())?;
-            page.after(Some(filter_token))?;
+            page.key_in(filter_token)?;
             Cursor::parse(cursor).ok_or_else(|| page.invalid_token())?
         }
     };

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 
-use ampora_api_types::paging::PageQuery;
 use ampora_api_types::role_bindings::{
     self as rest, DELETE_ROLE_BINDING, LIST_ROLE_BINDINGS, NewRoleBinding, PUT_ROLE_BINDING, RoleBindingList,
     SHOW_ROLE_BINDING,
@@ -26,8 +25,8 @@ use serde_json::json;
 
 use crate::Api;
 use crate::http::auth::{requested_role, role_name};
-use crate::http::extract::{PathParams, QueryParams, WriteRequest};
-use crate::http::paging::{PageRequest, take};
+use crate::http::extract::{PathParams, WriteRequest};
+use crate::http::paging::Paged;
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{ADMIN, Route};
@@ -70,17 +69,10 @@ fn writing_routes() -> Vec<Route> {
     ]
 }
 
-async fn list(
-    State(api): State<Api>,
-    QueryParams(query): QueryParams<PageQuery>,
-) -> Result<Json<RoleBindingList>, Problem> {
-    let page = PageRequest::new(LIST_ROLE_BINDINGS.signature.path, query.limit.as_deref(), &[])?;
-    let after = page.after_id(query.r#continue.as_deref())?;
+async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Json<RoleBindingList> {
     let view = api.backend.view();
     let bindings = view.fleet.role_bindings(after.as_deref());
-    let (items, continue_token) = take(bindings, &page, |binding| binding.name.as_bytes());
-    let items = items.into_iter().map(|binding| describe(binding)).collect();
-    Ok(Json(RoleBindingList { applied_index: view.applied_index, r#continue: continue_token, items }))
+    page.respond(view.applied_index, bindings, |binding| binding.name.as_bytes(), |binding| describe(binding))
 }
 
 async fn show(

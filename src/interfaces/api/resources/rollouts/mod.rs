@@ -23,7 +23,7 @@ pub(super) use self::routes::RESOURCE;
 use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::{PathParams, QueryParams};
-use crate::http::paging::{PageKeys, PageRequest, take};
+use crate::http::paging::{PageKeys, PageRequest};
 use crate::http::problem::{Code, Problem};
 
 /// `GET /rollouts`, the newest first.
@@ -39,13 +39,7 @@ async fn list(
     }
     let filters = [query.group.as_deref(), state_filter];
     let page = PageRequest::new(LIST_ROLLOUTS.signature.path, query.limit.as_deref(), &filters)?;
-    let before_id = match page.after(query.r#continue.as_deref())? {
-        None => None,
-        Some(key) => {
-            let bytes = key.try_into().map_err(|_| page.invalid_token())?;
-            Some(RolloutId(u64::from_be_bytes(bytes)))
-        }
-    };
+    let before_id = page.after(query.r#continue.as_deref())?.map(RolloutId);
     let view = api.backend.view();
     let now = api.backend.now();
     let rollouts = view.fleet.rollouts(before_id);
@@ -57,7 +51,7 @@ async fn list(
                 Some(state) => state == phase::state(record).as_str(),
             }
         });
-    let (items, continue_token) = take(rollouts, &page, |record| record.id.0.to_be_bytes());
+    let (items, continue_token) = page.take(rollouts, |record| record.id.0.to_be_bytes());
     // Ids of different regions are unrelated, so their lists are merged by start time. Inverting the bits of the
     // time makes the newest rollout sort first.
     let keys = items

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_api_types::changes::ChangeQuery;
-use ampora_api_types::paging::PageQuery;
 use ampora_api_types::secrets::{
     self as rest, DELETE_SECRET, LIST_SECRETS, PUT_SECRET, SHOW_SECRET, SecretList, SecretQuery, SecretUser,
 };
@@ -29,7 +28,7 @@ use serde_json::json;
 use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
-use crate::http::paging::{PageRequest, take};
+use crate::http::paging::Paged;
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{OPERATOR, Route, VIEWER};
@@ -73,15 +72,11 @@ fn routes() -> Vec<Route> {
     ]
 }
 
-async fn list(State(api): State<Api>, QueryParams(query): QueryParams<PageQuery>) -> Result<Json<SecretList>, Problem> {
-    let page = PageRequest::new(LIST_SECRETS.signature.path, query.limit.as_deref(), &[])?;
-    let after = page.after_id(query.r#continue.as_deref())?;
+async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Json<SecretList> {
     let view = api.backend.view();
     let key = |secret: &&Arc<Secret>| Secret::key(secret.team.as_ref(), &secret.name).as_bytes().to_vec();
-    let (items, next) = take(view.fleet.secrets(after.as_deref()), &page, key);
-    let mut users = users(&view.fleet);
-    let items = items.into_iter().map(|secret| to_body(&view.fleet, secret, &mut users)).collect();
-    Ok(Json(SecretList { applied_index: view.applied_index, r#continue: next, items }))
+    let (secrets, mut users) = (view.fleet.secrets(after.as_deref()), users(&view.fleet));
+    page.respond(view.applied_index, secrets, key, |secret| to_body(&view.fleet, secret, &mut users))
 }
 
 async fn show(

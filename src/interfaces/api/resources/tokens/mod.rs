@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::paging::PageQuery;
 use ampora_api_types::tokens::{self as rest, CREATE_TOKEN, DELETE_TOKEN, LIST_TOKENS, NewToken, TokenList};
 use ampora_base::access::secrets;
 use ampora_fleet::proposal::{CreateToken, DeleteToken};
@@ -18,8 +17,8 @@ use serde_json::json;
 use crate::Api;
 use crate::http::auth::{generate_secret, requested_role, role_name};
 use crate::http::backend::{Now, View};
-use crate::http::extract::{PathParams, QueryParams, WriteRequest};
-use crate::http::paging::{PageRequest, take};
+use crate::http::extract::{PathParams, WriteRequest};
+use crate::http::paging::Paged;
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{ADMIN, Route};
@@ -51,15 +50,10 @@ fn routes() -> Vec<Route> {
     ]
 }
 
-async fn list(State(api): State<Api>, QueryParams(query): QueryParams<PageQuery>) -> Result<Json<TokenList>, Problem> {
-    let page = PageRequest::new(LIST_TOKENS.signature.path, query.limit.as_deref(), &[])?;
-    let after = page.after_id(query.r#continue.as_deref())?;
-    let view = api.backend.view();
-    let now = api.backend.now();
+async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Json<TokenList> {
+    let (view, now) = (api.backend.view(), api.backend.now());
     let tokens = view.fleet.tokens_after(after.as_deref());
-    let (items, continue_token) = take(tokens, &page, |token| token.id.as_bytes());
-    let items = items.into_iter().map(|token| to_body(&view, now, token)).collect();
-    Ok(Json(TokenList { applied_index: view.applied_index, r#continue: continue_token, items }))
+    page.respond(view.applied_index, tokens, |token| token.id.as_bytes(), |token| to_body(&view, now, token))
 }
 
 async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response, Problem> {

@@ -7,7 +7,6 @@ use crate::CliError;
 use crate::client::cells::{cell, spaced};
 use crate::client::naming::{AgentName, parse_agent_name};
 use crate::client::output::Renderers;
-use crate::client::tokens::confirm_removal;
 use crate::client::{CommandContext, print_note};
 
 /// Arguments of both commands.
@@ -34,8 +33,7 @@ pub(super) async fn revoke(context: &CommandContext, args: AgentArgs) -> Result<
 
 pub(super) async fn reset(context: &CommandContext, args: AgentArgs) -> Result<(), CliError> {
     let uid = args.agent.uid(context).await?;
-    context.client.call(RESET_CREDENTIAL.at([&uid])).await?;
-    confirm_removal(context, &uid, &format!("{uid} can enroll again"))
+    context.remove(RESET_CREDENTIAL.at([&uid]).request, &uid, &format!("{uid} can enroll again")).await
 }
 
 /// Describes a credential in one line.

@@ -78,7 +78,7 @@ pub(super) async fn run(context: &CommandContext, command: AuditCommand) -> Resu
     match command {
         AuditCommand::List(ListArgs { actor, action, target, span: TimeRangeArgs { since, until }, limit }) => {
             let query = AuditQuery { actor, action, target, since, until, ..AuditQuery::default() };
-            context.show_list(&context.client.list(LIST_AUDIT.call().query(&query), Some(limit)).await?, LIST)
+            context.list(LIST_AUDIT.call().query(&query), Some(limit), LIST).await
         }
         AuditCommand::Verify => verify(context).await,
         AuditCommand::Export(time_range) => export::run(context, time_range).await,

@@ -11,7 +11,6 @@ use super::{CHANGED, DRY_RUN, FileArgs, empty, warnings_text};
 use crate::client::args::{LimitArgs, VersionName, parse_name, parse_version_name};
 use crate::client::cells::{cell, optional, yes_no};
 use crate::client::change::{DropArgs, EffectArgs, OverrideArgs};
-use crate::client::configs::show_deleted;
 use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
 use crate::client::output::{Renderers, print_note};
 use crate::client::table::Table;
@@ -171,8 +170,7 @@ pub(super) async fn delete(context: &CommandContext, args: DeleteArgs) -> Result
         // The group may have grown since the dry run. Allow only as many agents as were confirmed.
         query.max_affected.get_or_insert(effect.changed + effect.unmanaged + effect.offline);
     }
-    context.client.call(DELETE_GROUP.at([&args.name]).query(&query)).await?;
-    show_deleted(context, args.name)?;
+    context.delete(DELETE_GROUP.at([&args.name]).query(&query).request, &args.name).await?;
     if context.output.is_human_readable() && !needs_confirmation {
         print(&effect::text(effect, Run::Real))?;
     }

@@ -15,7 +15,6 @@ use self::key::KeyCommand;
 use super::args::{LimitArgs, parse_name};
 use super::cells::{age, cell, joined};
 use super::change::{EffectArgs, OverrideArgs};
-use super::configs::show_deleted;
 use super::effect::{self, DRY_RUN_NOTICE, Run};
 use super::output::Renderers;
 use super::table::Table;
@@ -109,9 +108,7 @@ const ONE: Renderers<Secret> = Renderers { text: secret_text, names: |secret| ve
 
 pub(super) async fn run(context: &CommandContext, command: SecretsCommand) -> Result<(), CliError> {
     match command {
-        SecretsCommand::List(limit) => {
-            context.show_list(&context.client.list(LIST_SECRETS.call(), limit.limit).await?, LIST)
-        }
+        SecretsCommand::List(limit) => context.list(LIST_SECRETS.call(), limit.limit, LIST).await,
         SecretsCommand::Show { name, team } => {
             let call = SHOW_SECRET.at([&name]).query(&SecretQuery { team: team.team });
             context.show(&context.client.call(call).await?, ONE)
@@ -125,8 +122,7 @@ pub(super) async fn run(context: &CommandContext, command: SecretsCommand) -> Re
             context.show(&context.client.call(call).await?, ONE)
         }
         SecretsCommand::Delete { name, team } => {
-            context.client.call(DELETE_SECRET.at([&name]).query(&SecretQuery { team: team.team })).await?;
-            show_deleted(context, name)
+            context.delete(DELETE_SECRET.at([&name]).query(&SecretQuery { team: team.team }).request, &name).await
         }
         SecretsCommand::Key(command) => key::run(context, command).await,
     }
