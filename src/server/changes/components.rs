@@ -16,6 +16,7 @@ use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
 use ampora_ids::{BodyHash, InstanceUid, NodeId};
 use ampora_proto::config::Files;
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
@@ -64,24 +65,24 @@ struct AgentsWithList {
 }
 
 /// Finds the components that the connected members of a group have, and the `required` ones that they lack.
-pub async fn survey_group(
-    bodies: &dyn Bodies,
-    fleet: &Fleet,
-    group: &Group,
-    required: &[Component],
-) -> ComponentSurvey {
+pub fn survey_group<'a>(
+    bodies: &'a dyn Bodies,
+    fleet: &'a Fleet,
+    group: &'a Group,
+    required: &'a [Component],
+) -> BoxFuture<'a, ComponentSurvey> {
     let is_member = |record: &AgentRecord| fleet.group_of(record).is_some_and(|own| own.name == group.name);
-    survey(bodies, fleet, &group.selector, is_member, required).await
+    Box::pin(survey(bodies, fleet, &group.selector, is_member, required))
 }
 
 /// Like [`survey_group`], but for the connected agents that match `selector`.
-pub async fn survey_selected(
-    bodies: &dyn Bodies,
-    fleet: &Fleet,
-    selector: &Selector,
-    required: &[Component],
-) -> ComponentSurvey {
-    survey(bodies, fleet, selector, |_| true, required).await
+pub fn survey_selected<'a>(
+    bodies: &'a dyn Bodies,
+    fleet: &'a Fleet,
+    selector: &'a Selector,
+    required: &'a [Component],
+) -> BoxFuture<'a, ComponentSurvey> {
+    Box::pin(survey(bodies, fleet, selector, |_| true, required))
 }
 
 /// Compares `required` with the lists of the connected agents that match both `selector` and `is_included`.

@@ -8,6 +8,7 @@ use ampora_collector::composition::Layer;
 use ampora_fleet::records::{AgentRecord, Group, Release, ReleaseRef, TemporaryPart};
 use ampora_fleet::state::Fleet;
 use ampora_rollouts::impact::PartSet;
+use futures_util::future::BoxFuture;
 
 use crate::members::visit_members;
 use crate::settings;
@@ -62,28 +63,30 @@ pub(crate) fn layers_of(release: &Release, temporary: &[Arc<TemporaryPart>], (ow
 
 /// Lists the combinations of a group's settled release, and of the one that is being rolled out. The values of variables
 /// are not redacted.
-pub async fn list_combinations(fleet: &Fleet, group: &Group) -> GroupCombinations {
-    let (mut list, mut known) = (GroupCombinations::default(), Vec::new());
-    let next = group.next().filter(|_| fleet.assigned_quarantine(group).is_none());
-    for reference in group.settled.iter().chain(next) {
-        let Some(stored) = fleet.release(reference.id) else { continue };
-        let release = Release { reference: reference.clone(), variables: stored.variables.clone() };
-        let mut combinations = Members::of(fleet, &group.name, reference, &group.temporary).await.combinations;
-        if combinations.is_empty() && reference.parts().iter().all(|part| part.selector.is_none()) {
-            combinations.insert((reference.parts().iter().map(|_| true).collect(), PartSet::default()));
-        }
-        list.truncated |= combinations.len() > COMBINATIONS_MAX;
-        for combination in combinations.into_iter().take(COMBINATIONS_MAX) {
-            let layers = layers_of(&release, &group.temporary, combination);
-            let indices = layers.into_iter().map(|layer| index_in(&mut known, layer)).collect();
-            if !list.combinations.contains(&indices) {
-                list.combinations.push(indices);
+pub fn list_combinations<'a>(fleet: &'a Fleet, group: &'a Group) -> BoxFuture<'a, GroupCombinations> {
+    Box::pin(async move {
+        let (mut list, mut known) = (GroupCombinations::default(), Vec::new());
+        let next = group.next().filter(|_| fleet.assigned_quarantine(group).is_none());
+        for reference in group.settled.iter().chain(next) {
+            let Some(stored) = fleet.release(reference.id) else { continue };
+            let release = Release { reference: reference.clone(), variables: stored.variables.clone() };
+            let mut combinations = Members::of(fleet, &group.name, reference, &group.temporary).await.combinations;
+            if combinations.is_empty() && reference.parts().iter().all(|part| part.selector.is_none()) {
+                combinations.insert((reference.parts().iter().map(|_| true).collect(), PartSet::default()));
+            }
+            list.truncated |= combinations.len() > COMBINATIONS_MAX;
+            for combination in combinations.into_iter().take(COMBINATIONS_MAX) {
+                let layers = layers_of(&release, &group.temporary, combination);
+                let indices = layers.into_iter().map(|layer| index_in(&mut known, layer)).collect();
+                if !list.combinations.contains(&indices) {
+                    list.combinations.push(indices);
+                }
             }
         }
-    }
-    let describe =
-        |Layer { name, variables, overrides, .. }| CombinedVersion { name, r#override: overrides, variables };
-    GroupCombinations { versions: known.into_iter().map(describe).collect(), ..list }
+        let describe =
+            |Layer { name, variables, overrides, .. }| CombinedVersion { name, r#override: overrides, variables };
+        GroupCombinations { versions: known.into_iter().map(describe).collect(), ..list }
+    })
 }
 
 /// Returns the position of a layer in a list, to which it is added if necessary.

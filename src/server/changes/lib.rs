@@ -3,6 +3,8 @@
 //! A *change* is a request that can alter what agents run, or which group they are in. This crate converts every such
 //! request to a [`RequestedChange`], and [`ChangeContext::plan`] then renders its files, tries it on a copy of the fleet,
 //! computes its effect and checks it. The crate knows nothing of HTTP and proposes nothing.
+//!
+//! Large public functions return a boxed future. The body of an `async fn` would be compiled again for its callers.
 
 pub mod apply;
 pub mod approval;

@@ -10,6 +10,7 @@ use ampora_fleet::records::{AgentRecord, Group, ReleaseRef};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_index::index::{AgentIndex, Shortfall};
+use futures_util::future::BoxFuture;
 
 use crate::scan::AgentScan;
 
@@ -114,15 +115,17 @@ impl GroupCounts {
 }
 
 /// Returns the counts of one group. Visits only matching agents.
-pub async fn of_group(fleet: &Fleet, group: &Group) -> GroupCounts {
-    let mut scan = AgentScan::new(fleet.search(Some(&group.selector)));
-    let mut counts = GroupCounts::default();
-    while let Some(agents) = scan.next().await {
-        for record in agents {
-            counts.add(fleet, group, record);
+pub fn of_group<'a>(fleet: &'a Fleet, group: &'a Group) -> BoxFuture<'a, GroupCounts> {
+    Box::pin(async move {
+        let mut scan = AgentScan::new(fleet.search(Some(&group.selector)));
+        let mut counts = GroupCounts::default();
+        while let Some(agents) = scan.next().await {
+            for record in agents {
+                counts.add(fleet, group, record);
+            }
         }
-    }
-    counts
+        counts
+    })
 }
 
 impl MemberCounts {

@@ -9,6 +9,7 @@ use ampora_fleet::state::Fleet;
 use ampora_ids::InstanceUid;
 use ampora_index::index::{AgentIndex, Shortfall};
 use ampora_rollouts::impact::AgentImpact;
+use futures_util::future::BoxFuture;
 
 use crate::groups::group_version;
 use crate::members::{OverlapCounts, UnableCounts};
@@ -75,24 +76,31 @@ impl Preview {
     }
 
     /// Previews the change from `before` to `after`. `group` is the changed group in `after`.
-    pub async fn of_change(before: &Fleet, after: &Fleet, group: &Group, page: PreviewPage) -> Self {
-        let mut preview = Self::default();
-        let mut scan = AgentScan::of_change(before, after, Some(&group.name));
-        while let Some(agents) = scan.next().await {
-            for record in agents {
-                let name = after.group_of(record).map(|actual| &actual.name);
-                let is_member = name == Some(&group.name);
-                if is_member {
-                    preview.unable.add(Shortfall::of(after, group, record));
-                } else if let Some(name) = name.filter(|_| group.selects(record)) {
-                    preview.taken_by.add(name);
+    pub fn of_change<'a>(
+        before: &'a Fleet,
+        after: &'a Fleet,
+        group: &'a Group,
+        page: PreviewPage,
+    ) -> BoxFuture<'a, Self> {
+        Box::pin(async move {
+            let mut preview = Self::default();
+            let mut scan = AgentScan::of_change(before, after, Some(&group.name));
+            while let Some(agents) = scan.next().await {
+                for record in agents {
+                    let name = after.group_of(record).map(|actual| &actual.name);
+                    let is_member = name == Some(&group.name);
+                    if is_member {
+                        preview.unable.add(Shortfall::of(after, group, record));
+                    } else if let Some(name) = name.filter(|_| group.selects(record)) {
+                        preview.taken_by.add(name);
+                    }
+                    let is_affected = AgentImpact::of(before, after, record).is_changed();
+                    let verdict = PreviewedAgent { is_member, is_affected, is_connected: before.session_valid(record) };
+                    preview.add([before, after], record.uid, record, verdict, page);
                 }
-                let is_affected = AgentImpact::of(before, after, record).is_changed();
-                let verdict = PreviewedAgent { is_member, is_affected, is_connected: before.session_valid(record) };
-                preview.add([before, after], record.uid, record, verdict, page);
             }
-        }
-        preview
+            preview
+        })
     }
 
     /// Counts an agent, and lists it if it belongs on the page. Only then is its record read.

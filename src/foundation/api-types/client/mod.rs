@@ -3,6 +3,7 @@
 mod error;
 mod pages;
 
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -33,6 +34,8 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 const RETRIES_MAX: u32 = 2;
 /// Maximum wait before a retry, even if `Retry-After` requests a longer one.
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(5);
+
+type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, CallError>> + Send + 'a>>;
 
 /// A successful response.
 #[derive(Clone, Debug)]
@@ -183,19 +186,22 @@ impl Client {
         Ok(Download { client: self, response })
     }
 
-    async fn call_untyped(&self, request: &Request) -> Result<(StatusCode, Value), CallError> {
-        let is_change = request.method != Method::GET;
-        let key = is_change.then(|| format!("{:032x}-{}", self.seed, self.changes.fetch_add(1, Ordering::Relaxed)));
-        let mut retries = 0;
-        loop {
-            let response = self.send(request, key.as_deref(), CALL_TIMEOUT).await?;
-            let wait = retry_after(response.headers()).unwrap_or(Duration::from_secs(1));
-            match self.read_json(request, response).await {
-                Err(CallError::Refused(problem)) if retries < RETRIES_MAX && problem.may_retry() => retries += 1,
-                result => return result,
+    /// The part of a call that does not depend on its types. It is boxed, so that it is compiled once.
+    fn call_untyped<'a>(&'a self, request: &'a Request) -> Pending<'a, (StatusCode, Value)> {
+        Box::pin(async move {
+            let is_change = request.method != Method::GET;
+            let key = is_change.then(|| format!("{:032x}-{}", self.seed, self.changes.fetch_add(1, Ordering::Relaxed)));
+            let mut retries = 0;
+            loop {
+                let response = self.send(request, key.as_deref(), CALL_TIMEOUT).await?;
+                let wait = retry_after(response.headers()).unwrap_or(Duration::from_secs(1));
+                match self.read_json(request, response).await {
+                    Err(CallError::Refused(problem)) if retries < RETRIES_MAX && problem.may_retry() => retries += 1,
+                    result => return result,
+                }
+                tokio::time::sleep(wait.min(RETRY_WAIT_MAX)).await;
             }
-            tokio::time::sleep(wait.min(RETRY_WAIT_MAX)).await;
-        }
+        })
     }
 
     /// Reads the body of a successful response, or turns any other response into an error.

@@ -4,7 +4,7 @@ use http::StatusCode;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{CallError, Client, RETRIES_MAX, Reply};
+use super::{CallError, Client, Pending, RETRIES_MAX, Reply};
 use crate::endpoint::{Call, Request};
 use crate::paging::LIMIT_MAX;
 
@@ -30,37 +30,39 @@ impl Client {
         self.parse(&call.request, StatusCode::OK, json)
     }
 
-    async fn merge_pages(&self, mut request: Request, field: &str, limit: usize) -> Result<Value, CallError> {
-        let mut items: Vec<Value> = Vec::new();
-        let mut continue_token: Option<String> = None;
-        let mut is_complete = true;
-        for _ in 0..PAGES_MAX {
-            request.set("limit", Some(limit.saturating_sub(items.len()).min(LIMIT_MAX).to_string()));
-            request.set("continue", continue_token.clone());
-            let mut response = self.fetch_page(&request, continue_token.is_some()).await?;
-            let Some(Value::Array(page)) = response.get_mut(field).map(Value::take) else {
-                return Err(self.unexpected(&request, StatusCode::OK, &format!("the list has no `{field}`")));
-            };
-            let is_empty = page.is_empty();
-            items.extend(page);
-            // History lists set `complete` to false if a store was unavailable or out of date. This field is unrelated
-            // to `incomplete`, which names regions.
-            is_complete &= response["complete"] != false;
-            match response.get("continue").and_then(Value::as_str) {
-                // A page can be empty if the node reached its scan limit. Continue as long as the token advances.
-                Some(next) if items.len() < limit && (!is_empty || continue_token.as_deref() != Some(next)) => {
-                    continue_token = Some(next.to_owned());
-                }
-                Some(_) | None => {
-                    response[field] = Value::Array(items);
-                    if !is_complete {
-                        response["complete"] = Value::Bool(false);
+    fn merge_pages<'a>(&'a self, mut request: Request, field: &'a str, limit: usize) -> Pending<'a, Value> {
+        Box::pin(async move {
+            let mut items: Vec<Value> = Vec::new();
+            let mut continue_token: Option<String> = None;
+            let mut is_complete = true;
+            for _ in 0..PAGES_MAX {
+                request.set("limit", Some(limit.saturating_sub(items.len()).min(LIMIT_MAX).to_string()));
+                request.set("continue", continue_token.clone());
+                let mut response = self.fetch_page(&request, continue_token.is_some()).await?;
+                let Some(Value::Array(page)) = response.get_mut(field).map(Value::take) else {
+                    return Err(self.unexpected(&request, StatusCode::OK, &format!("the list has no `{field}`")));
+                };
+                let is_empty = page.is_empty();
+                items.extend(page);
+                // History lists set `complete` to false if a store was unavailable or out of date. This field is
+                // unrelated to `incomplete`, which names regions.
+                is_complete &= response["complete"] != false;
+                match response.get("continue").and_then(Value::as_str) {
+                    // A page can be empty if the node reached its scan limit. Continue while the token advances.
+                    Some(next) if items.len() < limit && (!is_empty || continue_token.as_deref() != Some(next)) => {
+                        continue_token = Some(next.to_owned());
                     }
-                    return Ok(response);
+                    Some(_) | None => {
+                        response[field] = Value::Array(items);
+                        if !is_complete {
+                            response["complete"] = Value::Bool(false);
+                        }
+                        return Ok(response);
+                    }
                 }
             }
-        }
-        Err(self.unexpected(&request, StatusCode::OK, &format!("the list has more than {PAGES_MAX} pages")))
+            Err(self.unexpected(&request, StatusCode::OK, &format!("the list has more than {PAGES_MAX} pages")))
+        })
     }
 
     /// Fetches one page. `is_continued` is true for every page but the first.

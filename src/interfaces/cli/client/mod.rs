@@ -7,6 +7,7 @@ use ampora_api_types::client::{CallError, Reply};
 use ampora_api_types::endpoint::{Call, Request};
 use ampora_base::clock::SystemClock;
 use ampora_time::Clock;
+use futures_util::future::LocalBoxFuture;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
@@ -227,30 +228,31 @@ pub(super) fn build_runtime() -> Result<Runtime, CliError> {
     runtime.map_err(CliError::Runtime)
 }
 
-async fn execute(command: ClientCommand, context: &CommandContext) -> Result<(), CliError> {
+/// Boxes the future of each command, so that it is compiled once, with its own module.
+fn execute(command: ClientCommand, context: &CommandContext) -> LocalBoxFuture<'_, Result<(), CliError>> {
     match command {
-        ClientCommand::Status(args) => status::run(context, args).await,
-        ClientCommand::Dashboard(args) => dashboard::run(context, args.open).await,
-        ClientCommand::Agents(resource) => agents::run(context, resource.command).await,
-        ClientCommand::Flow(args) => flow::run(context, args).await,
-        ClientCommand::Configs(resource) => configs::run(context, resource.command).await,
-        ClientCommand::Groups(resource) => groups::run(context, resource.command).await,
-        ClientCommand::Secrets(resource) => secrets::run(context, resource.command).await,
-        ClientCommand::Notifications(resource) => notifications::run(context, resource.command).await,
-        ClientCommand::Apply(args) => directory::apply::run(context, args).await,
-        ClientCommand::Export(args) => directory::export::run(context, args).await,
-        ClientCommand::Rollouts(resource) => rollouts::run(context, resource.command).await,
-        ClientCommand::ChangeRequests(resource) => change_requests::run(context, resource.command).await,
-        ClientCommand::Dispatch(resource) => dispatch::run(context, resource.command).await,
-        ClientCommand::Cluster(resource) => cluster::run(context, resource.command).await,
-        ClientCommand::Regions(resource) => regions::run(context, resource.command).await,
-        ClientCommand::Audit(resource) => audit::run(context, resource.command).await,
-        ClientCommand::Teams(resource) => teams::run(context, resource.command).await,
-        ClientCommand::RoleBindings(resource) => role_bindings::run(context, resource.command).await,
-        ClientCommand::People(resource) => people::run(context, resource.command).await,
-        ClientCommand::Tokens(resource) => tokens::run(context, resource.command).await,
-        ClientCommand::Enrollment(resource) => enrollment::run(context, resource.command).await,
-        ClientCommand::Authority(resource) => authority::run(context, resource.command).await,
-        ClientCommand::Backup(resource) => backup::run(context, resource.command).await,
+        ClientCommand::Status(args) => Box::pin(status::run(context, args)),
+        ClientCommand::Dashboard(args) => Box::pin(dashboard::run(context, args.open)),
+        ClientCommand::Agents(resource) => Box::pin(agents::run(context, resource.command)),
+        ClientCommand::Flow(args) => Box::pin(flow::run(context, args)),
+        ClientCommand::Configs(resource) => Box::pin(configs::run(context, resource.command)),
+        ClientCommand::Groups(resource) => Box::pin(groups::run(context, resource.command)),
+        ClientCommand::Secrets(resource) => Box::pin(secrets::run(context, resource.command)),
+        ClientCommand::Notifications(resource) => Box::pin(notifications::run(context, resource.command)),
+        ClientCommand::Apply(args) => Box::pin(directory::apply::run(context, args)),
+        ClientCommand::Export(args) => Box::pin(directory::export::run(context, args)),
+        ClientCommand::Rollouts(resource) => Box::pin(rollouts::run(context, resource.command)),
+        ClientCommand::ChangeRequests(resource) => Box::pin(change_requests::run(context, resource.command)),
+        ClientCommand::Dispatch(resource) => Box::pin(dispatch::run(context, resource.command)),
+        ClientCommand::Cluster(resource) => Box::pin(cluster::run(context, resource.command)),
+        ClientCommand::Regions(resource) => Box::pin(regions::run(context, resource.command)),
+        ClientCommand::Audit(resource) => Box::pin(audit::run(context, resource.command)),
+        ClientCommand::Teams(resource) => Box::pin(teams::run(context, resource.command)),
+        ClientCommand::RoleBindings(resource) => Box::pin(role_bindings::run(context, resource.command)),
+        ClientCommand::People(resource) => Box::pin(people::run(context, resource.command)),
+        ClientCommand::Tokens(resource) => Box::pin(tokens::run(context, resource.command)),
+        ClientCommand::Enrollment(resource) => Box::pin(enrollment::run(context, resource.command)),
+        ClientCommand::Authority(resource) => Box::pin(authority::run(context, resource.command)),
+        ClientCommand::Backup(resource) => Box::pin(backup::run(context, resource.command)),
     }
 }

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use ampora_api_types::apply::{ApplyRequest, ApplyResult, PlannedKind};
 use ampora_api_types::changes::ChangeQuery;
 use ampora_raft::View;
+use futures_util::future::BoxFuture;
 
 pub(crate) use self::differences::group_differences;
 pub use self::prune::prune_configurations;
@@ -39,43 +40,45 @@ struct Planner<'a> {
 ///
 /// # Errors
 /// Fails if any part would be refused. The error points to its object in the request.
-pub async fn plan(
-    context: &ChangeContext<'_>,
-    view: &View,
+pub fn plan<'a>(
+    context: &'a ChangeContext<'a>,
+    view: &'a View,
     mut declared: ApplyRequest,
-    query: &ChangeQuery,
-) -> Result<(Planned, ApplyResult), ChangeError> {
-    let mut planner = Planner {
-        context,
-        before: view,
-        with_versions: view.clone(),
-        request: RequestedChange::new(Vec::new(), query)?.expecting(declared.expected_drop)?,
-        result: ApplyResult::default(),
-        merged: merged_configurations(&declared),
-        added: Vec::new(),
-        has_hidden: false,
-    };
-    planner.request.refuses_errors = !declared.allow_errors;
-    planner.resolve_pinned(&mut declared).await?;
-    let listed_configurations: BTreeSet<_> = declared.configurations.keys().cloned().collect();
-    let listed_groups: BTreeSet<_> = declared.groups.keys().cloned().collect();
-    for (name, version) in declared.configurations {
-        let added = planner.add_version(&name, version, declared.allow_errors).await;
-        planner.result.unchanged += usize::from(!added.map_err(locate_error(PlannedKind::Configuration, &name))?);
-    }
-    let groups = planner.compare_groups(declared.groups).await?;
-    let deleted = if declared.prune { planner.unlisted_groups(&listed_groups) } else { Vec::new() };
-    let planned = planner.plan_groups(groups, &deleted).await;
-    let mut planned = planned.map_err(|error| locate_in_groups(&listed_groups, error))?;
-    planner.judge_settings(&planned.after.fleet, declared.allow_errors).await?;
-    if declared.prune {
-        planner.check_assigned_are_listed(&planned.after.fleet, &listed_configurations)?;
-        prune_configurations(&planned.after.fleet, &listed_configurations, &mut planner.result);
-    }
-    if planner.has_hidden && !planned.effect.notes.iter().any(|note| note == hidden::NOTE) {
-        planned.effect.notes.push(hidden::NOTE.to_owned());
-    }
-    Ok((planned, planner.result))
+    query: &'a ChangeQuery,
+) -> BoxFuture<'a, Result<(Planned, ApplyResult), ChangeError>> {
+    Box::pin(async move {
+        let mut planner = Planner {
+            context,
+            before: view,
+            with_versions: view.clone(),
+            request: RequestedChange::new(Vec::new(), query)?.expecting(declared.expected_drop)?,
+            result: ApplyResult::default(),
+            merged: merged_configurations(&declared),
+            added: Vec::new(),
+            has_hidden: false,
+        };
+        planner.request.refuses_errors = !declared.allow_errors;
+        planner.resolve_pinned(&mut declared).await?;
+        let listed_configurations: BTreeSet<_> = declared.configurations.keys().cloned().collect();
+        let listed_groups: BTreeSet<_> = declared.groups.keys().cloned().collect();
+        for (name, version) in declared.configurations {
+            let added = planner.add_version(&name, version, declared.allow_errors).await;
+            planner.result.unchanged += usize::from(!added.map_err(locate_error(PlannedKind::Configuration, &name))?);
+        }
+        let groups = planner.compare_groups(declared.groups).await?;
+        let deleted = if declared.prune { planner.unlisted_groups(&listed_groups) } else { Vec::new() };
+        let planned = planner.plan_groups(groups, &deleted).await;
+        let mut planned = planned.map_err(|error| locate_in_groups(&listed_groups, error))?;
+        planner.judge_settings(&planned.after.fleet, declared.allow_errors).await?;
+        if declared.prune {
+            planner.check_assigned_are_listed(&planned.after.fleet, &listed_configurations)?;
+            prune_configurations(&planned.after.fleet, &listed_configurations, &mut planner.result);
+        }
+        if planner.has_hidden && !planned.effect.notes.iter().any(|note| note == hidden::NOTE) {
+            planned.effect.notes.push(hidden::NOTE.to_owned());
+        }
+        Ok((planned, planner.result))
+    })
 }
 
 /// Returns the names of the parts in a request, and of the configurations to which they are added.

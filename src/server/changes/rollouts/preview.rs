@@ -8,6 +8,7 @@ use ampora_fleet::records::{Rollout, Stage};
 use ampora_fleet::state::Fleet;
 use ampora_rollouts::census::is_unchanged;
 use ampora_rollouts::coverage::{Coverage, UncoveredAgent};
+use futures_util::future::BoxFuture;
 
 use crate::groups::group_version;
 use crate::members::visit_members;
@@ -23,24 +24,26 @@ const EXAMPLES_MAX: usize = 10;
 ///
 /// # Errors
 /// Fails if the change starts none.
-pub async fn of(planned: Planned) -> Result<RolloutPreview, ChangeError> {
-    let fleet = &planned.after.fleet;
-    let record = planned.outcome.rollout.and_then(|id| fleet.rollout(id));
-    let record = record.ok_or(ChangeError::Internal("the change starts no rollout"))?;
-    let stages = record.staged_plan().map_or(&[][..], |plan| &plan.stages);
-    let added = agents_by_stage(fleet, record).await;
-    let stages = stages.iter().zip(added).map(|(stage, agents)| stage_preview(fleet, stage, agents));
-    let started = planned.effect.starts.iter().find(|started| started.group == record.group);
-    Ok(RolloutPreview {
-        dry_run: true,
-        from: record.from.as_ref().map(group_version),
-        group: Arc::clone(&record.group),
-        stages: stages.collect(),
-        starts_at: started.and_then(|started| started.starts_at.clone()),
-        to: group_version(&record.to),
-        would_change: planned.would_change(),
-        effect: planned.effect,
-        region: None,
+pub fn of(planned: Planned) -> BoxFuture<'static, Result<RolloutPreview, ChangeError>> {
+    Box::pin(async move {
+        let fleet = &planned.after.fleet;
+        let record = planned.outcome.rollout.and_then(|id| fleet.rollout(id));
+        let record = record.ok_or(ChangeError::Internal("the change starts no rollout"))?;
+        let stages = record.staged_plan().map_or(&[][..], |plan| &plan.stages);
+        let added = agents_by_stage(fleet, record).await;
+        let stages = stages.iter().zip(added).map(|(stage, agents)| stage_preview(fleet, stage, agents));
+        let started = planned.effect.starts.iter().find(|started| started.group == record.group);
+        Ok(RolloutPreview {
+            dry_run: true,
+            from: record.from.as_ref().map(group_version),
+            group: Arc::clone(&record.group),
+            stages: stages.collect(),
+            starts_at: started.and_then(|started| started.starts_at.clone()),
+            to: group_version(&record.to),
+            would_change: planned.would_change(),
+            effect: planned.effect,
+            region: None,
+        })
     })
 }
 

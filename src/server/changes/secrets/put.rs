@@ -11,6 +11,7 @@ use ampora_fleet::state::limits::SECRET_BYTES_MAX;
 use ampora_raft::View;
 use ampora_redact::REPLACEMENT;
 use ampora_secrets::Vault;
+use futures_util::future::BoxFuture;
 
 use crate::groups::normalize_addresses;
 use crate::{ChangeContext, ChangeError, Planned, RequestedChange};
@@ -49,19 +50,26 @@ impl SecretRequest {
     /// # Errors
     /// Fails if the node lacks the secrets key, if a needed value is omitted, or if a group cannot use the secret as it
     /// would be.
-    pub async fn plan(&self, context: &ChangeContext<'_>, view: &View, vault: &Vault) -> Result<Planned, ChangeError> {
-        if view.fleet.keyring().key.is_some() {
-            let mut planned = context.plan(view, self.to_change(context, &view.fleet, vault)?).await?;
-            if let Some((draft, value)) = planned.draft.as_mut().zip(self.body.value.as_deref()) {
-                draft.secret = Some(vault.contents(&view.fleet).digest(view.fleet.keyring(), value.as_bytes())?);
+    pub fn plan<'a>(
+        &'a self,
+        context: &'a ChangeContext<'a>,
+        view: &'a View,
+        vault: &'a Vault,
+    ) -> BoxFuture<'a, Result<Planned, ChangeError>> {
+        Box::pin(async move {
+            if view.fleet.keyring().key.is_some() {
+                let mut planned = context.plan(view, self.to_change(context, &view.fleet, vault)?).await?;
+                if let Some((draft, value)) = planned.draft.as_mut().zip(self.body.value.as_deref()) {
+                    draft.secret = Some(vault.contents(&view.fleet).digest(view.fleet.keyring(), value.as_bytes())?);
+                }
+                return Ok(planned);
             }
-            return Ok(planned);
-        }
-        // Only a dry run gets here. It must not create the cluster's key, so it takes one of its own.
-        let vault = Vault::default();
-        let keyring = vault.new_keyring(&view.fleet).map_err(ChangeError::unchecked)?;
-        let (view, _) = context.apply_to_copy(view, &keyring.into())?;
-        context.plan(&view, self.to_change(context, &view.fleet, &vault)?).await
+            // Only a dry run gets here. It must not create the cluster's key, so it takes one of its own.
+            let vault = Vault::default();
+            let keyring = vault.new_keyring(&view.fleet).map_err(ChangeError::unchecked)?;
+            let (view, _) = context.apply_to_copy(view, &keyring.into())?;
+            context.plan(&view, self.to_change(context, &view.fleet, &vault)?).await
+        })
     }
 
     fn to_change(
