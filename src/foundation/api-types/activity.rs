@@ -67,4 +67,8 @@ pub struct Activity {
     pub message: Option<String>,
     /// The affected resource.
     pub target: Arc<str>,
+    /// The entry in words, which follow the name of the actor if there is one. Version 0.3.0 omits it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub sentence: Option<String>,
 }

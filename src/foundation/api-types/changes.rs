@@ -9,6 +9,7 @@ use uuid::Uuid;
 use crate::change_requests::Objection;
 use crate::groups::GroupVersion;
 use crate::rollouts::{RolloutPlan, RolloutState};
+use crate::sentences::Sentence;
 
 /// Query parameters that preview or limit a change. A request with a body may state some of them there instead.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
@@ -84,6 +85,9 @@ pub struct Effect {
     /// The reasons why the change needs approval. Omitted if it needs none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approval: Vec<Objection>,
+    /// The effect in words, apart from `diffs`, `notes` and `approval`. Version 0.3.0 omits it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sentences: Vec<Sentence>,
 }
 
 /// Agents that move from one group to another. Null stands for no group.

@@ -53,6 +53,7 @@ pub mod role_bindings;
 pub mod rollout_plans;
 pub mod rollouts;
 pub mod secrets;
+pub mod sentences;
 pub mod session;
 pub mod settings;
 pub mod snapshots;

@@ -12,6 +12,7 @@ use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
 use ampora_raft::View;
 use ampora_rollouts::impact::{Arrivals, Impact};
+use futures_util::future::BoxFuture;
 
 use crate::approval::{self, Draft};
 use crate::checks::{self, StageMatches};
@@ -55,7 +56,11 @@ impl ChangeContext<'_> {
     ///
     /// # Errors
     /// Fails if the fleet would reject the change, or if the change does not pass a check.
-    pub async fn plan(&self, view: &View, mut request: RequestedChange) -> Result<Planned, ChangeError> {
+    pub fn plan<'a>(&'a self, view: &'a View, request: RequestedChange) -> BoxFuture<'a, Result<Planned, ChangeError>> {
+        Box::pin(self.plan_unboxed(view, request))
+    }
+
+    async fn plan_unboxed(&self, view: &View, mut request: RequestedChange) -> Result<Planned, ChangeError> {
         request.change.basis = request.needs_basis().then_some(view.applied_index);
         let (staged, with_versions) = self.add_versions(view, &request)?;
         let mut renderer = Renderer::new(self, &with_versions.fleet, &request.new_files);
@@ -103,7 +108,7 @@ impl ChangeContext<'_> {
         if self.hides_secrets && change.edits.iter().any(has_values) {
             effect.notes.push(hidden::NOTE.to_owned());
         }
-        let after = View { fleet: foreseen, ..after };
+        let (after, effect) = (View { fleet: foreseen, ..after }, effect.with_sentences());
         Ok(Planned { change, new_files: request.new_files, after, outcome, impact, counts, effect, draft })
     }
 

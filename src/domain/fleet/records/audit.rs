@@ -36,7 +36,7 @@ pub struct AuditRecord {
     pub from: Arc<str>,
     /// The id of the request.
     pub request_id: Arc<str>,
-    /// The action, such as `group.put`.
+    /// The name of an [`AuditAction`](super::AuditAction), or of an action that only another version knows.
     pub action: Arc<str>,
     /// The object that was changed.
     pub target: Arc<str>,

@@ -5,6 +5,7 @@
 
 mod agent;
 mod audit;
+mod audit_action;
 mod authority;
 mod browser_session;
 mod bulk;
@@ -53,6 +54,7 @@ pub use agent::{
     ReleaseReason, Released, SessionRecord, Transport,
 };
 pub use audit::{AuditHead, AuditRecord};
+pub use audit_action::AuditAction;
 pub use authority::Authority;
 pub use browser_session::{BrowserChange, BrowserSession, BrowserSessions, LoginLink};
 pub use bulk::{Bulk, BulkProgress, Selection, StopReason};

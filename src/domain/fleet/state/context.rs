@@ -14,7 +14,7 @@ use super::sizes::encoded_bytes;
 use crate::effect::Effect;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::Entry;
-use crate::records::RolloutHistory;
+use crate::records::{AuditAction, RolloutHistory};
 use crate::rows::{Row, RowKey};
 use crate::selector::Selector;
 
@@ -135,7 +135,7 @@ impl<'a> Context<'a> {
     /// Reports the change that the entry makes: the action, its target, and the target before and after.
     ///
     /// If an operator made the proposal, the last call becomes an audit record. See [`super::audit`].
-    pub(super) fn audit(&mut self, action: &'static str, target: &(impl Display + ?Sized), before: Json, after: Json) {
+    pub(super) fn audit(&mut self, action: AuditAction, target: &(impl Display + ?Sized), before: Json, after: Json) {
         self.audit_in(None, action, target, before, after);
     }
 
@@ -143,7 +143,7 @@ impl<'a> Context<'a> {
     pub(super) fn audit_in(
         &mut self,
         team: Option<&Arc<str>>,
-        action: &'static str,
+        action: AuditAction,
         target: &(impl Display + ?Sized),
         before: Json,
         after: Json,

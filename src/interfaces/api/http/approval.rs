@@ -93,7 +93,7 @@ pub(crate) fn request_body(
         consequences,
         groups,
         edits,
-        effect,
+        effect: effect.with_sentences(),
         decision: request.decision.as_ref().map(decided).or(expired),
         rollouts: request.decision.iter().flat_map(|it| &it.rollouts).map(ToString::to_string).collect(),
         cannot_approve: is_closed.or_else(|| approver(request, caller).err().map(|it| it.detail().to_owned())),

@@ -167,7 +167,7 @@ pub(crate) async fn run_change<P: Plannable>(
 
 /// Returns the result of an earlier request with the same idempotency key. Planning could now refuse the request.
 fn replay<R>(api: &Api, write: &WriteRequest, view: &View) -> Result<Option<Ran<R>>, NotMade> {
-    let effect = || Effect { notes: vec![REPLAY_NOTE.to_owned()], ..Effect::default() };
+    let effect = || Effect { notes: vec![REPLAY_NOTE.to_owned()], ..Effect::default() }.with_sentences();
     write.earlier_outcome(&view.fleet)?.map(|outcome| answer(api, write, outcome, effect(), None, None)).transpose()
 }
 

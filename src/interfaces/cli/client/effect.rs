@@ -1,12 +1,9 @@
-//! Describes the effect of a change in words. Every command that can change what agents run prints it in this way.
+//! Prints the effect of a change. Every command that can change what agents run prints it in this way.
 
-use std::collections::BTreeMap;
+use ampora_api_types::changes::{Effect, GroupDiff};
 
-use ampora_api_types::changes::{Effect, EndedRollout, GroupDiff, MovedAgents, StartedRollout};
-use ampora_api_types::rollouts::{RolloutPlan, RolloutState};
-
-use super::cells::{cell, spaced};
-use super::text::{agents_text, enumerated, escape_lines};
+use super::cells::cell;
+use super::text::escape_lines;
 
 /// The last line of every dry run.
 pub(super) const DRY_RUN_NOTICE: &str = "dry run: nothing was changed\n";
@@ -18,33 +15,13 @@ pub(super) enum Run {
     Real,
 }
 
-impl Run {
-    /// Conjugates a regular verb whose subject is singular.
-    fn verb(self, infinitive: &str) -> String {
-        match self {
-            Self::Dry => format!("would {infinitive}"),
-            Self::Real => format!("{infinitive}s"),
-        }
-    }
-}
-
 /// Formats an effect with one line for each fact. In a dry run, the diffs precede these lines.
 pub(super) fn text(effect: &Effect, run: Run) -> String {
-    let mut lines = agent_lines(effect, run);
-    if abandoning_group(effect).is_none() {
-        lines.extend(move_lines(&effect.moved, run));
-    }
-    lines.extend(effect.ends.iter().map(|ended| end_line(ended, run)));
-    lines.extend(effect.starts.iter().map(|started| start_line(started, run)));
-    for (verb, places) in [("start", &effect.destinations.added), ("stop", &effect.destinations.removed)] {
-        if !places.is_empty() {
-            lines.push(format!("data {} going to {}", run.verb(verb), enumerated(places.iter().map(cell))));
-        }
-    }
-    if !effect.deleted_collectors.is_empty() {
-        let collectors = enumerated(effect.deleted_collectors.iter().map(cell));
-        lines.push(format!("the bridge of the Kubernetes operator {} {collectors}", run.verb("delete")));
-    }
+    // A node of version 0.3.0 sends no sentences.
+    let sentences =
+        if effect.sentences.is_empty() { &effect.clone().with_sentences().sentences } else { &effect.sentences };
+    let mut lines: Vec<_> =
+        sentences.iter().map(|it| cell(if run == Run::Dry { &it.conditional } else { &it.text })).collect();
     lines.extend(effect.notes.iter().map(|note| format!("note: {}", cell(note))));
     let verdict = if run == Run::Dry { "needs approval" } else { "made without approval" };
     lines.extend(effect.approval.iter().map(|objection| format!("{verdict}: {}", cell(&objection.text))));
@@ -65,91 +42,12 @@ pub(super) fn diffs_text(effect: &Effect) -> String {
     effect.diffs.iter().map(diff_text).collect()
 }
 
-/// Returns the group that the unmanaged agents leave, if they end up in none and no other agent moves.
-fn abandoning_group(effect: &Effect) -> Option<&str> {
-    match &effect.moved[..] {
-        [MovedAgents { from, to: None, agents }] if *agents == effect.unmanaged => from.as_deref(),
-        _ => None,
-    }
-}
-
-fn agent_lines(effect: &Effect, run: Run) -> Vec<String> {
-    let Effect { changed, at_once, offline, unmanaged, .. } = *effect;
-    let will = if run == Run::Dry { "would" } else { "will" };
-    let subject = if changed == 0 { "no connected agent".to_owned() } else { agents_text(changed) };
-    let pace = match at_once {
-        0 => String::new(),
-        _ if at_once == changed => " at once".to_owned(),
-        // The first stage may open at once too, but its agents are not counted.
-        _ => format!(", {at_once} of them without waiting for a stage"),
-    };
-    let mut lines = vec![format!("{subject} {will} get another configuration{pace}")];
-    if offline > 0 {
-        let (are, they_return) = if offline == 1 { ("is", "it returns") } else { ("are", "they return") };
-        let agents = agents_text(offline);
-        lines.push(format!("{agents} {are} offline and {will} get another configuration when {they_return}"));
-    }
-    if unmanaged > 0 {
-        let (they_run, them) = if unmanaged == 1 { ("it runs", "it") } else { ("they run", "them") };
-        let cause = abandoning_group(effect).map(|from| format!(", because no group takes {them} from {}", cell(from)));
-        let (agents, cause) = (agents_text(unmanaged), cause.unwrap_or_default());
-        lines.push(format!("{agents} {will} become unmanaged and keep what {they_run}{cause}"));
-    }
-    lines
-}
-
-/// Returns one line for each group that takes agents, and one for each group whose agents are left without a group.
-fn move_lines(moved: &[MovedAgents], run: Run) -> Vec<String> {
-    let mut sources_by_group = BTreeMap::<&str, Vec<String>>::new();
-    let mut losses = Vec::new();
-    for MovedAgents { from, to, agents } in moved {
-        if let Some(to) = to {
-            let sources = sources_by_group.entry(to).or_default();
-            let count = if sources.is_empty() { agents_text(*agents) } else { agents.to_string() };
-            let source = from.as_ref().map_or("without a group".to_owned(), |from| format!("from {}", cell(from)));
-            sources.push(format!("{count} {source}"));
-        } else if let Some(from) = from {
-            losses.push(format!("{} {} {} without a group", cell(from), run.verb("leave"), agents_text(*agents)));
-        }
-    }
-    let gains = sources_by_group.into_iter();
-    let gains = gains.map(|(group, sources)| format!("{} {} {}", cell(group), run.verb("take"), enumerated(sources)));
-    gains.chain(losses).collect()
-}
-
-fn end_line(EndedRollout { rollout, started_by, group, state }: &EndedRollout, run: Run) -> String {
-    let outcome = if *state == RolloutState::RollingBack {
-        format!("{} back", run.verb("roll"))
-    } else {
-        format!("{} as {}", run.verb("end"), spaced(state))
-    };
-    format!("rollout {} of {}, started by {}, {outcome}", cell(rollout), cell(group), cell(started_by))
-}
-
-fn start_line(started: &StartedRollout, run: Run) -> String {
-    let StartedRollout { group, plan, to, renewed_secrets, starts_at, plan_of } = started;
-    let secrets = match &renewed_secrets[..] {
-        [] => String::new(),
-        [secret] => format!(" with a new value of {}", cell(secret)),
-        secrets => format!(" with new values of {}", enumerated(secrets.iter().map(cell))),
-    };
-    let manner = match plan {
-        RolloutPlan::SlowStart => "by slow start".to_owned(),
-        RolloutPlan::AllAtOnce => "all at once".to_owned(),
-        RolloutPlan::Staged => "in stages".to_owned(),
-        RolloutPlan::Other(name) => format!("by {}", cell(name)),
-    };
-    let origin = plan_of.as_ref().map(|id| format!(", with the plan of rollout {} from its first stage", cell(id)));
-    let time = starts_at.as_ref().map_or("now".to_owned(), |time| format!("at {}", cell(time)));
-    let origin = origin.unwrap_or_default();
-    format!("{} {} out {}{secrets} {manner}{origin}, starting {time}", cell(group), run.verb("roll"), cell(to))
-}
-
 #[cfg(test)]
 mod tests {
     use ampora_api_types::change_requests::{Objection, ObjectionCause};
-    use ampora_api_types::changes::Destinations;
+    use ampora_api_types::changes::{Destinations, EndedRollout, MovedAgents, StartedRollout};
     use ampora_api_types::groups::GroupVersion;
+    use ampora_api_types::rollouts::{RolloutPlan, RolloutState};
     use insta::assert_snapshot;
 
     use super::*;
@@ -167,7 +65,7 @@ mod tests {
         EndedRollout { rollout: rollout.to_owned(), started_by: "ada".into(), group: group.into(), state }
     }
 
-    /// Returns an effect in which every field is set.
+    /// Returns an effect in which every field is set but the sentences, as version 0.3.0 sends it.
     fn large_effect() -> Effect {
         let inheriting = StartedRollout {
             starts_at: Some("2027-01-11T21:00:00.000Z".to_owned()),
@@ -206,6 +104,7 @@ mod tests {
                 cause: ObjectionCause::Edit,
                 text: "every change of canary needs approval".to_owned(),
             }],
+            sentences: Vec::new(),
         }
     }
 
@@ -236,6 +135,13 @@ mod tests {
     #[test]
     fn empty_effect_is_one_line() {
         assert_eq!(text(&Effect::default(), Run::Dry), "no connected agent would get another configuration\n");
+    }
+
+    #[test]
+    fn sentences_of_the_node_are_shown_as_they_are() {
+        let sentences = serde_json::json!([{"kind": "new", "text": "it rains", "conditional": "it would rain"}]);
+        let effect = Effect { changed: 1, sentences: serde_json::from_value(sentences).unwrap(), ..Effect::default() };
+        assert_eq!([Run::Real, Run::Dry].map(|run| text(&effect, run)), ["it rains\n", "it would rain\n"]);
     }
 
     #[test]

@@ -79,13 +79,6 @@ pub(super) fn agents_text(count: usize) -> String {
     counted(count as u64, "agent", "agents")
 }
 
-/// Joins items as in a sentence, such as `a, b and c`.
-pub(super) fn enumerated(items: impl IntoIterator<Item = String>) -> String {
-    let mut items: Vec<_> = items.into_iter().collect();
-    let last = items.pop().unwrap_or_default();
-    if items.is_empty() { last } else { format!("{} and {last}", items.join(", ")) }
-}
-
 /// Formats a table, or `empty_text` if there are no rows. Lines are not wrapped, so that UIDs can be
 /// copied.
 pub(super) fn table(head: &[&str], rows: Vec<Vec<String>>, empty_text: &str) -> String {

@@ -1,10 +1,13 @@
-//! Puts the effect of a requested change into sentences, the most important first.
+//! Tells an approver what a requested change risks, the most important first.
+//!
+//! Unlike the sentences of an effect, these need the fleet and the files, so they are stored with the request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_api_types::change_requests::{Consequence, ConsequenceKind, ObjectionCause};
 use ampora_api_types::changes::{Effect, MovedAgents};
+use ampora_api_types::sentences::{agents, enumerated, number};
 use ampora_collector::destinations::Route;
 use ampora_fleet::proposal::Edit;
 use ampora_fleet::records::{Approval, ReleaseRef};
@@ -191,23 +194,11 @@ fn data(signals: &BTreeSet<&str>) -> String {
     if signals.is_empty() || signals.contains("") { "data".to_owned() } else { listed(signals.iter().copied()) }
 }
 
-fn agents(count: usize) -> String {
-    format!("{} {}", number(count), if count == 1 { "agent" } else { "agents" })
-}
-
-/// Writes a number in groups of three digits.
-fn number(count: usize) -> String {
-    if count < 1000 { count.to_string() } else { format!("{} {:03}", number(count / 1000), count % 1000) }
-}
-
 /// Enumerates the first names, and counts the others.
 fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
     let mut items: Vec<_> = names.by_ref().take(NAMES_MAX).map(str::to_owned).collect();
     items.extend(Some(names.count()).filter(|others| *others > 0).map(|others| format!("{others} more")));
-    match items.split_last() {
-        Some((last, first)) if !first.is_empty() => format!("{} and {last}", first.join(", ")),
-        Some(_) | None => items.concat(),
-    }
+    enumerated(&items)
 }
 
 #[cfg(test)]

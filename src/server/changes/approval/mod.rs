@@ -63,6 +63,8 @@ impl Planned {
 /// Returns a description as JSON. If it is too large, the rollouts of groups without an objection are left out, and then
 /// the diffs that tell an approver least. The edits always stay.
 fn encode(mut description: Description) -> String {
+    // The sentences are made again when the request is read.
+    description.effect.sentences.clear();
     if json!(description).to_string().len() > DESCRIPTION_BYTES_MAX {
         let Description { groups, effect: Effect { starts, approval, notes, .. }, .. } = &mut description;
         let (count, objects) = (groups.len(), |name: &Arc<str>| approval.iter().any(|it| it.group == *name));

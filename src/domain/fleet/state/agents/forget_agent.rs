@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::effect::Effect;
 use crate::outcome::{ApprovalRejection, Rejection, Removal};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{DeliveryError, DeliveryState};
+use crate::records::{AuditAction, DeliveryError, DeliveryState};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -53,7 +53,7 @@ impl Command for ForgetAgent {
             ("name", Json::from(&agent.description.name)),
             ("queued", Json::from(queued)),
         ]);
-        cx.audit_in(agent.team(), "agent.forget", &uid, before, Json::Null);
+        cx.audit_in(agent.team(), AuditAction::AgentForget, &uid, before, Json::Null);
         let is_removed = fleet.forget(cx, uid);
         Ok(Removal { count: u32::from(is_removed), more: !is_removed })
     }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
+use crate::records::AuditAction;
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -44,7 +45,7 @@ impl Command for NoteRead {
             RawBody::Components => "components",
         };
         let details = Json::object([("body", Json::from(body)), ("hash", Json::or_null(self.hash.map(Json::text)))]);
-        cx.audit_in(agent.team(), "agent.read_raw", &self.agent, Json::Null, details);
+        cx.audit_in(agent.team(), AuditAction::AgentReadRaw, &self.agent, Json::Null, details);
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::LogStream;
+use crate::records::{AuditAction, LogStream};
 use crate::state::audit::Json;
 use crate::state::context::Context;
 use crate::state::limits::{LOG_STREAM_SECONDS_MAX, LOG_STREAMS_MAX};
@@ -55,7 +55,7 @@ impl Command for StreamLogs {
         cx.effect(Effect::AgentChanged { uid, may_change_desired: true });
         cx.audit_in(
             team.as_ref(),
-            "agent.stream_logs",
+            AuditAction::AgentStreamLogs,
             &uid,
             Json::Null,
             Json::object([("seconds", Json::from(seconds))]),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::OUTDATED;
 use crate::outcome::{ApprovalRejection, Rejection};
 use crate::proposal::{Change, Command, ProposerKind};
-use crate::records::{ChangeRequest, Decision, Ending, PersonName};
+use crate::records::{AuditAction, ChangeRequest, Decision, Ending, PersonName};
 use crate::state::Fleet;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::DETAIL_BYTES_MAX;
@@ -69,9 +69,9 @@ impl Command for DecideRequest {
             }
         }
         let (action, change) = match answer {
-            Answer::Approve(_) => ("change_request.approve", request.change.as_ref()),
-            Answer::Reject => ("change_request.reject", None),
-            Answer::Withdraw => ("change_request.withdraw", None),
+            Answer::Approve(_) => (AuditAction::ChangeRequestApprove, request.change.as_ref()),
+            Answer::Reject => (AuditAction::ChangeRequestReject, None),
+            Answer::Withdraw => (AuditAction::ChangeRequestWithdraw, None),
         };
         let (mut copy, mut copy_cx) = (fleet.clone(), cx.clone());
         copy.audit_request(&mut copy_cx, action, &request, comment);

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::records::{ChangeRequest, GroupsByTeam, NoticeKind, Subject};
+use crate::records::{AuditAction, ChangeRequest, GroupsByTeam, NoticeKind, Subject};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -62,7 +62,7 @@ impl Fleet {
     ) {
         for share in Share::all(team, groups, bystanders) {
             let after = Json::object([("reason", Json::from(reason))]);
-            cx.audit_in(share.team, "change.emergency", &share.groups.join(", "), Json::Null, after);
+            cx.audit_in(share.team, AuditAction::ChangeEmergency, &share.groups.join(", "), Json::Null, after);
             self.append_audit_record(cx);
             let (actor, comment) = (Some(Arc::clone(cx.actor)), Arc::clone(reason));
             let (groups, omitted) = self.groups_to_name(share.groups);
@@ -98,7 +98,7 @@ impl Fleet {
     pub(super) fn audit_request(
         &mut self,
         cx: &mut Context<'_>,
-        action: &'static str,
+        action: AuditAction,
         it: &ChangeRequest,
         comment: &Arc<str>,
     ) {

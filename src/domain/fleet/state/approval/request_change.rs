@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::groups_of;
 use crate::outcome::{ApprovalRejection, Rejection};
 use crate::proposal::{Change, Command, ProposerKind, StageEdits};
-use crate::records::{Account, ChangeRequest, NoticeKind, PersonName, Requester};
+use crate::records::{Account, AuditAction, ChangeRequest, NoticeKind, PersonName, Requester};
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{
     DESCRIPTION_BYTES_MAX, DETAIL_BYTES_MAX, OPEN_REQUESTS_MAX, REQUEST_EDITS_BYTES_MAX, REQUEST_OPEN_MS, REQUESTS_MAX,
@@ -50,7 +50,7 @@ impl Command for RequestChange {
             fleet.staged_edits.remove(cx, &(staged_id, part));
         }
         let (actor, comment) = (Some(cx.actor), &self.account.comment);
-        fleet.audit_request(cx, "change_request.open", &request, comment);
+        fleet.audit_request(cx, AuditAction::ChangeRequestOpen, &request, comment);
         fleet.announce_request(cx, NoticeKind::RequestOpened, &request, actor, comment);
         fleet.change_requests.put(cx, id, request);
         Ok(id)

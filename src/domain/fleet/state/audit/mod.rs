@@ -4,7 +4,7 @@
 //! once, after all checks:
 //!
 //! ```text
-//! cx.audit("group.put", &group.name, Json::or_null(before), Json::or_null(after));
+//! cx.audit(AuditAction::GroupPut, &group.name, Json::or_null(before), Json::or_null(after));
 //! ```
 //!
 //! A proposal that changes nothing reports nothing. `shapes` defines how objects are represented. Records never
@@ -22,14 +22,14 @@ pub use json::Json;
 use super::Fleet;
 use super::context::Context;
 use super::limits::AUDIT_RECORDS_MAX;
-use crate::records::{AuditHead, AuditRecord};
+use crate::records::{AuditAction, AuditHead, AuditRecord};
 
 /// A change as reported by the function that applies a proposal.
 #[derive(Clone, Debug)]
 pub(super) struct AuditedChange {
     /// The team that sees the record.
     pub(super) team: Option<Arc<str>>,
-    pub(super) action: &'static str,
+    pub(super) action: AuditAction,
     pub(super) target: Arc<str>,
     pub(super) before: Json,
     pub(super) after: Json,
@@ -70,7 +70,7 @@ impl Fleet {
             actor,
             from,
             request_id: Arc::clone(cx.request_id),
-            action: change.action.into(),
+            action: change.action.as_str().into(),
             target: change.target,
             before: change.before.canonical().into(),
             after: change.after.canonical().into(),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::LastBackup;
+use crate::records::{AuditAction, LastBackup};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
@@ -33,7 +33,7 @@ impl Command for NoteBackup {
         check_length(name, KEY_BYTES_MAX, "name of a backup")?;
         fleet.last_backup.set(cx, backup);
         let after = Json::object([("index", Json::from(backup.index))]);
-        fleet.record_event(cx, "backup", None, "backup.save", name, after);
+        fleet.record_event(cx, "backup", None, AuditAction::BackupSave, name, after);
         Ok(())
     }
 }

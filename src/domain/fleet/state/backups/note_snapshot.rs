@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
+use crate::records::AuditAction;
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
@@ -37,8 +38,8 @@ impl Command for NoteSnapshot {
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         check_length(&self.id, KEY_BYTES_MAX, "id of a snapshot")?;
         let action = match self.step {
-            SnapshotStep::Take => "snapshot.take",
-            SnapshotStep::Read => "snapshot.read",
+            SnapshotStep::Take => AuditAction::SnapshotTake,
+            SnapshotStep::Read => AuditAction::SnapshotRead,
         };
         let lineage = format!("{:032x}", fleet.meta.lineage);
         let details = Json::object([("lineage", Json::from(&*lineage))]);

@@ -17,7 +17,9 @@ use ampora_time::{FleetTime, WallTime};
 
 use crate::outcome::Outcome;
 use crate::proposal::{Entry, Initialize, Origin, Proposal};
-use crate::records::{Action, ClusterHead, DeliveryError, DeliveryState, DispatchState, ReleaseReason, Released};
+use crate::records::{
+    Action, AuditAction, ClusterHead, DeliveryError, DeliveryState, DispatchState, ReleaseReason, Released,
+};
 use crate::state::audit::Json;
 use crate::state::context::Context;
 use crate::state::dispatches::mark_deliveries::finished;
@@ -49,7 +51,7 @@ impl Fleet {
     ///
     /// The result contains the audit record of the restore.
     pub fn restore(&mut self, restore: &Restore) -> Applied {
-        self.start_new_cluster(restore, "restore", "cluster.restore", Self::reset_tables)
+        self.start_new_cluster(restore, "restore", AuditAction::ClusterRestore, Self::reset_tables)
     }
 
     /// Like [`Fleet::restore`], for the fleet of a member that has lost its quorum.
@@ -57,7 +59,7 @@ impl Fleet {
     /// The node keeps its key and address. All other members count as removed, so that the surviving node can instruct
     /// them to stop if they reconnect.
     pub fn recover(&mut self, restore: &Restore) -> Applied {
-        self.start_new_cluster(restore, "recovery", "cluster.recover", |fleet, cx| {
+        self.start_new_cluster(restore, "recovery", AuditAction::ClusterRecover, |fleet, cx| {
             let members = fleet.peers().map(|peer| peer.id);
             let others: Vec<NodeId> = members.filter(|id| *id != restore.node).collect();
             for node in others {
@@ -79,7 +81,7 @@ impl Fleet {
         &mut self,
         restore: &Restore,
         actor: &str,
-        action: &'static str,
+        action: AuditAction,
         reset: impl FnOnce(&mut Self, &mut Context<'_>),
     ) -> Applied {
         let entry = Entry {

@@ -7,7 +7,7 @@ use super::{Assign, Edit, PutGroup, Session};
 use crate::effect::Effect;
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
-use crate::records::{Admission, Approval, Group, Pace, Release, ReleaseRef, StagedPlan, Variables};
+use crate::records::{Admission, Approval, AuditAction, Group, Pace, Release, ReleaseRef, StagedPlan, Variables};
 use crate::selector::Selector;
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length, check_selector_size};
@@ -87,7 +87,7 @@ impl Fleet {
         } else if stored.as_deref() == Some(&group) {
             return Ok(());
         }
-        let action = if put.start.is_some() { "rollout.start" } else { "group.put" };
+        let action = if put.start.is_some() { AuditAction::RolloutStart } else { AuditAction::GroupPut };
         self.store_edited_group(cx, action, group);
         Ok(())
     }
@@ -134,7 +134,7 @@ impl Fleet {
         revision: Option<u64>,
     ) -> Result<(), Rejection> {
         let group = self.group_at_revision(name, revision)?;
-        cx.audit_in(group.team.as_ref(), "group.delete", name, Json::from(&group), Json::Null);
+        cx.audit_in(group.team.as_ref(), AuditAction::GroupDelete, name, Json::from(&group), Json::Null);
         self.remove_group(cx, name);
         session.intents.entry(Arc::clone(name)).or_default();
         Ok(())
@@ -161,7 +161,7 @@ impl Fleet {
                 return Err(Rejection::SecretRevoked(Arc::clone(name)));
             }
             self.take_over(cx, open.id);
-            self.roll_back_for_operator(cx, "group.revert", &open);
+            self.roll_back_for_operator(cx, AuditAction::GroupRevert, &open);
             return Ok(());
         }
         let is_blocked = self.assigned_quarantine(&group).is_some() && group.next().is_some();
@@ -180,7 +180,7 @@ impl Fleet {
             Some(target)
         };
         self.withdraw(&mut group, target);
-        self.store_edited_group(cx, "group.revert", group);
+        self.store_edited_group(cx, AuditAction::GroupRevert, group);
         Ok(())
     }
 
@@ -234,12 +234,12 @@ impl Fleet {
         if is_retried {
             session.intents.entry(Arc::clone(name)).or_default().cause = Cause::Lifted;
         }
-        self.store_edited_group(cx, "group.lift", group);
+        self.store_edited_group(cx, AuditAction::GroupLift, group);
         Ok(())
     }
 
     /// Stores a group that an operator changed, gives it a new revision, and reports the change for the audit.
-    pub(super) fn store_edited_group(&mut self, cx: &mut Context<'_>, action: &'static str, group: Group) {
+    pub(super) fn store_edited_group(&mut self, cx: &mut Context<'_>, action: AuditAction, group: Group) {
         let group = Group { revision: cx.index, changed_at: cx.wall_time, changed_by: Arc::clone(cx.actor), ..group };
         // Values may be secret, so only the names of the variables are recorded.
         let (old, new) = (self.variables(&group.name), &group.variables);

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::effect::Effect;
 use crate::outcome::Rejection;
-use crate::records::{EncryptedValue, Keyring, Secret, SecretValue};
+use crate::records::{AuditAction, EncryptedValue, Keyring, Secret, SecretValue};
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{
@@ -68,7 +68,7 @@ impl Fleet {
             changed_by: Arc::clone(cx.actor),
         };
         let before = current.map_or(Json::Null, |current| describe(&current, 0));
-        cx.audit_in(team.as_ref(), "secret.put", &put.name, before, describe(&value, revoked));
+        cx.audit_in(team.as_ref(), AuditAction::SecretPut, &put.name, before, describe(&value, revoked));
         self.secrets.put(cx, Secret::key(team.as_ref(), &put.name), secret);
         self.secret_values.put(cx, value.id, value);
         Ok(())
@@ -89,7 +89,7 @@ impl Fleet {
             return Err(Rejection::SecretInUse { secret: Arc::clone(name), group: Arc::clone(group) });
         }
         let before = self.secret_value(secret.value).map_or(Json::Null, |value| describe(value, 0));
-        cx.audit_in(team, "secret.delete", name, before, Json::Null);
+        cx.audit_in(team, AuditAction::SecretDelete, name, before, Json::Null);
         self.revoke_values(cx, team, name, None);
         self.secrets.remove(cx, &Secret::key(team, name));
         Ok(())

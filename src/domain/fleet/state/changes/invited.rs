@@ -8,7 +8,7 @@ use ampora_ids::RolloutId;
 
 use super::{Change, Edit, PutGroup, RolloutCommand};
 use crate::outcome::{RegionRejection, Rejection};
-use crate::records::{Grant, Invitation, Regions, StageState};
+use crate::records::{AuditAction, Grant, Invitation, Regions, StageState};
 use crate::state::audit::Json;
 use crate::state::context::Context;
 use crate::state::{Fleet, limit_reached};
@@ -70,7 +70,7 @@ impl Fleet {
     pub(super) fn take_over(&mut self, cx: &mut Context<'_>, id: RolloutId) {
         let mut regions = Regions::clone(&self.regions);
         if regions.invitations.values_mut().any(|invitation| invitation.rollouts.remove(&id)) {
-            cx.audit("rollout.take_over", &id, Json::Null, Json::Null);
+            cx.audit(AuditAction::RolloutTakeOver, &id, Json::Null, Json::Null);
             self.regions.set(cx, regions);
         }
     }

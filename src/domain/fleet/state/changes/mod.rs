@@ -32,7 +32,7 @@ use super::limits::{DETAIL_BYTES_MAX, EDITS_MAX, GROUPS_MAX};
 use super::{Fleet, limit_reached};
 use crate::outcome::{Changed, Rejection};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{Group, Variables};
+use crate::records::{AuditAction, Group, Variables};
 
 /// A change while it is applied.
 struct Session<'a> {
@@ -116,16 +116,16 @@ impl Fleet {
         let groups = || session.intents.keys().map(|name| &**name).collect::<Vec<_>>().join(", ");
         if let Some(drop) = change.expected_drop.filter(|_| is_effective) {
             let percentages = Signal::ALL.map(|signal| (signal.name(), Json::from(u32::from(drop[signal]))));
-            cx.audit("change.expected_drop", &groups(), Json::Null, Json::object(percentages));
+            cx.audit(AuditAction::ChangeExpectedDrop, &groups(), Json::Null, Json::object(percentages));
             self.append_audit_record(cx);
         }
         if let Some(reason) = change.now.as_ref().filter(|_| is_effective) {
             check_length(reason, DETAIL_BYTES_MAX, "reason")?;
-            cx.audit("change.now", &groups(), Json::Null, Json::object([("reason", Json::from(reason))]));
+            cx.audit(AuditAction::ChangeNow, &groups(), Json::Null, Json::object([("reason", Json::from(reason))]));
         } else if is_effective && self.audit() == before.audit() {
             // No edit has changed a record, but the change ends a plan.
             let replaced = Json::List(change.replaces.iter().map(Json::text).collect());
-            cx.audit("rollout.replace", &groups(), Json::Null, Json::object([("replaces", replaced)]));
+            cx.audit(AuditAction::RolloutReplace, &groups(), Json::Null, Json::object([("replaces", replaced)]));
         }
         Ok(self.summarize(before, &edits))
     }

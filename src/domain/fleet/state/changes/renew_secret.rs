@@ -8,7 +8,7 @@ use super::Session;
 use super::edit_group::assign;
 use super::roll_out::Cause;
 use crate::outcome::Rejection;
-use crate::records::{Group, Quarantined, Release, ReleaseRef, Rollout, RolloutState};
+use crate::records::{AuditAction, Group, Quarantined, Release, ReleaseRef, Rollout, RolloutState};
 use crate::state::Fleet;
 use crate::state::context::Context;
 
@@ -66,7 +66,7 @@ impl Fleet {
         assign(&mut group, Some(renewed.reference.clone()));
         self.put_release(cx, renewed)?;
         session.intents.entry(Arc::clone(name)).or_default().cause = Cause::Assigned;
-        self.store_edited_group(cx, "group.put", group);
+        self.store_edited_group(cx, AuditAction::GroupPut, group);
         Ok(())
     }
 

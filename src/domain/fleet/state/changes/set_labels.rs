@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::effect::Effect;
 use crate::outcome::Rejection;
-use crate::records::{AgentRecord, TEAM_LABEL};
+use crate::records::{AgentRecord, AuditAction, TEAM_LABEL};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
@@ -62,7 +62,7 @@ impl SetLabels {
         let [before, after] = [&stored.server_labels, &agent.server_labels].map(|labels| Json::labels(labels));
         cx.audit_in(
             agent.team().filter(|team| stored.team() == Some(*team)),
-            "agent.label",
+            AuditAction::AgentLabel,
             &self.agent,
             before,
             after,

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Change;
 use crate::outcome::Rejection;
-use crate::records::{Gate, Rollout, RolloutPlan, RolloutState, StageState};
+use crate::records::{AuditAction, Gate, Rollout, RolloutPlan, RolloutState, StageState};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -54,7 +54,7 @@ impl Fleet {
             (Do::Pause, _) if rollout.settled_at.is_some() => return Err(Rejection::RolloutSettled(id)),
             (Do::Pause, _) => self.pause(cx, rollout),
             (Do::Resume, _) => {
-                audit_rollout(cx, "rollout.resume", &rollout);
+                audit_rollout(cx, AuditAction::RolloutResume, &rollout);
                 let (counted_since, offering_since) = (cx.fleet_time, cx.fleet_time);
                 let is_losing = rollout.progress.data.as_ref().is_some_and(|it| it.judgment.verdict == Verdict::Losing);
                 let accepts_loss = is_losing && rollout.gate == Some(Gate::Data);
@@ -62,7 +62,7 @@ impl Fleet {
                 let resumed = Rollout { gate: None, counted_since, loss_accepted_at, offering_since, ..rollout };
                 self.set_rollout_state(cx, resumed, Is::Running, "");
             }
-            (Do::RollBack, _) => self.roll_back_for_operator(cx, "rollout.rollback", &rollout),
+            (Do::RollBack, _) => self.roll_back_for_operator(cx, AuditAction::RolloutRollback, &rollout),
             (Do::Advance { stage }, _) => self.advance(cx, rollout, stage)?,
             (Do::Cancel, _) if rollout.may_have_offered() => return Err(Rejection::RolloutStarted(id)),
             (Do::Cancel, _) => self.cancel(cx, rollout),
@@ -71,7 +71,7 @@ impl Fleet {
     }
 
     fn pause(&mut self, cx: &mut Context<'_>, rollout: Rollout) {
-        audit_rollout(cx, "rollout.pause", &rollout);
+        audit_rollout(cx, AuditAction::RolloutPause, &rollout);
         let reason = format!("paused by {}", cx.actor);
         self.set_rollout_state(cx, rollout, RolloutState::Paused, &reason);
     }
@@ -89,7 +89,7 @@ impl Fleet {
     }
 
     /// Rolls an active rollout back, and takes its release from the group.
-    pub(super) fn roll_back_for_operator(&mut self, cx: &mut Context<'_>, action: &'static str, rollout: &Rollout) {
+    pub(super) fn roll_back_for_operator(&mut self, cx: &mut Context<'_>, action: AuditAction, rollout: &Rollout) {
         let reason = format!("rolled back by {}", cx.actor);
         if let Some(mut group) = self.roll_back(cx, rollout.clone(), &reason) {
             self.withdraw(&mut group, rollout.from.clone());
@@ -107,9 +107,9 @@ impl Fleet {
             if rollout.from.as_ref().is_none_or(|from| !from.has_files_of(&rollout.to)) {
                 group.variables.clone_from(&stored.variables);
             }
-            self.store_edited_group(cx, "rollout.cancel", group);
+            self.store_edited_group(cx, AuditAction::RolloutCancel, group);
         }
-        audit_rollout(cx, "rollout.cancel", &rollout);
+        audit_rollout(cx, AuditAction::RolloutCancel, &rollout);
         let reason = format!("cancelled by {}", cx.actor);
         self.set_rollout_state(cx, rollout, RolloutState::Cancelled, &reason);
     }
@@ -134,13 +134,13 @@ impl Fleet {
             }
             _ => return Ok(()),
         }
-        audit_rollout(cx, "rollout.advance", &rollout);
+        audit_rollout(cx, AuditAction::RolloutAdvance, &rollout);
         self.put_rollout(cx, rollout);
         Ok(())
     }
 }
 
-fn audit_rollout(cx: &mut Context<'_>, action: &'static str, rollout: &Rollout) {
+fn audit_rollout(cx: &mut Context<'_>, action: AuditAction, rollout: &Rollout) {
     let after = Json::object([("rollout", Json::text(rollout.id)), ("version", Json::from(&rollout.to))]);
     cx.audit_in(rollout.to.team.as_ref(), action, &rollout.group, Json::Null, after);
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::JoinToken;
+use crate::records::{AuditAction, JoinToken};
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{JOIN_TOKENS_MAX, JOIN_USES_MAX, KEY_BYTES_MAX};
@@ -44,7 +44,7 @@ impl Command for CreateJoinToken {
         }
         let token = JoinToken { created_by: Arc::clone(cx.actor), redeemed: Vec::new(), ..new_token.clone() };
         let after = Json::from(&token);
-        cx.audit("join_token.create", &token.id, Json::Null, after);
+        cx.audit(AuditAction::JoinTokenCreate, &token.id, Json::Null, after);
         fleet.put_join_token(cx, token);
         Ok(Arc::clone(&new_token.id))
     }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
+use crate::records::AuditAction;
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -28,7 +29,7 @@ impl Command for DeleteJoinToken {
         let token = fleet.join_tokens.get(id);
         let token = token.ok_or_else(|| Rejection::UnknownToken(Arc::clone(id)))?;
         let before = Json::from(&**token);
-        cx.audit("join_token.delete", id, before, Json::Null);
+        cx.audit(AuditAction::JoinTokenDelete, id, before, Json::Null);
         fleet.join_tokens.remove(cx, id);
         Ok(())
     }

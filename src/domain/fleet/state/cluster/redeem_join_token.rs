@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::{JoinGrant, Rejection};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{JoinToken, Peer};
+use crate::records::{AuditAction, JoinToken, Peer};
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{NODE_ID_MAX, NODES_MAX, TEXT_BYTES_MAX};
@@ -69,7 +69,7 @@ impl Command for RedeemJoinToken {
         token.redeemed.push((peer.key, node));
         cx.audit_as(format!("join-token:{}", token.id).into(), &joiner.address);
         let after = Json::object([("address", Json::from(&joiner.address)), ("name", Json::from(name))]);
-        cx.audit("node.join", &node, Json::Null, after);
+        cx.audit(AuditAction::NodeJoin, &node, Json::Null, after);
         fleet.put_join_token(cx, token);
         fleet.put_peer_record(cx, peer);
         let mut head = (*fleet.cluster_head).clone();

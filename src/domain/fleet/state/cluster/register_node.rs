@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::effect::Effect;
 use crate::outcome::{Registration, Rejection};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{Node, NoticeKind, Subject};
+use crate::records::{AuditAction, Node, NoticeKind, Subject};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
@@ -69,7 +69,7 @@ impl Command for RegisterNode {
         cx.effect(Effect::NodeChanged { node: self.node });
         if was_lost {
             let after = Json::object([("node", Json::from(self.node.0))]);
-            fleet.record_event(cx, "cluster", None, "node.up", &self.name, after);
+            fleet.record_event(cx, "cluster", None, AuditAction::NodeUp, &self.name, after);
             fleet.announce(
                 cx,
                 NoticeKind::NodeUp,

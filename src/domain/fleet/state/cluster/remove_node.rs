@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
+use crate::records::AuditAction;
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -31,7 +32,7 @@ impl Command for RemoveNode {
         let name = fleet.nodes.get(&node).map(|record| &record.name);
         let address = fleet.peers.get(&node).map(|peer| &peer.address);
         let before = Json::object([("address", Json::or_null(address)), ("name", Json::or_null(name))]);
-        cx.audit("node.remove", &node, before, Json::Null);
+        cx.audit(AuditAction::NodeRemove, &node, before, Json::Null);
         fleet.retire_node(cx, node);
         Ok(())
     }

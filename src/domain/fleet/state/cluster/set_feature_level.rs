@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
+use crate::records::AuditAction;
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -34,7 +35,7 @@ impl Command for SetFeatureLevel {
         }
         if level > current {
             let to_json = |level: u16| Json::from(u32::from(level));
-            cx.audit("feature_level.set", &level, to_json(current), to_json(level));
+            cx.audit(AuditAction::FeatureLevelSet, &level, to_json(current), to_json(level));
             fleet.meta_mut().feature_level = level;
         }
         Ok(())

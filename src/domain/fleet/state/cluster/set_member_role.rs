@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{MemberNote, MemberRole};
+use crate::records::{AuditAction, MemberNote, MemberRole};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -40,8 +40,8 @@ impl Command for SetMemberRole {
         };
         if before != role || was_demoted != is_demoted {
             let action = match role {
-                MemberRole::Voter => "node.promote",
-                MemberRole::Learner => "node.demote",
+                MemberRole::Voter => AuditAction::NodePromote,
+                MemberRole::Learner => AuditAction::NodeDemote,
             };
             cx.audit(action, &node, to_json(was_demoted, before), to_json(is_demoted, role));
         }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::effect::Effect;
 use crate::outcome::{Rejection, TickResult};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{Liveness, NoticeKind, Subject};
+use crate::records::{AuditAction, Liveness, NoticeKind, Subject};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -101,7 +101,7 @@ impl Fleet {
             self.mark_node_dead(cx, Arc::unwrap_or_clone(node));
             self.end_leases_after_failure(cx, id);
             let after = Json::object([("node", Json::from(id.0))]);
-            self.record_event(cx, "cluster", None, "node.down", &name, after);
+            self.record_event(cx, "cluster", None, AuditAction::NodeDown, &name, after);
             self.announce(cx, NoticeKind::NodeDown, None, None, Subject::Node { id, name });
         }
     }

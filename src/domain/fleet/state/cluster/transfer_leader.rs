@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::{Rejection, RequestedTransfer};
 use crate::proposal::{Command, ProposerKind};
+use crate::records::AuditAction;
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -42,7 +43,7 @@ impl Command for TransferLeader {
                 Json::object([("leader", node)])
             };
             let target = to.map_or_else(|| "any".to_owned(), |node| node.to_string());
-            cx.audit("leader.transfer", &target, to_json(from), to_json(to));
+            cx.audit(AuditAction::LeaderTransfer, &target, to_json(from), to_json(to));
         }
         Ok(RequestedTransfer { term })
     }

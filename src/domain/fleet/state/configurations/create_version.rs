@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::{Rejection, StoredVersion};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{BodyMeta, Configuration, DEBUG_PART, FileMeta, Synopsis, Version, debug_part};
+use crate::records::{AuditAction, BodyMeta, Configuration, DEBUG_PART, FileMeta, Synopsis, Version, debug_part};
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{
@@ -100,7 +100,13 @@ impl CreateVersion {
             return Err(limit_reached("bytes of a version list", VERSION_LIST_BYTES_MAX));
         }
         let target = format!("{}@{number}", configuration.name);
-        cx.audit_in(configuration.team.as_ref(), "version.create", &target, Json::Null, Json::from(&*version));
+        cx.audit_in(
+            configuration.team.as_ref(),
+            AuditAction::VersionCreate,
+            &target,
+            Json::Null,
+            Json::from(&*version),
+        );
         configuration.versions.push(Arc::clone(&version));
         configuration.newest = number;
         let references = body.references.saturating_add(1);

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::{Rejection, Removal};
 use crate::proposal::{Command, ProposerKind};
+use crate::records::AuditAction;
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -38,7 +39,7 @@ impl Command for DeleteConfiguration {
             ("newest", Json::from(stored.newest)),
             ("versions", Json::from(stored.versions.len() as u64)),
         ]);
-        cx.audit_in(stored.team.as_ref(), "configuration.delete", name, before, Json::Null);
+        cx.audit_in(stored.team.as_ref(), AuditAction::ConfigurationDelete, name, before, Json::Null);
         let mut count = 0_usize;
         for version in &stored.versions {
             // One more row is needed for the configuration itself.

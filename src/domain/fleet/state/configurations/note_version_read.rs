@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
+use crate::records::AuditAction;
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -47,7 +48,7 @@ impl Command for NoteVersionRead {
             // Only checks that the other version exists.
             hash_of(other)?;
         }
-        cx.audit_in(stored.team.as_ref(), "configuration.read_raw", name, Json::Null, details);
+        cx.audit_in(stored.team.as_ref(), AuditAction::ConfigurationReadRaw, name, Json::Null, details);
         Ok(())
     }
 }

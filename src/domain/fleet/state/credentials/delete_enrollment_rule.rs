@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
+use crate::records::AuditAction;
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -27,7 +28,7 @@ impl Command for DeleteEnrollmentRule {
         let name = &self.name;
         let rule = fleet.enrollment_rules.remove(cx, name);
         let rule = rule.ok_or_else(|| Rejection::UnknownEnrollmentRule(Arc::clone(name)))?;
-        cx.audit_in(rule.team(), "enrollment_rule.delete", name, Json::from(&*rule), Json::Null);
+        cx.audit_in(rule.team(), AuditAction::EnrollmentRuleDelete, name, Json::from(&*rule), Json::Null);
         cx.effect(Effect::TokensChanged);
         Ok(())
     }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{Authority, Sealed};
+use crate::records::{AuditAction, Authority, Sealed};
 use crate::state::audit::Json;
 use crate::state::context::Context;
 use crate::state::limits::{AUTHORITIES_MAX, AUTHORITY_BYTES_MAX};
@@ -55,7 +55,7 @@ impl Command for PutAuthority {
             expires_at: self.expires_at,
             needed_until: WallTime::ZERO,
         };
-        let action = if signer.is_some() { "authority.rotate" } else { "authority.create" };
+        let action = if signer.is_some() { AuditAction::AuthorityRotate } else { AuditAction::AuthorityCreate };
         cx.audit(action, &authority.number, Json::or_null(signer.as_deref()), Json::from(&authority));
         if let Some(signer) = signer.and_then(|signer| fleet.authorities.get_mut(cx, &signer.number)) {
             signer.key = None;

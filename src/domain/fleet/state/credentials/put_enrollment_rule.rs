@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::EnrollmentRule;
+use crate::records::{AuditAction, EnrollmentRule};
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{ENROLLMENT_RULE_BYTES_MAX, ENROLLMENT_RULES_MAX, KEY_BYTES_MAX};
@@ -45,7 +45,7 @@ impl Command for PutEnrollmentRule {
         }
         let rule =
             EnrollmentRule { created: stored.map_or(cx.index, |it| it.created), revision: cx.index, ..new.clone() };
-        cx.audit_in(rule.team(), "enrollment_rule.put", &rule.name, Json::or_null(stored), Json::from(&rule));
+        cx.audit_in(rule.team(), AuditAction::EnrollmentRulePut, &rule.name, Json::or_null(stored), Json::from(&rule));
         cx.effect(Effect::TokensChanged);
         fleet.enrollment_rules.put(cx, Arc::clone(&rule.name), rule);
         Ok(())

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{CredentialSource, team_in};
+use crate::records::{AuditAction, CredentialSource, team_in};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -39,7 +39,7 @@ impl Command for ResetCredential {
         };
         let team = record.as_ref().map_or_else(|| team_in(&labels), |record| record.team());
         let before = Json::object([("revoked", Json::from(is_revoked)), ("source", Json::from(&source))]);
-        cx.audit_in(team, "agent.reset_credential", &agent, before, Json::Null);
+        cx.audit_in(team, AuditAction::AgentResetCredential, &agent, before, Json::Null);
         if fleet.enrollment(agent).is_none() {
             fleet.remember_labels(cx, agent, &labels, since);
         }

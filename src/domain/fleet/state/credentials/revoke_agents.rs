@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{Credential, CredentialSource, Proof, team_in};
+use crate::records::{AuditAction, Credential, CredentialSource, Proof, team_in};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -40,7 +40,7 @@ impl Command for RevokeAgents {
             if credentials.len() == 1 { first.agent.to_string() } else { format!("{} agents", credentials.len()) };
         let team = fleet.agent_record(first.agent).map_or_else(|| team_in(&first.labels), |record| record.team());
         let before = Json::object([("source", Json::from(&first.source))]);
-        cx.audit_in(team, "agent.revoke", &target, before, Json::Null);
+        cx.audit_in(team, AuditAction::AgentRevoke, &target, before, Json::Null);
         cx.effect(Effect::TokensChanged);
         for credential in credentials {
             cx.effect(Effect::AgentChanged { uid: credential.agent, may_change_desired: false });

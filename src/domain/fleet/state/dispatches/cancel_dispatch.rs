@@ -10,7 +10,7 @@ use super::expand_dispatch::changed_deliveries;
 use super::mark_deliveries::finished;
 use crate::outcome::{ChangedDeliveries, Rejection};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{DeliveryState, DispatchState, StopReason};
+use crate::records::{AuditAction, DeliveryState, DispatchState, StopReason};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -47,7 +47,7 @@ impl Fleet {
         if is_expanding || !queued.is_empty() {
             let before =
                 Json::object([("expanding", Json::from(is_expanding)), ("queued", Json::from(dispatch.counts.queued))]);
-            cx.audit_in(dispatch.team.as_ref(), "dispatch.cancel", &id, before, Json::Null);
+            cx.audit_in(dispatch.team.as_ref(), AuditAction::DispatchCancel, &id, before, Json::Null);
             self.change_progress(cx, id, |progress| {
                 progress.stopped.get_or_insert(StopReason::Cancelled);
             });

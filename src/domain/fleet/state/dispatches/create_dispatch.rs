@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
-    Action, AgentRecord, Bulk, BulkProgress, Counts, Delivery, DeliveryState, Dispatch, DispatchState, Selection,
-    Target,
+    Action, AgentRecord, AuditAction, Bulk, BulkProgress, Counts, Delivery, DeliveryState, Dispatch, DispatchState,
+    Selection, Target,
 };
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length, check_selector_size};
@@ -69,7 +69,7 @@ impl Command for CreateDispatch {
             state,
             counts: Counts::default(),
         };
-        cx.audit("dispatch.create", &id, Json::Null, Json::from(&dispatch));
+        cx.audit(AuditAction::DispatchCreate, &id, Json::Null, Json::from(&dispatch));
         fleet.put_dispatch(cx, dispatch);
         if let Target::Agent(agent) = &self.target {
             fleet.put_delivery(cx, new_delivery(cx, id, *agent, DeliveryState::Queued));

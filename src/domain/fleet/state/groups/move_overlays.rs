@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{AgentRecord, Group, Overlay, TemporaryPart};
+use crate::records::{AgentRecord, AuditAction, Group, Overlay, TemporaryPart};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -101,7 +101,7 @@ impl Fleet {
         remaining.temporary.retain(|it| it != part);
         let team = remaining.team.clone();
         self.put_group_record(cx, remaining);
-        let action = if failure.is_some() { "part.failed" } else { "part.expired" };
+        let action = if failure.is_some() { AuditAction::PartFailed } else { AuditAction::PartExpired };
         let target = format!("{}@{} in {group}", part.part.configuration, part.part.version);
         let after = Json::object([("reason", Json::or_null(failure.as_ref()))]);
         self.record_event(cx, ROLLOUT_ACTOR, team, action, &target, after);

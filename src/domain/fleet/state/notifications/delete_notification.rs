@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::put_notification::audited;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::Outbox;
+use crate::records::{AuditAction, Outbox};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
@@ -34,7 +34,13 @@ impl Command for DeleteNotification {
         outbox.dropped.remove(name);
         fleet.outbox.set(cx, outbox);
         let settings = &removed.settings;
-        cx.audit_in(settings.team.as_ref(), "notification.delete", name, audited(settings, Some(settings)), Json::Null);
+        cx.audit_in(
+            settings.team.as_ref(),
+            AuditAction::NotificationDelete,
+            name,
+            audited(settings, Some(settings)),
+            Json::Null,
+        );
         Ok(())
     }
 }

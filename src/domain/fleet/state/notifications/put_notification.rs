@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{Group, MessageFormat, Notification, NotificationSettings};
+use crate::records::{AuditAction, Group, MessageFormat, Notification, NotificationSettings};
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{KEY_BYTES_MAX, NOTIFICATION_BYTES_MAX, NOTIFICATIONS_MAX};
@@ -70,7 +70,13 @@ impl Command for PutNotification {
         };
         fleet.notifications.put(cx, Arc::clone(name), notification);
         let shown_before = before.map_or(Json::Null, |before| audited(before, Some(before)));
-        cx.audit_in(settings.team.as_ref(), "notification.put", name, shown_before, audited(settings, before));
+        cx.audit_in(
+            settings.team.as_ref(),
+            AuditAction::NotificationPut,
+            name,
+            shown_before,
+            audited(settings, before),
+        );
         Ok(())
     }
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
+use crate::records::AuditAction;
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -26,7 +27,7 @@ impl Command for DeletePerson {
         let id = &self.id;
         let person = fleet.person(id).ok_or_else(|| Rejection::UnknownPerson(Arc::clone(id)))?;
         let before = Json::object([("issuer", Json::from(&person.issuer)), ("name", Json::text(&person.name))]);
-        cx.audit("person.delete", id, before, Json::Null);
+        cx.audit(AuditAction::PersonDelete, id, before, Json::Null);
         fleet.remove_person(cx, id);
         Ok(())
     }

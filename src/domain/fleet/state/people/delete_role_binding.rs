@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
+use crate::records::AuditAction;
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -25,7 +26,7 @@ impl Command for DeleteRoleBinding {
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let name = &self.name;
         let binding = fleet.role_binding(name).ok_or_else(|| Rejection::UnknownRoleBinding(Arc::clone(name)))?;
-        cx.audit_in(binding.team.as_ref(), "role_binding.delete", name, Json::from(&**binding), Json::Null);
+        cx.audit_in(binding.team.as_ref(), AuditAction::RoleBindingDelete, name, Json::from(&**binding), Json::Null);
         fleet.role_bindings.remove(cx, name);
         Ok(())
     }

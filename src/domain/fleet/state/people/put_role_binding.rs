@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::RoleBinding;
+use crate::records::{AuditAction, RoleBinding};
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{BINDING_CLAIMS_MAX, KEY_BYTES_MAX, ROLE_BINDINGS_MAX, TEXT_BYTES_MAX};
@@ -37,7 +37,7 @@ impl Command for PutRoleBinding {
         }
         // The record of a move shows the binding in both teams, so neither may see it.
         let team = binding.team.as_ref().filter(|_| stored.is_none_or(|stored| stored.team == binding.team));
-        cx.audit_in(team, "role_binding.put", &binding.name, Json::or_null(stored), Json::from(binding));
+        cx.audit_in(team, AuditAction::RoleBindingPut, &binding.name, Json::or_null(stored), Json::from(binding));
         fleet.role_bindings.put(cx, Arc::clone(&binding.name), binding.clone());
         Ok(())
     }

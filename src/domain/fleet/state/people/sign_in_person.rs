@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{BrowserChange, BrowserSession, Person};
+use crate::records::{AuditAction, BrowserChange, BrowserSession, Person};
 use crate::state::audit::Json;
 use crate::state::context::Context;
 use crate::state::limits::{PEOPLE_MAX, PERSON_BYTES_MAX};
@@ -43,7 +43,7 @@ impl Command for SignInPerson {
         if stored.as_deref() == Some(&person) && sessions.is_none() {
             return Ok(());
         }
-        let action = if self.session.is_some() { "session.create" } else { "session.refuse" };
+        let action = if self.session.is_some() { AuditAction::SessionCreate } else { AuditAction::SessionRefuse };
         let binding = fleet.binding_of(&person).map(|binding| &binding.name);
         cx.audit(action, id, Json::Null, Json::object([("role_binding", Json::or_null(binding))]));
         if let Some(displaced) = displaced {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::{RegionRejection, Rejection};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{Invitation, Region, Regions, Roster};
+use crate::records::{AuditAction, Invitation, Region, Regions, Roster};
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
 use crate::state::{Fleet, limit_reached};
@@ -92,7 +92,7 @@ impl Command for ChangeRegion {
             && let Some(before) = fleet.regions.invitations.get(&self.name).cloned()
         {
             fleet.cancel_invited_rollouts(cx, &before);
-            cx.audit("region.revoke", &self.name, Json::from(&before), Json::Null);
+            cx.audit(AuditAction::RegionRevoke, &self.name, Json::from(&before), Json::Null);
         }
         fleet.regions.set(cx, regions);
         Ok(())
@@ -131,7 +131,7 @@ impl Regions {
                     return Err(RegionRejection::NameTaken(Arc::clone(name)).into());
                 }
                 let before = Json::or_null(before.as_ref());
-                cx.audit("region.invite", name, before, invitation.into());
+                cx.audit(AuditAction::RegionInvite, name, before, invitation.into());
             }
             RegionStep::Accept(hash, roster) => {
                 let invitation = self.invitations.get_mut(name).filter(|stored| stored.hash == *hash);
@@ -146,11 +146,11 @@ impl Regions {
                     return Err(RegionRejection::NameTaken(Arc::clone(taken_name)).into());
                 }
                 self.added.insert(Arc::clone(name), region.clone());
-                cx.audit("region.add", name, Json::Null, region.into());
+                cx.audit(AuditAction::RegionAdd, name, Json::Null, region.into());
             }
             RegionStep::Remove => {
                 let before = self.added.remove(name).ok_or_else(no_region)?;
-                cx.audit("region.remove", name, Json::from(&before), Json::Null);
+                cx.audit(AuditAction::RegionRemove, name, Json::from(&before), Json::Null);
             }
             RegionStep::UpdateRegion(roster) => {
                 update_roster(&mut self.added.get_mut(name).ok_or_else(no_region)?.roster, roster);
@@ -162,7 +162,7 @@ impl Regions {
             RegionStep::SendVersion(configuration, version) => {
                 self.added.get(name).ok_or_else(no_region)?;
                 let sent = Json::object([("configuration", configuration.into()), ("version", (*version).into())]);
-                cx.audit("region.send_version", name, Json::Null, sent);
+                cx.audit(AuditAction::RegionSendVersion, name, Json::Null, sent);
             }
         }
         Ok(())
@@ -214,7 +214,7 @@ fn accept_invitation(
         None => {
             let before = Json::from(&*invitation);
             invitation.roster = Some(roster.clone());
-            cx.audit("region.accept", name, before, Json::from(&*invitation));
+            cx.audit(AuditAction::RegionAccept, name, before, Json::from(&*invitation));
             Ok(())
         }
     }

@@ -16,7 +16,7 @@ use super::audit::{AuditedChange, Json};
 use super::context::Context;
 use super::limits::{DETAIL_BYTES_MAX, ROLLOUT_KEPT_MS, ROLLOUTS_MAX, TEXT_BYTES_MAX};
 use crate::effect::Effect;
-use crate::records::{Admission, Attempt, Group, Rollout, RolloutState};
+use crate::records::{Admission, Attempt, AuditAction, Group, Rollout, RolloutState};
 
 /// The actor in audit records for events that no operator caused, such as the end of a rollout.
 pub(super) const ROLLOUT_ACTOR: &str = "rollout";
@@ -139,7 +139,7 @@ impl Fleet {
     fn record_rollout_event(
         &mut self,
         cx: &mut Context<'_>,
-        action: &'static str,
+        action: AuditAction,
         rollout: &Rollout,
         detail: (&'static str, Json),
     ) {
@@ -156,7 +156,7 @@ impl Fleet {
         cx: &mut Context<'_>,
         actor: &str,
         team: Option<Arc<str>>,
-        action: &'static str,
+        action: AuditAction,
         target: &str,
         after: Json,
     ) {

@@ -11,7 +11,7 @@ use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
-    Gate, GateAction, OpenedStage, Progress, Quarantined, Rollout, RolloutPlan, RolloutState, StageState,
+    AuditAction, Gate, GateAction, OpenedStage, Progress, Quarantined, Rollout, RolloutPlan, RolloutState, StageState,
 };
 use crate::state::Fleet;
 use crate::state::audit::{AuditedChange, Json};
@@ -157,7 +157,7 @@ impl Fleet {
                 open_stage(cx, &mut rollout, stage);
                 if let Some(planned) = planned {
                     let text = Json::Text(format!("stage {} of {planned}", rollout.stages.len()));
-                    self.record_rollout_event(cx, "rollout.stage_opened", &rollout, ("reason", text));
+                    self.record_rollout_event(cx, AuditAction::RolloutStageOpened, &rollout, ("reason", text));
                 }
             }
             Step::Settle if may_settle(&rollout) => {
@@ -178,9 +178,11 @@ impl Fleet {
     fn end_rollout(&mut self, cx: &mut Context<'_>, rollout: Rollout) {
         let counts = rollout.progress.counts;
         let (state, action) = match rollout.state {
-            RolloutState::Running if rollout.settled_at.is_some() => (RolloutState::Succeeded, "rollout.succeeded"),
-            RolloutState::RollingBack if counts.stranded > 0 => (RolloutState::Failed, "rollout.failed"),
-            RolloutState::RollingBack => (RolloutState::RolledBack, "rollout.rolled_back"),
+            RolloutState::Running if rollout.settled_at.is_some() => {
+                (RolloutState::Succeeded, AuditAction::RolloutSucceeded)
+            }
+            RolloutState::RollingBack if counts.stranded > 0 => (RolloutState::Failed, AuditAction::RolloutFailed),
+            RolloutState::RollingBack => (RolloutState::RolledBack, AuditAction::RolloutRolledBack),
             _ => return,
         };
         let detail = if counts.stranded > 0 { ("stranded", counts.stranded) } else { ("confirmed", counts.confirmed) };
@@ -198,7 +200,12 @@ impl Fleet {
         let reason = quarantine.reason();
         rollout.gate = Some(gate);
         if !rolls_back(&rollout, gate) {
-            self.record_rollout_event(cx, "rollout.gate_paused", &rollout, ("reason", Json::Text(reason.clone())));
+            self.record_rollout_event(
+                cx,
+                AuditAction::RolloutGatePaused,
+                &rollout,
+                ("reason", Json::Text(reason.clone())),
+            );
             return self.set_rollout_state(cx, rollout, RolloutState::Paused, &reason);
         }
         let before = Json::or_null(self.groups.get(&rollout.group).map(|group| &**group));
@@ -207,7 +214,7 @@ impl Fleet {
         };
         let after = Json::object([("group", Json::from(&group)), ("reason", Json::Text(reason))]);
         let (team, target) = (group.team.clone(), Arc::clone(&group.name));
-        let change = AuditedChange { team, action: "group.quarantine", target, before, after };
+        let change = AuditedChange { team, action: AuditAction::GroupQuarantine, target, before, after };
         self.append_to_audit_chain(cx, ROLLOUT_ACTOR.into(), "".into(), change);
         self.add_quarantine(cx, &group.name, quarantine);
         self.put_group_record(cx, group);

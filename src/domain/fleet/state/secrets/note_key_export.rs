@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::Keyring;
+use crate::records::{AuditAction, Keyring};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -27,7 +27,7 @@ impl Command for NoteKeyExport {
             return Err(Rejection::ChangeOutdated);
         }
         fleet.keyring.set(cx, Keyring { is_exported: true, ..Keyring::clone(&fleet.keyring) });
-        cx.audit("secrets_key.export", &self.key, Json::Null, Json::Null);
+        cx.audit(AuditAction::SecretsKeyExport, &self.key, Json::Null, Json::Null);
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{Keyring, Sealed};
+use crate::records::{AuditAction, Keyring, Sealed};
 use crate::state::audit::Json;
 use crate::state::context::Context;
 use crate::state::limits::{DATA_KEYS_MAX, KEY_BYTES_MAX};
@@ -51,7 +51,8 @@ impl Command for PutKeyring {
         let lost = fleet.secrets(None).filter(|secret| fleet.is_lost(secret)).count();
         let before = self.replaces.map_or(Json::Null, |key| Json::object([("key", Json::text(key))]));
         let after = Json::object([("key", Json::text(self.key)), ("lost_secrets", Json::text(lost))]);
-        let action = if self.replaces.is_some() { "secrets_key.rotate" } else { "secrets_key.create" };
+        let action =
+            if self.replaces.is_some() { AuditAction::SecretsKeyRotate } else { AuditAction::SecretsKeyCreate };
         cx.audit(action, &self.key, before, after);
         Ok(())
     }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
+use crate::records::AuditAction;
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -28,7 +29,7 @@ impl Command for DeleteTeam {
         if let Some(what) = first_possession(fleet, name) {
             return Err(Rejection::TeamInUse(Arc::clone(name), what.into()));
         }
-        cx.audit("team.delete", name, Json::from(&**team), Json::Null);
+        cx.audit(AuditAction::TeamDelete, name, Json::from(&**team), Json::Null);
         fleet.teams.remove(cx, name);
         let quarantines = fleet.quarantines.values().filter(|row| row.team() == Some(name));
         for group in quarantines.map(|row| Arc::clone(&row.group)).take(cx.rows_left()).collect::<Vec<_>>() {

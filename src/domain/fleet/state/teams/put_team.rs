@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::Team;
+use crate::records::{AuditAction, Team};
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{DETAIL_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, TEAMS_MAX};
@@ -45,7 +45,7 @@ impl Command for PutTeam {
         team.description = self.description.clone().unwrap_or(team.description);
         check_length(&team.description, DETAIL_BYTES_MAX, "description")?;
         if stored != Some(&team) {
-            cx.audit_in(Some(&self.name), "team.put", &self.name, Json::or_null(stored), Json::from(&team));
+            cx.audit_in(Some(&self.name), AuditAction::TeamPut, &self.name, Json::or_null(stored), Json::from(&team));
             fleet.teams.put(cx, Arc::clone(&self.name), team);
         }
         Ok(())

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{BrowserChange, BrowserSessions, Token};
+use crate::records::{AuditAction, BrowserChange, BrowserSessions, Token};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -36,9 +36,9 @@ impl Command for ChangeBrowserSessions {
             return Ok(());
         };
         let action = match change {
-            BrowserChange::SignIn(_) | BrowserChange::RedeemLink { .. } => "session.create",
-            BrowserChange::CreateLink(_) => "session.link",
-            BrowserChange::SignOut(_) => "session.delete",
+            BrowserChange::SignIn(_) | BrowserChange::RedeemLink { .. } => AuditAction::SessionCreate,
+            BrowserChange::CreateLink(_) => AuditAction::SessionLink,
+            BrowserChange::SignOut(_) => AuditAction::SessionDelete,
         };
         cx.audit(action, id, Json::Null, Json::Null);
         fleet.browser_sessions.put(cx, Arc::clone(id), after);

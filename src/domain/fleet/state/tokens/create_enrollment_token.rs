@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{EnrollmentToken, TEAM_LABEL};
+use crate::records::{AuditAction, EnrollmentToken, TEAM_LABEL};
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{
@@ -54,7 +54,7 @@ impl Command for CreateEnrollmentToken {
             return Err(limit_reached("enrollment tokens", ENROLLMENT_TOKENS_MAX));
         }
         let after = Json::from(&token);
-        cx.audit_in(token.team(), "enrollment_token.create", &token.id, Json::Null, after);
+        cx.audit_in(token.team(), AuditAction::EnrollmentTokenCreate, &token.id, Json::Null, after);
         fleet.put_enrollment_token(cx, token.clone());
         Ok(Arc::new(token))
     }

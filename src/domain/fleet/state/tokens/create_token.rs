@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::Token;
+use crate::records::{AuditAction, Token};
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{KEY_BYTES_MAX, TEXT_BYTES_MAX, TOKENS_MAX};
@@ -38,7 +38,7 @@ impl Command for CreateToken {
         if fleet.tokens.len() >= TOKENS_MAX {
             return Err(limit_reached("tokens", TOKENS_MAX));
         }
-        cx.audit_in(token.team.as_ref(), "token.create", &token.id, Json::Null, Json::from(&token));
+        cx.audit_in(token.team.as_ref(), AuditAction::TokenCreate, &token.id, Json::Null, Json::from(&token));
         fleet.put_token_record(cx, token.clone());
         Ok(Arc::new(token))
     }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
+use crate::records::AuditAction;
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -27,7 +28,7 @@ impl Command for DeleteEnrollmentToken {
         let token = fleet.enrollment_token(id);
         let token = token.ok_or_else(|| Rejection::UnknownToken(Arc::clone(id)))?;
         let before = Json::from(&**token);
-        cx.audit_in(token.team(), "enrollment_token.delete", id, before, Json::Null);
+        cx.audit_in(token.team(), AuditAction::EnrollmentTokenDelete, id, before, Json::Null);
         fleet.remove_enrollment_token(cx, id);
         Ok(())
     }

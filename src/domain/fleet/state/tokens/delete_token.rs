@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{Role, Token};
+use crate::records::{AuditAction, Role, Token};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -41,7 +41,7 @@ impl Command for DeleteToken {
         if rules_cluster(&token) && !fleet.tokens().any(|other| is_replacement(other)) {
             return Err(Rejection::LastAdminToken);
         }
-        cx.audit_in(token.team.as_ref(), "token.delete", id, Json::from(&*token), Json::Null);
+        cx.audit_in(token.team.as_ref(), AuditAction::TokenDelete, id, Json::from(&*token), Json::Null);
         fleet.remove_token(cx, &token);
         Ok(())
     }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::Token;
+use crate::records::{AuditAction, Token};
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{KEY_BYTES_MAX, TEXT_BYTES_MAX, TOKENS_MAX};
@@ -38,7 +38,7 @@ impl Command for PutToken {
             }
             Some(_) | None => {}
         }
-        cx.audit("token.put", &token.id, Json::or_null(stored.map(|stored| &**stored)), Json::from(token));
+        cx.audit(AuditAction::TokenPut, &token.id, Json::or_null(stored.map(|stored| &**stored)), Json::from(token));
         fleet.put_token_record(cx, token.clone());
         Ok(())
     }

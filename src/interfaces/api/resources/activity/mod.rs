@@ -3,13 +3,14 @@
 //! Both are read from the audit records, which have the same order on every node. Only admins see client addresses and
 //! the state before and after a change. Secrets are redacted for all roles.
 
+mod sentence;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
 
 use ampora_api_types::activity::{Activity, ActivityList, ActivityQuery, LIST_ACTIVITY};
-use ampora_fleet::records::{AuditRecord, Role};
+use ampora_fleet::records::{AuditAction, AuditRecord, Role};
 use ampora_fleet::state::Fleet;
 use ampora_time::timestamp::rfc3339;
 use axum::Json;
@@ -26,22 +27,6 @@ use crate::resources::audit::{self, ScanStep};
 /// The assumed maximum clock skew between leaders. Records are in log order, not time order, so a
 /// scan stops only at a record that precedes `since` by more than this.
 const CLOCK_SKEW_MAX_MS: u64 = 3_600_000;
-
-/// The actions that are fleet events rather than operator changes, as pairs of the name in audit records and the name
-/// in API responses.
-const EVENT_ACTIONS: [(&str, &str); 11] = [
-    ("backup.save", "backup.saved"),
-    ("group.quarantine", "group.quarantined"),
-    ("node.down", "node.down"),
-    ("node.up", "node.up"),
-    ("part.expired", "part.expired"),
-    ("part.failed", "part.failed"),
-    ("rollout.failed", "rollout.failed"),
-    ("rollout.gate_paused", "rollout.gate_paused"),
-    ("rollout.rolled_back", "rollout.rolled_back"),
-    ("rollout.stage_opened", "rollout.stage_opened"),
-    ("rollout.succeeded", "rollout.succeeded"),
-];
 
 pub(super) const RESOURCE: Resource = Resource {
     tag: "activity",
@@ -105,19 +90,23 @@ async fn list(
 }
 
 fn describe(fleet: &Fleet, record: &AuditRecord, is_admin: bool) -> Activity {
-    let mut events = EVENT_ACTIONS.iter();
-    let event_names = events.find(|(audit_name, _)| **audit_name == *record.action);
+    let action = AuditAction::named(&record.action);
+    let is_event = action.is_some_and(AuditAction::is_event);
     let redacted_state = |text: &str| {
         let mut state = audit::parse_state(text);
         ampora_redact::json(&mut state);
         state
     };
     let after = redacted_state(&record.after);
-    let message = event_names.and_then(|_| after["reason"].as_str());
-    let message = message.map(str::to_owned);
-    Activity {
-        action: event_names.map_or_else(|| Arc::clone(&record.action), |(_, api_name)| (*api_name).into()),
-        actor: event_names.is_none().then(|| Arc::clone(&record.actor)),
+    let message = after["reason"].as_str().filter(|_| is_event).map(str::to_owned);
+    let activity = Activity {
+        action: match action {
+            // This list names every event in the past tense.
+            Some(AuditAction::BackupSave) => "backup.saved".into(),
+            Some(AuditAction::GroupQuarantine) => "group.quarantined".into(),
+            Some(_) | None => Arc::clone(&record.action),
+        },
+        actor: (!is_event).then(|| Arc::clone(&record.actor)),
         agent_name: audit::concerned_agent(fleet, record, &after),
         at: rfc3339(record.at),
         before: is_admin.then(|| redacted_state(&record.before)),
@@ -126,7 +115,9 @@ fn describe(fleet: &Fleet, record: &AuditRecord, is_admin: bool) -> Activity {
         message,
         target: ampora_redact::shared(&record.target),
         after: is_admin.then_some(after),
-    }
+        sentence: None,
+    };
+    Activity { sentence: Some(sentence::of(action, &activity)), ..activity }
 }
 
 fn matches_query(activity: &Activity, query: &ActivityQuery) -> bool {

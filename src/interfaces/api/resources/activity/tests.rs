@@ -80,6 +80,8 @@ async fn only_admins_see_states_and_addresses_and_secrets_are_redacted() {
         assert_eq!((&event["actor"], &change["actor"]), (&Value::Null, &json!("operator")));
         let message = event["message"].as_str().unwrap();
         assert!(message.contains("1 agent failed"), "{message}");
+        let details = if role == "admin" { "changed who belongs to prod" } else { "changed group prod" };
+        assert_eq!(change["sentence"], details);
         for key in ["before", "after", "from"] {
             assert_eq!(change.get(key).is_some(), role == "admin", "{role} {key}");
         }

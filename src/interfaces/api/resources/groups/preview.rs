@@ -65,7 +65,7 @@ pub(super) async fn preview(
 async fn of_current(api: &Api, name: Arc<str>, page: PreviewPage) -> Result<(View, Effect, Preview), Problem> {
     let scan = api.scan(move |index| {
         let preview = Preview::of_current(&index, find(&index.fleet, &name)?, page);
-        Ok((View::from(&*index), Effect::default(), preview))
+        Ok((View::from(&*index), Effect::default().with_sentences(), preview))
     });
     scan.await?
 }

@@ -1,6 +1,5 @@
 //! `ampora audit`: lists, verifies and exports audit records.
 
-mod change;
 mod export;
 
 use ampora_api_types::audit::{
@@ -102,7 +101,7 @@ fn readable(item: &AuditItem) -> Option<&AuditRecord> {
 
 fn list_text(list: &AuditList, options: &RenderOptions) -> String {
     let change_chars_max = if options.is_wide { usize::MAX } else { CHANGE_CHARS_MAX };
-    let change = |record: &AuditRecord| truncate(&change::summarize(&record.before, &record.after), change_chars_max);
+    let change = |record: &AuditRecord| truncate(&summary(record), change_chars_max);
     Table::new(&list.items, options)
         .column("SEQ", seq)
         .column("AT", |item| match item {
@@ -117,6 +116,11 @@ fn list_text(list: &AuditList, options: &RenderOptions) -> String {
         .wide("REQUEST", |item| optional(readable(item).map(|record| &record.request_id)))
         .column("CHANGE", |item| optional(readable(item).map(change)))
         .render("no records: nothing was changed yet, or nothing matches the filters")
+}
+
+/// A node of version 0.3.0 sends no summary, so its states are shown as they are.
+fn summary(record: &AuditRecord) -> String {
+    record.summary.as_ref().map_or_else(|| cell(format_args!("{} -> {}", record.before, record.after)), cell)
 }
 
 /// An agent chooses its own name, so the name stands only beside the recorded target.
@@ -152,4 +156,22 @@ async fn verify(context: &CommandContext) -> Result<(), CliError> {
     }
     let (broken_seq, reason) = (optional(reply.body.broken_at), optional(reply.body.why));
     Err(ClientError::Audit(format!("the audit chain is broken at record {broken_seq}: {reason}")).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_summary_is_escaped_and_the_states_stand_in_for_a_missing_one() {
+        let record = json!({
+            "seq": 1, "index": 9, "at": "", "at_ms": 0, "deadline_ms": 0, "actor": "", "from": "", "request_id": "",
+            "action": "", "target": "", "before": null, "after": {"a": "\u{9b}"}, "previous": "", "hash": "",
+        });
+        let record: AuditRecord = serde_json::from_value(record).unwrap();
+        assert_eq!(summary(&record), r#"null -> {"a":"\u{9b}"}"#);
+        assert_eq!(summary(&AuditRecord { summary: Some("a \u{9b}".to_owned()), ..record }), r"a \u{9b}");
+    }
 }

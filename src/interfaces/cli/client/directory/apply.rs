@@ -217,7 +217,7 @@ fn plan_text(plan: &ApplyResult, layout: &Layout, run: Run) -> String {
         count => format!("{}, {unchanged} unchanged{skipped}", counted(count as u64, "change", "changes")),
     });
     // Even without changes, a note may say that something was not compared.
-    let has_effect = !changes.is_empty() || *effect != Effect::default();
+    let has_effect = !changes.is_empty() || Effect { sentences: Vec::new(), ..effect.clone() } != Effect::default();
     let effect = match run {
         Run::Dry => effect::optional_text(has_effect.then_some(effect), run),
         Run::Real => effect::diffs_text(effect),

@@ -5,6 +5,7 @@ pub(super) mod numbers;
 pub(super) mod tests;
 
 use ampora_api_types::flow::{DestinationFlow, FleetFlow, FlowAgents, FlowQuery, SHOW_FLOW, Signal, SilentAgents};
+use ampora_api_types::sentences::enumerated;
 
 use self::numbers::{active, rate, rate_of, share, with_rates};
 use super::args::{WatchArgs, one_of};
@@ -12,7 +13,7 @@ use super::cells::{age, cell, joined, optional};
 use super::output::Renderers;
 use super::regions::scope::missing_regions_lines;
 use super::table::Table;
-use super::text::{RenderOptions, agents_text, card, counted, enumerated};
+use super::text::{RenderOptions, agents_text, card, counted};
 use super::times::parse_time;
 use super::{CommandContext, watch};
 use crate::CliError;
@@ -84,7 +85,7 @@ fn summary_lines(flow: &FleetFlow, options: &RenderOptions) -> Vec<(&'static str
         ("no telemetry", format!("{}{groups}: {}", agents_text(*agents), cell(text)))
     }));
     if !flow.missing_nodes.is_empty() {
-        let nodes = enumerated(flow.missing_nodes.iter().map(cell));
+        let nodes = cell(enumerated(&flow.missing_nodes));
         lines.push(("incomplete", format!("the agents of {nodes} are missing")));
     }
     if losing > 0 {

@@ -32,10 +32,10 @@ it('a plan is saved and then skipped in an emergency, and a new group says whose
 
   await press(page, 'Roll out…')
   await page.getByRole('dialog').getByLabel('Configuration', { exact: true }).selectOption('edge')
-  await sees(page, 'edge@1 is rolled out to prod in stages.')
+  await sees(page, 'prod rolls out edge@1 in stages, starting now.')
   await page.getByLabel('This is an emergency').check()
   await page.getByLabel('Reason').fill('outage')
-  await sees(page, 'edge@1 is rolled out to prod by slow start.')
+  await sees(page, 'prod rolls out edge@1 by slow start, starting now.')
   expect(await defects(page)).toEqual([])
   await press(page, 'Roll out edge@1')
   await sees(page, 'started the rollout of edge@1')

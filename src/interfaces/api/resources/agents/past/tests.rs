@@ -1,6 +1,6 @@
 //! Tests of listing agents at a past time.
 
-use ampora_ids::{Fence, NodeId};
+use ampora_ids::{Fence, InstanceUid, NodeId};
 use ampora_storage_history::event::StreamId;
 use ampora_storage_history::query::Position;
 use serde_json::json;

@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest'
 import type { Effect } from '~/api/types'
 import { effectLines, isDelayed } from './effect'
+import { plannedTime } from './format'
 
 const NONE: Effect = {
   changed: 0,
@@ -14,53 +15,41 @@ const NONE: Effect = {
   diffs: [],
 }
 const START = { group: 'prod', to: { name: 'edge', version: 2, hash: '' }, starts_at: null }
-const texts = (effect: Partial<Effect>) => effectLines({ ...NONE, ...effect }).map(({ text }) => text)
+const lines = (effect: Partial<Effect>) =>
+  effectLines({ ...NONE, ...effect }).map(({ tone, text }) => `${tone}: ${text}`)
+
+type Kind = NonNullable<Effect['sentences']>[number]['kind']
+const said = (kind: Kind, text: string) => ({ kind, text, conditional: '' })
 
 it('says that nothing changes only if no agent is affected', () => {
-  expect(texts({})).toEqual(['No agent gets another configuration.'])
-  expect(texts({ offline: 1 })).toEqual(['1 disconnected agent gets another configuration after reconnecting.'])
-  expect(texts({ changed: 1, at_once: 1 })).toEqual(['1 agent gets another configuration at once.'])
-  expect(texts({ changed: 9, at_once: 2 })).toEqual([
-    '9 agents get another configuration, 2 of them without waiting for a stage.',
-  ])
+  const unchanged = said('unchanged', 'no connected agent will change')
+  expect(lines({ sentences: [unchanged] })).toEqual(['ok: No connected agent will change.'])
+  const sentences = [unchanged, said('offline', '1 agent is offline')]
+  expect(lines({ offline: 1, sentences })).toEqual(['off: 1 agent is offline.'])
 })
 
-it('names the groups that lose agents', () => {
-  const moved = [
-    { from: 'prod-nodes', to: 'new', agents: 120 },
-    { from: 'prod-gateways', to: 'new', agents: 24 },
-    { from: 'lab', to: null, agents: 1 },
-  ]
-  expect(texts({ unmanaged: 145, moved })).toEqual([
-    expect.stringContaining('145 agents become unmanaged'),
-    'new takes 120 agents from prod-nodes and 24 from prod-gateways.',
-    'No group is left for 1 agent from lab.',
-  ])
-})
-
-it('names agents that lose their group once', () => {
-  expect(texts({ unmanaged: 3, moved: [{ from: 'lab', to: null, agents: 3 }] })).toEqual([
-    '3 agents become unmanaged and keep their configuration, because no group takes them from lab.',
-  ])
-})
-
-it('names rollouts, destinations, collectors and notes', () => {
+it('keeps the names of groups, shows local times, and adds the notes', () => {
+  const at = '2027-01-11T21:00:00.000Z'
   const effect: Partial<Effect> = {
-    ends: [{ rollout: '52', group: 'prod', started_by: 'ada', state: 'replaced' }],
-    starts: [{ ...START, plan: 'staged', plan_of: '52' }],
-    destinations: { added: ['a:443', 'b:443'], removed: ['c:443'] },
-    deleted_collectors: ['shop/agent'],
+    starts: [{ ...START, plan: 'staged', starts_at: at }],
+    sentences: [
+      said('moved', 'new takes 1 agent from lab'),
+      said('rollout_starts', `prod rolls out edge@2 in stages, starting at ${at}`),
+      said('destination', 'data starts going to a:443'),
+    ],
     notes: ['hidden values were not compared', 'edge@3 is quarantined.'],
   }
-  expect(texts(effect).slice(1)).toEqual([
-    'Rollout 52 in prod, which ada started, is replaced.',
-    'edge@2 is rolled out to prod by the plan of rollout 52, from its first stage.',
-    'Agents start sending data to a:443 and b:443.',
-    'Agents stop sending data to c:443.',
-    'The Kubernetes operator deletes shop/agent.',
-    'Hidden values were not compared.',
-    'edge@3 is quarantined.',
+  expect(lines(effect)).toEqual([
+    'warn: new takes 1 agent from lab.',
+    `next: prod rolls out edge@2 in stages, starting ${plannedTime(at)}.`,
+    'warn: Data starts going to a:443.',
+    'warn: Hidden values were not compared.',
+    'warn: edge@3 is quarantined.',
   ])
+})
+
+it('counts the affected agents if the node sends no sentences', () => {
+  expect(lines({ changed: 1, offline: 2, unmanaged: 4 })).toEqual([expect.stringContaining('affects 7 agents')])
 })
 
 it('counts stages as a delay, but not slow start', () => {

@@ -1,0 +1,120 @@
+//! Puts an entry of the activity into words.
+//!
+//! A sentence is made from the entry as its reader gets it, so it tells nothing that the other fields hide.
+
+use ampora_api_types::activity::Activity;
+use ampora_api_types::sentences::agents;
+use ampora_fleet::records::AuditAction;
+use serde_json::Value;
+
+use crate::resources::audit::assigned_version;
+
+/// The settings of a group, in the order in which a change of them is worth telling.
+const GROUP_SETTINGS: [(&str, &str); 7] = [
+    ("selector", "changed who belongs to"),
+    ("temporary_parts", "changed the temporary parts of"),
+    ("telemetry", "switched the telemetry of"),
+    ("approval", "changed the approval setting of"),
+    ("priority", "changed the priority of"),
+    ("pace", "changed the rollout plan of"),
+    ("plan", "changed the rollout plan of"),
+];
+
+/// Returns the sentence of an entry. `action` is `None` if only another version knows it.
+pub(super) fn of(action: Option<AuditAction>, entry: &Activity) -> String {
+    let target = entry.agent_name.as_ref().unwrap_or(&entry.target);
+    let [before, after] = [&entry.before, &entry.after].map(|state| state.as_ref().unwrap_or(&Value::Null));
+    let name = after["name"].as_str().or(before["name"].as_str());
+    let detailed = match action {
+        None => Some(format!("{} {target}", entry.action.replace(['.', '_'], " "))),
+        Some(AuditAction::GroupPut) if entry.before.is_some() => group_change(before, after, target),
+        Some(AuditAction::GroupRevert) => assigned_version(after).map(|to| format!("reverted {target} to {to}")),
+        Some(AuditAction::GroupQuarantine) => {
+            assigned_version(before).map(|it| format!("{it} was quarantined in {target}"))
+        }
+        Some(AuditAction::RolloutStart) => {
+            assigned_version(after).map(|it| format!("started the rollout of {it} to {target}"))
+        }
+        Some(AuditAction::DispatchCreate) => Some(dispatched(after, entry.agent_name.as_deref())),
+        Some(AuditAction::PersonDelete) => name.map(|name| format!("removed {name}")),
+        Some(_) => None,
+    };
+    detailed.unwrap_or_else(|| match action.map_or("", AuditAction::sentence) {
+        sentence if sentence.contains("{name}") => sentence.replace("{name}", name.unwrap_or(target)),
+        sentence => sentence.replace("{target}", target),
+    })
+}
+
+fn group_change(before: &Value, after: &Value, group: &str) -> Option<String> {
+    if before.is_null() {
+        return Some(format!("created group {group}"));
+    }
+    match [before, after].map(|state| assigned_version(state).map(|version| version.to_string())) {
+        [Some(from), None] => Some(format!("took {from} away from {group}")),
+        [from, Some(to)] if from.as_ref() != Some(&to) => Some(format!("assigned {to} to {group}")),
+        _ => {
+            let (_, verb) = GROUP_SETTINGS.iter().find(|(field, _)| before[field] != after[field])?;
+            Some(format!("{verb} {group}"))
+        }
+    }
+}
+
+fn dispatched(dispatch: &Value, agent_name: Option<&str>) -> String {
+    let what = match dispatch["action"].as_str() {
+        Some("push_config") => "pushed the configuration",
+        Some("restart") => "sent a restart",
+        Some(_) | None => AuditAction::DispatchCreate.sentence(),
+    };
+    let target = &dispatch["target"];
+    let count = if target["agent"].is_string() { Some(1) } else { target["eligible"].as_u64() };
+    let counted = count.and_then(|count| usize::try_from(count).ok()).filter(|count| *count > 0).map(agents);
+    format!("{what} to {}", agent_name.or(counted.as_deref()).unwrap_or("agents"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Returns the sentence of an entry about `prod`, as an admin reads it if there are `states`.
+    fn text(action: &str, states: Option<[Value; 2]>, agent_name: Option<&str>) -> String {
+        let entry = json!({"action": action, "agent_name": agent_name, "at": "", "id": "1", "target": "prod"});
+        let (before, after) = states.map(<(Value, Value)>::from).unzip();
+        of(AuditAction::named(action), &Activity { before, after, ..serde_json::from_value(entry).unwrap() })
+    }
+
+    fn runs(version: u32) -> Value {
+        json!({"assignment": {"next": {"configuration": "edge", "version": version}}})
+    }
+
+    #[test]
+    fn an_agent_is_named() {
+        assert_eq!(text("agent.stream_logs", None, Some("web-1")), "switched the log stream of web-1");
+        assert_eq!(text("dispatch.create", None, Some("web-1")), "sent a dispatch to web-1");
+    }
+
+    #[test]
+    fn the_states_add_details() {
+        assert_eq!(text("group.put", None, None), "changed group prod");
+        assert_eq!(text("token.delete", None, None), "revoked API token prod");
+        let restart = json!({"action": "restart", "target": {"eligible": 2}});
+        for (action, before, after, expected) in [
+            ("group.put", runs(1), runs(2), "assigned edge@2 to prod"),
+            ("group.put", runs(1), json!({}), "took edge@1 away from prod"),
+            ("group.put", json!({}), json!({"plan": {}}), "changed the rollout plan of prod"),
+            ("group.put", json!({}), json!({"temporary_parts": [{}]}), "changed the temporary parts of prod"),
+            ("group.put", Value::Null, runs(2), "created group prod"),
+            ("group.quarantine", runs(2), Value::Null, "edge@2 was quarantined in prod"),
+            ("token.delete", json!({"name": "ci"}), Value::Null, "revoked API token ci"),
+            ("dispatch.create", Value::Null, restart, "sent a restart to 2 agents"),
+        ] {
+            assert_eq!(text(action, Some([before, after]), None), expected);
+        }
+    }
+
+    #[test]
+    fn an_action_of_another_version_is_spelled_out() {
+        assert_eq!(text("region.add_peer", None, None), "region add peer prod");
+    }
+}
