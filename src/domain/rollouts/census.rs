@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use ampora_fleet::records::{AgentRecord, Attempt, Gate, Group, ReleaseReason, ReleaseRef, Rollout, RolloutFailure};
 use ampora_fleet::state::limits::{FAILED_STEP, FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX};
-use ampora_fleet::state::{Account, Basis, Fleet};
+use ampora_fleet::state::{Account, Basis, Fleet, Reason};
 use ampora_ids::{InstanceUid, RolloutId};
 use ampora_time::FleetTime;
 
@@ -206,8 +206,8 @@ impl Census {
     fn add_unable(&mut self, fleet: &Fleet, agent: &AgentRecord) {
         let rollout = &self.rollout;
         let is_awaited = rollout.settled_at.is_some() || rollout.stage_of(agent) == rollout.stages.len().checked_sub(1);
-        self.has_unrenderable |=
-            is_awaited && fleet.session_valid(agent) && agent.accepts_config() && agent.has_kind_for(&rollout.to);
+        let cannot_render = || agent.check_can_run(&rollout.to) == Err(Reason::CannotRender);
+        self.has_unrenderable |= is_awaited && fleet.session_valid(agent) && agent.accepts_config() && cannot_render();
     }
 
     /// Returns `true` if members run the release without having been sent it, and no other agent has it or waits for it.
@@ -249,7 +249,9 @@ impl Returns {
         let is_reachable = fleet.session_valid(agent) && fleet.silence(agent).is_none();
         let is_same = |release: &ReleaseRef| agent.offer_of(release) == agent.offer_of(&rollout.to);
         match desired.version.filter(|it| !is_same(it) || desired.basis != Basis::Kept) {
-            None => self.stranded += u32::from(!is_rid_of_it && !has_left && !agent.rollout_history.is_unverified),
+            None => {
+                self.stranded += u32::from(!is_rid_of_it && !has_left && desired.reason != Some(Reason::Unverified))
+            }
             // Another group gives the agent the same release.
             Some(rollback_target) if is_same(&rollback_target) => {}
             Some(rollback_target) if !is_reachable || agent.runs(&rollback_target) => {}

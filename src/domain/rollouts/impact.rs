@@ -57,7 +57,7 @@ impl AgentImpact {
         let was_coming = coming(before, &old, earlier.unwrap_or(agent)).map(|(id, _)| id);
         let later = coming(after, &new, agent)
             .filter(|(id, release)| is_counted && was_coming != Some(*id) && (new.version.is_some() || !has(release)));
-        let is_managed = |it: &Desired| it.group.as_ref().is_some_and(|group| group.assigned.is_some());
+        let is_managed = |it: &Desired| it.assigned().is_some();
         let rollout = to_group.as_ref().and_then(|group| after.open_rollout(group));
         // An agent that has no rollback target of its own falls back on the release that the rollout replaces.
         let is_first_release = rollout.is_some_and(|open| {
@@ -100,12 +100,11 @@ fn desired_on_return(fleet: &Fleet, agent: &AgentRecord) -> Desired {
     fleet.desired(&AgentRecord { rollout_history, ..agent.clone() })
 }
 
-/// Returns the rollout that has yet to reach an agent, and its release.
+/// Returns the rollout that has yet to reach an agent, and its release, unless the agent is offered those files.
 fn coming<'a>(fleet: &'a Fleet, desired: &Desired, agent: &AgentRecord) -> Option<(RolloutId, &'a ReleaseRef)> {
-    let open = fleet.open_rollout(&desired.group.as_ref()?.name)?;
-    let has_it = agent.attempt().is_some_and(|attempt| open.has_made(attempt))
-        || desired.version.as_ref().is_some_and(|release| agent.offer_of(release) == agent.offer_of(&open.to));
-    (open.is_under_way() && agent.can_run(&open.to) && !has_it).then_some((open.id, &open.to))
+    let open = fleet.rollout(desired.coming?)?;
+    let has_it = desired.version.as_ref().is_some_and(|release| agent.offer_of(release) == agent.offer_of(&open.to));
+    (!has_it).then_some((open.id, &open.to))
 }
 
 /// The effect of a change on the whole fleet.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ampora_api_types::groups::GroupAgents;
 use ampora_fleet::records::{AgentRecord, Group, ReleaseRef};
-use ampora_fleet::state::Fleet;
+use ampora_fleet::state::{Fleet, Reason};
 use ampora_ids::ConfigHash;
 use ampora_index::index::{AgentIndex, Shortfall};
 use futures_util::future::BoxFuture;
@@ -64,8 +64,8 @@ pub struct UnableCounts {
 
 impl UnableCounts {
     pub(crate) fn add(&mut self, shortfall: Option<Shortfall>) {
-        self.wrong_kind += usize::from(shortfall == Some(Shortfall::WrongKind));
-        self.unrenderable += usize::from(shortfall == Some(Shortfall::Unrenderable));
+        self.wrong_kind += usize::from(shortfall == Some(Shortfall::Unable(Reason::WrongKind)));
+        self.unrenderable += usize::from(shortfall == Some(Shortfall::Unable(Reason::CannotRender)));
     }
 }
 
@@ -105,7 +105,7 @@ impl GroupCounts {
         let desired = fleet.desired(record);
         match &desired.group {
             Some(actual) if actual.name == group.name => {
-                self.members.add(fleet, group, record, desired.has_failed);
+                self.members.add(fleet, group, record, desired.has_failed());
                 self.unable.add(Shortfall::of(fleet, group, record));
             }
             Some(other) => self.taken_by.add(&other.name),

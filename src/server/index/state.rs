@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use ampora_api_types::agents::{AgentState, Condition, ConfigCondition};
-use ampora_fleet::records::{Admission, AgentRecord, Attempt, ReleaseReason, ReleaseRef, RolloutState, SessionRecord};
-use ampora_fleet::state::{Desired, Fleet};
+use ampora_fleet::records::{AgentRecord, Attempt, ReleaseReason, ReleaseRef, SessionRecord};
+use ampora_fleet::state::{Desired, Fleet, Reason};
 use ampora_ids::NodeId;
 use ampora_time::{FleetTime, WallTime};
 
@@ -75,15 +75,15 @@ pub(crate) fn condition(record: &AgentRecord, state: AgentState) -> Condition {
 }
 
 /// Returns whether an agent runs the version that it should, or why it does not.
-pub fn config_condition(record: &AgentRecord, desired: &Desired, fleet: &Fleet, state: AgentState) -> ConfigCondition {
-    let is_assigned = desired.group.as_ref().is_some_and(|group| group.assigned.is_some());
-    let withheld = why_withheld(record, desired, fleet);
+pub fn config_condition(record: &AgentRecord, desired: &Desired, state: AgentState) -> ConfigCondition {
+    let is_assigned = desired.assigned().is_some();
+    let withheld = desired.reason.and_then(condition_for).filter(|_| not_offered(record, desired).is_some());
     match &desired.version {
         version if !is_assigned && version.as_ref().is_none_or(|rollback_target| record.runs(rollback_target)) => {
             ConfigCondition::Unmanaged
         }
         _ if !record.accepts_config() => ConfigCondition::NoCapability,
-        _ if desired.has_failed => ConfigCondition::Failed,
+        _ if desired.has_failed() => ConfigCondition::Failed,
         Some(version) if record.runs(version) => {
             let condition = evidence(record, version);
             withheld.filter(|_| condition != ConfigCondition::Diverged).unwrap_or(condition)
@@ -114,32 +114,26 @@ pub fn withheld<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a Re
     not_offered(record, desired).filter(|assigned| desired.version.is_some() || !has_it(assigned))
 }
 
-/// Returns the release that is assigned to the agent's group, if the agent is not offered it. After a restore, that is
-/// unknown until the agent has said what it runs.
+/// Returns the release that is assigned to the agent's group, unless the agent is offered those files. After a
+/// restore, nothing is withheld until the agent has said what it runs.
 fn not_offered<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a ReleaseRef> {
-    let assigned = desired.group.as_ref()?.assigned.as_ref()?;
+    let assigned = desired.assigned().filter(|_| desired.reason.is_some_and(|it| it != Reason::Unverified))?;
     let is_offered =
         desired.version.as_ref().is_some_and(|version| record.offer_of(version) == record.offer_of(assigned));
-    (!is_offered && !record.rollout_history.is_unverified).then_some(assigned)
+    (!is_offered).then_some(assigned)
 }
 
-/// Returns the reason why a release is [`not_offered`] to an agent on which it has not failed.
-fn why_withheld(record: &AgentRecord, desired: &Desired, fleet: &Fleet) -> Option<ConfigCondition> {
-    let (assigned, group) = (not_offered(record, desired)?, desired.group.as_deref()?);
-    let open = fleet.open_rollout(&group.name).filter(|open| open.is_active());
-    let is_unknown_to_backup = group.admission == Admission::Restored && record.rollout_history.release.is_none();
-    let is_held = is_unknown_to_backup && !record.is_unconfigured();
-    Some(if !record.has_kind_for(assigned) {
-        ConfigCondition::WrongKind
-    } else if !record.can_render(assigned) && fleet.assigned_quarantine(group).is_none() {
-        ConfigCondition::CannotRender
-    } else if fleet.assigned_quarantine(group).is_some() {
-        ConfigCondition::Quarantined
-    } else if open.is_some_and(|open| open.state == RolloutState::Running || !is_held) {
-        ConfigCondition::Waiting
-    } else {
-        ConfigCondition::Held
-    })
+/// Returns the name under which a reason is shown; `None` if the reason withholds no release.
+fn condition_for(reason: Reason) -> Option<ConfigCondition> {
+    match reason {
+        Reason::Unverified | Reason::Unassigned => None,
+        Reason::Failed => Some(ConfigCondition::Failed),
+        Reason::WrongKind => Some(ConfigCondition::WrongKind),
+        Reason::Quarantined => Some(ConfigCondition::Quarantined),
+        Reason::CannotRender => Some(ConfigCondition::CannotRender),
+        Reason::Waiting => Some(ConfigCondition::Waiting),
+        Reason::Held | Reason::Forbidden => Some(ConfigCondition::Held),
+    }
 }
 
 /// Returns the error that explains [`ConfigCondition::Failed`]. `has_failed` is [`Desired::has_failed`]; the agent may
@@ -159,17 +153,12 @@ pub fn is_stranded(record: &AgentRecord, desired: &Desired, fleet: &Fleet) -> bo
             attempt.failure.is_none() || !record.runs_other_than(&rollout.to)
         })
     };
-    let open = || desired.group.as_ref().and_then(|group| fleet.open_rollout(&group.name));
-    desired.version.is_none()
-        && !record.rollout_history.is_unverified
-        && attempt.is_some_and(keeps_withdrawn)
-        && open().is_none_or(|open| !open.is_active())
+    desired.has_nothing_to_offer() && desired.coming.is_none() && attempt.is_some_and(keeps_withdrawn)
 }
 
 /// Returns `true` if the agent still runs a temporary part that has ended, because it can be offered nothing.
 pub fn keeps_ended_part(record: &AgentRecord, desired: &Desired) -> bool {
-    desired.version.is_none()
-        && !record.rollout_history.is_unverified
+    desired.has_nothing_to_offer()
         && record.running_hash().is_some()
         && record.rollout_history.overlay.as_ref().is_some_and(|overlay| overlay.has_ended_part())
 }

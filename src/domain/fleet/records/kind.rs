@@ -77,11 +77,6 @@ impl AgentRecord {
         self.accepts_config() && self.can_run(release)
     }
 
-    /// Returns `true` if the release is of the right kind for the agent, and can be rendered for it.
-    pub fn can_run(&self, release: &ReleaseRef) -> bool {
-        self.has_kind_for(release) && self.can_render(release)
-    }
-
     /// Returns `true` if the version is of a kind that the agent can run.
     pub fn has_kind_for(&self, version: &ReleaseRef) -> bool {
         self.description.kind().can_run(version.synopsis.kind)

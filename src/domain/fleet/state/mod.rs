@@ -49,7 +49,7 @@ mod write;
 
 use std::sync::Arc;
 
-pub use agents::desired::{Basis, Desired, placement};
+pub use agents::desired::{Basis, Desired, Reason, placement};
 pub use agents::search::{Search, SearchStep};
 use ampora_time::DeadlineTime;
 pub use backups::restore::{RESTORE_OFFSET, Restore};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ampora_fleet::records::{
     AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, Label, TelemetryOffer,
 };
-use ampora_fleet::state::{Basis, Desired, Fleet};
+use ampora_fleet::state::{Basis, Desired, Fleet, Reason};
 use ampora_ids::{ConfigHash, Fence, InstanceUid};
 use ampora_time::WallTime;
 
@@ -150,6 +150,11 @@ impl Agent {
         self.session.as_ref().is_some_and(|session| !session.is_stale)
     }
 
+    /// Returns `true` if it is present, its session has made the offers that are due, and its reports have arrived.
+    pub(super) fn is_up_to_date(&self) -> bool {
+        self.session.as_ref().is_some_and(|it| !it.is_stale && !it.is_outdated && it.reports.is_empty())
+    }
+
     /// Returns `true` if its reports say that it works with these files.
     pub(super) fn works_with(&self, files: Files) -> bool {
         self.is_present()
@@ -267,13 +272,13 @@ impl Agent {
         session.is_outdated = false;
         let mut described = AgentRecord { description: Arc::clone(&self.description), ..(**record).clone() };
         fleet.note_own_move(record, &mut described);
-        let Desired { version, basis, has_failed, .. } = fleet.desired(&described);
+        let Desired { version, basis, reason, .. } = fleet.desired(&described);
         let (hash, telemetry) = version.map(|it| (it.hash, it.telemetry && self.collector.is_some()))?;
         if std::mem::replace(&mut self.has_telemetry, telemetry) != telemetry {
             return Some(Files::of(hash));
         }
         let is_new_attempt = matches!(basis, Basis::Rollout(_))
-            && !has_failed
+            && reason != Some(Reason::Failed)
             && record.attempt().is_some_and(|it| fleet.is_given_up(it));
         let is_in_flight = session.reports.iter().any(|(_, update, _)| update.sent_hash == Some(hash));
         if is_new_attempt && record.config.failed_hash == Some(hash) && !is_in_flight {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ampora_fleet::proposal::{Change, Edit, Step};
 use ampora_fleet::records::{AgentRecord, ConfigStatus, Group, ReleaseRef, Rollout, RolloutPlan, RolloutState};
-use ampora_fleet::state::Fleet;
+use ampora_fleet::state::{Fleet, Reason};
 use ampora_ids::{InstanceUid, RolloutId};
 
 use super::agent::{Agent, Files};
@@ -20,6 +20,7 @@ pub(super) const PROVEN: &str = "no stage passes without a working agent";
 pub(super) const QUARANTINED: &str = "no quarantined version is offered";
 pub(super) const RESTORED: &str = "rolled_back is true of every connected agent";
 pub(super) const COMPLETED: &str = "a good release completes";
+pub(super) const EXPLAINED: &str = "the reason why an agent does not get its release is true";
 
 /// The number of events that a failure shows.
 const EVENTS_SHOWN: usize = 80;
@@ -30,6 +31,8 @@ pub(super) struct Referee {
     /// The agents that the current change has moved and must leave to a rollout, each with the files that its former
     /// group had settled.
     moved: BTreeMap<InstanceUid, Option<Files>>,
+    /// The files that a gate has ever rolled back.
+    stopped: BTreeSet<Files>,
     events: Vec<String>,
 }
 
@@ -50,6 +53,8 @@ struct Account {
     barred: BTreeMap<Files, BTreeSet<Arc<str>>>,
     /// Quarantined files that a restore has forgotten. They are barred until an operator acts.
     forgotten: BTreeSet<Files>,
+    /// Whether it has been away since a restore.
+    is_unheard: bool,
 }
 
 fn files(release: &ReleaseRef) -> Files {
@@ -90,6 +95,9 @@ impl Referee {
     }
 
     pub(super) fn reported(&mut self, agent: &Agent) {
+        if let Some(account) = self.accounts.get_mut(&agent.uid) {
+            account.is_unheard &= agent.session.is_none();
+        }
         if agent.known.is_unhealthy && agent.known.status != ConfigStatus::Applying
             || agent.known.status == ConfigStatus::Failed
         {
@@ -145,7 +153,7 @@ impl Referee {
             account.may_return |= earlier.may_return;
             // No rollout answers for an offer that the backup does not know.
             account.offered_by.take_if(|id| Some(*id) != earlier.offered_by);
-            account.returns_from = None;
+            (account.returns_from, account.is_unheard) = (None, true);
         }
     }
 
@@ -188,6 +196,7 @@ impl Referee {
                 self.fail(PROVEN, group);
             }
         } else if matches!(step, Step::Stop { .. }) && rollout.state == RolloutState::RollingBack {
+            self.stopped.insert(release);
             for agent in agents {
                 let account = self.accounts.entry(agent.uid).or_default();
                 account.may_return |= agent.files() == Some(release);
@@ -207,6 +216,38 @@ impl Referee {
                 if is_returning && agent.known.status != ConfigStatus::Applied && agent.known.files != Some(release) {
                     self.fail(RESTORED, &name(agent.uid));
                 }
+            }
+        }
+    }
+
+    /// Checks the reason that the fleet gives for each agent.
+    pub(super) fn check_reasons(&self, fleet: &Fleet, agents: &[Agent]) {
+        for (agent, record) in agents.iter().filter_map(|agent| Some((agent, fleet.agent(agent.uid)?))) {
+            let (account, group) = (&self.accounts[&agent.uid], fleet.group_of(record));
+            let assigned = group.and_then(|group| group.assigned.as_ref()).map(files);
+            let under_way = group.and_then(|group| fleet.open_rollout(&group.name)).filter(|it| it.is_under_way());
+            let under_way = under_way.filter(|it| Some(files(&it.to)) == assigned);
+            let is_troubled = releases_of(group).any(|it| account.troubled_by.contains(&it));
+            let is_stopped = assigned.is_some_and(|it| self.stopped.contains(&it));
+            let is_barred = assigned.is_some_and(|it| account.barred.contains_key(&it));
+            let is_up_to_date = agent.is_up_to_date();
+            let is_reached = |it: &Rollout| account.offered_by == Some(it.id) && agent.known.files == assigned;
+            let reason = fleet.desired(record).reason;
+            let is_true = match reason {
+                None => assigned.is_some() && (!is_up_to_date || agent.known.files == assigned || is_troubled),
+                Some(Reason::Unverified) => account.is_unheard,
+                Some(Reason::Unassigned) => assigned.is_none(),
+                Some(Reason::Failed) => is_troubled,
+                Some(Reason::Quarantined) => is_stopped && under_way.is_none(),
+                Some(Reason::Waiting) => under_way.is_some_and(|it| !is_up_to_date || !is_reached(it)),
+                Some(Reason::Held) => {
+                    assigned.is_some() && !is_barred && under_way.is_none_or(|it| it.state == RolloutState::Paused)
+                }
+                // All fake agents can run all releases.
+                Some(Reason::WrongKind | Reason::CannotRender | Reason::Forbidden) => false,
+            };
+            if !is_true {
+                self.fail(EXPLAINED, &format!("{} has {reason:?}", name(agent.uid)));
             }
         }
     }

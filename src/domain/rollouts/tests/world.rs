@@ -234,6 +234,7 @@ impl World {
                 }
             }
         }
+        self.referee.check_reasons(&self.fleet, &self.agents);
     }
 
     /// Runs until a condition holds, and returns the seconds that have passed.

@@ -197,7 +197,7 @@ fn count_agent(
         counts.unhealthy += 1;
     }
     let desired = fleet.desired(record);
-    let config = config_condition(record, &desired, fleet, state);
+    let config = config_condition(record, &desired, state);
     count_config(counts, record, config.is_drifted());
 }
 

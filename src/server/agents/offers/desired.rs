@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 
 use ampora_fleet::records::{Admission, AgentRecord};
-use ampora_fleet::state::{Basis, Desired, Fleet};
+use ampora_fleet::state::{Basis, Desired, Fleet, Reason};
 
 use super::own_telemetry;
 use crate::reports::convert::LargeParts;
@@ -63,12 +63,12 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
         None if record.is_described() => Cow::Borrowed(record),
         None => return false,
     };
-    let Desired { version, basis, has_failed, .. } = fleet.desired(&latest);
+    let Desired { version, basis, reason, .. } = fleet.desired(&latest);
     let desired = version.as_ref().map(|release| latest.hash_of(release));
     // A rollout tries files again that have failed on the agent in an earlier one. It does so once, although the record
     // shows the old failure until the new offer is in the log.
     if let (Basis::Rollout(id), Some(hash)) = (basis, desired)
-        && !has_failed
+        && reason != Some(Reason::Failed)
         && record.config.failed_hash == Some(hash)
         && record.attempt().is_some_and(|attempt| fleet.is_given_up(attempt))
         && std::mem::replace(&mut state.retried_for, id) != id
@@ -78,5 +78,5 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
     let telemetry = own_telemetry::desired(&sessions.node, fleet, record.uid, state, version.as_ref());
     state.session.set_telemetry(telemetry);
     state.session.set_desired(desired.map(|hash| hash.0));
-    desired.is_none() && !record.rollout_history.is_unverified
+    desired.is_none() && reason != Some(Reason::Unverified)
 }

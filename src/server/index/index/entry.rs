@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_api_types::agents::{AgentState, Condition, ConfigCondition};
 use ampora_fleet::records::{AgentRecord, Group, ReleaseRef, Role};
-use ampora_fleet::state::Fleet;
+use ampora_fleet::state::{Fleet, Reason};
 use ampora_ids::{InstanceUid, NodeId, RolloutId};
 use ampora_time::WallTime;
 
@@ -76,22 +76,17 @@ pub struct Assignment {
 pub enum Shortfall {
     /// The member can run the release.
     Outdated,
-    /// The release is made for another kind of agent.
-    WrongKind,
-    /// The release cannot be rendered for the member.
-    Unrenderable,
+    /// The member cannot run the release, for this reason.
+    Unable(Reason),
 }
 
 impl Shortfall {
     /// Returns the shortfall of a member of `group`; `None` if it has none, or accepts no remote configuration.
     pub fn of(fleet: &Fleet, group: &Group, member: &AgentRecord) -> Option<Self> {
         let target = fleet.target_release(group).filter(|_| member.accepts_config())?;
-        if !member.has_kind_for(target) {
-            Some(Self::WrongKind)
-        } else if !member.can_render(target) {
-            Some(Self::Unrenderable)
-        } else {
-            (!member.runs(target)).then_some(Self::Outdated)
+        match member.check_can_run(target) {
+            Ok(()) => (!member.runs(target)).then_some(Self::Outdated),
+            Err(reason) => Some(Self::Unable(reason)),
         }
     }
 }
@@ -139,12 +134,12 @@ impl IndexedAgent {
             redacted,
             state,
             condition: condition(record, state),
-            config: config_condition(record, &desired, fleet, state),
+            config: config_condition(record, &desired, state),
             flow: standings.of(record, desired.version.as_ref(), state),
             assignment: assignments.intern(Assignment {
                 group: group.map(|group| Arc::clone(&group.name)),
                 withheld: withheld(record, &desired).cloned(),
-                has_failed: desired.has_failed,
+                has_failed: desired.has_failed(),
                 is_stranded: is_stranded(record, &desired, fleet),
                 keeps_ended_part: keeps_ended_part(record, &desired),
                 shortfall: group.and_then(|group| Shortfall::of(fleet, group, record)),

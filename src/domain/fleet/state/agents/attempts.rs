@@ -379,7 +379,7 @@ impl Fleet {
             Arc::make_mut(&mut agent.rollout_history).unrenderable = Box::default();
             self.put_followed_agent(cx, &before, agent);
         }
-        if let Some(before) = self.agents.get(&uid).filter(|agent| self.desired(agent).has_failed).cloned() {
+        if let Some(before) = self.agents.get(&uid).filter(|agent| self.desired(agent).has_failed()).cloned() {
             let mut agent = (*before).clone();
             let rollback_target = self.rollback_target_of(&agent);
             let rollout_history = Arc::make_mut(&mut agent.rollout_history);

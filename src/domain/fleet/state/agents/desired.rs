@@ -1,4 +1,6 @@
-//! Determines the configuration that an agent should run.
+//! Decides which release an agent should run, and why it does not get the one that is assigned to its group.
+//!
+//! Every offer comes from [`Fleet::desired`], and every view shows the [`Reason`] that it returns.
 
 use std::sync::{Arc, LazyLock};
 
@@ -20,8 +22,51 @@ pub struct Desired {
     pub version: Option<ReleaseRef>,
     /// The reason for that release.
     pub basis: Basis,
-    /// Whether the agent would get its group's release, but that has failed on the agent.
-    pub has_failed: bool,
+    /// The reason why the agent does not get the release that is assigned to its group; `None` if it gets it.
+    pub reason: Option<Reason>,
+    /// The rollout that can reach the agent, but has yet to.
+    pub coming: Option<RolloutId>,
+}
+
+impl Desired {
+    /// The release that is assigned to the agent's group.
+    pub fn assigned(&self) -> Option<&ReleaseRef> {
+        self.group.as_ref()?.assigned.as_ref()
+    }
+
+    /// Returns `true` if the agent would get its group's release, but that has failed on the agent.
+    pub fn has_failed(&self) -> bool {
+        self.reason == Some(Reason::Failed)
+    }
+
+    /// Returns `true` if there is nothing to offer the agent. After a restore, that is unknown until the agent reports.
+    pub fn has_nothing_to_offer(&self) -> bool {
+        self.version.is_none() && self.reason != Some(Reason::Unverified)
+    }
+}
+
+/// The reason why an agent does not get the release that is assigned to its group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Reason {
+    /// The agent has not said what it runs since a restore.
+    Unverified,
+    /// The agent has no group, or its group has no release.
+    Unassigned,
+    /// The release that the group would give the agent has failed on it.
+    Failed,
+    /// The release is made for another kind of agent.
+    WrongKind,
+    /// A gate has stopped the release.
+    Quarantined,
+    /// The release cannot be rendered for the agent.
+    CannotRender,
+    /// The agent's files would have a secret that was revoked or lost, or would belong to another team.
+    Forbidden,
+    /// The rollout has not reached the agent.
+    Waiting,
+    /// An edit has moved the agent into the group, or a backup was restored, and an operator must start or resume a
+    /// rollout.
+    Held,
 }
 
 /// The reason why an agent should run a release.
@@ -36,13 +81,16 @@ pub enum Basis {
     Rollout(RolloutId),
 }
 
+/// The release that a group gives a member, or the reason why it gives none.
+type Given<'a> = Result<(&'a ReleaseRef, Basis), Reason>;
+
 impl Fleet {
-    /// Returns the group of an agent, and the release that it should run.
+    /// Returns the group of an agent, the release that it should run, and the reason.
     ///
     /// The agent belongs to the group that [selects](Group::selects) it with the highest priority. In a tie, a group with conditions
     /// wins over one with the selector `*`, and after that the smallest name wins. If the winning group has no
     /// assignment, the agent gets nothing from other groups. The release is always one that the agent
-    /// [can run](AgentRecord::can_run). Every offer comes from this function.
+    /// [can run](AgentRecord::can_run).
     pub fn desired(&self, agent: &AgentRecord) -> Desired {
         self.desired_in(self.group_of(agent).cloned(), agent)
     }
@@ -54,57 +102,130 @@ impl Fleet {
 
     /// Like [`Fleet::desired`], for a caller that already knows the agent's group.
     pub fn desired_in(&self, group: Option<Arc<Group>>, agent: &AgentRecord) -> Desired {
-        if agent.rollout_history.is_unverified {
-            return Desired { group, ..Desired::default() };
-        }
-        let given = group.as_deref().and_then(|group| self.given_by(group, agent));
-        let has_failed = given.is_some_and(|(release, basis)| self.has_failed_with(agent, release, basis));
-        let (version, basis) = match given {
-            Some((release, basis)) if !has_failed => (Some(release), basis),
-            Some((release, basis)) => {
-                let settled = group.as_deref().and_then(|group| admitted_release(self, group, agent));
-                let rollback_target =
-                    self.kept_release(agent).or(settled).filter(|rollback_target| rollback_target.id != release.id);
-                rollback_target.map_or((Some(release), basis), |rollback_target| (Some(rollback_target), Basis::Kept))
-            }
-            None => {
-                // An agent that no group gives anything is left alone, unless it must give up a release or temporary parts.
-                let is_managed =
-                    group.as_deref().and_then(|it| it.assigned.as_ref()).is_some_and(|it| agent.can_run(it));
-                let must_return = agent.attempt().is_some_and(|attempt| self.is_given_up(attempt))
-                    || agent.rollout_history.overlay.is_some();
-                (self.kept_release(agent).filter(|_| is_managed || must_return), Basis::Kept)
-            }
-        };
-        Desired { version: version.cloned(), group, basis, has_failed }
+        let mut desired = self.decide(group.as_deref(), agent);
+        desired.group = group;
+        desired
     }
 
-    /// Returns the release that a group gives one of its members now.
-    fn given_by<'a>(&'a self, group: &'a Group, agent: &AgentRecord) -> Option<(&'a ReleaseRef, Basis)> {
-        let open = self.open_rollout(&group.name).filter(|open| open.is_active());
-        if let Some(open) = open.filter(|open| open.is_under_way() && self.may_give(agent, &open.to)) {
-            let may_offer =
-                open.may_offer() || open.state == RolloutState::Paused && mutants::is_active(Mutant::PauseIgnored);
-            // An agent without a configuration has nothing to lose, so it does not wait for a group's first release.
-            let is_covered = || open.stage_of(agent).is_some() || group.settled.is_none() && agent.is_unconfigured();
-            if agent.attempt().is_some_and(|attempt| open.has_made(attempt)) || may_offer && is_covered() {
-                // The release may have been assigned under another name since the start.
-                let release = group.assigned.as_ref().filter(|assigned| assigned.id == open.to.id);
-                return Some((release.unwrap_or(&open.to), Basis::Rollout(open.id)));
-            }
-            // The settled release would delete the collectors that the new one has added.
-            if is_restarted_bridge(agent) {
-                return None;
-            }
+    /// Applies the rules in order. The result lacks the group.
+    fn decide(&self, group: Option<&Group>, agent: &AgentRecord) -> Desired {
+        let keep = |release: Option<&ReleaseRef>, reason, coming| Desired {
+            group: None,
+            version: release.cloned(),
+            basis: Basis::Kept,
+            reason: Some(reason),
+            coming,
+        };
+
+        // 1. After a restore, an agent gets nothing until it has said what it runs.
+        if agent.rollout_history.is_unverified {
+            return keep(None, Reason::Unverified, None);
         }
+
+        // 2. An agent without an assignment is left alone, unless it must give something up.
+        let Some((group, assigned)) = group.and_then(|group| Some((group, group.assigned.as_ref()?))) else {
+            let kept = self.must_return(agent).then(|| self.kept_release(agent)).flatten();
+            return keep(kept, Reason::Unassigned, None);
+        };
+
+        // 3. A rollout that is under way gives its release to the agents that it has reached.
+        let open = self.open_rollout(&group.name).filter(|open| open.is_active());
+        let under_way = open.filter(|open| open.is_under_way());
+        let of_rollout = under_way.map(|open| self.release_of_rollout(group, open, agent));
+        let is_coming = matches!(of_rollout, Some(Err(Reason::Waiting | Reason::Held)));
+        let coming = under_way.filter(|_| is_coming).map(|open| open.id);
+        let given = match of_rollout {
+            Some(Ok(given)) => Ok(given),
+            // 4. A restarted bridge waits for it. The settled release would delete the collectors that it has added.
+            Some(Err(reason)) if is_coming && is_restarted_bridge(agent) => Err(reason),
+            // 5. Other agents get the settled release, if the group admits them.
+            Some(Err(_)) | None => self.settled_release(group, open.map(Arc::as_ref), agent),
+        };
+
+        // 6. An agent on which that release has failed returns to an earlier one, if there is any.
+        if let Ok((release, basis)) = given
+            && self.has_failed_with(agent, release, basis)
+        {
+            let settled = || self.admitted_release(group, agent).ok();
+            return match self.kept_release(agent).or_else(settled).filter(|it| it.id != release.id) {
+                Some(rollback_target) => keep(Some(rollback_target), Reason::Failed, coming),
+                None => Desired { basis, ..keep(Some(release), Reason::Failed, coming) },
+            };
+        }
+
+        // 7. An agent that is given nothing keeps its release. If it cannot run the assigned one, it is left alone.
+        let (release, basis) = match given {
+            Ok((release, basis)) => (Some(release), basis),
+            Err(_) if agent.can_run(assigned) || self.must_return(agent) => (self.kept_release(agent), Basis::Kept),
+            Err(_) => (None, Basis::Kept),
+        };
+
+        // 8. If that is not the assigned release, the reason is its quarantine, or else the first refusal above.
+        let is_rolled_out = under_way.is_some_and(|open| open.to.id == assigned.id);
+        let reason = if release.is_some_and(|release| release.id == assigned.id) {
+            None
+        } else if !is_rolled_out && self.assigned_quarantine(group).is_some() {
+            Some(if agent.has_kind_for(assigned) { Reason::Quarantined } else { Reason::WrongKind })
+        } else {
+            of_rollout.and_then(Result::err).or(given.err())
+        };
+        Desired { group: None, version: release.cloned(), basis, reason, coming }
+    }
+
+    /// Returns the release of a rollout that is under way, if the rollout has reached this member.
+    fn release_of_rollout<'a>(&self, group: &'a Group, open: &'a Rollout, agent: &AgentRecord) -> Given<'a> {
+        self.check_may_give(agent, &open.to)?;
+        let is_paused = open.state == RolloutState::Paused;
+        let may_offer = open.may_offer() || is_paused && mutants::is_active(Mutant::PauseIgnored);
+        // An agent without a configuration has nothing to lose, so it does not wait for a group's first release.
+        let is_covered = || open.stage_of(agent).is_some() || group.settled.is_none() && agent.is_unconfigured();
+        if agent.attempt().is_some_and(|attempt| open.has_made(attempt)) || may_offer && is_covered() {
+            // The release may have been assigned under another name since the start.
+            let release = group.assigned.as_ref().filter(|assigned| assigned.id == open.to.id);
+            return Ok((release.unwrap_or(&open.to), Basis::Rollout(open.id)));
+        }
+        let is_unknown_to_backup = group.admission == Admission::Restored && agent.rollout_history.release.is_none();
+        Err(if is_paused && is_unknown_to_backup && !agent.is_unconfigured() { Reason::Held } else { Reason::Waiting })
+    }
+
+    /// Returns the settled release of a group for a member. `open` is the group's active rollout, which may watch it.
+    fn settled_release<'a>(&'a self, group: &'a Group, open: Option<&Rollout>, agent: &AgentRecord) -> Given<'a> {
         if mutants::is_active(Mutant::RollbackKeepsSent)
             && let Some(quarantine) = self.assigned_quarantine(group)
             && agent.rollout_history.release == Some(quarantine.release.id)
         {
-            return Some((&quarantine.release, Basis::Settled));
+            return Ok((&quarantine.release, Basis::Settled));
         }
         let watching = open.filter(|open| open.settled_at.is_some());
-        Some((admitted_release(self, group, agent)?, watching.map_or(Basis::Settled, |open| Basis::Rollout(open.id))))
+        Ok((self.admitted_release(group, agent)?, watching.map_or(Basis::Settled, |open| Basis::Rollout(open.id))))
+    }
+
+    /// Returns the settled release of a group, unless the member needs a rollout to get it, or must not get it.
+    fn admitted_release<'a>(&self, group: &'a Group, agent: &AgentRecord) -> Result<&'a ReleaseRef, Reason> {
+        let settled = group.settled.as_ref().ok_or(Reason::Held)?;
+        self.check_may_give(agent, settled)?;
+        // The bridge may have collectors that are newer than the backup.
+        if group.admission == Admission::Restored && is_restarted_bridge(agent) {
+            return Err(Reason::Held);
+        }
+        let rollout_history = &agent.rollout_history;
+        // An agent that got its first release from a rollout has no other rollback target than that of the group.
+        let is_rollback_target = |attempt: &Attempt| {
+            let from = || self.rollout_of(attempt).filter(|it| it.group == group.name)?.from.as_ref();
+            let is_stranded =
+                attempt.rollback_target.is_none() && attempt.release != settled.id && self.is_given_up(attempt);
+            is_stranded && from().is_some_and(|from| from.id == settled.id)
+        };
+        let is_admitted = group.admission == Admission::All
+            || rollout_history.is_native && rollout_history.group.as_ref() == Some(&group.name)
+            || agent.is_unconfigured()
+            || agent.attempt().is_some_and(is_rollback_target);
+        if is_admitted { Ok(settled) } else { Err(Reason::Held) }
+    }
+
+    /// Returns `true` if the agent must give up a release or temporary parts, whatever its group gives it.
+    fn must_return(&self, agent: &AgentRecord) -> bool {
+        agent.attempt().is_some_and(|attempt| self.is_given_up(attempt)) || agent.rollout_history.overlay.is_some()
     }
 
     /// Returns `true` if the release has failed on the agent. A new rollout tries again, and so do new labels that
@@ -130,39 +251,18 @@ impl Fleet {
             agent.attempt().filter(|it| agent.rollout_history.release == Some(it.release) && self.is_given_up(it));
         let release =
             self.release(given_up.map_or(agent.rollout_history.release, |attempt| attempt.rollback_target)?)?;
-        Some(&release.reference).filter(|release| self.may_give(agent, release))
+        Some(&release.reference).filter(|release| self.check_may_give(agent, release).is_ok())
     }
 
-    fn may_give(&self, agent: &AgentRecord, release: &ReleaseRef) -> bool {
-        agent.can_run(release) && release.may_reach(agent) && !self.is_revoked_for(agent, release)
+    fn check_may_give(&self, agent: &AgentRecord, release: &ReleaseRef) -> Result<(), Reason> {
+        agent.check_can_run(release)?;
+        if release.may_reach(agent) && !self.is_revoked_for(agent, release) { Ok(()) } else { Err(Reason::Forbidden) }
     }
 
     /// Returns `true` if the attempt has failed, or its rollout has been withdrawn.
     pub fn is_given_up(&self, attempt: &Attempt) -> bool {
         attempt.failure.is_some() || self.rollout_of(attempt).is_some_and(|rollout| rollout.is_withdrawn())
     }
-}
-
-/// Returns the settled release of a group, unless the member must wait for a rollout or cannot run the release.
-fn admitted_release<'a>(fleet: &Fleet, group: &'a Group, agent: &AgentRecord) -> Option<&'a ReleaseRef> {
-    let settled = group.settled.as_ref().filter(|settled| fleet.may_give(agent, settled))?;
-    // The bridge may have collectors that are newer than the backup.
-    if group.admission == Admission::Restored && is_restarted_bridge(agent) {
-        return None;
-    }
-    let rollout_history = &agent.rollout_history;
-    // An agent that got its first release from a rollout has no rollback target but that of the group.
-    let is_rollback_target = agent.attempt().is_some_and(|attempt| {
-        let from = || fleet.rollout_of(attempt).filter(|it| it.group == group.name)?.from.as_ref();
-        let is_stranded =
-            attempt.rollback_target.is_none() && attempt.release != settled.id && fleet.is_given_up(attempt);
-        is_stranded && from().is_some_and(|from| from.id == settled.id)
-    });
-    let is_admitted = group.admission == Admission::All
-        || rollout_history.is_native && rollout_history.group.as_ref() == Some(&group.name)
-        || agent.is_unconfigured()
-        || is_rollback_target;
-    is_admitted.then_some(settled)
 }
 
 /// Returns `true` for a bridge that may have collectors of an unknown release. A bridge has a new UID at each start.
@@ -174,6 +274,19 @@ fn is_restarted_bridge(agent: &AgentRecord) -> bool {
 }
 
 impl AgentRecord {
+    /// Returns `true` if the release is of the right kind for the agent, and can be rendered for it.
+    pub fn can_run(&self, release: &ReleaseRef) -> bool {
+        self.check_can_run(release).is_ok()
+    }
+
+    /// Like [`Self::can_run`], with the reason: [`Reason::WrongKind`] or [`Reason::CannotRender`].
+    pub fn check_can_run(&self, release: &ReleaseRef) -> Result<(), Reason> {
+        if !self.has_kind_for(release) {
+            return Err(Reason::WrongKind);
+        }
+        if self.can_render(release) { Ok(()) } else { Err(Reason::CannotRender) }
+    }
+
     /// Returns `true` if the agent has no configuration at all, and so has nothing to lose.
     pub fn is_unconfigured(&self) -> bool {
         let has_files = self.effective.is_some_and(|body| !EMPTY_CONFIG_HASHES.contains(&body));

@@ -168,11 +168,35 @@ async fn after_a_restore_an_agent_is_pending_until_it_reports_and_held_if_it_run
         let restored = Group { admission: Admission::Restored, ..Group::clone(fleet.group("prod").unwrap()) };
         let mut agent = AgentRecord::clone(fleet.agent(uid(5)).unwrap());
         Arc::make_mut(&mut agent.rollout_history).is_unverified = is_unverified;
-        config_condition(&agent, &fleet.desired_in(Some(Arc::new(restored)), &agent), &fleet, state)
+        config_condition(&agent, &fleet.desired_in(Some(Arc::new(restored)), &agent), state)
     };
     assert_eq!(condition(true, AgentState::Disconnected), ConfigCondition::Offline);
     assert_eq!(condition(true, AgentState::Connected), ConfigCondition::Applying);
     assert_eq!(condition(false, AgentState::Connected), ConfigCondition::Waiting);
     steer(&app, group["rollout"].as_str().unwrap(), "pause").await;
     assert_eq!(condition(false, AgentState::Connected), ConfigCondition::Held);
+}
+
+/// A rollout that only watches its settled release reaches no further agents.
+#[tokio::test]
+async fn an_agent_that_is_not_admitted_does_not_wait_for_a_rollout_that_has_settled() {
+    let (app, ..) = running_fleet().await;
+    assign(&app, "a: 2\n").await;
+    let fleet = app.memory.view().fleet;
+    let restored = Group { admission: Admission::Restored, ..Group::clone(fleet.group("prod").unwrap()) };
+    let agent = fleet.agent(uid(1)).unwrap();
+    let desired = fleet.desired_in(Some(Arc::new(restored)), agent);
+    assert_eq!(config_condition(agent, &desired, AgentState::Connected), ConfigCondition::Held);
+}
+
+#[tokio::test]
+async fn an_agent_stays_stranded_during_a_rollout_that_cannot_reach_it() {
+    let (app, _, rollout) = running_fleet().await;
+    steer(&app, &rollout, "rollback").await;
+    app.write(Method::PUT, &format!("/agents/{}/labels", uid(1))).json(&json!({"zone": "a"})).send().await.ok(200);
+    app.upload_version("edge", "a: ${ampora:label.zone}\n").await;
+    app.set_group("prod", json!({"configuration": {"name": "edge"}, "pace": "slow-start"})).await;
+    assert_eq!(rollout_history(&app, 1).await[0], "waiting");
+    assert_eq!(rollout_history(&app, 2).await[0], "cannot_render");
+    assert_eq!(concerned(&app, "stranded").await, Some(vec![2, 3, 4]));
 }

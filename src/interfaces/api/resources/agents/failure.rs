@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use ampora_api_types::agents::ConfigCondition;
 use ampora_fleet::records::{AgentRecord, EXITED_MARKER, Gate};
-use ampora_fleet::state::Desired;
+use ampora_fleet::state::{Desired, Reason};
 use ampora_ids::InstanceUid;
 use ampora_index::state::{keeps_ended_part, withheld};
 use ampora_proto::excerpt::CUT;
@@ -34,7 +34,7 @@ pub(super) fn health_hint(uid: InstanceUid, error: &str) -> String {
 /// Returns a hint for a configuration that failed on an agent: the cause, the agent's way back, and the remedy.
 fn failure_hint(record: &AgentRecord, desired: &Desired, error: &str) -> String {
     let uid = record.uid;
-    let attempt = record.attempt().filter(|_| desired.has_failed);
+    let attempt = record.attempt().filter(|_| desired.has_failed());
     let cause = match attempt.and_then(|attempt| attempt.failure.as_ref()) {
         Some(failure) if failure.gate == Gate::Unhealthy => {
             "the agent was unhealthy for too long or too often with this configuration".to_owned()
@@ -75,7 +75,7 @@ fn config_hint(uid: InstanceUid, error: &str) -> String {
 
 /// Returns the redacted reason why the release of an agent's group cannot be rendered for the agent.
 pub(super) fn render_error(record: &AgentRecord, desired: &Desired) -> Option<String> {
-    let assigned = desired.group.as_ref()?.assigned.as_ref()?;
+    let assigned = desired.assigned()?;
     let missing = record.missing_label(assigned).map(|key| format!("the agent lacks the label {key}"));
     let reason = missing.or_else(|| Some(record.render_error(assigned)?.to_string()))?;
     Some(ampora_redact::text(&reason).into_owned())
@@ -110,7 +110,7 @@ fn condition_hint(
     let group = desired.group.as_ref().map_or("", |group| &*group.name);
     let text = match condition {
         ConfigCondition::Current | ConfigCondition::Unmanaged => "",
-        ConfigCondition::Offline | ConfigCondition::Applying if record.rollout_history.is_unverified => {
+        ConfigCondition::Offline | ConfigCondition::Applying if desired.reason == Some(Reason::Unverified) => {
             "the agent has not said what it runs since the restore, and is offered nothing until it does"
         }
         ConfigCondition::NoCapability => {
@@ -141,9 +141,12 @@ fn condition_hint(
                 "the rollout has not reached this agent yet: `ampora rollouts list --group {group}` shows its progress"
             ));
         }
+        ConfigCondition::Held if desired.reason == Some(Reason::Forbidden) => {
+            "the files need a secret whose value was revoked or lost: give it a new value with `ampora secrets put`"
+        }
         ConfigCondition::Held => {
-            let assigned = desired.group.as_ref().and_then(|group| group.assigned.as_ref());
-            let version = assigned.map(|it| format!("{}@{}", it.configuration, it.version)).unwrap_or_default();
+            let version =
+                desired.assigned().map(|it| format!("{}@{}", it.configuration, it.version)).unwrap_or_default();
             return Cow::Owned(format!(
                 "the agent keeps what it runs, because it was moved into the group, has no way back, or runs something \
                  that a restored backup does not know: resume the group's rollout if one is paused, or run \

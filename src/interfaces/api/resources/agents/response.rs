@@ -124,7 +124,7 @@ impl<'a> AgentPresenter<'a> {
             config,
             error_filter: error.as_deref().map(error_filter),
             packages: packages(record),
-            group: self.view.fleet.desired(record).group.map(|group| group.name.clone()),
+            group: self.view.fleet.group_of(record).map(|group| group.name.clone()),
             first_seen: rfc3339(record.first_seen),
             last_seen,
             last_seen_exact,
@@ -145,12 +145,12 @@ impl<'a> AgentPresenter<'a> {
     fn config(&self, record: &AgentRecord, state: AgentState) -> AgentConfig {
         let desired = self.view.fleet.desired(record);
         let version = desired.version.as_ref();
-        let why = config_condition(record, &desired, &self.view.fleet, state);
+        let why = config_condition(record, &desired, state);
         let render_error = failure::render_error(record, &desired).filter(|_| why == ConfigCondition::CannotRender);
         let error =
-            render_error.map_or_else(|| ampora_redact::shared(config_error(record, desired.has_failed)), Arc::from);
+            render_error.map_or_else(|| ampora_redact::shared(config_error(record, desired.has_failed())), Arc::from);
         let is_error_current = why == ConfigCondition::CannotRender
-            || desired.has_failed
+            || desired.has_failed()
             || version.is_none_or(|version| record.has_refused(version));
         let lacks_key = |release| {
             record.secrets_of(release).next().is_some()

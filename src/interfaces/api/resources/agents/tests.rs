@@ -76,9 +76,9 @@ async fn drift_follows_the_latest_status_report() {
         let mut record = record();
         record.capabilities = capabilities;
         record.config = config;
-        let found = config_condition(&record, &desired, &fleet, state);
+        let found = config_condition(&record, &desired, state);
         assert_eq!((found.is_drifted(), found), (drifted, why), "{record:?}");
-        let unassigned_condition = config_condition(&record, &Desired::default(), &fleet, state);
+        let unassigned_condition = config_condition(&record, &Desired::default(), state);
         assert_eq!(unassigned_condition, Condition::Unmanaged);
         assert_eq!(found == Condition::Current, hint(found, &record, &desired, "").is_empty());
     };

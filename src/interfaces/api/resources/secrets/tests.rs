@@ -63,6 +63,25 @@ fn effect(answer: &Value) -> Value {
 }
 
 #[tokio::test]
+async fn a_rollout_whose_value_is_lost_holds_agents_and_promises_them_nothing() {
+    let (app, agent) = app().await;
+    app.upload_version("prod", &format!("{EXPORTER}    timeout: 9s\n")).await;
+    app.set_group("prod", json!({"configuration": {"name": "prod"}, "pace": "slow-start"})).await;
+    let newcomer = app.add_agent(2, &[("env", "lab")]);
+    let config = async || app.get(&format!("/agents/{agent}")).await.ok(200)["config"].clone();
+    let is_changed_by_joining = async || {
+        let labels = app.write(Method::PUT, &format!("/agents/{newcomer}/labels?dry_run=true"));
+        labels.json(&json!({"env": "prod"})).send().await.ok(200)["effect"]["changed"] == 1
+    };
+    assert_eq!((&config().await["why"], is_changed_by_joining().await), (&json!("waiting"), true));
+    let replaces = app.memory.view().fleet.keyring().key;
+    app.apply(PutKeyring { replaces, key: KeyId([9; 16]), data_keys: Vec::new() }.into());
+    let held = config().await;
+    assert_eq!((&held["why"], is_changed_by_joining().await), (&json!("held"), false));
+    assert!(held["hint"].to_string().contains("revoked or lost"), "{held}");
+}
+
+#[tokio::test]
 async fn a_node_without_the_key_says_that_it_cannot_offer_a_secret() {
     let (app, _) = app().await;
     app.upload_version("prod", &format!("{EXPORTER}    timeout: 9s\n")).await;

@@ -33,7 +33,7 @@ fn an_agent_that_fails_returns_at_once_and_counts_once() {
     log.follow_offer(1);
     assert!(log.step(Step::Settle) && log.step(Step::End));
     assert_eq!((log.desired(), failure(&log)), ([1, 2, 2, 2], Some(Gate::Failed)));
-    assert!(log.fleet.desired(log.agent(1)).has_failed);
+    assert!(log.fleet.desired(log.agent(1)).has_failed());
 }
 
 #[test]

@@ -54,6 +54,7 @@ fn check_releases(fleet: &Fleet, group: &Group) {
         assert!(fleet.has_version(&part.configuration, part.version, part.source.template), "{group:?}");
     }
     assert!(group.previous.iter().all(|previous| fleet.releases.get(&previous.id).is_some()), "{group:?}");
+    assert!(group.assigned.is_some() || group.settled.is_none(), "{group:?}");
     let is_rolled_out = fleet.open_rollout(&group.name).is_some_and(|open| open.is_under_way());
     assert!(group.next().is_none() || is_rolled_out || fleet.assigned_quarantine(group).is_some(), "{group:?}");
 }
