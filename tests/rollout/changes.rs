@@ -5,7 +5,7 @@ use std::path::Path;
 use ampora_api_types::agents::ConfigCondition;
 use ampora_api_types::groups::PutGroup;
 use ampora_api_types::rollout_plans::NewRollout;
-use ampora_api_types::rollouts::{ROLL_BACK_ROLLOUT, RolloutState, START_ROLLOUT};
+use ampora_api_types::rollouts::{RolloutState, START_ROLLOUT};
 use ampora_api_types::summary::{ConcernCode, SHOW_SUMMARY};
 use ampora_test_kit::{Agent, Node, requests, runs};
 
@@ -48,23 +48,6 @@ fn an_agent_that_fails_returns_without_waiting_for_a_gate() {
     assert_eq!([config.desired, config.withheld].map(|it| it.unwrap().version), [1, 2]);
     let group = node.until_group("edge", "the counts", |group| (group.confirmed, group.failed) == (2, 1));
     assert!(group.quarantined.is_none(), "{group:#?}");
-}
-
-#[test]
-fn the_agents_of_a_new_group_return_to_what_they_ran_in_their_old_one() {
-    let (node, mut agents, first) = start::<2>();
-    let (_, trial) = node.create_version("trial", "b: 1");
-    let group = PutGroup { priority: Some(1), ..requests::assigning_at_once("trial", "conf=edge") };
-    let id = node.call(&requests::put_group("trial", &group)).latest_rollout.unwrap();
-    apply(&node, &mut agents, &trial);
-
-    node.call(&ROLL_BACK_ROLLOUT.at([&id]));
-    for agent in &mut agents {
-        assert_eq!(node.rollout(&id).state, RolloutState::RollingBack, "an agent has yet to return");
-        agent.wait_for_offer_of(&first);
-        agent.apply();
-    }
-    node.until_rollout(&id, "the end of the rollback", |rollout| rollout.state == RolloutState::RolledBack);
 }
 
 /// Saves a backup, runs `meanwhile`, kills the node, and starts another one from the backup in `home`.

@@ -114,23 +114,6 @@ fn a_rollout_waits_for_silent_agents_and_can_be_reverted() {
 }
 
 #[test]
-fn a_rollout_to_all_agents_at_once_is_reverted_too() {
-    let fleet = Fleet::start_configured(AGENTS, Profile::Refusing, &[]);
-    fleet.create_version(BAD_CONFIG);
-    fleet.assign(Some(Pace::AllAtOnce));
-    fleet.until("the version is quarantined and all agents run the previous one", |group| {
-        quarantined(group) == Some(2) && group.confirmed == AGENTS
-    });
-    fleet.until_metric("ampora_config_quarantined", 1.0);
-    fleet.create_version("good: 3\n");
-    fleet.assign(None);
-    fleet.until("a corrected version replaces it", |group| {
-        group.settled.as_ref().is_some_and(|settled| settled.version == 3) && group.confirmed == AGENTS
-    });
-    fleet.until_metric("ampora_config_quarantined", 0.0);
-}
-
-#[test]
 fn a_restart_of_the_server_does_not_enlarge_the_batch() {
     let mut fleet = Fleet::start_configured(AGENTS, Profile::Silent, &["rollout.confirm_timeout_seconds=600"]);
     fleet.create_version(BAD_CONFIG);
@@ -142,31 +125,6 @@ fn a_restart_of_the_server_does_not_enlarge_the_batch() {
     assert_eq!(batch_size(&group), Some(FIRST_BATCH), "{group:?}");
     assert_eq!(group.confirmed, 0, "{group:?}");
     assert!(fleet.bad_offers() <= 2 * FIRST_BATCH, "the same ten agents receive it at most twice");
-}
-
-/// In a small group, the usual first batch of ten would cover every agent, so one agent tries the version first.
-#[test]
-fn the_first_batch_of_a_small_group_is_one_agent() {
-    let fleet = Fleet::start_configured(6, Profile::Refusing, &[]);
-    fleet.create_version(BAD_CONFIG);
-    fleet.assign(Some(Pace::SlowStart));
-    fleet.until("one failure has rolled the version back", |group| {
-        (quarantined(group), group.failed, group.confirmed) == (Some(2), 1, 6) && group.rollout.is_none()
-    });
-    assert_eq!(fleet.bad_offers(), 1);
-    let good = fleet.create_version("good: 3\n");
-    fleet.assign(None);
-    fleet.until("all agents run the corrected version", |group| {
-        group.settled.as_ref() == Some(&good) && group.confirmed == 6
-    });
-}
-
-#[test]
-fn a_group_too_small_to_reach_the_failure_limit_is_rolled_back_if_all_agents_fail() {
-    let fleet = Fleet::start_configured(1, Profile::Refusing, &["rollout.confirm_timeout_seconds=1"]);
-    fleet.create_version(BAD_CONFIG);
-    fleet.assign(Some(Pace::AllAtOnce));
-    fleet.until("the rollout has ended", |group| quarantined(group) == Some(2) && group.rollout.is_none());
 }
 
 /// Agents that no longer exist neither delay a rollout nor count as affected.

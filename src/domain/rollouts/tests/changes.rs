@@ -3,6 +3,7 @@
 use ampora_fleet::proposal::Change;
 use ampora_fleet::records::{RolloutPlan, Stage};
 
+use super::agent::Files;
 use super::*;
 
 fn next_week(world: &World) -> StagedPlan {
@@ -22,11 +23,12 @@ fn quarantined() -> World {
 fn a_changed_variable_keeps_the_start_time() {
     let mut world = prod(3, 9);
     world.edit(put("prod").version(3).gateway(1).start(next_week(&world)));
-    let scheduled = world.rollout("prod").id;
-    let impact = world.edit(put("prod").gateway(2));
+    let scheduled = world.rollout("prod").clone();
+    let impact = world.edit(put("prod").gateway(2).pace(Pace::AllAtOnce));
     world.run(300);
     assert_eq!((impact.changed, impact.at_once), (12, 0));
-    assert_eq!((world.reached(3), world.rollout("prod").plan_of), (0, Some(scheduled)));
+    assert_eq!((world.reached(3), world.rollout("prod").plan_of), (0, Some(scheduled.id)));
+    assert_eq!(world.rollout("prod").plan, scheduled.plan);
 }
 
 #[test]
@@ -35,7 +37,8 @@ fn a_small_edit_keeps_the_approval_and_begins_at_the_first_stage() {
     let stages = plan([canaries(5), Stage { is_manual: true, ..percent(50, 5) }, percent(100, 0)]);
     world.edit(put("prod").version(2).start(stages));
     world.run(60);
-    world.edit(put("prod").version(3));
+    world.edit(put("prod").version(3).pace(Pace::AllAtOnce));
+    assert_eq!(world.running(1), 10);
     world.run(2);
     assert_eq!((world.running(3), world.running(1)), (2, 8));
     world.run(300);
@@ -48,13 +51,20 @@ fn only_replaces_or_an_emergency_ends_a_plan() {
     world.edit(put("prod").version(2).start(next_week(&world)));
     let refused = world.try_edit(put("prod").version(3).start(None));
     assert!(matches!(refused, Err(Rejection::RolloutOpen { .. })));
-    let change = Change::from(Edit::from(put("prod").version(3)));
-    let replaces = vec![world.rollout("prod").id];
-    for change in [Change { replaces, ..change.clone() }, Change { now: Some("an incident".into()), ..change }] {
-        let mut world = world.clone();
-        world.change(change).unwrap();
-        world.finish();
-        assert_eq!((&world.rollout("prod").plan, world.running(3)), (&RolloutPlan::SlowStart, 12));
+    for (mut world, version) in [(world, 3), (soaking(3, 9, 60), 2), (soaking(3, 9, 60), 3)] {
+        world.edit(put("prod").pace(Pace::AllAtOnce));
+        let (old, change) = (world.rollout("prod").id, Change::from(Edit::from(put("prod").version(version))));
+        for (change, plan) in [
+            (Change { replaces: vec![old], ..change.clone() }, RolloutPlan::AllAtOnce),
+            (Change { now: Some("an incident".into()), ..change }, RolloutPlan::SlowStart),
+        ] {
+            let mut world = world.clone();
+            world.change(change).unwrap();
+            assert_eq!(world.fleet.rollout(old).unwrap().state, RolloutState::Replaced);
+            world.finish();
+            let new = world.rollout("prod");
+            assert_eq!((&new.plan, new.plan_of, world.running(version)), (&plan, None, 12));
+        }
     }
 }
 
@@ -79,14 +89,48 @@ fn a_quarantined_version_with_another_value_uses_slow_start() {
 }
 
 #[test]
+fn no_change_offers_a_quarantined_release_and_a_corrected_one_replaces_it() {
+    let mut world = prod(0, 6);
+    world.spoil(2, Flaw::Rejected);
+    world.settle(put("prod").version(2).pace(Pace::AllAtOnce));
+    let refused = world.try_edit(put("prod").version(2).start(None));
+    assert!(matches!(refused, Err(Rejection::VersionQuarantined(_))));
+    for version in [2, 1, 2, 1] {
+        world.settle(put("prod").version(version));
+        assert_eq!((world.reached(2), world.running(1), world.offers()), (6, 6, 18));
+    }
+    assert!(matches!(world.try_edit(revert("prod", Some(2))), Err(Rejection::VersionQuarantined(_))));
+    world.settle(put("prod").version(3));
+    assert_eq!((world.rollout("prod").state, world.running(3)), (RolloutState::Succeeded, 6));
+}
+
+#[test]
 fn lift_tries_again_by_slow_start_even_on_the_agents_that_failed() {
     let mut world = quarantined();
+    let mut unrepaired = world.clone();
+    unrepaired.settle(lift("prod"));
+    assert_eq!((unrepaired.rollout("prod").failures_seen, unrepaired.running(1)), (1, 6));
+    let revision = world.fleet.group("prod").unwrap().revision;
     world.agents.iter_mut().for_each(|agent| agent.flaws.clear());
-    assert_eq!(world.edit(lift("prod")).changed, 6);
+    let impact = world.edit(lift("prod"));
+    assert_eq!((impact.changed, impact.at_once), (6, 0));
+    assert!(world.fleet.group("prod").unwrap().revision > revision);
     world.run(1);
     assert_eq!(world.running(3), 1);
     world.finish();
     assert_eq!((world.rollout("prod").state, world.running(3)), (RolloutState::Succeeded, 6));
+    assert_eq!(world.rollout("prod").failures_seen, 0);
+}
+
+#[test]
+fn lift_replaces_a_rollback_that_has_not_ended() {
+    let mut world = prod(0, 3);
+    world.spoil(2, Flaw::Rejected);
+    world.edit(put("prod").version(2));
+    world.run_until(5, "the gate fires", |world| world.rollout("prod").state == RolloutState::RollingBack);
+    let stopped = world.rollout("prod").id;
+    world.edit(lift("prod"));
+    assert_eq!(world.fleet.rollout(stopped).unwrap().state, RolloutState::Replaced);
 }
 
 #[test]
@@ -105,19 +149,29 @@ fn a_quarantine_follows_the_agents_into_any_group() {
             assert_eq!(world.apply(*edits).changed, 0);
         }
         world.run(120);
-        assert_eq!(world.offers(), offers, "{changes:?}");
+        assert_eq!((world.offers(), world.fleet.rollouts(None).count()), (offers, 2), "{changes:?}");
+        assert!(world.fleet.groups(None).all(|group| world.fleet.assigned_quarantine(group).is_some()));
     }
 }
 
 #[test]
 fn a_renamed_group_keeps_its_plan_and_its_canaries() {
     let mut world = soaking(2, 4, 60);
-    let offers = world.offers();
-    world.apply([put("new").selector("env=prod").version(2).into(), delete("prod")]);
+    let (offers, old) = (world.offers(), world.rollout("prod").clone());
+    let rename = |version| [put("new").selector("env=prod").version(version).into(), delete("prod")];
+    world.apply(rename(2));
+    let new = world.rollout("new");
+    assert_eq!((&new.plan, new.plan_of, &new.from), (&old.plan, Some(old.id), &old.from));
+    let mut failing = world.clone();
+    failing.spoil_on([0], 2, Flaw::Rejected);
+    failing.run(1);
+    assert_eq!((failing.rollout("new").failures_seen, failing.agents[0].files().unwrap().version), (1, 1));
     world.run(50);
     assert_eq!((world.offers(), world.runners(2)), (offers, vec![0, 1]));
     world.finish();
     assert_eq!((world.rollout("new").state, world.running(2)), (RolloutState::Succeeded, 6));
+    let mut settled = prod(2, 4);
+    assert_eq!((settled.apply(rename(1)).affected(), settled.fleet.rollouts(None).count()), (0, 1));
 }
 
 #[test]
@@ -143,15 +197,28 @@ fn apply_sends_no_agent_through_another_group() {
 
 #[test]
 fn agents_that_an_edit_moves_follow_the_plan_of_their_new_group() {
-    let mut world = prod(0, 6);
+    let mut world = prod(3, 3);
     world.join(3, Kind::Supervisor, "env=test");
     world.settle(put("test").selector("env=test").version(2));
+    let mut staged = world.clone();
     let impact = world.edit(put("test").selector("*").priority(1));
     assert_eq!((impact.changed, impact.at_once, impact.moved.into_values().sum()), (6, 0, 6));
     world.run(1);
     assert_eq!((world.running(2), world.running(1)), (4, 5));
     world.finish();
     assert_eq!(world.running(2), 9);
+
+    staged.edit(put("test").selector("*").priority(1).standing_plan(canaries_first(60)));
+    assert_eq!(staged.rollout("test").from.as_ref(), Some(&staged.rollout("test").to));
+    let new = staged.create(1, Kind::Supervisor, "env=prod");
+    staged.agents[new.start].offers.push((0, Files { version: 7, gateway: 0 }));
+    staged.connect(new);
+    staged.run(5);
+    assert_eq!(staged.runners(1), [3, 4, 5], "a new agent does not wait, whatever it runs");
+    assert_eq!(staged.running(2), 7);
+    staged.set_sick(0..3, true);
+    staged.finish();
+    assert_eq!((staged.rollout("test").state, staged.runners(1)), (RolloutState::RolledBack, vec![0, 1, 2, 3, 4, 5]));
 }
 
 #[test]

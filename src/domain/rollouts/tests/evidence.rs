@@ -29,6 +29,7 @@ fn a_misspelt_setting_in_a_group_of_three_hurts_one_agent_for_a_second() {
     assert_eq!((world.reached(2), world.running(1)), (1, 3));
     assert_stopped(&mut world, Gate::Failed, 1);
     assert_eq!(&*world.rollout("prod").reason, "1 agent failed: unknown setting");
+    assert_eq!((world.rollout("prod").progress.counts.failed, world.offers()), (1, 5));
 }
 
 #[test]

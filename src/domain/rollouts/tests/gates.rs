@@ -32,7 +32,7 @@ fn the_limit_is_five_percent_but_at_least_the_setting() {
 
 #[test]
 fn all_at_once_in_a_tiny_group_is_stopped_only_if_all_agents_fail() {
-    assert!(is_stopped_by(prod(0, 2), 2));
+    assert!(is_stopped_by(prod(0, 1), 1) && is_stopped_by(prod(0, 2), 2));
     let mut world = prod(0, 2);
     world.spoil_on([0], 2, Flaw::Rejected);
     world.edit(put("prod").version(2).pace(Pace::AllAtOnce));
@@ -85,6 +85,8 @@ fn a_gate_can_pause_and_counts_from_zero_after_the_resume() {
     let advanced = world.steer("prod", RolloutCommand::Advance { stage: None });
     assert!(matches!(advanced, Err(Rejection::GateExceeded(_))));
     world.steer("prod", RolloutCommand::Resume).unwrap();
+    let resumed = world.rollout("prod");
+    assert_eq!((resumed.gate, resumed.counted_since, is_quarantined(&world)), (None, world.fleet_time(), false));
     world.finish();
     assert_eq!((world.rollout("prod").state, world.runners(1)), (RolloutState::Succeeded, vec![0, 1, 2]));
 }

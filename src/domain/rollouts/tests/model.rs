@@ -2,7 +2,7 @@
 //! complete the rollout of a good release.
 #![expect(clippy::wildcard_enum_match_arm, reason = "an action is either a change, or handled by `perform`")]
 
-use ampora_fleet::proposal::{Assign, Change, DeleteConfiguration, PutGroup};
+use ampora_fleet::proposal::{Change, DeleteConfiguration, PutGroup};
 use ampora_fleet::records::Stage;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
@@ -160,7 +160,7 @@ fn change_for(world: &World, action: &Action) -> Option<Change> {
     let mut change = Change::default();
     change.edits = match *action {
         Action::Assign(group, version) => vec![put(group).version(version).into()],
-        Action::Unassign(group) => vec![Edit::PutGroup(PutGroup { assign: Assign::Nothing, ..put(group).0 })],
+        Action::Unassign(group) => vec![put(group).unassigned().into()],
         Action::Hurry(group, version) => {
             change.now = Some("an incident".into());
             vec![put(group).version(version).into()]

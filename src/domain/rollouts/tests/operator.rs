@@ -41,6 +41,10 @@ impl Put {
         Self(PutGroup { assign: assign(version), ..self.0 })
     }
 
+    pub(super) fn unassigned(self) -> Self {
+        Self(PutGroup { assign: Assign::Nothing, ..self.0 })
+    }
+
     pub(super) fn telemetry(self) -> Self {
         Self(PutGroup { telemetry: Some(true), ..self.0 })
     }

@@ -117,6 +117,12 @@ fn a_new_agent_gets_the_settled_release_unless_an_opened_stage_covers_it() {
     world.relabel(2, "env=prod,canary=yes");
     world.run(1);
     assert_eq!((world.runners(2), world.runners(1)), (vec![0, 1, 2, 6], vec![3, 4, 5]));
+    world.relabel(0, "env=prod");
+    world.agents[3].deferred_until = world.now + 1;
+    world.relabel(3, "env=prod,canary=yes");
+    world.relabel(3, "env=prod");
+    world.run(1);
+    assert_eq!(world.runners(2), [0, 1, 2, 6], "an agent that leaves its stage keeps only a release that it was sent");
 }
 
 #[test]

@@ -2,10 +2,17 @@
 
 use ampora_fleet::proposal::{DeleteConfiguration, Step};
 
+use super::agent::Files;
 use super::*;
 use crate::census::Censuses;
 use crate::planner::{self, Now};
 use crate::standing::Standing;
+
+/// Returns the version that the fleet wants an agent to run.
+fn desired(world: &World, agent: usize) -> Option<u8> {
+    let release = world.fleet.desired(world.fleet.agent(world.agents[agent].uid)?).version?;
+    Some(Files::of(release.hash).version)
+}
 
 fn is_deletable(world: &World, configuration: &str) -> bool {
     world.clone().commit(DeleteConfiguration { name: configuration.into() }).check().is_ok()
@@ -37,13 +44,22 @@ fn the_way_back_cannot_be_deleted_while_the_gates_watch() {
 
 #[test]
 fn the_agents_of_a_new_group_return_to_what_their_former_group_gave_them() {
-    let mut world = prod(4, 4);
-    world.spoil_on(0..3, 2, Flaw::Rejected);
-    world.edit(put("canary").selector("canary=yes").priority(1).version(2).pace(Pace::AllAtOnce));
-    world.edit(delete("prod"));
-    assert!(!is_deletable(&world, "v1"));
-    world.finish();
-    assert_eq!((world.rollout("canary").state, world.reached(2), world.running(1)), (RolloutState::RolledBack, 4, 8));
+    let split = |pace| put("canary").selector("canary=yes").priority(1).version(2).pace(pace);
+    for (pace, reached) in [(Pace::AllAtOnce, 4), (Pace::SlowStart, 1)] {
+        let (mut gated, mut reverted) = (prod(4, 4), prod(4, 4));
+        gated.spoil(2, Flaw::Rejected);
+        gated.edit(split(pace));
+        gated.edit(delete("prod"));
+        assert!(!is_deletable(&gated, "v1"));
+        reverted.edit(split(pace));
+        reverted.run(2);
+        reverted.edit(revert("canary", None));
+        for mut world in [gated, reverted] {
+            world.finish();
+            let state = world.rollout("canary").state;
+            assert_eq!((state, world.reached(2), world.running(1)), (RolloutState::RolledBack, reached, 8));
+        }
+    }
 }
 
 #[test]
@@ -72,6 +88,7 @@ fn a_rollback_fails_if_an_agent_rejects_or_ignores_its_way_back() {
 fn a_rollback_returns_the_canaries_that_have_left_the_group() {
     let mut world = soaking(3, 3, 60);
     (0..3).for_each(|index| world.relabel(index, "env=other"));
+    assert_eq!(desired(&world, 0), None);
     assert_eq!(world.steer("prod", RolloutCommand::RollBack).unwrap().changed, 3);
     world.finish();
     assert_eq!((world.rollout("prod").state, world.running(1)), (RolloutState::RolledBack, 6));
@@ -89,30 +106,58 @@ fn a_rollback_returns_an_agent_whose_offer_reaches_the_log_late() {
 }
 
 #[test]
-fn deleting_a_group_rolls_its_canaries_back() {
-    let mut world = soaking(3, 3, 60);
-    assert_eq!(world.edit(delete("prod")).changed, 3);
-    world.finish();
-    assert_eq!((world.rollout("prod").state, world.running(1)), (RolloutState::RolledBack, 6));
+fn deleting_or_unassigning_a_group_rolls_its_canaries_back() {
+    for edit in [delete("prod"), put("prod").unassigned().into()] {
+        let mut world = soaking(3, 3, 60);
+        assert_eq!(world.edit(edit).changed, 3);
+        assert_eq!((desired(&world, 3), is_deletable(&world, "v1")), (None, false));
+        world.finish();
+        assert_eq!((world.rollout("prod").state, world.running(1)), (RolloutState::RolledBack, 6));
+    }
+}
+
+/// Asserts that the agents run this version, and that a revert has nothing to return to, now or later.
+#[track_caller]
+fn assert_nothing_to_revert(mut world: World, version: u8) {
+    for seconds in [0, 300] {
+        world.run(seconds);
+        assert!(matches!(world.try_edit(revert("prod", None)), Err(Rejection::NothingToRevert(_))));
+        assert_eq!((world.running(version), world.fleet.group("prod").unwrap().next()), (6, None));
+    }
 }
 
 #[test]
-fn a_second_revert_has_nothing_to_return_to() {
-    let mut world = prod(2, 4);
-    world.settle(put("prod").version(2));
-    let mut settled = world.clone();
-    world.edit(put("prod").version(3).start(canaries_first(60)));
-    world.run(5);
-    for (world, version) in [(&mut world, 2), (&mut settled, 1)] {
-        world.edit(revert("prod", None));
-        for seconds in [0, 300] {
-            world.run(seconds);
-            assert!(matches!(world.try_edit(revert("prod", None)), Err(Rejection::NothingToRevert(_))));
-            assert_eq!(world.running(version), 6);
+fn a_revert_ends_an_open_rollout_as_a_rollback_does() {
+    for (pace, reached) in [(Pace::SlowStart, 1), (Pace::AllAtOnce, 6)] {
+        let mut world = prod(0, 6);
+        world.settle(put("prod").version(2));
+        world.edit(put("prod").version(3).pace(pace));
+        world.run(1);
+        let (rollout, withdrawn) = (world.rollout("prod").id, world.rollout("prod").to.id);
+        for edit in [revert("prod", None), Edit::Steer { rollout, command: RolloutCommand::RollBack }] {
+            let mut world = world.clone();
+            assert_eq!(world.edit(edit).changed, reached);
+            let ended = world.rollout("prod");
+            assert_eq!((ended.state, &*ended.reason), (RolloutState::RollingBack, "rolled back by ada"));
+            assert_eq!(world.fleet.group("prod").unwrap().withdrawn, Some(withdrawn));
+            assert_nothing_to_revert(world.clone(), 2);
+            world.edit(revert("prod", Some(1)));
+            assert_eq!(world.running(1), 6);
         }
     }
-    world.edit(revert("prod", Some(1)));
-    assert_eq!(world.running(1), 6);
+}
+
+#[test]
+fn a_revert_undoes_the_last_release_or_its_removal_once() {
+    let mut world = prod(2, 4);
+    assert_nothing_to_revert(world.clone(), 1);
+    world.settle(put("prod").version(2).standing_plan(canaries_first(60)));
+    world.edit(revert("prod", None));
+    assert_nothing_to_revert(world.clone(), 1);
+    world.settle(put("prod").unassigned());
+    assert_eq!(desired(&world, 0), None);
+    world.edit(revert("prod", None));
+    assert_eq!(desired(&world, 0), Some(1));
 }
 
 #[test]
@@ -121,6 +166,9 @@ fn revert_ignores_the_plan_but_not_a_quarantine() {
     world.settle(put("prod").version(2).standing_plan(canaries_first(60)));
     world.spoil(3, Flaw::Rejected);
     world.settle(put("prod").version(3));
+    let mut given_up = world.clone();
+    given_up.edit(revert("prod", None));
+    assert_nothing_to_revert(given_up, 2);
     assert_eq!(world.try_edit(revert("prod", Some(3))).err(), Some(Rejection::NothingToRevert("prod".into())));
     assert_eq!(world.edit(revert("prod", Some(1))).at_once, 6);
     assert!(matches!(world.try_edit(revert("prod", Some(3))), Err(Rejection::VersionQuarantined(_))));
@@ -194,7 +242,7 @@ fn a_rollback_after_a_restore_returns_the_agents_that_the_rollout_has_reached_si
     world.finish();
     world.restore(&backup);
     world.run(5);
-    assert_eq!(world.running(2), 4);
+    assert_eq!((world.rollout("prod").state, desired(&world, 0), world.running(2)), (RolloutState::Paused, Some(2), 4));
     world.steer("prod", RolloutCommand::RollBack).unwrap();
     world.finish();
     assert_eq!((world.rollout("prod").state, world.running(1)), (RolloutState::RolledBack, 4));

@@ -23,35 +23,11 @@ fn a_standing_plan_overrides_the_pace_and_an_emergency_overrides_both() {
 }
 
 #[test]
-fn a_new_release_starts_at_the_first_stage_of_the_open_plan() {
-    let mut log = Log::settled();
-    log.put(start(2, Some(scheduled_plan()))).unwrap();
-    let first = log.newest();
-    log.assign(3, Pace::AllAtOnce);
-    let second = log.newest();
-    assert_eq!((second.plan, second.plan_of, second.held_until), (first.plan, Some(first.id), Some(WallTime::MAX)));
-    assert_eq!(log.desired(), [1; 4]);
-
-    let mut log = Log::in_canary_stage(GateAction::RollBack);
-    log.follow_offer(1);
-    log.steer(ADVANCE).unwrap();
-    log.step(OPEN);
-    log.assign(3, Pace::AllAtOnce);
-    assert_eq!(log.desired(), [1; 4]);
-    log.step(OPEN);
-    assert_eq!(log.desired(), [3, 3, 1, 1]);
-}
-
-#[test]
-fn only_replaces_or_an_emergency_ends_a_plan() {
+fn the_end_of_a_plan_is_audited_even_if_the_release_stays() {
+    let log = Log::in_canary_stage(GateAction::RollBack);
     for version in [2, 3] {
-        for (is_emergency, expected) in [(false, RolloutPlan::AllAtOnce), (true, RolloutPlan::SlowStart)] {
-            let mut log = Log::in_canary_stage(GateAction::RollBack);
-            let replaces = if is_emergency { Vec::new() } else { vec![log.newest().id] };
-            let now = is_emergency.then(|| "outage".into());
-            let applied = log.apply_change(Change { replaces, now, ..Edit::PutGroup(put(version)).into() });
-            assert_eq!((log.newest().plan, log.newest().plan_of), (expected, None));
-            assert_eq!(log.states(), [RolloutState::Running, RolloutState::Replaced]);
+        for (replaces, now) in [(vec![log.newest().id], None), (Vec::new(), Some("outage".into()))] {
+            let applied = log.clone().apply_change(Change { replaces, now, ..Edit::PutGroup(put(version)).into() });
             assert!(!audit_records(&applied).is_empty());
         }
     }
@@ -85,18 +61,6 @@ fn a_new_plan_for_the_same_release_inherits_offers_unless_they_were_rolled_back(
         assert_eq!(log.desired_version(1) == 1, is_rolled_back);
         assert_eq!(log.steer(RolloutCommand::Cancel).is_ok(), is_rolled_back);
     }
-}
-
-#[test]
-fn a_second_try_does_not_reach_the_silent_canaries_of_the_first() {
-    let mut log = Log::in_canary_stage(GateAction::RollBack);
-    log.record_offer(1, 2);
-    log.steer(RolloutCommand::RollBack).unwrap();
-    log.step(Step::End);
-    log.update(1, env_update("prod"));
-    log.put(start(2, Some(canary_plan(GateAction::RollBack)))).unwrap();
-    log.step(OPEN);
-    assert_eq!(log.desired(), [1, 2, 1, 1]);
 }
 
 #[test]

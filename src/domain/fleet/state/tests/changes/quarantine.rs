@@ -1,4 +1,4 @@
-//! Tests what happens when a gate stops a rollout, and how a quarantine ends.
+//! Tests what is recorded when a gate stops a rollout.
 
 use super::*;
 use crate::records::RolloutFailure;
@@ -20,57 +20,6 @@ fn a_gate_quarantines_the_release_and_leaves_an_audit_record() {
         assert_eq!((&*record.actor, &*record.action, &*record.target), ("rollout", "group.quarantine", "g"));
         assert!(record.after.contains("3 agents failed"), "{}", record.after);
     }
-}
-
-#[test]
-fn no_change_offers_a_quarantined_release() {
-    let mut log = Log::offering();
-    log.step(STOP);
-    log.step(Step::End);
-    let quarantined = Err(Rejection::VersionQuarantined("g".into()));
-    assert_eq!(log.put(start(2, None)), quarantined);
-    for version in [2, 1, 2, 1] {
-        log.assign(version, Pace::AllAtOnce);
-        assert_eq!(log.desired(), [1; 4]);
-    }
-    assert_eq!(log.change(revert(Some(2))), quarantined);
-    log.change(delete_group("g")).unwrap();
-    log.put_group("g", 0, "*", put(2).assign);
-    assert_eq!((log.quarantined("g"), log.desired()), (vec![2], [1; 4]));
-}
-
-#[test]
-fn lifting_a_quarantine_tries_again_by_slow_start() {
-    let mut log = Log::settled();
-    assert_eq!(log.change(lift()), Err(Rejection::NothingQuarantined("g".into())));
-    log.assign(2, Pace::AllAtOnce);
-    log.fail_offer(1, 2);
-    log.step(STOP);
-    log.follow_offer(1);
-    let revision = log.group().revision;
-    log.change(lift()).unwrap();
-    assert!(log.group().revision > revision);
-    assert_eq!(log.states(), [RolloutState::Running, RolloutState::Replaced]);
-    assert_eq!(log.desired(), [1; 4], "no batch is open yet");
-    log.step(OPEN);
-    assert_eq!(log.desired(), [2; 4], "the agent that failed is tried again");
-    log.record_offer(1, 2);
-    assert_eq!((log.agent(1).config.failed_hash, log.newest().failures_seen), (None, 0));
-    log.report_status(1, 2, ConfigStatus::Failed);
-    assert_eq!((log.desired(), log.newest().failures_seen), ([1, 2, 2, 2], 1));
-}
-
-#[test]
-fn a_gate_that_pauses_holds_the_rollout_until_it_is_resumed() {
-    let mut log = Log::in_canary_stage(GateAction::Pause);
-    log.follow_offer(1);
-    assert!(log.step(STOP) && !log.step(STOP));
-    assert_eq!((log.states(), log.desired()), (vec![RolloutState::Paused], [2, 1, 1, 1]));
-    assert_eq!(log.steer(ADVANCE), Err(Rejection::GateExceeded(log.newest().id)));
-    log.fleet_time += 5;
-    log.steer(RolloutCommand::Resume).unwrap();
-    assert_eq!((log.newest().gate, log.newest().counted_since), (None, log.fleet_time));
-    assert_eq!((log.quarantined("g"), log.desired()), (vec![], [2, 2, 1, 1]));
 }
 
 #[test]

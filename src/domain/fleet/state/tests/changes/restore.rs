@@ -34,20 +34,6 @@ fn agents_that_have_moved_on_are_held_until_an_operator_starts_a_rollout() {
 }
 
 #[test]
-fn open_rollouts_are_paused() {
-    let mut log = Log::in_canary_stage(GateAction::RollBack);
-    log.follow_offer(1);
-    log.follow_offer(2);
-    restore(&mut log);
-    for (n, version) in [(1, 2), (2, 1), (3, 1), (4, 1)] {
-        connect(&mut log, n, version);
-    }
-    assert_eq!((log.states(), log.desired()), (vec![RolloutState::Paused], [2, 1, 1, 1]));
-    log.steer(RolloutCommand::RollBack).unwrap();
-    assert_eq!(log.desired(), [1; 4]);
-}
-
-#[test]
 fn a_scheduled_rollout_of_another_cluster_is_cancelled() {
     let mut log = super::invited::scheduled_by_us();
     restore(&mut log);

@@ -1,4 +1,4 @@
-//! Tests `revert` and `rollback`: where they lead, and that repeating them is harmless.
+//! Tests `revert` and `rollback`: the release that stays withdrawn, and those that cannot return.
 
 use super::*;
 
@@ -12,49 +12,6 @@ fn after_two_releases() -> Log {
 
 fn assert_nothing_to_revert(log: &mut Log, to: Option<u32>) {
     assert_eq!(log.change(revert(to)), Err(Rejection::NothingToRevert("g".into())));
-}
-
-#[test]
-fn a_rollback_and_a_revert_end_the_same_rollout() {
-    for (uses_revert, has_settled) in [(true, true), (true, false), (false, true), (false, false)] {
-        let mut log = after_two_releases();
-        log.assign(3, Pace::SlowStart);
-        assert!(log.step(if has_settled { Step::Settle } else { OPEN }));
-        let withdrawn = log.newest().to.id;
-        if uses_revert { log.change(revert(None)) } else { log.steer(RolloutCommand::RollBack) }.unwrap();
-        assert_eq!(log.states(), [RolloutState::RollingBack, RolloutState::Succeeded]);
-        assert_eq!((&*log.newest().reason, log.group().withdrawn), ("rolled back by somebody", Some(withdrawn)));
-        assert_nothing_to_revert(&mut log, None);
-        log.step(Step::End);
-        assert_nothing_to_revert(&mut log, None);
-        assert_eq!(log.desired(), [2; 4]);
-    }
-}
-
-#[test]
-fn a_revert_after_a_rollout_ignores_the_plan_and_happens_once() {
-    assert_nothing_to_revert(&mut Log::settled(), None);
-    let mut log = after_two_releases();
-    log.put(PutGroup { plan: Some(Some(canary_plan(GateAction::RollBack))), ..put(2) }).unwrap();
-    log.change(revert(None)).unwrap();
-    assert_eq!((log.states(), log.desired()), (vec![RolloutState::Running, RolloutState::Succeeded], [1; 4]));
-    assert_nothing_to_revert(&mut log, None);
-    log.step(Step::End);
-    assert_nothing_to_revert(&mut log, None);
-    log.put(unassign()).unwrap();
-    assert_eq!(log.desired(), [0; 4]);
-    log.change(revert(None)).unwrap();
-    assert_eq!(log.desired(), [1; 4], "a revert undoes the removal of the assignment");
-}
-
-#[test]
-fn a_revert_after_a_quarantine_stays_with_the_settled_release() {
-    let mut log = after_two_releases();
-    log.assign(3, Pace::SlowStart);
-    log.step(STOP);
-    log.change(revert(None)).unwrap();
-    assert_eq!((log.group().next(), log.desired()), (None, [2; 4]));
-    assert_nothing_to_revert(&mut log, None);
 }
 
 /// `apply` skips the withdrawn release, which is the one that the files still declare.

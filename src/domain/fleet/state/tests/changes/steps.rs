@@ -93,15 +93,6 @@ fn the_soak_time_adds_up_across_suspensions() {
 }
 
 #[test]
-fn an_agent_that_leaves_its_stage_keeps_a_release_that_it_was_sent() {
-    let mut log = Log::in_canary_stage(GateAction::RollBack);
-    log.follow_offer(1);
-    log.update(1, env_update("prod"));
-    log.update(2, env_update("prod"));
-    assert_eq!(log.desired(), [2, 1, 1, 1]);
-}
-
-#[test]
 fn a_paused_rollout_reaches_only_agents_that_were_sent_the_release() {
     let mut log = Log::offering();
     log.record_offer(2, 2);
@@ -150,4 +141,11 @@ fn advancing_a_scheduled_rollout_removes_its_start_time() {
     assert!(log.step(OPEN));
     log.steer(start_now).unwrap();
     assert!(!log.newest().is_between_stages());
+}
+
+#[test]
+fn a_gate_pauses_a_rollout_only_once() {
+    let mut log = Log::in_canary_stage(GateAction::Pause);
+    assert!(log.step(STOP) && !log.step(STOP));
+    assert_eq!((log.states(), log.desired()), (vec![RolloutState::Paused], [1; 4]));
 }

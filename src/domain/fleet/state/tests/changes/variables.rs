@@ -77,15 +77,6 @@ fn cancelling_keeps_values_unless_they_were_all_that_the_rollout_changed() {
 }
 
 #[test]
-fn quarantined_files_with_other_values_get_slow_start() {
-    let mut log = rendered_log();
-    log.put(render(2, 1)).unwrap();
-    log.step(STOP);
-    log.put(render(2, 2)).unwrap();
-    assert_eq!((log.newest().plan, log.desired()), (RolloutPlan::SlowStart, [1; 4]));
-}
-
-#[test]
 fn a_release_is_forgotten_once_no_group_rollout_or_agent_needs_it() {
     let mut log = rendered_log();
     let is_stored = |log: &Log, site: u8| log.fleet.release_with_hash(hash(10 * site + 1)).is_some();

@@ -90,6 +90,10 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
     let (why, config) = config_reason(&app, agents[5]).await;
     assert_eq!(why, "quarantined");
     assert!(config["hint"].as_str().unwrap().contains("ampora groups lift prod"));
+    app.answer_offers(&agents, ConfigStatus::Applied, "");
+    app.take_step("prod", Step::End);
+    let group = app.get("/groups/prod").await.ok(200);
+    assert_eq!([&group["rollout"], &group["failed"], &group["confirmed"]], [&Value::Null, &json!(3), &json!(6)]);
     let drop = json!({"expected_drop": {"logs": 90}});
     let lifted = app.write(Method::POST, "/groups/prod/quarantine/lift").json(&drop).send().await.ok(200);
     assert_eq!(app.get("/rollouts").await.ok(200)["items"][0]["expected_drop"], drop["expected_drop"]);
@@ -110,18 +114,15 @@ async fn revert_works_once_and_supports_dry_run() {
     assert_eq!((&dry_run["dry_run"], &dry_run["would_change"]["count"]), (&json!(true), &json!(6)));
     app.write(Method::POST, "/groups/prod/revert?max_affected=5").send().await.problem(409, "too_many_affected");
     assert_eq!(app.get("/groups/prod").await.ok(200)["settled"]["version"], 2);
-    assert_eq!(post_action(&app, "revert").await["settled"]["version"], 1);
-    app.write(Method::POST, "/groups/prod/revert").send().await.problem(409, "nothing_to_revert");
+    let reverted = post_action(&app, "revert").await;
+    assert_eq!([&reverted["settled"]["version"], &reverted["configuration"]["version"]], [1, 1]);
+    assert_eq!(reverted["effect"]["at_once"], 6);
+    let revert = |query: &str| app.write(Method::POST, &format!("/groups/prod/revert{query}")).send();
+    revert("").await.problem(409, "nothing_to_revert");
+    revert("?to=edge").await.problem(400, "invalid_parameter");
+    assert_eq!(revert("?to=2").await.ok(200)["settled"]["version"], 2);
+    revert("?to=edge@2").await.problem(409, "nothing_to_revert");
     app.write(Method::POST, "/groups/none/revert").send().await.problem(404, "group_not_found");
-}
-
-#[tokio::test]
-async fn a_revert_counts_agents_that_the_change_has_reached() {
-    let (app, agents, _) = app_with_rollout().await;
-    app.open_to_all("prod", 6);
-    app.answer_offers(&agents[..1], ConfigStatus::Applied, "");
-    let dry_run = post_action(&app, "revert?dry_run=true").await;
-    assert_eq!(dry_run["would_change"], json!({"count": 1, "agents": [agents[0]], "disconnected": 0}));
 }
 
 #[tokio::test]

@@ -65,16 +65,13 @@ async fn a_new_value_inherits_the_plan_of_the_open_rollout_unless_it_replaces_th
 }
 
 #[tokio::test]
-async fn cancel_keeps_the_variables_that_were_changed_since() {
+async fn the_effect_notes_a_value_that_the_open_rollout_does_not_use() {
     let (app, _) = app().await;
-    let id = schedule(&app, 3).await;
+    schedule(&app, 3).await;
     let variables = json!({"gateway": "new", "owner": "ops"});
     let effect = &put_group(&app, "prod", json!({"variables": variables})).await.ok(200)["effect"];
     assert_eq!(effect["starts"], json!([]));
     assert!(effect["notes"].to_string().contains("no agent of prod gets the new gateway"), "{effect}");
-    app.write(Method::POST, &format!("/rollouts/{id}/cancel")).send().await.ok(200);
-    let group = app.request(Method::GET, "/api/v1/groups/prod").role("operator").send().await;
-    assert_eq!(group.ok(200)["variables"], variables);
 }
 
 #[tokio::test]
@@ -109,28 +106,4 @@ async fn agents_that_an_edit_moves_in_are_checked_and_follow_the_plan() {
     assert_eq!(effect["moved"], json!([{"from": "prod", "to": "lab", "agents": 1}]));
     assert_eq!((&effect["starts"][0]["plan"], &effect["at_once"]), (&json!("slow-start"), &json!(0)));
     assert_eq!(app.desired_version(agents[0]).unwrap(), "edge@1");
-}
-
-#[tokio::test]
-async fn a_second_revert_needs_a_version_and_a_rollback_counts_agents_that_have_left() {
-    let (app, agents) = app().await;
-    put_group(&app, "prod", assignment(2)).await.ok(200);
-    app.answer_offers(&agents, ConfigStatus::Applied, "");
-    app.take_step("prod", Step::End);
-    let mut body = assignment(3);
-    body["plan"] = json!({"stages": stages("canary=yes")});
-    put_group(&app, "prod", body).await.ok(200);
-    app.take_step("prod", Step::Open { threshold: 0, named: Vec::new(), size: 1 });
-    app.answer_offers(&agents[..1], ConfigStatus::Applied, "");
-    let labels = app.write(Method::PUT, &format!("/agents/{}/labels", agents[0]));
-    labels.json(&json!({"env": "none"})).send().await.ok(200);
-
-    let revert = |query: &str| app.write(Method::POST, &format!("/groups/prod/revert{query}")).send();
-    let reverted = revert("").await.ok(200);
-    assert_eq!([&reverted["configuration"]["version"], &reverted["effect"]["at_once"]], [2, 1]);
-    revert("").await.problem(409, "nothing_to_revert");
-    revert("?to=edge").await.problem(400, "invalid_parameter");
-    assert_eq!(revert("?to=1").await.ok(200)["settled"]["version"], 1);
-    revert("?to=edge@1").await.problem(409, "nothing_to_revert");
-    assert_eq!(app.desired_version(agents[1]).unwrap(), "edge@1");
 }
