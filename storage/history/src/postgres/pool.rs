@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use deadpool_postgres::{Object, Pool, PoolError, Runtime, TimeoutType};
+use futures_util::future::BoxFuture;
 use tokio_postgres::binary_copy::BinaryCopyInWriter;
 use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 use tokio_postgres::{IsolationLevel, Row, SimpleQueryMessage};
