@@ -25,8 +25,11 @@ fn lease_losses(cluster: &Cluster, slot: u64) -> usize {
 }
 
 /// Waits until a node shows that `owner` serves the agent and that it runs this configuration.
-fn wait_for_config(cluster: &Cluster, slot: u64, agent: &Agent, owner: u64, hash: &str) {
+///
+/// The agent listens meanwhile, because a node that has lost reports in the partition asks for them at any time.
+fn wait_for_config(cluster: &Cluster, slot: u64, agent: &mut Agent, owner: u64, hash: &str) {
     cluster[slot].until_agent(agent.uid, "the agent runs the desired configuration", |view| {
+        agent.listen();
         view.owner_node == Some(owner)
             && view.state == AgentState::Connected.into()
             && runs(view, hash)
@@ -39,7 +42,7 @@ fn configured_agent(cluster: &Cluster, slot: u64, label: &str, hash: &str) -> Ag
     let mut agent = Agent::connected(label, cluster[slot].opamp_addr);
     agent.wait_for_offers(1);
     agent.apply();
-    wait_for_config(cluster, slot, &agent, slot, hash);
+    wait_for_config(cluster, slot, &mut agent, slot, hash);
     agent
 }
 
@@ -94,7 +97,7 @@ fn an_isolated_leader_answers_agents_but_makes_no_offers_until_it_reconnects() {
     moving.send_heartbeat();
     moving.wait_for_offers(2);
     moving.apply();
-    wait_for_config(&cluster, majority, &moving, majority, &moved);
+    wait_for_config(&cluster, majority, &mut moving, majority, &moved);
 
     // on the minority side: agents get responses, but no offers even if they are due
     for _ in 0..HEARTBEATS {
@@ -125,7 +128,7 @@ fn an_isolated_leader_answers_agents_but_makes_no_offers_until_it_reconnects() {
         assert_eq!(agent.renamed, 0);
     }
     for slot in [1, 2, 3] {
-        wait_for_config(&cluster, slot, &moving, majority, &moved);
+        wait_for_config(&cluster, slot, &mut moving, majority, &moved);
         assert_eq!(cluster[slot].agents().len(), 3);
         cluster[slot].put_group(&format!("healed-{slot}"));
     }
@@ -167,7 +170,7 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
     agent.wait_for_offers(2);
     agent.apply();
     for slot in [1, 2, 3] {
-        wait_for_config(&cluster, slot, &agent, follower, &after);
+        wait_for_config(&cluster, slot, &mut agent, follower, &after);
     }
     agent.wait_until("the restart", |agent| agent.restarts > 0);
     agent.send_heartbeat();
