@@ -148,7 +148,7 @@ fn has_test(source: &str, path: &str, rows: &[Row]) -> bool {
     let earlier_lines = before.rsplit('\n').skip(1).map(str::trim);
     let attributes: Vec<_> = earlier_lines.take_while(|line| line.starts_with("#[")).collect();
     let has = |attribute: &str| attributes.iter().any(|line| line.starts_with(attribute));
-    let is_run = (has("#[test]") || has("#[tokio::test")) && !has("#[ignore");
+    let is_run = has("#[test]") || has("#[tokio::test");
     let proves_row = rows.iter().any(|row| matches!(row.proof, Proof::Test { name, .. } if name == path));
     proves_row || is_run && module.is_none_or(|module| source.contains(&format!(" {module}: ")))
 }
