@@ -3,7 +3,7 @@
 
 use super::tree::Tree;
 
-/// The document whose diagram orders the folders. A row names a folder and the crates in it.
+/// The document whose diagram orders the folders. A row has a purpose, a folder and the crates in it.
 const DIAGRAM: &str = "docs/architecture.md";
 
 /// Crates whose next version may change the format of stored data or of messages between nodes.
@@ -53,11 +53,14 @@ fn dependencies(manifest: &str) -> Vec<Dependency<'_>> {
 /// Returns the folder of each crate in the diagram, with the number of its row from the top.
 fn diagram(tree: &Tree) -> Vec<(String, usize)> {
     let lines = tree.texts(|path| path == DIAGRAM).flat_map(|(_, text)| text.lines());
-    let rows = lines.filter_map(|line| line.strip_prefix("│ ")?.split_once('│'));
-    let mut crates = Vec::new();
-    for (row, (folder, rest)) in rows.enumerate() {
-        let names = rest.split('│').next().unwrap_or_default().split_whitespace();
-        crates.extend(names.chain([""]).map(|name| (format!("{}{name}", folder.trim()), row)));
+    let (mut crates, mut folder, mut row) = (Vec::new(), "", 0);
+    for line in lines {
+        let ["", _, own_folder, names, ""] = line.split('│').map(str::trim).collect::<Vec<_>>()[..] else { continue };
+        // A line without a folder continues the row.
+        if !own_folder.is_empty() {
+            (folder, row) = (own_folder, row + 1);
+        }
+        crates.extend(names.split_whitespace().chain([""]).map(|name| (format!("{folder}{name}"), row)));
     }
     crates
 }
@@ -151,7 +154,7 @@ fn forbidden_dependencies_and_separate_versions_are_found() {
 fn crates_that_differ_from_the_diagram_are_found() {
     let uses_a = "[dependencies]\na.workspace = true\n";
     let tree = Tree::of(&[
-        (DIAGRAM, "│ src/high/ │ a b gone │ text │\n│ low/ │ │ text │\n"),
+        (DIAGRAM, "│ text │ src/high/ │ a │\n│ │ │ b gone │\n│ text │ low/ │ │\n"),
         ("Cargo.toml", "[workspace.dependencies]\na = { path = \"src/high/a\" }\n"),
         ("low/Cargo.toml", uses_a),
         ("src/high/a/Cargo.toml", ""),

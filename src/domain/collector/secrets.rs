@@ -1,5 +1,5 @@
 //! Follows secrets through a configuration: the components that hold a stored secret, and the variables from which
-//! settings take one in plain text, as [`redact`] defines it.
+//! settings take one in plain text, as [`ampora_redact`] defines it.
 
 mod connections;
 mod holders;

@@ -13,7 +13,7 @@
 //!
 //! Each of the first seven has one struct that holds its state and refers to the lower rooms that it needs. The logic
 //! is in free functions, and each takes the lowest of these structs that is enough for it. [`server::AgentServer`]
-//! holds all seven, and only [`connections`] takes it.
+//! holds all seven, and of the rooms only [`connections`] takes it.
 
 pub mod connections;
 pub mod flow;

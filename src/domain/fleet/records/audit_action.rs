@@ -132,10 +132,10 @@ actions! {
         NodeUp = "node.up": "Node {target} is back",
         PartExpired = "part.expired": "The temporary part {target} ended",
         PartFailed = "part.failed": "The temporary part {target} failed and was removed",
-        RolloutFailed = "rollout.failed": "The rollback of {target} left agents stranded",
-        RolloutGatePaused = "rollout.gate_paused": "A gate paused {target}",
-        RolloutRolledBack = "rollout.rolled_back": "{target} was rolled back",
-        RolloutStageOpened = "rollout.stage_opened": "A stage of {target} opened",
-        RolloutSucceeded = "rollout.succeeded": "{target} was rolled out",
+        RolloutFailed = "rollout.failed": "The rollout of {target} was rolled back, but left agents stranded",
+        RolloutGatePaused = "rollout.gate_paused": "A gate paused the rollout of {target}",
+        RolloutRolledBack = "rollout.rolled_back": "The rollout of {target} was rolled back",
+        RolloutStageOpened = "rollout.stage_opened": "The rollout of {target} began a stage",
+        RolloutSucceeded = "rollout.succeeded": "The rollout of {target} succeeded",
     }
 }

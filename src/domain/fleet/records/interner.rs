@@ -16,7 +16,7 @@ const SLOTS: usize = 4096;
 const BYTES_MAX: usize = 128;
 
 /// The number of cached rollout histories. A rollout to a million agents leaves a few thousand different ones.
-const COURSES_MAX: usize = 65_536;
+const ROLLOUT_HISTORIES_MAX: usize = 65_536;
 
 /// The times of the offer and of its confirmation, by which most rollout histories differ.
 type AttemptTimes = (FleetTime, Option<FleetTime>);
@@ -73,7 +73,7 @@ impl Interner {
             .find(|it| *it == rollout_history)
         {
             *rollout_history = Arc::clone(cached);
-        } else if self.rollout_histories.len() < COURSES_MAX {
+        } else if self.rollout_histories.len() < ROLLOUT_HISTORIES_MAX {
             self.rollout_histories.insert(key, Arc::clone(rollout_history));
         }
     }

@@ -19,7 +19,7 @@ use crate::rows::{Row, RowKey};
 use crate::selector::Selector;
 
 /// The number of rollout histories with which a changed one is compared.
-const RECENT_COURSES: usize = 8;
+const RECENT_ROLLOUT_HISTORIES: usize = 8;
 
 /// The context of one entry.
 #[derive(Clone)]
@@ -86,7 +86,13 @@ impl<'a> Context<'a> {
 
     /// Lets the agents that move in step share the memory of their rollout history.
     pub(super) fn share_rollout_history(&mut self, rollout_history: &mut Arc<RolloutHistory>) {
-        match self.rollout_histories.iter().rev().take(RECENT_COURSES).find(|recent| *recent == rollout_history) {
+        match self
+            .rollout_histories
+            .iter()
+            .rev()
+            .take(RECENT_ROLLOUT_HISTORIES)
+            .find(|recent| *recent == rollout_history)
+        {
             Some(recent) => *rollout_history = Arc::clone(recent),
             None => self.rollout_histories.push(Arc::clone(rollout_history)),
         }

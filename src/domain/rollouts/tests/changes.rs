@@ -277,7 +277,7 @@ fn an_agent_that_returns_and_loses_its_group_is_counted_once() {
 }
 
 #[test]
-fn the_effect_counts_the_agents_that_run_something_and_have_no_way_back() {
+fn the_effect_counts_the_agents_that_run_something_and_have_no_rollback_target() {
     let mut world = World::new();
     world.join(3, Kind::Supervisor, "env=prod");
     let first = world.edit(put("prod").selector("env=prod").version(1));

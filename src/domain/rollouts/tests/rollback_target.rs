@@ -32,7 +32,7 @@ fn an_agent_that_fails_returns_at_once_and_is_not_offered_the_release_again() {
 }
 
 #[test]
-fn the_way_back_cannot_be_deleted_while_the_gates_watch() {
+fn the_rollback_target_cannot_be_deleted_while_the_gates_watch() {
     let mut world = prod(0, 6);
     world.edit(put("prod").version(2).pace(Pace::AllAtOnce));
     assert!(!is_deletable(&world, "v1"));
@@ -63,7 +63,7 @@ fn the_agents_of_a_new_group_return_to_what_their_former_group_gave_them() {
 }
 
 #[test]
-fn a_rollback_without_a_way_back_ends_as_failed() {
+fn a_rollback_without_a_rollback_target_ends_as_failed() {
     let mut world = World::new();
     world.join(4, Kind::Supervisor, "env=prod");
     world.spoil(2, Flaw::UnhealthyFrom(2));
@@ -73,7 +73,7 @@ fn a_rollback_without_a_way_back_ends_as_failed() {
 }
 
 #[test]
-fn a_rollback_fails_if_an_agent_rejects_or_ignores_its_way_back() {
+fn a_rollback_fails_if_an_agent_rejects_or_ignores_its_rollback_target() {
     for flaw in [Flaw::Rejected, Flaw::Hangs] {
         let mut world = soaking(3, 3, 60);
         world.spoil_on([0], 1, flaw);
@@ -249,7 +249,7 @@ fn a_rollback_after_a_restore_returns_the_agents_that_the_rollout_has_reached_si
 }
 
 #[test]
-fn slow_start_begins_with_an_agent_that_has_a_way_back() {
+fn slow_start_begins_with_an_agent_that_has_a_rollback_target() {
     for has_confirmed in 0..4 {
         let mut world = World::new();
         world.join(4, Kind::Supervisor, "env=prod");

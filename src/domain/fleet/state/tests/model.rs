@@ -119,8 +119,8 @@ fn system_audit_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
     }
 }
 
-/// An operator's entry leaves an audit record if and only if it changes or reads something. Other entries leave
-/// the records that [`system_audit_count`] counts.
+/// Checks `audit_contiguous`: an operator's entry leaves an audit record if and only if it changes or reads something.
+/// Other entries leave the records that [`system_audit_count`] counts.
 fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) {
     let records: Vec<_> = applied
         .puts

@@ -56,7 +56,7 @@ impl<K: Ord + Copy, V> FairQueue<K, V> {
         queue.first_key_value().map(|(key, value)| (quota_key.clone(), *key, value))
     }
 
-    /// Returns the key of the quota key's first item.
+    /// Returns the smallest item key that is queued under `quota_key`.
     pub fn first_of(&self, quota_key: &QuotaKey) -> Option<K> {
         self.queues.get(quota_key)?.keys().next().copied()
     }

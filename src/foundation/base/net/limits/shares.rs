@@ -32,7 +32,7 @@ pub enum QuotaKey {
 }
 
 impl QuotaKey {
-    /// Returns the quota key of a client: its token, or else its network. Clients without a known address are one
+    /// Returns the quota key of a client: its token, or else its network. Clients without a known address share one
     /// quota key.
     pub fn of(token: Option<Arc<str>>, address: Option<IpAddr>) -> Self {
         token.map_or_else(|| Self::Network(address.unwrap_or(Ipv6Addr::UNSPECIFIED.into()).into()), Self::Token)

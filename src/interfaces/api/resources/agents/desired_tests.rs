@@ -117,7 +117,7 @@ async fn an_agent_that_has_left_the_group_follows_its_rollback() {
 }
 
 #[tokio::test]
-async fn agents_without_a_way_back_are_stranded_until_they_get_another_version() {
+async fn agents_without_a_rollback_target_are_stranded_until_they_get_another_version() {
     let (app, _, rollout) = running_fleet().await;
     assert_eq!(concerned(&app, "stranded").await, None);
     steer(&app, &rollout, "rollback").await;

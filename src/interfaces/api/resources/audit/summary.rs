@@ -14,7 +14,10 @@ pub(crate) fn assigned_version(group: &Value) -> Option<GroupVersion> {
 }
 
 fn version_in(assignment: &Value) -> Option<GroupVersion> {
-    let release = if assignment["next"].is_null() { &assignment["settled"] } else { &assignment["next"] };
+    version_of(if assignment["next"].is_null() { &assignment["settled"] } else { &assignment["next"] })
+}
+
+fn version_of(release: &Value) -> Option<GroupVersion> {
     Some(GroupVersion {
         hash: String::new(),
         name: release["configuration"].as_str()?.into(),
@@ -85,7 +88,7 @@ fn format_field(name: &str, value: &Value) -> Option<(String, String)> {
         let GroupVersion { name, version, .. } = version_in(value)?;
         return Some(("configuration".to_owned(), format!("{name}@{version}")));
     }
-    let text = text_of(value)?;
+    let text = version_of(value).map(|version| version.to_string()).or_else(|| text_of(value))?;
     let text = if name == "hash" { text.chars().take(HASH_CHARS).collect() } else { text };
     Some((name.replace('_', " "), text))
 }
@@ -113,6 +116,12 @@ mod tests {
             "assignment": {"next": {"configuration": "edge", "hash": "ab", "version": version}, "settled": null},
             "pace": "slow-start", "priority": priority, "revision": version * 100, "selector": "env=prod",
         })
+    }
+
+    #[test]
+    fn a_version_is_named() {
+        let after = json!({"rollout": "83", "version": {"configuration": "edge", "hash": "0db6", "version": 4}});
+        assert_eq!(summarize(&Value::Null, &after), "rollout 83, version edge@4");
     }
 
     #[test]

@@ -59,7 +59,7 @@ it('an administrator creates a team with an agent, a group and a token, and dele
   await dialog.getByLabel('Name').fill('platform')
   await dialog.getByLabel('Selector').fill('*')
   await dialog.getByLabel('Open to teams').fill('pay')
-  await sees(page, 'The group would have 2 agents')
+  await sees(page, 'The group will have 2 agents')
   await press(page, 'Create group')
   await page.waitForURL('/groups/platform')
   await sees(page, 'open to pay')

@@ -52,7 +52,7 @@ fn a_rollback_does_not_send_an_agent_to_a_settled_release_that_failed_on_it() {
 }
 
 #[test]
-fn the_way_back_skips_releases_that_never_settled() {
+fn the_rollback_target_skips_releases_that_never_settled() {
     let mut log = confirmed();
     log.assign(3, Pace::SlowStart);
     log.step(OPEN);
@@ -61,7 +61,7 @@ fn the_way_back_skips_releases_that_never_settled() {
 }
 
 #[test]
-fn a_confirmation_that_is_merged_with_the_next_offer_sets_the_way_back() {
+fn a_confirmation_that_is_merged_with_the_next_offer_sets_the_rollback_target() {
     let mut log = Log::settled();
     log.assign(2, Pace::AllAtOnce);
     log.record_offer(1, 2);

@@ -85,7 +85,7 @@ fn a_configuration_can_be_removed_unless_a_group_uses_it() {
 }
 
 #[test]
-fn a_way_back_is_kept_until_its_rollout_ends() {
+fn a_rollback_target_is_kept_until_its_rollout_ends() {
     for is_renamed in [false, true] {
         let mut log = Log { is_checked: false, ..Log::settled() };
         log.add_version("new", 200);

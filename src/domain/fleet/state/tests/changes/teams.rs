@@ -199,7 +199,7 @@ fn a_team_starts_no_rollout_in_a_group_without_a_team() {
 }
 
 #[test]
-fn no_way_back_crosses_teams() {
+fn no_rollback_target_crosses_teams() {
     let mut log = Log::with_teams();
     let [pay, web] = ["pay", "web"].map(|name| log.fleet.group(name).unwrap().assigned.as_ref().unwrap().id);
     assert_ne!(pay, web, "equal files must be different releases");

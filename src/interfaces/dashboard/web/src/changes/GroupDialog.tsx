@@ -140,7 +140,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
 const Membership = ({ group }: { group: Group }) => (
   <>
     <p>
-      The group would have {agents(group.matched)}. {takenText(group)}
+      The group will have {agents(group.matched)}. {takenText(group)}
     </p>
     {group.warnings?.map((warning) => (
       <Note key={warning} tone="warn" title={capitalize(warning)} />
