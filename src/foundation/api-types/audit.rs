@@ -77,11 +77,6 @@ pub struct AuditRecord {
     pub request_id: Arc<str>,
     /// The sequence number, starting at 1 and without gaps.
     pub seq: u64,
-    /// The difference between `before` and `after` in words. It is not part of the record, and is not hashed. Version
-    /// 0.3.0 omits it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub summary: Option<String>,
     /// The affected resource.
     pub target: Arc<str>,
     /// The ID of the actor's token or person, or `binding:NAME` for a JWT. It is taken from the part of `request_id`

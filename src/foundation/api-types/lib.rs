@@ -28,6 +28,7 @@ pub mod activity;
 pub mod agents;
 pub mod apply;
 pub mod audit;
+pub mod audit_summary;
 pub mod authorities;
 pub mod between_regions;
 pub mod capacity;

@@ -3,11 +3,10 @@
 //! A sentence is made from the entry as its reader gets it, so it tells nothing that the other fields hide.
 
 use ampora_api_types::activity::Activity;
+use ampora_api_types::audit_summary::assigned_version;
 use ampora_api_types::sentences::agents;
 use ampora_fleet::records::AuditAction;
 use serde_json::Value;
-
-use crate::resources::audit::assigned_version;
 
 /// The settings of a group, in the order in which a change of them is worth telling.
 const GROUP_SETTINGS: [(&str, &str); 7] = [

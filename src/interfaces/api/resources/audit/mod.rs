@@ -1,7 +1,6 @@
 //! `/audit`: lists audit records and verifies their hash chain.
 
 mod record;
-mod summary;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -15,7 +14,6 @@ use axum::Json;
 use axum::extract::State;
 
 pub(crate) use self::record::{concerned_agent, parse_state};
-pub(crate) use self::summary::assigned_version;
 use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::{QueryParams, parse_time_parameter};

@@ -9,21 +9,19 @@ use ampora_ids::InstanceUid;
 use ampora_time::timestamp::rfc3339;
 use serde_json::Value;
 
-use super::summary::summarize;
 use crate::http::extract::TOKEN_SEPARATOR;
 use crate::resources::agents::agent_name;
 
 pub(super) fn describe(fleet: &Fleet, record: &AuditRecord) -> AuditItem {
-    let (before, after) = (parse_state(&record.before), parse_state(&record.after));
+    let after = parse_state(&record.after);
     AuditItem::Record(Box::new(rest::AuditRecord {
         action: record.action.clone(),
         actor: record.actor.clone(),
         agent_name: concerned_agent(fleet, record, &after),
-        summary: Some(summarize(&before, &after)),
         after,
         at: rfc3339(record.at),
         at_ms: record.at.as_ms(),
-        before,
+        before: parse_state(&record.before),
         deadline_ms: record.deadline_time.as_ms(),
         from: record.from.clone(),
         hash: hex::encode(record.hash),

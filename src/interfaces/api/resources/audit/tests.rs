@@ -44,7 +44,7 @@ async fn record_includes_all_hashed_fields() {
     let expected = json!({
         "seq": 2, "index": newest["index"], "at": "2023-11-14T22:13:20.000Z", "at_ms": WALL_TIME,
         "deadline_ms": 5_000, "actor": "operator", "from": "127.0.0.1", "request_id": "r-1@operator",
-        "token_id": "operator", "summary": "priority 5 -> 6",
+        "token_id": "operator",
         "action": "group.put", "target": "edge", "before": group(5, &oldest["index"]),
         "after": group(6, &newest["index"]), "previous": oldest["hash"], "hash": newest["hash"],
     });

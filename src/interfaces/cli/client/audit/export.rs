@@ -33,11 +33,8 @@ pub(super) async fn run(
         let mut lines = Vec::new();
         // The export keeps the fields that this version does not know.
         for item in page.json["items"].as_array_mut().into_iter().flatten() {
-            // The name and the wording can change, and two exports of a record must be equal.
-            if let Some(fields) = item.as_object_mut() {
-                fields.remove("agent_name");
-                fields.remove("summary");
-            }
+            // The name can change, and two exports of a record must be equal.
+            item.as_object_mut().and_then(|fields| fields.remove("agent_name"));
             writeln!(lines, "{item}").map_err(CliError::Output)?;
         }
         print_bytes(&lines)?;

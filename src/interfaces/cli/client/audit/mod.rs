@@ -2,6 +2,7 @@
 
 mod export;
 
+use ampora_api_types::audit_summary::summarize;
 use ampora_api_types::audit::{
     AuditItem, AuditList, AuditQuery, AuditRecord, AuditVerification, LIST_AUDIT, VERIFY_AUDIT, VerifyQuery,
 };
@@ -118,9 +119,8 @@ fn list_text(list: &AuditList, options: &RenderOptions) -> String {
         .render("no records: nothing was changed yet, or nothing matches the filters")
 }
 
-/// A node of version 0.3.0 sends no summary, so its states are shown as they are.
 fn summary(record: &AuditRecord) -> String {
-    record.summary.as_ref().map_or_else(|| cell(format_args!("{} -> {}", record.before, record.after)), cell)
+    cell(summarize(&record.before, &record.after))
 }
 
 /// An agent chooses its own name, so the name stands only beside the recorded target.
@@ -165,13 +165,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_summary_is_escaped_and_the_states_stand_in_for_a_missing_one() {
+    fn a_summary_is_escaped() {
         let record = json!({
             "seq": 1, "index": 9, "at": "", "at_ms": 0, "deadline_ms": 0, "actor": "", "from": "", "request_id": "",
             "action": "", "target": "", "before": null, "after": {"a": "\u{9b}"}, "previous": "", "hash": "",
         });
         let record: AuditRecord = serde_json::from_value(record).unwrap();
-        assert_eq!(summary(&record), r#"null -> {"a":"\u{9b}"}"#);
-        assert_eq!(summary(&AuditRecord { summary: Some("a \u{9b}".to_owned()), ..record }), r"a \u{9b}");
+        assert_eq!(summary(&record), r"a \u{9b}");
     }
 }

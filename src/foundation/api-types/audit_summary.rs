@@ -1,15 +1,18 @@
 //! One-line summaries of audit records, such as `configuration edge@6 -> edge@7`.
+//!
+//! A node does not send them, because two exports of a record must be equal, whichever versions made them.
 
 use std::collections::BTreeMap;
 
-use ampora_api_types::groups::GroupVersion;
 use serde_json::Value;
+
+use crate::groups::GroupVersion;
 
 /// Length of an abbreviated hash.
 const HASH_CHARS: usize = 12;
 
 /// Reads the version that a group has or gets from its state in an audit record.
-pub(crate) fn assigned_version(group: &Value) -> Option<GroupVersion> {
+pub fn assigned_version(group: &Value) -> Option<GroupVersion> {
     version_in(&group["assignment"])
 }
 
@@ -27,7 +30,7 @@ fn version_of(release: &Value) -> Option<GroupVersion> {
 }
 
 /// Summarizes the difference between the states before and after a change. Their fields depend on the action.
-pub(super) fn summarize(old_state: &Value, new_state: &Value) -> String {
+pub fn summarize(old_state: &Value, new_state: &Value) -> String {
     // In the record of a quarantine, `after` has two fields: `group` and `reason`.
     if let Some((_, version)) = format_field("assignment", &new_state["group"]["assignment"])
         && let Some(reason) = text_of(&new_state["reason"])
