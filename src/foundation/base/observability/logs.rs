@@ -119,10 +119,13 @@ fn restrict_to_ampora(directive: &str) -> String {
 }
 
 /// Parts of the node, each with a target that its name would not find.
-const OTHER_TARGETS: [(&str, &str); 5] = [
+const OTHER_TARGETS: &[(&str, &str)] = &[
     ("agents", "ampora_duties"),
+    ("agents::duties", "ampora_duties"),
     ("live", "ampora_index"),
     ("raft::consensus", "ampora_raft"),
+    ("storage::history", "ampora_storage_history"),
+    ("storage::postgres", "ampora_storage_history::postgres"),
     ("telemetry", "ampora_agents::flow"),
     ("telemetry", "ampora_base::observability"),
 ];
