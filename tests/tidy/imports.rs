@@ -38,6 +38,22 @@ pub(crate) fn misplaced(tree: &Tree) -> Vec<String> {
     found
 }
 
+/// Finds I/O in the protocol, for which no dependency would be needed.
+pub(crate) fn io_in_the_protocol(tree: &Tree) -> Vec<String> {
+    let sources = tree.rust().filter(|(path, _)| path.starts_with("proto/src/") && !path.contains("tests"));
+    let impure = sources.filter(|(_, text)| ["std::fs::", "std::net::"].iter().any(|name| text.contains(name)));
+    impure.map(|(path, _)| path.to_owned()).collect()
+}
+
+#[test]
+fn files_in_the_protocol_are_found() {
+    let code = "std::fs::read(a)";
+    assert_eq!(
+        io_in_the_protocol(&Tree::of(&[("proto/src/a.rs", code), ("proto/src/tests.rs", code)])),
+        ["proto/src/a.rs"]
+    );
+}
+
 #[test]
 fn a_name_is_found_outside_its_adapter() {
     let code = "use sled::Db; // unsafe";

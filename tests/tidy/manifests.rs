@@ -11,12 +11,17 @@ const PINNED_CRATES: [&str; 5] = ["bincode", "openraft", "openraft-rt", "openraf
 
 /// The crates that perform I/O, or would bring one along.
 const IMPURE: &[&str] = &["ampora-base", "ampora-files", "hyper", "reqwest", "tokio"];
+const OPAMP: &[&str] = &["ampora-proto", "prost"];
 
 /// The prefix of some crates' folders, the dependencies that they must not have, and the reason.
 const FORBIDDEN: &[(&str, &[&str], &str)] = &[
     ("proto/", IMPURE, "the protocol must not perform I/O"),
     ("src/domain/", IMPURE, "the domain must not perform I/O"),
-    ("src/domain/fleet/", &["ampora-proto"], "the fleet does not know OpAMP"),
+    ("src/domain/fleet/", OPAMP, "the fleet does not know OpAMP"),
+    ("raft/", OPAMP, "consensus does not know OpAMP"),
+    ("storage/", OPAMP, "storage does not know OpAMP"),
+    ("src/foundation/api-types/", &["ampora-base", "ampora-files"], "a client must not need the parts of a node"),
+    ("tests/kit/", &["ampora", "ampora-base", "ampora-fleet", "ampora-raft"], "the kit sees a node only from outside"),
     ("src/interfaces/api/", &["ampora-agents", "ampora-duties"], "handlers reach agents only through the backend"),
     ("src/interfaces/cli/", &["ampora-agents", "ampora-api", "ampora-index"], "commands use the REST API"),
 ];

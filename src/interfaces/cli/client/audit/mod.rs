@@ -2,10 +2,10 @@
 
 mod export;
 
-use ampora_api_types::audit_summary::summarize;
 use ampora_api_types::audit::{
     AuditItem, AuditList, AuditQuery, AuditRecord, AuditVerification, LIST_AUDIT, VERIFY_AUDIT, VerifyQuery,
 };
+use ampora_api_types::audit_summary::summarize;
 use clap::Subcommand;
 
 use super::CommandContext;
