@@ -26,7 +26,7 @@ supervisors() {
 		--label "set=$1" --count "$2" --seed "$3" --rate "$STARTS_PER_SECOND" >/dev/null &
 }
 
-assign() { "$ampora" groups put "$1" --selector "set=$1" --config edge --pace all-at-once --yes >/dev/null; }
+assign() { "$ampora" groups put "$1" --selector "set=$1" --config edge --pace all-at-once >/dev/null; }
 
 # phase NAME COMMAND…: runs the command, and writes the profile of the phase that it begins
 phase() {
