@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# count.sh core|node [accept]: counts instructions with callgrind, and compares them with benches/hotpath.txt. Unlike time,
-# the count hardly depends on the load of the machine. `accept` writes the new numbers to the file instead.
+# count.sh core|node [accept]: counts instructions with callgrind, and compares them with benches/hotpath.txt.
+# `accept` writes the new numbers to the file instead.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 case "${1:-}" in
-core) within_percent=3 ;;
-# The threads of a node divide its work into other batches in each run.
-node) within_percent=10 ;;
+core) more_percent=3 less_percent=3 ;;
+# On a busy machine, a node forms larger batches and saves up to a third. So only growth fails, and `accept` needs an idle machine.
+node) more_percent=10 less_percent=100 ;;
 *) echo "usage: $0 core|node [accept]" >&2 && exit 2 ;;
 esac
 kept=benches/hotpath.txt
@@ -26,17 +26,17 @@ if [ "${2:-}" = accept ]; then
 	exit
 fi
 
-awk -v within="$within_percent" -v part="$1" '
+awk -v more="$more_percent" -v less="$less_percent" -v part="$1" '
 	NR == FNR { kept[$1] = $2; next }
 	{
 		if (!kept[$1]) { printf "%s: no number is kept\n", $1; failed = 1; next }
 		percent = ($2 / kept[$1] - 1) * 100
 		printf "%-8s %d instructions, kept %d: %+.2f %%\n", $1, $2, kept[$1], percent
-		if (percent > within || percent < -within) failed = 1
+		if (percent > more || percent < -less) failed = 1
 	}
 	END {
 		if (!failed) exit
-		printf "The hot path changed by more than %d %%. If that is meant, run `benches/hotpath/count.sh %s accept`, ", within, part
+		printf "The hot path changed by more than %d %%. If that is meant, run `benches/hotpath/count.sh %s accept`, ", more, part
 		print "commit benches/hotpath.txt with the change, and say in the message what the instructions are spent on or saved by."
 		exit 1
 	}

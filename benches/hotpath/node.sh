@@ -4,6 +4,7 @@
 # AMPORA_BUILD names a server that is already built, of any version. AMPORA_PROFILES names a folder for callgrind's files.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+here="$PWD/benches/hotpath"
 
 readonly AGENTS=200 STARTS_PER_SECOND=20
 # Each phase has a fixed length, because asking the node for progress would cost instructions.
@@ -49,14 +50,14 @@ expect() {
 }
 
 AMPORA_OPAMP__LISTEN=127.0.0.1:0 AMPORA_ADMIN__LISTEN=127.0.0.1:0 AMPORA_PEER__LISTEN=127.0.0.1:0 \
-	valgrind --tool=callgrind --fair-sched=yes --callgrind-out-file=callgrind.out "$ampora" serve >node.log 2>&1 &
+	"$here/valgrind.py" --tool=callgrind --fair-sched=yes --callgrind-out-file=callgrind.out "$ampora" serve >node.log 2>&1 &
 node=$!
-for _ in $(seq 120); do [ -e ampora-data/node.json ] || sleep 1; done
+for _ in $(seq 120); do [ -e ampora-data/node.json ] || ! kill -0 "$node" 2>/dev/null || sleep 1; done
 [ -e ampora-data/node.json ] || die "the node did not start"
 address="$(sed -En 's/.*"opamp_address": *"([^"]+)".*/\1/p' ampora-data/node.json)"
 
 # The first use of many parts builds tables, which a running node already has.
-"$ampora" configs put edge "$OLDPWD/benches/hotpath/collector.yaml" >/dev/null
+"$ampora" configs put edge "$here/collector.yaml" >/dev/null
 assign first
 phase first supervisors first 5 1
 
