@@ -1,4 +1,4 @@
-//! Assembles the parts that the rooms own into one server.
+//! Assembles the state of the other modules into one server.
 
 use std::sync::{Arc, OnceLock};
 

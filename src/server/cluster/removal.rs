@@ -64,7 +64,7 @@ impl Superseded {
 }
 
 /// Asks the selected peers for a removal notice, and stores the notice of a recovery. A node that does not know its
-/// cluster yet asks nobody.
+/// cluster yet asks no peer.
 pub(super) async fn ask_peers(
     peering: &Peering,
     identity: NodeIdentity,

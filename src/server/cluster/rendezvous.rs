@@ -168,7 +168,7 @@ pub async fn run_rounds(
     }
 }
 
-/// What a node remembers between rounds about the addresses of the members.
+/// The state of a node's search for the addresses of the members, kept between rounds.
 struct AddressSearch {
     node: NodeId,
     join_addresses: Vec<Arc<str>>,

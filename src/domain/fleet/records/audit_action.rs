@@ -6,7 +6,7 @@ macro_rules! actions {
         changes { $($change:ident = $change_name:literal: $change_text:literal,)+ }
         events { $($event:ident = $event_name:literal: $event_text:literal,)+ }
     ) => {
-        /// What an audit record is about. A record stores the name, which is hashed and must not change.
+        /// The operation that an audit record describes. A record stores its name, which is hashed and must not change.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum AuditAction {
             $(#[doc = concat!("`", $change_name, "`")] $change,)+

@@ -28,7 +28,7 @@ use crate::ownership::Owner;
 use crate::reports::Reports;
 use crate::sessions::Sessions;
 
-/// What this node knows about the principals and uids of its agents, beyond the fleet.
+/// The state of this node's principals and agent uids that the fleet does not replicate.
 pub struct Identities {
     node: Arc<LocalNode>,
     sessions: Arc<Sessions>,

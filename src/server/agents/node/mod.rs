@@ -1,6 +1,6 @@
-//! What all rooms and the duties share: this node's identity and lease, its clock, and its access to the fleet.
+//! Gives the other modules and the duties this node's identity, lease and clock, and its access to the fleet.
 //!
-//! Nothing in this room holds state of an agent.
+//! This module holds no state of an agent.
 
 pub mod changes;
 pub mod liveness;

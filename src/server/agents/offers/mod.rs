@@ -1,4 +1,4 @@
-//! What this node wants of its agents: configurations, connection settings and the instructions of operators.
+//! Prepares the configurations, connection settings and instructions that this node sends to its agents.
 //!
 //! [`desired`] tells a session which configuration its agent should run, and [`cache`] renders the files.
 //! `own_telemetry` and `connection_settings` add settings to a message. [`delivery`] passes instructions to sessions.

@@ -20,7 +20,7 @@ pub struct Desired {
     pub group: Option<Arc<Group>>,
     /// The desired release; `None` if nothing is to be offered.
     pub version: Option<ReleaseRef>,
-    /// The reason for that release.
+    /// The source of that release.
     pub basis: Basis,
     /// The reason why the agent does not get the release that is assigned to its group; `None` if it gets it.
     pub reason: Option<Reason>,
@@ -69,7 +69,7 @@ pub enum Reason {
     Held,
 }
 
-/// The reason why an agent should run a release.
+/// The source of the release that an agent should run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Basis {
     /// The agent has the release already, or returns to it. Its group gives it nothing at present.
