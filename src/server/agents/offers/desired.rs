@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 
 use ampora_fleet::records::{Admission, AgentRecord};
-use ampora_fleet::state::{Basis, Desired, Fleet, Reason};
+use ampora_fleet::state::{Basis, Fleet};
 
 use super::own_telemetry;
 use crate::reports::convert::LargeParts;
@@ -63,20 +63,20 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
         None if record.is_described() => Cow::Borrowed(record),
         None => return false,
     };
-    let Desired { version, basis, reason, .. } = fleet.desired(&latest);
-    let desired = version.as_ref().map(|release| latest.hash_of(release));
+    let desired = fleet.desired(&latest);
+    let desired_hash = desired.version.as_ref().map(|release| latest.hash_of(release));
     // A rollout tries files again that have failed on the agent in an earlier one. It does so once, although the record
     // shows the old failure until the new offer is in the log.
-    if let (Basis::Rollout(id), Some(hash)) = (basis, desired)
-        && reason != Some(Reason::Failed)
+    if let (Basis::Rollout(id), Some(hash)) = (desired.basis, desired_hash)
+        && !desired.has_failed()
         && record.config.failed_hash == Some(hash)
         && record.attempt().is_some_and(|attempt| fleet.is_given_up(attempt))
         && std::mem::replace(&mut state.retried_for, id) != id
     {
         state.session.forget_failure(hash.0);
     }
-    let telemetry = own_telemetry::desired(&sessions.node, fleet, record.uid, state, version.as_ref());
+    let telemetry = own_telemetry::desired(&sessions.node, fleet, record.uid, state, desired.version.as_ref());
     state.session.set_telemetry(telemetry);
-    state.session.set_desired(desired.map(|hash| hash.0));
-    desired.is_none() && reason != Some(Reason::Unverified)
+    state.session.set_desired(desired_hash.map(|hash| hash.0));
+    desired.has_nothing_to_offer()
 }
