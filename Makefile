@@ -142,14 +142,15 @@ chaos-ci: simulator
 NIGHTLY_SEEDS ?= 300
 NIGHTLY_MODEL_CASES ?= 5000
 NIGHTLY_FUZZ_SECONDS ?= 300
-nightly: test-all-build simulator $(FUZZER) $(DENY) $(if $(COLLECTOR_FILES),collector-files)
+nightly: setup-nightly test-all-build simulator $(FUZZER) $(DENY) $(if $(COLLECTOR_FILES),collector-files)
 	.ci/advisories $(DENY) --if-reachable
 	$(MAKE) hotpath-node
-	tests/interop/build.sh collector-common
+	tests/interop/build.sh collector-common collector-pipelines kafka
 	old="$${AMPORA_OLD_BUILD:-$$(.ci/last-release)}" && AMPORA_OLD_BUILD="$$old" AMPORA_KILLS=100 \
 		cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS) crash::kills::
 	$(NPM) run nightly
-	cargo test --workspace --locked --lib -- gate::study::nightly::
+	cargo test --workspace --locked --lib -- gate::false_alarms::nightly::
+	cargo test -p ampora-rollouts --locked --profile sim --lib -- study::nightly::
 	PROPTEST_CASES=$(NIGHTLY_MODEL_CASES) PROPTEST_RNG_SEED=$$(date +%s) cargo test --workspace --locked --lib random_changes
 	cargo test -p ampora-rollouts --locked --features mutants every_mutant
 	$(SIMULATOR) same 1 2 3 4 5 6 7 8
@@ -201,7 +202,7 @@ hotpath-node:
 
 .PHONY: try test-deploy test-s3
 
-# Installs or lists the programs that a task needs: build, dist, test, test-all or deploy.
+# Installs or lists the programs that a task needs: build, dist, test, test-all, nightly or deploy.
 setup-%:
 	@.ci/setup $*
 

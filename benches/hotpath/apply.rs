@@ -145,7 +145,7 @@ fn report(number: u64, position: u64) -> SessionOp {
                 status: if healthy { "StatusOK" } else { "StatusRecoverableError" }.into(),
                 last_error: "".into(),
                 since: WallTime::from_ms(1),
-                body: None,
+                ..Health::default()
             }),
             ..AgentUpdate::default()
         }),

@@ -284,6 +284,7 @@ pub(super) fn agent_record(n: u128) -> AgentRecord {
             last_error: "".into(),
             since: WallTime::from_ms(1),
             body: Some(BodyHash([1; 32])),
+            ..Health::default()
         }),
         config: ConfigState {
             reported_hash: Some([7; 32].into()),

@@ -15,8 +15,13 @@ const FILE: &str = "backup.txt";
 
 #[test]
 fn the_backup_format_is_unchanged() {
-    assert_eq!(FEATURE_LEVEL, 1, "add a sample of the new level");
-    let name = "level_1";
+    assert_eq!(FEATURE_LEVEL, 2, "add a sample of the new level");
+    check_level("level_1", 1, Health { healthy: false, ..proposals::health() });
+    check_level("level_2", 2, super::controls::ill_health());
+    check_coverage(FILE, &[], &["level_1", "level_2"].map(str::to_owned));
+}
+
+fn check_level(name: &str, feature_level: u16, health: Health) {
     let header = Header {
         id: "5eb1".to_owned(),
         lineage: 7,
@@ -25,7 +30,7 @@ fn the_backup_format_is_unchanged() {
         created_at: WallTime::from_ms(1_700_000_000_000),
         node: NodeId(1),
         version: "1.2.3".to_owned(),
-        feature_level: 1,
+        feature_level,
     };
     let meta = FleetMeta { lineage: 7, ..FleetMeta::default() };
     let part = RowKey::BodyPart(proposals::hash(3), 1);
@@ -38,7 +43,7 @@ fn the_backup_format_is_unchanged() {
     let progress = LogProgress { confirmed: vec![(NodeId(2), 300)] };
     rows.push((RowKey::LogProgress, Row::LogProgress(Arc::new(progress))));
     let mut agent = super::rows::agents().remove(0);
-    agent.health = Some(Health { healthy: false, ..proposals::health() });
+    agent.health = Some(health);
     rows.insert(1, (RowKey::Agent(agent.uid), Row::Agent(Arc::new(agent))));
     let (mut writer, mut bytes) = Writer::begin(&header).unwrap();
     for (key, row) in &rows {
@@ -46,7 +51,6 @@ fn the_backup_format_is_unchanged() {
     }
     bytes.extend(writer.end().unwrap());
     check_bytes(FILE, name, &bytes);
-    check_coverage(FILE, &[name], &[name.to_owned()]);
 
     let golden = hex::decode(&golden_samples(FILE)[name]).unwrap();
     let mut reader = Reader::open(golden.as_slice()).unwrap();

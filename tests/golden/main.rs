@@ -10,6 +10,7 @@ mod approval;
 mod backup;
 mod bodies;
 mod consensus;
+mod controls;
 mod credentials;
 mod flow;
 mod history;

@@ -59,6 +59,7 @@ pub(crate) fn health() -> Health {
         last_error: "none".into(),
         since: WallTime::from_ms(1_700_000_000_000),
         body: Some(BodyHash([9; 32])),
+        ..Health::default()
     }
 }
 

@@ -74,7 +74,8 @@ fn messages() -> Value {
 fn agent_answer(state: &str, cause: Option<&str>) -> Value {
     let loss = cause.map(|cause| json!({"signal": "logs", "cause": cause, "component": "e", "destination": "d"}));
     let exporter = json!({
-        "id": "e", "signal": "logs", "destination": "d", "sent": 1, "failed": 2, "queue_share": 0.5, "losing": true,
+        "id": "e", "signal": "logs", "destination": "d", "sent": 1, "failed": 2, "queue_share": 0.5,
+        "delivery": "Losing",
     });
     let report = json!({
         "state": state, "loss": loss, "at": 2, "stale": true, "interval_ms": 3, "signals": per_signal(outcomes),

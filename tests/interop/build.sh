@@ -10,7 +10,7 @@ cd "$(dirname "$0")/../.."
 readonly GO_MINOR_MIN=25 NODE_MIN=20 PYTHON_MINOR_MIN=10 JAVA_MIN=17
 readonly MAVEN_DEPENDENCY=org.apache.maven.plugins:maven-dependency-plugin:2.8
 readonly PARTS=(supervisor collector supervisor-0.149 collector-0.149 opamp-go-0.23.0 opamp-go-0.25.0 opamp-node opamp-python opamp-java yaml-reader schemathesis)
-readonly NIGHTLY_PARTS=(collector-common)
+readonly NIGHTLY_PARTS=(collector-common collector-pipelines kafka)
 here="$PWD/tests/interop"
 case "${CARGO_TARGET_DIR:-target}" in
 /*) cache="${CARGO_TARGET_DIR:-target}/interop" ;;
@@ -44,7 +44,7 @@ recipe() {
 	supervisor*) echo supervisor ;;
 	collector*) echo collector ;;
 	opamp-go-*) echo opamp_go ;;
-	yaml-reader | opamp-node | opamp-python | opamp-java | schemathesis) echo "${1//-/_}" ;;
+	kafka | yaml-reader | opamp-node | opamp-python | opamp-java | schemathesis) echo "${1//-/_}" ;;
 	*) die "there is no part $1: ${PARTS[*]} ${NIGHTLY_PARTS[*]}" ;;
 	esac
 }
@@ -59,6 +59,7 @@ inputs() {
 		cat "$here/otelcol-quiet.sh"
 		;;
 	opamp-go-*) cat "$here/clients/opamp-go/main.go" "$here/clients/opamp-go/v${1#opamp-go-}"/go.{mod,sum} ;;
+	kafka) cat "$here"/pipelines/kafka/* ;;
 	opamp-python | schemathesis)
 		cat "$here/clients/$1"/*
 		python3 --version
@@ -115,7 +116,8 @@ collector() {
 		grep -qF "$module $version" go.mod ||
 			die "builder.yaml wants $module $version and collector/go.mod has another: run build.sh --update"
 	done < <(sed -n 's/^ *- gomod: *//p' "$pinned/collector/builder.yaml")
-	compile "${place}otelcol" .
+	# The tag leaves the service discoveries of clouds out of the Prometheus receiver.
+	GOFLAGS+=" -tags=remove_all_sd" compile "${place}otelcol" .
 	install -m 755 "$here/otelcol-quiet.sh" "$bin/${place}otelcol-quiet"
 	[ "$mode" = readonly ] || cp go.{mod,sum} "$pinned/collector"
 }
@@ -135,6 +137,12 @@ yaml_reader() {
 	need_go
 	cd "$here/clients/yaml-reader"
 	compile yaml-reader .
+}
+
+kafka() {
+	need_go
+	cd "$here/pipelines/kafka"
+	compile kafka .
 }
 
 opamp_node() {

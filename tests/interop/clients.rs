@@ -49,6 +49,8 @@ pub(crate) enum CollectorVersion {
     /// The newest version with a collector that has many common components. Only nightly tests may use it, because
     /// it takes minutes to build.
     Common,
+    /// Like [`Self::Common`], with scrapers, samplers and the exporters of `tests/pipelines`.
+    Pipelines,
 }
 
 impl CollectorVersion {
@@ -56,7 +58,8 @@ impl CollectorVersion {
     pub(crate) fn build(self, part: &str) -> PathBuf {
         match self {
             Self::Common if part == "collector" => build("collector-common").join("common"),
-            Self::Newest | Self::Common => build(part),
+            Self::Pipelines if part == "collector" => build("collector-pipelines").join("pipelines"),
+            Self::Newest | Self::Common | Self::Pipelines => build(part),
             Self::V0149 => build(&format!("{part}-0.149")).join("0.149"),
         }
     }
@@ -64,7 +67,7 @@ impl CollectorVersion {
     /// Returns the version that the collector reports.
     pub(crate) fn version(self) -> &'static str {
         match self {
-            Self::Newest | Self::Common => "0.164.0",
+            Self::Newest | Self::Common | Self::Pipelines => "0.164.0",
             Self::V0149 => "0.149.0",
         }
     }
@@ -73,7 +76,7 @@ impl CollectorVersion {
     /// with this setting. From 0.163 on, it refuses to start if the setting is present.
     fn capabilities(self) -> &'static str {
         match self {
-            Self::Newest | Self::Common => "",
+            Self::Newest | Self::Common | Self::Pipelines => "",
             Self::V0149 => "  reports_remote_config: true\n",
         }
     }

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::data_gate::DataVerdict;
-use ampora_api_types::flow::{Signal, Telemetry};
+use ampora_api_types::flow::{SHOW_FLOW, Signal, Telemetry};
 use ampora_api_types::groups::{Part, PutGroup};
 use ampora_api_types::rollout_plans::{NewRollout, NewStage};
-use ampora_api_types::rollouts::{Gate, Rollout, RolloutState, START_ROLLOUT};
+use ampora_api_types::rollouts::{Gate, RESUME_ROLLOUT, Rollout, RolloutState, START_ROLLOUT};
 use ampora_proto::capabilities::agent::REPORTS_OWN_METRICS;
 use ampora_test_kit::requests::{assigning, assigning_at_once, put_group, stage, version};
 use ampora_test_kit::{Agent, Api, Node, Stopwatch, TIMEOUT, sum_of_samples, within};
@@ -24,6 +25,8 @@ struct Collector {
     started: WallTime,
     sent: u64,
     failed: u64,
+    /// The requests in its queue. It queues all records while this is not 0.
+    queued: u64,
 }
 
 /// Canaries and other agents.
@@ -42,14 +45,21 @@ impl Collector {
         let now = WallTime::from_ms(1_800_000_000_000) + u64::try_from(clock.elapsed().as_millis()).unwrap();
         if self.applied_offers < self.agent.offers.len() {
             (self.applied_offers, self.started, self.sent, self.failed) = (self.agent.offers.len(), now, 0, 0);
+            self.queued = 0;
             self.agent.apply();
         } else if let Some(offer) = self.agent.offers.last() {
             let files = || offer.config.iter().flat_map(|files| files.config_map.values());
             let says = |word| files().any(|file| String::from_utf8_lossy(&file.body).contains(word));
             let counter = if is_backend_down || says("wrong") { &mut self.failed } else { &mut self.sent };
-            *counter += if says("elsewhere") { 0 } else { RECORDS };
+            *counter += if says("elsewhere") || self.queued > 0 { 0 } else { RECORDS };
+            self.queued += u64::from(self.queued > 0);
             let counters = [
-                ("receiver_accepted_log_records", ["receiver", "otlp"], self.sent + self.failed),
+                (
+                    "receiver_accepted_log_records",
+                    ["receiver", "otlp"],
+                    self.sent + self.failed + self.queued * RECORDS,
+                ),
+                ("exporter_queue_size", ["exporter", "otlp_http"], self.queued),
                 ("exporter_sent_log_records", ["exporter", "otlp_http"], self.sent),
                 ("exporter_send_failed_log_records", ["exporter", "otlp_http"], self.failed),
             ];
@@ -72,7 +82,7 @@ impl Site {
             agent.capabilities |= REPORTS_OWN_METRICS;
             agent.connect(node.opamp_addr);
             agent.hello();
-            Collector { agent, applied_offers: 0, started: WallTime::ZERO, sent: 0, failed: 0 }
+            Collector { agent, applied_offers: 0, started: WallTime::ZERO, sent: 0, failed: 0, queued: 0 }
         });
         let (collectors, node) = (collectors.collect(), agents[0].1.within(TIMEOUT));
         node.create_version("edge", "good: 1\n");
@@ -102,7 +112,8 @@ impl Site {
             for (index, collector) in self.collectors.iter_mut().enumerate() {
                 collector.work(self.clock, index < self.cut_off);
             }
-            Some(self.node.rollout(id)).filter(&holds)
+            let rollout = self.node.rollout(id);
+            if holds(&rollout) { Ok(rollout) } else { Err(format!("{rollout:?}")) }
         })
     }
 }
@@ -203,6 +214,46 @@ fn a_moved_receiver_is_found_after_the_leader_that_owned_the_canaries_was_killed
     }
     let rollout = site.work_until(&id, "a decision", |rollout| rollout.gate.is_some() || rollout.stage != Some(0));
     assert_eq!((&rollout.gate, rollout.stage), (&Some(Gate::Data), Some(0)), "{rollout:#?}");
+}
+
+/// Returns files whose exporter is `otlp_http`.
+fn pipeline(endpoint: &str, processors: &str) -> String {
+    format!(
+        "receivers: {{file_log: {{include: [app.log]}}}}\nprocessors: {{batch: , filter: }}\n\
+         exporters: {{otlp_http: {{endpoint: 'https://{endpoint}'}}}}\n\
+         service: {{pipelines: {{logs: {{receivers: [file_log], processors: [{processors}], exporters: [otlp_http]}}}}}}\n"
+    )
+}
+
+#[test]
+fn a_change_names_its_costs_and_spares_a_stuck_queue_unless_it_alters_that_exporter() {
+    let cluster = AMPORA.cluster_of_three(&["rollout.confirm_timeout_seconds=5"]);
+    let leader = cluster[1].leader();
+    let mut site = Site::start([&cluster[leader], &cluster[cluster.other_node(leader)]]);
+    let has_all = |it: &Rollout| it.state == RolloutState::Succeeded && it.counts.confirmed == 4;
+    let id = site.roll_out(&pipeline("old.example.com", ""), None);
+    site.work_until(&id, "all agents have the files", has_all);
+
+    for (endpoint, is_spared) in [("old.example.com", true), ("new.example.com", false)] {
+        site.collectors[3].queued = 1;
+        let node = site.node.within(TIMEOUT);
+        site.work_until(&id, "the queue is stuck", |_| node.call(&SHOW_FLOW.call()).agents.losing == 1);
+        node.create_version("edge", &pipeline(endpoint, "filter"));
+        let change = put_group("all", &assigning_at_once("edge", "*"));
+        let dry_run = change.clone().query(&ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() });
+        let notes = || node.call(&dry_run).effect.unwrap().notes.join("\n");
+        site.work_until(&id, "the effect counts it", |_| notes().contains("1 agent has a stuck queue"));
+        assert!(notes().contains("file_log skips the lines"), "{}", notes());
+        assert_eq!(notes().contains("--expect-drop logs="), is_spared, "{}", notes());
+
+        let (offers, id) = (site.collectors[3].applied_offers, node.call(&change).rollout.unwrap());
+        if is_spared {
+            let rollout = site.work_until(&id, "the pause", |it| it.state == RolloutState::Paused);
+            assert!(rollout.reason.unwrap().contains("stuck queue") && site.collectors[3].applied_offers == offers);
+            node.call(&RESUME_ROLLOUT.at([&id]));
+        }
+        site.work_until(&id, "all agents have the files", has_all);
+    }
 }
 
 mod nightly {

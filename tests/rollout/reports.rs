@@ -2,6 +2,8 @@
 
 use ampora_api_types::agents::{AgentListQuery, ConfigCondition};
 use ampora_api_types::groups::{Pace, PutGroup};
+use ampora_api_types::rollout_plans::{NewRollout, NewStage};
+use ampora_api_types::rollouts::{Gate, START_ROLLOUT};
 use ampora_api_types::summary::{ConcernCode, SHOW_SUMMARY};
 use ampora_test_kit::{Agent, Node, eventually, requests};
 
@@ -41,6 +43,56 @@ fn a_bridge_is_offered_nothing_and_does_not_hold_up_a_rollout_to_collectors() {
     bridge.hello();
     bridge.listen();
     assert_eq!(bridge.offers, []);
+}
+
+#[test]
+fn a_restarted_standalone_bridge_is_offered_only_files_that_it_lacks() {
+    let node = AMPORA.start(&[]);
+    node.assign("edge", CONFIG);
+    for (files, offers) in [(CONFIG.to_owned(), 0), (CONFIG.replace("debug", "nop"), 1)] {
+        let mut bridge = Agent::new("edge");
+        bridge.labels.push(("opentelemetry.io/opamp.bridge.mode".to_owned(), "standalone".to_owned()));
+        bridge.effective = Some(files);
+        bridge.connect(node.opamp_addr);
+        bridge.hello();
+        if offers == 0 {
+            wait_for(&node, &bridge, ConfigCondition::Current);
+            bridge.send_heartbeat();
+        }
+        bridge.wait_for_offers(offers);
+    }
+}
+
+#[test]
+fn a_version_whose_pods_keep_saying_goodbye_is_stopped() {
+    let node = AMPORA.start(&[]);
+    node.assign("edge", CONFIG);
+    let start_pod = || {
+        let mut pod = Agent::connected("edge", node.opamp_addr);
+        pod.wait_for_offers(1);
+        pod.apply();
+        pod
+    };
+    let mut pods: Vec<_> = (0..20).map(|_| start_pod()).collect();
+    node.until_group("edge", "all pods have confirmed", |group| group.confirmed == 20);
+    let (_, hash) = node.create_version("edge", &CONFIG.replace("debug", "nop"));
+    let stages = Some(vec![NewStage { soak_seconds: Some(600), ..requests::stage(20) }, requests::stage(100)]);
+    let replaces = node.group("edge").rollout;
+    let plan = NewRollout { stages, replaces, ..NewRollout::new("edge".to_owned(), requests::version("edge", None)) };
+    let id = node.call(&START_ROLLOUT.call().body(&plan)).id;
+    let rollout = eventually("the gate", || {
+        for pod in &mut pods {
+            pod.listen();
+            if pod.offers.last().is_some_and(|offer| hex::encode(&offer.config_hash) == hash) {
+                pod.apply();
+                pod.leave();
+                *pod = start_pod();
+            }
+        }
+        let rollout = node.rollout(&id);
+        if rollout.gate == Some(Gate::Disconnected) { Ok(rollout) } else { Err(format!("{rollout:?}")) }
+    });
+    assert!(rollout.reason.as_ref().unwrap().contains("An eviction"), "{rollout:#?}");
 }
 
 #[test]

@@ -8,11 +8,12 @@
 
 mod advice;
 mod connectors;
+mod delivery;
 mod exposure;
 mod extensions;
 mod findings;
 mod merge;
-mod outline;
+pub(crate) mod outline;
 mod pipelines;
 mod plain_secrets;
 mod purpose;
@@ -232,6 +233,7 @@ fn check_merged(root: &YamlNode, findings: &mut Findings) -> CheckReport {
     signals::check(&outline, findings, &mut unchecked);
     extensions::check(&outline, findings);
     exposure::check(&outline, findings);
+    delivery::check(&outline, findings);
     if let Some((location, text)) = own_metrics::find_conflict(root) {
         findings.info("own_metrics", location, &own_metrics::PATH, format!("in a group with telemetry, {text}"));
     }

@@ -13,6 +13,7 @@ pub use self::routes::{Route, routes};
 use crate::address::host_and_port;
 use crate::check::{self, SourceFile};
 use crate::own_metrics::{self, Obstacle};
+use crate::topology::Topology;
 use crate::tree::{YamlNode, YamlValue};
 use crate::{bridge, synopsis, yaml};
 
@@ -79,6 +80,8 @@ pub struct Outlets {
     exporters: BTreeMap<String, BTreeMap<&'static str, Arc<str>>>,
     /// The setting that keeps the collector's own metrics from reaching Ampora.
     pub obstacle: Option<Obstacle>,
+    /// The pipelines before the exporters.
+    pub topology: Topology,
 }
 
 impl Outlets {
@@ -95,7 +98,8 @@ pub fn outlets(files: &Files) -> Outlets {
     let readable = files.iter().filter(|file| synopsis::parse(&file.body).is_some());
     let sources: Vec<_> = readable.map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
     let Some(root) = check::merged(&sources) else { return Outlets::default() };
-    let mut outlets = Outlets { exporters: BTreeMap::new(), obstacle: own_metrics::obstacle(&root).map(|(_, it)| it) };
+    let (obstacle, topology) = (own_metrics::obstacle(&root).map(|(_, it)| it), Topology::of(&root));
+    let mut outlets = Outlets { exporters: BTreeMap::new(), obstacle, topology };
     let exporters = components(&root, "exporters");
     for (id, signal) in Destinations::default().used_exporters(&root).into_iter().take(LISTED_MAX) {
         let kind = id.split('/').next().unwrap_or_default();

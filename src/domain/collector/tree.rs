@@ -154,6 +154,11 @@ fn map_entries(children: Vec<YamlNode>) -> Vec<(YamlNode, YamlNode)> {
 }
 
 impl YamlNode {
+    /// Returns whether the setting at `path` has a value.
+    pub(super) fn has(&self, path: &[&str]) -> bool {
+        self.at(path).is_some_and(|value| !value.is_null() && value.text() != Some(""))
+    }
+
     /// Returns the text of a scalar.
     pub(super) fn text(&self) -> Option<&str> {
         match &self.value {

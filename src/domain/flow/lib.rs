@@ -20,16 +20,18 @@ mod sums;
 #[cfg(test)]
 mod testing;
 mod track;
+mod wiring;
 
 pub use self::{
     decode::{DecodeError, Level, LogLine, MAX_LINE_BYTES, MAX_LINES, MAX_REQUEST_BYTES, decode_logs, decode_metrics},
-    gate::{Canary, Change, Evidence, Figures, Judgment, SignalFigures, Verdict, verdict},
+    gate::{Canary, Change, Difference, Evidence, Figures, Judgment, SignalFigures, Verdict, verdict},
     hour::AgentPoint,
     loss::{Cause, Loss},
-    report::{Delta, ExporterRates, ProcessorRates, ReceiverRates, Report, State},
+    report::{Delivery, Delta, ExporterRates, ProcessorRates, ReceiverRates, Report, State},
     sample::{Kind, MAX_COMPONENTS, MAX_NAME_BYTES, Reading, Sample},
     series::{Point, Series},
     signal::{Counts, Outcomes, PerSignal, Rates, Signal},
     sums::{GroupSums, MAX_DESTINATIONS, OTHER_DESTINATIONS, Sum, Sums},
     track::Track,
+    wiring::{TAIL_SAMPLER, Wiring},
 };

@@ -30,6 +30,28 @@ pub enum Cause {
     Missing,
     /// A receiver that had steady traffic receives nothing.
     Silent,
+    /// A receiver that had steady traffic receives less than half of it. It needs feature level 2, like the next.
+    Fallen,
+    /// An exporter gets almost none of the items that connectors made for it.
+    Unmade,
+}
+
+impl Cause {
+    /// Returns the kind of component at which a source dries up; `None` if items are lost after they have arrived.
+    ///
+    /// Less input may have a reason outside the collector, so it is only weak evidence.
+    pub(crate) fn source(self) -> Option<Kind> {
+        match self {
+            Self::Silent | Self::Fallen => Some(Kind::Receiver),
+            Self::Unmade => Some(Kind::Exporter),
+            Self::Failing | Self::Stuck | Self::Refusing | Self::Backlog | Self::Filtered | Self::Missing => None,
+        }
+    }
+
+    /// Returns `true` if the configuration itself drops the items, so that a declared drop can excuse the loss.
+    pub fn may_be_intended(self) -> bool {
+        matches!(self, Self::Filtered | Self::Missing) || self.source().is_some()
+    }
 }
 
 /// A loss and its place. It displays as a clause, such as "exporter `otlp` fails to send logs to `example.com:443`".
@@ -67,6 +89,8 @@ impl fmt::Display for Loss {
             Cause::Filtered => write!(f, "processor `{id}` drops far more {signal} than before"),
             Cause::Missing => write!(f, "exporter `{id}` sends far fewer {signal}{to} than before"),
             Cause::Silent => write!(f, "receiver `{id}` no longer receives {signal}"),
+            Cause::Fallen => write!(f, "receiver `{id}` receives less than half of the {signal} that it did before"),
+            Cause::Unmade => write!(f, "connectors make far fewer {signal} for exporter `{id}` than before"),
         }
     }
 }

@@ -87,6 +87,13 @@ impl Process {
         counts
     }
 
+    /// Returns `true` if no one of the known intervals has less than half of the items of another.
+    pub(crate) fn is_even(&self, intervals: std::ops::Range<usize>, items: impl Fn(usize) -> u64) -> bool {
+        let rates =
+            || intervals.clone().map(|interval| items(interval) as f64 / self.lengths_ms[interval].max(1) as f64);
+        rates().fold(f64::INFINITY, f64::min) * 2.0 >= rates().fold(0.0, f64::max)
+    }
+
     /// Returns the share of the signal's fullest queue that is in use.
     pub(crate) fn queue_share(&self, signal: Signal) -> f64 {
         self.of(Kind::Exporter, signal).filter_map(Component::queue_share).fold(0.0, f64::max)
@@ -159,10 +166,11 @@ impl Component {
     }
 
     fn advance(&mut self, reading: &Reading, limit: u64) -> bool {
-        let passed = reading.passed.min(MAX_COUNT);
-        // Filtered items are the difference of two counters that are not read at the same instant, so they can dip.
-        let floor = if self.kind == Kind::Processor && passed >= self.passed { self.dropped } else { 0 };
-        let dropped = reading.dropped.clamp(floor, MAX_COUNT);
+        let [mut passed, mut dropped] = [reading.passed, reading.dropped].map(|count| count.min(MAX_COUNT));
+        // Some counts are derived from counters that are not read at the same instant, so one of the two can dip.
+        if self.kind != Kind::Receiver && (passed >= self.passed || dropped >= self.dropped.max(1)) {
+            (passed, dropped) = (passed.max(self.passed), dropped.max(self.dropped));
+        }
         let growth = |new: u64, old| u32::try_from(new.checked_sub(old).filter(|items| *items <= limit)?).ok();
         let items = growth(passed, self.passed).zip(growth(dropped, self.dropped));
         (self.passed, self.dropped) = (passed, dropped);

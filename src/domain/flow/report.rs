@@ -10,6 +10,7 @@ use crate::{
     process::{Component, Process},
     sample::Kind,
     signal::{Counts, PerSignal, Rates, Signal, per_second},
+    wiring::Wiring,
 };
 
 /// The state of an agent that reports its metrics.
@@ -22,6 +23,8 @@ pub enum State {
     Idle,
     /// A component refuses or fails more than 1 % of its items, or an exporter is stuck.
     Losing,
+    /// No loss is known, but an exporter counts items as sent without having delivered them. It needs feature level 2.
+    CannotBeJudged,
 }
 
 /// An agent's rates between its last two exports, in items per second.
@@ -86,14 +89,25 @@ pub struct ExporterRates {
     pub signal: Signal,
     /// The `host:port`, if a sample has named it.
     pub destination: Option<Arc<str>>,
-    /// Items delivered per second.
+    /// Items that it counts as sent, per second.
     pub sent: f64,
     /// Items given up per second.
     pub failed: f64,
     /// The share of the queue that is in use, from 0 to 1; `None` without a queue.
     pub queue_share: Option<f64>,
-    /// Whether the exporter fails or is stuck.
-    pub losing: bool,
+    /// The fate of its items.
+    pub delivery: Delivery,
+}
+
+/// The fate of an exporter's items. The first two variants are encoded like the `bool` that they replace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Delivery {
+    /// The items that it counts as sent were delivered.
+    Confirmed,
+    /// It fails or is stuck.
+    Losing,
+    /// Its counters say nothing about the delivery. It needs feature level 2.
+    Unconfirmed,
 }
 
 /// The items of one agent between two exports.
@@ -113,26 +127,56 @@ pub struct Delta {
 #[derive(Clone, Copy)]
 pub(crate) struct Window<'a> {
     process: &'a Process,
+    wiring: &'a Wiring,
     intervals: usize,
 }
 
 impl<'a> Window<'a> {
-    pub(crate) fn latest(process: &'a Process) -> Self {
-        Self { process, intervals: 1 }
+    pub(crate) fn latest(process: &'a Process, wiring: &'a Wiring) -> Self {
+        Self { process, wiring, intervals: 1 }
     }
 
     /// Returns the window for current rates. The export at shutdown can end an interval too short for a rate.
-    pub(crate) fn current(process: &'a Process) -> Option<Self> {
+    pub(crate) fn current(process: &'a Process, wiring: &'a Wiring) -> Option<Self> {
         let is_short = process.intervals() > 1 && process.lengths_ms[0] < process.lengths_ms[1] / 2;
-        (process.intervals() > 0).then_some(Self { process, intervals: 1 + usize::from(is_short) })
+        (process.intervals() > 0).then_some(Self { process, wiring, intervals: 1 + usize::from(is_short) })
     }
 
     pub(crate) fn elapsed_ms(self) -> u64 {
         self.process.lengths_ms[..self.intervals].iter().fold(0, |sum, length| sum.saturating_add(*length))
     }
 
+    /// Returns the items of a signal. Only confirmed items are sent, and a copy that a processor drops is not filtered
+    /// as long as another copy may go on.
     pub(crate) fn counts(self, signal: Signal) -> Counts {
-        self.process.sum(signal, |component| component.items(0..self.intervals))
+        let mut counts = self.process.sum(signal, |component| match component.items(0..self.intervals) {
+            (_, failed) if self.is_unconfirmed(component) => (0, failed),
+            items => items,
+        });
+        for (id, copies) in &self.wiring.copies[signal] {
+            let accepted = self.process.find(Kind::Receiver, signal, id).map_or(0, |it| it.items(0..self.intervals).0);
+            counts.filtered = counts.filtered.saturating_sub(accepted * u64::from(*copies));
+        }
+        counts
+    }
+
+    fn is_unconfirmed(self, component: &Component) -> bool {
+        component.kind == Kind::Exporter && self.wiring.is_unconfirmed(&component.id)
+    }
+
+    /// Returns the first exporter that has counted items as sent without confirming them.
+    pub(crate) fn unconfirmed(self) -> Option<&'a Component> {
+        self.process.components.iter().find(|it| self.is_unconfirmed(it) && it.items(0..self.intervals).0 > 0)
+    }
+
+    /// Returns the exporters that hold a queue and send nothing.
+    pub(crate) fn stuck(self) -> impl Iterator<Item = &'a Component> {
+        let waiting = self.process.components.iter().filter(|it| it.steps[0].queue > 0);
+        waiting.filter(move |it| it.items(0..self.intervals).0 == 0 && self.loses(it))
+    }
+
+    fn loses(self, component: &Component) -> bool {
+        (0..self.intervals).any(|interval| component.cause(interval, SUFFERING_PERCENT).is_some())
     }
 
     pub(crate) fn loss(self, signal: Signal) -> Option<Loss> {
@@ -142,6 +186,8 @@ impl<'a> Window<'a> {
     pub(crate) fn state(self) -> State {
         if Signal::ALL.into_iter().any(|signal| self.loss(signal).is_some()) {
             State::Losing
+        } else if self.unconfirmed().is_some() {
+            State::CannotBeJudged
         } else if Signal::ALL.into_iter().any(|signal| self.counts(signal).traffic() > 0) {
             State::Flowing
         } else {
@@ -184,7 +230,11 @@ impl<'a> Window<'a> {
             sent,
             failed,
             queue_share: exporter.queue_share(),
-            losing: (0..self.intervals).any(|interval| exporter.cause(interval, SUFFERING_PERCENT).is_some()),
+            delivery: match (self.loses(exporter), self.is_unconfirmed(exporter)) {
+                (true, _) => Delivery::Losing,
+                (false, true) => Delivery::Unconfirmed,
+                (false, false) => Delivery::Confirmed,
+            },
         })
     }
 

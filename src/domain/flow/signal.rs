@@ -155,6 +155,11 @@ impl Counts {
         self.sent + self.failed
     }
 
+    /// Returns `true` if processors and exporters have counted nine tenths of the accepted items.
+    pub(crate) fn is_accounted_for(self) -> bool {
+        (self.filtered + self.sent) as f64 >= self.accepted as f64 * 0.9
+    }
+
     /// Returns the items at the busier end of the pipelines. A signal that a connector produces has no receiver.
     pub(crate) fn traffic(self) -> u64 {
         self.offered().max(self.exported())

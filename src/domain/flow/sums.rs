@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    report::Delta,
+    report::{Delivery, Delta},
     signal::{PerSignal, Rates, Signal},
 };
 
@@ -19,7 +19,8 @@ const MAX_DESTINATIONS_PER_AGENT: usize = 16;
 /// The sum over some agents, for one signal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Sum {
-    /// Items per second. A destination has only `sent` and `failed`.
+    /// Items per second. A destination has `sent` and `failed`, and as `accepted` the items that exporters have
+    /// taken for it without confirming their delivery.
     pub rates: Rates,
     /// The agents that have traffic or an exporter for the signal. A destination counts those with an exporter to it.
     pub agents: u32,
@@ -107,14 +108,17 @@ impl Sums {
         for exporter in &delta.exporters {
             let count = |sum: &mut Sum| {
                 sum.agents = 1;
-                sum.losing |= u32::from(exporter.losing);
+                sum.losing |= u32::from(exporter.delivery == Delivery::Losing);
                 sum.queue_share = sum.queue_share.max(exporter.queue_share.unwrap_or(0.0));
             };
             count(&mut agent.signals[exporter.signal]);
-            if let Some(destination) = &exporter.destination {
+            let is_unconfirmed = exporter.delivery == Delivery::Unconfirmed;
+            let unnamed = (is_unconfirmed && exporter.destination.is_none()).then(|| OTHER_DESTINATIONS.into());
+            if let Some(destination) = exporter.destination.as_ref().or(unnamed.as_ref()) {
                 let name = admitted(&agent.destinations, destination, MAX_DESTINATIONS_PER_AGENT);
                 let sum = &mut agent.destinations.entry(name).or_default()[exporter.signal];
-                sum.rates += Rates { sent: exporter.sent, failed: exporter.failed, ..Rates::default() };
+                *(if is_unconfirmed { &mut sum.rates.accepted } else { &mut sum.rates.sent }) += exporter.sent;
+                sum.rates.failed += exporter.failed;
                 count(sum);
             }
         }

@@ -1,5 +1,7 @@
 //! The state that an agent's owner keeps between exports.
 
+use std::{num::NonZeroU64, sync::Arc};
+
 use ampora_time::WallTime;
 
 use crate::{
@@ -9,10 +11,13 @@ use crate::{
     report::{Delta, Report, State, Window},
     sample::Sample,
     signal::{PerSignal, Signal},
+    wiring::Wiring,
 };
 
 /// An export arrives at most this long after it was made: the collector gives up after that.
 const MAX_DELAY_MS: u64 = 30_000;
+/// The data gate asks more often than this while a rollout is open.
+const MARK_MS: u64 = 60_000;
 /// The most cores that a collector can use.
 const MAX_CORES: f64 = 4096.0;
 
@@ -26,8 +31,11 @@ pub struct Track {
     interval_ms: u64,
     latest: Option<Latest>,
     process: Process,
-    /// The agent's own start time of the process before the current one.
-    previous_start: Option<WallTime>,
+    wiring: Arc<Wiring>,
+    /// The current process as it was when the data gate began to ask about it, and the time of the latest question.
+    marked: Option<Box<(Past, WallTime)>>,
+    /// The agent's own start time of the process before the current one; zero if there was none.
+    previous_start: WallTime,
     /// Whether the current process may become the agent's past.
     is_proven: bool,
     earlier: Option<Earlier>,
@@ -43,7 +51,7 @@ struct Latest {
     /// The same two instants by the owner's clock.
     began: WallTime,
     arrived: WallTime,
-    memory_bytes: Option<u64>,
+    memory_bytes: Option<NonZeroU64>,
     cpu_ms: Option<u64>,
     cpu_cores: Option<f64>,
 }
@@ -64,7 +72,9 @@ impl Track {
             interval_ms: DEFAULT_INTERVAL_MS,
             latest: None,
             process: Process::default(),
-            previous_start: None,
+            wiring: Arc::default(),
+            marked: None,
+            previous_start: WallTime::ZERO,
             is_proven: true,
             earlier: None,
             hour: Hour::default(),
@@ -75,6 +85,11 @@ impl Track {
     /// second attempt with the same fault would look as good as the first. Call it before each sample and evidence.
     pub fn set_proven(&mut self, is_proven: bool) {
         self.is_proven = is_proven;
+    }
+
+    /// Sets the meaning of the counters. Call it before each sample.
+    pub fn set_wiring(&mut self, wiring: &Arc<Wiring>) {
+        self.wiring = Arc::clone(wiring);
     }
 
     /// Takes a sample that arrived at `now`, and returns the items since the previous one.
@@ -98,12 +113,20 @@ impl Track {
         let cpu_cores = || Some(sample.cpu_ms?.checked_sub(cpu_before?)? as f64 / elapsed_ms? as f64);
         let cpu_cores = cpu_cores().filter(|cores| *cores <= MAX_CORES);
         let Sample { start, at, memory_bytes, cpu_ms, .. } = *sample;
-        self.latest = Some(Latest { start, at, began, arrived: now, memory_bytes, cpu_ms, cpu_cores });
+        self.latest = Some(Latest {
+            start,
+            at,
+            began,
+            arrived: now,
+            memory_bytes: memory_bytes.and_then(NonZeroU64::new),
+            cpu_ms,
+            cpu_cores,
+        });
         if !self.process.advance(&sample.readings, elapsed_ms) {
             return None;
         }
         self.interval_ms = self.process.usual_length_ms().unwrap_or(self.interval_ms);
-        let delta = Window::latest(&self.process).delta();
+        let delta = Window::latest(&self.process, &self.wiring).delta();
         let point = AgentPoint {
             at: now,
             signals: PerSignal::from_fn(|signal| delta.signals[signal].per_second(delta.elapsed_ms)),
@@ -127,16 +150,17 @@ impl Track {
     }
 
     fn is_from_earlier_process(&self, latest: &Latest, sample: &Sample, now: WallTime) -> bool {
-        self.previous_start == Some(sample.start)
+        (self.previous_start == sample.start && sample.start > WallTime::ZERO)
             || (sample.start < latest.start && now.ms_since(latest.arrived) < MAX_DELAY_MS)
     }
 
     fn end_process(&mut self) {
         let process = std::mem::take(&mut self.process);
+        self.marked = None;
         let Some(latest) = self.latest else {
             return;
         };
-        self.previous_start = Some(latest.start);
+        self.previous_start = latest.start;
         // A process that hardly ran says less about the agent than the one before it.
         if self.is_proven && (self.earlier.is_none() || process.intervals() >= 2) {
             self.earlier = Some(Earlier { began: latest.began, ended: latest.arrived, past: Past::of(&process) });
@@ -156,12 +180,17 @@ impl Track {
     }
 
     fn fresh(&self, now: WallTime) -> Option<Window<'_>> {
-        Window::current(&self.process).filter(|_| self.stale_at().is_some_and(|stale_at| now < stale_at))
+        Window::current(&self.process, &self.wiring).filter(|_| self.stale_at().is_some_and(|stale_at| now < stale_at))
     }
 
     /// Returns the state; `None` if no rate is known yet, or the track is stale.
     pub fn state(&self, now: WallTime) -> Option<State> {
         self.fresh(now).map(Window::state)
+    }
+
+    /// Returns the IDs of the exporters that hold a queue and send nothing; none whenever [`Self::state`] is `None`.
+    pub fn stuck_exporters(&self, now: WallTime) -> impl Iterator<Item = &Arc<str>> {
+        self.fresh(now).into_iter().flat_map(Window::stuck).map(|exporter| &exporter.id)
     }
 
     /// Returns the items behind the current rates, for [`Sums`](crate::Sums); `None` whenever [`Self::state`] is.
@@ -171,7 +200,7 @@ impl Track {
 
     /// Returns the last known rates, even if they are stale.
     pub fn report(&self, now: WallTime) -> Option<Report> {
-        let (latest, window) = (self.latest?, Window::current(&self.process)?);
+        let (latest, window) = (self.latest?, Window::current(&self.process, &self.wiring)?);
         Some(Report {
             state: window.state(),
             loss: Signal::ALL.into_iter().find_map(|signal| window.loss(signal)),
@@ -182,7 +211,7 @@ impl Track {
             receivers: window.receivers(),
             processors: window.processors(),
             exporters: window.exporters(),
-            memory_bytes: latest.memory_bytes,
+            memory_bytes: latest.memory_bytes.map(NonZeroU64::get),
             cpu_cores: latest.cpu_cores,
         })
     }
@@ -195,8 +224,9 @@ impl Track {
     /// Returns the evidence for the data gate.
     ///
     /// A process that began before `offered` is the agent's past, so `offered` must not be later than the restart
-    /// that applied the release. For an agent on the old release, pass the start of the stage.
-    pub fn evidence(&self, offered: WallTime, now: WallTime) -> Evidence {
+    /// that applied the release. For an agent on the old release, pass the start of the stage: its past is then the
+    /// time before the gate began to ask, so that a source which falls for all agents shows on both sides.
+    pub fn evidence(&mut self, offered: WallTime, now: WallTime) -> Evidence {
         let nothing = Evidence::none(self.watched_since, offered, now);
         let Some(latest) = self.latest else {
             return nothing;
@@ -207,8 +237,8 @@ impl Track {
             let earlier = self.earlier.as_ref().filter(|earlier| earlier.began < offered);
             earlier.filter(|earlier| was_reporting(earlier.ended)).map(|earlier| earlier.past.clone())
         } else {
-            let proven = self.earlier.as_ref().filter(|_| !self.is_proven);
-            was_reporting(latest.arrived).then(|| proven.map_or_else(|| Past::of(&self.process), |it| it.past.clone()))
+            let proven = self.earlier.as_ref().filter(|_| !self.is_proven).map(|earlier| earlier.past.clone());
+            was_reporting(latest.arrived).then(|| proven.unwrap_or_else(|| self.mark(now)))
         };
         Evidence {
             process: self.process.clone(),
@@ -216,10 +246,18 @@ impl Track {
             uptime_ms: latest.arrived.ms_since(latest.began),
             age_ms: Some(now.ms_since(latest.arrived)),
             interval_ms: self.interval_ms,
-            memory_bytes: latest.memory_bytes,
+            memory_bytes: latest.memory_bytes.map(NonZeroU64::get),
             past,
             ..nothing
         }
+    }
+
+    /// Returns the past of the current process. It stays the same while the gate keeps asking, once it is known well.
+    fn mark(&mut self, now: WallTime) -> Past {
+        let kept = self.marked.take().filter(|it| !it.0.is_brief && now.ms_since(it.1) < MARK_MS);
+        let past = kept.map_or_else(|| Past::of(&self.process), |it| it.0);
+        self.marked = Some(Box::new((past.clone(), now)));
+        past
     }
 }
 

@@ -6,24 +6,33 @@
 //! a working release away from the whole group.
 
 use std::cell::LazyCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ampora_fleet::records::{AgentRecord, Attempt, Gate, Group, ReleaseReason, ReleaseRef, Rollout, RolloutFailure};
-use ampora_fleet::state::limits::{FAILED_STEP, FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX};
+use ampora_fleet::records::{
+    AgentRecord, Attempt, ConfigStatus, Gate, Group, ReleaseReason, ReleaseRef, Rollout, RolloutFailure, Transport,
+    normalized_words,
+};
+use ampora_fleet::state::limits::{FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX};
 use ampora_fleet::state::{Account, Basis, Fleet, Reason};
 use ampora_ids::{InstanceUid, RolloutId};
 use ampora_time::FleetTime;
 
 use crate::coverage::Coverage;
 use crate::data_gate::{DataReading, DataSample};
-use crate::standing::{Standing, Tally};
+use crate::departures::Departures;
+use crate::illnesses::Illnesses;
+use crate::standing::{Standing, Tally, until};
+
+/// The time for which a stage without a selector waits for a polling agent to fetch its offer, if another agent works.
+const POLL_WAIT_MS: u64 = 10_000;
 
 /// The censuses of all open rollouts.
 #[derive(Debug)]
 pub struct Censuses<'a> {
     fleet: &'a Fleet,
     now: FleetTime,
+    held: BTreeSet<InstanceUid>,
     by_rollout: BTreeMap<RolloutId, Census>,
 }
 
@@ -50,8 +59,10 @@ pub struct Census {
     pub(crate) named: Vec<(InstanceUid, Standing)>,
     /// The gate of the first failed guest of each enrollment token.
     pub(crate) guest_votes: BTreeMap<Arc<str>, Gate>,
-    /// Agents whose bad health has reached its limit, at most [`FAILED_STEP`].
-    pub(crate) due: Vec<InstanceUid>,
+    pub(crate) departures: Departures,
+    pub(crate) illnesses: Illnesses,
+    /// The number of members that are [held](Standing::Held), and the names of the first.
+    pub(crate) held: (u32, Vec<Arc<str>>),
     pub(crate) failures: Vec<RolloutFailure>,
     pub(crate) returns: Returns,
     /// The earliest fleet time at which the standing of an agent changes by itself.
@@ -83,11 +94,12 @@ pub fn is_unchanged(fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord) -> bo
 }
 
 impl<'a> Censuses<'a> {
-    /// Starts a census at this fleet time.
-    pub fn new(fleet: &'a Fleet, now: FleetTime) -> Self {
+    /// Starts a census at this fleet time. The nodes withhold their offers from the agents in `held`, because a restart
+    /// would discard a stuck queue.
+    pub fn new(fleet: &'a Fleet, now: FleetTime, held: BTreeSet<InstanceUid>) -> Self {
         let accounts = LazyCell::new(|| fleet.accounts().collect::<Vec<_>>());
         let by_rollout = fleet.open_rollouts().map(|open| (open.id, Census::new(fleet, open, &accounts))).collect();
-        Self { fleet, now, by_rollout }
+        Self { fleet, now, held, by_rollout }
     }
 
     /// Counts an agent for the rollout of its group, and for the rollout that has sent it a release.
@@ -102,7 +114,7 @@ impl<'a> Censuses<'a> {
         for id in of_group.into_iter().chain(of_attempt.filter(|id| Some(*id) != of_group)) {
             if let Some(census) = self.by_rollout.get_mut(&id) {
                 let member_of = group.filter(|_| Some(id) == of_group).map(|group| &**group);
-                census.add(fleet, agent, member_of, self.now);
+                census.add(fleet, agent, member_of, (self.now, self.held.contains(&agent.uid)));
             }
         }
     }
@@ -111,6 +123,9 @@ impl<'a> Censuses<'a> {
     pub fn finish(self) -> impl Iterator<Item = Census> + use<> {
         self.by_rollout.into_values().map(|mut census| {
             census.failures.sort_by_key(|failure| (failure.message.is_empty(), std::cmp::Reverse(failure.agents)));
+            if let Some(sample) = &mut census.data_sample {
+                sample.has_turnover = census.departures.has_turnover();
+            }
             census
         })
     }
@@ -132,7 +147,9 @@ impl Census {
             coverage: Coverage::default(),
             named: Vec::new(),
             guest_votes: BTreeMap::new(),
-            due: Vec::new(),
+            departures: Departures::default(),
+            illnesses: Illnesses::default(),
+            held: Default::default(),
             failures: Vec::new(),
             returns: Returns::default(),
             changes_at: None,
@@ -149,14 +166,24 @@ impl Census {
     }
 
     /// Counts an agent. `member_of` is the rollout's group if the agent is a member.
-    fn add(&mut self, fleet: &Fleet, agent: &AgentRecord, member_of: Option<&Group>, now: FleetTime) {
+    fn add(
+        &mut self,
+        fleet: &Fleet,
+        agent: &AgentRecord,
+        member_of: Option<&Group>,
+        (now, is_held): (FleetTime, bool),
+    ) {
         let rollout = Arc::clone(&self.rollout);
         let attempt = agent.attempt().filter(|attempt| rollout.has_made(attempt));
-        let (standing, changes_at) = Standing::of(fleet, &rollout, agent, attempt, now);
-        match changes_at {
-            Some(at) if at <= now => self.due.extend((self.due.len() < FAILED_STEP).then_some(agent.uid)),
-            _ => self.changes_at = self.changes_at.into_iter().chain(changes_at).min(),
-        }
+        let stage = member_of.and_then(|_| rollout.stage_of(agent));
+        let (standing, changes_at) = match Standing::of(fleet, &rollout, agent, attempt, now) {
+            (Standing::Unsent, _) if is_held && rollout.spares_queues() => (Standing::Held, None),
+            (Standing::Unsent, _) if may_have_ended(&rollout, agent, stage) => {
+                until(now, rollout.offering_since + POLL_WAIT_MS, Standing::Unsent, Standing::Dormant)
+            }
+            found => found,
+        };
+        self.changes_at = self.changes_at.into_iter().chain(changes_at.filter(|at| *at > now)).min();
         // New agents may never stop arriving.
         let offered_at = attempt.filter(|_| agent.first_seen <= rollout.started_at).map(|attempt| attempt.offered_at);
         self.last_offer_at = self.last_offer_at.max(offered_at);
@@ -164,8 +191,16 @@ impl Census {
         if let Some(sample) = self.data_sample.as_mut().filter(|_| member_of.is_some()) {
             sample.add(agent, attempt, standing, guest_token.is_some());
         }
+        let is_unchanged = member_of.is_some() && is_unchanged(fleet, &rollout, agent);
+        let is_compared = guest_token.is_none() && !is_unchanged;
+        if is_compared && member_of.is_some() {
+            self.departures.add(fleet, &rollout, (agent, attempt), now);
+        }
+        self.note_health((agent, attempt), standing, is_compared, changes_at.is_some_and(|at| at <= now));
+        let has_problem =
+            [Standing::AGAINST, Standing::LEAVING, &[Standing::Lost]].iter().any(|it| it.contains(&standing));
         let standing = match guest_token {
-            Some(token) if Standing::AGAINST.contains(&standing) => self.count_vote(token, standing),
+            Some(token) if has_problem => self.count_vote(token, standing),
             _ if standing == Standing::Works && member_of.is_none() => Standing::Left,
             _ => standing,
         };
@@ -179,12 +214,12 @@ impl Census {
         let current = rollout.stages.len().checked_sub(1);
         let tally = if member_of.is_none() {
             &mut self.unstaged
-        } else if is_unchanged(fleet, &rollout, agent) {
+        } else if is_unchanged {
             let selector = current.and_then(|index| rollout.planned_stage(index)?.selector());
             self.unchanged_in_stage +=
                 u32::from(standing == Standing::Works && selector.is_some_and(|it| it.matches(agent)));
             &mut self.unchanged
-        } else if let Some(stage) = rollout.stage_of(agent) {
+        } else if let Some(stage) = stage {
             self.coverage.add_covered();
             if Some(stage) == current && rollout.stages[stage].named.binary_search(&agent.uid).is_ok() {
                 self.named.push((agent.uid, standing));
@@ -192,14 +227,52 @@ impl Census {
             &mut self.stages[stage]
         } else {
             if rollout.is_under_way() {
-                let is_ready = fleet.session_valid(agent) && fleet.silence(agent).is_none() && failure.is_none();
-                let stages = rollout.staged_plan().map_or(&[][..], |plan| &plan.stages);
-                self.coverage.add_uncovered(stages, rollout.to.hash, agent, is_ready);
-                self.coverage.rank_last(guest_token.is_some(), fleet.rollback_target_of(agent).is_some());
+                self.add_uncovered(
+                    fleet,
+                    agent,
+                    failure.is_none() && standing != Standing::Held,
+                    guest_token.is_some(),
+                );
             }
             if attempt.is_some() || rollout.settled_at.is_some() { &mut self.unstaged } else { &mut self.waiting }
         };
         tally.add(standing, failure.map(|failure| failure.gate), agent.runs(&rollout.to));
+    }
+
+    /// Notes a member that a later stage can cover. Unless it `is_free`, no stage counts on it.
+    fn add_uncovered(&mut self, fleet: &Fleet, agent: &AgentRecord, is_free: bool, is_guest: bool) {
+        let is_ready = fleet.session_valid(agent) && fleet.silence(agent).is_none() && is_free;
+        let stages = self.rollout.staged_plan().map_or(&[][..], |plan| &plan.stages);
+        self.coverage.add_uncovered(stages, self.rollout.to.hash, agent, is_ready);
+        self.coverage.rank_last(is_guest, fleet.rollback_target_of(agent).is_some());
+    }
+
+    /// Notes the ill health of an agent, or its stuck queue. Only an agent that `is_compared` can excuse others.
+    fn note_health(
+        &mut self,
+        (agent, attempt): (&AgentRecord, Option<&Attempt>),
+        standing: Standing,
+        is_compared: bool,
+        is_due: bool,
+    ) {
+        if standing == Standing::Held {
+            let (count, names) = &mut self.held;
+            *count += 1;
+            names.extend((names.len() < FAILURE_EXAMPLES_MAX).then(|| Arc::clone(&agent.description.name)));
+        }
+        let Some(health) = agent.health.as_ref().filter(|health| !health.healthy) else {
+            return;
+        };
+        match (attempt, standing) {
+            (None, Standing::Unsent | Standing::Dormant | Standing::Held) if is_compared => {
+                self.illnesses.add_control(agent);
+            }
+            (Some(attempt), Standing::Suspect | Standing::Updating) => self.illnesses.add_new(agent, attempt, is_due),
+            (Some(attempt), Standing::Excused) if is_compared && attempt.failure.is_none() => {
+                self.illnesses.add_as_before(agent, health, attempt);
+            }
+            _ => {}
+        }
     }
 
     /// Notes a member that takes no part in the rollout.
@@ -255,12 +328,27 @@ impl Returns {
             // Another group gives the agent the same release.
             Some(rollback_target) if is_same(&rollback_target) => {}
             Some(rollback_target) if !is_reachable || agent.runs(&rollback_target) => {}
+            Some(rollback_target) if runs_during_outage(agent, &rollback_target) => {}
             Some(rollback_target) if agent.has_refused(&rollback_target) && !agent.has_refused(&rollout.to) => {
                 self.failed += 1
             }
             Some(_) => self.pending += 1,
         }
     }
+}
+
+/// Returns `true` for a polling agent in a stage that does not single it out.
+fn may_have_ended(rollout: &Rollout, agent: &AgentRecord, stage: Option<usize>) -> bool {
+    let is_selected = |index| rollout.planned_stage(index).is_some_and(|stage| stage.selector().is_some());
+    agent.session.is_some_and(|session| session.transport == Transport::Http)
+        && stage.map_or(rollout.settled_at.is_some(), |index| !is_selected(index))
+}
+
+/// Returns `true` if a collector runs a release with an ill component. Its supervisor calls any release failed then.
+fn runs_during_outage(agent: &AgentRecord, release: &ReleaseRef) -> bool {
+    agent.config.status == ConfigStatus::Failed
+        && agent.config.reported() == Some(agent.hash_of(release))
+        && agent.health.as_ref().is_some_and(|health| health.components.names_components())
 }
 
 /// Counts an error message. The last slot of the list has an empty message, and counts all messages without a slot.
@@ -274,11 +362,4 @@ fn count_message(failures: &mut Vec<RolloutFailure>, agent: InstanceUid, text: &
     let failure = &mut failures[position];
     failure.agents += 1;
     failure.examples.extend((failure.examples.len() < FAILURE_EXAMPLES_MAX).then_some(agent));
-}
-
-/// Splits a text into words, and replaces every word that contains a digit, such as an address, with `0`.
-fn normalized_words(text: &str) -> impl Iterator<Item = &str> {
-    let is_word_char = |c: char| c.is_alphanumeric() || matches!(c, '.' | ':' | '-' | '_');
-    let words = text.split(move |c| !is_word_char(c)).filter(|word| !word.is_empty());
-    words.map(|word| if word.bytes().any(|byte| byte.is_ascii_digit()) { "0" } else { word })
 }

@@ -7,7 +7,6 @@ use ampora_fleet::records::{AgentRecord, Stage};
 use ampora_fleet::state::limits::{STAGE_NAMED_MAX, STAGES_MAX};
 use ampora_fleet::state::placement;
 use ampora_ids::{ConfigHash, InstanceUid};
-use ampora_time::WallTime;
 
 /// A group member that accepts remote configuration and is not yet covered by any stage.
 #[derive(Clone, Copy, Debug)]
@@ -21,7 +20,6 @@ pub struct UncoveredAgent {
     pub(crate) is_guest: bool,
     /// Whether it could return to an earlier release.
     has_rollback_target: bool,
-    pub(crate) first_seen: WallTime,
     placement: u64,
     /// For each stage, whether its selector matches the agent.
     matches_stage: [bool; STAGES_MAX],
@@ -51,7 +49,6 @@ impl Coverage {
             is_healthy: !record.is_unhealthy(),
             is_guest: false,
             has_rollback_target: false,
-            first_seen: record.first_seen,
             placement: placement(record.uid, hash),
             matches_stage: std::array::from_fn(|index| {
                 let selector = stages.get(index).and_then(Stage::selector);
@@ -163,7 +160,6 @@ mod tests {
                 is_healthy: true,
                 is_guest: false,
                 has_rollback_target: true,
-                first_seen: WallTime::ZERO,
                 placement: at * percent,
                 matches_stage: [false; STAGES_MAX],
             });

@@ -4,7 +4,9 @@
 pub mod census;
 pub mod coverage;
 pub mod data_gate;
+mod departures;
 mod gates;
+mod illnesses;
 pub mod impact;
 pub mod overlays;
 pub mod phase;

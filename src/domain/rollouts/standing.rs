@@ -2,9 +2,11 @@
 
 use std::ops::{AddAssign, Index};
 
-use ampora_fleet::records::{AgentRecord, Attempt, Gate, ReleaseReason, Rollout, RolloutCounts};
+use ampora_fleet::records::{AgentRecord, Attempt, Condition, Gate, ReleaseReason, Rollout, RolloutCounts};
 use ampora_fleet::state::Fleet;
 use ampora_time::FleetTime;
+
+use crate::departures;
 
 /// What is known about an agent and the release of a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,31 +15,37 @@ pub(crate) enum Standing {
     Works,
     /// It is connected, and has not been sent the release.
     Unsent,
+    /// It polls, and has not come for the release that waits for it. It may have ended.
+    Dormant,
+    /// Its node withholds the release, because a restart would discard a stuck queue.
+    Held,
     /// Its node stopped before an offer to it was recorded. It is expected at another node.
     Expected,
     /// It was sent the release, and still has time to answer.
     Pending,
+    /// It is a bridge, and the pods of its collectors are not known to be ready with the release.
+    Updating,
     /// It was sent the release, and did not answer in time.
     Silent,
-    /// It has become unhealthy with the release, but does not count toward a gate yet.
+    /// It is starting or has become unhealthy with the release, but does not count toward a gate yet.
     Suspect,
     /// It was sent the release, and has stopped sending messages.
     Stale,
     /// It was sent the release, and has lost its node.
     Displaced,
-    /// It was sent the release, and has lost its connection, but does not count toward a gate yet.
+    /// It was sent the release, and has just lost its connection or said goodbye. It may return.
     Missing,
     /// It counts toward the gate `failed`.
     Failed,
     /// It counts toward the gate `unhealthy`.
     Unhealthy,
-    /// It counts toward the gate `disconnected`.
+    /// It was sent the release, has lost its connection, and has stayed away.
     Lost,
     /// It has a problem, but is a guest of the group, whose word is not trusted.
     Guest,
-    /// It can give no evidence: it has been unhealthy since before the offer, or it failed before the last resume.
+    /// It can give no evidence: it is as ill as it was before the offer, or it failed before the last resume.
     Excused,
-    /// It was sent the release, and has left cleanly or was locked out, or works but has left the group.
+    /// It was sent the release, and has left cleanly, ended with its node or was locked out, or works but has left the group.
     Left,
     /// It has not been sent the release, and cannot be reached.
     Absent,
@@ -46,12 +54,14 @@ pub(crate) enum Standing {
 use Standing::*;
 
 impl Standing {
-    /// The agents that the working ones must outnumber.
-    pub(crate) const AGAINST: &[Self] = &[Suspect, Stale, Displaced, Missing, Failed, Unhealthy, Lost];
+    /// The agents that the working ones must outnumber in any case.
+    pub(crate) const AGAINST: &[Self] = &[Suspect, Displaced, Failed, Unhealthy];
+    /// The agents that seem to be gone. They speak against the release unless the control leaves as often.
+    pub(crate) const LEAVING: &[Self] = &[Stale, Missing];
     /// The agents whose answer is still to come.
     pub(crate) const AWAITED: &[Self] = &[Unsent, Expected, Pending, Suspect, Displaced];
     /// The agents that are no longer, or not yet, part of a stage.
-    pub(crate) const GONE: &[Self] = &[Left, Absent];
+    pub(crate) const GONE: &[Self] = &[Lost, Left, Absent];
 
     /// Classifies an agent. `attempt` is its attempt if the rollout made it. Also returns the fleet time at which the
     /// standing changes by itself.
@@ -79,32 +89,67 @@ impl Standing {
             };
             return (standing, None);
         };
-        let until = |at: FleetTime, before, after| if now < at { (before, Some(at)) } else { (after, None) };
-        let answer_by = attempt.offered_at + rules.confirm_timeout_ms;
         match (&attempt.failure, released) {
             (Some(failure), _) if failure.at < rollout.counted_since => (Excused, None),
             (Some(failure), _) => (if failure.gate == Gate::Unhealthy { Unhealthy } else { Failed }, None),
-            (None, Some(_)) if matches!(reason, ReleaseReason::Goodbye | ReleaseReason::Revoked) => (Left, None),
-            (None, Some(released)) if released.at < rollout.counted_since || fleet.is_locked_out(agent.uid) => {
+            (None, Some(_)) if reason == ReleaseReason::Revoked => (Left, None),
+            (None, Some(released))
+                if released.at < departures::counted_since(rollout) || fleet.is_locked_out(agent.uid) =>
+            {
                 (Left, None)
             }
+            (None, Some(released)) if reason == ReleaseReason::Goodbye => {
+                until(now, released.at + RETURN_MS, Missing, Left)
+            }
             (None, Some(released)) if reason == ReleaseReason::Lost => {
-                until(released.at + rules.unhealthy_limit_ms(), Missing, Lost)
+                until(now, released.at + rules.unhealthy_limit_ms(), Missing, Lost)
+            }
+            // An agent may end while it has no node, and then never says so.
+            (None, Some(released)) => {
+                until(now, released.at + rules.confirm_timeout_ms.saturating_mul(2), Displaced, Left)
             }
             _ if !is_connected => (Displaced, None),
-            _ if agent.is_unhealthy() && attempt.bad_health.precedes_offer && attempt.timed_out_at.is_none() => {
-                if agent.runs(&rollout.to) { (Excused, None) } else { until(answer_by, Pending, Excused) }
-            }
-            _ if agent.is_unhealthy() => (Suspect, attempt.fails_at(rules.unhealthy_limit_ms()).map(|(at, _)| at)),
-            _ if is_stale => (Stale, None),
-            _ if !agent.runs(&rollout.to) => until(answer_by, Pending, Silent),
-            _ if switches_only_telemetry(fleet, rollout, agent, attempt) => {
+            _ => Self::of_connected(fleet, rollout, (agent, attempt), now),
+        }
+    }
+
+    /// Classifies a connected agent that was sent the release, and has not failed.
+    fn of_connected(
+        fleet: &Fleet,
+        rollout: &Rollout,
+        (agent, attempt): (&AgentRecord, &Attempt),
+        now: FleetTime,
+    ) -> (Self, Option<FleetTime>) {
+        let (rules, until) = (fleet.rollout_rules(), |at, before, after| until(now, at, before, after));
+        let answer_by = attempt.offered_at + rules.confirm_timeout_ms;
+        let fails_at = || fleet.fails_at(agent, attempt).map(|(at, _)| at);
+        match fleet.counted_condition(agent, &attempt.bad_health) {
+            None if attempt.timed_out_at.is_some() && !fleet.has_controls() => (Suspect, fails_at()),
+            None if agent.runs(&rollout.to) || attempt.timed_out_at.is_some() => (Excused, None),
+            None => until(answer_by, Pending, Excused),
+            Some(Condition::Healthy | Condition::Starting) if fleet.silence(agent).is_some() => (Stale, None),
+            Some(Condition::Ill | Condition::Starting) => (Suspect, fails_at()),
+            Some(Condition::Updating) => (Updating, fails_at()),
+            Some(Condition::Healthy) if !agent.runs(&rollout.to) => until(answer_by, Pending, Silent),
+            Some(Condition::Healthy) if switches_only_telemetry(fleet, rollout, agent, attempt) => {
                 until(attempt.offered_at + RESTART_MS, Pending, Works)
             }
-            _ => (Works, None),
+            // A bridge confirms at once, and its pods are all ready for a moment between two steps of their update.
+            Some(Condition::Healthy) => match attempt.bad_health.since.filter(|_| agent.health.is_some()) {
+                Some(since) => until(since + rules.ready_ms(), Updating, Works),
+                None => (Works, None),
+            },
         }
     }
 }
+
+/// Returns the standing `before` with the time of its end, or the standing `after` from that time on.
+pub(crate) fn until(now: FleetTime, at: FleetTime, before: Standing, after: Standing) -> (Standing, Option<FleetTime>) {
+    if now < at { (before, Some(at)) } else { (after, None) }
+}
+
+/// How long an agent that says goodbye keeps its place. The next pod of a DaemonSet has the same UID, and so the release.
+const RETURN_MS: u64 = 8_000;
 
 /// How long an agent has to report that the restart for an offer of telemetry went wrong. It reports no success. A
 /// supervisor gives its collector five seconds.
@@ -135,7 +180,7 @@ impl Tally {
         match (failure, standing) {
             (Some(Gate::Unhealthy), _) => shown.unhealthy += 1,
             (Some(_), _) => shown.failed += 1,
-            (None, Unsent | Expected | Pending | Suspect) => {}
+            (None, Unsent | Dormant | Held | Expected | Pending | Updating | Suspect) => {}
             (None, _) if runs => shown.confirmed += 1,
             (None, _) => shown.silent += 1,
         }

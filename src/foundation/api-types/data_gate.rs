@@ -40,6 +40,8 @@ named_enum! {
         TooLittleTraffic = "too_little_traffic",
         /// The agents do not report their metrics.
         NoTelemetry = "no_telemetry",
+        /// No loss is known, but the counters of a component would not show one.
+        CannotBeJudged = "cannot_be_judged",
     }
 }
 

@@ -49,6 +49,8 @@ closed_enum! {
         Idle = "idle",
         /// The agent refuses data, or does not deliver it.
         Losing = "losing",
+        /// No loss is known, but an exporter counts items as sent without confirming their delivery.
+        CannotBeJudged = "cannot_be_judged",
         /// The agent's metrics should arrive, but do not.
         NoTelemetry = "no_telemetry",
         /// The agent is not asked for its metrics.
@@ -83,12 +85,17 @@ pub struct Rates {
     pub accepted: f64,
     /// Items that receivers turned away. Their senders may retry.
     pub refused: f64,
-    /// Items that processors dropped on purpose.
+    /// Items that processors dropped on purpose, without the copies that another pipeline may deliver.
     pub filtered: f64,
     /// Items that exporters delivered. An item counts once for each exporter.
     pub sent: f64,
     /// Items that exporters gave up, or had no room for.
     pub failed: f64,
+    /// Items that exporters count as sent without confirming their delivery. They are not in `sent`. A series and the
+    /// figures of the data gate leave them out.
+    #[serde(default)]
+    #[schema(required)]
+    pub unconfirmed: f64,
     /// The fill level of the fullest queue, from 0 to 1. Null if no queue is known.
     pub queue_share: Option<f64>,
 }
@@ -211,6 +218,10 @@ pub struct ExporterFlow {
     pub destination: Option<Arc<str>>,
     pub sent: f64,
     pub failed: f64,
+    /// Items that exporters count as sent without confirming their delivery. They are not in `sent`.
+    #[serde(default)]
+    #[schema(required)]
+    pub unconfirmed: f64,
     /// The fill level of the queue, from 0 to 1.
     pub queue_share: Option<f64>,
     /// Whether the exporter fails, or its queue grows while it sends too little.
@@ -263,9 +274,12 @@ pub struct FleetFlow {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct FlowAgents {
     pub total: usize,
-    /// The agents in the states `flowing`, `idle` and `losing`. Only these are in the rates.
+    /// The agents in the states `flowing`, `idle`, `losing` and `cannot_be_judged`. Only these are in the rates.
     pub reporting: usize,
     pub losing: usize,
+    #[serde(default)]
+    #[schema(required)]
+    pub cannot_be_judged: usize,
     /// The agents that are not asked for their metrics.
     pub off: usize,
 }
@@ -305,6 +319,10 @@ pub struct DestinationFlow {
     pub signal: Signal,
     pub sent: f64,
     pub failed: f64,
+    /// Items that exporters count as sent without confirming their delivery. They are not in `sent`.
+    #[serde(default)]
+    #[schema(required)]
+    pub unconfirmed: f64,
     /// The agents that send to it now.
     pub agents: usize,
     /// Those of `agents` that lose data on the way to it.
@@ -343,6 +361,10 @@ pub struct FlowEdge {
     pub signal: Signal,
     pub sent: f64,
     pub failed: f64,
+    /// Items that exporters count as sent without confirming their delivery. They are not in `sent`.
+    #[serde(default)]
+    #[schema(required)]
+    pub unconfirmed: f64,
     /// The agents that lose data on this edge now.
     pub losing: usize,
     /// With `region`: the name of the cluster.

@@ -30,6 +30,11 @@ pub(super) trait Agent: Send {
     fn due_message(&mut self, _wall_time: WallTime) -> Option<Vec<u8>> {
         None
     }
+
+    /// Builds the messages with which the agent says goodbye, if it does.
+    fn last_messages(&mut self) -> Vec<Vec<u8>> {
+        Vec::new()
+    }
 }
 
 /// The agent's reaction to a message from the server.

@@ -226,7 +226,9 @@ impl SocketAgents {
                     agents.flat_map(|agent| iter::from_fn(move || agent.due_message(wall_time))).collect()
                 }
                 () = stop.cancelled() => {
+                    let goodbyes = self.agents.values_mut().flat_map(|agent| agent.last_messages()).collect();
                     // The server may already have closed the connection.
+                    drop(self.send(&mut stream, goodbyes, plan, stats).await);
                     drop(stream.close(None).await);
                     return true;
                 }

@@ -12,6 +12,7 @@ use ampora_base::clock::SystemClock;
 use ampora_base::tasks::heavy;
 use ampora_collector::composition::Layer;
 use ampora_collector::destinations::{self, Destinations};
+use ampora_collector::topology::Topology;
 use ampora_collector::{bridge, parts, variables};
 use ampora_fleet::records::{Approval, ConfigKind, Part, Release, TemporaryPart};
 use ampora_fleet::state::Fleet;
@@ -24,7 +25,7 @@ use crate::diff::{DiffLimits, compare};
 use crate::effect::Comparison;
 use crate::members::visit_members;
 use crate::versions::read_files;
-use crate::{Bodies, hidden};
+use crate::{Bodies, hidden, restarts};
 
 /// The maximum size of the files that are read, parsed or compared for one change. Each such use counts.
 const EXAMINED_BYTES_MAX: usize = 24 * 1024 * 1024;
@@ -74,18 +75,23 @@ pub(crate) async fn describe(
         new_files,
         hides_values,
         templates: BTreeMap::new(),
-        destinations: BTreeMap::new(),
+        contents: BTreeMap::new(),
         bytes_left: EXAMINED_BYTES_MAX,
         diff_limits: DIFF_LIMITS,
         notes: BTreeSet::new(),
     };
     let (additions, removed) = reader.compare_destinations(&counted).await;
+    for switch in &switches {
+        if let Some((old, new)) = reader.both_sides(switch).await {
+            reader.notes.extend(restarts::file_notes(comparison.after, switch, [&old.topology, &new.topology]));
+        }
+    }
     let mut added: BTreeSet<_> = additions.by_address.keys().cloned().collect();
     let mut temporary_diffs = Vec::new();
     for group in comparison.groups.iter().filter_map(|name| comparison.after.group(name)).take(DIFFS_MAX) {
         for temporary in comparison.new_temporary_parts(group) {
-            let (destinations, text) = reader.describe_temporary(temporary).await;
-            added.extend(destinations.iter().flat_map(|it| it.addresses.iter().cloned()));
+            let (content, text) = reader.describe_temporary(temporary).await;
+            added.extend(content.iter().flat_map(|it| it.destinations.addresses.iter().cloned()));
             temporary_diffs.push(GroupDiff { group: Arc::clone(&group.name), text });
         }
     }
@@ -101,6 +107,13 @@ pub(crate) async fn describe(
     additions
 }
 
+/// The facts about one combination of a release and its parts.
+#[derive(Default)]
+struct Content {
+    destinations: Destinations,
+    topology: Topology,
+}
+
 /// Reads the releases of one change, each once, and notes what it cannot read.
 struct Reader<'a> {
     bodies: &'a dyn Bodies,
@@ -109,7 +122,7 @@ struct Reader<'a> {
     new_files: &'a BTreeMap<ConfigHash, Files>,
     hides_values: bool,
     templates: BTreeMap<ConfigHash, Option<Files>>,
-    destinations: BTreeMap<(ReleaseId, PartSet), Option<Arc<Destinations>>>,
+    contents: BTreeMap<(ReleaseId, PartSet), Option<Arc<Content>>>,
     bytes_left: usize,
     /// The limits that remain for diffs.
     diff_limits: DiffLimits,
@@ -176,14 +189,15 @@ impl<'a> Reader<'a> {
     async fn compare_destinations(&mut self, switches: &[(&Switch, usize)]) -> (Additions, BTreeSet<String>) {
         let (mut added, mut removed) = (Additions::default(), BTreeSet::new());
         for &(&Switch { from, to, parts, .. }, agents) in switches {
-            let (Some(new), Some(release)) = (self.destinations_of(to, parts[1]).await, self.release(to)) else {
+            let (Some(new), Some(release)) = (self.content_of(to, parts[1]).await, self.release(to)) else {
                 continue;
             };
             // Without the old destinations, any of the new ones may be an addition.
             let old = match from {
-                Some(from) => self.destinations_of(from, parts[0]).await.unwrap_or_default(),
+                Some(from) => self.content_of(from, parts[0]).await.unwrap_or_default(),
                 None => Arc::default(),
             };
+            let (old, new) = (&old.destinations, &new.destinations);
             added.agents += if new.addresses.is_subset(&old.addresses) { 0 } else { agents };
             for address in new.addresses.difference(&old.addresses) {
                 let (senders, signals) = added.by_address.entry(address.clone()).or_default();
@@ -199,17 +213,25 @@ impl<'a> Reader<'a> {
         (added, removed)
     }
 
-    async fn destinations_of(&mut self, id: ReleaseId, parts: PartSet) -> Option<Arc<Destinations>> {
-        if let Some(known) = self.destinations.get(&(id, parts)) {
+    /// Returns the content that the agents of a switch give up, and the one that they get.
+    async fn both_sides(&mut self, switch: &Switch) -> Option<(Arc<Content>, Arc<Content>)> {
+        Some((
+            self.content_of(switch.from?, switch.parts[0]).await?,
+            self.content_of(switch.to, switch.parts[1]).await?,
+        ))
+    }
+
+    async fn content_of(&mut self, id: ReleaseId, parts: PartSet) -> Option<Arc<Content>> {
+        if let Some(known) = self.contents.get(&(id, parts)) {
             return known.clone();
         }
         let layers = Layer::of_release(self.release(id)?, |index, _| parts.contains(index));
-        let found = self.merged_destinations(layers).await;
-        self.destinations.insert((id, parts), found.clone());
+        let found = self.merged_content(layers).await;
+        self.contents.insert((id, parts), found.clone());
         found
     }
 
-    async fn merged_destinations(&mut self, layers: Vec<Layer>) -> Option<Arc<Destinations>> {
+    async fn merged_content(&mut self, layers: Vec<Layer>) -> Option<Arc<Content>> {
         let (name, mut sources) = (layers.first()?.name.clone(), Vec::new());
         for layer in layers {
             let files = self.files(layer.source.template, &layer.name).await?;
@@ -224,20 +246,24 @@ impl<'a> Reader<'a> {
             let filled: Vec<_> = filled.collect::<Option<_>>()?;
             let (base, added) = filled.split_first()?;
             let added: Vec<_> = added.iter().map(|files| parts::Part { name: "", files, overrides: true }).collect();
-            Some(Arc::new(destinations::of(&parts::merge("", base, &added).ok()?.files)))
+            let files = parts::merge("", base, &added).ok()?.files;
+            Some(Arc::new(Content {
+                destinations: destinations::of(&files),
+                topology: destinations::outlets(&files).topology,
+            }))
         });
         let found = found.await.ok().flatten();
         self.notes.extend(found.is_none().then(|| format!("the destinations of {name} cannot be read")));
         found
     }
 
-    /// Returns the destinations that a temporary part names, and its files as a diff.
-    async fn describe_temporary(&mut self, temporary: &TemporaryPart) -> (Option<Arc<Destinations>>, String) {
+    /// Returns the content of a temporary part, and its files as a diff.
+    async fn describe_temporary(&mut self, temporary: &TemporaryPart) -> (Option<Arc<Content>>, String) {
         let (layer, until) = (Layer::of_temporary(temporary), rfc3339(temporary.until));
         let heading =
             format!("# part {} added{} until {until}\n", temporary.part.configuration, scope(&temporary.part));
         let text = heading + &self.compare(None, Some(&layer)).await.unwrap_or_default();
-        (self.merged_destinations(vec![layer]).await, text)
+        (self.merged_content(vec![layer]).await, text)
     }
 
     /// Returns the collectors that bridges have, and for which their new release has no file.

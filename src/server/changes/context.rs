@@ -1,10 +1,12 @@
 //! The inputs of a change apart from the fleet, and the trial of a proposal on a copy of the fleet.
 
+use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 
 use ampora_fleet::outcome::Outcome;
 use ampora_fleet::proposal::{Entry, Origin, Proposal};
-use ampora_ids::{BodyHash, ConfigHash, NodeId};
+use ampora_ids::{BodyHash, ConfigHash, InstanceUid, NodeId};
 use ampora_proto::config::{File, Files};
 use ampora_raft::View;
 use ampora_time::{FleetTime, WallTime};
@@ -55,6 +57,8 @@ pub struct ChangeContext<'a> {
     pub agents_enroll: bool,
     /// Whether this node lacks the secrets key, and so cannot offer files that have a secret.
     pub lacks_secrets_key: bool,
+    /// The agents whose restart would discard a stuck queue.
+    pub stuck_agents: Arc<BTreeSet<InstanceUid>>,
 }
 
 impl ChangeContext<'_> {

@@ -28,6 +28,7 @@ pub mod preview;
 mod quarantines;
 mod render;
 mod request;
+mod restarts;
 pub mod rollouts;
 pub mod scan;
 pub mod secrets;

@@ -20,7 +20,9 @@ use crate::effect::Comparison;
 use crate::members::GroupCounts;
 use crate::render::Renderer;
 use crate::scan::AgentScan;
-use crate::{ChangeContext, ChangeError, RequestedChange, combinations, content, hidden, quarantines, secrets};
+use crate::{
+    ChangeContext, ChangeError, RequestedChange, combinations, content, hidden, quarantines, restarts, secrets,
+};
 
 /// A change that has passed all checks.
 pub struct Planned {
@@ -85,6 +87,7 @@ impl ChangeContext<'_> {
         effect.notes.extend(secrets::key_warning(self, &after.fleet, &impact));
         effect.notes.extend(secrets::warnings(self, &comparison));
         effect.notes.extend(notes);
+        effect.notes.extend(restarts::queue_notes([&view.fleet, &foreseen], &self.stuck_agents).await);
         effect.notes.extend(checks::check_files(self, &mut renderer, &request, &comparison, &impact).await?);
         // Another cluster must not learn the values of this one from a preview.
         let hides_values = self.hides_secrets || request.change.cluster.is_some();

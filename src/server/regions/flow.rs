@@ -19,6 +19,7 @@ pub fn sum(parts: Vec<(Arc<str>, FleetFlow)>) -> FleetFlow {
         sum.agents.total = sum.agents.total.saturating_add(part.agents.total);
         sum.agents.reporting = sum.agents.reporting.saturating_add(part.agents.reporting);
         sum.agents.losing = sum.agents.losing.saturating_add(part.agents.losing);
+        sum.agents.cannot_be_judged = sum.agents.cannot_be_judged.saturating_add(part.agents.cannot_be_judged);
         sum.agents.off = sum.agents.off.saturating_add(part.agents.off);
         sum.signals = add(&sum.signals, &part.signals);
         for silent in part.silent {
@@ -74,6 +75,7 @@ fn add(one: &SignalRates, other: &SignalRates) -> SignalRates {
             filtered: one.filtered + other.filtered,
             sent: one.sent + other.sent,
             failed: one.failed + other.failed,
+            unconfirmed: one.unconfirmed + other.unconfirmed,
             queue_share: one.queue_share.into_iter().chain(other.queue_share).reduce(f64::max),
         }
     })

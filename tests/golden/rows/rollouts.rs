@@ -130,6 +130,7 @@ pub(super) fn rollout_history() -> Arc<RolloutHistory> {
             episodes: 5,
             past_ms: 6,
             since: Some(FleetTime::from_ms(7)),
+            ..BadHealth::default()
         },
         timed_out_at: Some(FleetTime::from_ms(8)),
         failure: Some(Box::new(Failure {
@@ -157,7 +158,7 @@ pub(super) fn rollout_history() -> Arc<RolloutHistory> {
             sent: vec![hash(6)],
         })),
         unrenderable: [Unrenderable { hash: hash(4), reason: "conflict".into() }].into(),
-        team_since: ampora_time::WallTime::ZERO,
+        ..RolloutHistory::default()
     })
 }
 

@@ -46,8 +46,10 @@ pub(super) struct Site {
     pub(super) traffic: Traffic,
     pub(super) cluster: Cluster,
     pub(super) layout: Layout,
+    /// The port of a gateway, of Prometheus or of Kafka, if a test starts one.
+    pub(super) service_port: u16,
     _proxy: Option<Process>,
-    _dir: TestDir,
+    pub(super) dir: TestDir,
 }
 
 impl Site {
@@ -67,17 +69,20 @@ impl Site {
             Route::Haproxy => Some(proxy::cluster::haproxy(&cluster, dir.path())),
         }
         .unzip();
-        let (opamp, traffic) = (address.unwrap_or(cluster[1].opamp_addr), Traffic::start());
+        let (opamp, traffic, service_port) = (address.unwrap_or(cluster[1].opamp_addr), Traffic::start(), free_port());
         let start_supervisor = |index| {
             let (home, port, is_canary) = (dir.path().join(format!("agent-{index}")), free_port(), index < 2);
             fs::create_dir(&home).unwrap();
             traffic.send_to(port, is_canary);
-            let file = supervisor_file(layout, [opamp, traffic.backend], port, is_canary);
+            if layout.collector == CollectorVersion::Pipelines {
+                traffic.log_to(&home.join("app.log"));
+            }
+            let file = supervisor_file(layout, [opamp, traffic.backend], [port, service_port], is_canary);
             Supervisor::run(&home, layout.collector, &file)
         };
         let supervisors = (0..layout.collectors).map(start_supervisor).collect();
         cluster[1].until_agents("all supervisors are connected", |agents| agents.len() == layout.collectors);
-        Self { supervisors, traffic, cluster, layout, _proxy: proxy, _dir: dir }
+        Self { supervisors, traffic, cluster, layout, service_port, _proxy: proxy, dir }
     }
 
     /// Returns a node that is running.
@@ -115,7 +120,12 @@ impl Site {
     }
 }
 
-fn supervisor_file(layout: Layout, [opamp, backend]: [SocketAddr; 2], port: u16, is_canary: bool) -> String {
+fn supervisor_file(
+    layout: Layout,
+    [opamp, backend]: [SocketAddr; 2],
+    [port, service]: [u16; 2],
+    is_canary: bool,
+) -> String {
     format!(
         "server: {{endpoint: 'ws://{opamp}/v1/opamp'}}
 capabilities: {{accepts_remote_config: true, reports_available_components: true, reports_own_logs: true}}
@@ -128,6 +138,8 @@ agent:
     OTELCOL_DIR: {collectors}
     RECEIVER_PORT: '{port}'
     BACKEND: '{backend}'
+    SERVICE: '127.0.0.1:{service}'
+    LOG_FILE: app.log
     OTEL_METRIC_EXPORT_INTERVAL: '{interval}'
   description: {{non_identifying_attributes: {{canary: '{is_canary}'}}}}
 storage: {{directory: ./supervisor-store}}

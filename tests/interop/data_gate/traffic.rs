@@ -1,12 +1,16 @@
-//! The two ends of the collectors' pipelines: applications that send spans and log records, and a backend.
+//! The two ends of the collectors' pipelines: applications that send, log and are scraped, and a backend.
 
+use std::fs::File;
+use std::io::Write;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::Bytes;
+use axum::routing::{get, post};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
@@ -35,9 +39,11 @@ pub(super) enum Pattern {
 /// A backend and its senders. All of them stop when it is dropped.
 pub(super) struct Traffic {
     /// The address of the backend. It answers 401 unless the header `x-tenant` begins with `known`.
+    /// Under `/metrics`, it has a hundred series to scrape.
     pub(super) backend: SocketAddr,
     is_backend_down: Arc<AtomicBool>,
     accepted: Arc<AtomicU32>,
+    delivered: Arc<AtomicU32>,
     pattern: watch::Sender<Pattern>,
     runtime: Runtime,
 }
@@ -47,20 +53,28 @@ impl Traffic {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let (backend, is_backend_down) = (listener.local_addr().unwrap(), Arc::new(AtomicBool::new(false)));
-        let is_down = Arc::clone(&is_backend_down);
-        let receive = move |headers: HeaderMap, _: Bytes| {
+        let delivered = Arc::<AtomicU32>::default();
+        let (is_down, counted) = (Arc::clone(&is_backend_down), Arc::clone(&delivered));
+        let receive = move |headers: HeaderMap, body: Bytes| {
             let status = match headers.get("x-tenant") {
                 _ if is_down.load(Ordering::Relaxed) => StatusCode::SERVICE_UNAVAILABLE,
                 Some(tenant) if tenant.as_bytes().starts_with(b"known") => StatusCode::OK,
                 _ => StatusCode::UNAUTHORIZED,
             };
+            let items =
+                serde_json::from_slice(&body).ok().filter(|_| status.is_success()).map_or(0, |it| items_in(&it));
+            counted.fetch_add(items, Ordering::Relaxed);
             std::future::ready((status, [(CONTENT_TYPE, "application/x-protobuf")]))
         };
-        runtime.spawn(axum::serve(listener, Router::new().fallback(receive)).into_future());
+        let series = (0..2 * ITEMS).map(|number| format!("orders{{shop=\"{number}\",digit=\"{}\"}} 1\n", number % 10));
+        let page = ([(CONTENT_TYPE, "text/plain; version=0.0.4")], series.collect::<String>());
+        let routes = Router::new().route("/metrics", get(page)).fallback_service(post(receive));
+        runtime.spawn(axum::serve(listener, routes).into_future());
         Self {
             backend,
             is_backend_down,
             accepted: Arc::default(),
+            delivered,
             pattern: watch::Sender::new(Pattern::Steady),
             runtime,
         }
@@ -91,6 +105,23 @@ impl Traffic {
         });
     }
 
+    /// Adds an application that writes lines of JSON to a file.
+    pub(super) fn log_to(&self, path: &Path) {
+        let mut file = File::create(path).unwrap();
+        let lines: String = (0..ITEMS).map(|number| format!("{}\n", json!({"digit": digit(number)}))).collect();
+        self.runtime.spawn(async move {
+            let mut ticks = tokio::time::interval(TICK);
+            while file.write_all(lines.as_bytes()).is_ok() {
+                ticks.tick().await;
+            }
+        });
+    }
+
+    /// Returns the number of items that the backend has taken in requests of JSON.
+    pub(super) fn delivered(&self) -> u32 {
+        self.delivered.load(Ordering::Relaxed)
+    }
+
     /// Returns the number of spans and log records that the collectors have accepted.
     pub(super) fn accepted(&self) -> u32 {
         self.accepted.load(Ordering::Relaxed)
@@ -105,15 +136,32 @@ impl Traffic {
     }
 }
 
-fn requests() -> [(&'static str, Value); 2] {
-    let span = |_| {
-        let (trace, span) = (hex::encode(rand::random::<[u8; 16]>()), hex::encode(rand::random::<[u8; 8]>()));
-        json!({"traceId": trace, "spanId": span, "name": "checkout"})
+fn items_in(request: &Value) -> u32 {
+    let count = |(key, value): (&String, &Value)| match value.as_array() {
+        Some(items) if ["spans", "logRecords", "dataPoints"].contains(&&**key) => items.len().try_into().unwrap(),
+        Some(parts) => parts.iter().map(items_in).sum(),
+        None => items_in(value),
     };
-    let spans: Vec<_> = (0..ITEMS).map(span).collect();
-    let records = vec![json!({"body": {"stringValue": "paid"}}); ITEMS as usize];
+    request.as_object().into_iter().flatten().map(count).sum()
+}
+
+/// Returns the value of the attribute `digit`, by which filters keep a share of the items.
+fn digit(number: u32) -> String {
+    (number % 10).to_string()
+}
+
+fn requests() -> [(&'static str, Value); 2] {
+    let attributes = |key, value| json!([{"key": key, "value": {"stringValue": value}}]);
+    let span = |number| {
+        let (trace, span) = (hex::encode(rand::random::<[u8; 16]>()), hex::encode(rand::random::<[u8; 8]>()));
+        let name = format!("step {}", digit(number));
+        json!({"traceId": trace, "spanId": span, "name": name, "attributes": attributes("digit", digit(number))})
+    };
+    let record = |number| json!({"body": {"stringValue": "paid"}, "attributes": attributes("digit", digit(number))});
+    let (spans, records): (Vec<_>, Vec<_>) = (0..ITEMS).map(|number| (span(number), record(number))).unzip();
+    let resource = json!({"attributes": attributes("service.name", "shop".to_owned())});
     [
-        ("traces", json!({"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]})),
+        ("traces", json!({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": spans}]}]})),
         ("logs", json!({"resourceLogs": [{"scopeLogs": [{"logRecords": records}]}]})),
     ]
 }

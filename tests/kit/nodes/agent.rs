@@ -219,9 +219,16 @@ impl Agent {
         self.report(AgentToServer { remote_config_status: Some(status), ..AgentToServer::default() });
     }
 
-    /// Sends a disconnect message, and ignores the reply.
+    /// Says goodbye in the two messages of a real supervisor, and ignores the replies.
     pub fn leave(&mut self) {
-        self.exchange(AgentToServer { agent_disconnect: Some(AgentDisconnect {}), ..AgentToServer::default() });
+        let reports_health = self.capabilities & REPORTS_HEALTH != 0;
+        if reports_health {
+            let stopping = ComponentHealth { status: "StatusStopping".to_owned(), ..ComponentHealth::default() };
+            self.exchange(AgentToServer { health: Some(stopping), ..AgentToServer::default() });
+        }
+        let last = ComponentHealth { last_error: "Supervisor is shutdown".to_owned(), ..ComponentHealth::default() };
+        let health = reports_health.then_some(last);
+        self.exchange(AgentToServer { agent_disconnect: Some(AgentDisconnect {}), health, ..AgentToServer::default() });
     }
 
     /// Waits until the agent has received this number of offers, and asserts that it has received no more.

@@ -7,6 +7,7 @@ use super::agent::Agent;
 use super::api::{http_client, send};
 
 /// A counter of a collector: its name without `otelcol_`, the attribute that names its component, and its value.
+/// It is about logs, unless its name says otherwise.
 pub type Counter<'a> = (&'a str, [&'a str; 2], u64);
 
 impl Agent {
@@ -16,7 +17,8 @@ impl Agent {
     /// If the agent has no offer of own metrics, or the node does not accept the request.
     pub fn export(&self, start: WallTime, now: WallTime, counters: &[Counter<'_>]) {
         let metrics = counters.iter().flat_map(|(name, [key, id], value)| {
-            let mut point = field(7, [field(1, *key), field(2, field(1, *id))].concat());
+            let attribute = |key: &str, value: &str| field(7, [field(1, key), field(2, field(1, value))].concat());
+            let mut point = [attribute(key, id), attribute("data_type", "logs")].concat();
             for (tag, number) in [(2, start.as_ms() * 1_000_000), (3, now.as_ms() * 1_000_000), (6, *value)] {
                 fixed64::encode(tag, &number, &mut point);
             }

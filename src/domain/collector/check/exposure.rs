@@ -41,7 +41,7 @@ fn check_listener(path: &[&str], settings: &YamlNode, is_debug_page: bool, findi
     for key in LISTEN_ADDRESS_KEYS {
         if let Some(address) = settings.get(key)
             && let Some(text) = address.text().filter(|text| is_wildcard_address(text))
-            && !AUTHENTICATION.iter().any(|path| is_set(settings, path))
+            && !AUTHENTICATION.iter().any(|path| settings.has(path))
         {
             let (at, path) = (address.location, [path, &[key]].concat());
             let exposure = format!("{} listens on all addresses of the host, without authentication", shorten(text));
@@ -59,16 +59,12 @@ fn check_connection(path: &[&str], settings: &YamlNode, findings: &mut Findings)
     let endpoint = settings.get("endpoint").filter(|endpoint| !has_reference(endpoint)).and_then(YamlNode::text);
     let (Some(insecure), Some(endpoint)) = (insecure, endpoint) else { return };
     // The scheme `https` and a certificate authority both override `insecure`.
-    let has_authority = is_set(settings, &["tls", "ca_file"]) || is_set(settings, &["tls", "ca_pem"]);
+    let has_authority = settings.has(&["tls", "ca_file"]) || settings.has(&["tls", "ca_pem"]);
     let uses_tls = endpoint.starts_with("https://") || (has_authority && !endpoint.starts_with("http://"));
     if !uses_tls && is_remote_host(endpoint) {
         let message = format!("data goes to {} without TLS", shorten(host(endpoint)));
         findings.warning("insecure_connection", insecure.location, &[path, &["tls", "insecure"]].concat(), message);
     }
-}
-
-fn is_set(settings: &YamlNode, path: &[&str]) -> bool {
-    settings.at(path).is_some_and(|value| !value.is_null() && value.text() != Some(""))
 }
 
 /// Returns whether an address is a port on all interfaces. A URL is the address of a server that a component calls.

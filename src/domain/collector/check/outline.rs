@@ -8,17 +8,17 @@ use crate::components::ComponentKind;
 use crate::tree::{SourceRange, YamlNode, YamlValue};
 
 /// The extension that a supervisor adds to every configuration. It can therefore be used without a definition.
-pub(super) const SUPERVISOR_EXTENSION: &str = "opamp";
+pub(crate) const SUPERVISOR_EXTENSION: &str = "opamp";
 
 /// The ID of a component or pipeline: `type` or `type/name`.
-pub(super) struct Id {
+pub(crate) struct Id {
     /// The ID without the whitespace around its parts, which collectors ignore.
-    pub(super) text: String,
-    pub(super) location: SourceRange,
+    pub(crate) text: String,
+    pub(crate) location: SourceRange,
 }
 
 impl Id {
-    pub(super) fn of(node: &YamlNode) -> Self {
+    pub(crate) fn of(node: &YamlNode) -> Self {
         let written = node.text().unwrap_or_default();
         let text = match written.split_once('/') {
             None => written.trim().to_owned(),
@@ -28,22 +28,22 @@ impl Id {
     }
 
     /// Returns the type of a component, or the signal of a pipeline.
-    pub(super) fn type_name(&self) -> &str {
+    pub(crate) fn type_name(&self) -> &str {
         self.text.split_once('/').map_or(&self.text, |(type_name, _)| type_name)
     }
 
     /// Returns the text for a finding.
-    pub(super) fn shown(&self) -> &str {
+    pub(crate) fn shown(&self) -> &str {
         shorten(&self.text)
     }
 }
 
 /// The IDs in a section or list.
-pub(super) struct Ids {
-    pub(super) ids: Vec<Id>,
+pub(crate) struct Ids {
+    pub(crate) ids: Vec<Id>,
     texts: BTreeSet<String>,
     /// Whether all IDs are known. They are not if a reference supplies some, or if a value has the wrong type.
-    pub(super) is_complete: bool,
+    pub(crate) is_complete: bool,
 }
 
 impl Ids {
@@ -75,36 +75,36 @@ impl Ids {
         Self { texts: ids.iter().map(|id| id.text.clone()).collect(), ids, is_complete }
     }
 
-    pub(super) fn contains(&self, id: &str) -> bool {
+    pub(crate) fn contains(&self, id: &str) -> bool {
         self.texts.contains(id)
     }
 
     /// Returns whether an ID is certainly absent.
-    pub(super) fn lacks(&self, id: &str) -> bool {
+    pub(crate) fn lacks(&self, id: &str) -> bool {
         self.is_complete && !self.contains(id)
     }
 
     /// Returns whether there is certainly no ID.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.is_complete && self.ids.is_empty()
     }
 
-    pub(super) fn to_strings(&self) -> Vec<String> {
+    pub(crate) fn to_strings(&self) -> Vec<String> {
         self.ids.iter().map(|id| id.text.clone()).collect()
     }
 }
 
 /// The component lists of one pipeline.
-pub(super) struct PipelineIds {
-    pub(super) id: Id,
-    pub(super) receivers: Ids,
-    pub(super) processors: Ids,
-    pub(super) exporters: Ids,
+pub(crate) struct PipelineIds {
+    pub(crate) id: Id,
+    pub(crate) receivers: Ids,
+    pub(crate) processors: Ids,
+    pub(crate) exporters: Ids,
 }
 
 impl PipelineIds {
     /// Returns the three lists, each with the role that its components have.
-    pub(super) fn lists(&self) -> [(ComponentKind, &Ids); 3] {
+    pub(crate) fn lists(&self) -> [(ComponentKind, &Ids); 3] {
         [
             (ComponentKind::Receiver, &self.receivers),
             (ComponentKind::Processor, &self.processors),
@@ -113,29 +113,29 @@ impl PipelineIds {
     }
 
     /// Returns the path of one of the lists.
-    pub(super) fn path(&self, role: ComponentKind) -> [&str; 4] {
+    pub(crate) fn path(&self, role: ComponentKind) -> [&str; 4] {
         ["service", "pipelines", self.id.shown(), role.section()]
     }
 }
 
 /// The IDs of a configuration.
-pub(super) struct Outline<'a> {
+pub(crate) struct Outline<'a> {
     root: &'a YamlNode,
     /// The IDs of each section, in the order of [`ComponentKind::ALL`].
     defined: [Ids; 5],
     /// The IDs that pipelines or `service::extensions` name, in the same order.
     used: [BTreeSet<String>; 5],
-    pub(super) pipelines: Vec<PipelineIds>,
+    pub(crate) pipelines: Vec<PipelineIds>,
     /// Whether there is certainly no pipeline.
-    pub(super) has_no_pipelines: bool,
+    pub(crate) has_no_pipelines: bool,
     /// Whether all pipelines and all their components are known.
-    pub(super) has_complete_pipelines: bool,
+    pub(crate) has_complete_pipelines: bool,
     /// The IDs in `service::extensions`.
-    pub(super) enabled_extensions: Ids,
+    pub(crate) enabled_extensions: Ids,
 }
 
 impl<'a> Outline<'a> {
-    pub(super) fn of(root: &'a YamlNode) -> Self {
+    pub(crate) fn of(root: &'a YamlNode) -> Self {
         let path = ["service", "pipelines"];
         let pipelines = root.at(&path).map(YamlNode::entries).unwrap_or_default().iter();
         let pipelines = pipelines.map(|(key, lists)| PipelineIds {
@@ -164,17 +164,17 @@ impl<'a> Outline<'a> {
     }
 
     /// Returns the IDs that the section of a kind defines.
-    pub(super) fn defined(&self, kind: ComponentKind) -> &Ids {
+    pub(crate) fn defined(&self, kind: ComponentKind) -> &Ids {
         &self.defined[kind as usize]
     }
 
     /// Returns whether a pipeline or `service::extensions` names a component, or the supervisor enables it.
-    pub(super) fn is_used(&self, kind: ComponentKind, id: &str) -> bool {
+    pub(crate) fn is_used(&self, kind: ComponentKind, id: &str) -> bool {
         self.used[kind as usize].contains(id) || (kind == ComponentKind::Extension && id == SUPERVISOR_EXTENSION)
     }
 
     /// Returns the ID and the settings of each component of a kind that is known to be started.
-    pub(super) fn started(&self, kind: ComponentKind) -> impl Iterator<Item = (&'a str, &'a YamlNode)> {
+    pub(crate) fn started(&self, kind: ComponentKind) -> impl Iterator<Item = (&'a str, &'a YamlNode)> {
         let entries = self.root.get(kind.section()).map(YamlNode::entries).unwrap_or_default().iter();
         let started = entries.filter(move |(key, _)| self.is_used(kind, &Id::of(key).text));
         started.map(|(key, settings)| (key.text().unwrap_or_default(), settings))

@@ -239,7 +239,7 @@ fn connectors_need_their_own_id_fitting_signals_and_no_way_back() {
         ("{otlp: ,", "{otlp: , forward: ,", "ambiguous_id"),
         ("traces/2", "metrics", "unsupported_signal"),
         ("    traces/2", "    logs: {receivers: [forward], exporters: [debug]}\n    traces/2", "unsupported_signal"),
-        ("kafka", "file_log", "unsupported_signal"),
+        ("kafka", "syslog", "unsupported_signal"),
         ("[otlp/x]", "[otlp/x, forward]", "connector_cycle"),
     ] {
         assert_eq!(violated_rules(&COMPLETE.replace(from, to)), [rule], "{to}");

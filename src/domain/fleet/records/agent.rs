@@ -8,7 +8,7 @@ use ampora_ids::{BodyHash, ConfigHash, Epoch, Fence, InstanceUid, NodeId};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Attempt, Health, PipelineSet, ReleaseRef, RolloutHistory, TelemetryOffer, Unrenderable};
+use super::{Attempt, Condition, Health, PipelineSet, ReleaseRef, RolloutHistory, TelemetryOffer, Unrenderable};
 
 /// The replicated record of one agent.
 ///
@@ -75,6 +75,11 @@ impl AgentRecord {
     /// Returns `true` if the agent's last report of its health was bad.
     pub fn is_unhealthy(&self) -> bool {
         self.health.as_ref().is_some_and(|health| !health.healthy)
+    }
+
+    /// Returns the meaning of the agent's last report of its health.
+    pub fn condition(&self) -> Condition {
+        self.health.as_ref().map_or(Condition::Healthy, Health::condition)
     }
 
     /// Returns `true` if the agent accepts remote configuration (OpAMP's capability `AcceptsRemoteConfig`).

@@ -52,6 +52,11 @@ impl AgentKind {
 }
 
 impl Description {
+    /// Returns `true` if the agent is a bridge in any mode, so that its health is that of collectors in other pods.
+    pub fn is_bridge(&self) -> bool {
+        *self.agent_type == *BRIDGE_TYPE || self.labels.iter().any(|label| *label.key == *BRIDGE_MODE_KEY)
+    }
+
     /// Returns the kind of the agent. Labels that operators set have no influence on it.
     pub fn kind(&self) -> AgentKind {
         let value = |key: &str| self.intact_labels().find(|label| *label.key == *key).map(|label| &*label.value);

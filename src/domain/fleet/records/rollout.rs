@@ -64,6 +64,7 @@ pub struct Rollout {
     /// Fleet time of the start or of the last resume. The gates ignore earlier failures.
     pub counted_since: FleetTime,
     /// Fleet time at which an operator resumed it although it loses data. The data gate ignores agents of earlier offers.
+    /// While it is set and the rollout runs, agents with a stuck queue are restarted. Zero accepts only that loss.
     pub loss_accepted_at: Option<FleetTime>,
     /// Fleet time at which offers last began or continued. Agents have the confirmation timeout to answer.
     pub offering_since: FleetTime,
@@ -141,6 +142,11 @@ impl Rollout {
     /// Returns `true` if neither a pause nor the schedule stops offers.
     pub fn may_offer(&self) -> bool {
         self.state == RolloutState::Running && self.held_until.is_none()
+    }
+
+    /// Returns `true` if no operator has accepted that restarts discard stuck queues.
+    pub fn spares_queues(&self) -> bool {
+        !self.is_revert && (self.loss_accepted_at.is_none() || self.state == RolloutState::Paused)
     }
 
     /// Returns `true` if no stage is in progress, so that the next one may open.
@@ -298,6 +304,14 @@ pub enum Obstacle {
     NoData,
     /// The release cannot be rendered for the connected agents of the stage.
     CannotRender,
+    /// Agents of the new release are unhealthy in a way that may be an outage.
+    Outage,
+    /// Agents of the new release leave more often than the control, and that may be chance.
+    Departures,
+    /// The collectors of a bridge are being updated.
+    Updating,
+    /// The members end before they confirm any release, so stages pass by time. A rollout that succeeds keeps this.
+    NoConfirmation,
 }
 
 /// An error message of failed agents. Messages that differ only in details are counted together.
@@ -322,6 +336,11 @@ pub struct RolloutRules {
 }
 
 impl RolloutRules {
+    /// How long the pods of a bridge must be ready before it works. A bridge reports them every 30 s.
+    pub fn ready_ms(self) -> u64 {
+        self.confirm_timeout_ms.min(40_000)
+    }
+
     /// How long an agent may be unhealthy or lost before it counts toward a gate: 30 s, or a shorter timeout.
     pub fn unhealthy_limit_ms(self) -> u64 {
         self.confirm_timeout_ms.min(30_000)

@@ -6,10 +6,11 @@ use ampora_ids::{ConfigHash, ReleaseId, RolloutId};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Gate, Overlay, TelemetryOffer, Unrenderable};
+use super::grown::grown_layout;
+use super::{Gate, Illness, Overlay, TelemetryOffer, Unrenderable};
 
 /// What the fleet has given an agent. It belongs to the agent, and so stays true when the agent changes groups.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RolloutHistory {
     /// The group that last gave the agent a release, or that the agent has entered by itself since.
     pub group: Option<Arc<str>>,
@@ -34,7 +35,16 @@ pub struct RolloutHistory {
     pub unrenderable: Box<[Unrenderable]>,
     /// Wall time at which the agent got or lost a team. Its team does not see the history before that.
     pub team_since: WallTime,
+    /// The fleet times of the latest departures from which the agent has returned, newest first. At most
+    /// [`crate::state::limits::DEPARTURES_MAX`].
+    pub departures: Box<[FleetTime]>,
 }
+
+grown_layout!(RolloutHistory:
+    [group] is_native
+    [is_unverified, has_unknown_files, has_foreign_files, release, attempt, telemetry, overlay, unrenderable, team_since]
+    + [departures]
+);
 
 impl RolloutHistory {
     /// Returns the rollout history of an agent that was never given anything. All such agents share it.
@@ -67,21 +77,31 @@ pub struct Attempt {
 }
 
 /// The bad health of an agent since an offer, across reconnects.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BadHealth {
-    /// Whether the agent has been unhealthy since before the offer. Nothing is counted until it recovers.
+    /// Whether the agent has been unhealthy since before the offer.
     pub precedes_offer: bool,
     /// Whether the agent has been healthy with the release. Until then, bad health is the restart that applies it.
     pub has_worked: bool,
     /// Whether an offer of telemetry alone restarts the collector. The next bad health counts only if it lasts.
     pub expects_restart: bool,
-    /// How often bad health has begun.
+    /// How often bad health has begun. The restart that applies the release counts, but no other clean start.
     pub episodes: u8,
     /// The duration of earlier bad health while the agent was connected, in milliseconds.
     pub past_ms: u64,
-    /// Fleet time since which the agent has been unhealthy in its current session.
+    /// Fleet time since which the agent has been in its present condition, in its current session. A healthy agent has
+    /// it only if it is a bridge.
     pub since: Option<FleetTime>,
+    /// The illness at the time of the offer, which does not count. It is forgotten with the agent's recovery, unless it
+    /// names components: a restarted exporter is healthy until it first misses its backend.
+    pub illness_before: Option<Illness>,
+    /// Whether the previous session ended without a goodbye, and the agent has reported no health since.
+    pub was_lost: bool,
 }
+
+grown_layout!(BadHealth:
+    [] precedes_offer [has_worked, expects_restart, episodes, past_ms, since] + [illness_before, was_lost]
+);
 
 /// The failure of a release on one agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,15 +114,4 @@ pub struct Failure {
     pub at: FleetTime,
     /// The agent's error, at most 512 bytes.
     pub message: Arc<str>,
-}
-
-impl Attempt {
-    /// Returns the fleet time at which the attempt fails if the agent stays as it is, and the gate that then counts it.
-    /// `limit_ms` is [`super::RolloutRules::unhealthy_limit_ms`].
-    pub fn fails_at(&self, limit_ms: u64) -> Option<(FleetTime, Gate)> {
-        let BadHealth { past_ms, since, .. } = self.bad_health;
-        let timeout = self.timed_out_at.map(|at| (at + limit_ms, Gate::Failed));
-        let unhealthy = since.map(|since| (since + limit_ms.saturating_sub(past_ms), Gate::Unhealthy));
-        timeout.or(unhealthy).filter(|_| self.failure.is_none())
-    }
 }

@@ -11,13 +11,17 @@ use crate::proposal::Proposal;
 /// The value must not change, because later versions replay the first entry and must get the same result.
 pub const FIRST_LEVEL: u16 = 1;
 
+/// The level from which the gates compare every sign with a control.
+const CONTROL_LEVEL: u16 = 2;
+
 /// The highest feature level that this version supports.
-pub const FEATURE_LEVEL: u16 = FIRST_LEVEL;
+pub const FEATURE_LEVEL: u16 = CONTROL_LEVEL;
 
 /// Returns the first version of the program that supports a feature level, or `None` above [`FEATURE_LEVEL`].
 pub const fn first_version(level: u16) -> Option<&'static str> {
     match level {
         ..=FIRST_LEVEL => Some("0.3.0"),
+        CONTROL_LEVEL => Some("0.4.0"),
         _ => None,
     }
 }
@@ -36,6 +40,11 @@ pub struct LevelNotReached {
 }
 
 impl Fleet {
+    /// Returns `true` if every node knows the records, steps and states of gates that compare with a control.
+    pub fn has_controls(&self) -> bool {
+        self.meta.feature_level >= CONTROL_LEVEL
+    }
+
     /// The highest feature level that every node supports. A node without peers has only its own program to consider.
     pub fn supported_level(&self) -> u16 {
         self.peers().map(|peer| peer.level).min().unwrap_or(FEATURE_LEVEL)

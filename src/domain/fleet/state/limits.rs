@@ -132,6 +132,9 @@ pub const OVERLAY_PARTS_MAX: usize = 4;
 /// rollback target.
 pub const UNRENDERABLE_MAX: usize = 4;
 
+/// The maximum number of departures that are kept for an agent which has returned from them.
+pub const DEPARTURES_MAX: usize = 8;
+
 /// The highest limit of a gate, and the highest value for `rollout.quarantine_failures`.
 pub const FAILURES_MAX: usize = 1_000;
 

@@ -14,6 +14,7 @@ use crate::{
     packed::whole,
     sample::{Kind, MAX_COMPONENTS, MAX_COUNT, MAX_NAME_BYTES, Reading, Sample},
     signal::Signal,
+    wiring::TAIL_SAMPLER,
 };
 
 /// Decodes an `ExportMetricsServiceRequest`.
@@ -48,6 +49,8 @@ enum Meaning {
     Uptime,
     Memory,
     Cpu,
+    /// The traces that tail samplers have decided on. An attribute has the decision.
+    TracesDecided,
     /// Without a signal in the metric's name, an attribute names it.
     Component(Kind, Field, Option<Signal>),
 }
@@ -61,6 +64,10 @@ enum Field {
     Refused,
     QueueSize,
     QueueCapacity,
+    /// The batches of which a remote-write exporter has discarded points, although it counts them as sent.
+    FailedTranslations,
+    /// The series that it has made of the other points: at least one for each.
+    TranslatedSeries,
 }
 
 fn meaning(name: &[u8]) -> Option<Meaning> {
@@ -68,10 +75,14 @@ fn meaning(name: &[u8]) -> Option<Meaning> {
     let suffixes = [("_spans", Signal::Traces), ("_metric_points", Signal::Metrics), ("_log_records", Signal::Logs)];
     let with_signal = suffixes.iter().find_map(|(suffix, signal)| Some((name.strip_suffix(suffix)?, Some(*signal))));
     let (stem, signal) = with_signal.unwrap_or((name, None));
+    let of_metrics = |field| Some(Meaning::Component(Kind::Exporter, field, Some(Signal::Metrics)));
     let (kind, field) = match stem {
         "process_uptime" => return Some(Meaning::Uptime),
         "process_memory_rss" => return Some(Meaning::Memory),
         "process_cpu_seconds" => return Some(Meaning::Cpu),
+        "processor_tail_sampling_global_count_traces_sampled" => return Some(Meaning::TracesDecided),
+        "exporter_prometheusremotewrite_failed_translations" => return of_metrics(Field::FailedTranslations),
+        "exporter_prometheusremotewrite_translated_time_series" => return of_metrics(Field::TranslatedSeries),
         "receiver_accepted" => (Kind::Receiver, Field::Passed),
         "receiver_refused" | "receiver_failed" => (Kind::Receiver, Field::Dropped),
         "processor_incoming_items" => (Kind::Processor, Field::Incoming),
@@ -93,12 +104,16 @@ struct Builder {
     start: Option<WallTime>,
     components: Vec<Partial>,
     has_invalid_count: bool,
+    /// The traces that tail samplers have dropped, and those that they have kept.
+    traces_decided: [u64; 2],
 }
 
 struct Partial {
     reading: Reading,
     incoming: u64,
     refused: u64,
+    has_failed_translations: bool,
+    translated_series: u64,
 }
 
 impl Builder {
@@ -118,6 +133,11 @@ impl Builder {
             Meaning::Uptime => {}
             Meaning::Memory => self.sample.memory_bytes = Some(whole(value)),
             Meaning::Cpu => self.sample.cpu_ms = Some(whole(value * 1000.0)),
+            Meaning::TracesDecided => {
+                let is_sampled = Attributes::decode(Kind::Processor, point.attributes)?.is_sampled;
+                let traces = &mut self.traces_decided[usize::from(is_sampled)];
+                *traces = traces.saturating_add(whole(value));
+            }
             Meaning::Component(kind, field, signal) => {
                 let attributes = Attributes::decode(kind, point.attributes)?;
                 if let (Some(signal), Some(id)) = (signal.or(attributes.signal), name(&attributes.id))
@@ -140,26 +160,47 @@ impl Builder {
             let gives_way = |other: &Partial| kind != Kind::Processor && other.reading.kind == Kind::Processor;
             self.components.remove(self.components.iter().rposition(gives_way)?);
         }
-        self.components.push(Partial { reading: Reading::new(kind, signal, id), incoming: 0, refused: 0 });
+        let reading = Reading::new(kind, signal, id);
+        self.components.push(Partial {
+            reading,
+            incoming: 0,
+            refused: 0,
+            has_failed_translations: false,
+            translated_series: 0,
+        });
         self.components.last_mut()
     }
 
     fn finish(self) -> Option<Sample> {
-        let readings = self.components.into_iter().map(|Partial { mut reading, incoming, refused }| {
-            if reading.kind == Kind::Processor {
-                reading.dropped = incoming.saturating_sub(reading.passed + refused);
-            }
-            reading
-        });
-        Some(Sample {
-            start: self.start.filter(|_| !self.has_invalid_count)?,
-            readings: readings.collect(),
-            ..self.sample
-        })
+        let mut readings: Vec<_> = self.components.into_iter().map(Partial::finish).collect();
+        let decided: f64 = self.traces_decided.iter().map(|traces| *traces as f64).sum();
+        if decided > 0.0 && readings.len() < MAX_COMPONENTS {
+            // Tail samplers count traces, so their shares are applied to the spans that no other processor has dropped.
+            let spans = readings.iter().filter(|it| it.signal == Signal::Traces).map(|it| match it.kind {
+                Kind::Receiver => it.passed as f64,
+                Kind::Processor => -(it.dropped as f64),
+                Kind::Exporter => 0.0,
+            });
+            let per_trace = spans.sum::<f64>() / decided;
+            let [dropped, passed] = self.traces_decided.map(|traces| whole(traces as f64 * per_trace));
+            readings.push(Reading { passed, dropped, ..Reading::new(Kind::Processor, Signal::Traces, TAIL_SAMPLER) });
+        }
+        Some(Sample { start: self.start.filter(|_| !self.has_invalid_count)?, readings, ..self.sample })
     }
 }
 
 impl Partial {
+    fn finish(self) -> Reading {
+        let mut reading = self.reading;
+        if reading.kind == Kind::Processor {
+            reading.dropped = self.incoming.saturating_sub(reading.passed + self.refused);
+        } else if self.has_failed_translations {
+            let discarded = reading.passed.saturating_sub(self.translated_series);
+            (reading.passed, reading.dropped) = (reading.passed - discarded, reading.dropped + discarded);
+        }
+        reading
+    }
+
     /// Adds one series. A component has several if it has several transports or addresses.
     fn add(&mut self, field: Field, value: u64, attributes: &Attributes) {
         let count = |sum: &mut u64| *sum = (*sum + value).min(MAX_COUNT);
@@ -169,6 +210,8 @@ impl Partial {
             Field::Dropped => count(&mut self.reading.dropped),
             Field::Incoming => count(&mut self.incoming),
             Field::Refused => count(&mut self.refused),
+            Field::FailedTranslations => self.has_failed_translations |= value > 0,
+            Field::TranslatedSeries => count(&mut self.translated_series),
             Field::QueueSize => gauge(&mut self.reading.queue_size),
             Field::QueueCapacity => gauge(&mut self.reading.queue_capacity),
         }
@@ -184,6 +227,7 @@ struct Attributes {
     signal: Option<Signal>,
     host: Bytes,
     port: Option<u16>,
+    is_sampled: bool,
 }
 
 impl Attributes {
@@ -199,6 +243,7 @@ impl Attributes {
                 (b"otel.signal" | b"data_type", _) => {
                     attributes.signal = name(&value.string_value).and_then(Signal::named);
                 }
+                (b"sampled", _) => attributes.is_sampled = &*value.string_value == b"true",
                 (b"server.address", _) => attributes.host = value.string_value,
                 (b"server.port", _) => attributes.port = value.int_value.and_then(|port| port.try_into().ok()),
                 _ => {}

@@ -96,6 +96,33 @@ fn the_series_of_a_component_add_up_and_refused_items_are_not_filtered() {
 }
 
 #[test]
+fn a_tail_samplers_share_of_traces_is_applied_to_the_spans_that_reach_it() {
+    let decided =
+        |traces, sampled| sum("processor_tail_sampling_global_count_traces_sampled", traces, &[("sampled", sampled)]);
+    let filter = [("processor", "filter"), ("otel.signal", "traces")];
+    let found = readings(vec![
+        sum("receiver_accepted_spans", 1500.0, &[("receiver", "otlp")]),
+        sum("processor_incoming_items", 1500.0, &filter),
+        sum("processor_outgoing_items", 1000.0, &filter),
+        decided(10.0, "true"),
+        decided(90.0, "false"),
+    ]);
+    assert_eq!(found[2], Reading { signal: Signal::Traces, ..reading(Kind::Processor, "tail_sampling", 100, 900) });
+}
+
+#[test]
+fn points_that_remote_write_cannot_translate_have_failed() {
+    let count = |name, value| sum(&format!("exporter_{name}"), value, &[("exporter", "out")]);
+    let (sent, series) =
+        (count("sent_metric_points", 100.0), count("prometheusremotewrite_translated_time_series", 30.0));
+    for (failures, expected) in [(0.0, (100, 0)), (2.0, (30, 70))] {
+        let found =
+            readings(vec![sent.clone(), series.clone(), count("prometheusremotewrite_failed_translations", failures)]);
+        assert_eq!((found[0].passed, found[0].dropped), expected);
+    }
+}
+
+#[test]
 fn a_bad_count_voids_the_export_and_bad_names_and_unknown_metrics_are_ignored() {
     let sent = |value, id: &str| sum("exporter_sent_spans", value, &[("exporter", id)]);
     for value in [f64::NAN, f64::INFINITY, -1.0, 1e300] {

@@ -1,7 +1,9 @@
 //! The agents on the old release, which show whether a loss is the new release's fault.
 
+use ampora_comparison::Rate;
+
 use super::{
-    evidence::{Evidence, Past, is_steady},
+    evidence::{Evidence, MIN_ITEMS, Past, is_steady},
     finding::Case,
 };
 use crate::{
@@ -10,16 +12,13 @@ use crate::{
     signal::Signal,
 };
 
-/// The state of the old release at the place where the new one loses data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Comparison {
-    /// This many agents show that the old release works.
-    Works(usize),
-    Suffers,
-    /// Its agents have had no traffic there, or may have the same backlog, or their exports are still to come.
-    Unknown,
-    /// No agent runs it, or none reports its metrics.
-    Absent,
+/// The middle of the shares of exported items on the old release. One agent alone can move neither end past the others.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct UsualShare {
+    /// The lower median; `None` with a single agent.
+    pub(super) low: Option<f64>,
+    /// The upper median.
+    pub(super) high: f64,
 }
 
 #[derive(Clone, Copy)]
@@ -40,15 +39,24 @@ impl<'a> Control<'a> {
         self.0.iter().filter(|agent| holds(agent)).count() * 2 > self.0.len()
     }
 
-    /// Returns the lower median of the agents' shares of exported items. One agent alone cannot raise it.
-    pub(super) fn usual_share(self, signal: Signal) -> Option<f64> {
-        let mut shares: Vec<f64> = self.reporting().filter_map(|agent| agent.past.as_ref()?.share(signal)).collect();
+    /// Returns the current share of exported items among the agents that deliver a signal.
+    pub(super) fn usual_share(self, signal: Signal) -> Option<UsualShare> {
+        let delivering = self.reporting().filter(|agent| !Case::of_control(agent, signal).suffers());
+        let shares = delivering.filter_map(|agent| {
+            let process = &agent.process;
+            let known = (0..process.intervals()).map(|interval| process.counts(signal, interval));
+            let complete = known.filter(|it| it.accepted >= MIN_ITEMS && it.filtered > 0 && it.is_accounted_for());
+            let recent = complete.map(|it| it.exported() as f64 / it.accepted as f64);
+            recent.chain(agent.past.as_ref()?.share(signal)).reduce(f64::min)
+        });
+        let mut shares: Vec<f64> = shares.collect();
         shares.sort_by(f64::total_cmp);
-        (shares.len() > 1).then(|| shares[(shares.len() - 1) / 2])
+        let high = *shares.get(shares.len() / 2)?;
+        Some(UsualShare { low: (shares.len() > 1).then(|| shares[(shares.len() - 1) / 2]), high })
     }
 
-    /// Returns a past for canaries that have lost theirs with their owner. A component is steady in it if it is, or
-    /// may turn out to be, on nine of ten agents.
+    /// Returns a past for canaries that have none: a new pod, or an agent whose owner has died. A component is steady
+    /// in it if it is, or may turn out to be, on nine of ten agents. Its rates are those of a quiet agent.
     pub(super) fn usual_past(self) -> Option<Past> {
         let processes = || self.reporting().map(|agent| &agent.process);
         let mut past = Past::of(processes().max_by_key(|process| process.components.len())?);
@@ -58,6 +66,12 @@ impl<'a> Control<'a> {
                 same.is_some_and(|same| is_steady(same, process.seen) || (process.intervals() < 2 && same.passed > 0))
             });
             component.steady = steady.count() * 10 >= processes().count() * 9;
+        }
+        let pasts: Vec<_> = processes().filter(|process| process.intervals() > 0).map(Past::of).collect();
+        for signal in Signal::ALL {
+            let mut rates: Vec<_> = pasts.iter().map(|past| past.per_minute[signal]).collect();
+            rates.sort_by_key(|rates| rates.traffic());
+            past.per_minute[signal] = rates.get(rates.len() / 10).copied().unwrap_or_default();
         }
         Some(past)
     }
@@ -69,63 +83,65 @@ impl<'a> Control<'a> {
         late > 0 && late * 2 >= reported().count()
     }
 
-    /// Compares at the place of a loss that has lasted for at least `lasted_ms`.
-    pub(super) fn compare(self, loss: &Loss, lasted_ms: u64) -> Comparison {
-        if !self.0.iter().any(|agent| agent.is_fresh() || agent.is_awaited() || agent.past.is_some()) {
-            Comparison::Absent
-        } else if loss.cause == Cause::Silent {
-            self.compare_reception(loss)
-        } else {
-            self.compare_delivery(loss, lasted_ms)
+    /// Returns `true` if no agent runs the old release, or none reports its metrics.
+    pub(super) fn is_absent(self) -> bool {
+        !self.0.iter().any(|agent| agent.is_fresh() || agent.is_awaited() || agent.past.is_some())
+    }
+
+    /// Counts the agents that show a loss, among those that could. The loss has lasted for at least `lasted_ms`.
+    pub(super) fn rate(self, loss: &Loss, lasted_ms: u64) -> Rate {
+        match loss.cause.source() {
+            Some(kind) => self.rate_at_source(loss, kind),
+            None => self.rate_of_delivery(loss, lasted_ms),
         }
     }
 
-    fn compare_delivery(self, loss: &Loss, lasted_ms: u64) -> Comparison {
+    fn rate_of_delivery(self, loss: &Loss, lasted_ms: u64) -> Rate {
         let signal = loss.signal;
-        let (mut active, mut suffering, mut lagging, mut delivering) = (0, 0, 0, [0; 2]);
+        let (mut suffering, mut lagging, mut delivering) = (0, 0, [0; 2]);
         for evidence in self.reporting() {
-            let process = &evidence.process;
-            let intervals = process.intervals();
-            let case =
-                Case { evidence, signal, intervals, usual_share: None, usual_past: None, kept: 1.0, touched: false };
+            let (process, case) = (&evidence.process, Case::of_control(evidence, signal));
             let suffers = case.suffers();
-            active += usize::from(suffers || (0..intervals).any(|interval| case.had_traffic(interval)));
-            suffering += usize::from(suffers);
-            lagging += usize::from(loss.cause == Cause::Backlog && case.may_have_backlog());
+            suffering += u32::from(suffers);
+            lagging += u32::from(!suffers && loss.cause == Cause::Backlog && case.may_have_backlog());
             // If the old release has the same exporter, only that exporter speaks for its backend.
             let same = loss.component.as_ref().and_then(|id| process.find(Kind::Exporter, signal, id));
             let same = same.filter(|_| ![Cause::Refusing, Cause::Filtered].contains(&loss.cause));
             let is_recent = evidence.age_ms.is_some_and(|ms| ms.saturating_add(process.lengths_ms[0]) <= lasted_ms);
-            for (interval, agents) in delivering.iter_mut().enumerate().take(intervals) {
+            for (interval, agents) in delivering.iter_mut().enumerate().take(process.intervals()) {
                 let sent =
                     same.map_or(process.counts(signal, interval).sent, |same| same.steps[interval].passed.into());
-                *agents += usize::from(sent > 0 && !suffers && (is_recent || interval > 0));
+                *agents += u32::from(sent > 0 && !suffers && (is_recent || interval > 0));
             }
         }
         // Agents export at different moments. A delivery in the latest interval shows that no outage began with the
         // loss, and one in the interval before shows that none has just ended.
-        match delivering {
-            _ if suffering * 10 > active => Comparison::Suffers,
-            _ if lagging > 0 && lagging * 2 >= active => Comparison::Unknown,
-            [0, _] | [_, 0] => Comparison::Unknown,
-            [latest, _] => Comparison::Works(latest),
-        }
+        let working = delivering[0].min(delivering[1]);
+        Rate::among(suffering, suffering + if lagging * 2 >= working { 0 } else { working })
     }
 
-    fn compare_reception(self, loss: &Loss) -> Comparison {
-        let receivers = self.reporting().filter_map(|agent| {
-            let receiver = agent.process.find(Kind::Receiver, loss.signal, loss.component.as_ref()?)?;
-            (agent.process.intervals() > 1 && receiver.activity != 0).then_some((receiver, agent.process.seen))
+    fn rate_at_source(self, loss: &Loss, kind: Kind) -> Rate {
+        let sources = self.reporting().filter_map(|agent| {
+            let process = &agent.process;
+            let source = process.find(kind, loss.signal, loss.component.as_ref()?)?;
+            let items = |interval: usize| u64::from(source.steps[interval].passed);
+            let before = agent
+                .past
+                .as_ref()
+                .and_then(|past| Some(past.expected(past.find(kind, loss.signal, &source.id)?, process.lengths_ms[0])));
+            // The latest export of this agent may show only the beginning of a fall.
+            let has_held = if loss.cause == Cause::Fallen {
+                process.is_even(0..process.intervals(), items)
+                    && before.is_none_or(|before| items(0) as f64 * 1.5 >= before)
+            } else {
+                loss.cause == Cause::Silent || before.is_none_or(|before| items(0) as f64 * 2.0 >= before)
+            };
+            let flows = source.activity & 1 == 1 && is_steady(source, process.seen);
+            (process.intervals() > 1 && source.activity != 0).then_some(flows && has_held)
         });
-        let (mut all, mut steady) = (0, 0);
-        for (receiver, seen) in receivers {
-            all += 1;
-            steady += usize::from(receiver.activity & 1 == 1 && is_steady(receiver, seen));
-        }
-        match all {
-            0 => Comparison::Unknown,
-            _ if steady * 10 >= all * 9 => Comparison::Works(steady),
-            _ => Comparison::Suffers,
-        }
+        sources.fold(Rate::default(), |rate, flows| Rate {
+            signs: rate.signs + u32::from(!flows),
+            exposure: rate.exposure + 1,
+        })
     }
 }

@@ -1,15 +1,14 @@
 //! The facts about one agent that its owner gives to the data gate.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::judgment::per_minute;
 use crate::{
+    hour::MINUTE_MS,
     loss::{Cause, Loss, SUFFERING_PERCENT},
     process::{Component, INTERVALS, Process},
-    report::Window,
     sample::Kind,
     signal::{Counts, PerSignal, Signal},
 };
@@ -82,7 +81,9 @@ impl Evidence {
             Cause::Failing | Cause::Refusing => process.loss(loss.signal, 2, SUFFERING_PERCENT).is_some(),
             Cause::Stuck => process.of(Kind::Exporter, loss.signal).any(is_silent),
             // No outage of a backend looks like these under irregular traffic.
-            Cause::Backlog | Cause::Filtered | Cause::Missing | Cause::Silent => return u64::MAX,
+            Cause::Backlog | Cause::Filtered | Cause::Missing | Cause::Silent | Cause::Fallen | Cause::Unmade => {
+                return u64::MAX;
+            }
         };
         let lengths_ms = &process.lengths_ms[..=usize::from(in_all_intervals)];
         lengths_ms.iter().chain(&self.age_ms).fold(0, |sum, ms| sum.saturating_add(*ms))
@@ -100,10 +101,10 @@ pub(crate) struct Past {
     pub(crate) components: Box<[PastComponent]>,
     /// Whether the signal was being lost at the end.
     pub(super) suffered: PerSignal<bool>,
-    /// The items per minute at the end.
+    /// The items per minute in the time that the components count.
     pub(super) per_minute: PerSignal<Counts>,
     /// Whether the owner saw too few intervals to tell steady traffic from a burst.
-    pub(super) is_brief: bool,
+    pub(crate) is_brief: bool,
 }
 
 /// A receiver or an exporter in the past.
@@ -112,7 +113,8 @@ pub(crate) struct PastComponent {
     pub(super) kind: Kind,
     pub(super) signal: Signal,
     pub(super) id: Arc<str>,
-    /// The items that a receiver accepted, or an exporter sent or failed to send.
+    /// The items that a receiver accepted, or an exporter sent or failed to send: in the last intervals if the
+    /// traffic was even, and otherwise in the life of the process.
     pub(super) items: u64,
     /// Whether it counted items recently, or may have.
     pub(super) active: bool,
@@ -121,20 +123,59 @@ pub(crate) struct PastComponent {
 
 impl Past {
     pub(crate) fn of(process: &Process) -> Self {
+        let known = 0..process.intervals();
+        // The export at shutdown can end an interval that is too short for a rate.
+        let whole = usize::from(known.len() > 1 && process.lengths_ms[0] < process.lengths_ms[1] / 2)..known.end;
+        let is_even = PerSignal::from_fn(|signal| {
+            let traffic = |interval| process.counts(signal, interval).traffic();
+            whole.len() > 1
+                && whole.clone().all(|it| traffic(it) >= MIN_ITEMS)
+                && process.is_even(whole.clone(), traffic)
+        });
+        let per_minute_in = |signal, intervals: Range<usize>| {
+            let elapsed_ms =
+                process.lengths_ms[intervals.clone()].iter().fold(1, |sum: u64, ms| sum.saturating_add(*ms));
+            process
+                .sum(signal, |component| component.items(intervals.clone()))
+                .map(|items| items * MINUTE_MS / elapsed_ms)
+        };
+        // If the traffic has just fallen, the higher level before that is no longer to be expected.
+        let recent = PerSignal::from_fn(|signal| {
+            let latest = 0..(whole.start + 1).min(known.end);
+            let [now, usual] = [&latest, &known].map(|intervals| per_minute_in(signal, intervals.clone()).exported());
+            if now > 0 && now < usual - usual / 3 { latest } else { known.clone() }
+        });
         let components = process.components.iter().filter(|component| component.kind != Kind::Processor);
-        let components = components.map(|component| PastComponent {
-            kind: component.kind,
-            signal: component.signal,
-            id: Arc::clone(&component.id),
-            items: component.passed + if component.kind == Kind::Exporter { component.dropped } else { 0 },
-            active: component.activity & RECENT != 0 || (process.intervals() < 2 && component.passed > 0),
-            steady: is_steady(component, process.seen),
+        let components = components.map(|component| {
+            let life = (component.passed, component.dropped);
+            let (passed, dropped) =
+                if is_even[component.signal] { component.items(recent[component.signal].clone()) } else { life };
+            PastComponent {
+                kind: component.kind,
+                signal: component.signal,
+                id: Arc::clone(&component.id),
+                items: passed + if component.kind == Kind::Exporter { dropped } else { 0 },
+                active: component.activity & RECENT != 0 || (known.len() < 2 && component.passed > 0),
+                steady: is_steady(component, process.seen),
+            }
         });
         let suffered = PerSignal::from_fn(|signal| {
-            (0..process.intervals()).any(|interval| process.loss(signal, interval, SUFFERING_PERCENT).is_some())
+            known.clone().any(|interval| process.loss(signal, interval, SUFFERING_PERCENT).is_some())
         });
-        let per_minute = Window::current(process).map(per_minute).unwrap_or_default();
-        Self { components: components.collect(), suffered, per_minute, is_brief: process.intervals() < INTERVALS }
+        let per_minute = PerSignal::from_fn(|signal| per_minute_in(signal, recent[signal].clone()));
+        Self { components: components.collect(), suffered, per_minute, is_brief: known.len() < INTERVALS }
+    }
+
+    pub(super) fn find(&self, kind: Kind, signal: Signal, id: &str) -> Option<&PastComponent> {
+        self.of_kind(kind, signal).find(|component| &*component.id == id)
+    }
+
+    /// Returns the items that a component would count in `elapsed_ms` at its past rate.
+    pub(super) fn expected(&self, component: &PastComponent, elapsed_ms: u64) -> f64 {
+        let all = self.per_minute[component.signal];
+        let per_minute = if component.kind == Kind::Exporter { all.exported() } else { all.accepted };
+        let share = component.items as f64 / self.items(component.kind, component.signal).max(1) as f64;
+        share * per_minute as f64 * elapsed_ms as f64 / MINUTE_MS as f64
     }
 
     pub(super) fn of_kind(&self, kind: Kind, signal: Signal) -> impl Iterator<Item = &PastComponent> {

@@ -2,9 +2,14 @@
 
 use std::sync::Arc;
 
-use super::evidence::{Evidence, MIN_ITEMS, Past};
+use super::{
+    Difference,
+    control::UsualShare,
+    evidence::{Evidence, MIN_ITEMS, Past, PastComponent},
+};
 use crate::{
     loss::{Cause, Loss, SUFFERING_PERCENT},
+    packed::whole,
     process::{Component, INTERVALS, Process},
     sample::Kind,
     signal::Signal,
@@ -27,10 +32,23 @@ pub(super) enum Finding {
     /// One interval shows the loss, and no later one contradicts it.
     Suspect(Loss),
     Delivers,
+    /// No loss is known, but the counters would not show one.
+    Unjudged(Gap),
     /// The next exports may bring evidence.
     Waiting,
     /// There is too little traffic.
     Quiet,
+}
+
+/// The reason why counters cannot show a loss.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Gap {
+    /// This exporter counts items as sent without having delivered them, for this reason.
+    Unconfirmed(Arc<str>, &'static str),
+    /// Items vanish, and this unknown component has no counters.
+    Unknown(Arc<str>),
+    /// Items arrive, and no exporter counts any. A connector may take them all.
+    Uncounted,
 }
 
 /// One signal of one agent, and the expectations for it.
@@ -39,38 +57,76 @@ pub(super) struct Case<'a> {
     pub(super) signal: Signal,
     /// The number of latest intervals in which the agent ran the release that is judged.
     pub(super) intervals: usize,
-    /// The share of [`Past::share`] among the agents on the old release, for an agent without a past.
-    pub(super) usual_share: Option<f64>,
+    /// The share of [`Past::share`] among the agents on the old release.
+    pub(super) usual_share: Option<UsualShare>,
     /// The past of the agents on the old release, for an agent whose own past is not known well.
     pub(super) usual_past: Option<&'a Past>,
+    /// Whether that past is taken from too few agents to show how much they differ.
+    pub(super) has_small_control: bool,
     /// The share of items that the change is declared to keep.
     pub(super) kept: f64,
-    /// Whether the change touches the signal's receivers or pipelines.
-    pub(super) touched: bool,
+    /// The difference between the releases; `None` for an agent on the old one.
+    pub(super) difference: Option<&'a Difference>,
 }
 
-impl Case<'_> {
-    fn process(&self) -> &Process {
+impl<'a> Case<'a> {
+    pub(super) fn of_control(evidence: &'a Evidence, signal: Signal) -> Self {
+        let intervals = evidence.process.intervals();
+        Self {
+            evidence,
+            signal,
+            intervals,
+            usual_share: None,
+            usual_past: None,
+            has_small_control: false,
+            kept: 1.0,
+            difference: None,
+        }
+    }
+
+    pub(super) fn process(&self) -> &'a Process {
         &self.evidence.process
     }
 
-    fn past(&self) -> Option<&Past> {
+    pub(super) fn past(&self) -> Option<&'a Past> {
         self.evidence.past.as_ref()
     }
 
     /// Judges an agent on the new release.
     pub(super) fn finding(&self) -> Finding {
+        let (process, signal) = (self.process(), self.signal);
+        let Some(wiring) = self.difference.map(|difference| &difference.new) else { return self.by_counters() };
+        let mut unknown = wiring.unknown[signal].iter().filter(|(kind, id)| process.find(*kind, signal, id).is_none());
+        let unknown = unknown.next().map(|(_, id)| Gap::Unknown(Arc::clone(id)));
+        let unconfirmed = process.of(Kind::Exporter, signal).find_map(|exporter| {
+            let reason = wiring.unconfirmed.get(&exporter.id).filter(|_| exporter.passed > 0)?;
+            Some(Gap::Unconfirmed(Arc::clone(&exporter.id), reason))
+        });
+        let is_uncounted = process.of(Kind::Exporter, signal).next().is_none()
+            && !process.sum(signal, |component| (component.passed, component.dropped)).is_accounted_for();
+        match (self.by_counters(), unknown) {
+            (Finding::Loses(loss) | Finding::Suspect(loss), Some(gap)) if loss.cause == Cause::Missing => {
+                Finding::Unjudged(gap)
+            }
+            (Finding::Delivers, unknown) if is_uncounted => Finding::Unjudged(unknown.unwrap_or(Gap::Uncounted)),
+            (Finding::Delivers, _) => unconfirmed.map_or(Finding::Delivers, Finding::Unjudged),
+            (finding, _) => finding,
+        }
+    }
+
+    /// Judges the agent as if every counter meant what it says.
+    fn by_counters(&self) -> Finding {
         let is_complete = self.intervals == INTERVALS && self.evidence.uptime_ms >= RECONNECT_MS;
         let (latest, before) = (self.loss(0, LOSING_PERCENT), self.loss(1, LOSING_PERCENT));
         let is_backlog = |loss: &Loss| loss.cause == Cause::Backlog;
         // Without later traffic, nothing contradicts a loss.
         let last_busy = (0..self.intervals).find(|interval| self.had_traffic(*interval));
         let lingering = last_busy.and_then(|interval| self.process().loss(self.signal, interval, LOSING_PERCENT));
-        match (latest, before, self.silence()) {
+        match (latest, before, self.dry_source(0)) {
             // A short outage can leave a backlog in one interval and stop the exporter in the other.
             (Some(loss), Some(before), _) if is_backlog(&loss) == is_backlog(&before) => Finding::Loses(loss),
             (Some(loss), _, _) => Finding::Suspect(loss),
-            (None, _, Some(loss)) if is_complete => Finding::Loses(loss),
+            (None, _, Some(loss)) if is_complete && self.dry_source(1).is_some() => Finding::Loses(loss),
             (None, _, Some(loss)) if self.intervals > 1 => Finding::Suspect(loss),
             _ if let Some(loss) = lingering => Finding::Suspect(loss),
             _ if self.had_traffic(1) => Finding::Delivers,
@@ -82,11 +138,11 @@ impl Case<'_> {
         }
     }
 
-    /// Returns whether an agent on the old release shows any sign of a loss.
+    /// Returns whether an agent on the old release fails, refuses or falls behind. Filtering is no loss.
     pub(super) fn suffers(&self) -> bool {
         (0..self.intervals).any(|interval| {
             let counted = self.process().loss(self.signal, interval, SUFFERING_PERCENT);
-            counted.or_else(|| self.loss(interval, SUFFERING_PERCENT)).is_some()
+            counted.is_some() || interval + 1 < self.intervals && self.backlog(interval).is_some()
         })
     }
 
@@ -102,25 +158,63 @@ impl Case<'_> {
         let counted = self.process().loss(self.signal, interval, percent);
         let is_evidence =
             |loss: &Loss| loss.cause == Cause::Stuck || (interval..=interval + 1).any(|i| self.had_traffic(i));
-        (counted.filter(is_evidence))
-            .or_else(|| self.backlog(interval))
-            .or_else(|| self.shortfall(interval))
-            .or_else(|| self.missing_copy(interval))
+        (counted.filter(is_evidence)).or_else(|| self.backlog(interval)).or_else(|| {
+            let by_share = self.shortfall(interval).or_else(|| self.missing_copy(interval));
+            by_share.filter(|_| !self.delivers_as_before(interval))
+        })
     }
 
     /// Returns the items that should be sent for each accepted one. Giving up a copy is no loss.
     fn expected_share(&self) -> f64 {
         // Without any comparison, only a collector that sends nothing at all is known to lose.
         let sends = || self.process().components.iter().any(|other| other.kind == Kind::Exporter && other.passed > 0);
-        let share = self.past().and_then(|past| past.share(self.signal)).or(self.usual_share);
-        share.unwrap_or_else(|| if sends() { 0.0 } else { 1.0 }).min(1.0) * self.kept
+        let own = self.past().and_then(|past| past.share(self.signal));
+        let share = own.or_else(|| self.usual_share?.low).unwrap_or_else(|| if sends() { 0.0 } else { 1.0 });
+        share.min(self.usual_share.map_or(1.0, |usual| usual.high)).min(1.0) * self.kept
+    }
+
+    /// Returns the accepted items to which the past share applies. A new receiver counts only in place of an old one.
+    fn input(&self, interval: usize) -> u64 {
+        let (process, signal) = (self.process(), self.signal);
+        let accepted = process.counts(signal, interval).accepted;
+        let Some(past) = self.past().or(self.usual_past).filter(|past| past.share(signal).is_some()) else {
+            return accepted;
+        };
+        let added = self.added_input(past, interval);
+        let is_gone = |id: &str| process.find(Kind::Receiver, signal, id).is_none_or(|now| now.passed == 0);
+        let gone = past.of_kind(Kind::Receiver, signal).filter(|earlier| is_gone(&earlier.id));
+        let replaced: f64 = gone.map(|earlier| past.expected(earlier, process.lengths_ms[interval])).sum();
+        accepted - added + added.min(whole(replaced))
+    }
+
+    /// Returns the items of the receivers that the past lacks.
+    pub(super) fn added_input(&self, past: &Past, interval: usize) -> u64 {
+        let receivers = self.process().of(Kind::Receiver, self.signal);
+        let added = receivers.filter(|now| past.find(Kind::Receiver, self.signal, &now.id).is_none());
+        added.map(|now| u64::from(now.steps[interval].passed)).sum()
+    }
+
+    /// Returns whether every exporter that remains, and all of them together, deliver about as much as before.
+    fn delivers_as_before(&self, interval: usize) -> bool {
+        let (process, signal) = (self.process(), self.signal);
+        let Some(past) = self.past().or(self.usual_past) else { return false };
+        let expected = |earlier| past.expected(earlier, process.lengths_ms[interval]) * self.kept * 0.75;
+        let holds = |earlier| {
+            let (earlier, expected): (&PastComponent, _) = (earlier, expected(earlier));
+            let now =
+                process.find(Kind::Exporter, signal, &earlier.id).map(|now| u64::from(now.steps[interval].passed));
+            now.unwrap_or_else(|| process.counts(signal, interval).sent) as f64 >= expected
+        };
+        let before = || past.of_kind(Kind::Exporter, signal);
+        before().any(|earlier| earlier.steady && expected(earlier) >= MIN_ITEMS as f64) && before().all(holds)
     }
 
     /// Returns the share of the accepted items that an exporter got in the past.
     fn past_share_of(&self, exporter: &str) -> Option<f64> {
         let past = self.past().filter(|past| past.share(self.signal).is_some())?;
-        let exporter = past.of_kind(Kind::Exporter, self.signal).find(|other| &*other.id == exporter)?;
-        Some(exporter.items as f64 / past.items(Kind::Receiver, self.signal) as f64)
+        let items = past.find(Kind::Exporter, self.signal, exporter)?.items;
+        // Beyond that, connectors have made the items.
+        Some((items as f64 / past.items(Kind::Receiver, self.signal) as f64).min(1.0))
     }
 
     /// Returns whether traffic was steady in the past, and is about the same in all known intervals.
@@ -141,7 +235,7 @@ impl Case<'_> {
     }
 
     fn lagging_exporter(&self, interval: usize) -> Option<&Component> {
-        let accepted = self.process().counts(self.signal, interval).accepted;
+        let accepted = self.input(interval);
         self.process().of(Kind::Exporter, self.signal).find(|exporter| {
             let (step, before) = (exporter.steps[interval], exporter.steps[interval + 1]);
             let share =
@@ -157,10 +251,10 @@ impl Case<'_> {
         let [later, earlier] = [interval, interval + 1].map(|i| process.counts(self.signal, i));
         let waiting = process.of(Kind::Exporter, self.signal).find(|exporter| exporter.steps[interval].queue > 0);
         // Processors count at once. If they explain the gap and no burst is queued, there is no delay to allow for.
-        let explained = later.filtered > 0 && (later.filtered + later.sent) as f64 >= later.accepted as f64 * 0.9;
+        let explained = later.filtered > 0 && later.is_accounted_for();
         let is_drained = waiting.is_none() || self.is_steady();
-        let filtered = explained && is_drained && falls_short(later.exported(), later.accepted, share, 0.5);
-        if !filtered && !falls_short(later.exported() + earlier.exported(), earlier.accepted, share, 0.5) {
+        let filtered = explained && is_drained && falls_short(later.exported(), self.input(interval), share, 0.5);
+        if !filtered && !falls_short(later.exported() + earlier.exported(), self.input(interval + 1), share, 0.5) {
             return None;
         }
         let both = interval..interval + 2;
@@ -179,37 +273,20 @@ impl Case<'_> {
 
     /// Finds an exporter that got a copy of all items and now gets few, although no other exporter has taken them over.
     fn missing_copy(&self, interval: usize) -> Option<Loss> {
-        let total_share = self.past()?.share(self.signal)?;
-        let [later, earlier] = [interval, interval + 1].map(|i| self.process().counts(self.signal, i));
+        let exporters = self.past()?.of_kind(Kind::Exporter, self.signal);
+        let total_share: f64 = exporters.filter_map(|exporter| self.past_share_of(&exporter.id)).sum();
+        let total_share = total_share.min(self.usual_share.map_or(f64::MAX, |usual| usual.high));
+        let exported = self.process().counts(self.signal, interval).exported();
         let starved = self.process().of(Kind::Exporter, self.signal).find(|exporter| {
             let (sent, failed) = exporter.items(interval..interval + 2);
             self.past_share_of(&exporter.id).is_some_and(|share| {
                 (COPY_SHARE..=total_share - 0.5).contains(&share)
                     && exporter.steps[interval].queue == 0
-                    && falls_short(sent + failed, earlier.accepted, share * self.kept, 0.5)
-                    && falls_short(later.exported(), later.accepted, (total_share - share / 2.0) * self.kept, 1.0)
+                    && falls_short(sent + failed, self.input(interval + 1), share * self.kept, 0.5)
+                    && falls_short(exported, self.input(interval), (total_share - share / 2.0) * self.kept, 1.0)
             })
         });
         starved.map(|exporter| Loss::at(exporter, Cause::Missing))
-    }
-
-    /// Finds a receiver that had steady traffic and has had none since the restart.
-    fn silence(&self) -> Option<Loss> {
-        let usual_past = self.usual_past.filter(|_| self.past().is_none_or(|past| past.was_active(self.signal)));
-        let past = usual_past.or(self.past()).filter(|_| self.touched && self.evidence.restarted)?;
-        let before = || past.of_kind(Kind::Receiver, self.signal);
-        let receiving = || self.process().of(Kind::Receiver, self.signal).filter(|now| now.passed + now.dropped > 0);
-        if receiving().any(|now| before().all(|earlier| earlier.id != now.id)) {
-            // The traffic may have moved to the new receiver.
-            return None;
-        }
-        let silent = || before().filter(|earlier| earlier.steady && receiving().all(|now| now.id != earlier.id));
-        let lost: u64 = silent().map(|receiver| receiver.items).sum();
-        let declared = past.items(Kind::Receiver, self.signal) as f64 * (1.0 - self.kept);
-        let receiver = silent().max_by_key(|receiver| receiver.items)?;
-        let component = Some(Arc::clone(&receiver.id));
-        let loss = Loss { signal: self.signal, cause: Cause::Silent, component, destination: None };
-        (lost >= MIN_ITEMS && lost as f64 > declared).then_some(loss)
     }
 }
 

@@ -5,10 +5,11 @@ use serde::{Deserialize, Serialize};
 use super::evidence::Evidence;
 use crate::{
     hour::MINUTE_MS,
-    loss::Loss,
+    loss::{Cause, Loss},
     packed::whole,
     report::{State, Window},
     signal::{Counts, PerSignal, Signal},
+    wiring::Wiring,
 };
 
 /// The verdict on a release.
@@ -29,6 +30,8 @@ pub enum Verdict {
     TooLittleTraffic,
     /// The agents on the new release do not report their metrics, and are not expected to.
     NoTelemetry,
+    /// No loss is known, but the counters of a component would not show one. It needs feature level 2.
+    CannotBeJudged,
 }
 
 /// A verdict with its reasons.
@@ -46,6 +49,20 @@ pub struct Judgment {
     pub new: Figures,
     /// The figures of the agents on the old release.
     pub old: Figures,
+}
+
+impl Judgment {
+    /// Replaces whatever nodes at feature level 1 cannot read by the nearest value that has the same effect.
+    pub fn lower_to_first_level(&mut self) {
+        if self.verdict == Verdict::CannotBeJudged {
+            self.verdict = Verdict::NoTelemetry;
+        }
+        match &mut self.loss {
+            Some(Loss { cause: cause @ Cause::Fallen, .. }) => *cause = Cause::Silent,
+            Some(Loss { cause: cause @ Cause::Unmade, .. }) => *cause = Cause::Missing,
+            Some(_) | None => {}
+        }
+    }
 }
 
 /// The figures of the agents on one release, between their last two exports.
@@ -76,11 +93,15 @@ pub struct SignalFigures {
 
 impl Figures {
     /// Sums up `reporting`, each with a flag that is set if the gate has found a loss that the counters do not show.
-    pub(super) fn of<'a>(agents: usize, reporting: impl Iterator<Item = (&'a Evidence, bool)>) -> Self {
+    pub(super) fn of<'a>(
+        agents: usize,
+        wiring: &Wiring,
+        reporting: impl Iterator<Item = (&'a Evidence, bool)>,
+    ) -> Self {
         let mut figures = Self { agents: u32::try_from(agents).unwrap_or(u32::MAX), ..Self::default() };
         let (mut memory, mut before) = (Vec::new(), Some(PerSignal::<Counts>::default()));
         for (evidence, loses) in reporting {
-            let Some(window) = Window::current(&evidence.process) else {
+            let Some(window) = Window::current(&evidence.process, wiring) else {
                 continue;
             };
             figures.reporting += 1;
@@ -105,6 +126,6 @@ impl Figures {
     }
 }
 
-pub(super) fn per_minute(window: Window<'_>) -> PerSignal<Counts> {
+fn per_minute(window: Window<'_>) -> PerSignal<Counts> {
     PerSignal::from_fn(|signal| window.counts(signal).map(|items| items * MINUTE_MS / window.elapsed_ms().max(1)))
 }

@@ -4,21 +4,27 @@
 
 mod control;
 mod evidence;
+#[cfg(test)]
+mod false_alarms;
 mod finding;
 mod judgment;
 #[cfg(test)]
 mod simulation;
-#[cfg(test)]
-mod study;
+mod sources;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use ampora_comparison::{Answer, Rate, Sign, compare};
 
 pub(crate) use self::evidence::{DEFAULT_INTERVAL_MS, Past, overdue_ms};
 use self::{
-    control::{Comparison, Control},
-    finding::{Case, Finding},
+    control::{Control, UsualShare},
+    finding::{Case, Finding, Gap},
 };
 pub use self::{
     evidence::Evidence,
@@ -28,6 +34,7 @@ use crate::{
     loss::{Cause, Loss},
     process::INTERVALS,
     signal::{PerSignal, Signal},
+    wiring::Wiring,
 };
 
 /// A connected agent that was offered the new release and has not failed to apply it.
@@ -37,17 +44,42 @@ pub struct Canary {
     pub evidence: Evidence,
     /// The time since the agent confirmed the release; `None` if it has not yet.
     pub confirmed_ms_ago: Option<u64>,
+    /// Whether the agent belongs to a stage that has passed.
+    pub has_passed: bool,
 }
 
 /// The properties of a change that alter what the gate expects.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change {
     /// The percentage of each signal that the change drops on purpose, up to 100.
     pub expected_drop: PerSignal<u8>,
-    /// Whether the change touches each signal's receivers or pipelines.
-    pub touches: PerSignal<bool>,
+    /// The difference between the files.
+    pub difference: Difference,
     /// Whether the change switches telemetry off.
     pub telemetry_off: bool,
+}
+
+/// The difference between the files of two releases, as far as it matters to the gate.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Difference {
+    /// The receivers of each signal that were removed or have other settings.
+    pub changed_receivers: PerSignal<BTreeSet<Arc<str>>>,
+    /// Whether any other receiver of the signal may have changed too, because the files cannot be compared.
+    pub is_incomplete: PerSignal<bool>,
+    /// The meaning of the old release's counters.
+    pub old: Wiring,
+    /// The meaning of the new release's counters.
+    pub new: Wiring,
+}
+
+impl Difference {
+    fn touches(&self, signal: Signal) -> bool {
+        self.is_incomplete[signal] || !self.changed_receivers[signal].is_empty()
+    }
+
+    fn changes(&self, signal: Signal, receiver: &str) -> bool {
+        self.is_incomplete[signal] || self.changed_receivers[signal].contains(receiver)
+    }
 }
 
 /// Judges a release by the agents that run it and those that still run the old one. Both may be samples.
@@ -71,8 +103,12 @@ pub fn verdict(new: &[Canary], old: &[Evidence], change: &Change) -> Judgment {
         may_roll_back,
         text,
         loss,
-        new: Figures::of(new.len(), judged.map(|(canary, vote)| (&canary.evidence, vote.loses()))),
-        old: Figures::of(old.len(), control.reporting().map(|evidence| (evidence, false))),
+        new: Figures::of(
+            new.len(),
+            &change.difference.new,
+            judged.map(|(canary, vote)| (&canary.evidence, vote.loses())),
+        ),
+        old: Figures::of(old.len(), &change.difference.old, control.reporting().map(|evidence| (evidence, false))),
     }
 }
 
@@ -94,19 +130,35 @@ impl Vote {
         canary: &Canary,
         change: &Change,
         control: Control<'_>,
-        usual_shares: &PerSignal<Option<f64>>,
+        usual_shares: &PerSignal<Option<UsualShare>>,
         usual_past: Option<&Past>,
     ) -> Self {
-        let Canary { evidence, confirmed_ms_ago } = canary;
+        let Canary { evidence, confirmed_ms_ago, has_passed } = canary;
         let (intervals, usual_past) = (canary.intervals(), usual_past.filter(|_| canary.lacks_past()));
+        let has_small_control = control.reporting().count() < 10;
         if intervals > 0 && evidence.is_fresh() {
             return Self::Judged(Box::new(PerSignal::from_fn(|signal| {
                 let kept = f64::from(100u8.saturating_sub(change.expected_drop[signal])) / 100.0;
-                let (usual_share, touched) = (usual_shares[signal], change.touches[signal]);
-                let finding = Case { evidence, signal, intervals, usual_share, usual_past, kept, touched }.finding();
+                let (usual_share, difference) = (usual_shares[signal], Some(&change.difference));
+                let finding =
+                    Case { evidence, signal, intervals, usual_share, usual_past, has_small_control, kept, difference }
+                        .finding();
                 // Without a past, only the old release can show whether the signal should have traffic.
-                let is_open = finding == Finding::Quiet && touched && canary.lacks_past() && control.is_awaited();
-                if is_open { Finding::Waiting } else { finding }
+                let is_open = finding == Finding::Quiet
+                    && change.difference.touches(signal)
+                    && canary.lacks_past()
+                    && control.is_awaited();
+                // The control has explained this share before. The agent's own past cannot revoke that.
+                let is_explained = *has_passed
+                    && control.is_absent()
+                    && matches!(&finding, Finding::Loses(loss) | Finding::Suspect(loss) if loss.cause.may_be_intended());
+                if is_open {
+                    Finding::Waiting
+                } else if is_explained {
+                    Finding::Quiet
+                } else {
+                    finding
+                }
             })));
         }
         let is_overdue =
@@ -202,7 +254,7 @@ impl Gate<'_> {
             match finding {
                 Finding::Loses(loss) => confirmed.push(loss),
                 Finding::Suspect(loss) => suspected.push(loss),
-                Finding::Delivers => delivering += 1,
+                Finding::Delivers | Finding::Unjudged(_) => delivering += 1,
                 Finding::Waiting => waiting += 1,
                 Finding::Quiet => {}
             }
@@ -210,41 +262,42 @@ impl Gate<'_> {
         let (affected, active) = (confirmed.len() + suspected.len(), confirmed.len() + suspected.len() + delivering);
         let loss = commonest(&confirmed).or_else(|| commonest(&suspected)).filter(|_| affected >= delivering)?;
         let lasted_ms = self.affected(signal).map(|evidence| evidence.lasted_ms(loss)).min().unwrap_or(0);
-        let comparison = match self.control.compare(loss, lasted_ms) {
-            Comparison::Absent if self.suffered_before(signal) => Comparison::Suffers,
+        let control = self.control.rate(loss, lasted_ms);
+        let is_absent = self.control.is_absent();
+        let answer = match compare(Sign::Fault, Rate::among(whole(affected), whole(active)), control) {
+            Answer::NoControl if is_absent && self.suffered_before(signal) => Answer::Same,
             // Senders that have stopped for all agents are no fault of a backend.
-            Comparison::Suffers if loss.cause == Cause::Silent => return None,
-            comparison @ (Comparison::Works(_) | Comparison::Suffers | Comparison::Unknown | Comparison::Absent) => {
-                comparison
+            Answer::Same if loss.cause.source().is_some() && u64::from(control.signs) * 2 > control.exposure => {
+                return None;
             }
+            // A few agents with a low interval explain nothing yet.
+            Answer::Same if loss.cause.source().is_some() => Answer::NoControl,
+            answer @ (Answer::Worse | Answer::Unproven | Answer::Same | Answer::NoControl) => answer,
         };
         // A single agent's word stops a rollout only when no other agent is about to give evidence.
         let undecided = suspected.len() + waiting + self.count(|vote| matches!(vote, Vote::Awaited));
         let is_confirmed = confirmed.len() * 2 >= active && (confirmed.len() > 1 || undecided == 0);
         let place = format!("on {affected} of {}, {loss}", agents(active));
-        let (verdict, mut text) = match comparison {
-            Comparison::Suffers => {
-                (Verdict::Backend, format!("Both versions lose {signal}, so neither is blamed: {loss}."))
+        let (verdict, comparison) = match answer {
+            Answer::Same => {
+                let text = format!("Both versions lose {signal}, so neither is blamed: {loss}.");
+                return Some(Ruling { loss: Some(loss.clone()), ..Ruling::plain(Verdict::Backend, text) });
             }
-            _ if !is_confirmed => {
-                (Verdict::Suspect, format!("The new version may lose {signal}: {place}. More exports are needed."))
+            _ if !is_confirmed => (Verdict::Suspect, "More exports are needed.".to_owned()),
+            Answer::NoControl if !is_absent => {
+                (Verdict::Suspect, "The old version gives no comparison yet.".to_owned())
             }
-            Comparison::Unknown => (
-                Verdict::Suspect,
-                format!("The new version may lose {signal}: {place}. The old version gives no comparison yet."),
-            ),
-            Comparison::Absent => (
-                Verdict::Losing,
-                format!("The new version loses {signal}: {place}. No agent on the old version gives a comparison."),
-            ),
-            Comparison::Works(old) => (
-                Verdict::Losing,
-                format!("The new version loses {signal}: {place}. The old version works on {}.", agents(old)),
-            ),
+            Answer::NoControl => (Verdict::Losing, "No agent on the old version gives a comparison.".to_owned()),
+            Answer::Worse | Answer::Unproven => {
+                let working = usize::try_from(control.exposure - u64::from(control.signs)).unwrap_or(usize::MAX);
+                (Verdict::Losing, format!("The old version works on {}.", agents(working)))
+            }
         };
-        let witnesses = confirmed.iter().filter(|loss| loss.cause != Cause::Silent).count();
-        let is_compared = matches!(comparison, Comparison::Works(_)) && loss.cause != Cause::Silent;
-        let may_roll_back = verdict == Verdict::Losing && is_compared && witnesses > 1;
+        let loses = if verdict == Verdict::Losing { "loses" } else { "may lose" };
+        let mut text = format!("The new version {loses} {signal}: {place}. {comparison}");
+        let witnesses = confirmed.iter().filter(|loss| loss.cause.source().is_none()).count();
+        let may_roll_back =
+            verdict == Verdict::Losing && answer == Answer::Worse && loss.cause.source().is_none() && witnesses > 1;
         if verdict == Verdict::Losing {
             let weakness = if may_roll_back { "" } else { " The evidence is too weak for an automatic rollback." };
             text = format!("{text} {}{weakness}", advice(loss.cause, self.change.expected_drop[signal]));
@@ -283,12 +336,16 @@ impl Gate<'_> {
     }
 
     fn without_objection(&self) -> Ruling {
-        let delivers = |vote: &Vote| vote.findings().any(|(_, finding)| *finding == Finding::Delivers);
+        let delivers =
+            |vote: &Vote| vote.findings().any(|(_, it)| matches!(it, Finding::Delivers | Finding::Unjudged(_)));
         let delivering = self.count(|vote| delivers(vote) && !vote.is_waiting());
         let waiting = self.count(Vote::is_waiting) + self.unproven();
         if delivering > waiting {
             let is_delivered = |signal: &Signal| self.findings(*signal).any(|finding| *finding == Finding::Delivers);
             let signals: Vec<&str> = Signal::ALL.into_iter().filter(is_delivered).map(Signal::name).collect();
+            if let Some(text) = self.gap(signals.is_empty()) {
+                return Ruling::plain(Verdict::CannotBeJudged, text);
+            }
             let signals = match signals.as_slice() {
                 [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
                 _ => signals.concat(),
@@ -305,10 +362,33 @@ impl Gate<'_> {
         } else if waiting > 0 || self.votes.is_empty() {
             Ruling::plain(Verdict::Pending, "The gate waits for the own metrics of the new version.".into())
         } else if self.count(|vote| matches!(vote, Vote::Judged(_) | Vote::Idle)) > 0 {
-            Ruling::plain(Verdict::TooLittleTraffic, "The new version has too little traffic to be judged.".into())
+            Ruling::plain(
+                Verdict::TooLittleTraffic,
+                "The data cannot be judged: the new version has too little traffic.".into(),
+            )
         } else {
-            Ruling::plain(Verdict::NoTelemetry, "No agent on the new version has reported its own metrics yet.".into())
+            Ruling::plain(
+                Verdict::NoTelemetry,
+                "The data cannot be judged: no agent on the new version has reported its own metrics yet.".into(),
+            )
         }
+    }
+
+    /// Explains why half of the agents with a signal cannot show its loss. A signal that no exporter counts may only
+    /// feed a connector, so it matters only if it `is_alone`.
+    fn gap(&self, is_alone: bool) -> Option<String> {
+        Signal::ALL.into_iter().find_map(|signal| {
+            let gaps =
+                self.findings(signal).filter_map(|it| if let Finding::Unjudged(gap) = it { Some(gap) } else { None });
+            let gaps: Vec<_> = gaps.filter(|gap| is_alone || **gap != Gap::Uncounted).collect();
+            let delivering = self.findings(signal).filter(|finding| **finding == Finding::Delivers).count();
+            let reason = match commonest(&gaps).filter(|_| gaps.len() >= delivering)? {
+                Gap::Unconfirmed(id, reason) => format!("exporter `{id}` {reason}"),
+                Gap::Unknown(id) => format!("items vanish, and `{id}` is an unknown component without counters"),
+                Gap::Uncounted => "no exporter counts them".to_owned(),
+            };
+            Some(format!("The delivery of {signal} cannot be judged: {reason}."))
+        })
     }
 
     /// Counts the agents without a known past that have shown nothing yet, but have not made three exports either.
@@ -322,13 +402,17 @@ impl Gate<'_> {
     }
 }
 
-/// Returns the loss that most agents show.
-fn commonest<'a>(losses: &[&'a Loss]) -> Option<&'a Loss> {
+/// Returns the finding that most agents show.
+fn commonest<'a, T: Ord>(findings: &[&'a T]) -> Option<&'a T> {
     let mut counts = BTreeMap::new();
-    for loss in losses {
-        *counts.entry(*loss).or_insert(0usize) += 1;
+    for finding in findings {
+        *counts.entry(*finding).or_insert(0usize) += 1;
     }
-    counts.into_iter().rev().max_by_key(|(_, count)| *count).map(|(loss, _)| loss)
+    counts.into_iter().rev().max_by_key(|(_, count)| *count).map(|(finding, _)| finding)
+}
+
+fn whole(agents: usize) -> u32 {
+    u32::try_from(agents).unwrap_or(u32::MAX)
 }
 
 /// Returns the place where an operator should look first. `declared` is the percentage that may be dropped.
@@ -338,11 +422,15 @@ fn advice(cause: Cause, declared: u8) -> String {
         Cause::Stuck => "Check the exporter's endpoint and TLS settings.",
         Cause::Refusing => "Check the memory limiter and the exporters' queue sizes.",
         Cause::Backlog => "Check the exporter's batch size and number of consumers.",
-        Cause::Filtered | Cause::Missing if declared > 0 => {
+        _ if cause.may_be_intended() && declared > 0 => {
             return format!("That is more than the expected drop of {declared} %.");
         }
         Cause::Filtered | Cause::Missing => "If that is intended, declare it as an expected drop.",
         Cause::Silent => "Check the receiver's endpoint and its pipelines.",
+        Cause::Fallen => {
+            "Check the receiver's targets and parsers. If that is intended, declare it as an expected drop."
+        }
+        Cause::Unmade => "Check the connectors and their input. If that is intended, declare it as an expected drop.",
     };
     advice.to_owned()
 }

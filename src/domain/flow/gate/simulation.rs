@@ -119,7 +119,7 @@ impl Rollout {
             (0..self.canaries + self.others).map(|n| Agent::new(self, n, &mut rng)).collect();
         (OFFER - self.past + TICK..=END).step_by(10).filter_map(move |now| {
             agents.iter_mut().for_each(|agent| agent.tick(now, &mut rng));
-            (now >= OFFER && now.is_multiple_of(2 * TICK)).then(|| (now, self.judge(&agents, now)))
+            (now >= OFFER && now.is_multiple_of(2 * TICK)).then(|| (now, self.judge(&mut agents, now)))
         })
     }
 
@@ -128,19 +128,24 @@ impl Rollout {
         let decides = |(now, judgment): &(u64, Judgment)| match judgment.verdict {
             Verdict::Pending => false,
             Verdict::Suspect | Verdict::Backend => *now >= DEADLINE,
-            Verdict::Ok | Verdict::Losing | Verdict::TooLittleTraffic | Verdict::NoTelemetry => true,
+            Verdict::Ok
+            | Verdict::Losing
+            | Verdict::TooLittleTraffic
+            | Verdict::NoTelemetry
+            | Verdict::CannotBeJudged => true,
         };
         self.judgments(seed).find(decides).unwrap_or_else(|| panic!("seed {seed} stays pending: {self:?}"))
     }
 
-    fn judge(&self, agents: &[Agent<'_>], now: u64) -> Judgment {
-        let evidence = |agent: &Agent<'_>| agent.track.evidence(second(OFFER), second(now));
-        let (new, old) = agents.split_at(self.canaries);
-        let new = new.iter().map(|agent| Canary {
+    fn judge(&self, agents: &mut [Agent<'_>], now: u64) -> Judgment {
+        let evidence = |agent: &mut Agent<'_>| agent.track.evidence(second(OFFER), second(now));
+        let (new, old) = agents.split_at_mut(self.canaries);
+        let new = new.iter_mut().map(|agent| Canary {
+            has_passed: false,
             evidence: evidence(agent),
             confirmed_ms_ago: now.checked_sub(agent.restart).map(|seconds| seconds * 1000),
         });
-        verdict(&new.collect::<Vec<_>>(), &old.iter().map(evidence).collect::<Vec<_>>(), &self.change)
+        verdict(&new.collect::<Vec<_>>(), &old.iter_mut().map(evidence).collect::<Vec<_>>(), &self.change)
     }
 }
 
@@ -260,7 +265,7 @@ pub(super) fn faults() -> Vec<(&'static str, Rollout)> {
     };
     let of = |new| {
         let mut rollout = Rollout { new, ..Rollout::default() };
-        rollout.change.touches.logs = true;
+        rollout.change.difference.is_incomplete.logs = true;
         rollout
     };
     let one_of_two = |backend| Rollout { old: to(&[Backend::Up; 2]), ..of(to(&[Backend::Up, backend])) };

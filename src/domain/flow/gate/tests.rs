@@ -212,7 +212,11 @@ fn a_killed_node_does_not_hide_that_the_new_version_never_exports() {
 fn moved_canary(samples: &[Sample], now: u64) -> Canary {
     let mut track = Track::new(second(950));
     samples.iter().for_each(|sample| drop(track.record(sample, sample.at)));
-    Canary { evidence: track.evidence(second(1000), second(now)), confirmed_ms_ago: Some((now - 1005) * 1000) }
+    Canary {
+        has_passed: false,
+        evidence: track.evidence(second(1000), second(now)),
+        confirmed_ms_ago: Some((now - 1005) * 1000),
+    }
 }
 
 #[test]
@@ -231,7 +235,7 @@ fn the_silence_of_a_canary_without_a_past_is_judged_by_the_old_version_once_its_
     let mut track = Track::new(second(0));
     (60..1190).step_by(60).for_each(|at| drop(track.record(&healthy(0, at, at * 10), second(at))));
     let old = track.evidence(second(1000), now);
-    let with_past = Canary { evidence: old.clone(), confirmed_ms_ago: None };
+    let with_past = Canary { has_passed: false, evidence: old.clone(), confirmed_ms_ago: None };
     assert_eq!(verdict(&[silent.clone(), silent, with_past], &[old], &change).verdict, Verdict::Losing);
 }
 
@@ -240,8 +244,11 @@ fn the_exports_of_the_old_version_say_nothing_about_the_new_one() {
     let mut track = Track::new(second(0));
     let mut judge = |at, now| {
         track.record(&healthy(0, at, at * 10), second(at));
-        let canary =
-            Canary { evidence: track.evidence(second(130), second(now)), confirmed_ms_ago: Some((now - 132) * 1000) };
+        let canary = Canary {
+            has_passed: false,
+            evidence: track.evidence(second(130), second(now)),
+            confirmed_ms_ago: Some((now - 132) * 1000),
+        };
         verdict(&[canary], &[], &Change::default()).verdict
     };
     // The process turns out to need no restart.
@@ -258,7 +265,11 @@ fn real_exports_are_judged() {
             now = sample.at;
             track.record(&sample, now);
         }
-        let canary = Canary { evidence: track.evidence(WallTime::ZERO, now), confirmed_ms_ago: Some(120_000) };
+        let canary = Canary {
+            has_passed: false,
+            evidence: track.evidence(WallTime::ZERO, now),
+            confirmed_ms_ago: Some(120_000),
+        };
         let judgment = verdict(&[canary], &[], &Change::default());
         (judgment.verdict, judgment.loss.map(|loss| loss.cause))
     };
@@ -268,4 +279,28 @@ fn real_exports_are_judged() {
     assert_eq!(judge(&["exporter-down-1", "exporter-down-2"]), (Verdict::Suspect, Some(Cause::Stuck)));
     let to_the_end = ["exporter-down-1", "exporter-down-2", "exporter-down-last"];
     assert_eq!(judge(&to_the_end), (Verdict::Losing, Some(Cause::Failing)));
+}
+
+#[test]
+fn items_that_vanish_in_an_unknown_component_cannot_be_judged() {
+    let canary = |_| {
+        let mut track = Track::new(second(0));
+        for (start, at, accepted, sent) in
+            [(0, 60, 600, 600), (0, 120, 1200, 1200), (130, 190, 600, 0), (130, 250, 1200, 0), (130, 310, 1800, 0)]
+        {
+            let mut sample = healthy(start, at, accepted);
+            sample.readings[1].passed = sent;
+            track.record(&sample, second(at));
+        }
+        Canary {
+            evidence: track.evidence(second(125), second(311)),
+            confirmed_ms_ago: Some(175_000),
+            has_passed: false,
+        }
+    };
+    let (canaries, mut change) = ([0, 1].map(canary), Change::default());
+    assert_eq!(verdict(&canaries, &[], &change).verdict, Verdict::Losing);
+    change.difference.new.unknown.logs.insert((crate::Kind::Processor, "vendor".into()));
+    let judgment = verdict(&canaries, &[], &change);
+    assert!(judgment.verdict == Verdict::CannotBeJudged && judgment.text.contains("`vendor`"), "{judgment:?}");
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use super::*;
 use crate::{
     Kind,
-    testing::{encoded_bytes, healthy, real, second},
+    testing::{encoded_bytes, healthy, reading, real, second},
 };
 
 /// Records a sample that arrives at a second, and returns the interval's length in seconds and its accepted items.
@@ -138,4 +138,20 @@ fn a_collector_with_three_pipelines_takes_less_than_3_kb() {
     let bytes = size_of::<Track>() + size_of_val(&components[..]) + size_of_val(&past[..]) + names;
     assert!(bytes + track.hour.heap_bytes() <= 3000, "{bytes} + {}", track.hour.heap_bytes());
     assert!(encoded_bytes(&track.evidence(second(4790), second(6000))) < 700);
+}
+
+#[test]
+fn copies_that_another_pipeline_takes_are_not_filtered_and_unconfirmed_items_are_not_sent() {
+    let mut sample = healthy(0, 60, 600);
+    sample.readings.extend(
+        [("low", 400, 200), ("high", 140, 460)].map(|(id, kept, dropped)| reading(Kind::Processor, id, kept, dropped)),
+    );
+    let mut wiring = Wiring::default();
+    wiring.copies.logs.insert("otlp".into(), 1);
+    wiring.unconfirmed.insert("out".into(), "");
+    let mut track = Track::new(second(0));
+    track.set_wiring(&Arc::new(wiring));
+    track.record(&sample, second(60));
+    let report = track.report(second(60)).unwrap();
+    assert_eq!((report.state, report.signals.logs.into_array()), (State::CannotBeJudged, [10.0, 0.0, 1.0, 0.0, 0.0]));
 }

@@ -16,7 +16,7 @@ pub use self::sample::DataSample;
 use crate::census::Census;
 
 /// The time for which a doubt may last before the rollout pauses, and for which the watch awaits a first verdict.
-const PATIENCE_MS: u64 = 300_000;
+pub(crate) const PATIENCE_MS: u64 = 300_000;
 
 /// A doubt that arises this soon after a confirmation comes from the agent's first three exports.
 const FIRST_EXPORTS_MS: u64 = 200_000;
@@ -132,7 +132,9 @@ impl<'a> DataGate<'a> {
             Verdict::Ok => None,
             Verdict::Pending => awaits_verdict.then_some(Obstacle::NoVerdict),
             Verdict::Suspect | Verdict::Backend | Verdict::Losing => Some(Obstacle::DataInDoubt),
-            Verdict::TooLittleTraffic | Verdict::NoTelemetry => requires_data.then_some(Obstacle::NoData),
+            Verdict::TooLittleTraffic | Verdict::NoTelemetry | Verdict::CannotBeJudged => {
+                requires_data.then_some(Obstacle::NoData)
+            }
         }
     }
 }

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use ampora_fleet::records::{AgentRecord, Attempt, DataCheck, Rollout};
 use ampora_fleet::state::limits::FAILURE_EXAMPLES_MAX;
 use ampora_fleet::state::placement;
-use ampora_flow::{Canary, Change, Evidence, Judgment, PerSignal, Verdict, verdict};
+use ampora_flow::{Canary, Change, Difference, Evidence, Judgment, PerSignal, Verdict, verdict};
 use ampora_ids::{InstanceUid, ReleaseId};
 use ampora_time::{FleetTime, WallTime};
 
-use super::{DataReading, doubted_since};
+use super::{DataReading, PATIENCE_MS, doubted_since};
 use crate::impact::PartSet;
 use crate::standing::Standing;
 
@@ -31,6 +31,8 @@ pub struct DataSample {
     old: BTreeMap<u64, (InstanceUid, Option<PartSet>)>,
     /// Whether an agent that the rollout has reached works, even if it cannot be in the sample.
     has_working_agent: bool,
+    /// Whether the agents on the new release are replaced again and again.
+    pub(crate) has_turnover: bool,
 }
 
 /// An agent on the new release.
@@ -54,6 +56,7 @@ impl DataSample {
             new: BTreeMap::new(),
             old: BTreeMap::new(),
             has_working_agent: false,
+            has_turnover: false,
         })
     }
 
@@ -68,7 +71,9 @@ impl DataSample {
         let rank = placement(agent.uid, rollout.to.hash).reverse_bits();
         let parts = || agent.temporary_parts().is_empty().then(|| PartSet::of(rollout.to.parts(), agent));
         match (attempt, standing) {
-            (None, Standing::Unsent) => keep_lowest(&mut self.old, rank, || (agent.uid, parts())),
+            (None, Standing::Unsent | Standing::Dormant | Standing::Held) => {
+                keep_lowest(&mut self.old, rank, || (agent.uid, parts()))
+            }
             (Some(attempt), Standing::Works | Standing::Pending | Standing::Suspect | Standing::Excused)
                 if attempt.failure.is_none() && rollout.loss_accepted_at.is_none_or(|at| attempt.offered_at >= at) =>
             {
@@ -98,35 +103,46 @@ impl DataSample {
         self.new.values().map(|agent| (agent.uid, agent.at)).chain(old).collect()
     }
 
-    /// Returns the agents on the new release, each with the release that it ran before.
-    pub fn earlier_releases(&self) -> Vec<(InstanceUid, ReleaseId)> {
-        self.new.values().filter_map(|agent| Some((agent.uid, agent.rollback_target?))).collect()
+    /// Returns the agents on the new release, each with the release that it ran before, if any.
+    pub fn earlier_releases(&self) -> Vec<(InstanceUid, Option<ReleaseId>)> {
+        self.new.values().map(|agent| (agent.uid, agent.rollback_target)).collect()
     }
 
-    /// Judges the release by the evidence that was collected at `now`. `touches` names the signals whose receivers differ
-    /// from those of the earlier releases. The gate waits for an agent whose evidence is missing.
+    /// Judges the release by the evidence that was collected at `now`. `difference` compares its files with those of the
+    /// earlier releases. The gate waits for an agent whose evidence is missing.
     pub fn judge(
         &self,
         mut evidence: BTreeMap<InstanceUid, Evidence>,
-        touches: PerSignal<bool>,
+        difference: Difference,
         (now, wall_time): (FleetTime, WallTime),
     ) -> DataReading {
         let rollout = &self.rollout;
         let mut take =
             |uid| evidence.remove(uid).unwrap_or_else(|| Evidence::none(wall_time, WallTime::ZERO, wall_time));
         let confirmed_ms_ago = |agent: &Offered| agent.confirmed_at.map(|at| now.ms_since(at));
-        let new =
-            self.new.values().map(|it| Canary { evidence: take(&it.uid), confirmed_ms_ago: confirmed_ms_ago(it) });
+        let has_passed = |agent: &Offered| rollout.stages.len() > 1 && agent.at < rollout.offering_since;
+        let new = self.new.values().map(|it| Canary {
+            evidence: take(&it.uid),
+            confirmed_ms_ago: confirmed_ms_ago(it),
+            has_passed: has_passed(it),
+        });
         let new: Vec<_> = new.collect();
         let old: Vec<_> = self.old.values().map(|(uid, _)| take(uid)).collect();
         let telemetry_off = !rollout.to.telemetry && rollout.from.as_ref().is_some_and(|from| from.telemetry);
         // A revert returns to the filters that the group had before, however much they drop.
         let expected_drop = if rollout.is_revert { PerSignal::from_fn(|_| 100) } else { rollout.expected_drop };
-        let change = Change { expected_drop, touches, telemetry_off };
+        let change = Change { expected_drop, difference, telemetry_off };
         let mut judgment = self.gravest_verdict(&new, &old, &change);
         if new.is_empty() && !telemetry_off {
-            let text = "No agent on the new version is asked for its own metrics, or only guests are.".to_owned();
-            judgment = Judgment { verdict: Verdict::NoTelemetry, text, ..judgment };
+            let text = "The data cannot be judged: no agent on the new version is asked for its own metrics, or only \
+                        guests are.";
+            judgment = Judgment { verdict: Verdict::NoTelemetry, text: text.to_owned(), ..judgment };
+        } else if judgment.verdict == Verdict::Pending
+            && self.has_turnover
+            && now >= rollout.offering_since + PATIENCE_MS
+        {
+            let text = "The data cannot be judged: the agents end before they have reported their metrics twice.";
+            judgment = Judgment { verdict: Verdict::CannotBeJudged, text: text.to_owned(), ..judgment };
         }
         let judgment = self.in_context(judgment);
         let loses = |canary| verdict(slice::from_ref(canary), &old, &change).new.losing > 0;
@@ -136,7 +152,7 @@ impl DataSample {
         let doubted_since = doubted_since(rollout, judgment.verdict, confirmed_at, now);
         let check = DataCheck { judgment, examples, at: wall_time, at_fleet: now, doubted_since };
         // After an operator has accepted a loss, the gate has nothing to say until further agents get the release.
-        let is_moot = new.is_empty() && rollout.loss_accepted_at.is_some();
+        let is_moot = new.is_empty() && rollout.loss_accepted_at.is_some_and(|at| at > FleetTime::ZERO);
         DataReading { revision: rollout.revision, at: now, check: (!is_moot).then(|| Arc::new(check)) }
     }
 

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, Label, TelemetryOffer,
+    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, Illness, Label, SHUTDOWN_ERROR,
+    TelemetryOffer,
 };
 use ampora_fleet::state::{Basis, Desired, Fleet, Reason};
-use ampora_ids::{ConfigHash, Fence, InstanceUid};
-use ampora_time::WallTime;
+use ampora_ids::{BodyHash, ConfigHash, Fence, InstanceUid};
 
 use super::traffic::Collector;
 
@@ -45,6 +45,35 @@ pub(super) enum Kind {
     WithoutHealth,
     /// An SDK that reports neither.
     WithoutStatus,
+    /// A supervisor that polls at this interval, in seconds.
+    Poller(u64),
+    /// A program with a configuration of its own, which polls once and ends.
+    Job,
+    /// A bridge that updates twelve pods in a minute, and reports them at this interval, in seconds.
+    Bridge(u64),
+}
+
+/// The label by which a bridge is known.
+const BRIDGE_LABEL: &str = "opentelemetry.io/opamp.bridge.mode=standalone";
+
+/// The pods behind a bridge.
+const BRIDGE_PODS: u32 = 12;
+
+/// The health that an agent reports.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Wellness {
+    #[default]
+    Healthy,
+    /// The blank health of a supervisor whose collector has yet to report.
+    Starting,
+    /// The last words of a supervisor.
+    ShutDown,
+    /// The collector has exited.
+    Down,
+    /// These components report an error.
+    Ill(Illness),
+    /// This many pods of a bridge are ready, which is not all.
+    Pods(u32),
 }
 
 /// What a version does to an agent. Times are seconds since the offer.
@@ -60,6 +89,14 @@ pub(super) enum Flaw {
     Hangs,
     /// The supervisor reports a timeout, and the collector becomes healthy at this time.
     StartsAt(u64),
+    /// The pod is evicted 25 s after each start.
+    Evicted,
+    /// The container is killed 25 s after each start, and starts again.
+    Killed,
+    /// The host is cut off 25 s after the start.
+    CutsOff,
+    /// Only this many pods of a bridge ever become ready.
+    ReadyPods(u32),
 }
 
 /// What an agent does at one time.
@@ -67,7 +104,7 @@ pub(super) enum Flaw {
 pub(super) struct Condition {
     pub(super) files: Option<Files>,
     pub(super) status: ConfigStatus,
-    pub(super) is_unhealthy: bool,
+    pub(super) health: Wellness,
 }
 
 #[derive(Clone, Debug)]
@@ -99,6 +136,14 @@ pub(super) struct Agent {
     pub(super) deferred_until: u64,
     /// The time at which a pod leaves.
     pub(super) leaves_at: Option<u64>,
+    /// The time at which its process started.
+    pub(super) booted_at: u64,
+    /// The time at which its process ended.
+    pub(super) ended_at: Option<u64>,
+    /// Whether its process is shutting down.
+    pub(super) is_stopping: bool,
+    /// Whether its collector has a stuck queue in memory.
+    pub(super) is_stuck: bool,
     pub(super) session: Option<Session>,
     /// Set if it reports its own metrics. Every release that it is offered then has telemetry.
     pub(super) collector: Option<Collector>,
@@ -122,12 +167,19 @@ impl Agent {
         Self {
             uid: InstanceUid::from_u128(number as u128 + 1),
             kind,
-            description: describe(labels),
+            description: describe(&format!(
+                "{labels},{}",
+                if matches!(kind, Kind::Bridge(_)) { BRIDGE_LABEL } else { "" }
+            )),
             flaws: BTreeMap::new(),
             is_sick: false,
             lag: 0,
             deferred_until: 0,
             leaves_at: (kind == Kind::Pod).then_some(now + POD_SECONDS + number as u64 % 7),
+            booted_at: 0,
+            ended_at: None,
+            is_stopping: false,
+            is_stuck: false,
             session: None,
             collector: None,
             has_telemetry: false,
@@ -158,61 +210,106 @@ impl Agent {
     /// Returns `true` if its reports say that it works with these files.
     pub(super) fn works_with(&self, files: Files) -> bool {
         self.is_present()
-            && self.known == Condition { files: Some(files), status: ConfigStatus::Applied, is_unhealthy: false }
+            && self.known == Condition { files: Some(files), status: ConfigStatus::Applied, health: Wellness::Healthy }
     }
 
-    fn flaw(&self) -> Option<Flaw> {
+    pub(super) fn flaw(&self) -> Option<Flaw> {
         self.flaws.get(&self.files()?.version).copied()
     }
 
+    fn reports_health(&self) -> bool {
+        !matches!(self.kind, Kind::WithoutHealth | Kind::WithoutStatus | Kind::Job)
+    }
+
+    /// Returns the seconds for which its process has run its files.
+    pub(super) fn uptime(&self, now: u64) -> u64 {
+        now - self.offers.last().map_or(0, |(at, _)| *at).max(self.booted_at)
+    }
+
+    /// Returns the health of a bridge's pods, as of its last report.
+    fn pods(&self, now: u64, interval: u64) -> Wellness {
+        let reported_at = now - (now - self.booted_at) % interval;
+        let offer = self.offers.iter().rev().find(|(at, _)| *at < reported_at);
+        match offer.map(|(at, files)| (reported_at - at, self.flaws.get(&files.version))) {
+            Some((_, Some(Flaw::ReadyPods(ready)))) => Wellness::Pods(*ready),
+            // All pods are ready for a moment after each step.
+            Some((age @ ..60, _)) if age % 5 > 0 => Wellness::Pods(BRIDGE_PODS - 1),
+            _ => Wellness::Healthy,
+        }
+    }
+
     fn condition(&self, now: u64) -> Condition {
+        use Wellness::*;
         let age = self.offers.last().map(|(at, _)| now - at);
-        let (status, is_down) = match (age, self.flaw()) {
-            (None, _) => (ConfigStatus::Unset, false),
-            _ if self.kind == Kind::WithoutStatus => (ConfigStatus::Applied, false),
-            (_, Some(Flaw::Hangs)) => (ConfigStatus::Applying, false),
-            (Some(0), _) => (ConfigStatus::Applying, true),
-            (_, Some(Flaw::Rejected)) => (ConfigStatus::Failed, true),
+        let ill = self.collector.as_ref().and_then(Collector::ill_component);
+        let running = ill.map_or(Healthy, |component| Ill(Illness::default().with_component(component)));
+        let down_if = |is_down| if is_down { Down } else { running };
+        let (status, health) = match (age, self.flaw()) {
+            (None, _) => (ConfigStatus::Unset, Healthy),
+            _ if self.kind == Kind::WithoutStatus => (ConfigStatus::Applied, Healthy),
+            _ if let Kind::Bridge(interval) = self.kind => (ConfigStatus::Applied, self.pods(now, interval)),
+            (_, Some(Flaw::Hangs)) => (ConfigStatus::Applying, Healthy),
+            (Some(0), _) => (ConfigStatus::Applying, Starting),
+            (_, Some(Flaw::Rejected)) => (ConfigStatus::Failed, Down),
             // The session repeats the offer once the agent has been healthy for six seconds.
-            (Some(age), Some(Flaw::StartsAt(at))) if age < at + 6 => (ConfigStatus::Failed, age < at),
-            (Some(age), Some(Flaw::UnhealthyFrom(at))) => (ConfigStatus::Applied, age >= at),
-            (Some(age), Some(Flaw::CrashLoop)) => (ConfigStatus::Applied, (age - 1) % 17 >= 12),
-            (_, None | Some(Flaw::StartsAt(_))) => (ConfigStatus::Applied, false),
+            (Some(age), Some(Flaw::StartsAt(at))) if age < at + 6 => {
+                (ConfigStatus::Failed, if age < at { Starting } else { Healthy })
+            }
+            (Some(age), Some(Flaw::UnhealthyFrom(at))) => (ConfigStatus::Applied, down_if(age >= at)),
+            (Some(age), Some(Flaw::CrashLoop)) => (ConfigStatus::Applied, down_if((age - 1) % 17 >= 12)),
+            // A supervisor calls files failed if its collector is unhealthy a few seconds after the start.
+            _ if ill.is_some() && self.known.status != ConfigStatus::Applied => (ConfigStatus::Failed, running),
+            (Some(1), _) if self.collector.is_some() => (ConfigStatus::Applying, running),
+            _ => (ConfigStatus::Applied, running),
         };
-        let reports_health = matches!(self.kind, Kind::Supervisor | Kind::Pod);
+        let health = match health {
+            _ if !self.reports_health() => Healthy,
+            _ if self.is_stopping => ShutDown,
+            _ if self.is_sick => Down,
+            // On an empty volume, a supervisor starts a collector without pipelines first.
+            Healthy if self.booted_at > 0 && [0, 2].contains(&(now - self.booted_at)) => Starting,
+            Healthy | Starting | ShutDown | Down | Ill(_) | Pods(_) => health,
+        };
         // The server takes the last offer that it knows of as the status of an agent that reports none.
         let sent =
             self.session.as_ref().filter(|_| self.kind == Kind::WithoutStatus).map(|it| it.offered.map(Files::of));
-        Condition {
-            files: sent.unwrap_or(self.files()),
-            status,
-            is_unhealthy: reports_health && (is_down || self.is_sick),
-        }
+        Condition { files: sent.unwrap_or(self.files()), status, health }
     }
 
     /// Returns the report that takes the log from one condition to another; the full state if there is no earlier one.
     fn update(&self, old: Option<Condition>, new: Condition) -> AgentUpdate {
         let has_status =
             self.kind != Kind::WithoutStatus && old.is_none_or(|it| (it.files, it.status) != (new.files, new.status));
-        let has_health = matches!(self.kind, Kind::Supervisor | Kind::Pod)
-            && old.is_none_or(|old| old.is_unhealthy != new.is_unhealthy);
+        let has_health = self.reports_health() && old.is_none_or(|old| old.health != new.health);
         let error = match self.flaw() {
             _ if new.status != ConfigStatus::Failed => "",
-            Some(Flaw::StartsAt(_)) => "Config apply timeout exceeded",
-            _ => "unknown setting",
+            Some(Flaw::Rejected) => "unknown setting",
+            _ => "Config apply timeout exceeded",
         };
         let hash = new.files.map(|files| files.hash().0.to_vec()).unwrap_or_default();
-        let last_error = if new.is_unhealthy { "the collector is down" } else { "" }.into();
-        let health =
-            Health { healthy: !new.is_unhealthy, status: "".into(), last_error, since: WallTime::ZERO, body: None };
         let capabilities = if self.kind == Kind::WithoutStatus { 0x3 } else { 0x1003 };
         AgentUpdate {
             description: old.is_none().then(|| Arc::clone(&self.description)),
             capabilities: old.is_none().then_some(capabilities | self.collector.as_ref().map_or(0, |_| 0x40)),
             config: has_status.then(|| ConfigReport { hash, status: new.status, error: error.into() }),
-            health: has_health.then_some(health),
+            health: has_health.then(|| self.health(new.health)),
+            effective: (self.kind == Kind::Job).then(|| BodyHash::of(b"its own files")),
             ..AgentUpdate::default()
         }
+    }
+
+    fn health(&self, wellness: Wellness) -> Health {
+        let (status, last_error) = match wellness {
+            Wellness::Healthy if matches!(self.kind, Kind::Bridge(_)) => (format!("{BRIDGE_PODS}/{BRIDGE_PODS}"), ""),
+            Wellness::Healthy | Wellness::Starting => (String::new(), ""),
+            Wellness::ShutDown => (String::new(), SHUTDOWN_ERROR),
+            Wellness::Down => (String::new(), "the collector is down"),
+            Wellness::Ill(_) => ("StatusRecoverableError".to_owned(), "no broker answers"),
+            Wellness::Pods(ready) => (format!("{ready}/{BRIDGE_PODS}"), ""),
+        };
+        let components = if let Wellness::Ill(components) = wellness { components } else { Illness::default() };
+        let (healthy, status, last_error) = (wellness == Wellness::Healthy, status.into(), last_error.into());
+        Health { healthy, status, last_error, components, ..Health::default() }
     }
 
     pub(super) fn full_state(&self, now: u64) -> AgentUpdate {
@@ -242,7 +339,8 @@ impl Agent {
     /// Reports its condition if that has changed.
     pub(super) fn report(&mut self, now: u64) {
         let condition = self.condition(now);
-        let session = self.session.as_ref().filter(|it| !it.is_stale && it.reported != Some(condition));
+        let is_alive = self.ended_at.is_none();
+        let session = self.session.as_ref().filter(|it| is_alive && !it.is_stale && it.reported != Some(condition));
         let update = session.map(|session| self.update(session.reported, condition));
         if let Some((session, update)) = self.session.as_mut().zip(update) {
             if update.config.is_some() && condition.status != ConfigStatus::Applying {
@@ -266,9 +364,12 @@ impl Agent {
     }
 
     /// Returns the offer that is due, by the rules of `src/server/agents/offers/desired.rs` and `proto/src/session/offers.rs`.
-    pub(super) fn due_offer(&mut self, fleet: &Fleet) -> Option<Files> {
-        let session = self.session.as_mut().filter(|session| session.is_outdated && !session.is_stale)?;
-        let record = fleet.agent(self.uid)?;
+    pub(super) fn due_offer(&mut self, fleet: &Fleet, now: u64) -> Option<Files> {
+        let is_listening = self.ended_at.is_none()
+            && !matches!(self.kind, Kind::Poller(interval) if !(now - self.booted_at).is_multiple_of(interval));
+        let session =
+            self.session.as_mut().filter(|session| is_listening && session.is_outdated && !session.is_stale)?;
+        let record = fleet.agent(self.uid).filter(|it| !self.is_stuck || fleet.rollout_sparing_queues(it).is_none())?;
         session.is_outdated = false;
         let mut described = AgentRecord { description: Arc::clone(&self.description), ..(**record).clone() };
         fleet.note_own_move(record, &mut described);

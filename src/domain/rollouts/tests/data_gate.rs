@@ -3,15 +3,20 @@
 use ampora_fleet::proposal::{Change, PutGroup};
 use ampora_fleet::records::{ExpectedDrop, Gates};
 use ampora_flow::Verdict;
+use ampora_test_pipelines::{Edit as Leak, Outage, Pipeline};
 
 use super::gates::{enroll, with_tokens};
-use super::traffic::Leak;
+use super::traffic::Pattern;
 use super::*;
 
 /// Returns a world whose group `prod` has run version 1 with telemetry for ten minutes.
 fn reporting(canaries: usize, others: usize) -> World {
+    reporting_with(Pipeline::Otlp, canaries, others)
+}
+
+pub(super) fn reporting_with(pipeline: Pipeline, canaries: usize, others: usize) -> World {
     let mut world = World::new();
-    world.has_collectors = true;
+    (world.has_collectors, world.traffic.pipeline) = (true, pipeline);
     world.join(canaries, Kind::Supervisor, "env=prod,canary=yes");
     world.join(others, Kind::Supervisor, "env=prod");
     with_a_past(world)
@@ -26,25 +31,26 @@ fn with_a_past(mut world: World) -> World {
 /// Returns [`reporting`] at the start of a rollout of version 2 to two canaries and two other agents.
 fn rolling(leak: Option<Leak>, plan: StagedPlan) -> World {
     let mut world = reporting(2, 2);
-    world.traffic.leaks.extend(leak.map(|leak| (2, leak)));
+    world.traffic.edits.extend(leak.map(|leak| (2, leak)));
     world.edit(put("prod").version(2).start(plan));
     world
 }
 
 /// Returns the state of the rollout, the gate that has stopped it, and the stored verdict.
-fn status(world: &World) -> (RolloutState, Option<Gate>, Option<Verdict>) {
+pub(super) fn status(world: &World) -> (RolloutState, Option<Gate>, Option<Verdict>) {
     let rollout = world.rollout("prod");
     (rollout.state, rollout.gate, rollout.progress.data.as_ref().map(|check| check.judgment.verdict))
 }
 
-fn until_stopped(world: &mut World) -> u64 {
+pub(super) fn until_stopped(world: &mut World) -> u64 {
     world.run_until(900, "a gate stops the rollout", |world| world.rollout("prod").gate.is_some())
 }
 
-const SUCCEEDED: (RolloutState, Option<Gate>, Option<Verdict>) = (RolloutState::Succeeded, None, Some(Verdict::Ok));
-const ROLLED_BACK: (RolloutState, Option<Gate>, Option<Verdict>) =
+pub(super) const SUCCEEDED: (RolloutState, Option<Gate>, Option<Verdict>) =
+    (RolloutState::Succeeded, None, Some(Verdict::Ok));
+pub(super) const ROLLED_BACK: (RolloutState, Option<Gate>, Option<Verdict>) =
     (RolloutState::RolledBack, Some(Gate::Data), Some(Verdict::Losing));
-const PAUSED: (RolloutState, Option<Gate>, Option<Verdict>) =
+pub(super) const PAUSED: (RolloutState, Option<Gate>, Option<Verdict>) =
     (RolloutState::Paused, Some(Gate::Data), Some(Verdict::Losing));
 
 #[test]
@@ -68,7 +74,7 @@ fn advance_skips_the_wait() {
 
 #[test]
 fn a_loss_is_quarantined_in_the_first_stage_with_its_evidence() {
-    for (leak, place) in [(Leak::Fails, "exporter `otlp_http`"), (Leak::Filters, "processor `filter`")] {
+    for (leak, place) in [(Leak::Rejected, "exporter `otlp_http`"), (Leak::Filter, "processor `filter`")] {
         let mut world = rolling(Some(leak), canaries_first(0));
         assert!(until_stopped(&mut world) <= 200);
         world.finish();
@@ -84,12 +90,12 @@ fn a_loss_is_quarantined_in_the_first_stage_with_its_evidence() {
 #[test]
 fn weak_evidence_and_on_gate_pause_only_pause() {
     let mut one_agent = reporting(0, 4);
-    one_agent.traffic.leaks.insert(2, Leak::Fails);
+    one_agent.traffic.edits.insert(2, Leak::Rejected);
     let mut no_old_agent = one_agent.clone();
     one_agent.edit(put("prod").version(2));
     no_old_agent.edit(put("prod").version(2).pace(Pace::AllAtOnce));
-    let silence = rolling(Some(Leak::IsDeaf), canaries_first(0));
-    let planned = rolling(Some(Leak::Fails), StagedPlan { on_gate: GateAction::Pause, ..canaries_first(0) });
+    let silence = rolling(Some(Leak::DrySource), canaries_first(0));
+    let planned = rolling(Some(Leak::Rejected), StagedPlan { on_gate: GateAction::Pause, ..canaries_first(0) });
     for (mut world, reached) in [(one_agent, 1), (no_old_agent, 4), (silence, 2), (planned, 2)] {
         assert!(until_stopped(&mut world) <= 200);
         let evidence = world.rollout("prod").progress.data.clone();
@@ -103,7 +109,7 @@ fn weak_evidence_and_on_gate_pause_only_pause() {
 fn a_resumed_rollout_is_stopped_only_by_agents_that_it_reaches_afterwards() {
     let stages = plan([canaries(0), percent(50, 600), percent(100, 0)]);
     let mut world = reporting(1, 7);
-    world.traffic.leaks.insert(2, Leak::Fails);
+    world.traffic.edits.insert(2, Leak::Rejected);
     world.edit(put("prod").version(2).start(stages));
     until_stopped(&mut world);
     world.steer("prod", RolloutCommand::Resume).unwrap();
@@ -115,7 +121,7 @@ fn a_resumed_rollout_is_stopped_only_by_agents_that_it_reaches_afterwards() {
 
 #[test]
 fn a_pause_of_the_data_gate_does_not_keep_other_gates_from_rolling_back() {
-    let mut world = rolling(Some(Leak::IsDeaf), canaries_first(0));
+    let mut world = rolling(Some(Leak::DrySource), canaries_first(0));
     until_stopped(&mut world);
     world.set_sick(0..2, true);
     world.run_until(60, "the quarantine", |world| !world.fleet.quarantines("prod").is_empty());
@@ -125,14 +131,14 @@ fn a_pause_of_the_data_gate_does_not_keep_other_gates_from_rolling_back() {
 #[test]
 fn a_backend_that_is_down_for_all_pauses_after_five_minutes_and_again_five_minutes_after_a_resume() {
     let mut world = rolling(None, canaries_first(0));
-    world.traffic.is_backend_down = true;
+    world.traffic.outage = Some(Outage::Rejecting);
     for _ in 0..2 {
         assert!((300..=315).contains(&until_stopped(&mut world)));
         assert_eq!(status(&world), (RolloutState::Paused, Some(Gate::Data), Some(Verdict::Backend)));
         assert!(world.rollout("prod").reason.contains("Both versions lose logs") && world.reached(2) == 2);
         world.steer("prod", RolloutCommand::Resume).unwrap();
     }
-    world.traffic.is_backend_down = false;
+    world.traffic.outage = None;
     world.finish();
     assert_eq!(status(&world), SUCCEEDED);
 }
@@ -141,10 +147,10 @@ fn a_backend_that_is_down_for_all_pauses_after_five_minutes_and_again_five_minut
 fn a_short_outage_late_in_a_soak_pauses_nothing() {
     let mut world = rolling(None, canaries_first(1_200));
     world.run(600);
-    world.traffic.is_backend_down = true;
+    world.traffic.outage = Some(Outage::Rejecting);
     world.run(130);
     assert_eq!(status(&world), (RolloutState::Running, None, Some(Verdict::Backend)));
-    world.traffic.is_backend_down = false;
+    world.traffic.outage = None;
     world.finish();
     assert_eq!(status(&world), SUCCEEDED);
 }
@@ -153,7 +159,7 @@ fn a_short_outage_late_in_a_soak_pauses_nothing() {
 fn a_loss_that_begins_after_the_first_verdict_is_stopped() {
     let mut world = rolling(None, canaries_first(1_200));
     world.run(600);
-    world.traffic.leaks.insert(2, Leak::Fails);
+    world.traffic.edits.insert(2, Leak::Rejected);
     world.finish();
     assert_eq!((status(&world), world.reached(2)), (ROLLED_BACK, 2));
 }
@@ -161,7 +167,7 @@ fn a_loss_that_begins_after_the_first_verdict_is_stopped() {
 #[test]
 fn without_traffic_a_stage_passes_at_once_unless_the_plan_requires_data() {
     let mut world = reporting(2, 2);
-    world.traffic.is_idle = true;
+    world.traffic.pattern = Pattern::Exactly(0);
     world.run(600);
     let mut strict = world.clone();
     world.edit(put("prod").version(2).start(canaries_first(0)));
@@ -188,7 +194,7 @@ fn a_group_without_telemetry_has_no_verdict_unless_its_plan_requires_data() {
 fn a_declared_drop_passes_and_belongs_to_its_release() {
     let expected_drop = ExpectedDrop { logs: 90, ..ExpectedDrop::default() };
     let declaring = |put: Edit| Change { expected_drop: Some(expected_drop), ..put.into() };
-    let mut world = rolling(Some(Leak::Filters), StagedPlan { on_gate: GateAction::Pause, ..canaries_first(300) });
+    let mut world = rolling(Some(Leak::Filter), StagedPlan { on_gate: GateAction::Pause, ..canaries_first(300) });
     until_stopped(&mut world);
     world.change(declaring(put("prod").into())).unwrap();
     world.run(10);
@@ -205,13 +211,13 @@ fn a_declared_drop_passes_and_belongs_to_its_release() {
 #[test]
 fn a_second_attempt_with_the_same_fault_is_stopped_too() {
     for (leak, on_gate, expected) in [
-        (Leak::Filters, GateAction::RollBack, ROLLED_BACK),
-        (Leak::Filters, GateAction::Pause, PAUSED),
-        (Leak::IsDeaf, GateAction::Pause, PAUSED),
+        (Leak::Filter, GateAction::RollBack, ROLLED_BACK),
+        (Leak::Filter, GateAction::Pause, PAUSED),
+        (Leak::DrySource, GateAction::Pause, PAUSED),
     ] {
         let plan = StagedPlan { on_gate, ..canaries_first(0) };
         let mut world = rolling(Some(leak), plan.clone());
-        world.traffic.leaks.insert(4, leak);
+        world.traffic.edits.insert(4, leak);
         until_stopped(&mut world);
         world.run(if on_gate == GateAction::Pause { 900 } else { 10 });
         world.edit(put("prod").version(4).standing_plan(plan));
@@ -224,7 +230,7 @@ fn a_second_attempt_with_the_same_fault_is_stopped_too() {
 #[test]
 fn a_declared_drop_becomes_the_past_as_soon_as_it_has_settled_and_a_revert_may_bring_it_back() {
     let mut world = reporting(2, 2);
-    world.traffic.leaks.extend([(2, Leak::Filters), (4, Leak::Filters)]);
+    world.traffic.edits.extend([(2, Leak::Filter), (4, Leak::Filter)]);
     let expected_drop = Some(ExpectedDrop { logs: 90, ..ExpectedDrop::default() });
     let start = put("prod").version(2).standing_plan(canaries_first(0));
     world.change(Change { expected_drop, ..Edit::from(start).into() }).unwrap();
@@ -240,7 +246,7 @@ fn a_declared_drop_becomes_the_past_as_soon_as_it_has_settled_and_a_revert_may_b
 
 #[test]
 fn switching_telemetry_off_does_not_release_the_files_that_the_gate_has_stopped() {
-    let mut world = rolling(Some(Leak::IsDeaf), canaries_first(0));
+    let mut world = rolling(Some(Leak::DrySource), canaries_first(0));
     until_stopped(&mut world);
     let off = Edit::PutGroup(PutGroup { telemetry: Some(false), ..put("prod").0 });
     assert_eq!(world.try_edit(off.clone()).err(), Some(Rejection::BlindsDataGate(world.rollout("prod").id)));
@@ -254,7 +260,7 @@ fn switching_telemetry_on_is_not_blamed_for_the_loss_that_it_reveals() {
     world.has_collectors = true;
     world.join(4, Kind::Supervisor, "env=prod");
     world.settle(put("prod").selector("env=prod").version(1));
-    world.traffic.is_backend_down = true;
+    world.traffic.outage = Some(Outage::Rejecting);
     world.edit(put("prod").telemetry().start(plan([percent(50, 400), percent(100, 0)])));
     world.finish();
     assert_eq!(status(&world), (RolloutState::Succeeded, None, Some(Verdict::NoTelemetry)));
@@ -263,7 +269,7 @@ fn switching_telemetry_on_is_not_blamed_for_the_loss_that_it_reveals() {
 #[test]
 fn agents_that_are_moved_into_a_group_cannot_quarantine_its_settled_release() {
     let mut world = reporting(2, 2);
-    world.traffic.leaks.insert(2, Leak::Filters);
+    world.traffic.edits.insert(2, Leak::Filter);
     world.join(2, Kind::Supervisor, "env=test");
     world.settle(put("test").selector("env=test").telemetry().version(2));
     world.edit(put("test").selector("*").priority(1).standing_plan(canaries_first(0)));
@@ -273,7 +279,7 @@ fn agents_that_are_moved_into_a_group_cannot_quarantine_its_settled_release() {
 
 #[test]
 fn a_killed_node_blames_nothing_and_hides_no_loss() {
-    for (leak, expected) in [(None, SUCCEEDED), (Some(Leak::Fails), ROLLED_BACK)] {
+    for (leak, expected) in [(None, SUCCEEDED), (Some(Leak::Rejected), ROLLED_BACK)] {
         for killed_at in [5, 70, 130] {
             let mut world = rolling(leak, canaries_first(150));
             world.run(killed_at);
@@ -300,7 +306,7 @@ fn guests_cannot_stop_a_rollout_with_their_metrics() {
     world.has_collectors = true;
     enroll(&mut world, 4, "other");
     let mut world = with_a_past(world);
-    world.traffic.leaks.insert(2, Leak::Fails);
+    world.traffic.edits.insert(2, Leak::Rejected);
     world.settle(put("prod").version(2).start(plan([percent(50, 300), percent(100, 0)])));
     assert_eq!(status(&world), (RolloutState::Succeeded, None, Some(Verdict::NoTelemetry)));
 }

@@ -150,13 +150,15 @@ fn earlier_bad_health_counts_on_neither_side() {
     without_a_witness.disconnect([2], ReleaseReason::Goodbye);
     without_a_witness.run(600);
     let rollout = without_a_witness.rollout("prod");
-    assert_eq!((rollout.stages.len(), rollout.progress.obstacle), (1, Some(Obstacle::NoWorkingAgent)));
+    assert_eq!((rollout.stages.len(), rollout.state, rollout.gate), (1, RolloutState::Paused, Some(Gate::Unhealthy)));
 }
 
 #[test]
-fn clean_departures_count_on_neither_side() {
+fn a_few_clean_departures_only_delay_a_stage() {
     let mut world = soaking(5, 5, 60);
     world.disconnect(0..4, ReleaseReason::Goodbye);
+    world.run(100);
+    assert_eq!((world.reached(2), world.rollout("prod").progress.obstacle), (5, Some(Obstacle::Departures)));
     assert_succeeds(&mut world);
 }
 
@@ -247,15 +249,15 @@ fn sdks_without_health_or_status_complete_a_rollout() {
 }
 
 #[test]
-fn a_supervisors_timeout_counts_only_if_the_agent_is_not_healthy_30_seconds_later() {
+fn a_supervisors_timeout_counts_only_if_the_agent_has_not_started_within_the_confirmation_timeout() {
     let started_at = |seconds| {
         let mut world = prod(0, 3);
         world.spoil(2, Flaw::StartsAt(seconds));
         world.edit(put("prod").version(2));
         world
     };
-    assert_succeeds(&mut started_at(28));
-    assert_stopped(&mut started_at(40), Gate::Failed, 1);
+    assert_succeeds(&mut started_at(55));
+    assert_stopped(&mut started_at(65), Gate::Failed, 1);
 }
 
 #[test]

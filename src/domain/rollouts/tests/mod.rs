@@ -7,12 +7,16 @@ mod agent;
 mod changes;
 mod data_gate;
 mod evidence;
+mod fleets;
 mod gates;
 mod model;
 mod operator;
 mod pace;
+mod pipelines;
+mod platforms;
 mod referee;
 mod rollback_target;
+mod study;
 mod traffic;
 mod world;
 

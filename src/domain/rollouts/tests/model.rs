@@ -278,6 +278,8 @@ fn play(case: &Case) {
     if !case.actions.iter().any(|(action, _)| matches!(action, Action::Restore)) {
         world.referee.check_results(&world.fleet, &world.agents);
     }
+    // The gates need a past to tell the short lives of pods from evictions.
+    world.run(if world.agents.iter().any(|agent| agent.kind == Kind::Pod) { 200 } else { 0 });
     complete(&mut world, case.last_plan);
 }
 

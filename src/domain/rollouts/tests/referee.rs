@@ -11,7 +11,7 @@ use ampora_fleet::records::{AgentRecord, ConfigStatus, Group, ReleaseRef, Rollou
 use ampora_fleet::state::{Fleet, Reason};
 use ampora_ids::{InstanceUid, RolloutId};
 
-use super::agent::{Agent, Files};
+use super::agent::{Agent, Files, Kind, Wellness};
 use crate::impact::{AgentImpact, Impact};
 
 pub(super) const ANNOUNCED: &str = "no agent is offered what the preview did not announce";
@@ -98,7 +98,8 @@ impl Referee {
         if let Some(account) = self.accounts.get_mut(&agent.uid) {
             account.is_unheard &= agent.session.is_none();
         }
-        if agent.known.is_unhealthy && agent.known.status != ConfigStatus::Applying
+        if !matches!(agent.known.health, Wellness::Healthy | Wellness::ShutDown)
+            && agent.known.status != ConfigStatus::Applying
             || agent.known.status == ConfigStatus::Failed
         {
             let account = self.accounts.entry(agent.uid).or_default();
@@ -192,10 +193,11 @@ impl Referee {
         self.note(now, format_args!("rollout {} of {release:?} in {group}: {step:?}, {:?}", rollout.id, rollout.state));
         let is_member = |agent: &&Agent| group_of(fleet, agent).is_some_and(|it| it.name == *group);
         if matches!(step, Step::Pass) || rollout.state == RolloutState::Succeeded {
-            if !agents.iter().any(|agent| agent.works_with(release) && is_member(&agent)) {
+            let are_jobs = agents.iter().all(|agent| agent.kind == Kind::Job);
+            if !are_jobs && !agents.iter().any(|agent| agent.works_with(release) && is_member(&agent)) {
                 self.fail(PROVEN, group);
             }
-        } else if matches!(step, Step::Stop { .. }) && rollout.state == RolloutState::RollingBack {
+        } else if matches!(step, Step::Stop { .. } | Step::Halt { .. }) && rollout.state == RolloutState::RollingBack {
             self.stopped.insert(release);
             for agent in agents {
                 let account = self.accounts.entry(agent.uid).or_default();
@@ -213,7 +215,10 @@ impl Referee {
             for agent in agents.iter().filter(|agent| agent.is_present()) {
                 self.check_restored(fleet, agent, rollout);
                 let is_returning = self.accounts[&agent.uid].returns_from == Some(rollout.id) && is_member(&agent);
-                if is_returning && agent.known.status != ConfigStatus::Applied && agent.known.files != Some(release) {
+                // A supervisor calls the files that it runs failed while a component is ill.
+                let runs =
+                    agent.known.status == ConfigStatus::Applied || matches!(agent.known.health, Wellness::Ill(_));
+                if is_returning && !runs && agent.known.files != Some(release) {
                     self.fail(RESTORED, &name(agent.uid));
                 }
             }

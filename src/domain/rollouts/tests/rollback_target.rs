@@ -269,7 +269,7 @@ fn a_huge_rollback_waits_longer_for_its_agents() {
     world.steer("prod", RolloutCommand::RollBack).unwrap();
     let began = world.rollout("prod").changed_at_fleet;
     for (agents, limit_ms) in [(10, 300_000), (200_000, 600_000)] {
-        let mut census = Censuses::new(&world.fleet, began).finish().next().unwrap();
+        let mut census = Censuses::new(&world.fleet, began, [].into()).finish().next().unwrap();
         (0..agents).for_each(|_| census.unstaged.add(Standing::Works, None, true));
         census.returns.pending = 1;
         let step_after = |ms: u64| {

@@ -9,15 +9,18 @@ use std::sync::Arc;
 use ampora_fleet::effect::Effect;
 use ampora_fleet::outcome::{OpOutcome, Outcome};
 use ampora_fleet::proposal::{
-    CreateVersion, Entry, MoveRollouts, NodeBatch, NoteSilence, Origin, Proposal, RegisterNode, SessionOp, SilenceNote,
-    StageBody,
+    CreateVersion, Entry, MoveRollouts, NodeBatch, NoteSilence, Origin, Proposal, RegisterNode, SessionOp,
+    SetFeatureLevel, SilenceNote, StageBody,
 };
 use ampora_fleet::records::{ReleaseReason, Rollout, Silence, Synopsis, Transport};
-use ampora_fleet::state::{Fleet, Restore};
+use ampora_fleet::state::{FEATURE_LEVEL, Fleet, Restore};
 use ampora_ids::{Epoch, NodeId};
 use ampora_time::{FleetTime, WallTime};
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
 
 use super::agent::{Agent, Files, Flaw, Kind};
+use super::fleets::Churn;
 use super::referee::Referee;
 use super::traffic::{Collector, Traffic};
 use crate::census::Censuses;
@@ -34,6 +37,16 @@ const MONDAY: WallTime = WallTime::from_ms(1_704_067_200_000);
 /// The number of rounds of the planner in one second.
 const ROUNDS: usize = 3;
 
+/// The source of all chance in a world.
+#[derive(Clone)]
+pub(super) struct Dice(pub(super) SmallRng);
+
+impl Default for Dice {
+    fn default() -> Self {
+        Self(SmallRng::seed_from_u64(0))
+    }
+}
+
 #[derive(Clone, Default)]
 pub(super) struct World {
     pub(super) fleet: Fleet,
@@ -46,6 +59,8 @@ pub(super) struct World {
     /// Whether new agents report their own metrics.
     pub(super) has_collectors: bool,
     pub(super) traffic: Traffic,
+    pub(super) churn: Churn,
+    pub(super) dice: Dice,
     pub(super) index: u64,
     epoch: Epoch,
     batches: u64,
@@ -56,8 +71,13 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new() -> Self {
+        Self::at_level(FEATURE_LEVEL)
+    }
+
+    pub(super) fn at_level(level: u16) -> Self {
         let mut world = Self { now: 1, ..Self::default() };
         world.restart_node();
+        world.commit(SetFeatureLevel { level }).check().unwrap();
         for version in 1..=VERSIONS {
             let hash = Files { version, gateway: 0 }.hash();
             world.commit(StageBody { hash, part: 0, parts: 1, bytes: vec![version].into() }).check().unwrap();
@@ -94,13 +114,15 @@ impl World {
         self.index += 1;
         let applied = self.fleet.apply(self.index, &self.entry(proposal));
         for effect in &applied.effects {
-            for agent in &mut self.agents {
-                let is_concerned = matches!(effect, Effect::GroupChanged { .. })
-                    || *effect == Effect::AgentChanged { uid: agent.uid, may_change_desired: true };
-                if let Some(session) = &mut agent.session {
-                    session.is_outdated |= is_concerned;
-                }
-            }
+            let concerned = if let Effect::AgentChanged { uid, may_change_desired: true } = effect {
+                let index = usize::try_from(u128::from_be_bytes(*uid.as_bytes()) - 1).unwrap();
+                &mut self.agents[index..=index]
+            } else if matches!(effect, Effect::GroupChanged { .. }) {
+                &mut self.agents[..]
+            } else {
+                continue;
+            };
+            concerned.iter_mut().filter_map(|agent| agent.session.as_mut()).for_each(|it| it.is_outdated = true);
         }
         self.plan_at = Some(FleetTime::ZERO);
         applied.outcome
@@ -138,10 +160,10 @@ impl World {
     /// Adds agents that are not connected yet, and returns their indices.
     pub(super) fn create(&mut self, count: usize, kind: Kind, labels: &str) -> Range<usize> {
         let indices = self.agents.len()..self.agents.len() + count;
-        let collector = self.has_collectors.then(|| Collector::new(self.wall_time_in(0)));
+        let wall_time = self.wall_time_in(0);
         let new = |index| Agent {
             flaws: self.flaws.clone(),
-            collector: collector.clone(),
+            collector: self.has_collectors.then(|| Collector::new(wall_time, self.dice.0.random_range(10..=100))),
             ..Agent::new(index, kind, labels, self.now)
         };
         self.agents.extend(indices.clone().map(new));
@@ -161,7 +183,9 @@ impl World {
             let agent = &self.agents[index];
             let (uid, first) = (agent.uid, Some(Box::new(agent.full_state(self.now))));
             let stored = self.fleet.agent(uid).map(|record| Arc::clone(&record.description));
-            let claim = SessionOp::Claim { uid, expect: None, transport: Transport::WebSocket, first };
+            let transport =
+                if matches!(agent.kind, Kind::Poller(_) | Kind::Job) { Transport::Http } else { Transport::WebSocket };
+            let claim = SessionOp::Claim { uid, expect: None, transport, first };
             let [OpOutcome::Granted { fence, .. }] = self.batch(vec![claim])[..] else { panic!("no session") };
             self.agents[index].start_session(fence, self.fleet.agent(uid).unwrap());
             if stored.as_ref() != Some(&self.agents[index].description) {
@@ -220,21 +244,25 @@ impl World {
     }
 
     pub(super) fn run(&mut self, seconds: u64) {
-        for _ in 0..seconds {
-            self.now += 1;
-            self.replace_pods();
-            self.exchange();
-            if self.run_collectors() {
-                self.plan_at = Some(FleetTime::ZERO);
-            }
-            for _ in 0..ROUNDS {
-                if self.plan_at.take_if(|at| at.as_ms() <= self.now * 1_000).is_some() {
-                    self.move_rollouts();
-                    self.exchange();
-                }
+        (0..seconds).for_each(|_| self.tick());
+        self.referee.check_reasons(&self.fleet, &self.agents);
+    }
+
+    /// Runs for one second.
+    pub(super) fn tick(&mut self) {
+        self.now += 1;
+        self.replace_pods();
+        self.churn();
+        self.exchange();
+        if self.run_collectors() {
+            self.plan_at = Some(FleetTime::ZERO);
+        }
+        for _ in 0..ROUNDS {
+            if self.plan_at.take_if(|at| at.as_ms() <= self.now * 1_000).is_some() {
+                self.move_rollouts();
+                self.exchange();
             }
         }
-        self.referee.check_reasons(&self.fleet, &self.agents);
     }
 
     /// Runs until a condition holds, and returns the seconds that have passed.
@@ -243,7 +271,8 @@ impl World {
         let start = self.now;
         while !holds(self) {
             if self.now - start >= seconds_max {
-                let open: Vec<_> = self.fleet.open_rollouts().map(|it| (&it.group, it.state, &it.progress)).collect();
+                let open: Vec<_> =
+                    self.fleet.open_rollouts().map(|it| (&it.group, it.state, &it.reason, &it.progress)).collect();
                 self.referee.fail(what, &format!("not after {seconds_max} s; open are {open:?}"));
             }
             self.run(1);
@@ -274,7 +303,7 @@ impl World {
             for agent in self.agents.iter_mut().filter(|agent| agent.session.is_some()) {
                 agent.report(self.now);
                 if self.now >= agent.deferred_until
-                    && let Some(files) = agent.due_offer(&self.fleet)
+                    && let Some(files) = agent.due_offer(&self.fleet, self.now)
                 {
                     self.referee.offered(self.now, &self.fleet, agent, files);
                     agent.receive(files, self.now);
@@ -287,7 +316,7 @@ impl World {
     }
 
     /// Commits the reports that arrive by this time. Returns `true` if there were any.
-    fn deliver_reports(&mut self, agents: Range<usize>, until: u64) -> bool {
+    pub(super) fn deliver_reports(&mut self, agents: Range<usize>, until: u64) -> bool {
         let mut ops = Vec::new();
         for agent in &mut self.agents[agents] {
             for update in agent.arrived_reports(until) {
@@ -308,13 +337,16 @@ impl World {
         }
         let wall_time = (!self.is_wall_time_unknown).then(|| self.wall_time_in(0));
         let now = Now { fleet_time: self.fleet_time(), wall_time, planning_since: self.planning_since };
-        let mut censuses = Censuses::new(&self.fleet, now.fleet_time);
+        let is_held = |uid| self.fleet.agent(uid).is_some_and(|it| self.fleet.rollout_sparing_queues(it).is_some());
+        let held = self.agents.iter().filter(|agent| agent.is_stuck && is_held(agent.uid)).map(|agent| agent.uid);
+        let mut censuses = Censuses::new(&self.fleet, now.fleet_time, held.collect());
         self.fleet.agents(None).for_each(|agent| censuses.add(agent));
         let mut censuses: Vec<_> = censuses.finish().collect();
         self.exchange_readings(&mut censuses);
         let decisions: Vec<_> = censuses.iter().map(|it| plan(it, self.fleet.rollout_rules(), now)).collect();
         self.plan_at = decisions.iter().filter_map(|decision| decision.check_at).min();
-        let moves: Vec<_> = decisions.into_iter().filter_map(|decision| decision.rollout_move).collect();
+        let moves = decisions.into_iter().filter_map(|decision| decision.rollout_move);
+        let moves: Vec<_> = moves.map(|it| if self.fleet.has_controls() { it } else { it.at_first_level() }).collect();
         if moves.is_empty() {
             return;
         }

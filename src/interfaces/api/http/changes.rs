@@ -1,6 +1,7 @@
 //! Connects the handlers with the crate `changes`: supplies its context, and converts its errors to problems.
 
 use std::io;
+use std::sync::Arc;
 
 use ampora_api_types::checks::MissingComponent;
 use ampora_changes::{Bodies, ChangeContext, ChangeError};
@@ -28,6 +29,7 @@ impl Api {
             chooses_versions: false,
             agents_enroll: self.settings.agents_enroll,
             lacks_secrets_key: self.backend.vault().missing_key(&self.backend.view().fleet).is_some(),
+            stuck_agents: Arc::clone(&self.backend.flow().standings.stuck),
         }
     }
 

@@ -7,7 +7,6 @@ use ampora_fleet::records::{AgentUpdate, ConfigStatus, Health};
 use ampora_ids::{Fence, InstanceUid, NodeId};
 use ampora_storage_history::event::{EventKind, StreamId};
 use ampora_storage_history::query::{Item, Position};
-use ampora_time::WallTime;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -92,8 +91,8 @@ fn report_secret(app: &TestApp, uid: InstanceUid, error: &str, document: &str) {
                 healthy: false,
                 status: Arc::from(error),
                 last_error: Arc::from(error),
-                since: WallTime::ZERO,
                 body: Some(app.store_json(tree)),
+                ..Health::default()
             }),
             effective: Some(app.store_files(&[(&format!("http://u:{SECRET}@h/c.yaml"), document)])),
             components_hash: Some(vec![1]),

@@ -35,7 +35,7 @@ impl TestApp {
             status: Arc::default(),
             last_error: error.into(),
             since: WALL_TIME,
-            body: None,
+            ..Health::default()
         };
         self.report(uid, AgentUpdate { health: Some(health), ..AgentUpdate::default() });
     }

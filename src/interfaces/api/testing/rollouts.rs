@@ -14,7 +14,7 @@ impl TestApp {
     /// Lets the planner record one census of each open rollout, and take the step that is due.
     pub(crate) fn plan_rollouts(&self) {
         let (fleet, now) = (self.memory.view().fleet, self.memory.now());
-        let mut censuses = Censuses::new(&fleet, now.fleet_time);
+        let mut censuses = Censuses::new(&fleet, now.fleet_time, [].into());
         fleet.agents(None).for_each(|agent| censuses.add(agent));
         let now = Now { fleet_time: now.fleet_time, wall_time: Some(now.wall_time), planning_since: now.fleet_time };
         let moves = censuses.finish().filter_map(|census| plan(&census, fleet.rollout_rules(), now).rollout_move);

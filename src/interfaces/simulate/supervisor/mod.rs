@@ -3,7 +3,7 @@
 //!
 //! A start takes six messages: the description, the list of components when the server asks for it, and the four
 //! messages of a launch of the collector. A change takes seven: *applying* with the old effective configuration, an
-//! empty health, a launch, and *applied*. Measurements of different builds are only comparable while this stays the
+//! empty health, a launch, and *applied*. A goodbye takes two. Measurements of different builds are only comparable while this stays the
 //! same, so the tests compare it with messages that were captured from a real supervisor.
 
 mod collector;
@@ -214,5 +214,14 @@ impl Agent for Supervisor {
             }
         }
         Some(encode_frame(&message))
+    }
+
+    fn last_messages(&mut self) -> Vec<Vec<u8>> {
+        let stopping = wire::ComponentHealth { status: "StatusStopping".to_owned(), ..Default::default() };
+        let shut_down = wire::ComponentHealth { last_error: "Supervisor is shutdown".to_owned(), ..Default::default() };
+        let last = [(stopping, None), (shut_down, Some(wire::AgentDisconnect {}))].map(|(health, agent_disconnect)| {
+            encode_frame(&wire::AgentToServer { health: Some(health), agent_disconnect, ..self.sender.next_message() })
+        });
+        last.into()
     }
 }

@@ -98,4 +98,8 @@ impl Agent for ReportingAgent {
     fn due_message(&mut self, wall_time: WallTime) -> Option<Vec<u8>> {
         self.agent.due_message(wall_time)
     }
+
+    fn last_messages(&mut self) -> Vec<Vec<u8>> {
+        self.agent.last_messages()
+    }
 }

@@ -25,7 +25,7 @@ use super::outgoing::{self, EncodedMessage, acknowledgement, encode};
 use crate::identity::enrollment::{self, EnrollError};
 use crate::identity::uids::{self, Arrival, MessageRoute};
 use crate::identity::{issuance, shared_uid};
-use crate::offers::{Offers, connection_settings, delivery, desired};
+use crate::offers::{Offers, bridges, connection_settings, delivery, desired};
 use crate::ownership::claims::{self, ClaimStatus};
 use crate::ownership::transitions;
 use crate::reports::convert::LargeParts;
@@ -130,6 +130,7 @@ fn serve(
         let uid = arrival.uid();
         let needs_commit = !enrollment::is_enrolled(&server.node, source, uid)
             || issuance::is_requested(&arrival.incoming.message)
+            || bridges::may_lack_status(&arrival.incoming.message)
             || is_poll && delivery::has_pending_deliveries(&server.offers, uid);
         let agent = attached_agent.take().filter(|agent| agent.uid == uid);
         let agent = agent.unwrap_or_else(|| server.sessions.agent(uid, source.transport()));
@@ -226,6 +227,11 @@ async fn prepare(
             return Err(EncodedMessage { is_claim_lost: true, ..encode(transport, &acknowledgement(uid)) });
         }
         ClaimStatus::Owned(_) | ClaimStatus::Pending => {}
+    }
+    if bridges::may_lack_status(message)
+        && let Some(status) = Box::pin(bridges::implied_status(&server.offers, agent.uid, message)).await
+    {
+        arrival.incoming.message.remote_config_status = Some(status);
     }
     if is_poll {
         // Boxed, so that the many sockets that wait for a claim do not each reserve memory for this large future.

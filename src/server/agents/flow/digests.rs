@@ -98,12 +98,13 @@ fn publish(flow: &Flow, fleet: &Fleet, has_telemetry: bool) {
     let standings = digests.values().flat_map(|digest| digest.standings.iter().copied()).collect();
     let mut missing = other_nodes(&flow.node, fleet);
     missing.retain(|node| has_telemetry && !digests.contains_key(node));
-    let traffic = figures.traffic(None);
+    let tiers = Tiers::of(fleet);
+    let traffic = figures.traffic(&tiers, None);
     if !missing.is_empty() {
         // A part of the rates would look like a loss of data.
         flow.has_gap.store(true, Ordering::Relaxed);
     } else if !traffic.groups.is_empty() {
-        old.archive.write().record(flow.node.clock.wall_time(), &traffic, &Tiers::of(fleet));
+        old.archive.write().record(flow.node.clock.wall_time(), &traffic, &tiers);
         flow.is_unsaved.store(true, Ordering::Relaxed);
     }
     let (standings, archive) = (old.standings.replaced_by(standings), Arc::clone(&old.archive));

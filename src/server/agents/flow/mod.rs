@@ -9,10 +9,12 @@ mod intake;
 mod logs;
 mod messages;
 mod outlets;
+mod queues;
 mod state;
 mod tracks;
 
 pub(crate) use self::intake::take;
 pub use self::messages::{Message, Reply, ask, evidence, serve};
+pub use self::outlets::difference;
 pub use self::state::{Flow, drive};
 pub(crate) use self::tracks::note_offer;

@@ -1,15 +1,16 @@
-//! A cache of the outlets of agents' files: the destinations of their exporters, and their settings for own metrics.
+//! A cache of the outlets of agents' files: their pipelines, the destinations of their exporters, and their settings for own metrics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use ampora_base::tasks::heavy;
 use ampora_collector::composition::Layer;
 use ampora_collector::destinations::{self, Outlets};
-use ampora_fleet::records::{AgentRecord, Release};
+use ampora_fleet::records::{AgentRecord, Release, ReleaseRef, Rollout};
 use ampora_fleet::state::Fleet;
-use ampora_ids::{ConfigHash, InstanceUid};
+use ampora_flow::Difference;
+use ampora_ids::{ConfigHash, InstanceUid, ReleaseId};
 use lru::LruCache;
 use parking_lot::Mutex;
 
@@ -23,8 +24,8 @@ const COMBINATIONS_MAX: NonZeroUsize = NonZeroUsize::new(2048).expect("the numbe
 #[derive(Debug)]
 pub(super) struct OutletCache {
     cached: Mutex<LruCache<ConfigHash, Arc<Outlets>>>,
-    /// The combinations that [`load_requested`] will load, each with one of its agents.
-    requested: Mutex<BTreeMap<ConfigHash, InstanceUid>>,
+    /// The combinations that [`load_requested`] will load, each with one of its agents and its release.
+    requested: Mutex<BTreeMap<ConfigHash, (InstanceUid, ReleaseId)>>,
 }
 
 impl Default for OutletCache {
@@ -34,11 +35,11 @@ impl Default for OutletCache {
 }
 
 impl OutletCache {
-    /// Returns the outlets of an agent if they are cached, and requests them otherwise.
-    pub(super) fn get_or_request(&self, fleet: &Fleet, agent: &AgentRecord) -> Option<Arc<Outlets>> {
-        let combination = agent.combination_of(&release_of(fleet, agent)?.reference);
+    /// Returns the outlets that a release gives an agent if they are cached, and requests them otherwise.
+    pub(super) fn get_or_request(&self, release: &ReleaseRef, agent: &AgentRecord) -> Option<Arc<Outlets>> {
+        let combination = agent.combination_of(release);
         let cached = self.cached.lock().get(&combination).cloned();
-        self.requested.lock().extend(cached.is_none().then_some((combination, agent.uid)));
+        self.requested.lock().extend(cached.is_none().then_some((combination, (agent.uid, release.id))));
         cached
     }
 }
@@ -46,14 +47,42 @@ impl OutletCache {
 /// Loads the outlets that were requested since the last call.
 pub(super) async fn load_requested(flow: &Flow, fleet: &Fleet) {
     let requested = std::mem::take(&mut *flow.outlets.requested.lock());
-    for agent in requested.into_values().filter_map(|uid| fleet.agent_record(uid)) {
-        load(flow, fleet, agent).await;
+    for (uid, release) in requested.into_values() {
+        if let Some(agent) = fleet.agent_record(uid) {
+            load_release(flow, fleet.release(release), agent).await;
+        }
     }
 }
 
 /// Returns the outlets of an agent. They are empty if it has no release, or the files are gone or cannot be read.
 pub(super) async fn load(flow: &Flow, fleet: &Fleet, agent: &AgentRecord) -> Arc<Outlets> {
-    let Some(release) = release_of(fleet, agent) else { return Arc::default() };
+    load_release(flow, release_of(fleet, agent), agent).await
+}
+
+/// Compares the files of a rollout's release with those that some agents ran before, each given with its release.
+pub async fn difference(flow: &Flow, rollout: &Rollout, earlier: &[(InstanceUid, Option<ReleaseId>)]) -> Difference {
+    let (fleet, mut difference) = (flow.node.consensus.view().fleet.clone(), Difference::default());
+    let (secrets, mut seen) = (rollout.renewed_secrets(), BTreeSet::new());
+    for (agent, earlier) in earlier.iter().filter_map(|(uid, earlier)| Some((fleet.agent(*uid)?, *earlier))) {
+        // A new pod has run nothing before, so it is compared with the release that the rollout replaces.
+        let earlier = earlier.or(rollout.from.as_ref().map(|from| from.id)).unwrap_or(rollout.to.id);
+        let [old, new] = [earlier, rollout.to.id].map(|id| fleet.release(id));
+        let combinations = [old, new].map(|release| release.map(|it| agent.combination_of(&it.reference)));
+        if seen.insert(combinations) {
+            let (old, new) = (load_release(flow, old, agent).await, load_release(flow, new, agent).await);
+            let was_incomplete = difference.is_incomplete;
+            old.topology.add_difference(&new.topology, &secrets, &mut difference);
+            // The same files have the same receivers, even if a reference hides them.
+            if combinations[0] == combinations[1] && secrets.is_empty() {
+                difference.is_incomplete = was_incomplete;
+            }
+        }
+    }
+    difference
+}
+
+async fn load_release(flow: &Flow, release: Option<&Arc<Release>>, agent: &AgentRecord) -> Arc<Outlets> {
+    let Some(release) = release else { return Arc::default() };
     let (cache, combination) = (&flow.outlets.cached, agent.combination_of(&release.reference));
     if let Some(outlets) = cache.lock().get(&combination) {
         return Arc::clone(outlets);
@@ -67,6 +96,6 @@ pub(super) async fn load(flow: &Flow, fleet: &Fleet, agent: &AgentRecord) -> Arc
     outlets
 }
 
-fn release_of<'a>(fleet: &'a Fleet, agent: &AgentRecord) -> Option<&'a Arc<Release>> {
+pub(super) fn release_of<'a>(fleet: &'a Fleet, agent: &AgentRecord) -> Option<&'a Arc<Release>> {
     fleet.release(agent.rollout_history.release?).or_else(|| fleet.release(fleet.release_of(agent)?))
 }

@@ -10,14 +10,15 @@ use ampora_collector::destinations::Outlets;
 use ampora_collector::own_metrics::Obstacle;
 use ampora_fleet::records::{AgentRecord, Offer, SessionRecord};
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Counts, Evidence, Kind, PerSignal, Sample, Signal, State, Track};
+use ampora_flow::{Counts, Evidence, Kind, PerSignal, Sample, Signal, State, TAIL_SAMPLER, Track};
 use ampora_ids::InstanceUid;
 use ampora_index::flow::{AgentFigures, Digest, Figures, HourSums, NO_GROUP, Standing};
 use ampora_time::{FleetTime, WallTime};
 use parking_lot::Mutex;
 
-use super::{Flow, intake, outlets};
+use super::{Flow, intake, outlets, queues};
 use crate::node::LocalNode;
+use crate::sessions::agent::StuckQueue;
 
 /// The number of locks. A pass over all tracks holds one at a time.
 const SHARDS: usize = 64;
@@ -57,6 +58,8 @@ struct Watched {
     /// The arrival of the last export.
     heard_at: Option<WallTime>,
     losing_since: Option<WallTime>,
+    /// Whether the session has been told of a stuck queue.
+    is_stuck: bool,
     /// The agent's group at its last export.
     group: Option<Arc<str>>,
     process: Option<Process>,
@@ -92,6 +95,7 @@ impl Tracks {
                 offered_at: None,
                 heard_at: None,
                 losing_since: None,
+                is_stuck: false,
                 group: None,
                 process: None,
             })
@@ -119,16 +123,30 @@ impl Watched {
 
     /// Records a sample, and returns the items since the previous one. `current` describes the sample's process, if
     /// that is new.
-    fn record(&mut self, mut sample: Sample, current: Process, now: WallTime) -> Option<PerSignal<Counts>> {
+    fn record(
+        &mut self,
+        fleet: &Fleet,
+        mut sample: Sample,
+        current: Process,
+        now: WallTime,
+    ) -> Option<PerSignal<Counts>> {
         // The last export of a process arrives when the agent already has its next configuration.
         self.process.take_if(|process| process.start != current.start);
         if let Some(process) = self.process.as_mut().filter(|process| *process.outlets == Outlets::default()) {
             process.outlets = Arc::clone(&current.outlets);
         }
         let outlets = &self.process.get_or_insert(current).outlets;
-        for reading in sample.readings.iter_mut().filter(|reading| reading.kind == Kind::Exporter) {
-            let configured = || outlets.destination(&reading.id, reading.signal.name()).cloned();
-            reading.destination = reading.destination.take().or_else(configured);
+        let wiring = &outlets.topology.wiring;
+        for reading in &mut sample.readings {
+            if reading.kind == Kind::Exporter && reading.destination.is_none() {
+                reading.destination = outlets.destination(&reading.id, reading.signal.name()).cloned();
+            } else if let Some(id) = wiring.tail_sampler.as_ref().filter(|_| *reading.id == *TAIL_SAMPLER) {
+                reading.id = Arc::clone(id);
+            }
+        }
+        // Older nodes could not read the states that follow from the wiring.
+        if fleet.has_controls() {
+            self.track.set_wiring(wiring);
         }
         let delta = self.track.record(&sample, now);
         self.heard_at = Some(now);
@@ -153,6 +171,19 @@ impl Watched {
             None if self.heard_at.is_some() => SilenceCause::Stopped,
             None => SilenceCause::Unreachable,
         })
+    }
+
+    /// Returns the standing and the queue, if a restart would discard a stuck one.
+    fn stuck_queue(
+        &self,
+        flow: &Flow,
+        fleet: &Fleet,
+        agent: &AgentRecord,
+        now: WallTime,
+    ) -> Option<(Standing, StuckQueue)> {
+        let topology = &self.process.as_ref().filter(|_| fleet.has_controls())?.outlets.topology;
+        let stuck: Vec<_> = self.track.stuck_exporters(now).filter(|id| topology.has_memory_queue(id)).collect();
+        (!stuck.is_empty()).then(|| queues::judge(flow, fleet, agent, topology, &stuck))
     }
 
     fn add_to(&self, figures: &mut Figures, uid: InstanceUid, now: WallTime) {
@@ -208,7 +239,7 @@ pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Sample)>) {
         let counts = flow.tracks.update(uid, now, |watched| {
             watched.group = Some(Arc::clone(&group));
             watched.follow(&fleet, record);
-            watched.record(sample, process, now)
+            watched.record(&fleet, sample, process, now)
         });
         count_exports(ExportOutcome::Used, 1);
         let (counts, sums) = (counts.unwrap_or_default(), items.entry(group).or_default());
@@ -238,17 +269,27 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> Digest {
     if has_telemetry {
         flow.sessions.registry.uids().into_iter().filter(is_due).for_each(|uid| tracks.update(uid, now, |_| ()));
     }
-    let mut digest = Digest::default();
+    let (mut digest, mut queues) = (Digest::default(), Vec::new());
     for shard in &tracks.0 {
         shard.lock().retain(|uid, watched| {
             let Some(record) = owned(&flow.node, fleet, *uid).filter(|record| record.sent_telemetry()) else {
                 let has_left = intake::owner(fleet, *uid).is_some_and(|owner| owner != flow.node.id);
                 // The fleet may not have recorded the offer yet, or the agent may be reconnecting.
                 let active_at = watched.asked_at().max(watched.heard_at.unwrap_or_default());
+                if std::mem::take(&mut watched.is_stuck) {
+                    queues.extend(fleet.agent_record(*uid).map(|record| (record, None)));
+                }
                 return !has_left && now.abs_diff(active_at) < OFFER_LAG_MS;
             };
-            let outlets = || flow.outlets.get_or_request(fleet, record);
-            digest.standings.push((*uid, watched.standing(now, outlets)));
+            let outlets = || flow.outlets.get_or_request(&outlets::release_of(fleet, record)?.reference, record);
+            let standing = watched.standing(now, outlets);
+            let (stuck, queue) =
+                (standing == Standing::Losing).then(|| watched.stuck_queue(flow, fleet, record, now)).flatten().unzip();
+            let standing = stuck.unwrap_or(standing);
+            digest.standings.push((*uid, standing));
+            if std::mem::replace(&mut watched.is_stuck, queue.is_some()) || queue.is_some() {
+                queues.push((record, queue));
+            }
             // Another team may take the name of a deleted group, and must not see these figures under it.
             let is_foreign =
                 |name: &str| name != NO_GROUP && fleet.group(name).is_none_or(|it| !it.admits(record.team()));
@@ -259,6 +300,7 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> Digest {
             true
         });
     }
+    queues.into_iter().for_each(|(record, queue)| queues::tell_session(flow, record, queue));
     digest.figures.note_teams(fleet);
     digest
 }
@@ -330,6 +372,7 @@ mod tests {
             note_offer(&server.flow, first_asked, true);
             let verdict_of = |uid| {
                 let canary = Canary {
+                    has_passed: false,
                     evidence: evidence(&server.flow, uid, server.node.consensus.fleet_time()),
                     confirmed_ms_ago: Some(0),
                 };

@@ -63,7 +63,15 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
         None if record.is_described() => Cow::Borrowed(record),
         None => return false,
     };
-    let desired = fleet.desired(&latest);
+    let mut desired = fleet.desired(&latest);
+    if let Some(queue) = &state.stuck_queue
+        && let Some(open) = fleet.rollout_sparing_queues(&latest)
+        && desired.basis == Basis::Rollout(open.id)
+        && queue.altered_by != Some(open.id)
+    {
+        let current = latest.rollout_history.release.and_then(|id| fleet.release(id));
+        (desired.version, desired.basis) = (current.map(|release| release.reference.clone()), Basis::Kept);
+    }
     let desired_hash = desired.version.as_ref().map(|release| latest.hash_of(release));
     // A rollout tries files again that have failed on the agent in an earlier one. It does so once, although the record
     // shows the old failure until the new offer is in the log.

@@ -4,6 +4,7 @@
 //! `own_telemetry` and `connection_settings` add settings to a message. [`delivery`] passes instructions to sessions.
 
 pub mod agent_types;
+pub(crate) mod bridges;
 pub mod cache;
 pub(crate) mod connection_settings;
 pub(crate) mod credential;

@@ -9,6 +9,7 @@ use ampora_collector::synopsis;
 use ampora_fleet::records::{
     AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, PackageAggregate, PipelineSet,
 };
+use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::{KEY_BYTES_MAX, REPORTED_ERROR_BYTES_MAX};
 use ampora_ids::{BodyHash, InstanceUid};
 use ampora_proto::attributes;
@@ -48,6 +49,8 @@ pub struct LargeParts {
     pub description: Option<Arc<Description>>,
     /// The summary of the health, and the encoded `ComponentHealth` message.
     pub health: Option<(Health, Body)>,
+    /// The summary from feature level 2 on, if it differs.
+    refined_health: Option<Box<Health>>,
     /// The encoded `EffectiveConfig` message.
     pub effective: Option<Body>,
     /// The pipelines of the effective configuration, if they are known.
@@ -84,15 +87,30 @@ impl LargeParts {
         }
     }
 
+    /// Takes the health of components and collectors into the summary, if all nodes judge by it.
+    pub fn refine_health(&mut self, fleet: &Fleet) {
+        if let (Some(refined), Some((summary, _)), true) =
+            (self.refined_health.take(), &mut self.health, fleet.has_controls())
+        {
+            *summary = *refined;
+        }
+    }
+
     fn new(
         uid: InstanceUid,
         reported: Option<&wire::AgentDescription>,
         tree: Option<&wire::ComponentHealth>,
         effective: Option<&wire::EffectiveConfig>,
     ) -> Self {
+        let summary = tree.map(health);
         Self {
+            refined_health: summary
+                .as_ref()
+                .zip(tree)
+                .and_then(|(it, tree)| super::health::refined(it, tree))
+                .map(Box::new),
             description: reported.map(|reported| Arc::new(description(uid, reported))),
-            health: tree.map(|tree| (health(tree), Body::of(tree))),
+            health: summary.zip(tree.map(Body::of)),
             effective: effective.map(Body::of),
             pipelines: effective.and_then(synopsis::reported_pipelines),
         }
@@ -189,8 +207,7 @@ fn health(tree: &wire::ComponentHealth) -> Health {
         healthy: tree.healthy,
         status: redacted_excerpt(&tree.status, 2 * SHORT_TEXT_BYTES_MAX),
         last_error: clip_error(&tree.last_error),
-        since: WallTime::ZERO,
-        body: None,
+        ..Health::default()
     }
 }
 

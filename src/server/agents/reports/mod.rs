@@ -10,6 +10,7 @@ pub mod bodies;
 pub mod body_nodes;
 pub(crate) mod components;
 pub mod convert;
+mod health;
 pub mod labels;
 pub mod pending;
 pub mod recorder;

@@ -8,7 +8,7 @@ mod schedule;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use ampora_base::net::limits::QuotaKey;
-use ampora_fleet::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Health};
+use ampora_fleet::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Health, pods};
 use ampora_ids::InstanceUid;
 use ampora_time::BootTime;
 
@@ -298,9 +298,12 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
     {
         return Urgency::Immediate;
     }
-    let healthy_differs =
-        update.health.as_ref().is_some_and(|new| record.health.as_ref().map(|old| old.healthy) != Some(new.healthy));
-    let state_differs = healthy_differs
+    let condition_differs = update.health.as_ref().is_some_and(|new| {
+        // The gates read the ready pods of a bridge from its status.
+        let meaning = |it: &Health| (it.condition(), it.components, pods(&it.status));
+        record.health.as_ref().map(meaning) != Some(meaning(new))
+    });
+    let state_differs = condition_differs
         || update.moves_body_node
         || differs(update.description.as_ref(), Some(&record.description))
         || differs(update.capabilities.as_ref(), Some(&record.capabilities))

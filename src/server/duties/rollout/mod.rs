@@ -9,6 +9,7 @@ mod quarantine_log;
 mod temporary_parts;
 mod transitions;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use ampora_agents::flow::Flow;
 use ampora_fleet::proposal::{MoveRollouts, RolloutMove};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::ROLLOUT_MOVES_MAX;
+use ampora_ids::InstanceUid;
 use ampora_rollouts::census::{Census, Censuses};
 use ampora_rollouts::data_gate::DataSample;
 use ampora_rollouts::overlays::{self, OverlayPlanner};
@@ -55,12 +57,14 @@ struct Duty {
 pub async fn perform(lease: LeaseGuard, flow: Arc<Flow>) {
     let (samples, samples_seen) = watch::channel(Vec::new());
     let (readings, readings_seen) = watch::channel(Readings::new());
-    tokio::join!(run_rounds(lease, samples, readings_seen), data_readings::keep_current(&flow, samples_seen, readings));
+    let rounds = run_rounds(lease, &flow, samples, readings_seen);
+    tokio::join!(rounds, data_readings::keep_current(&flow, samples_seen, readings));
 }
 
 /// Plans whenever the fleet changes, a deadline passes, or the data gate has a new reading.
 async fn run_rounds(
     lease: LeaseGuard,
+    flow: &Flow,
     samples: watch::Sender<Vec<DataSample>>,
     mut readings: watch::Receiver<Readings>,
 ) {
@@ -74,7 +78,7 @@ async fn run_rounds(
         transitions.update_metrics(&view.fleet);
         quarantine_log.log_new(&view.fleet, node.clock.wall_time());
         let (now, began_at) = (node.consensus.fleet_time(), node.clock.boot_time());
-        let mut censuses = take_census(&view.fleet, now).await;
+        let mut censuses = take_census(&view.fleet, now, flow.board().standings.held()).await;
         samples.send_replace(censuses.iter().filter_map(Census::data_sample).cloned().collect());
         readings.mark_unchanged();
         for census in &mut censuses {
@@ -85,6 +89,10 @@ async fn run_rounds(
         // The wait for commits is not included: one that a leader failure delays would pause the duty for minutes.
         let census_time = Duration::from_millis(node.clock.boot_time().ms_since(began_at));
         let mut check_at = duty.move_rollouts(&view.fleet, censuses, now).await;
+        // No change of the fleet tells that an owner has begun or ceased to withhold an offer.
+        if view.fleet.open_rollouts().next().is_some() && !flow.board().standings.stuck.is_empty() {
+            check_at = check_at.into_iter().chain([now + INTERVAL_MS]).min();
+        }
         if has_overlays {
             temporary_parts::move_overlays(&duty.lease, &mut overlay_planner, &view.fleet, &outdated, now).await;
             check_at = check_at.into_iter().chain([now + INTERVAL_MS]).min();
@@ -103,8 +111,8 @@ async fn run_rounds(
     }
 }
 
-async fn take_census(fleet: &Fleet, now: FleetTime) -> Vec<Census> {
-    let mut censuses = Censuses::new(fleet, now);
+async fn take_census(fleet: &Fleet, now: FleetTime, held: BTreeSet<InstanceUid>) -> Vec<Census> {
+    let mut censuses = Censuses::new(fleet, now, held);
     let (mut after, mut has_more) = (None, fleet.open_rollouts().next().is_some());
     while has_more {
         let chunk: Vec<_> = fleet.agents(after).take(RECORDS_PER_YIELD).collect();
@@ -124,7 +132,8 @@ impl Duty {
         let (mut moves, mut checks) = (Vec::<RolloutMove>::new(), Vec::new());
         for census in censuses {
             let decision = plan(&census, fleet.rollout_rules(), time);
-            moves.extend(decision.rollout_move);
+            let readable = decision.rollout_move.map(|it| if fleet.has_controls() { it } else { it.at_first_level() });
+            moves.extend(readable.filter(|it| it.step.is_some() || it.progress != census.rollout.progress));
             checks.extend(decision.check_at);
         }
         if moves.iter().any(|it| it.step.is_none()) {

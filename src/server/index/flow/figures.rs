@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Delta, OTHER_DESTINATIONS, PerSignal, Signal, Sum, Sums};
+use ampora_flow::{Delivery, Delta, OTHER_DESTINATIONS, PerSignal, Signal, Sum, Sums};
 use ampora_ids::InstanceUid;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
+
+use super::Tiers;
 
 /// The name under which the agents without a group are summed. No group has this name.
 pub const NO_GROUP: &str = "";
@@ -80,7 +82,7 @@ impl Figures {
         let mut lost_at = BTreeSet::new();
         for exporter in &delta.exporters {
             let place = self.place(group, exporter.destination.as_ref(), exporter.signal);
-            lost_at.extend(exporter.losing.then(|| place.clone()));
+            lost_at.extend((exporter.delivery == Delivery::Losing).then(|| place.clone()));
             if let Some(share) = exporter.queue_share {
                 self.add_queue(place, (share, uid));
             }
@@ -134,14 +136,17 @@ impl Figures {
         }
     }
 
-    /// Returns the rates of all groups, or of only one.
-    pub fn traffic(&self, only: Option<&str>) -> Traffic {
+    /// Returns the rates of all groups, or of only one. Unconfirmed items count as sent if the next tier accepts them.
+    pub fn traffic(&self, tiers: &Tiers, only: Option<&str>) -> Traffic {
         let mut traffic = Traffic::default();
-        for (name, group) in self.sums.groups().iter().filter(|(name, _)| only.is_none_or(|only| only == &***name)) {
+        for (name, group) in self.sums.groups() {
             traffic.groups.insert(Arc::clone(name), group.signals);
             let edges = group.destinations.iter().map(|(to, sums)| ((Arc::clone(name), Arc::clone(to)), *sums));
             traffic.edges.extend(edges);
         }
+        tiers.confirm(&mut traffic);
+        traffic.groups.retain(|name, _| only.is_none_or(|only| only == &**name));
+        traffic.edges.retain(|(name, _), _| only.is_none_or(|only| only == &**name));
         traffic
     }
 

@@ -1,5 +1,6 @@
 //! Whether the data of each agent arrives.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_api_types::agents::AgentState;
@@ -22,13 +23,20 @@ pub enum Standing {
     Silent(SilenceCause),
     /// See [`FlowState::Off`].
     Off,
+    /// See [`FlowState::CannotBeJudged`]. It needs feature level 2, like the next two.
+    CannotBeJudged,
+    /// The agent loses data, and a restart would also discard a stuck queue.
+    Stuck,
+    /// The agent is stuck, and its owner therefore withholds the offer of a rollout.
+    Held,
 }
 
 impl Standing {
     /// Returns the state in the API.
     pub fn state(self) -> FlowState {
         match self {
-            Self::Losing => FlowState::Losing,
+            Self::Losing | Self::Stuck | Self::Held => FlowState::Losing,
+            Self::CannotBeJudged => FlowState::CannotBeJudged,
             Self::Flowing => FlowState::Flowing,
             Self::Idle => FlowState::Idle,
             Self::Silent(_) => FlowState::NoTelemetry,
@@ -38,7 +46,7 @@ impl Standing {
 
     /// Returns `true` if the agent has current rates.
     pub fn is_reporting(self) -> bool {
-        matches!(self, Self::Losing | Self::Flowing | Self::Idle)
+        !matches!(self, Self::Silent(_) | Self::Off)
     }
 }
 
@@ -48,13 +56,18 @@ impl From<State> for Standing {
             State::Flowing => Self::Flowing,
             State::Idle => Self::Idle,
             State::Losing => Self::Losing,
+            State::CannotBeJudged => Self::CannotBeJudged,
         }
     }
 }
 
 /// The standings that owners have reported, sorted by uid. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Standings(Arc<[(InstanceUid, Standing)]>);
+pub struct Standings {
+    all: Arc<[(InstanceUid, Standing)]>,
+    /// The agents that are [`Standing::Stuck`] or [`Standing::Held`].
+    pub stuck: Arc<BTreeSet<InstanceUid>>,
+}
 
 impl Standings {
     /// Returns the standings in `reported`, which are the same as these if none has changed.
@@ -63,16 +76,25 @@ impl Standings {
         // Two nodes report an agent that has just moved.
         reported.sort();
         reported.dedup_by_key(|(uid, _)| *uid);
-        if *self.0 == *reported { self.clone() } else { Self(reported.into()) }
+        if *self.all == *reported {
+            return self.clone();
+        }
+        let stuck = reported.iter().filter(|(_, standing)| matches!(standing, Standing::Stuck | Standing::Held));
+        Self { stuck: Arc::new(stuck.map(|(uid, _)| *uid).collect()), all: reported.into() }
+    }
+
+    /// Returns the agents that are [`Standing::Held`].
+    pub fn held(&self) -> BTreeSet<InstanceUid> {
+        self.stuck.iter().copied().filter(|uid| self.get(*uid) == Some(Standing::Held)).collect()
     }
 
     /// Returns `true` if one is a clone of the other, or both are empty.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0) || self.0.is_empty() && other.0.is_empty()
+        Arc::ptr_eq(&self.all, &other.all) || self.all.is_empty() && other.all.is_empty()
     }
 
     fn get(&self, uid: InstanceUid) -> Option<Standing> {
-        self.0.binary_search_by_key(&uid, |(uid, _)| *uid).ok().map(|index| self.0[index].1)
+        self.all.binary_search_by_key(&uid, |(uid, _)| *uid).ok().map(|index| self.all[index].1)
     }
 
     /// Returns the agents whose standing differs from that in `old`, some of them twice.
@@ -81,7 +103,7 @@ impl Standings {
             return Vec::new();
         }
         let differences = [(self, old), (old, self)].into_iter().flat_map(|(one, other)| {
-            one.0.iter().filter(|(uid, standing)| other.get(*uid) != Some(*standing)).map(|(uid, _)| *uid)
+            one.all.iter().filter(|(uid, standing)| other.get(*uid) != Some(*standing)).map(|(uid, _)| *uid)
         });
         differences.collect()
     }

@@ -11,6 +11,9 @@ use super::Traffic;
 /// The highest tier. Groups that send to each other in a circle all reach it.
 const TIER_MAX: u32 = 8;
 
+/// A tier that accepts this share of what is sent to it gets all of it. The two are measured at different moments.
+const CONFIRMING_SHARE: f64 = 0.9;
+
 /// The name of a team, or `None` for no team.
 type Team = Option<Arc<str>>;
 
@@ -63,20 +66,49 @@ impl Tiers {
         depths
     }
 
-    /// Returns the rates from end to end: items that one group sends to another are accepted once, and count as sent
-    /// when they leave the last group that reports.
-    pub fn end_to_end(&self, traffic: &Traffic) -> PerSignal<Rates> {
-        let mut inflows = BTreeMap::<&Arc<str>, PerSignal<f64>>::new();
+    /// Counts the unconfirmed items that go to another group as sent, as far as that group accepts them.
+    pub(super) fn confirm(&self, traffic: &mut Traffic) {
+        let inflows = self.inflows(traffic);
+        let shares: BTreeMap<_, _> = (inflows.iter())
+            .filter_map(|(group, inflow)| {
+                let sums = traffic.groups.get(*group)?;
+                let share = |signal| (sums[signal].rates.accepted - inflow[signal].sent) / inflow[signal].accepted;
+                Some((*group, PerSignal::from_fn(share)))
+            })
+            .collect();
+        for ((from, destination), sums) in &mut traffic.edges {
+            let Some(shares) = self.group_at(from, destination).and_then(|group| shares.get(group)) else { continue };
+            for (signal, share) in shares.iter().filter(|(_, share)| share.is_finite()) {
+                let rates = &mut sums[signal].rates;
+                let confirmed = rates.accepted * if *share >= CONFIRMING_SHARE { 1.0 } else { share.max(0.0) };
+                (rates.accepted, rates.sent) = (rates.accepted - confirmed, rates.sent + confirmed);
+                if let Some(group) = traffic.groups.get_mut(from) {
+                    group[signal].rates.sent += confirmed;
+                }
+            }
+        }
+    }
+
+    /// Returns the sums of the edges that lead to each group.
+    fn inflows(&self, traffic: &Traffic) -> BTreeMap<&Arc<str>, PerSignal<Rates>> {
+        let mut inflows = BTreeMap::<_, PerSignal<Rates>>::new();
         for ((from, destination), sums) in &traffic.edges {
             if let Some(group) = self.group_at(from, destination) {
                 let inflow = inflows.entry(group).or_default();
-                Signal::ALL.into_iter().for_each(|signal| inflow[signal] += sums[signal].rates.sent);
+                Signal::ALL.into_iter().for_each(|signal| inflow[signal] += sums[signal].rates);
             }
         }
+        inflows
+    }
+
+    /// Returns the rates from end to end: items that one group sends to another are accepted once, and count as sent
+    /// when they leave the last group that reports.
+    pub fn end_to_end(&self, traffic: &Traffic) -> PerSignal<Rates> {
+        let inflows = self.inflows(traffic);
         PerSignal::from_fn(|signal| {
             let mut total = Rates::default();
             for (name, sums) in &traffic.groups {
-                let (rates, inflow) = (sums[signal].rates, inflows.get(name).map_or(0.0, |inflow| inflow[signal]));
+                let (rates, inflow) = (sums[signal].rates, inflows.get(name).map_or(0.0, |inflow| inflow[signal].sent));
                 total += Rates { accepted: (rates.accepted - inflow).max(0.0), sent: rates.sent - inflow, ..rates };
             }
             Rates { sent: total.sent.max(0.0), ..total }
@@ -93,6 +125,22 @@ mod tests {
     fn logs(accepted: f64, sent: f64) -> PerSignal<Sum> {
         let rates = Rates { accepted, sent, ..Rates::default() };
         PerSignal { logs: Sum { rates, ..Sum::default() }, ..PerSignal::default() }
+    }
+
+    #[test]
+    fn unconfirmed_items_are_sent_as_far_as_the_next_tier_accepts_them() {
+        let tiers = Tiers {
+            receivers: [(None, [("gateway".to_owned(), "gateways".into())].into())].into(),
+            ..Tiers::default()
+        };
+        for (accepted, expected) in [(Some(95.0), 100.0), (Some(40.0), 40.0), (Some(0.0), 0.0), (None, 0.0)] {
+            let edges = [(("edge".into(), "gateway:4317".into()), logs(100.0, 0.0))].into();
+            let mut traffic = Traffic { groups: [("edge".into(), logs(100.0, 0.0))].into(), edges };
+            traffic.groups.extend(accepted.map(|accepted| ("gateways".into(), logs(accepted, accepted))));
+            tiers.confirm(&mut traffic);
+            assert_eq!(traffic.groups["edge"], logs(100.0, expected));
+            assert_eq!(Vec::from_iter(traffic.edges.into_values()), [logs(100.0 - expected, expected)]);
+        }
     }
 
     #[test]

@@ -1,7 +1,9 @@
-//! The tests that take minutes. They use the collector that has OTLP exporters and common processors.
+//! The tests that take minutes.
 
 mod outages;
 mod own_readers;
+mod pipelines;
+mod trials;
 mod verdicts;
 
 use std::time::Duration;

@@ -8,18 +8,14 @@ use std::time::Duration;
 
 use ampora_api_types::data_gate::{DataVerdict, ExpectedDrop};
 use ampora_api_types::flow::Signal;
-use ampora_api_types::rollout_plans::{NewRollout, NewStage, StageAdvance};
-use ampora_api_types::rollouts::{Gate, ROLL_BACK_ROLLOUT, Rollout, RolloutState, START_ROLLOUT, StageState};
-use ampora_test_kit::requests::{stage, version};
-use ampora_test_kit::{Stopwatch, TIMEOUT, eventually, label, within};
+use ampora_api_types::rollouts::{Gate, Rollout, RolloutState, StageState};
+use ampora_test_kit::{eventually, label};
 
+use super::trials::Trials;
 use super::{GOOD, SHORT};
 use crate::interop::clients::Supervisor;
-use crate::interop::data_gate::site::{GROUP, Layout, Route, Site};
+use crate::interop::data_gate::site::{Layout, Route, Site};
 use crate::interop::data_gate::traffic::Pattern;
-
-/// The time within which the gate must have decided.
-const VERDICT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Collectors with their default interval of own metrics. Many of them start at once, which takes time.
 const REAL_TIME: Layout = Layout { interval: Duration::from_secs(60), apply_timeout: Duration::from_secs(20), ..SHORT };
@@ -80,62 +76,15 @@ const FAULTS: [Fault; 7] = [
     },
 ];
 
-/// A site whose collectors return to [`GOOD`] after each rollout.
-struct Trials {
-    site: Site,
-    good_hash: String,
-}
-
 impl Trials {
     fn start(layout: Layout) -> Self {
-        let site = Site::start(layout, &[]);
-        Self { good_hash: site.deploy(GOOD), site }
+        Self::new(Site::start(layout, &[]), GOOD)
     }
 
-    /// Waits until all collectors run the good version and have a past with it. Then starts a rollout of the changed
-    /// version, whose first stage waits for an operator once it has passed, and returns its ID.
+    /// Starts the rollout of [`GOOD`] with one text replaced.
     fn roll_out(&self, [old, new]: [&str; 2], expected_drop: Option<ExpectedDrop>) -> String {
-        let node = self.site.node();
-        self.site.until_running(&self.good_hash);
-        thread::sleep(2 * self.site.layout.interval + Duration::from_secs(10));
         assert!(GOOD.contains(old), "{old}");
-        node.create_version("edge", &GOOD.replace(old, new));
-        let selector = Some("canary=true".to_owned());
-        let canaries = NewStage { selector, advance: Some(StageAdvance::Manual), ..NewStage::default() };
-        let plan = NewRollout {
-            replaces: node.group(GROUP).rollout,
-            stages: Some(vec![canaries, stage(100)]),
-            expected_drop,
-            ..NewRollout::new(GROUP.to_owned(), version("edge", None))
-        };
-        node.call(&START_ROLLOUT.call().body(&plan)).id
-    }
-
-    /// Waits for a state of a rollout, or until a gate has stopped it.
-    fn until(&self, id: &str, what: &str, condition: impl Fn(&Rollout) -> bool) -> Rollout {
-        within(VERDICT_TIMEOUT).every(Duration::from_millis(500)).until(what, || {
-            let rollout = self.site.node().rollout(id);
-            if rollout.gate.is_some() || condition(&rollout) { Ok(rollout) } else { Err(format!("{rollout:#?}")) }
-        })
-    }
-
-    /// Waits until a gate has stopped the rollout, or its first stage has passed.
-    fn until_decided(&self, id: &str, name: &str) -> Rollout {
-        let began = Stopwatch::now();
-        let rollout = self.until(id, name, |rollout| rollout.stages[0].state == StageState::Waiting);
-        let (interval, text) = (self.site.layout.interval, rollout.data.as_ref().map_or("", |data| &data.text));
-        eprintln!("{name}, with exports every {interval:?}: decided after {} s: {text}", began.elapsed().as_secs());
-        rollout
-    }
-
-    fn until_rolled_back(&self, id: &str) -> Rollout {
-        let is_over = |rollout: &Rollout| rollout.state == RolloutState::RolledBack;
-        self.site.node().within(2 * TIMEOUT).until_rollout(id, "the canaries have returned", is_over)
-    }
-
-    fn roll_back(&self, id: &str) {
-        self.site.node().call(&ROLL_BACK_ROLLOUT.at([id]));
-        self.until_rolled_back(id);
+        self.start_rollout(&GOOD.replace(old, new), |plan| plan.expected_drop = expected_drop)
     }
 
     fn assert_stopped(&self, fault: &Fault) {
@@ -157,14 +106,6 @@ impl Trials {
             self.roll_back(&id);
         }
         assert_eq!(offers_to_others(), offers_before, "{name}: the version has reached more than the canaries");
-    }
-
-    /// Asserts that the first stage passes with one of these verdicts, and returns the canaries to the good version.
-    fn assert_passes(&self, id: &str, name: &str, verdicts: &[DataVerdict]) {
-        let rollout = self.until_decided(id, name);
-        let is_expected = rollout.data.as_ref().is_some_and(|data| verdicts.contains(&data.verdict));
-        assert!(rollout.gate.is_none() && is_expected, "{name}: {rollout:#?}");
-        self.roll_back(id);
     }
 
     /// Starts a harmless rollout, and waits until its canaries have confirmed.

@@ -11,8 +11,7 @@ use ampora_time::FleetTime;
 use super::desired::Basis;
 use crate::effect::Effect;
 use crate::records::{
-    Admission, AgentRecord, AgentUpdate, Attempt, BadHealth, ConfigStatus, Failure, Gate, Offer, ReleaseRef,
-    Unrenderable,
+    Admission, AgentRecord, AgentUpdate, Attempt, ConfigStatus, Gate, Offer, ReleaseRef, Unrenderable,
 };
 use crate::rows::RowKey;
 use crate::state::Fleet;
@@ -24,10 +23,6 @@ const APPLY_TIMEOUT: &str = "apply timeout exceeded";
 
 /// The error of an agent that takes a failure back while it is unhealthy. Its collector may still be starting.
 pub(super) const STILL_UNHEALTHY: &str = "the agent is still unhealthy";
-
-/// The period of bad health that is a failure however short it is. The two before it may be the restart that applies the
-/// release, and a reboot.
-const EPISODES_MAX: u8 = 3;
 
 impl Fleet {
     /// Notes that an agent has entered a group by itself, if its labels differ from those in `before` in such a way.
@@ -65,9 +60,8 @@ impl Fleet {
             Some(hash) => self.find_offer(before, agent, hash, true),
             None => answered.and_then(|hash| self.find_offer(before, agent, hash, false)),
         };
-        let was_unhealthy = before.is_unhealthy();
         if let Some((release, basis)) = offer {
-            let is_new = self.note_offer(now, agent, release, basis, was_unhealthy);
+            let is_new = self.note_offer(now, agent, release, basis, before);
             // An earlier failure of the same files must neither count against this offer nor keep it from being repeated.
             let fails_again = update.config.as_ref().is_some_and(|report| report.status == ConfigStatus::Failed);
             if is_new && !fails_again && update.sent_hash.is_some() && agent.config.failed_hash == update.sent_hash {
@@ -88,7 +82,7 @@ impl Fleet {
             self.follow_overlay(agent);
         }
         self.follow_foreign_files(agent);
-        if let Some(attempt) = self.judge(now, update, agent, was_unhealthy) {
+        if let Some(attempt) = self.judge(now, update, before, agent) {
             Arc::make_mut(&mut agent.rollout_history).attempt = Some(attempt);
         }
     }
@@ -143,7 +137,7 @@ impl Fleet {
         if let Some(rollout) = reached_by {
             let rollback_target = self.rollback_target_of(before).or(rollout.from.as_ref().map(|from| from.id));
             Arc::make_mut(&mut agent.rollout_history).release = rollback_target;
-            self.note_offer(now, agent, rollout.to.id, Basis::Rollout(rollout.id), before.is_unhealthy());
+            self.note_offer(now, agent, rollout.to.id, Basis::Rollout(rollout.id), before);
         }
     }
 
@@ -187,7 +181,7 @@ impl Fleet {
         agent: &mut AgentRecord,
         release: ReleaseId,
         basis: Basis,
-        is_unhealthy: bool,
+        before: &AgentRecord,
     ) -> bool {
         let rollout = if let Basis::Rollout(id) = basis { Some(id) } else { None };
         let (has_it, attempt) = (agent.rollout_history.release == Some(release), agent.attempt());
@@ -227,7 +221,7 @@ impl Fleet {
                 rollback_target,
                 offered_at: now,
                 confirmed_at: None,
-                bad_health: BadHealth { precedes_offer: is_unhealthy, ..BadHealth::default() },
+                bad_health: self.health_at_offer(now, before),
                 timed_out_at: None,
                 failure: None,
             });
@@ -275,7 +269,13 @@ impl Fleet {
     }
 
     /// Returns the attempt as the update leaves it, or `None` if it does not change.
-    fn judge(&self, now: FleetTime, update: &AgentUpdate, agent: &AgentRecord, was_unhealthy: bool) -> Option<Attempt> {
+    fn judge(
+        &self,
+        now: FleetTime,
+        update: &AgentUpdate,
+        before: &AgentRecord,
+        agent: &AgentRecord,
+    ) -> Option<Attempt> {
         let stored = agent.attempt().filter(|attempt| agent.rollout_history.release == Some(attempt.release))?;
         let is_watched = self.watching_rollout(agent).is_some();
         if stored.confirmed_at.is_some() && stored.failure.is_none() && !is_watched {
@@ -291,21 +291,21 @@ impl Fleet {
         if !is_unhealthy {
             attempt.timed_out_at = None;
         }
-        count_health(&mut attempt.bad_health, now, was_unhealthy, is_unhealthy, is_confirmed);
+        self.follow_health(&mut attempt.bad_health, now, update, [before, agent], is_confirmed);
         let has_failed = update.config.is_some() && config.failed_hash == Some(hash);
         let may_recover = config.error.contains(APPLY_TIMEOUT) || *config.error == *STILL_UNHEALTHY;
         if has_failed && config.reported() == Some(hash) && may_recover {
             attempt.timed_out_at = attempt.timed_out_at.or(Some(now)).filter(|_| is_unhealthy);
         } else if has_failed {
-            fail(&mut attempt, agent, hash, Gate::Failed, now);
-        } else if is_watched && attempt.bad_health.episodes >= EPISODES_MAX {
-            fail(&mut attempt, agent, hash, Gate::Unhealthy, now);
+            self.fail(&mut attempt, agent, hash, Gate::Failed, now);
+        } else if is_watched && self.keeps_exiting(&attempt, agent) {
+            self.fail(&mut attempt, agent, hash, Gate::Unhealthy, now);
         }
         (attempt != *stored).then_some(attempt)
     }
 
     /// Returns the active rollout whose gates count the agent's attempt.
-    fn watching_rollout(&self, agent: &AgentRecord) -> Option<RolloutId> {
+    pub(super) fn watching_rollout(&self, agent: &AgentRecord) -> Option<RolloutId> {
         self.rollout_of(agent.attempt()?).filter(|rollout| rollout.is_active()).map(|rollout| rollout.id)
     }
 
@@ -359,11 +359,11 @@ impl Fleet {
         let Some(attempt) = &mut Arc::make_mut(&mut agent.rollout_history).attempt else {
             return;
         };
-        let due = attempt.fails_at(self.rollout_rules().unhealthy_limit_ms()).filter(|(at, _)| *at <= cx.fleet_time);
+        let due = self.fails_at(&before, attempt).filter(|(at, _)| *at <= cx.fleet_time);
         if let Some((_, gate)) = due {
             let release = self.releases.get(&attempt.release);
             let hash = release.map_or(ConfigHash([0; 32]), |release| before.hash_of(&release.reference));
-            fail(attempt, &before, hash, gate, cx.fleet_time);
+            self.fail(attempt, &before, hash, gate, cx.fleet_time);
             self.put_followed_agent(cx, &before, agent);
         }
     }
@@ -387,56 +387,4 @@ impl Fleet {
             self.put_followed_agent(cx, &before, agent);
         }
     }
-
-    /// Starts or stops the clock of an agent's bad health, because its session begins or ends. Time without a session
-    /// does not count, and neither does a session that ended with its node at an unknown time.
-    pub(in crate::state) fn time_health(&self, now: FleetTime, agent: &mut AgentRecord, is_connecting: bool) {
-        let Some(stored) =
-            agent.attempt().filter(|attempt| attempt.failure.is_none()).map(|attempt| attempt.bad_health)
-        else {
-            return;
-        };
-        let passed_ms = stored.since.filter(|_| self.session_valid(agent)).map_or(0, |since| now.ms_since(since));
-        let is_counted = agent.is_unhealthy() && !stored.precedes_offer && self.watching_rollout(agent).is_some();
-        let since = (is_connecting && is_counted).then_some(now);
-        let timed = BadHealth { past_ms: stored.past_ms.saturating_add(passed_ms), since, ..stored };
-        if timed != stored
-            && let Some(attempt) = &mut Arc::make_mut(&mut agent.rollout_history).attempt
-        {
-            attempt.bad_health = timed;
-        }
-    }
-
-    /// Forgets how often an agent that shuts down without an error has been unhealthy, because each stop and each start
-    /// counts once. The duration of its bad health still counts.
-    pub(in crate::state) fn excuse_restart(agent: &mut AgentRecord) {
-        if agent.health.as_ref().is_none_or(|health| health.last_error.is_empty())
-            && agent.attempt().is_some_and(|attempt| attempt.failure.is_none() && attempt.bad_health.episodes > 0)
-            && let Some(attempt) = &mut Arc::make_mut(&mut agent.rollout_history).attempt
-        {
-            attempt.bad_health.episodes = 0;
-        }
-    }
-}
-
-fn count_health(it: &mut BadHealth, now: FleetTime, was_unhealthy: bool, is_unhealthy: bool, is_confirmed: bool) {
-    if !is_unhealthy {
-        let passed_ms = it.since.take().filter(|_| !it.expects_restart).map_or(0, |since| now.ms_since(since));
-        it.expects_restart &= !was_unhealthy;
-        it.past_ms = if it.has_worked { it.past_ms.saturating_add(passed_ms) } else { 0 };
-        it.precedes_offer = false;
-        it.has_worked |= is_confirmed;
-    } else if !was_unhealthy {
-        it.episodes = it.episodes.saturating_add((!it.expects_restart).into());
-        it.since = Some(now);
-    }
-}
-
-/// Records a failure with the most specific error that the agent has reported, unless the attempt has one already.
-fn fail(attempt: &mut Attempt, agent: &AgentRecord, hash: ConfigHash, gate: Gate, now: FleetTime) {
-    let reported = Some(&agent.config.error).filter(|_| gate == Gate::Failed);
-    let health = agent.health.iter().filter(|health| !health.healthy);
-    let mut texts = reported.into_iter().chain(health.flat_map(|health| [&health.last_error, &health.status]));
-    let message = texts.find(|text| !text.is_empty()).cloned().unwrap_or_else(|| gate.as_str().into());
-    attempt.failure.get_or_insert_with(|| Box::new(Failure { gate, hash, at: now, message }));
 }

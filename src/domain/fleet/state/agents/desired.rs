@@ -177,8 +177,11 @@ impl Fleet {
         self.check_may_give(agent, &open.to)?;
         let is_paused = open.state == RolloutState::Paused;
         let may_offer = open.may_offer() || is_paused && mutants::is_active(Mutant::PauseIgnored);
-        // An agent without a configuration has nothing to lose, so it does not wait for a group's first release.
-        let is_covered = || open.stage_of(agent).is_some() || group.settled.is_none() && agent.is_unconfigured();
+        // Two kinds of agents do not wait for a group's first release: one without a configuration has nothing to lose,
+        // and a new one may end before any stage reaches it.
+        let is_new = || self.has_controls() && agent.first_seen > open.started_at && agent.attempt().is_none();
+        let is_covered =
+            || open.stage_of(agent).is_some() || group.settled.is_none() && (agent.is_unconfigured() || is_new());
         if agent.attempt().is_some_and(|attempt| open.has_made(attempt)) || may_offer && is_covered() {
             // The release may have been assigned under another name since the start.
             let release = group.assigned.as_ref().filter(|assigned| assigned.id == open.to.id);
@@ -257,6 +260,18 @@ impl Fleet {
     fn check_may_give(&self, agent: &AgentRecord, release: &ReleaseRef) -> Result<(), Reason> {
         agent.check_can_run(release)?;
         if release.may_reach(agent) && !self.is_revoked_for(agent, release) { Ok(()) } else { Err(Reason::Forbidden) }
+    }
+
+    /// Returns the rollout whose offer an agent must wait for while a restart would discard a stuck queue. Nothing waits
+    /// that takes a release, a temporary part or a revoked secret away.
+    pub fn rollout_sparing_queues(&self, agent: &AgentRecord) -> Option<&Arc<Rollout>> {
+        let group = self.group_of(agent).filter(|_| self.has_controls())?;
+        let open = self.open_rollout(&group.name).filter(|open| open.is_active() && open.spares_queues())?;
+        let current = &self.release(agent.rollout_history.release?)?.reference;
+        let goes_back = group.previous.as_ref().is_some_and(|previous| previous.id == open.to.id);
+        let has_it = current.id == open.to.id || agent.offer_of(current) == agent.offer_of(&open.to);
+        let may_keep = !self.must_return(agent) && !self.is_revoked(current) && current.may_reach(agent);
+        (may_keep && !goes_back && !has_it).then_some(open)
     }
 
     /// Returns `true` if the attempt has failed, or its rollout has been withdrawn.

@@ -1,6 +1,7 @@
 //! Agents: their sessions, reports and labels, their desired configuration, and the search for them.
 
 mod attempts;
+pub(super) mod bad_health;
 pub(super) mod desired;
 pub(crate) mod forget_agent;
 pub(crate) mod node_batch;

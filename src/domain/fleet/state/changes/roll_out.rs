@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ampora_ids::RolloutId;
+use ampora_time::FleetTime;
 
 use super::{Arrival, Change, Session};
 use crate::mutants::{self, Mutant};
@@ -231,6 +232,9 @@ impl Fleet {
                 first.continued_by = Some(id);
             }
         }
+        if it.change.now.is_some() && self.has_controls() {
+            rollout.loss_accepted_at.get_or_insert(FleetTime::ZERO);
+        }
         if let Some(cluster) = &it.change.cluster {
             self.give_control(cx, cluster, id)?;
         }
@@ -263,6 +267,10 @@ fn take_over_from(it: &Situation<'_>, open: &Rollout, new: &mut Rollout) {
     let keeps_state = it.intent.cause == Cause::None && !it.leaves_plan_of(open) && new.plan != RolloutPlan::AllAtOnce;
     if keeps_state && (keeps_verdict || open.gate != Some(Gate::Data)) {
         (new.state, new.reason, new.gate) = (open.state, Arc::clone(&open.reason), open.gate);
+    }
+    // Only a resume accepts the loss of stuck queues.
+    if open.state == RolloutState::Paused && new.state != RolloutState::Paused {
+        new.loss_accepted_at.take_if(|at| *at == FleetTime::ZERO);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_ids::{InstanceUid, RolloutId};
-use ampora_time::WallTime;
+use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::ROLLOUT_ACTOR;
@@ -11,7 +11,8 @@ use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
-    AuditAction, Gate, GateAction, OpenedStage, Progress, Quarantined, Rollout, RolloutPlan, RolloutState, StageState,
+    AuditAction, Gate, GateAction, LOST_MESSAGE, Obstacle, OpenedStage, Progress, Quarantined, Rollout, RolloutPlan,
+    RolloutState, StageState,
 };
 use crate::state::Fleet;
 use crate::state::audit::{AuditedChange, Json};
@@ -82,6 +83,42 @@ pub enum Step {
     },
     /// Ends a rollout whose release has settled, or a rollback.
     End,
+    /// Like [`Self::Stop`], for a sign that the planner has compared with a control. It needs feature level 2.
+    Halt {
+        /// The gate.
+        gate: Gate,
+        /// The number of agents that are blamed on the release.
+        agents: u32,
+        /// The sign in words.
+        reason: Arc<str>,
+        /// Whether the release is proven to be worse. Otherwise the rollout only pauses.
+        may_roll_back: bool,
+    },
+    /// Pauses the rollout for this reason, so that resuming it restarts the agents with a stuck queue. It needs feature
+    /// level 2.
+    AskToRestart(Arc<str>),
+}
+
+impl RolloutMove {
+    /// Returns the nearest move that nodes at feature level 1 can read. A rollout then waits where it would pause.
+    #[must_use]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other steps and obstacles are of level 1")]
+    pub fn at_first_level(mut self) -> Self {
+        self.step = self.step.and_then(|step| match step {
+            Step::Halt { gate, agents, may_roll_back, .. } => may_roll_back.then_some(Step::Stop { gate, agents }),
+            Step::AskToRestart(_) => None,
+            step => Some(step),
+        });
+        self.progress.obstacle = self.progress.obstacle.map(|obstacle| match obstacle {
+            Obstacle::Outage | Obstacle::Departures => Obstacle::GateAtRisk,
+            Obstacle::Updating | Obstacle::NoConfirmation => Obstacle::NoWorkingAgent,
+            obstacle => obstacle,
+        });
+        if let Some(check) = &mut self.progress.data {
+            Arc::make_mut(check).judgment.lower_to_first_level();
+        }
+        self
+    }
 }
 
 impl Step {
@@ -142,7 +179,19 @@ impl Fleet {
             Step::End => return self.end_rollout(cx, rollout),
             _ if !rollout.is_active() => return,
             Step::Stop { gate, agents } if may_stop(&rollout, gate) => {
-                return self.stop_at_gate(cx, rollout, gate, agents);
+                let (message, rolls_back) = (explain_stop(&rollout.progress, gate), rolls_back(&rollout, gate));
+                return self.stop_at_gate(cx, rollout, (gate, agents, &message), rolls_back);
+            }
+            Step::Halt { gate, agents, ref reason, may_roll_back } => {
+                let rolls_back = may_roll_back && rollout.on_gate() == GateAction::RollBack;
+                if rolls_back || rollout.gate.is_none() {
+                    self.stop_at_gate(cx, rollout, (gate, agents, reason), rolls_back);
+                }
+                return;
+            }
+            Step::AskToRestart(ref reason) if rollout.state == RolloutState::Running => {
+                rollout.loss_accepted_at.get_or_insert(FleetTime::ZERO);
+                return self.pause_for(cx, rollout, &reason[..reason.floor_char_boundary(DETAIL_BYTES_MAX)]);
             }
             Step::MarkFailed(ref agents) => return agents.iter().for_each(|uid| self.fail_if_due(cx, *uid)),
             Step::Hold(until) => {
@@ -191,22 +240,29 @@ impl Fleet {
         self.set_rollout_state(cx, rollout, state, &reason);
     }
 
-    fn stop_at_gate(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, gate: Gate, failures: u32) {
-        let message = explain_stop(&rollout.progress, gate);
+    fn pause_for(&mut self, cx: &mut Context<'_>, rollout: Rollout, reason: &str) {
+        let detail = ("reason", Json::Text(reason.to_owned()));
+        self.record_rollout_event(cx, AuditAction::RolloutGatePaused, &rollout, detail);
+        self.set_rollout_state(cx, rollout, RolloutState::Paused, reason);
+    }
+
+    fn stop_at_gate(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut rollout: Rollout,
+        (gate, failures, message): (Gate, u32, &str),
+        rolls_back: bool,
+    ) {
         let message = message[..message.floor_char_boundary(DETAIL_BYTES_MAX)].into();
         let twin = Some(rollout.to.twin()).filter(|twin| rollout.from.as_ref().is_none_or(|from| from.id != *twin));
         let quarantine =
             Quarantined { release: rollout.to.clone(), twin, gate, message, failures, since: cx.wall_time };
-        let reason = quarantine.reason();
+        // A pause for an outage blames no agent, so its message is all of its reason.
+        let reason =
+            if failures == 0 && self.has_controls() { quarantine.message.to_string() } else { quarantine.reason() };
         rollout.gate = Some(gate);
-        if !rolls_back(&rollout, gate) {
-            self.record_rollout_event(
-                cx,
-                AuditAction::RolloutGatePaused,
-                &rollout,
-                ("reason", Json::Text(reason.clone())),
-            );
-            return self.set_rollout_state(cx, rollout, RolloutState::Paused, &reason);
+        if !rolls_back {
+            return self.pause_for(cx, rollout, &reason);
         }
         let before = Json::or_null(self.groups.get(&rollout.group).map(|group| &**group));
         let Some(group) = self.roll_back(cx, rollout, &reason) else {
@@ -221,10 +277,10 @@ impl Fleet {
     }
 }
 
-/// Returns `true` if a gate may stop the rollout. A pause by the data gate can still turn into a rollback.
+/// Returns `true` if a gate may stop the rollout. A pause for weak evidence can still turn into a rollback.
 fn may_stop(rollout: &Rollout, gate: Gate) -> bool {
     let has_evidence = gate != Gate::Data || rollout.progress.data.as_ref().is_some_and(|check| check.is_objection());
-    has_evidence && rollout.gate.is_none_or(|earlier| earlier == Gate::Data && rolls_back(rollout, gate))
+    has_evidence && (rollout.gate.is_none() || rolls_back(rollout, gate))
 }
 
 fn rolls_back(rollout: &Rollout, gate: Gate) -> bool {
@@ -241,7 +297,7 @@ fn explain_stop(progress: &Progress, gate: Gate) -> String {
         }
         (Gate::Data, Some(check), _) => check.judgment.text.clone(),
         (Gate::Failed | Gate::Unhealthy, _, Some(most_frequent)) => most_frequent.message.to_string(),
-        _ => "the agent disconnected and did not return".to_owned(),
+        _ => LOST_MESSAGE.to_owned(),
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use ampora_time::WallTime;
 use proptest::prelude::Strategy;
 
 use super::*;
@@ -111,8 +110,7 @@ impl BulkRestart {
     }
 
     fn set_health(&mut self, n: u64, healthy: bool) {
-        let health =
-            Some(Health { healthy, status: "".into(), last_error: "".into(), since: WallTime::ZERO, body: None });
+        let health = Some(Health { healthy, status: "".into(), last_error: "".into(), ..Health::default() });
         self.log.apply_batch(vec![report(n, AgentUpdate { health, ..AgentUpdate::default() })]);
     }
 

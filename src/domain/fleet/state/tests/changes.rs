@@ -207,8 +207,7 @@ impl Log {
     }
 
     fn report_health(&mut self, n: u64, healthy: bool) {
-        let health =
-            Health { healthy, status: "".into(), last_error: "exited".into(), since: WallTime::ZERO, body: None };
+        let health = Health { healthy, status: "".into(), last_error: "exited".into(), ..Health::default() };
         self.update(n, AgentUpdate { health: Some(health), ..AgentUpdate::default() });
     }
 

@@ -64,7 +64,7 @@ fn update() -> impl Strategy<Value = AgentUpdate> {
         last_error: status.clone(),
         status,
         since: WallTime::from_ms(7),
-        body: None,
+        ..Health::default()
     });
     let report = (config_hash(), status(), text(), 0..70_usize).prop_map(|(hash, status, error, length)| {
         ConfigReport { hash: hash.0.iter().cycle().take(length).copied().collect(), status, error }

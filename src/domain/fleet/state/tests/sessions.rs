@@ -117,13 +117,7 @@ fn reports_replace_only_the_fields_that_they_contain() {
     let mut log = Log::with_node();
     log.add_agent(1, "prod");
     let unhealthy = |error: &str| AgentUpdate {
-        health: Some(Health {
-            healthy: false,
-            status: "".into(),
-            last_error: error.into(),
-            since: WallTime::ZERO,
-            body: None,
-        }),
+        health: Some(Health { healthy: false, status: "".into(), last_error: error.into(), ..Health::default() }),
         ..AgentUpdate::default()
     };
     log.fleet_time = FleetTime::from_ms(5_000);

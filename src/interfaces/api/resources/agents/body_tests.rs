@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use ampora_fleet::records::{self, AgentUpdate};
 use ampora_proto::capabilities::agent::REPORTS_EFFECTIVE_CONFIG;
-use ampora_time::WallTime;
 use axum::http::Method;
 use serde_json::json;
 
@@ -51,8 +50,8 @@ async fn health_and_components_come_from_their_bodies() {
         healthy: true,
         status: Arc::from("ok"),
         last_error: Arc::from(""),
-        since: WallTime::ZERO,
         body,
+        ..records::Health::default()
     };
     app.report(
         uid,

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use ampora_api_types::agents::ConfigCondition;
 use ampora_fleet::records::{AgentRecord, EXITED_MARKER, Gate};
-use ampora_fleet::state::{Desired, Reason};
+use ampora_fleet::state::{Desired, Reason, SIGNAL_MARKER, SIGNAL_TEXT};
 use ampora_ids::InstanceUid;
 use ampora_index::state::{keeps_ended_part, withheld};
 use ampora_proto::excerpt::CUT;
@@ -22,7 +22,9 @@ const COLLECTOR_LOG_HINT: &str = "the reason is in the collector's log on the ag
 
 /// Returns a hint for an agent's last health error, or an empty string if none is needed.
 pub(super) fn health_hint(uid: InstanceUid, error: &str) -> String {
-    if error.contains(CUT) {
+    if error.contains(SIGNAL_MARKER) {
+        SIGNAL_TEXT.to_owned()
+    } else if error.contains(CUT) {
         format!("`ampora agents show {uid} --health` shows all of this error")
     } else if error.contains(EXITED_MARKER) && !error.contains(LOG_TAIL_MARKER) {
         format!("the collector has exited; {COLLECTOR_LOG_HINT}")

@@ -6,7 +6,6 @@ use ampora_fleet::proposal::{LeaveNode, NoteSilence, Proposal, SilenceNote};
 use ampora_fleet::records::{AgentUpdate, ConfigStatus, Description, Health, ReleaseReason};
 use ampora_ids::{Epoch, InstanceUid, NodeId};
 use ampora_index::index::AgentIndex;
-use ampora_time::WallTime;
 use http::Method;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -158,7 +157,7 @@ async fn rows_have_the_requested_labels_and_the_failing_component() {
     let exporters = json!({"exporter:debug": {"healthy": true}, "exporter:otlp/tempo": {"healthy": false}});
     let tree = json!({"components": {"pipeline:traces": {"healthy": false, "components": exporters}}});
     let body = Some(app.store_json(tree));
-    let health = Health { healthy: false, status: "".into(), last_error: "".into(), since: WallTime::ZERO, body };
+    let health = Health { healthy: false, status: "".into(), last_error: "".into(), body, ..Health::default() };
     app.report(agent, AgentUpdate { health: Some(health), ..AgentUpdate::default() });
     let page = app.get("/agents?fields=row&labels=env,region").await.ok(200);
     assert_eq!(page["items"][0]["labels"], json!({"env": "prod"}));

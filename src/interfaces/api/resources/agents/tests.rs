@@ -112,8 +112,7 @@ fn unhealthy_report(app: &TestApp) -> AgentUpdate {
             healthy: false,
             status: Arc::from("StatusRecoverableError"),
             last_error: Arc::from("GET http://u:hunter2@h failed"),
-            since: WallTime::ZERO,
-            body: None,
+            ..records::Health::default()
         }),
         packages: Some(PackageAggregate { offered_hash: vec![0xab], installed: 1, pending: 2, failed: 3 }),
         effective: Some(app.store_files(&[("", "a: 1\n")])),

@@ -2,7 +2,7 @@
 
 use ampora_fleet::proposal::{NoteClock, Proposal, TrimAudit};
 use ampora_fleet::records::{AgentUpdate, Health, Role};
-use ampora_time::{DeadlineTime, WallTime};
+use ampora_time::DeadlineTime;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -197,8 +197,8 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
         healthy: true,
         status: "".into(),
         last_error: "".into(),
-        since: WallTime::ZERO,
         body: Some(app.store_json(tree.clone())),
+        ..Health::default()
     };
     app.report(uid, AgentUpdate { effective: Some(effective), health: Some(health), ..AgentUpdate::default() });
     let path = format!("/agents/{uid}/effective-config");

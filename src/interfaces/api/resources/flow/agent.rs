@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use ampora_api_types::flow::{
-    AgentFlow, AgentLogs, AgentLogsQuery, ExporterFlow, FlowSeries, LogLine, ProcessorFlow, ReceiverFlow, SilenceCause,
-    VersionMarker,
+    AgentFlow, AgentLogs, AgentLogsQuery, ExporterFlow, FlowSeries, FlowState, LogLine, ProcessorFlow, ReceiverFlow,
+    SilenceCause, VersionMarker,
 };
 use ampora_fleet::state::Fleet;
-use ampora_flow::{ExporterRates, ProcessorRates, ReceiverRates, Report};
+use ampora_flow::{Delivery, ExporterRates, ProcessorRates, ReceiverRates, Report};
 use ampora_index::flow::{AgentFigures, Answer, LogPage, Question, Standing};
 use ampora_index::index::IndexedAgent;
 use ampora_time::timestamp::rfc3339;
@@ -66,16 +66,18 @@ fn body(
 ) -> AgentFlow {
     let report = report.as_ref();
     let signals = |report: &Report| {
-        values::signal_rates(&report.signals, |signal| {
+        let rates = values::signal_rates(&report.signals, |signal| {
             let exporters = report.exporters.iter().filter(|exporter| exporter.signal == signal);
             exporters.filter_map(|exporter| exporter.queue_share).reduce(f64::max)
-        })
+        });
+        let unconfirmed = report.exporters.iter().filter(|exporter| exporter.delivery == Delivery::Unconfirmed);
+        values::with_unconfirmed(rates, unconfirmed.map(|exporter| (exporter.signal, exporter.sent)))
     };
     AgentFlow {
         state: standing.state().into(),
         reason: reason(*standing, report),
         cause: if let Standing::Silent(cause) = standing { Some((*cause).into()) } else { None },
-        losing_since: losing_since.filter(|_| *standing == Standing::Losing).map(rfc3339),
+        losing_since: losing_since.filter(|_| standing.state() == FlowState::Losing).map(rfc3339),
         at: report.map(|report| rfc3339(report.at)),
         interval_seconds: report.map(|report| report.interval_ms as f64 / 1000.0),
         signals: report.map(signals),
@@ -96,7 +98,15 @@ fn body(
 fn reason(standing: Standing, report: Option<&Report>) -> Option<String> {
     Some(match standing {
         Standing::Flowing => return None,
-        Standing::Losing => {
+        Standing::CannotBeJudged => {
+            let exporter = report?.exporters.iter().find(|it| it.delivery == Delivery::Unconfirmed && it.sent > 0.0)?;
+            format!(
+                "The delivery cannot be judged, because exporter `{}` counts items as sent without confirming it. `ampora \
+                 check collector` names the setting that changes that.",
+                ampora_redact::text(&exporter.id)
+            )
+        }
+        Standing::Losing | Standing::Stuck | Standing::Held => {
             ampora_redact::text(&format!("The agent loses data: {}.", report?.loss.as_ref()?)).into_owned()
         }
         Standing::Idle => "No item arrived between the last two reports.".to_owned(),
@@ -125,14 +135,17 @@ fn processor(rates: &ProcessorRates) -> ProcessorFlow {
 }
 
 fn exporter(rates: &ExporterRates) -> ExporterFlow {
+    let (sent, unconfirmed) =
+        if rates.delivery == Delivery::Unconfirmed { (0.0, rates.sent) } else { (rates.sent, 0.0) };
     ExporterFlow {
         id: ampora_redact::shared(&rates.id),
         signal: signal_name(rates.signal),
         destination: rates.destination.as_ref().map(ampora_redact::shared),
-        sent: rounded(rates.sent),
+        sent: rounded(sent),
+        unconfirmed: rounded(unconfirmed),
         failed: rounded(rates.failed),
         queue_share: rates.queue_share.map(rounded),
-        losing: rates.losing,
+        losing: rates.delivery == Delivery::Losing,
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ampora_api_types::flow::{FleetFlow, FlowQuery};
 use ampora_flow::Series;
 use ampora_ids::NodeId;
-use ampora_index::flow::{Answer, Archive, Board, Figures, HourSums, Question, Subject};
+use ampora_index::flow::{Answer, Archive, Board, Figures, HourSums, Question, Subject, Tiers};
 use ampora_index::index::AgentIndex;
 use ampora_index::query::AgentFilter;
 use ampora_time::WallTime;
@@ -78,7 +78,7 @@ fn of_board(
     let (group, since) = (overview.group.clone(), overview.since);
     let counts = index.count_standings().filter(|(name, ..)| group.is_none() || *name == group.as_ref());
     counts.for_each(|(name, standing, agents)| overview.census.add(name, standing, agents));
-    overview.traffic = board.figures.traffic(group.as_deref());
+    overview.traffic = board.figures.traffic(&Tiers::of(&index.fleet), group.as_deref());
     overview.missing.clone_from(&board.missing);
     let archive = archive.read();
     if wants_means {
@@ -127,7 +127,8 @@ async fn of_owners(mut overview: Overview, api: &Api, filter: AgentFilter) -> Re
     }
     let points = hour.into_points().filter(|point| point.at >= overview.since);
     overview.points = points.map(|point| values::agent_point(&point)).collect();
-    let overview = Overview { census, traffic: figures.traffic(None), step_seconds: MINUTE_SECONDS, ..overview };
+    let traffic = figures.traffic(&Tiers::of(&index.fleet), None);
+    let overview = Overview { census, traffic, step_seconds: MINUTE_SECONDS, ..overview };
     blocking(move || overview.render(&index, &figures)).await
 }
 

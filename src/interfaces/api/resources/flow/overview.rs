@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_api_types::flow::{
-    self as rest, DestinationFlow, FleetFlow, FlowAgents, FlowEdge, FlowPoint, FlowSeries, FullestQueue, GroupFlow,
-    SilenceCause, SilentAgents, VersionMarker,
+    self as rest, DestinationFlow, FleetFlow, FlowAgents, FlowEdge, FlowPoint, FlowSeries, FlowState, FullestQueue,
+    GroupFlow, SilenceCause, SilentAgents, VersionMarker,
 };
 use ampora_changes::groups::telemetry_name;
 use ampora_fleet::records::Role;
@@ -40,7 +40,8 @@ impl Census {
         for counts in of_group.into_iter().chain([&mut self.all]) {
             counts.total += agents;
             counts.reporting += agents * usize::from(standing.is_reporting());
-            counts.losing += agents * usize::from(standing == Standing::Losing);
+            counts.losing += agents * usize::from(standing.state() == FlowState::Losing);
+            counts.cannot_be_judged += agents * usize::from(standing == Standing::CannotBeJudged);
             counts.off += agents * usize::from(standing == Standing::Off);
         }
         if let Standing::Silent(cause) = standing {
@@ -80,16 +81,22 @@ pub(super) struct Overview {
     pub(super) missing: Vec<NodeId>,
 }
 
+/// Returns the items on an edge whose delivery is not confirmed.
+fn unconfirmed(edge: &PerSignal<Sum>) -> impl Iterator<Item = (Signal, f64)> {
+    edge.iter().map(|(signal, sum)| (signal, sum.rates.accepted))
+}
+
 impl Overview {
     pub(super) fn render(self, index: &AgentIndex, figures: &Figures) -> FleetFlow {
         let (fleet, tiers) = (&index.fleet, Tiers::of(&index.fleet));
         let mut all = PerSignal::<Sum>::default();
         self.traffic.groups.values().for_each(|sums| all.merge(sums));
+        let signals = values::signal_rates(&tiers.end_to_end(&self.traffic), |signal| queue_share(&all[signal]));
         FleetFlow {
             at: figures.at.map(rfc3339),
             agents: self.census.all,
             silent: self.census.silent(),
-            signals: values::signal_rates(&tiers.end_to_end(&self.traffic), |signal| queue_share(&all[signal])),
+            signals: values::with_unconfirmed(signals, self.traffic.edges.values().flat_map(unconfirmed)),
             groups: self.groups(fleet, &tiers),
             destinations: self.destinations(index, figures, &tiers),
             edges: self.edges(&tiers),
@@ -103,7 +110,7 @@ impl Overview {
     fn listed<'a>(&self, sums: &'a PerSignal<Sum>) -> impl Iterator<Item = (Signal, &'a Sum)> + use<'a> {
         let only = self.signal;
         let requested = sums.iter().filter(move |(signal, _)| only.is_none_or(|only| only == signal_name(*signal)));
-        requested.filter(|(_, sum)| sum.agents > 0 || sum.rates.sent + sum.rates.failed > 0.0)
+        requested.filter(|(_, sum)| sum.agents > 0 || sum.rates.sent + sum.rates.failed + sum.rates.accepted > 0.0)
     }
 
     fn groups(&self, fleet: &Fleet, tiers: &Tiers) -> Vec<GroupFlow> {
@@ -115,12 +122,15 @@ impl Overview {
             let agents = self.census.groups.get(name).copied().unwrap_or_default();
             // A team does not see the group without a team that its agents are in.
             let has_telemetry = fleet.group(name).map_or(agents.off < agents.total, |it| it.telemetry);
+            let signals = values::signal_rates(&sums.rates(), |signal| queue_share(&sums[signal]));
+            let edges =
+                self.traffic.edges.range((Arc::clone(name), "".into())..).take_while(|((from, _), _)| from == name);
             GroupFlow {
                 name: Arc::clone(name),
                 telemetry: telemetry_name(has_telemetry),
                 tier: depths.get(name).copied().unwrap_or(0),
                 agents,
-                signals: values::signal_rates(&sums.rates(), |signal| queue_share(&sums[signal])),
+                signals: values::with_unconfirmed(signals, edges.flat_map(|(_, sums)| unconfirmed(sums))),
                 region: None,
             }
         });
@@ -141,6 +151,7 @@ impl Overview {
                     signal: signal_name(signal),
                     sent: rounded(sum.rates.sent),
                     failed: rounded(sum.rates.failed),
+                    unconfirmed: rounded(sum.rates.accepted),
                     agents: sum.agents as usize,
                     losing: sum.losing as usize,
                     losing_since: losses.map(|loss: &SharedLoss| loss.since).min().map(rfc3339),
@@ -189,6 +200,7 @@ impl Overview {
                 signal: signal_name(signal),
                 sent: rounded(sum.rates.sent),
                 failed: rounded(sum.rates.failed),
+                unconfirmed: rounded(sum.rates.accepted),
                 losing: sum.losing as usize,
                 region: None,
             })

@@ -35,9 +35,32 @@ pub(crate) fn signal_rates(
 ) -> SignalRates {
     let PerSignal { traces, metrics, logs } = PerSignal::from_fn(|signal| {
         let ampora_flow::Rates { accepted, refused, filtered, sent, failed } = rates[signal].map(rounded);
-        Rates { accepted, refused, filtered, sent, failed, queue_share: queue_share(signal).map(rounded) }
+        Rates {
+            accepted,
+            refused,
+            filtered,
+            sent,
+            failed,
+            unconfirmed: 0.0,
+            queue_share: queue_share(signal).map(rounded),
+        }
     });
     SignalRates { traces, metrics, logs }
+}
+
+/// Adds the rates of the items whose delivery is not confirmed.
+pub(super) fn with_unconfirmed(
+    rates: SignalRates,
+    items: impl Iterator<Item = (ampora_flow::Signal, f64)>,
+) -> SignalRates {
+    let mut sums = PerSignal::<f64>::default();
+    items.for_each(|(signal, rate)| sums[signal] += rate);
+    let with = |rates, sum| Rates { unconfirmed: rounded(sum), ..rates };
+    SignalRates {
+        traces: with(rates.traces, sums.traces),
+        metrics: with(rates.metrics, sums.metrics),
+        logs: with(rates.logs, sums.logs),
+    }
 }
 
 pub(super) fn stored_point(point: &Point) -> FlowPoint {

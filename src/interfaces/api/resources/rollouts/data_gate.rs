@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_api_types::data_gate::{self as rest, DataSide, DataVerdict, RolloutData};
 use ampora_fleet::records::{DataCheck, ExpectedDrop};
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Cause, Counts, Figures, PerSignal, Signal, Verdict};
+use ampora_flow::{Counts, Figures, PerSignal, Signal, Verdict};
 use ampora_ids::InstanceUid;
 use ampora_time::timestamp::rfc3339;
 
@@ -25,13 +25,13 @@ pub(super) fn data_body(fleet: &Fleet, check: &DataCheck) -> RolloutData {
             Verdict::Backend => DataVerdict::Backend,
             Verdict::TooLittleTraffic => DataVerdict::TooLittleTraffic,
             Verdict::NoTelemetry => DataVerdict::NoTelemetry,
+            Verdict::CannotBeJudged => DataVerdict::CannotBeJudged,
         },
         text: ampora_redact::text(&judgment.text).into_owned(),
         at: rfc3339(check.at),
         signal: loss.map(|loss| signal_name(loss.signal)),
         place: loss.and_then(|loss| loss.destination.as_ref().or(loss.component.as_ref())).map(ampora_redact::shared),
-        may_be_intended: loss
-            .is_some_and(|loss| matches!(loss.cause, Cause::Filtered | Cause::Missing | Cause::Silent)),
+        may_be_intended: loss.is_some_and(|loss| loss.cause.may_be_intended()),
         new: DataSide {
             examples: check.examples.clone(),
             example_name: example_name(fleet, &check.examples),

@@ -149,6 +149,9 @@ fn explain_state(fleet: &Fleet, record: &Rollout, now: Now) -> (String, Option<W
     if record.state == RolloutState::Succeeded && record.progress.is_untried {
         return (UNTRIED.to_owned(), None);
     }
+    if record.state == RolloutState::Succeeded && record.progress.obstacle == Some(Obstacle::NoConfirmation) {
+        return (explain_obstacle(record, Obstacle::NoConfirmation).to_owned(), None);
+    }
     if record.state != RolloutState::Running {
         let stranded = match record.progress.counts.stranded {
             0 => String::new(),
@@ -187,5 +190,13 @@ fn explain_obstacle(record: &Rollout, obstacle: Obstacle) -> &'static str {
         Obstacle::NoVerdict => "the data gate waits for the own metrics of the agents",
         Obstacle::DataInDoubt => "the data gate has found that data may be lost",
         Obstacle::NoData => "the data gate has no evidence, so the stage waits for an operator to advance",
+        Obstacle::Outage => "agents are unhealthy in a way that may be an outage, which could hide a fault",
+        Obstacle::Departures => {
+            "agents have left the new version more often than the old one, so the stage watches longer"
+        }
+        Obstacle::Updating => "the stage waits until all pods of the bridges' collectors are ready",
+        Obstacle::NoConfirmation => {
+            "the version cannot be judged, because the members end before they confirm any version"
+        }
     }
 }

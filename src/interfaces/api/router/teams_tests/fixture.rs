@@ -181,7 +181,14 @@ fn report(app: &TestApp, uid: InstanceUid, text: &str) {
     });
     let body = Some(app.store_json(tree));
     let update = AgentUpdate {
-        health: Some(Health { healthy: false, status: text.into(), last_error: text.into(), since: WALL_TIME, body }),
+        health: Some(Health {
+            healthy: false,
+            status: text.into(),
+            last_error: text.into(),
+            since: WALL_TIME,
+            body,
+            ..Health::default()
+        }),
         effective: Some(app.store_files(&[("", &format!("site: {text}\n"))])),
         components_hash: Some(vec![1]),
         components: Some(app.store_json(json!({"receivers": {"note": text}}))),

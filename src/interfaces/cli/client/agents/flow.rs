@@ -4,7 +4,7 @@ use ampora_api_types::flow::{AgentFlow, FlowState};
 
 use crate::client::cells::{age, cell, optional, spaced, yes_no};
 use crate::client::flow::SWITCH_HINT;
-use crate::client::flow::numbers::{active, rate, rate_of, share, size, with_rates};
+use crate::client::flow::numbers::{active, delivered, rate, rate_of, share, size, with_rates};
 use crate::client::output::Renderers;
 use crate::client::table::Table;
 use crate::client::text::{RenderOptions, card};
@@ -36,7 +36,7 @@ fn text(flow: &AgentFlow, options: &RenderOptions) -> String {
         .column("EXPORTER", |exporter| &exporter.id)
         .column("SIGNAL", |exporter| exporter.signal)
         .column("DESTINATION", |exporter| optional(exporter.destination.as_ref()))
-        .column("SENT", |exporter| rate(exporter.sent))
+        .column("SENT", |exporter| delivered(exporter.sent, exporter.unconfirmed))
         .column("FAILED", |exporter| rate_of(exporter.failed, exporter.sent + exporter.failed))
         .column("QUEUE", |exporter| optional(exporter.queue_share.map(share)))
         .column("LOSING", |exporter| yes_no(exporter.losing));
@@ -99,6 +99,7 @@ mod tests {
                 destination: Some("logs.example.com:443".into()),
                 sent: 9_697.0,
                 failed: 3.0,
+                unconfirmed: 0.0,
                 queue_share: Some(0.84),
                 losing: true,
             }],

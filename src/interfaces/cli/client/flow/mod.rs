@@ -7,7 +7,7 @@ pub(super) mod tests;
 use ampora_api_types::flow::{DestinationFlow, FleetFlow, FlowAgents, FlowQuery, SHOW_FLOW, Signal, SilentAgents};
 use ampora_api_types::sentences::enumerated;
 
-use self::numbers::{active, rate, rate_of, share, with_rates};
+use self::numbers::{active, delivered, rate, rate_of, share, with_rates};
 use super::args::{WatchArgs, one_of};
 use super::cells::{age, cell, joined, optional};
 use super::output::Renderers;
@@ -64,13 +64,17 @@ fn text(flow: &FleetFlow, options: &RenderOptions) -> String {
 }
 
 fn summary_lines(flow: &FleetFlow, options: &RenderOptions) -> Vec<(&'static str, String)> {
-    let FlowAgents { total, reporting, losing, off } = flow.agents;
+    let FlowAgents { total, reporting, losing, cannot_be_judged, off } = flow.agents;
     let off_text = if off > 0 { format!("; telemetry is off for {off}") } else { String::new() };
     let mut lines = vec![("reporting", format!("{reporting} of {}{off_text}", agents_text(total)))];
     if reporting > 0 {
         let filtered: f64 = active(&flow.signals).map(|(_, rates)| rates.filtered).sum();
+        let is_unconfirmed = cannot_be_judged > 0;
         let data = match losing {
             0 if active(&flow.signals).next().is_none() => "nothing flows".to_owned(),
+            0 if is_unconfirmed => {
+                format!("no loss is known, but the delivery of {} cannot be judged", agents_text(cannot_be_judged))
+            }
             0 if filtered > 0.0 => {
                 format!("no reporting agent fails to deliver, and processors drop {}", rate(filtered))
             }
@@ -125,7 +129,7 @@ fn destinations_table(flow: &FleetFlow, options: &RenderOptions) -> String {
         .clusters(flow.incomplete.is_some(), |destination| destination.region.as_ref())
         .column("DESTINATION", |destination| &destination.name)
         .column("SIGNAL", |destination| destination.signal)
-        .column("SENT", |destination| rate(destination.sent))
+        .column("SENT", |destination| delivered(destination.sent, destination.unconfirmed))
         .column("FAILED", |destination| rate_of(destination.failed, destination.sent + destination.failed))
         .column("AGENTS", |destination| destination.agents)
         .column("LOSING", losing)

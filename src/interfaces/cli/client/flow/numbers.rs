@@ -16,6 +16,15 @@ pub(in crate::client) fn rate(per_second: f64) -> String {
     format!("{}/s", scaled(per_second))
 }
 
+/// Formats the rate of sent items, followed by that of the items whose delivery is not confirmed.
+pub(in crate::client) fn delivered(sent: f64, unconfirmed: f64) -> String {
+    match (sent > 0.0, unconfirmed > 0.0) {
+        (_, false) => rate(sent),
+        (false, true) => format!("{} cannot be judged", rate(unconfirmed)),
+        (true, true) => format!("{}, and {} cannot be judged", rate(sent), rate(unconfirmed)),
+    }
+}
+
 /// Formats the memory of a process, such as `203 MiB`.
 pub(in crate::client) fn size(bytes: u64) -> String {
     format!("{} MiB", bytes.div_ceil(1 << 20))
@@ -64,7 +73,7 @@ pub(in crate::client) fn with_rates<'a, T>(table: Table<'a, T>, rates: impl Fn(&
     table
         .column("ACCEPTED", cells(|rates| rate(rates.accepted)))
         .column("FILTERED", cells(|rates| rate_of(rates.filtered, rates.accepted)))
-        .column("SENT", cells(|rates| rate(rates.sent)))
+        .column("SENT", cells(|rates| delivered(rates.sent, rates.unconfirmed)))
         .column("FAILED", cells(|rates| rate_of(rates.failed, rates.sent + rates.failed)))
         .column("REFUSED", cells(|rates| rate_of(rates.refused, rates.accepted + rates.refused)))
         .column("QUEUE", cells(|rates| optional(rates.queue_share.map(share))))

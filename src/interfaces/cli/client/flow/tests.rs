@@ -29,6 +29,7 @@ fn flow() -> FleetFlow {
         to_group,
         signal: Signal::Logs,
         sent: 0.0,
+        unconfirmed: 0.0,
         failed: 0.0,
         losing: 0,
         region: None,
@@ -37,6 +38,7 @@ fn flow() -> FleetFlow {
         name: "logs.example.com:443".into(),
         signal: Signal::Logs,
         sent: 8_972.5,
+        unconfirmed: 0.0,
         failed: 727.5,
         agents: 24,
         losing: 2,
@@ -48,7 +50,7 @@ fn flow() -> FleetFlow {
     let text = "The configuration switches the collector's metrics off.".to_owned();
     FleetFlow {
         at: Some(A_MINUTE_AGO.to_owned()),
-        agents: FlowAgents { total: 168, reporting: 144, losing: 2, off: 21 },
+        agents: FlowAgents { total: 168, reporting: 144, losing: 2, cannot_be_judged: 0, off: 21 },
         silent: vec![SilentAgents {
             cause: SilenceCause::MetricsOff.into(),
             text,
@@ -74,7 +76,10 @@ fn a_fleet_without_reports_is_not_called_fine() {
     let text = |reporting, off| {
         rendered(
             VIEW,
-            &FleetFlow { agents: FlowAgents { total: 3, reporting, losing: 0, off }, ..FleetFlow::default() },
+            &FleetFlow {
+                agents: FlowAgents { total: 3, reporting, off, ..FlowAgents::default() },
+                ..FleetFlow::default()
+            },
         )
     };
     assert_snapshot!(text(0, 3));

@@ -46,7 +46,7 @@ fn record() -> AgentRecord {
 }
 
 fn health(healthy: bool, error: &str) -> Health {
-    Health { healthy, status: Arc::from(""), last_error: Arc::from(error), since: WallTime::ZERO, body: None }
+    Health { healthy, status: Arc::from(""), last_error: Arc::from(error), ..Health::default() }
 }
 
 fn health_update(health: Health) -> AgentUpdate {

@@ -52,6 +52,7 @@ impl Fleet {
         let fence = self.next_fence();
         let mut agent = stored.map_or_else(|| new_record(cx, owner, uid), Arc::unwrap_or_clone);
         self.time_health(cx.fleet_time, &mut agent, true);
+        self.note_return(cx.fleet_time, &mut agent);
         agent.session = Some(SessionRecord { node: owner.node, epoch: owner.epoch, fence, transport });
         agent.released = None;
         let first_report = first_report.filter(|_| !agent.is_described());

@@ -90,7 +90,7 @@ fn clean_restarts_are_not_flapping_unless_the_agent_names_an_error() {
         let mut log = Log::switching();
         for _ in 0..4 {
             let (status, last_error) = ("StatusStopping".into(), error.into());
-            let health = Health { healthy: false, status, last_error, since: WallTime::ZERO, body: None };
+            let health = Health { healthy: false, status, last_error, ..Health::default() };
             log.update(1, AgentUpdate { health: Some(health), ..AgentUpdate::default() });
             let fence = log.agent(1).session.unwrap().fence;
             log.apply_batch(vec![SessionOp::Release { uid: uid(1), fence, reason, last_sequence: None }]);

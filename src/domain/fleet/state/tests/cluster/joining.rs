@@ -67,7 +67,7 @@ fn an_unknown_or_expired_token_changes_nothing() {
     assert_eq!(log.outcome(redeem("b", peer(0, 2))), unknown);
     assert_eq!(log.outcome(redeem("b", peer(0, 1))), unknown, "the key of a node is not a token");
     let old_peer = Peer { level: 0, ..peer(0, 2) };
-    let too_low = Rejection::LevelTooLow { level: 0, current: FEATURE_LEVEL };
+    let too_low = Rejection::LevelTooLow { level: 0, current: log.fleet.meta().feature_level };
     assert_eq!(log.outcome(redeem("a", old_peer)), rejected(too_low));
     for id in [1, 9] {
         let conflict = rejected(Rejection::PeerKeyTaken(NODE));

@@ -22,10 +22,14 @@ const CARD = { width: 204, height: 84 }
 const signalOf = (pipeline: string) => pipeline.split('/')[0]
 
 function exporterReading(exporter: ExporterFlow, isOld: boolean): Reading['exporter'] {
-  const { sent, failed, losing } = exporter
+  const { sent, failed, unconfirmed, losing } = exporter
   const tone = losing || failed > 0 ? 'bad' : sent > 0 && !isOld ? 'ok' : 'off'
   const problem = failed > 0 ? `${rate(failed)} failed, ` : losing ? 'Stuck, ' : ''
-  return { ...exporter, tone, text: `${problem}${rate(sent)} sent` }
+  return {
+    ...exporter,
+    tone,
+    text: problem + (unconfirmed ? `${rate(unconfirmed)} unconfirmed` : `${rate(sent)} sent`),
+  }
 }
 
 export function readingOf(

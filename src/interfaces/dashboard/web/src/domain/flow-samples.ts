@@ -2,10 +2,10 @@
 import type { FleetFlow, Rates, Rollout, RolloutData } from '~/api/types'
 import type { HeldRollout } from './data-gate'
 
-const AGENTS = { total: 2, reporting: 2, losing: 0, off: 0 }
+const AGENTS = { total: 2, reporting: 2, losing: 0, cannot_be_judged: 0, off: 0 }
 
 export const rates = (some: Partial<Rates> = {}): Rates => ({
-  ...{ accepted: 0, refused: 0, filtered: 0, sent: 0, failed: 0, queue_share: null },
+  ...{ accepted: 0, refused: 0, filtered: 0, sent: 0, failed: 0, unconfirmed: 0, queue_share: null },
   ...some,
 })
 
@@ -27,6 +27,7 @@ export const edge = (from: string, to: string, sent: number, failed = 0): FleetF
   signal: 'logs',
   sent,
   failed,
+  unconfirmed: 0,
   losing: failed && 1,
 })
 

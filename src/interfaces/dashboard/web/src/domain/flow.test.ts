@@ -14,6 +14,12 @@ it('reports an exporter that still retries, although nothing has failed', () => 
   expect(flowText(flow, [])).toBe('Some log records do not arrive, between edge and backend:443.')
 })
 
+it('calls unconfirmed items neither delivered nor lost', () => {
+  const flow = fleet({}, rates({ accepted: 100, unconfirmed: 100 }))
+  expect(flowText(flow, [])).toBe('The delivery of log records cannot be judged.')
+  expect([signalTone(flow, [], 'logs'), balanceOf(flow.signals.logs).undelivered]).toEqual(['off', 0])
+})
+
 it('calls neither old figures nor silence fine', () => {
   const flow = fleet({}, rates({ accepted: 1, sent: 1 }))
   expect([signalTone(flow, [], 'logs'), signalTone(flow, [], 'logs', true), signalTone(flow, [], 'traces')]).toEqual([

@@ -38,6 +38,12 @@ export const FLOW_STATES = {
     icon: IconAlertCircleFilled,
     about: 'Refuses data, or does not deliver it.',
   },
+  cannot_be_judged: {
+    label: 'Cannot be judged',
+    tone: 'off',
+    icon: IconHelpCircle,
+    about: 'An exporter counts items as sent without confirming their delivery.',
+  },
   idle: { label: 'Idle', tone: 'off', icon: IconZzz, about: 'Reports its metrics, but receives no data.' },
   no_telemetry: {
     label: 'No report',
@@ -50,13 +56,14 @@ export const FLOW_STATES = {
 
 export const isStale = (at: string | null, now: number) => at !== null && now - Date.parse(at) > STALE_MS
 
-export const hasTraffic = ({ accepted, refused, sent, failed }: Rates) => accepted + refused + sent + failed > 0
+export const hasTraffic = ({ accepted, refused, sent, failed, unconfirmed }: Rates) =>
+  accepted + refused + sent + failed + unconfirmed > 0
 
 /** Old figures are never fine. `isLosing` covers exporters that still retry, and so count no failure yet. */
 export function ratesTone(rates: Rates, isLosing: boolean, isOld: boolean): Tone {
   if (isLosing || rates.failed > 0) return 'bad'
   if (rates.refused > 0 || (rates.queue_share ?? 0) >= QUEUE_WARNING) return 'warn'
-  return rates.sent > 0 && !isOld ? 'ok' : 'off'
+  return rates.sent > 0 && !rates.unconfirmed && !isOld ? 'ok' : 'off'
 }
 
 /** The edges on which a signal is lost, with the largest loss first. */
@@ -89,19 +96,20 @@ export function lossClause(flow: FleetFlow, held: HeldRollout[], signal: Signal)
     const verb = blamed?.data.verdict === 'losing' ? 'loses' : 'may lose'
     return blamed && `the rollout of ${versionName(blamed.to)} to ${blamed.group} ${verb} ${items}`
   }
-  if (!rates.sent) return `no ${items} arrive`
+  if (!rates.sent && !rates.unconfirmed) return `no ${items} arrive`
   const lost = ratio(rates.failed, Math.max(rates.accepted, rates.sent + rates.failed))
   if (!lost) return `some ${items} do not arrive`
   return `${balanceOf(rates).undelivered ? 'at least ' : ''}${share(lost)} of all ${items} are lost`
 }
 
 function problemOf(flow: FleetFlow, held: HeldRollout[], signal: Signal) {
-  const { sent, refused, filtered } = flow.signals[signal]
+  const { sent, refused, filtered, unconfirmed } = flow.signals[signal]
   const [clause, [edge, ...others]] = [lossClause(flow, held, signal), lossesOf(flow, signal)]
   const place =
     edge && `${sent ? ',' : '; they stop'} ${others.length ? 'mostly ' : ''}between ${edge.from} and ${edge.to}`
   if (clause) return `${capitalize(clause)}${place ?? ''}.`
   if (refused > 0) return `Some ${ITEMS[signal]} are refused.`
+  if (unconfirmed > 0) return `The delivery of ${sent ? 'some ' : ''}${ITEMS[signal]} cannot be judged.`
   return !sent && filtered > 0 && !balanceOf(flow.signals[signal]).undelivered
     ? `All ${ITEMS[signal]} are filtered.`
     : undefined
@@ -121,8 +129,8 @@ export const coverageText = ({ reporting, total }: FlowAgents) =>
     : `${count(reporting)} of ${agents(total)} ${total === 1 ? 'reports' : 'report'}`
 
 /** The terms that make received and delivered add up: items that wait or vanish, and items that leave in excess. */
-export function balanceOf({ accepted, sent, filtered, failed }: Rates) {
-  const rest = accepted - sent - filtered - failed
+export function balanceOf({ accepted, sent, filtered, failed, unconfirmed }: Rates) {
+  const rest = accepted - sent - filtered - failed - unconfirmed
   const isReal = Math.abs(rest) > accepted * NOISE
   return { undelivered: isReal ? Math.max(0, rest) : 0, surplus: isReal ? Math.max(0, -rest) : 0 }
 }

@@ -67,6 +67,7 @@ export const FlowTable = ({ heading, rows, isOld }: { heading: string; rows: Flo
             </td>
             <td className={table.number} data-label="sent">
               {rate(rates.sent)}
+              {rates.unconfirmed > 0 && <p className="quiet">{rate(rates.unconfirmed)} unconfirmed</p>}
             </td>
             <td className={classes.targets}>
               {edges.map(({ to }) => (

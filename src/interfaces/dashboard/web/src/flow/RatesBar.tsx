@@ -3,17 +3,16 @@ import { rate } from '~/domain/figures'
 import { balanceOf } from '~/domain/flow'
 import classes from './RatesBar.module.css'
 
-export type Outcome = 'sent' | 'filtered' | 'undelivered' | 'failed' | 'refused'
+export type Outcome = 'sent' | 'unconfirmed' | 'filtered' | 'undelivered' | 'failed' | 'refused'
 
 /** The pattern of an outcome, for a legend. */
 export const Swatch = ({ of }: { of: Outcome }) => <i className={classes.swatch} data-outcome={of} />
 
 /** A stacked bar of the outcomes of the accepted items. */
 export function RatesBar({ rates }: { rates: Rates }) {
-  const { sent, filtered, failed } = rates
-  const parts = Object.entries({ sent, filtered, undelivered: balanceOf(rates).undelivered, failed }).filter(
-    ([, value]) => value > 0,
-  )
+  const { sent, unconfirmed, filtered, failed } = rates
+  const { undelivered } = balanceOf(rates)
+  const parts = Object.entries({ sent, unconfirmed, filtered, undelivered, failed }).filter(([, value]) => value > 0)
   const label = parts.map(([outcome, value]) => `${rate(value)} ${outcome}`).join(', ') || 'No data'
   const most = Math.max(...parts.map(([, value]) => value))
   return (

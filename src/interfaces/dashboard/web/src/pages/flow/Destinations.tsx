@@ -26,11 +26,13 @@ interface Props {
   isOld: boolean
 }
 
-function stateOf({ sent, failed, losing, fullest_queue }: DestinationFlow, isOld: boolean): [Tone, string] {
+function stateOf(host: DestinationFlow, isOld: boolean): [Tone, string] {
+  const { sent, failed, unconfirmed, losing, fullest_queue } = host
   if (losing > 0) return ['bad', `Failing on ${agents(losing)}`]
   if (failed > 0) return ['bad', 'Some items failed']
   if ((fullest_queue?.share ?? 0) >= QUEUE_WARNING) return ['warn', 'A queue is filling']
   if (isOld) return ['off', 'Unknown']
+  if (unconfirmed > 0) return ['off', `${rate(unconfirmed)} cannot be judged`]
   return sent > 0 ? ['ok', 'Delivering'] : ['off', 'Idle']
 }
 

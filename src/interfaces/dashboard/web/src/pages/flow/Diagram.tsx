@@ -64,7 +64,11 @@ export function Diagram({ graph: whole, width, items, focus, onFocus }: Props) {
       {bands.map(({ link, sent, failed }) => (
         <g key={`${link.from} ${link.to}`} data-dimmed={!lit.links.includes(link) || undefined}>
           {sent && (
-            <path className={classes.sent} data-vague={isVague(link.from) || isVague(link.to) || undefined} d={sent} />
+            <path
+              className={classes.sent}
+              data-vague={link.isUnconfirmed || isVague(link.from) || isVague(link.to) || undefined}
+              d={sent}
+            />
           )}
           {failed && <path className={classes.failed} d={failed} />}
         </g>

@@ -32,6 +32,7 @@ function detailOf(row: PlacedRow, isDestination: boolean): { text: string; tone?
     return { tone: 'bad', text: loss.losing ? `${what}, on ${agents(loss.losing)}` : what }
   }
   if (queue >= QUEUE_WARNING) return { tone: 'warn', text: `A queue is ${share(queue)} full` }
+  if (row.isUnconfirmed) return { text: 'Cannot be judged' }
   return { text: kind === 'folded' ? 'none has a problem' : `from ${agents(row.agents)}` }
 }
 

@@ -1,6 +1,6 @@
 import type { FleetFlow, Signal } from '~/api/types'
 import { rate } from '~/domain/figures'
-import { balanceOf, surplusName } from '~/domain/flow'
+import { balanceOf, FLOW_STATES, surplusName } from '~/domain/flow'
 import { Swatch, type Outcome } from '~/flow/RatesBar'
 import classes from './FlowPage.module.css'
 
@@ -23,6 +23,8 @@ export function Totals({ flow, signal }: { flow: FleetFlow; signal: Signal }) {
       {term('', 'Accepted', rates.accepted)}
       {surplus > 0 && term('+', surplusName(flow, signal), surplus)}
       {term('≈', 'Delivered', rates.sent, 'sent')}
+      {rates.unconfirmed > 0 &&
+        term('+', 'Cannot be judged', rates.unconfirmed, 'unconfirmed', FLOW_STATES.cannot_be_judged.about)}
       {term('+', 'Filtered', rates.filtered, 'filtered')}
       {term('+', 'Failed', rates.failed, 'failed')}
       {undelivered > 0 &&

@@ -40,7 +40,8 @@ function foldColumn(graph: Graph, column: number, opened: ReadonlySet<string>): 
       agents: total('agents'),
       reporting: total('reporting'),
     }
-    return { ...EMPTY_ROW, ...sums, id, kind: 'folded', name: `${members.length} more ${noun}`, column }
+    const isUnconfirmed = members.some((member) => member.isUnconfirmed)
+    return { ...EMPTY_ROW, ...sums, isUnconfirmed, id, kind: 'folded', name: `${members.length} more ${noun}`, column }
   })
   const links = graph.links.map((link) => ({
     ...link,
@@ -54,6 +55,7 @@ const merged = (links: Link[]) =>
   [...groupBy(links, ({ from, to }) => `${from}\n${to}`).values()].map((same) => ({
     ...same[0]!,
     sent: sum(same, ({ sent }) => sent),
+    isUnconfirmed: same.some(({ isUnconfirmed }) => isUnconfirmed),
     failed: sum(same, ({ failed }) => failed),
     stuck: sum(same, ({ stuck }) => stuck),
     losing: sum(same, ({ losing }) => losing),

@@ -19,12 +19,17 @@ export interface Row {
   reporting: number
   /** The fill level of the fullest queue for a destination. */
   queue: number
+  /** Whether the delivery to a destination cannot be judged. */
+  isUnconfirmed?: boolean
 }
 
 export interface Link {
   from: string
   to: string
+  /** The items per second that leave by this link, including those that `isUnconfirmed` refers to. */
   sent: number
+  /** Whether some exporters do not confirm that the items arrive. */
+  isUnconfirmed?: boolean
   failed: number
   /** The items per second that wait in queues, while exporters retry. */
   stuck: number
@@ -58,11 +63,22 @@ export const hasProblem = (graph: Graph, { id, refused, queue }: Row) =>
   graph.links.some(({ from, to, failed, losing }) => (from === id || to === id) && failed + losing > 0)
 
 export function graphOf(flow: FleetFlow, signal: Signal): Graph {
-  const edges = flow.edges.filter((edge) => edge.signal === signal && edge.sent + edge.failed + edge.losing > 0)
+  const edges = flow.edges.filter(
+    (edge) => edge.signal === signal && edge.sent + edge.unconfirmed + edge.failed + edge.losing > 0,
+  )
   const links = edges.map((edge): Link => {
-    const { from, to, to_group, region, sent, failed, losing } = edge
+    const { from, to, to_group, region, unconfirmed, failed, losing } = edge
+    const [sent, isUnconfirmed] = [edge.sent + unconfirmed, unconfirmed > 0]
     const stuck = stuckOn(flow, edge)
-    return { from: idOf(true, from, region), to: idOf(to_group, to, region), sent, failed, stuck, losing }
+    return {
+      from: idOf(true, from, region),
+      to: idOf(to_group, to, region),
+      sent,
+      isUnconfirmed,
+      failed,
+      stuck,
+      losing,
+    }
   })
   const linked = new Set(links.flatMap(({ from, to }) => [from, to]))
   const spansRegions = new Set(flow.groups.map(({ region }) => region)).size > 1
@@ -97,9 +113,10 @@ export function graphOf(flow: FleetFlow, signal: Signal): Graph {
   for (const { to, region } of edges.filter(({ to_group }) => !to_group)) {
     const row = named(false, to, region)
     if (rows.some(({ id }) => id === row.id)) continue
-    const { agents = 0, fullest_queue } = hosts.get(row.id) ?? {}
+    const { agents = 0, unconfirmed, fullest_queue } = hosts.get(row.id) ?? {}
     const rate = sum(linksTo({ links }, row.id), ({ sent }) => sent)
-    rows.push({ ...row, kind: 'destination', column: tiers.length, rate, agents, queue: fullest_queue?.share ?? 0 })
+    const [queue, isUnconfirmed] = [fullest_queue?.share ?? 0, Boolean(unconfirmed)]
+    rows.push({ ...row, kind: 'destination', column: tiers.length, rate, agents, queue, isUnconfirmed })
   }
   const columns = new Map(rows.map(({ id, column }) => [id, column]))
   // A link within a cycle of groups has no direction in which it could be drawn.

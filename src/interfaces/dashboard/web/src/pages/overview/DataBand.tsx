@@ -51,13 +51,14 @@ export function DataBand() {
 
 function SignalBar({ flow, signal, isOld }: { flow: FleetFlow; signal: Signal; isOld: boolean }) {
   const rates = flow.signals[signal]
-  const { accepted, sent, filtered, failed, refused } = rates
+  const { accepted, sent, unconfirmed, filtered, failed, refused } = rates
   const held = useHeldRollouts() ?? []
   const tone = signalTone(flow, held, signal, isOld)
   const loss = () => {
     if (failed > 0) return <Failed value={failed}> failed</Failed>
     if (blamedFor(held, signal)) return 'rollout paused'
     if (tone === 'bad') return sent ? 'some are stuck' : 'all are stuck'
+    if (unconfirmed > 0) return `${rate(unconfirmed)} cannot be judged`
     return refused > 0 ? `${rate(refused)} refused` : hasTraffic(rates) && 'none failed'
   }
   return (

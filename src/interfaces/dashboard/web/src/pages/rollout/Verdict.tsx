@@ -19,7 +19,7 @@ function consequenceOf(rollout: Rollout, { verdict }: RolloutData) {
   if (verdict === 'losing') return `The agents on ${versionName(to)} keep it until you roll back.`
   if (verdict === 'backend') return 'A rollback would restart the collectors and drop the data that they have queued.'
   if (isPausedByData(rollout)) return 'The rollout stays paused until you resume it.'
-  const hasNoEvidence = verdict === 'too_little_traffic' || verdict === 'no_telemetry'
+  const hasNoEvidence = ['cannot_be_judged', 'too_little_traffic', 'no_telemetry'].includes(verdict)
   return hasNoEvidence && gates?.require_data
     ? 'The plan requires data, so each stage waits for you to advance it.'
     : undefined

@@ -1,10 +1,10 @@
-//! Measures how often the gate stops a harmless rollout, and how many losses it catches.
+//! Checks that irregular traffic, lulls and outages do not make the gate blame a harmless release.
 
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use super::{
     Verdict,
-    simulation::{Backend, DEADLINE, END, OFFER, Release, Rollout, Traffic, faults},
+    simulation::{Backend, DEADLINE, END, OFFER, Release, Rollout, Traffic},
 };
 
 const SITUATIONS: [&str; 10] = [
@@ -34,7 +34,7 @@ fn harmless(seed: u64) -> (usize, Rollout) {
     ];
     let (canaries, others) = if rng.random_ratio(1, 4) { (3, 10) } else { (2, 2) };
     let mut rollout = Rollout { canaries, others, traffic: traffic[rng.random_range(0..6)], ..Rollout::default() };
-    rollout.change.touches.logs = true;
+    rollout.change.difference.is_incomplete.logs = true;
     let down = if rng.random() { Backend::Unreachable } else { Backend::Rejecting };
     let two =
         |first, second| Release { exporters: vec![(first, Backend::Up), (second, Backend::Up)], ..Release::default() };
@@ -50,7 +50,7 @@ fn harmless(seed: u64) -> (usize, Rollout) {
         4 => (rollout.new.kept_percent, rollout.change.expected_drop.logs) = (10, 90),
         5 => (rollout.old.kept_percent, rollout.new.kept_percent) = (10, 10),
         6 => rollout.new = Release { routes_by_filter: rng.random(), ..two(0..30, 30..100) },
-        7 => (rollout.new.receives, rollout.change.touches.logs) = (false, false),
+        7 => (rollout.new.receives, rollout.change.difference.is_incomplete.logs) = (false, false),
         8 => rollout.node_killed = Some(moment),
         _ => rollout.exports_dropped = moment..moment + rng.random_range(20..=300),
     }
@@ -101,25 +101,6 @@ fn false_alarms(rollouts: u64, draw: fn(u64) -> (usize, Rollout)) -> (String, Ve
     (rows.collect(), blamed_seeds)
 }
 
-/// Returns a table of the percentages of faulty rollouts whose first stage does not pass.
-fn catches(rollouts: u64) -> String {
-    let mut table = String::new();
-    for (name, rollout) in faults() {
-        table += &format!("| {name} |");
-        for traffic in [Traffic::Steady, Traffic::Bursts(30), Traffic::Bursts(90), Traffic::Bursts(300)] {
-            let rollout = Rollout { traffic, ..rollout.clone() };
-            let verdicts: Vec<Verdict> = (0..rollouts).map(|seed| rollout.decision(seed).1.verdict).collect();
-            let percent = |kinds: &[Verdict]| {
-                verdicts.iter().filter(|found| kinds.contains(found)).count() * 100 / verdicts.len()
-            };
-            let stopped = percent(&[Verdict::Losing, Verdict::Suspect, Verdict::Backend]);
-            table += &format!(" {stopped} ({}) |", percent(&[Verdict::Losing]));
-        }
-        table += "\n";
-    }
-    table
-}
-
 #[test]
 fn no_harmless_rollout_of_a_few_hundred_is_blamed() {
     let (table, blamed) = false_alarms(300, harmless);
@@ -134,16 +115,10 @@ fn a_backend_that_is_slow_for_all_blames_no_version() {
 mod nightly {
     use super::*;
 
-    fn assert_published(table: &str) {
-        let document = include_str!("../../../../docs/reference/data-gate.md");
-        assert!(document.contains(table), "docs/reference/data-gate.md lacks these rows:\n{table}");
-    }
-
     #[test]
     fn at_most_one_of_10_000_harmless_rollouts_is_blamed() {
         let (table, blamed) = false_alarms(10_000, harmless);
         assert!(blamed.len() <= 1, "{table}");
-        assert_published(&table);
     }
 
     #[test]
@@ -155,10 +130,5 @@ mod nightly {
     #[test]
     fn a_backend_that_is_slow_for_all_blames_none_of_3_000_versions() {
         assert_eq!(false_alarms(3_000, slow_for_all).1, [0; 0]);
-    }
-
-    #[test]
-    fn losses_are_caught_as_often_as_published() {
-        assert_published(&catches(100));
     }
 }

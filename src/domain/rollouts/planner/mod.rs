@@ -6,11 +6,14 @@
 //! A stage passes only on evidence: its soak time counts while one of its agents works, and at the end the working
 //! agents must outnumber those that speak against the release.
 
+mod stops;
+
+use ampora_comparison::Answer;
 use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::proposal::{RolloutMove, Step};
 use ampora_fleet::records::{
-    GateAction, Obstacle, OpenedStage, Progress, Rollout, RolloutCounts, RolloutRules, RolloutState, Stage,
-    StageProgress, StageState,
+    Gate, GateAction, Obstacle, OpenedStage, PerGate, Progress, Rollout, RolloutCounts, RolloutRules, RolloutState,
+    Stage, StageProgress, StageState,
 };
 use ampora_fleet::state::limits::STAGE_NAMED_MAX;
 use ampora_time::{FleetTime, WallTime};
@@ -18,7 +21,9 @@ use ampora_time::{FleetTime, WallTime};
 use crate::census::Census;
 use crate::coverage::tighten;
 use crate::data_gate::DataGate;
+use crate::departures;
 use crate::gates::{Outlook, Reading};
+use crate::illnesses::Outage;
 use crate::phase::{soaks_until, watched_until};
 use crate::schedule::Schedule;
 use crate::standing::Standing::{self, *};
@@ -29,10 +34,6 @@ const FIRST_BATCH: u32 = 10;
 
 /// Slow start begins with a single agent in groups below this size.
 const SMALL_GROUP: u32 = 2 * FIRST_BATCH;
-
-/// How often the agents of a stage can be replaced by members that were there before the rollout. After that, only new
-/// members are used. Otherwise a release that makes agents shut down would reach them all, one after another.
-const REPLACEMENTS_MAX: u32 = 3;
 
 /// The longest wait before the schedule is checked again, because the wall clock may be adjusted in the meantime.
 const SCHEDULE_CHECK_MS: u64 = 10_000;
@@ -80,6 +81,8 @@ struct Planner<'a> {
     rollout: &'a Rollout,
     rules: RolloutRules,
     data_gate: DataGate<'a>,
+    departures: departures::Verdict,
+    outage: Option<Outage>,
     now: FleetTime,
     /// The fleet time until which the current stage waits for answers.
     deadline: FleetTime,
@@ -93,13 +96,16 @@ pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
     let deadline = rollout.offering_since.max(now.planning_since) + rules.confirm_timeout_ms;
     let data_gate = DataGate::of(census, now.fleet_time);
     let offers_end_at = census.last_offer_at.map(|at| at.max(now.planning_since) + rules.confirm_timeout_ms);
-    let planner = Planner { census, rollout, rules, data_gate, now: now.fleet_time, deadline, offers_end_at };
+    let departures = census.departures.judge(rollout, now.fleet_time);
+    let (due, outage) = census.illnesses.judge(census.reached().present(), census.departures.control_agents());
+    let planner =
+        Planner { census, rollout, rules, data_gate, departures, outage, now: now.fleet_time, deadline, offers_end_at };
     let mut progress = planner.progress();
     let (hold, schedule_check) = check_schedule(rollout, now);
     let next = if rollout.is_active() {
         let stop = planner.stop().or_else(|| planner.data_gate.stop());
-        let urgent = stop.or_else(|| (!census.due.is_empty()).then(|| Step::MarkFailed(census.due.clone())));
-        urgent.or(hold).map_or_else(|| planner.advance(), Next::Take)
+        let urgent = stop.or_else(|| (!due.is_empty()).then_some(Step::MarkFailed(due)));
+        urgent.or(hold).map_or_else(|| planner.ask_operator(planner.advance()), Next::Take)
     } else {
         planner.finish_rollback(&mut progress.counts)
     };
@@ -114,7 +120,15 @@ pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
         Next::Idle => (None, None),
     };
     progress.data = planner.data_gate.to_store(step.as_ref());
-    let checks = [until, census.changes_at, schedule_check, Some(deadline), offers_end_at];
+    let checks = [
+        until,
+        census.changes_at,
+        schedule_check,
+        Some(deadline),
+        offers_end_at,
+        planner.patience_ends_at(),
+        planner.quiet_at(),
+    ];
     let Rollout { id, revision, failures_seen, .. } = *rollout;
     Decision {
         rollout_move: (step.is_some() || progress != rollout.progress).then_some(RolloutMove {
@@ -144,13 +158,34 @@ fn check_schedule(rollout: &Rollout, now: Now) -> (Option<Step>, Option<FleetTim
 }
 
 impl Planner<'_> {
+    fn reading(&self, stage: Option<usize>, outlook: Outlook) -> Reading {
+        Reading::of((self.census, &self.departures), stage, self.rules, outlook)
+    }
+
+    /// Returns `true` if no agent can be expected to confirm the release, and none has said anything about it.
+    fn passes_by_time(&self) -> bool {
+        self.census.departures.confirms_nothing()
+            && self.census.reached().sum(&[Works, Suspect, Failed, Unhealthy]) == 0
+    }
+
+    /// Returns the number of agents that speak against the release. One lost agent does not.
+    fn against(&self, agents: &Tally) -> u32 {
+        let gone = agents.sum(Standing::LEAVING) + if agents[Lost] > 1 { agents[Lost] } else { 0 };
+        agents.sum(Standing::AGAINST) + if self.departures.are_ordinary { 0 } else { gone }
+    }
+
     fn progress(&self) -> Progress {
         let (census, stored) = (self.census, &self.rollout.progress);
         let mut all = census.reached();
         all += &census.waiting;
         all += &census.unchanged;
         let stages = census.stages.iter().enumerate().map(|(index, stage)| {
-            let Reading { counted, limits, .. } = Reading::of(census, Some(index), self.rules, Outlook::Now);
+            let Reading { counted, limits, .. } = self.reading(Some(index), Outlook::Now);
+            let is_blamed = self.departures.answer == Answer::Worse && index + 1 == census.stages.len();
+            let counted = PerGate {
+                disconnected: if is_blamed { self.departures.counts[0] } else { counted.disconnected },
+                ..counted
+            };
             StageProgress { counts: stage.shown, counted, limits }
         });
         let mut progress = Progress {
@@ -158,6 +193,7 @@ impl Planner<'_> {
             stages: stages.collect(),
             failures: census.failures.clone(),
             is_untried: self.rollout.is_active() && census.is_untried(),
+            obstacle: (self.rollout.is_active() && self.passes_by_time()).then_some(Obstacle::NoConfirmation),
             ..Progress::default()
         };
         // The numbers show how far the rollout came, so they do not fall while its agents return.
@@ -173,22 +209,6 @@ impl Planner<'_> {
             }
         }
         progress
-    }
-
-    /// Returns the step that stops the rollout, if a gate has reached its limit or every agent of the stage has failed.
-    fn stop(&self) -> Option<Step> {
-        let rollout = self.rollout;
-        if rollout.on_gate() == GateAction::Pause && (rollout.gate.is_some() || rollout.settled_at.is_some()) {
-            return None;
-        }
-        let reading = Reading::of(self.census, None, self.rules, Outlook::Now);
-        let stage = self.census.stages.last().unwrap_or(&self.census.unstaged);
-        let failed = stage.sum(&[Failed, Unhealthy]);
-        let have_all_failed = failed > 0 && failed + stage.sum(&[Excused, Guest]) == stage.present();
-        let is_hopeless = have_all_failed && self.now >= self.deadline && rollout.may_offer();
-        let gate = reading.exceeded().or_else(|| is_hopeless.then(|| reading.prevailing()))?;
-        let shown = self.census.reached().shown;
-        Some(Step::Stop { gate, agents: shown.failed + shown.unhealthy + reading.counted.disconnected })
     }
 
     fn advance(&self) -> Next {
@@ -235,7 +255,7 @@ impl Planner<'_> {
         let (census, ready) = (self.census, self.census.coverage.connected());
         let mut covered = Tally::default();
         census.stages.iter().for_each(|stage| covered += stage);
-        if ready == 0 {
+        if ready == 0 || self.passes_by_time() && !census.stages.is_empty() {
             let is_proven = !census.stages.is_empty() || census.unchanged[Works] > 0;
             return if is_proven { Next::Take(Step::Settle) } else { Next::Blocked(Obstacle::NoAgent) };
         }
@@ -244,7 +264,11 @@ impl Planner<'_> {
             let size = if ready < SMALL_GROUP { 1 } else { FIRST_BATCH };
             return Next::Take(Step::Open { threshold: 0, named: census.coverage.pick(size, |_| true), size });
         }
-        let size = covered[Works].max(FIRST_BATCH.saturating_sub(covered.present())).clamp(1, ready);
+        // Polling agents that have ended take no place, so the batch makes up for their share.
+        let awake = (covered.present() - covered[Dormant]).max(1);
+        let size =
+            u64::from(covered[Works].max(FIRST_BATCH.saturating_sub(awake))) * u64::from(awake + covered[Dormant]);
+        let size = u32::try_from(size / u64::from(awake)).unwrap_or(ready).clamp(1, ready);
         Next::Take(Step::Open { threshold: census.coverage.threshold_for_connected(size), named: Vec::new(), size })
     }
 
@@ -261,10 +285,13 @@ impl Planner<'_> {
         let (works, against) = self.evidence(stage);
         // Agents that a pause or the window keeps from the release must not miss most of the soak time.
         let has_evidence = works > 0 && (rollout.may_offer() || stage[Unsent] <= works);
-        let is_waiting = stage.sum(Standing::AWAITED) > 0 && self.now < self.deadline || self.is_offering(stage);
+        let awaited = stage.sum(Standing::AWAITED) + if works == 0 { stage[Dormant] } else { 0 };
+        let is_waiting = awaited > 0 && self.now < self.deadline || self.is_offering(stage);
         match soaks_until(rollout) {
             Some(_) if !has_evidence => Next::Take(Step::Suspend),
+            None if stage[Updating] > 0 && opened.soaked_ms == 0 => Next::Blocked(Obstacle::Updating),
             None if has_evidence && (!is_waiting || opened.soaked_ms > 0) => Next::Take(Step::Soak),
+            None if stage[Updating] > 0 => Next::Blocked(Obstacle::Updating),
             None if is_waiting || !rollout.may_offer() => Next::Idle,
             None if stage.present() == 0 => Next::Blocked(Obstacle::NoAgent),
             None => Next::Blocked(Obstacle::NoWorkingAgent),
@@ -285,8 +312,8 @@ impl Planner<'_> {
 
     /// Returns the number of agents of the stage that can still tell whether the release works.
     fn witnesses(&self, stage: &Tally) -> u32 {
-        let unsent = if self.now < self.deadline { stage.sum(&[Unsent, Expected]) } else { 0 };
-        stage.sum(&[Works, Pending]) + stage.sum(Standing::AGAINST) + unsent
+        let unsent = if self.now < self.deadline { stage.sum(&[Unsent, Dormant, Expected]) } else { 0 };
+        stage.sum(&[Works, Pending, Updating]) + self.against(stage) + unsent
     }
 
     /// Returns the number of agents that speak for the release, and of those that speak against it.
@@ -294,19 +321,19 @@ impl Planner<'_> {
     /// A stage that has no witness, and cannot get one, relies on the agents that had the release before it.
     fn evidence(&self, stage: &Tally) -> (u32, u32) {
         let census = self.census;
-        if mutants::is_active(Mutant::EvidenceIgnored) {
+        if mutants::is_active(Mutant::EvidenceIgnored) || self.passes_by_time() && self.now >= self.deadline {
             return (1, 0);
         }
         let has_selector = self.planned_stage().is_some_and(|planned| planned.selector().is_some());
         let can_get_none = stage.members() == 0 || !has_selector && census.coverage.possible_witnesses() == 0;
         if self.witnesses(stage) > 0 || !can_get_none {
-            return (stage[Works], stage.sum(Standing::AGAINST));
+            return (stage[Works], self.against(stage));
         }
         let mut all = Tally::default();
         census.stages.iter().for_each(|stage| all += stage);
         let unchanged =
             if has_selector { census.unchanged_in_stage } else { census.unchanged[Works] + census.unstaged[Works] };
-        (all[Works] + unchanged, all.sum(Standing::AGAINST) + stage[Silent])
+        (all[Works] + unchanged, self.against(&all) + stage[Silent])
     }
 
     /// Names other members in place of the agents that have left a stage without a selector, or can give no evidence.
@@ -318,29 +345,39 @@ impl Planner<'_> {
         if has_selector
             || is_meant_empty
             || !self.rollout.may_offer()
+            || self.passes_by_time()
+            || self.are_departures_spreading()
             || mutants::is_active(Mutant::CanariesNotReplaced)
         {
             return None;
         }
-        let mut vacating = Standing::GONE.to_vec();
+        let mut vacating = [Standing::GONE, &[Held]].concat();
+        vacating.extend(Standing::LEAVING.iter().filter(|_| self.departures.are_ordinary));
         vacating.extend((self.now >= self.deadline).then_some(Expected));
         vacating.extend([Excused, Guest].into_iter().filter(|_| self.witnesses(stage) == 0));
-        let wanted = opened.size.clamp(1, u32::try_from(STAGE_NAMED_MAX).unwrap_or(1));
-        let missing = wanted.checked_sub(stage.members() - stage.sum(&vacating)).filter(|missing| *missing > 0)?;
-        let has_budget = self.census.reached()[Left] <= REPLACEMENTS_MAX * wanted;
-        let picked = self.census.coverage.pick(missing, |agent| {
-            let is_new = agent.first_seen > self.rollout.started_at;
-            // No gate would stop a bad release that moves from guest to guest.
-            agent.is_healthy && (has_budget || is_new) && (!agent.is_guest || stage[Guest] == 0)
-        });
+        let (named_max, remaining) =
+            (u32::try_from(STAGE_NAMED_MAX).unwrap_or(1), stage.members() - stage.sum(&vacating));
         let staying = self.census.named.iter().filter(|(_, standing)| !vacating.contains(standing));
+        // If none of many polling agents has come, most of them have ended.
+        let missing = if stage[Dormant] >= FIRST_BATCH && stage[Dormant] == remaining {
+            named_max.saturating_sub(staying.clone().map(|_| 1).sum())
+        } else {
+            opened.size.clamp(1, named_max).saturating_sub(remaining)
+        };
+        if missing == 0 {
+            return None;
+        }
+        // No gate would stop a bad release that moves from guest to guest.
+        let picked =
+            self.census.coverage.pick(missing, |agent| agent.is_healthy && (!agent.is_guest || stage[Guest] == 0));
         (!picked.is_empty()).then(|| Step::Replace(staying.map(|(uid, _)| *uid).chain(picked).collect()))
     }
 
     /// Ends a rollout whose release has settled, once the gates have watched it until this time.
     fn watch(&self, until: FleetTime) -> Next {
         let reached = self.census.reached();
-        match reached[Works] + self.census.unchanged[Works] {
+        match reached[Works] + self.census.unchanged[Works] + u32::from(self.passes_by_time()) {
+            _ if reached[Updating] > 0 => Next::Blocked(Obstacle::Updating),
             0 if reached.present() + self.census.unchanged.present() == 0 => Next::Blocked(Obstacle::NoAgent),
             _ if self.now <= until => Next::Until(until + 1),
             _ if self.is_offering(&reached) => Next::Idle,
@@ -351,12 +388,16 @@ impl Planner<'_> {
 
     /// Takes a step forward if the evidence allows it.
     fn conclude(&self, works: u32, against: u32, step: Step) -> Next {
-        let outlook = Reading::of(self.census, None, self.rules, Outlook::IfProblemsLast);
+        let outlook = self.reading(None, Outlook::IfProblemsLast);
         let can_stop = self.rollout.settled_at.is_none() || self.rollout.on_gate() == GateAction::RollBack;
         if works <= against {
             Next::Blocked(Obstacle::Outnumbered)
-        } else if can_stop && outlook.exceeded().is_some() {
+        } else if can_stop && (outlook.exceeded().is_some() || outlook.has_reached(Gate::Disconnected)) {
             Next::Blocked(Obstacle::GateAtRisk)
+        } else if self.census.stages.last().is_some_and(|stage| stage[Updating] > 0) {
+            Next::Blocked(Obstacle::Updating)
+        } else if self.are_departures_spreading() || self.quiet_at().is_some_and(|at| self.now < at) {
+            Next::Blocked(Obstacle::Departures)
         } else {
             self.data_gate.obstacle().map_or(Next::Take(step), Next::Blocked)
         }

@@ -1,0 +1,243 @@
+//! Times the bad health of an agent since an offer, and notes its departures.
+//!
+//! Each condition has its own limit. Ill health adds up to 30 s. Starting may take the confirmation timeout each time. A
+//! bridge may take that timeout twice, and once more for each pod that is ready.
+//!
+//! Below feature level 2, all bad health is ill health, because nodes of 0.3.0 apply the same entries.
+
+use std::sync::Arc;
+
+use ampora_ids::ConfigHash;
+use ampora_time::FleetTime;
+
+use crate::records::{
+    AgentRecord, AgentUpdate, Attempt, BadHealth, Condition, Failure, Gate, Health, ReleaseReason, Transport, pods,
+};
+use crate::state::Fleet;
+use crate::state::limits::DEPARTURES_MAX;
+
+/// The period of bad health that is a failure however short it is. The two before it may be the restart that applies the
+/// release, and a reboot.
+const EPISODES_MAX: u8 = 3;
+
+/// Part of a supervisor's error when a signal has ended its collector.
+pub const SIGNAL_MARKER: &str = "exit code=-1";
+
+/// The meaning of [`SIGNAL_MARKER`].
+pub const SIGNAL_TEXT: &str = "a signal killed the collector, as the kernel does when it exceeds its memory limit";
+
+const KILLED_TEXT: &str =
+    "the agent vanished without a goodbye and started again, as a container does when it exceeds its memory limit";
+
+impl Fleet {
+    /// Returns the condition that counts against an attempt; `None` if the agent is as ill as it was before the offer.
+    pub fn counted_condition(&self, agent: &AgentRecord, bad_health: &BadHealth) -> Option<Condition> {
+        if !self.has_controls() {
+            return if agent.is_unhealthy() { (!bad_health.precedes_offer).then_some(Condition::Ill) } else { HEALTHY };
+        }
+        let is_as_before = bad_health.illness_before.is_some_and(|before| {
+            agent.health.as_ref().and_then(Health::illness).is_some_and(|illness| before.includes(illness))
+        });
+        (!is_as_before).then(|| agent.condition())
+    }
+
+    /// Returns the fleet time at which an attempt fails if the agent stays as it is, and the gate that then counts it.
+    pub fn fails_at(&self, agent: &AgentRecord, attempt: &Attempt) -> Option<(FleetTime, Gate)> {
+        let (rules, BadHealth { past_ms, since, episodes, .. }) = (self.rollout_rules(), attempt.bad_health);
+        let (ill_ms, start_ms) = (rules.unhealthy_limit_ms(), rules.confirm_timeout_ms);
+        let left_ms = match self.counted_condition(agent, &attempt.bad_health) {
+            _ if attempt.failure.is_some() => return None,
+            _ if !self.has_controls() => ill_ms.saturating_sub(past_ms),
+            None | Some(Condition::Healthy) => return None,
+            Some(Condition::Starting) => {
+                let gate = if attempt.timed_out_at.is_some() { Gate::Failed } else { Gate::Unhealthy };
+                // A polling agent may have ended, which shows only when it has missed three polls.
+                let is_polling = agent.session.is_some_and(|session| session.transport == Transport::Http);
+                let limit_ms =
+                    if is_polling && gate == Gate::Unhealthy { start_ms.saturating_mul(2) } else { start_ms };
+                return since.map(|since| (since + limit_ms, gate));
+            }
+            Some(Condition::Updating) => {
+                let ready = agent.health.as_ref().and_then(|health| pods(&health.status)).map_or(0, |(ready, _)| ready);
+                start_ms.saturating_mul(2 + u64::from(ready)).saturating_sub(past_ms)
+            }
+            Some(Condition::Ill) if episodes >= EPISODES_MAX => 0,
+            Some(Condition::Ill) => ill_ms.saturating_sub(past_ms),
+        };
+        let timeout = attempt.timed_out_at.map(|at| (at + ill_ms, Gate::Failed));
+        timeout.or(since.map(|since| (since + left_ms, Gate::Unhealthy)))
+    }
+
+    /// Returns `true` if bad health has begun too often. The planner decides that for ill components, because the
+    /// control may have them too.
+    pub(super) fn keeps_exiting(&self, attempt: &Attempt, agent: &AgentRecord) -> bool {
+        let has_ill_components = agent.health.as_ref().is_some_and(|health| health.components.names_components());
+        attempt.bad_health.episodes >= EPISODES_MAX
+            && (!self.has_controls() || agent.is_unhealthy() && !has_ill_components)
+    }
+
+    /// Returns the bad health with which an attempt begins.
+    pub(super) fn health_at_offer(&self, now: FleetTime, agent: &AgentRecord) -> BadHealth {
+        let initial = BadHealth { precedes_offer: agent.is_unhealthy(), ..BadHealth::default() };
+        if !self.has_controls() {
+            return initial;
+        }
+        let illness_before = agent.health.as_ref().and_then(Health::illness);
+        let is_timed = illness_before.is_none() && (agent.is_unhealthy() || agent.description.is_bridge());
+        BadHealth { illness_before, since: is_timed.then_some(now), ..initial }
+    }
+
+    /// Updates the bad health of an attempt with a report.
+    pub(super) fn follow_health(
+        &self,
+        it: &mut BadHealth,
+        now: FleetTime,
+        update: &AgentUpdate,
+        [before, agent]: [&AgentRecord; 2],
+        is_confirmed: bool,
+    ) {
+        if !self.has_controls() {
+            return follow_any_bad_health(it, now, before.is_unhealthy(), agent.is_unhealthy(), is_confirmed);
+        }
+        let (was, is) = (self.counted_condition(before, it), self.counted_condition(agent, it));
+        // The first message of a process has its description.
+        let is_first_health = update.health.is_some() && std::mem::take(&mut it.was_lost);
+        let was_killed = is_first_health && update.description.is_some() && is == Some(Condition::Starting);
+        let begins_episode = match (was, is) {
+            _ if was == is || it.expects_restart => false,
+            (_, Some(Condition::Starting)) => it.episodes == 0 && !it.has_worked,
+            (Some(Condition::Starting), Some(Condition::Ill)) => it.has_worked,
+            (_, is) => is == Some(Condition::Ill),
+        };
+        it.episodes = it.episodes.saturating_add((begins_episode || was_killed).into());
+        let is_bridge = agent.description.is_bridge();
+        if was != is {
+            self.stop_clock(it, now, was);
+            it.since = is.filter(|is| *is != Condition::Healthy || is_bridge).map(|_| now);
+        }
+        if is == HEALTHY {
+            it.expects_restart &= was == HEALTHY;
+            it.past_ms = if it.has_worked || is_bridge { it.past_ms } else { 0 };
+            it.illness_before.take_if(|illness| !illness.names_components());
+            (it.precedes_offer, it.has_worked) = (false, it.has_worked || is_confirmed);
+        }
+    }
+
+    /// Accounts for the time that the agent has spent in a condition.
+    fn stop_clock(&self, it: &mut BadHealth, now: FleetTime, condition: Option<Condition>) {
+        let passed_ms = it.since.take().map_or(0, |since| now.ms_since(since));
+        match condition {
+            Some(Condition::Ill | Condition::Updating) if !it.expects_restart => {
+                it.past_ms = it.past_ms.saturating_add(passed_ms);
+            }
+            // The update of a bridge was complete, so the next one has its own time.
+            Some(Condition::Healthy) if passed_ms >= self.rollout_rules().ready_ms() => it.past_ms = 0,
+            Some(_) | None => {}
+        }
+    }
+
+    /// Starts or stops the clock of an agent's bad health, because its session begins or ends. Time without a session
+    /// does not count, and neither does a session that ended with its node at an unknown time.
+    pub(in crate::state) fn time_health(&self, now: FleetTime, agent: &mut AgentRecord, is_connecting: bool) {
+        let Some(stored) = agent.attempt().filter(|it| it.failure.is_none()).map(|attempt| attempt.bad_health) else {
+            return;
+        };
+        let condition = self.counted_condition(agent, &stored);
+        let mut timed = BadHealth { since: stored.since.filter(|_| self.session_valid(agent)), ..stored };
+        if self.has_controls() {
+            self.stop_clock(&mut timed, now, condition);
+        } else {
+            timed.past_ms = timed.past_ms.saturating_add(timed.since.take().map_or(0, |since| now.ms_since(since)));
+        }
+        if is_connecting && self.watching_rollout(agent).is_some() {
+            let is_bridge = self.has_controls() && agent.description.is_bridge();
+            timed.since = condition.filter(|it| *it != Condition::Healthy || is_bridge).map(|_| now);
+            // A new connection can also replace a session whose end the node has not noticed.
+            let was_lost = agent.released().map_or(self.session_valid(agent), |it| it.reason == ReleaseReason::Lost);
+            timed.was_lost = was_lost && self.has_controls();
+        }
+        if timed != stored
+            && let Some(attempt) = &mut Arc::make_mut(&mut agent.rollout_history).attempt
+        {
+            attempt.bad_health = timed;
+        }
+    }
+
+    /// Forgets how often an agent that shuts down without an error has been unhealthy. The duration still counts.
+    pub(in crate::state) fn excuse_restart(&self, agent: &mut AgentRecord) {
+        let is_clean = agent.health.as_ref().is_none_or(|health| health.last_error.is_empty())
+            || self.has_controls() && agent.condition() == Condition::Starting;
+        if is_clean
+            && agent.attempt().is_some_and(|attempt| attempt.failure.is_none() && attempt.bad_health.episodes > 0)
+            && let Some(attempt) = &mut Arc::make_mut(&mut agent.rollout_history).attempt
+        {
+            attempt.bad_health.episodes = 0;
+        }
+    }
+
+    /// Returns the fleet time at which an agent without a session left, if that counts as a departure at `now`: it said
+    /// goodbye, or has stayed away for some time.
+    pub fn departed_at(&self, agent: &AgentRecord, now: FleetTime) -> Option<FleetTime> {
+        let released = agent.released()?;
+        let has_stayed_away = now >= released.at + self.rollout_rules().unhealthy_limit_ms();
+        let is_lost = released.reason == ReleaseReason::Lost && has_stayed_away;
+        (is_lost || released.reason == ReleaseReason::Goodbye).then_some(released.at)
+    }
+
+    /// Keeps the departure of an agent that is about to get a session, as the next pod of a DaemonSet does.
+    pub(in crate::state) fn note_return(&self, now: FleetTime, agent: &mut AgentRecord) {
+        if let Some(at) = self.departed_at(agent, now)
+            && self.has_controls()
+            && agent.rollout_history.release.is_some()
+        {
+            let departures = &mut Arc::make_mut(&mut agent.rollout_history).departures;
+            *departures = [at].into_iter().chain(departures.iter().copied()).take(DEPARTURES_MAX).collect();
+        }
+    }
+
+    /// Records a failure with the most specific reason that is known, unless the attempt has one already.
+    pub(super) fn fail(
+        &self,
+        attempt: &mut Attempt,
+        agent: &AgentRecord,
+        hash: ConfigHash,
+        gate: Gate,
+        now: FleetTime,
+    ) {
+        let reported = Some(&agent.config.error).filter(|_| gate == Gate::Failed);
+        let health = agent.health.iter().filter(|health| !health.healthy);
+        let mut texts = reported.into_iter().chain(health.flat_map(|health| [&health.last_error, &health.status]));
+        let explained = agent.health.as_ref().filter(|_| self.has_controls() && gate == Gate::Unhealthy);
+        let message = (explained.and_then(|health| explain(health, attempt.bad_health)))
+            .or_else(|| texts.find(|text| !text.is_empty()).cloned())
+            .unwrap_or_else(|| gate.as_str().into());
+        attempt.failure.get_or_insert_with(|| Box::new(Failure { gate, hash, at: now, message }));
+    }
+}
+
+const HEALTHY: Option<Condition> = Some(Condition::Healthy);
+
+/// Returns the reason for bad health whose own text would mislead.
+fn explain(health: &Health, bad_health: BadHealth) -> Option<Arc<str>> {
+    match health.condition() {
+        Condition::Starting if bad_health.episodes >= EPISODES_MAX => Some(KILLED_TEXT.into()),
+        Condition::Starting => Some("the agent did not finish starting in time".into()),
+        Condition::Updating => Some(format!("only {} pods of the bridge's collectors are ready", health.status).into()),
+        Condition::Ill if health.last_error.contains(SIGNAL_MARKER) => Some(SIGNAL_TEXT.into()),
+        Condition::Ill | Condition::Healthy => None,
+    }
+}
+
+/// The rule of feature level 1.
+fn follow_any_bad_health(it: &mut BadHealth, now: FleetTime, was_bad: bool, is_bad: bool, is_confirmed: bool) {
+    if !is_bad {
+        let passed_ms = it.since.take().filter(|_| !it.expects_restart).map_or(0, |since| now.ms_since(since));
+        it.expects_restart &= !was_bad;
+        it.past_ms = if it.has_worked { it.past_ms.saturating_add(passed_ms) } else { 0 };
+        it.precedes_offer = false;
+        it.has_worked |= is_confirmed;
+    } else if !was_bad {
+        it.episodes = it.episodes.saturating_add((!it.expects_restart).into());
+        it.since = Some(now);
+    }
+}

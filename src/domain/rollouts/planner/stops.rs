@@ -1,0 +1,113 @@
+//! Decides when a gate stops a rollout, and when only an operator can decide how it goes on.
+
+use std::sync::Arc;
+
+use ampora_api_types::sentences::enumerated;
+use ampora_comparison::Answer;
+use ampora_fleet::proposal::Step;
+use ampora_fleet::records::{Gate, GateAction, Obstacle, RolloutState};
+use ampora_time::FleetTime;
+
+use super::{Next, Planner};
+use crate::data_gate::PATIENCE_MS;
+use crate::gates::{Outlook, Reading};
+use crate::illnesses::Outage;
+use crate::standing::Standing::*;
+use crate::standing::Tally;
+
+impl Planner<'_> {
+    /// Returns the step that stops the rollout for failures, ill health or departures.
+    pub(super) fn stop(&self) -> Option<Step> {
+        let (rollout, reading) = (self.rollout, self.reading(None, Outlook::Now));
+        if rollout.on_gate() == GateAction::Pause && (rollout.gate.is_some() || rollout.settled_at.is_some()) {
+            return None;
+        }
+        let stage = self.census.stages.last().unwrap_or(&self.census.unstaged);
+        let failed = stage.sum(&[Failed, Unhealthy]);
+        // One agent that claims to work cannot protect a release on which the others have failed.
+        let others = stage.present() - failed - stage.sum(&[Excused, Guest, Held]);
+        let have_all_failed = failed > others && others <= 1;
+        let is_hopeless = have_all_failed && self.now >= self.deadline && rollout.may_offer();
+        let Some(gate) = reading.exceeded().or_else(|| is_hopeless.then(|| reading.prevailing())) else {
+            return self.stop_for_departures(reading);
+        };
+        let shown = self.census.reached().shown;
+        Some(Step::Stop { gate, agents: shown.hurt() + reading.counted.disconnected })
+    }
+
+    fn stop_for_departures(&self, reading: Reading) -> Option<Step> {
+        let (found, [agents, others]) = (self.departures, self.departures.counts);
+        let are_lost = reading.has_reached(Gate::Disconnected);
+        let is_worse = found.answer == Answer::Worse && agents >= reading.limits.disconnected;
+        let may_roll_back = is_worse || are_lost && found.is_unprecedented;
+        let is_due = may_roll_back || (are_lost || self.are_departures_spreading()) && self.rollout.gate.is_none();
+        is_due.then(|| {
+            let control = match found.answer {
+                Answer::NoControl => "no agent on the old version gives a comparison".to_owned(),
+                Answer::Worse | Answer::Unproven | Answer::Same => format!("{others} from the old one"),
+            };
+            let cause = if self.census.departures.lost == agents {
+                "The agents disconnected and did not return."
+            } else {
+                "An eviction, for memory or disk, looks like a clean shutdown: read the events of the pods."
+            };
+            let weakness = if may_roll_back { "" } else { " The evidence is too weak for an automatic rollback." };
+            let reason =
+                format!("There were {agents} departures from the new version, and {control}. {cause}{weakness}");
+            Step::Halt { gate: Gate::Disconnected, agents, reason: reason.into(), may_roll_back }
+        })
+    }
+
+    /// Returns `true` if replacing the agents that leave would only spread the release.
+    pub(super) fn are_departures_spreading(&self) -> bool {
+        self.departures.answer != Answer::Same && self.departures.is_worn_out
+    }
+
+    /// Returns the fleet time until which departures that the control does not explain hold a stage back.
+    pub(super) fn quiet_at(&self) -> Option<FleetTime> {
+        let is_doubted = self.departures.answer != Answer::Same && self.departures.is_suspicious;
+        is_doubted.then(|| self.census.departures.last_at + self.rules.confirm_timeout_ms.saturating_mul(2))
+    }
+
+    /// Returns the fleet time from which an outage that blocks the rollout pauses it.
+    pub(super) fn patience_ends_at(&self) -> Option<FleetTime> {
+        Some(self.outage.as_ref()?.since.max(self.rollout.counted_since) + PATIENCE_MS)
+    }
+
+    /// Pauses instead of `next`, if the rollout cannot go on without a risk that only an operator can accept.
+    pub(super) fn ask_operator(&self, next: Next) -> Next {
+        let is_running = self.rollout.state == RolloutState::Running;
+        let lacks_agents = matches!(next, Next::Blocked(Obstacle::NoAgent | Obstacle::NoWorkingAgent));
+        let lacks_health =
+            matches!(next, Next::Blocked(Obstacle::NoWorkingAgent | Obstacle::Outnumbered | Obstacle::GateAtRisk));
+        if let Some(Outage { text, .. }) = self.outage.as_ref().filter(|_| lacks_health) {
+            if !is_running || self.patience_ends_at().is_some_and(|at| self.now < at) {
+                return Next::Blocked(Obstacle::Outage);
+            }
+            let reason = "Agents are unhealthy in a way that may be an outage, so the version is not blamed";
+            let reason = format!("{reason}: {}", text.lines().next().unwrap_or_default()).into();
+            return Next::Take(Step::Halt { gate: Gate::Unhealthy, agents: 0, reason, may_roll_back: false });
+        }
+        let has_tried = |stage: &Tally| stage.present() > stage[Held];
+        let are_only_held_left = matches!(next, Next::Take(Step::Settle | Step::End))
+            || lacks_agents && !has_tried(self.census.stages.last().unwrap_or(&self.census.unstaged));
+        match &self.census.held {
+            (count @ 1.., names) if are_only_held_left && is_running => {
+                Next::Take(Step::AskToRestart(held_reason(*count, names).into()))
+            }
+            _ => next,
+        }
+    }
+}
+
+fn held_reason(count: u32, names: &[Arc<str>]) -> String {
+    // A reason is cut at 512 bytes, so the names come last.
+    let more =
+        (count as usize).checked_sub(names.len()).filter(|more| *more > 0).map(|more| format!("{more} more").into());
+    let names: Vec<_> = names.iter().cloned().chain(more).collect();
+    format!(
+        "Only agents with a stuck queue in memory remain, and a restart discards that data. Resume the rollout when their \
+         backend is back, or to restart them anyway: {}",
+        enumerated(&names)
+    )
+}

@@ -1,0 +1,264 @@
+//! The gates among agents that come and go: pods, spot machines, polling instances, jobs and bridges.
+
+use ampora_fleet::records::Rollout;
+use ampora_fleet::state::FEATURE_LEVEL;
+
+use super::fleets::Platform;
+use super::*;
+
+/// Returns a world whose group `prod` has run version 1 for some minutes, without a departure.
+fn fleet(platform: Platform, size: usize) -> World {
+    fleet_at(FEATURE_LEVEL, platform, size)
+}
+
+fn fleet_at(level: u16, platform: Platform, size: usize) -> World {
+    let mut world = World::at_level(level);
+    world.churn.platform = platform;
+    for _ in 0..size {
+        world.boot(None, platform.kind());
+    }
+    world.settle(put("prod").selector("env=prod").version(1));
+    world.run(300);
+    world
+}
+
+/// Starts the rollout of version 2 to a fifth of the agents for 90 s, and then to all.
+fn start(world: &mut World) {
+    world.edit(put("prod").version(2).start(plan([percent(20, 90), percent(100, 0)])));
+}
+
+/// Runs until the rollout no longer runs. Returns it, and the most living agents that had version 2 at one time.
+fn outcome(world: &mut World) -> (Rollout, usize) {
+    let mut most = 0;
+    for _ in 0..900 {
+        most = most.max(world.runners(2).iter().filter(|index| world.agents[**index].ended_at.is_none()).count());
+        if world.rollout("prod").state != RolloutState::Running {
+            break;
+        }
+        world.run(1);
+    }
+    (world.rollout("prod").clone(), most)
+}
+
+#[track_caller]
+fn assert_succeeds(world: &mut World) {
+    let (rollout, _) = outcome(world);
+    assert_eq!(rollout.state, RolloutState::Succeeded, "{:?}: {rollout:#?}", world.churn.platform);
+}
+
+#[test]
+fn a_version_that_gets_its_pods_evicted_is_stopped_and_does_not_spread() {
+    for platform in [Platform::Deployment, Platform::DaemonSet] {
+        for size in [3, 20, 100] {
+            let mut world = fleet(platform, size);
+            world.spoil(2, Flaw::Evicted);
+            start(&mut world);
+            let (rollout, most) = outcome(&mut world);
+            assert_eq!((rollout.gate, rollout.current_stage), (Some(Gate::Disconnected), 0), "{platform:?} {size}");
+            assert!(rollout.reason.contains("eviction"), "{}", rollout.reason);
+            // A new pod may fall into the stage just after another member has filled the gap.
+            assert!(most <= size.div_ceil(5) * 5 / 4 + 1, "{platform:?}: {most} of {size} agents had the version");
+            // The pause comes first. The pods that leave during it prove the difference, unless there is only one.
+            world.run(120);
+            assert!(size == 3 || world.rollout("prod").state == RolloutState::RolledBack, "{platform:?} {size}");
+        }
+    }
+}
+
+#[test]
+fn without_a_control_evictions_only_pause() {
+    let mut world = fleet(Platform::DaemonSet, 20);
+    world.spoil(2, Flaw::Evicted);
+    world.edit(put("prod").version(2).start(plan([percent(100, 300)])));
+    let (rollout, _) = outcome(&mut world);
+    assert_eq!((rollout.state, rollout.gate), (RolloutState::Paused, Some(Gate::Disconnected)));
+    assert!(world.fleet.quarantines("prod").is_empty());
+}
+
+#[test]
+fn a_container_that_is_killed_again_and_again_is_rolled_back_with_that_reason() {
+    let mut world = fleet(Platform::DaemonSet, 5);
+    world.spoil(2, Flaw::Killed);
+    start(&mut world);
+    let (rollout, most) = outcome(&mut world);
+    assert_eq!((rollout.gate, most), (Some(Gate::Unhealthy), 1));
+    assert!(rollout.reason.contains("exceeds its memory limit"), "{}", rollout.reason);
+}
+
+#[test]
+fn one_replaced_pod_blames_nothing() {
+    for platform in [Platform::Deployment, Platform::DaemonSet, Platform::Spot] {
+        for (size, says_goodbye) in [(3, true), (3, false), (20, true), (20, false)] {
+            let mut world = fleet(platform, size);
+            start(&mut world);
+            world.run(10);
+            world.replace(world.runners(2)[0], says_goodbye);
+            assert_succeeds(&mut world);
+        }
+    }
+}
+
+#[test]
+fn an_operator_may_restart_a_canarys_collector_and_then_its_supervisor() {
+    let mut world = fleet(Platform::Hosts, 3);
+    start(&mut world);
+    world.run(10);
+    let canary = world.runners(2)[0];
+    for is_sick in [true, false] {
+        world.set_sick([canary], is_sick);
+        world.run(5);
+    }
+    world.replace(canary, true);
+    assert_succeeds(&mut world);
+}
+
+#[test]
+fn machines_that_vanish_equally_on_both_versions_hold_nothing_back() {
+    let mut world = fleet(Platform::Spot, 30);
+    world.edit(put("prod").version(2).start(plan([percent(50, 120), percent(100, 0)])));
+    for _ in 0..7 {
+        world.run(10);
+        [1, 2].into_iter().for_each(|version| world.replace(world.runners(version)[0], false));
+    }
+    assert!(world.run_until(120, "the second stage opens", |world| world.rollout("prod").current_stage == 1) < 60);
+    assert_succeeds(&mut world);
+}
+
+#[test]
+fn one_departure_from_the_control_does_not_explain_the_loss_of_all_canaries() {
+    let mut world = fleet(Platform::Spot, 20);
+    world.spoil(2, Flaw::CutsOff);
+    world.edit(put("prod").version(2).start(plan([percent(50, 90), percent(100, 0)])));
+    world.run(20);
+    world.replace(world.runners(1)[0], false);
+    assert_eq!((outcome(&mut world).0.gate, world.reached(2)), (Some(Gate::Disconnected), 10));
+}
+
+#[test]
+fn a_canary_that_ends_while_it_has_no_node_is_replaced() {
+    let mut world = fleet(Platform::Deployment, 5);
+    start(&mut world);
+    world.run(10);
+    let (canary, displaced) = (world.runners(2)[0], world.restart_node());
+    world.end(canary, false);
+    world.connect(displaced.into_iter().filter(|index| *index != canary));
+    assert_succeeds(&mut world);
+}
+
+#[test]
+fn a_bridge_is_judged_by_its_pods() {
+    for platform in [Platform::OperatorBridges, Platform::StandaloneBridges] {
+        let mut world = fleet(platform, 5);
+        for ready in [0, 11] {
+            let mut world = world.clone();
+            world.spoil(2, Flaw::ReadyPods(ready));
+            start(&mut world);
+            let (rollout, most) = outcome(&mut world);
+            assert_eq!((rollout.gate, most), (Some(Gate::Unhealthy), 1), "{platform:?}");
+            assert!(rollout.reason.contains(&format!("only {ready}/12 pods")), "{}", rollout.reason);
+        }
+        start(&mut world);
+        world.run(50);
+        assert_eq!((world.running(2), world.rollout("prod").progress.obstacle), (1, Some(Obstacle::Updating)));
+        assert_succeeds(&mut world);
+    }
+}
+
+#[test]
+fn instances_that_have_ended_hold_nothing_back() {
+    let mut world = World::new();
+    world.join(180, Kind::Poller(5), "env=prod");
+    let living = world.join(20, Kind::Poller(5), "env=prod");
+    world.settle(put("prod").selector("env=prod").version(1).pace(Pace::AllAtOnce));
+    (0..180).for_each(|index| world.end(index, false));
+    world.edit(put("prod").version(2).pace(Pace::SlowStart));
+    world.run_until(75, "the living instances have the version", |world| {
+        world.runners(2) == Vec::from_iter(living.clone())
+    });
+    assert_succeeds(&mut world);
+}
+
+/// Runs a job each second. Returns the number of those that were offered a version.
+fn run_jobs(world: &mut World, seconds: usize, version: u8) -> usize {
+    let before = world.reached(version);
+    for _ in 0..seconds {
+        let job = world.boot(None, Kind::Job);
+        world.exchange();
+        world.end(job, false);
+        world.run(1);
+    }
+    world.reached(version) - before
+}
+
+#[test]
+fn short_jobs_get_the_first_version_at_once_and_later_ones_by_time() {
+    let mut world = World::new();
+    world.edit(put("prod").selector("env=prod").version(1));
+    world.run(1);
+    assert_eq!(run_jobs(&mut world, 300, 1), 300);
+    assert_eq!(world.rollout("prod").state, RolloutState::Succeeded);
+
+    world.edit(put("prod").version(2));
+    run_jobs(&mut world, 30, 2);
+    assert_eq!(world.rollout("prod").progress.obstacle, Some(Obstacle::NoConfirmation));
+    run_jobs(&mut world, 200, 2);
+    assert_eq!((world.rollout("prod").state, run_jobs(&mut world, 10, 2)), (RolloutState::Succeeded, 10));
+}
+
+#[test]
+fn one_agent_that_keeps_leaving_stops_no_stage_of_min_agents() {
+    let mut world = fleet(Platform::Hosts, 20);
+    start(&mut world);
+    world.run(5);
+    let liar = world.runners(2)[0];
+    for _ in 0..15 {
+        world.replace(liar, true);
+        world.run(5);
+    }
+    assert_succeeds(&mut world);
+}
+
+#[test]
+fn one_agent_of_the_control_protects_no_version() {
+    for flaw in [Flaw::Evicted, Flaw::UnhealthyFrom(5)] {
+        let mut world = fleet(Platform::Hosts, 20);
+        world.spoil(2, flaw);
+        start(&mut world);
+        world.run(2);
+        let liar = world.runners(1)[0];
+        world.set_sick([liar], true);
+        while world.rollout("prod").state == RolloutState::Running && world.rollout("prod").current_stage == 0 {
+            world.run(10);
+            world.replace(liar, true);
+        }
+        world.finish();
+        assert_eq!((world.rollout("prod").state, world.reached(2) < 12), (RolloutState::RolledBack, true), "{flaw:?}");
+    }
+}
+
+#[test]
+fn ill_health_that_the_control_shares_pauses_without_a_quarantine() {
+    let mut world = fleet(Platform::Hosts, 20);
+    start(&mut world);
+    world.run(10);
+    world.set_sick(0..20, true);
+    world.run(200);
+    assert_eq!(world.rollout("prod").progress.obstacle, Some(Obstacle::Outage));
+    let (rollout, most) = outcome(&mut world);
+    assert_eq!((rollout.state, most, world.fleet.quarantines("prod").len()), (RolloutState::Paused, 4, 0));
+    assert!(rollout.reason.contains("not blamed: the collector is down"), "{}", rollout.reason);
+    world.set_sick(0..20, false);
+    world.steer("prod", RolloutCommand::Resume).unwrap();
+    assert_succeeds(&mut world);
+}
+
+#[test]
+fn a_cluster_with_older_nodes_still_stops_faulty_versions() {
+    for flaw in [Flaw::Rejected, Flaw::CrashLoop, Flaw::Evicted, Flaw::CutsOff] {
+        let mut world = fleet_at(1, Platform::Deployment, 20);
+        world.spoil(2, flaw);
+        start(&mut world);
+        let (rollout, _) = outcome(&mut world);
+        assert!(rollout.gate.is_some() && rollout.current_stage == 0, "{flaw:?}: {rollout:#?}");
+    }
+}

@@ -1,0 +1,50 @@
+//! Recognizes a restarted bridge that has its files already.
+//!
+//! A bridge forgets its status when it restarts. In the mode `standalone`, it also restarts all its collectors for every
+//! offer, even of the files that it has. Its effective configuration is exactly those files, so it can stand for the
+//! status.
+
+use ampora_fleet::records::{AgentKind, AgentRecord};
+use ampora_ids::InstanceUid;
+use ampora_proto::wire;
+use prost::Message;
+
+use super::Offers;
+use crate::reports::convert;
+
+/// Returns `true` if a message is the full state of an agent that has files, but names no configuration.
+pub(crate) fn may_lack_status(message: &wire::AgentToServer) -> bool {
+    message.agent_description.is_some()
+        && message.remote_config_status.as_ref().is_none_or(|status| status.last_remote_config_hash.is_empty())
+        && files_of(message).is_some_and(|files| files.config_map.values().any(|file| !file.body.is_empty()))
+}
+
+fn files_of(message: &wire::AgentToServer) -> Option<&wire::AgentConfigMap> {
+    message.effective_config.as_ref()?.config_map.as_ref()
+}
+
+/// Returns the status *applied*, if the message is from a standalone bridge that has the files of its next offer.
+pub(crate) async fn implied_status(
+    offers: &Offers,
+    uid: InstanceUid,
+    message: &wire::AgentToServer,
+) -> Option<wire::RemoteConfigStatus> {
+    let description = convert::description(uid, message.agent_description.as_ref()?);
+    if !description.is_bridge() || description.kind() == AgentKind::Bridge {
+        return None;
+    }
+    let (node, fleet) = (&offers.node, offers.node.consensus.view().fleet.clone());
+    let stored = fleet.agent_record(uid)?;
+    let mut agent = AgentRecord { description: description.into(), ..AgentRecord::clone(stored) };
+    fleet.note_own_move(stored, &mut agent);
+    let hash = agent.hash_of(&fleet.desired(&agent).version?);
+    let offer = offers.cache.get(hash, &node.consensus, &node.vault, |_| Some(agent.into())).await.ok()?;
+    let (offered, present) = (wire::ServerToAgent::decode(offer).ok()?.remote_config?.config?, files_of(message)?);
+    let has =
+        |(name, file): (_, &wire::AgentConfigFile)| present.config_map.get(name).is_some_and(|it| it.body == file.body);
+    offered.config_map.iter().all(has).then(|| wire::RemoteConfigStatus {
+        last_remote_config_hash: hash.0.to_vec().into(),
+        status: wire::RemoteConfigStatuses::Applied.into(),
+        error_message: String::new(),
+    })
+}

@@ -1,0 +1,71 @@
+//! Reads from a health tree what its top does not say: the ill components, and the pods of a bridge's collectors.
+
+use ampora_fleet::records::{Condition, Health, Illness, pods};
+use ampora_proto::wire::ComponentHealth;
+
+/// Returns the summary as the gates need it, if that differs from the summary of the tree's top.
+pub(super) fn refined(summary: &Health, tree: &ComponentHealth) -> Option<Health> {
+    if let Some((ready, desired)) = collector_pods(tree).filter(|_| tree.healthy) {
+        let status = format!("{ready}/{desired}").into();
+        return Some(Health { healthy: ready >= desired, status, ..summary.clone() });
+    }
+    let components = (summary.condition() == Condition::Ill).then(|| ill_components(tree, Illness::default()))?;
+    Some(Health { components, ..summary.clone() })
+}
+
+/// Sums up the pods of the operator's bridge, which is always healthy at its top. Only the status of a collector shows
+/// a crash loop, because such pods are running.
+fn collector_pods(tree: &ComponentHealth) -> Option<(u32, u32)> {
+    let collectors = tree.component_health_map.values().filter_map(|collector| {
+        let (ready, desired) = pods(&collector.status)?;
+        // While a Deployment surges, all desired pods are ready, and a new one may never start.
+        Some((ready.min(desired.saturating_sub((!collector.healthy).into())), desired))
+    });
+    collectors.reduce(|sum, pods| (sum.0.saturating_add(pods.0), sum.1.saturating_add(pods.1)))
+}
+
+/// Adds the innermost components that report an error. The decoder limits the depth of the recursion.
+fn ill_components(tree: &ComponentHealth, known: Illness) -> Illness {
+    let is_ill = |it: &ComponentHealth| !it.healthy && (!it.last_error.is_empty() || it.status.contains("Error"));
+    tree.component_health_map.iter().filter(|(_, it)| !it.healthy).fold(known, |known, (name, component)| {
+        let is_innermost = component.component_health_map.values().all(|inner| inner.healthy);
+        if is_innermost && is_ill(component) { known.with_component(name) } else { ill_components(component, known) }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node<const N: usize>(healthy: bool, status: &str, inner: [(&str, ComponentHealth); N]) -> ComponentHealth {
+        let component_health_map = inner.map(|(name, health)| (name.to_owned(), health)).into();
+        ComponentHealth { healthy, status: status.to_owned(), component_health_map, ..ComponentHealth::default() }
+    }
+
+    fn summary(tree: &ComponentHealth) -> Health {
+        let top = Health { healthy: tree.healthy, status: tree.status.as_str().into(), ..Health::default() };
+        refined(&top, tree).unwrap_or(top)
+    }
+
+    #[test]
+    fn a_bridge_is_as_healthy_as_the_pods_of_its_collectors() {
+        for (healthy, status, expected) in
+            [(true, "3/3", (true, "5/5")), (true, "0/3", (false, "2/5")), (false, "3/3", (false, "4/5"))]
+        {
+            let found = summary(&node(true, "", [("a/x", node(true, "2/2", [])), ("a/y", node(healthy, status, []))]));
+            assert_eq!((found.healthy, &*found.status), expected);
+        }
+    }
+
+    #[test]
+    fn an_illness_names_its_components_whatever_their_pipelines() {
+        let (error, fine) = ("StatusRecoverableError", node(true, "StatusOK", []));
+        let inner = [
+            ("exporter:kafka", node(false, error, [])),
+            ("receiver:otlp", fine),
+            ("x", node(false, "StatusStarting", [])),
+        ];
+        let tree = node(false, error, [("pipeline:logs/renamed", node(false, error, inner))]);
+        assert_eq!(summary(&tree).illness(), Some(Illness::default().with_component("exporter:kafka")));
+    }
+}

@@ -1,0 +1,45 @@
+//! Names the data that a change costs: by the restart itself, in stuck queues, and in new filters.
+
+use std::collections::BTreeSet;
+
+use ampora_collector::topology::Topology;
+use ampora_fleet::state::Fleet;
+use ampora_flow::Signal;
+use ampora_ids::InstanceUid;
+use ampora_rollouts::impact::{AgentImpact, Switch};
+
+/// Returns the notes about the step from the old to the new files of a switch. `after` is the fleet with the change.
+pub(crate) fn file_notes(after: &Fleet, switch: &Switch, [old, new]: [&Topology; 2]) -> Vec<String> {
+    let group = switch.group.as_deref().unwrap_or("no group");
+    let mut notes: Vec<_> = old.restart_costs(new).map(|cost| format!("at the restart in {group}, {cost}")).collect();
+    let rollout = after.open_rollout(group).filter(|open| open.to.id == switch.to && !open.is_revert);
+    for signal in Signal::ALL.into_iter().filter(|signal| rollout.is_some_and(|it| it.expected_drop[*signal] == 0)) {
+        notes.extend(old.added_reducers(new, signal).next().map(|id| {
+            format!(
+                "{id} is new in {group}: if it drops half of the {signal} or more, declare that with `--expect-drop \
+                 {signal}=PERCENT`, or the data gate takes it for a loss"
+            )
+        }));
+    }
+    notes.iter().map(|note| ampora_redact::text(note).into_owned()).collect()
+}
+
+/// Counts the agents among `stuck` that the change restarts, by whether their rollout spares them.
+pub(crate) async fn queue_notes([before, after]: [&Fleet; 2], stuck: &BTreeSet<InstanceUid>) -> Vec<String> {
+    let mut counts = [0_usize; 2];
+    for agent in stuck.iter().filter_map(|uid| after.agent(*uid)) {
+        if AgentImpact::of(before, after, agent).is_changed() {
+            counts[usize::from(after.rollout_sparing_queues(agent).is_some())] += 1;
+        }
+        tokio::task::consume_budget().await;
+    }
+    let consequences = [
+        "the restart discards that data",
+        "a restart discards that data, so the rollout pauses before it unless the change alters that exporter",
+    ];
+    let notes = counts.into_iter().zip(consequences).filter(|(agents, _)| *agents > 0).map(|(agents, consequence)| {
+        let subject = if agents == 1 { "agent has" } else { "agents have" };
+        format!("{agents} {subject} a stuck queue in memory: {consequence}")
+    });
+    notes.collect()
+}

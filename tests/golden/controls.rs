@@ -1,0 +1,40 @@
+//! Golden test of the values that feature level 2 has added to older records and messages.
+
+use std::fmt::Debug;
+
+use ampora_fleet::proposal::Step;
+use ampora_fleet::records::{BadHealth, Gate, Health, Illness, Obstacle, RolloutHistory};
+use ampora_flow::{Cause, Delivery, State, Verdict};
+use ampora_index::flow::Standing;
+use ampora_storage::codec::EnvelopeKind;
+use ampora_time::FleetTime;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{check_round_trip, proposals};
+
+fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(name: &str, value: T) {
+    check_round_trip("controls.txt", name, EnvelopeKind::Row, &value);
+}
+
+pub(super) fn ill_health() -> Health {
+    Health { healthy: false, components: Illness::default().with_component("exporter:kafka"), ..proposals::health() }
+}
+
+#[test]
+fn the_values_of_level_2_are_unchanged() {
+    check("health", ill_health());
+    let illness_before = ill_health().illness();
+    check(
+        "bad_health",
+        BadHealth { precedes_offer: true, episodes: 2, illness_before, was_lost: true, ..Default::default() },
+    );
+    let departures = [9, 7].map(FleetTime::from_ms).into();
+    check("rollout_history", RolloutHistory { is_native: true, departures, ..Default::default() });
+    let halt = Step::Halt { gate: Gate::Disconnected, agents: 300, reason: "evicted".into(), may_roll_back: true };
+    check("steps", [halt, Step::AskToRestart("stuck".into())]);
+    check("obstacles", [Obstacle::Outage, Obstacle::Departures, Obstacle::Updating, Obstacle::NoConfirmation]);
+    check("verdicts", (Verdict::CannotBeJudged, [Cause::Fallen, Cause::Unmade]));
+    check("standings", [Standing::CannotBeJudged, Standing::Stuck, Standing::Held]);
+    check("reports", (State::CannotBeJudged, Delivery::Unconfirmed));
+}
