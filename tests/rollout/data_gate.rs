@@ -249,6 +249,10 @@ fn a_change_names_its_costs_and_spares_a_stuck_queue_unless_it_alters_that_expor
         let (offers, id) = (site.collectors[3].applied_offers, node.call(&change).rollout.unwrap());
         if is_spared {
             let rollout = site.work_until(&id, "the pause", |it| it.state == RolloutState::Paused);
+            let agent = &mut site.collectors[3].agent;
+            agent.connect(cluster[cluster.other_node(leader)].opamp_addr);
+            agent.hello();
+            site.work_until(&id, "the agent has reconnected", |_| true);
             assert!(rollout.reason.unwrap().contains("stuck queue") && site.collectors[3].applied_offers == offers);
             node.call(&RESUME_ROLLOUT.at([&id]));
         }

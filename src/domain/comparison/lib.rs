@@ -13,7 +13,7 @@ const PROVEN_CHANCE: f64 = 0.000_1;
 const NOISE_CHANCE: f64 = 0.005;
 
 /// The number of agents with a fault against which a single agent of the control does not count.
-const OUTVOTING_AGENTS: u32 = 3;
+pub const OUTVOTING_AGENTS: u32 = 3;
 
 /// The kind of a sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

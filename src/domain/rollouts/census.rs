@@ -73,6 +73,8 @@ pub struct Census {
     pub data_reading: Option<DataReading>,
     data_sample: Option<DataSample>,
     has_dedicated_token: bool,
+    /// Whether all nodes can read the steps of feature level 2.
+    pub(crate) has_controls: bool,
 }
 
 /// The agents of a rollback that have not been restored.
@@ -157,6 +159,7 @@ impl Census {
             data_reading: None,
             data_sample: DataSample::of(rollout),
             has_dedicated_token,
+            has_controls: fleet.has_controls(),
         }
     }
 
@@ -189,16 +192,19 @@ impl Census {
         self.last_offer_at = self.last_offer_at.max(offered_at);
         let guest_token = self.guest_token(fleet, agent);
         if let Some(sample) = self.data_sample.as_mut().filter(|_| member_of.is_some()) {
-            sample.add(agent, attempt, standing, guest_token.is_some());
+            let has_passed = stage.is_some_and(|index| index + 1 < rollout.stages.len());
+            sample.add((agent, attempt), standing, guest_token.is_some(), has_passed);
         }
         let is_unchanged = member_of.is_some() && is_unchanged(fleet, &rollout, agent);
         let is_compared = guest_token.is_none() && !is_unchanged;
         if is_compared && member_of.is_some() {
             self.departures.add(fleet, &rollout, (agent, attempt), now);
         }
-        self.note_health((agent, attempt), standing, is_compared, changes_at.is_some_and(|at| at <= now));
-        let has_problem =
-            [Standing::AGAINST, Standing::LEAVING, &[Standing::Lost]].iter().any(|it| it.contains(&standing));
+        if standing != Standing::Held || guest_token.is_none() {
+            self.note_health((agent, attempt), standing, is_compared, changes_at.is_some_and(|at| at <= now));
+        }
+        let problems = [Standing::AGAINST, Standing::LEAVING, &[Standing::Lost, Standing::Updating, Standing::Held]];
+        let has_problem = problems.iter().any(|it| it.contains(&standing));
         let standing = match guest_token {
             Some(token) if has_problem => self.count_vote(token, standing),
             _ if standing == Standing::Works && member_of.is_none() => Standing::Left,

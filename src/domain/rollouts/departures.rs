@@ -3,7 +3,7 @@
 //! A goodbye counts like a lost connection, because an eviction is a goodbye. Two controls can explain departures: the
 //! members on the old release at the same time, and all members in the hour before. Only the first can blame a release.
 
-use ampora_comparison::{Answer, Rate, Sign, compare};
+use ampora_comparison::{Answer, OUTVOTING_AGENTS, Rate, Sign, compare};
 use ampora_fleet::records::{AgentRecord, Attempt, ReleaseReason, Rollout};
 use ampora_fleet::state::Fleet;
 use ampora_time::FleetTime;
@@ -21,7 +21,7 @@ const OFFERS_MIN: u32 = 5;
 const UNCONFIRMED_MIN: u32 = 5;
 
 /// Returns the fleet time from which departures count: the start of the stage, or of all batches of slow start.
-pub(crate) fn counted_since(rollout: &Rollout) -> FleetTime {
+fn counted_since(rollout: &Rollout) -> FleetTime {
     if rollout.staged_plan().is_some() {
         rollout.offering_since.max(rollout.counted_since)
     } else {
@@ -35,6 +35,10 @@ pub(crate) struct Departures {
     new: Side,
     control: Side,
     past: Side,
+    /// The departures among those of the past that were from the new release.
+    own_past: u32,
+    /// The members that vanished without a goodbye in the past, and never returned.
+    lost_before: u32,
     /// The age of the oldest member when the count began, which limits the past.
     past_ms: u64,
     /// The agents that were offered the release in the counted time.
@@ -47,6 +51,8 @@ pub(crate) struct Departures {
     pub(crate) lost: u32,
     /// The fleet time of the latest departure from the new release.
     pub(crate) last_at: FleetTime,
+    /// Whether an agent that was offered the release has confirmed it, or has stayed since an earlier one.
+    has_stayers: bool,
     /// The members of the control that have confirmed a release, and those that will not.
     confirmed: u32,
     unconfirmed: u32,
@@ -85,7 +91,7 @@ pub(crate) struct Verdict {
     pub(crate) answer: Answer,
     /// Whether the control explains the departures, including those that are not certain yet.
     pub(crate) are_ordinary: bool,
-    /// Whether three or more departures are a fault, because the control has had none at all.
+    /// Whether three or more departures are a fault, because a control of at least the same size has had none at all.
     pub(crate) is_unprecedented: bool,
     /// Whether so many agents have been replaced that the release must not spread further.
     pub(crate) is_worn_out: bool,
@@ -107,11 +113,16 @@ impl Departures {
             return;
         }
         let departed_at = fleet.departed_at(agent, now);
+        let was_lost = released.is_some_and(|it| it.reason == ReleaseReason::Lost);
         let (mut past, mut control, mut new) = (0, 0, 0);
         for at in agent.rollout_history.departures.iter().copied().chain(departed_at) {
+            let is_own = attempt.is_some_and(|attempt| attempt.offered_at <= at);
             if at < since {
-                past += u32::from(at + PAST_MS >= since);
-            } else if attempt.is_some_and(|attempt| attempt.offered_at <= at) {
+                let is_recent = at + PAST_MS >= since;
+                past += u32::from(is_recent);
+                self.own_past += u32::from(is_recent && is_own);
+                self.lost_before += u32::from(is_recent && was_lost && Some(at) == departed_at);
+            } else if is_own {
                 (new, self.last_at) = (new + 1, self.last_at.max(at));
             } else {
                 control += 1;
@@ -126,13 +137,14 @@ impl Departures {
         let had_left = released.is_some_and(|it| it.at < rollout.counted_since);
         self.initial_members += u32::from(agent.first_seen <= rollout.started_at && !had_left);
 
-        let is_lost = released.is_some_and(|it| it.reason == ReleaseReason::Lost && it.at >= since);
+        let is_lost = was_lost && released.is_some_and(|it| it.at >= since);
         let (is_connected, is_stale) = (fleet.session_valid(agent), fleet.silence(agent).is_some());
         let side = if attempt.is_some() { &mut self.new } else { &mut self.control };
         side.agents += u32::from(is_connected && !is_stale);
         side.leaving += u32::from(is_stale || is_lost && departed_at.is_none());
         if let Some(attempt) = attempt {
             self.lost += u32::from(is_lost && departed_at.is_some());
+            self.has_stayers |= attempt.confirmed_at.is_some() || attempt.rollback_target.is_some();
             self.offers += u32::from(attempt.offered_at >= since);
             self.old_members += u32::from(agent.first_seen <= rollout.started_at);
         }
@@ -155,9 +167,10 @@ impl Departures {
         self.new.departures > self.new.agents.max(1).saturating_mul(2)
     }
 
-    /// Returns `true` if nine of ten members end before they confirm any release, as short jobs do.
+    /// Returns `true` if nine of ten members end before they confirm any release, as short jobs do, and so have all
+    /// that were offered this one.
     pub(crate) fn confirms_nothing(&self) -> bool {
-        self.unconfirmed >= UNCONFIRMED_MIN.max(self.confirmed.saturating_mul(9))
+        !self.has_stayers && self.unconfirmed >= UNCONFIRMED_MIN.max(self.confirmed.saturating_mul(9))
     }
 
     /// Compares the departures of the new release with both controls.
@@ -180,16 +193,26 @@ impl Departures {
             Some(_) => Rate::default(),
         };
         let members = (self.new.agents + self.control.agents).max(self.initial_members).max(1);
-        let past = Rate { signs: self.past.count(members, min_agents), exposure: u64::from(members) * self.past_ms };
+        // The earlier stages of a release explain nothing in a group that had no departures before it.
+        let has_usual_past = self.past.departures > self.own_past;
+        let past =
+            |signs| Rate { signs: if has_usual_past { signs } else { 0 }, exposure: u64::from(members) * self.past_ms };
+        let to_past = |signs, before| {
+            compare(Sign::Ordinary, Rate { signs, exposure: u64::from(places) * span_ms }, past(before))
+        };
+        let usual = self.past.count(members, min_agents);
         // Nothing is known about the usual life of its members, and a pause would leave the next ones without any release.
         let is_new_group = rollout.from.is_none() && control.exposure == 0 && self.past_ms < PAST_MIN_MS;
-        let answer_for = |signs| {
-            let to_past = compare(Sign::Ordinary, Rate { signs, exposure: u64::from(places) * span_ms }, past);
-            let is_explained = signs == 0 || to_past == Answer::Same || self.confirms_nothing() || is_new_group;
+        let answer_for = |leaving: u32| {
+            let (signs, lost) = (count + leaving, self.lost + leaving);
+            // Restarts in the past do not explain agents that never return.
+            let are_lost_as_usual = lost < 2 || to_past(lost, self.lost_before) == Answer::Same;
+            let to_past = to_past(signs, usual);
             let [by_rate, by_chance] =
                 [Sign::Fault, Sign::Ordinary].map(|sign| compare(sign, Rate::among(signs, places), control));
             match by_chance {
-                _ if is_explained => Answer::Same,
+                _ if signs == 0 || self.confirms_nothing() || is_new_group => Answer::Same,
+                Answer::Unproven | Answer::NoControl if to_past == Answer::Same && are_lost_as_usual => Answer::Same,
                 // Few departures from the control cannot explain far more than the group has ever had.
                 Answer::Same if to_past == Answer::Worse && by_rate != Answer::Same => Answer::Unproven,
                 Answer::Same | Answer::Worse | Answer::Unproven | Answer::NoControl => by_chance,
@@ -198,11 +221,11 @@ impl Departures {
         let offers_max = OFFERS_MIN.max(places.saturating_mul(2));
         Verdict {
             counts: [count, others],
-            answer: answer_for(count),
-            are_ordinary: answer_for(count + self.new.leaving) == Answer::Same,
-            is_unprecedented: others + past.signs == 0
-                && count >= 3
-                && compare(Sign::Fault, Rate::among(count, places), control) == Answer::Worse,
+            answer: answer_for(0),
+            are_ordinary: answer_for(self.new.leaving) == Answer::Same,
+            is_unprecedented: others + past(usual).signs == 0
+                && count >= OUTVOTING_AGENTS
+                && control.exposure >= places.into(),
             is_worn_out: count > offers_max - places || count >= places && self.offers >= offers_max,
             is_suspicious: count >= 2 && count.saturating_mul(2) >= places,
         }

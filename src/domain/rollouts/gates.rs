@@ -14,7 +14,7 @@ pub(crate) struct Reading {
     pub(crate) counted: PerGate,
     /// The limits, each at least 1.
     pub(crate) limits: PerGate,
-    /// The limit for all counted agents together.
+    /// The limit for failed and unhealthy agents together.
     total_limit: u32,
 }
 
@@ -72,10 +72,10 @@ impl Reading {
         Self { counted, limits, total_limit: usual.failed.max(usual.unhealthy).max(usual.disconnected) }
     }
 
-    /// Returns the gate of failures or of ill health, if it has reached its limit alone or together with the others.
+    /// Returns the gate of failures or of ill health, if it has reached its limit alone or together with the other.
     pub(crate) fn exceeded(self) -> Option<Gate> {
         let alone = [Gate::Failed, Gate::Unhealthy].into_iter().find(|gate| self.has_reached(*gate));
-        let together = self.counted.total() >= self.total_limit && self.counted.total() > self.counted.disconnected;
+        let together = self.counted.failed + self.counted.unhealthy >= self.total_limit;
         alone.or_else(|| together.then(|| self.prevailing()))
     }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_comparison::{Answer, Rate, Sign, compare};
+use ampora_comparison::{Answer, OUTVOTING_AGENTS, Rate, Sign, compare};
 use ampora_fleet::records::{AgentRecord, Attempt, Health, Illness};
 use ampora_fleet::state::limits::FAILED_STEP;
 use ampora_ids::InstanceUid;
@@ -24,6 +24,10 @@ pub(crate) struct Illnesses {
     as_before: Option<Outage>,
     /// The number of those with ill components. Their past is part of the control.
     ill_before: u32,
+    /// The number of all agents that were ill in the same way before the offer.
+    chronic: u32,
+    /// The agents that are starting.
+    pub(crate) starting: u32,
     /// Agents whose time is up, and that have no illness to compare.
     due: Vec<InstanceUid>,
 }
@@ -66,6 +70,7 @@ impl Illnesses {
 
     /// Counts an agent that is as ill as before the offer.
     pub(crate) fn add_as_before(&mut self, agent: &AgentRecord, health: &Health, attempt: &Attempt) {
+        self.chronic += 1;
         if health.components.names_components() {
             self.add_control(agent);
             self.ill_before += 1;
@@ -78,7 +83,10 @@ impl Illnesses {
         let has_room = |illness: &Illness| self.new.len() < ILLNESSES_MAX || self.new.contains_key(illness);
         let ill = agent.health.as_ref().and_then(|health| Some((health, health.illness().filter(has_room)?)));
         let due = match ill {
-            None => &mut self.due,
+            None => {
+                self.starting += 1;
+                &mut self.due
+            }
             Some((health, illness)) => {
                 let own = Outage::of(health, attempt.bad_health.since.unwrap_or(attempt.offered_at));
                 let first = || Patients { agents: 0, first: own.clone(), has_worked: false, due: Vec::new() };
@@ -92,6 +100,11 @@ impl Illnesses {
         due.extend((is_due && due.len() < FAILED_STEP).then_some(agent.uid));
     }
 
+    /// Returns the number of agents on the new release that are ill.
+    pub(crate) fn agents(&self) -> u32 {
+        self.new.values().map(|patients| patients.agents).sum::<u32>() + self.chronic
+    }
+
     /// Returns the agents that fail now, at most [`FAILED_STEP`], and the longest outage. The arguments are the numbers
     /// of agents on each side.
     pub(crate) fn judge(&self, new: u32, control: u32) -> (Vec<InstanceUid>, Option<Outage>) {
@@ -99,13 +112,15 @@ impl Illnesses {
         let control = control + self.ill_before;
         for (illness, patients) in &self.new {
             let others = self.control.iter().filter(|(other, _)| other.includes(*illness)).map(|(_, agents)| agents);
-            let is_blamed =
-                match compare(Sign::Fault, Rate::among(patients.agents, new), Rate::among(others.sum(), control)) {
-                    Answer::Worse => true,
-                    // A component that has worked with the release may have lost its backend since.
-                    Answer::NoControl => !(illness.names_components() && patients.has_worked),
-                    Answer::Same | Answer::Unproven => false,
-                };
+            let answer = compare(Sign::Fault, Rate::among(patients.agents, new), Rate::among(others.sum(), control));
+            let is_blamed = match answer {
+                Answer::Worse => true,
+                Answer::Same if control > 1 || patients.agents < OUTVOTING_AGENTS => false,
+                // A component that has worked with the release may have lost its backend since.
+                Answer::Same | Answer::Unproven | Answer::NoControl => {
+                    !(illness.names_components() && patients.has_worked)
+                }
+            };
             if is_blamed {
                 due.extend(&patients.due);
             } else {

@@ -6,8 +6,6 @@ use ampora_fleet::records::{AgentRecord, Attempt, Condition, Gate, ReleaseReason
 use ampora_fleet::state::Fleet;
 use ampora_time::FleetTime;
 
-use crate::departures;
-
 /// What is known about an agent and the release of a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
@@ -93,9 +91,7 @@ impl Standing {
             (Some(failure), _) if failure.at < rollout.counted_since => (Excused, None),
             (Some(failure), _) => (if failure.gate == Gate::Unhealthy { Unhealthy } else { Failed }, None),
             (None, Some(_)) if reason == ReleaseReason::Revoked => (Left, None),
-            (None, Some(released))
-                if released.at < departures::counted_since(rollout) || fleet.is_locked_out(agent.uid) =>
-            {
+            (None, Some(released)) if released.at < rollout.counted_since || fleet.is_locked_out(agent.uid) => {
                 (Left, None)
             }
             (None, Some(released)) if reason == ReleaseReason::Goodbye => {

@@ -298,9 +298,12 @@ impl Agent {
         assert_eq!(message.error_response, None);
         if let Some(identification) = &message.agent_identification {
             let new_uid = Uuid::from_slice(&identification.new_instance_uid).unwrap();
-            assert_ne!(new_uid, self.uid);
-            self.former_uid = Some(std::mem::replace(&mut self.uid, new_uid));
-            self.renamed += 1;
+            // A message that was already on its way under the former UID gets the same answer.
+            assert_ne!(message.instance_uid, new_uid.as_bytes()[..]);
+            if new_uid != self.uid {
+                self.former_uid = Some(std::mem::replace(&mut self.uid, new_uid));
+                self.renamed += 1;
+            }
         }
         let is_for_this_agent =
             self.former_uid.iter().chain([&self.uid]).any(|uid| message.instance_uid == uid.as_bytes()[..]);

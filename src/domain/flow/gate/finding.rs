@@ -95,9 +95,10 @@ impl<'a> Case<'a> {
     /// Judges an agent on the new release.
     pub(super) fn finding(&self) -> Finding {
         let (process, signal) = (self.process(), self.signal);
-        let Some(wiring) = self.difference.map(|difference| &difference.new) else { return self.by_counters() };
+        let Some(Difference { old, new: wiring, .. }) = self.difference else { return self.by_counters() };
         let mut unknown = wiring.unknown[signal].iter().filter(|(kind, id)| process.find(*kind, signal, id).is_none());
-        let unknown = unknown.next().map(|(_, id)| Gap::Unknown(Arc::clone(id)));
+        let added = unknown.clone().find(|component| !old.unknown[signal].contains(component));
+        let unknown = added.or(unknown.next()).map(|(_, id)| Gap::Unknown(Arc::clone(id)));
         let unconfirmed = process.of(Kind::Exporter, signal).find_map(|exporter| {
             let reason = wiring.unconfirmed.get(&exporter.id).filter(|_| exporter.passed > 0)?;
             Some(Gap::Unconfirmed(Arc::clone(&exporter.id), reason))
@@ -106,7 +107,8 @@ impl<'a> Case<'a> {
             && !process.sum(signal, |component| (component.passed, component.dropped)).is_accounted_for();
         match (self.by_counters(), unknown) {
             (Finding::Loses(loss) | Finding::Suspect(loss), Some(gap)) if loss.cause == Cause::Missing => {
-                Finding::Unjudged(gap)
+                // The past share allows for a component that was there before. It may still be innocent.
+                if added.is_some() { Finding::Unjudged(gap) } else { Finding::Suspect(loss) }
             }
             (Finding::Delivers, unknown) if is_uncounted => Finding::Unjudged(unknown.unwrap_or(Gap::Uncounted)),
             (Finding::Delivers, _) => unconfirmed.map_or(Finding::Delivers, Finding::Unjudged),

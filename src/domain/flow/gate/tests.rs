@@ -303,4 +303,6 @@ fn items_that_vanish_in_an_unknown_component_cannot_be_judged() {
     change.difference.new.unknown.logs.insert((crate::Kind::Processor, "vendor".into()));
     let judgment = verdict(&canaries, &[], &change);
     assert!(judgment.verdict == Verdict::CannotBeJudged && judgment.text.contains("`vendor`"), "{judgment:?}");
+    change.difference.old = change.difference.new.clone();
+    assert_eq!(verdict(&canaries, &[], &change).verdict, Verdict::Suspect, "it has not swallowed items before");
 }

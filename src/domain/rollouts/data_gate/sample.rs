@@ -42,6 +42,7 @@ struct Offered {
     /// A fleet time that is not later than the offer.
     at: FleetTime,
     confirmed_at: Option<FleetTime>,
+    has_passed: bool,
     rollback_target: Option<ReleaseId>,
     /// `None` if it also has temporary parts, whose faults are not those of the release.
     parts: Option<PartSet>,
@@ -60,8 +61,15 @@ impl DataSample {
         })
     }
 
-    /// Considers a member of the group. `attempt` is its attempt if the rollout made it.
-    pub(crate) fn add(&mut self, agent: &AgentRecord, attempt: Option<&Attempt>, standing: Standing, is_guest: bool) {
+    /// Considers a member of the group. `attempt` is its attempt if the rollout made it, and `has_passed` says
+    /// whether it belongs to an earlier stage.
+    pub(crate) fn add(
+        &mut self,
+        (agent, attempt): (&AgentRecord, Option<&Attempt>),
+        standing: Standing,
+        is_guest: bool,
+        has_passed: bool,
+    ) {
         let rollout = &self.rollout;
         self.has_working_agent |= attempt.is_some() && standing == Standing::Works;
         if is_guest || !rollout.to.telemetry || !agent.sent_telemetry() {
@@ -84,6 +92,7 @@ impl DataSample {
                     uid: agent.uid,
                     at,
                     confirmed_at,
+                    has_passed,
                     rollback_target,
                     parts: parts(),
                 });
@@ -120,11 +129,10 @@ impl DataSample {
         let mut take =
             |uid| evidence.remove(uid).unwrap_or_else(|| Evidence::none(wall_time, WallTime::ZERO, wall_time));
         let confirmed_ms_ago = |agent: &Offered| agent.confirmed_at.map(|at| now.ms_since(at));
-        let has_passed = |agent: &Offered| rollout.stages.len() > 1 && agent.at < rollout.offering_since;
         let new = self.new.values().map(|it| Canary {
             evidence: take(&it.uid),
             confirmed_ms_ago: confirmed_ms_ago(it),
-            has_passed: has_passed(it),
+            has_passed: it.has_passed,
         });
         let new: Vec<_> = new.collect();
         let old: Vec<_> = self.old.values().map(|(uid, _)| take(uid)).collect();

@@ -130,14 +130,10 @@ pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
         planner.quiet_at(),
     ];
     let Rollout { id, revision, failures_seen, .. } = *rollout;
+    let next_move = RolloutMove { rollout: id, revision, failures_seen, progress, step };
+    let next_move = if census.has_controls { next_move } else { next_move.at_first_level() };
     Decision {
-        rollout_move: (step.is_some() || progress != rollout.progress).then_some(RolloutMove {
-            rollout: id,
-            revision,
-            failures_seen,
-            progress,
-            step,
-        }),
+        rollout_move: Some(next_move).filter(|it| it.step.is_some() || it.progress != rollout.progress),
         check_at: checks.into_iter().flatten().filter(|at| *at > now.fleet_time).min(),
     }
 }
@@ -396,7 +392,7 @@ impl Planner<'_> {
             Next::Blocked(Obstacle::GateAtRisk)
         } else if self.census.stages.last().is_some_and(|stage| stage[Updating] > 0) {
             Next::Blocked(Obstacle::Updating)
-        } else if self.are_departures_spreading() || self.quiet_at().is_some_and(|at| self.now < at) {
+        } else if can_stop && self.are_departures_spreading() || self.quiet_at().is_some_and(|at| self.now < at) {
             Next::Blocked(Obstacle::Departures)
         } else {
             self.data_gate.obstacle().map_or(Next::Take(step), Next::Blocked)

@@ -13,7 +13,6 @@ use crate::data_gate::PATIENCE_MS;
 use crate::gates::{Outlook, Reading};
 use crate::illnesses::Outage;
 use crate::standing::Standing::*;
-use crate::standing::Tally;
 
 impl Planner<'_> {
     /// Returns the step that stops the rollout for failures, ill health or departures.
@@ -31,22 +30,26 @@ impl Planner<'_> {
         let Some(gate) = reading.exceeded().or_else(|| is_hopeless.then(|| reading.prevailing())) else {
             return self.stop_for_departures(reading);
         };
-        let shown = self.census.reached().shown;
-        Some(Step::Stop { gate, agents: shown.hurt() + reading.counted.disconnected })
+        Some(Step::Stop { gate, agents: self.census.reached().shown.hurt() })
     }
 
     fn stop_for_departures(&self, reading: Reading) -> Option<Step> {
-        let (found, [agents, others]) = (self.departures, self.departures.counts);
+        let (found, [leaving, others]) = (self.departures, self.departures.counts);
+        let agents = leaving.max(reading.counted.disconnected);
         let are_lost = reading.has_reached(Gate::Disconnected);
         let is_worse = found.answer == Answer::Worse && agents >= reading.limits.disconnected;
         let may_roll_back = is_worse || are_lost && found.is_unprecedented;
+        if !self.census.has_controls {
+            // Older nodes know no pause for weak evidence. Lost agents stop the rollout as they do there.
+            return (may_roll_back || are_lost).then_some(Step::Stop { gate: Gate::Disconnected, agents });
+        }
         let is_due = may_roll_back || (are_lost || self.are_departures_spreading()) && self.rollout.gate.is_none();
         is_due.then(|| {
             let control = match found.answer {
                 Answer::NoControl => "no agent on the old version gives a comparison".to_owned(),
                 Answer::Worse | Answer::Unproven | Answer::Same => format!("{others} from the old one"),
             };
-            let cause = if self.census.departures.lost == agents {
+            let cause = if self.census.departures.lost >= leaving {
                 "The agents disconnected and did not return."
             } else {
                 "An eviction, for memory or disk, looks like a clean shutdown: read the events of the pods."
@@ -81,16 +84,21 @@ impl Planner<'_> {
         let lacks_health =
             matches!(next, Next::Blocked(Obstacle::NoWorkingAgent | Obstacle::Outnumbered | Obstacle::GateAtRisk));
         if let Some(Outage { text, .. }) = self.outage.as_ref().filter(|_| lacks_health) {
-            if !is_running || self.patience_ends_at().is_some_and(|at| self.now < at) {
+            // A restart leaves a small stage without a working agent for a moment, and that is no outage.
+            let restarting = self.census.reached().sum(&[Missing, Pending, Displaced]) + self.census.illnesses.starting;
+            let may_recover = restarting >= self.census.illnesses.agents();
+            let is_early = self.patience_ends_at().is_some_and(|at| self.now < at);
+            if !is_running || !self.census.has_controls || may_recover || is_early {
                 return Next::Blocked(Obstacle::Outage);
             }
             let reason = "Agents are unhealthy in a way that may be an outage, so the version is not blamed";
             let reason = format!("{reason}: {}", text.lines().next().unwrap_or_default()).into();
             return Next::Take(Step::Halt { gate: Gate::Unhealthy, agents: 0, reason, may_roll_back: false });
         }
-        let has_tried = |stage: &Tally| stage.present() > stage[Held];
+        let stage = self.census.stages.last().unwrap_or(&self.census.unstaged);
+        let has_selector = self.planned_stage().is_some_and(|planned| planned.selector().is_some());
         let are_only_held_left = matches!(next, Next::Take(Step::Settle | Step::End))
-            || lacks_agents && !has_tried(self.census.stages.last().unwrap_or(&self.census.unstaged));
+            || lacks_agents && stage.present() == stage[Held] && (stage[Held] > 0 || !has_selector);
         match &self.census.held {
             (count @ 1.., names) if are_only_held_left && is_running => {
                 Next::Take(Step::AskToRestart(held_reason(*count, names).into()))

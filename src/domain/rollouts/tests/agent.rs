@@ -130,6 +130,8 @@ pub(super) struct Agent {
     pub(super) flaws: BTreeMap<u8, Flaw>,
     /// Whether it is unhealthy for a reason other than its configuration.
     pub(super) is_sick: bool,
+    /// The health that it reports whatever it runs.
+    pub(super) claim: Option<Wellness>,
     /// The seconds that its reports need to reach the log.
     pub(super) lag: u64,
     /// The time until which its node has other offers to make.
@@ -173,6 +175,7 @@ impl Agent {
             )),
             flaws: BTreeMap::new(),
             is_sick: false,
+            claim: None,
             lag: 0,
             deferred_until: 0,
             leaves_at: (kind == Kind::Pod).then_some(now + POD_SECONDS + number as u64 % 7),
@@ -265,6 +268,7 @@ impl Agent {
         let health = match health {
             _ if !self.reports_health() => Healthy,
             _ if self.is_stopping => ShutDown,
+            _ if let Some(claim) = self.claim => claim,
             _ if self.is_sick => Down,
             // On an empty volume, a supervisor starts a collector without pipelines first.
             Healthy if self.booted_at > 0 && [0, 2].contains(&(now - self.booted_at)) => Starting,

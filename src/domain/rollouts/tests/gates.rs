@@ -51,14 +51,16 @@ fn one_failure_stops_a_stage_only_below_min_agents() {
 }
 
 #[test]
-fn the_agents_of_all_gates_are_also_counted_together() {
+fn failed_and_unhealthy_agents_are_also_counted_together() {
     let mut world = prod(10, 5);
     world.spoil_on([0], 2, Flaw::Rejected);
     world.spoil_on([1], 2, Flaw::UnhealthyFrom(2));
     world.edit(put("prod").version(2).start(canaries_first(120)));
+    world.run(5);
+    world.disconnect([2], ReleaseReason::Lost);
     world.run(60);
     assert!(!is_quarantined(&world));
-    world.disconnect([2], ReleaseReason::Lost);
+    world.set_sick([3], true);
     world.finish();
     assert_eq!((is_quarantined(&world), world.reached(2)), (true, 10));
 }

@@ -5,6 +5,7 @@
 
 mod agent;
 mod changes;
+mod controls;
 mod data_gate;
 mod evidence;
 mod fleets;

@@ -189,3 +189,34 @@ fn a_stuck_queue_does_not_hold_the_way_back() {
     world.settle(revert("prod", None));
     assert_eq!(world.running(1), 4);
 }
+
+#[test]
+fn the_canaries_of_a_rolled_back_rollout_are_spared_by_the_next() {
+    let mut world = soaking(2, 2, 600);
+    world.steer("prod", RolloutCommand::RollBack).unwrap();
+    world.finish();
+    world.agents.iter_mut().for_each(|agent| agent.is_stuck = true);
+    world.edit(put("prod").version(4).start(canaries_first(0)));
+    world.run(200);
+    assert_eq!((world.rollout("prod").state, world.reached(4)), (RolloutState::Paused, 0));
+}
+
+#[test]
+fn a_stuck_queue_elsewhere_does_not_pause_an_empty_stage() {
+    let mut world = prod(0, 10);
+    world.agents[0].is_stuck = true;
+    start(&mut world);
+    world.run(200);
+    assert_eq!(world.rollout("prod").progress.obstacle, Some(Obstacle::NoAgent));
+}
+
+#[test]
+fn a_filter_is_found_in_the_last_stage_after_a_resume() {
+    let mut world = editing(Pipeline::Otlp, Edited::DropAll);
+    world.edit(put("prod").version(2).start(plan([canaries(0), percent(100, 600)])));
+    for command in [RolloutCommand::Advance { stage: None }, RolloutCommand::Pause, RolloutCommand::Resume] {
+        world.run(10);
+        world.steer("prod", command).unwrap();
+    }
+    until_stopped(&mut world);
+}

@@ -7,11 +7,11 @@ use super::fleets::Platform;
 use super::*;
 
 /// Returns a world whose group `prod` has run version 1 for some minutes, without a departure.
-fn fleet(platform: Platform, size: usize) -> World {
+pub(super) fn fleet(platform: Platform, size: usize) -> World {
     fleet_at(FEATURE_LEVEL, platform, size)
 }
 
-fn fleet_at(level: u16, platform: Platform, size: usize) -> World {
+pub(super) fn fleet_at(level: u16, platform: Platform, size: usize) -> World {
     let mut world = World::at_level(level);
     world.churn.platform = platform;
     for _ in 0..size {
@@ -23,12 +23,12 @@ fn fleet_at(level: u16, platform: Platform, size: usize) -> World {
 }
 
 /// Starts the rollout of version 2 to a fifth of the agents for 90 s, and then to all.
-fn start(world: &mut World) {
+pub(super) fn start(world: &mut World) {
     world.edit(put("prod").version(2).start(plan([percent(20, 90), percent(100, 0)])));
 }
 
 /// Runs until the rollout no longer runs. Returns it, and the most living agents that had version 2 at one time.
-fn outcome(world: &mut World) -> (Rollout, usize) {
+pub(super) fn outcome(world: &mut World) -> (Rollout, usize) {
     let mut most = 0;
     for _ in 0..900 {
         most = most.max(world.runners(2).iter().filter(|index| world.agents[**index].ended_at.is_none()).count());
@@ -41,7 +41,7 @@ fn outcome(world: &mut World) -> (Rollout, usize) {
 }
 
 #[track_caller]
-fn assert_succeeds(world: &mut World) {
+pub(super) fn assert_succeeds(world: &mut World) {
     let (rollout, _) = outcome(world);
     assert_eq!(rollout.state, RolloutState::Succeeded, "{:?}: {rollout:#?}", world.churn.platform);
 }
@@ -203,62 +203,4 @@ fn short_jobs_get_the_first_version_at_once_and_later_ones_by_time() {
     assert_eq!(world.rollout("prod").progress.obstacle, Some(Obstacle::NoConfirmation));
     run_jobs(&mut world, 200, 2);
     assert_eq!((world.rollout("prod").state, run_jobs(&mut world, 10, 2)), (RolloutState::Succeeded, 10));
-}
-
-#[test]
-fn one_agent_that_keeps_leaving_stops_no_stage_of_min_agents() {
-    let mut world = fleet(Platform::Hosts, 20);
-    start(&mut world);
-    world.run(5);
-    let liar = world.runners(2)[0];
-    for _ in 0..15 {
-        world.replace(liar, true);
-        world.run(5);
-    }
-    assert_succeeds(&mut world);
-}
-
-#[test]
-fn one_agent_of_the_control_protects_no_version() {
-    for flaw in [Flaw::Evicted, Flaw::UnhealthyFrom(5)] {
-        let mut world = fleet(Platform::Hosts, 20);
-        world.spoil(2, flaw);
-        start(&mut world);
-        world.run(2);
-        let liar = world.runners(1)[0];
-        world.set_sick([liar], true);
-        while world.rollout("prod").state == RolloutState::Running && world.rollout("prod").current_stage == 0 {
-            world.run(10);
-            world.replace(liar, true);
-        }
-        world.finish();
-        assert_eq!((world.rollout("prod").state, world.reached(2) < 12), (RolloutState::RolledBack, true), "{flaw:?}");
-    }
-}
-
-#[test]
-fn ill_health_that_the_control_shares_pauses_without_a_quarantine() {
-    let mut world = fleet(Platform::Hosts, 20);
-    start(&mut world);
-    world.run(10);
-    world.set_sick(0..20, true);
-    world.run(200);
-    assert_eq!(world.rollout("prod").progress.obstacle, Some(Obstacle::Outage));
-    let (rollout, most) = outcome(&mut world);
-    assert_eq!((rollout.state, most, world.fleet.quarantines("prod").len()), (RolloutState::Paused, 4, 0));
-    assert!(rollout.reason.contains("not blamed: the collector is down"), "{}", rollout.reason);
-    world.set_sick(0..20, false);
-    world.steer("prod", RolloutCommand::Resume).unwrap();
-    assert_succeeds(&mut world);
-}
-
-#[test]
-fn a_cluster_with_older_nodes_still_stops_faulty_versions() {
-    for flaw in [Flaw::Rejected, Flaw::CrashLoop, Flaw::Evicted, Flaw::CutsOff] {
-        let mut world = fleet_at(1, Platform::Deployment, 20);
-        world.spoil(2, flaw);
-        start(&mut world);
-        let (rollout, _) = outcome(&mut world);
-        assert!(rollout.gate.is_some() && rollout.current_stage == 0, "{flaw:?}: {rollout:#?}");
-    }
 }

@@ -345,8 +345,7 @@ impl World {
         self.exchange_readings(&mut censuses);
         let decisions: Vec<_> = censuses.iter().map(|it| plan(it, self.fleet.rollout_rules(), now)).collect();
         self.plan_at = decisions.iter().filter_map(|decision| decision.check_at).min();
-        let moves = decisions.into_iter().filter_map(|decision| decision.rollout_move);
-        let moves: Vec<_> = moves.map(|it| if self.fleet.has_controls() { it } else { it.at_first_level() }).collect();
+        let moves: Vec<_> = decisions.into_iter().filter_map(|decision| decision.rollout_move).collect();
         if moves.is_empty() {
             return;
         }

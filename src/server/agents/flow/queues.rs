@@ -1,15 +1,17 @@
 //! Tells the sessions of agents that a restart would discard a stuck queue, so that they withhold a rollout's offer.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_collector::topology::Topology;
 use ampora_fleet::records::AgentRecord;
 use ampora_fleet::state::Fleet;
+use ampora_ids::InstanceUid;
 use ampora_index::flow::Standing;
 
 use super::Flow;
 use crate::offers::desired;
-use crate::sessions::agent::StuckQueue;
+use crate::sessions::StuckQueue;
 
 /// Returns the standing and the queue of an agent whose `stuck` exporters hold queues in memory.
 ///
@@ -29,24 +31,15 @@ pub(super) fn judge(
     (standing, StuckQueue { altered_by: compared.and_then(|(id, is_altered)| is_altered.then_some(id)) })
 }
 
-/// Sets the queue in the session of an agent. If that changes it, an offer may be due or no longer be.
-pub(super) fn tell_session(flow: &Flow, record: &AgentRecord, queue: Option<StuckQueue>) {
-    let Some(agent) = flow.sessions.registry.get(record.uid) else { return };
-    let has_changed = agent.with(|state| {
-        let has_changed = state.stuck_queue.as_deref().copied() != queue;
-        if has_changed {
-            state.stuck_queue = queue.map(Box::new);
+/// Replaces the stuck queues of this node's agents. Wherever that changes one, an offer may be due or no longer be.
+pub(super) fn tell_sessions(flow: &Flow, queues: &BTreeMap<InstanceUid, StuckQueue>) {
+    let before = std::mem::replace(&mut *flow.sessions.stuck_queues.write(), queues.clone());
+    let changed = before.keys().chain(queues.keys()).filter(|uid| before.get(uid) != queues.get(uid));
+    for agent in changed.filter_map(|uid| flow.sessions.registry.get(*uid)) {
+        agent.with(|state| {
             let fleet = &flow.node.consensus.view().fleet;
-            desired::update_session(
-                &flow.sessions,
-                fleet,
-                fleet.agent_record(record.uid).map_or(record, |it| it),
-                state,
-            );
-        }
-        has_changed
-    });
-    if has_changed {
+            fleet.agent_record(agent.uid).map(|record| desired::update_session(&flow.sessions, fleet, record, state))
+        });
         agent.wake();
     }
 }

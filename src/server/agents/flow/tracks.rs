@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 
 use super::{Flow, intake, outlets, queues};
 use crate::node::LocalNode;
-use crate::sessions::agent::StuckQueue;
+use crate::sessions::StuckQueue;
 
 /// The number of locks. A pass over all tracks holds one at a time.
 const SHARDS: usize = 64;
@@ -58,8 +58,6 @@ struct Watched {
     /// The arrival of the last export.
     heard_at: Option<WallTime>,
     losing_since: Option<WallTime>,
-    /// Whether the session has been told of a stuck queue.
-    is_stuck: bool,
     /// The agent's group at its last export.
     group: Option<Arc<str>>,
     process: Option<Process>,
@@ -95,7 +93,6 @@ impl Tracks {
                 offered_at: None,
                 heard_at: None,
                 losing_since: None,
-                is_stuck: false,
                 group: None,
                 process: None,
             })
@@ -269,16 +266,14 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> Digest {
     if has_telemetry {
         flow.sessions.registry.uids().into_iter().filter(is_due).for_each(|uid| tracks.update(uid, now, |_| ()));
     }
-    let (mut digest, mut queues) = (Digest::default(), Vec::new());
+    let (mut digest, mut queues) = (Digest::default(), BTreeMap::new());
     for shard in &tracks.0 {
         shard.lock().retain(|uid, watched| {
             let Some(record) = owned(&flow.node, fleet, *uid).filter(|record| record.sent_telemetry()) else {
                 let has_left = intake::owner(fleet, *uid).is_some_and(|owner| owner != flow.node.id);
                 // The fleet may not have recorded the offer yet, or the agent may be reconnecting.
                 let active_at = watched.asked_at().max(watched.heard_at.unwrap_or_default());
-                if std::mem::take(&mut watched.is_stuck) {
-                    queues.extend(fleet.agent_record(*uid).map(|record| (record, None)));
-                }
+                queues.extend(flow.sessions.stuck_queues.read().get(uid).map(|queue| (*uid, *queue)));
                 return !has_left && now.abs_diff(active_at) < OFFER_LAG_MS;
             };
             let outlets = || flow.outlets.get_or_request(&outlets::release_of(fleet, record)?.reference, record);
@@ -287,9 +282,7 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> Digest {
                 (standing == Standing::Losing).then(|| watched.stuck_queue(flow, fleet, record, now)).flatten().unzip();
             let standing = stuck.unwrap_or(standing);
             digest.standings.push((*uid, standing));
-            if std::mem::replace(&mut watched.is_stuck, queue.is_some()) || queue.is_some() {
-                queues.push((record, queue));
-            }
+            queues.extend(queue.map(|queue| (*uid, queue)));
             // Another team may take the name of a deleted group, and must not see these figures under it.
             let is_foreign =
                 |name: &str| name != NO_GROUP && fleet.group(name).is_none_or(|it| !it.admits(record.team()));
@@ -300,7 +293,7 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> Digest {
             true
         });
     }
-    queues.into_iter().for_each(|(record, queue)| queues::tell_session(flow, record, queue));
+    queues::tell_sessions(flow, &queues);
     digest.figures.note_teams(fleet);
     digest
 }

@@ -64,7 +64,8 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
         None => return false,
     };
     let mut desired = fleet.desired(&latest);
-    if let Some(queue) = &state.stuck_queue
+    let stuck_queue = sessions.stuck_queues.read().get(&record.uid).copied();
+    if let Some(queue) = stuck_queue
         && let Some(open) = fleet.rollout_sparing_queues(&latest)
         && desired.basis == Basis::Rollout(open.id)
         && queue.altered_by != Some(open.id)

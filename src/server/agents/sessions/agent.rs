@@ -55,8 +55,6 @@ pub struct ConnectionState {
     pub pending_description: Option<Arc<Description>>,
     /// The last rollout for which the session has forgotten an earlier failure; 0 if there was none.
     pub retried_for: RolloutId,
-    /// Whether a restart would discard a stuck queue. Boxed because it is rare.
-    pub(crate) stuck_queue: Option<Box<StuckQueue>>,
     /// Whether the fleet record describes another agent that used this uid in the meantime.
     pub record_is_foreign: bool,
     /// Whether a report was withheld, so that the agent has to repeat it once the node can clean it.
@@ -92,13 +90,6 @@ pub struct UidConflict {
     pub shared_at: Option<BootTime>,
     /// The duplicate uid that the agent had before it was assigned a new one. It is kept until the conflict is logged.
     pub former_uid: Option<InstanceUid>,
-}
-
-/// A queue in the memory of a collector, from which the exporter sends nothing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct StuckQueue {
-    /// The rollout that is known to alter that exporter, and so may be its repair.
-    pub(crate) altered_by: Option<RolloutId>,
 }
 
 /// The first bytes of the hash of connection settings.
@@ -153,7 +144,6 @@ impl Agent {
                 client: None,
                 pending_description: None,
                 retried_for: RolloutId::default(),
-                stuck_queue: None,
                 record_is_foreign: false,
                 was_withheld: false,
                 transport,

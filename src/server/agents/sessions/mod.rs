@@ -15,15 +15,15 @@ pub mod source;
 pub mod undescribed;
 pub mod wake;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_fleet::records::{AgentRecord, ConfigStatus, Transport};
-use ampora_ids::InstanceUid;
+use ampora_ids::{InstanceUid, RolloutId};
 use ampora_proto::session::{OwnTelemetry, StoredState, still_unhealthy};
 use ampora_proto::wire;
 use ampora_time::BootTime;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 use self::agent::Agent;
 use self::full_states::FullStateLimiter;
@@ -42,6 +42,15 @@ pub struct Sessions {
     pub(crate) full_states: FullStateLimiter,
     /// Agents whose full state request was deferred.
     pub deferred_full_states: Mutex<BTreeSet<InstanceUid>>,
+    /// The agents whose restart would discard a queue. An entry outlasts a reconnect.
+    pub(crate) stuck_queues: RwLock<BTreeMap<InstanceUid, StuckQueue>>,
+}
+
+/// A queue in the memory of a collector, from which the exporter sends nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct StuckQueue {
+    /// The rollout that is known to alter that exporter, and so may be its repair.
+    pub(crate) altered_by: Option<RolloutId>,
 }
 
 impl Sessions {
@@ -52,6 +61,7 @@ impl Sessions {
             timers: Mutex::default(),
             full_states,
             deferred_full_states: Mutex::default(),
+            stuck_queues: RwLock::default(),
         }
     }
 

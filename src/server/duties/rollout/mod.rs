@@ -132,8 +132,7 @@ impl Duty {
         let (mut moves, mut checks) = (Vec::<RolloutMove>::new(), Vec::new());
         for census in censuses {
             let decision = plan(&census, fleet.rollout_rules(), time);
-            let readable = decision.rollout_move.map(|it| if fleet.has_controls() { it } else { it.at_first_level() });
-            moves.extend(readable.filter(|it| it.step.is_some() || it.progress != census.rollout.progress));
+            moves.extend(decision.rollout_move);
             checks.extend(decision.check_at);
         }
         if moves.iter().any(|it| it.step.is_none()) {

@@ -20,6 +20,9 @@ use crate::state::limits::DEPARTURES_MAX;
 /// release, and a reboot.
 const EPISODES_MAX: u8 = 3;
 
+/// The most confirmation timeouts that the update of a bridge may take, however many pods it claims.
+const UPDATE_TIMEOUTS_MAX: u64 = 60;
+
 /// Part of a supervisor's error when a signal has ended its collector.
 pub const SIGNAL_MARKER: &str = "exit code=-1";
 
@@ -38,7 +41,14 @@ impl Fleet {
         let is_as_before = bad_health.illness_before.is_some_and(|before| {
             agent.health.as_ref().and_then(Health::illness).is_some_and(|illness| before.includes(illness))
         });
-        (!is_as_before).then(|| agent.condition())
+        // At feature level 1, bad health from before the offer had neither an illness nor a clock.
+        let untimed = BadHealth { precedes_offer: true, expects_restart: bad_health.expects_restart, ..BadHealth::default() };
+        match agent.condition() {
+            _ if is_as_before => None,
+            Condition::Ill | Condition::Updating if *bad_health == untimed => None,
+            Condition::Updating if !agent.description.is_bridge() => Some(Condition::Ill),
+            condition @ (Condition::Healthy | Condition::Starting | Condition::Updating | Condition::Ill) => Some(condition),
+        }
     }
 
     /// Returns the fleet time at which an attempt fails if the agent stays as it is, and the gate that then counts it.
@@ -59,7 +69,7 @@ impl Fleet {
             }
             Some(Condition::Updating) => {
                 let ready = agent.health.as_ref().and_then(|health| pods(&health.status)).map_or(0, |(ready, _)| ready);
-                start_ms.saturating_mul(2 + u64::from(ready)).saturating_sub(past_ms)
+                start_ms.saturating_mul(UPDATE_TIMEOUTS_MAX.min(2 + u64::from(ready))).saturating_sub(past_ms)
             }
             Some(Condition::Ill) if episodes >= EPISODES_MAX => 0,
             Some(Condition::Ill) => ill_ms.saturating_sub(past_ms),

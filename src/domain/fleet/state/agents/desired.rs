@@ -263,14 +263,15 @@ impl Fleet {
     }
 
     /// Returns the rollout whose offer an agent must wait for while a restart would discard a stuck queue. Nothing waits
-    /// that takes a release, a temporary part or a revoked secret away.
+    /// that takes a release or a revoked secret away. Temporary parts come and go regardless.
     pub fn rollout_sparing_queues(&self, agent: &AgentRecord) -> Option<&Arc<Rollout>> {
         let group = self.group_of(agent).filter(|_| self.has_controls())?;
         let open = self.open_rollout(&group.name).filter(|open| open.is_active() && open.spares_queues())?;
         let current = &self.release(agent.rollout_history.release?)?.reference;
         let goes_back = group.previous.as_ref().is_some_and(|previous| previous.id == open.to.id);
         let has_it = current.id == open.to.id || agent.offer_of(current) == agent.offer_of(&open.to);
-        let may_keep = !self.must_return(agent) && !self.is_revoked(current) && current.may_reach(agent);
+        let is_given_up = agent.attempt().is_some_and(|it| it.release == current.id && self.is_given_up(it));
+        let may_keep = !is_given_up && !self.is_revoked(current) && current.may_reach(agent);
         (may_keep && !goes_back && !has_it).then_some(open)
     }
 

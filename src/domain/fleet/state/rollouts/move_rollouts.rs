@@ -100,15 +100,10 @@ pub enum Step {
 }
 
 impl RolloutMove {
-    /// Returns the nearest move that nodes at feature level 1 can read. A rollout then waits where it would pause.
+    /// Returns the move with the nearest progress that nodes at feature level 1 can read.
     #[must_use]
-    #[expect(clippy::wildcard_enum_match_arm, reason = "all other steps and obstacles are of level 1")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other obstacles are of level 1")]
     pub fn at_first_level(mut self) -> Self {
-        self.step = self.step.and_then(|step| match step {
-            Step::Halt { gate, agents, may_roll_back, .. } => may_roll_back.then_some(Step::Stop { gate, agents }),
-            Step::AskToRestart(_) => None,
-            step => Some(step),
-        });
         self.progress.obstacle = self.progress.obstacle.map(|obstacle| match obstacle {
             Obstacle::Outage | Obstacle::Departures => Obstacle::GateAtRisk,
             Obstacle::Updating | Obstacle::NoConfirmation => Obstacle::NoWorkingAgent,
