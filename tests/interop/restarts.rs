@@ -132,3 +132,14 @@ fn a_supervisor_that_starts_slowly_runs_what_it_confirms() {
     testbed.wait_applied(&uid, TIMEOUT);
     assert!(supervisor.collector_file().contains("first"), "{}", supervisor.collector_file());
 }
+
+#[test]
+fn a_supervisor_that_restarts_while_it_applies_a_version_confirms_it() {
+    let testbed = Testbed::new(&[]);
+    let (supervisor, uid) = start_configured(&testbed, Transport::WebSocket);
+    testbed.deploy(&pipeline("second"));
+    testbed.wait_effective(&uid, "interop.marker: second");
+    assert_eq!(testbed.node.agent(&uid).config.why, ConfigCondition::Applying.into());
+    let _supervisor = Supervisor::restart(&supervisor.stop());
+    testbed.wait_applied(&uid, TIMEOUT);
+}

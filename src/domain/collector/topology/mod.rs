@@ -123,9 +123,13 @@ impl Topology {
     }
 
     /// Returns the filters and samplers that `new` adds to the pipelines of a signal which these files already have.
+    /// Filters that come with further copies of the items divide them, and are left out.
     pub fn added_reducers<'a>(&'a self, new: &'a Self, signal: Signal) -> impl Iterator<Item = &'a Arc<str>> {
         let both = self.reducers[signal].as_ref().zip(new.reducers[signal].as_ref());
-        both.into_iter().flat_map(|(before, after)| after.difference(before))
+        let [before, after] =
+            [self, new].map(|it| it.wiring.copies[signal].values().map(|n| u64::from(*n)).sum::<u64>());
+        let added = both.into_iter().flat_map(|(before, after)| after.difference(before));
+        added.filter(move |id| after <= before || table::type_of(id) != "filter")
     }
 }
 

@@ -88,6 +88,8 @@ fn a_step_names_its_new_reducers_its_unknown_components_and_its_costs() {
     let new = edited("[otlp], exporters", "[otlp], processors: [tail_sampling/all, interval], exporters");
     let earlier = topology(EARLIER);
     assert_eq!(Vec::from_iter(earlier.added_reducers(&new, Signal::Traces)), [&Arc::from("tail_sampling/all")]);
+    let halves = "[otlp], processors: [filter/a], exporters: [otlp_http]}\n    traces/b: {receivers: [otlp], processors: [filter/b], exporters";
+    assert_eq!(earlier.added_reducers(&edited("[otlp], exporters", halves), Signal::Traces).count(), 0);
     assert_eq!(new.wiring.unknown.traces, [(Kind::Processor, "interval".into())].into());
     assert_eq!(
         (new.wiring.tail_sampler.as_deref(), earlier.restart_costs(&new).count()),

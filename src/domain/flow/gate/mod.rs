@@ -287,7 +287,10 @@ impl Gate<'_> {
             Answer::NoControl if !is_absent => {
                 (Verdict::Suspect, "The old version gives no comparison yet.".to_owned())
             }
-            Answer::NoControl => (Verdict::Losing, "No agent on the old version gives a comparison.".to_owned()),
+            Answer::NoControl => {
+                let doubt = if loss.cause.may_be_intended() { "" } else { ", so this may be an outage of the backend" };
+                (Verdict::Losing, format!("No agent on the old version gives a comparison{doubt}."))
+            }
             Answer::Worse | Answer::Unproven => {
                 let working = usize::try_from(control.exposure - u64::from(control.signs)).unwrap_or(usize::MAX);
                 (Verdict::Losing, format!("The old version works on {}.", agents(working)))
@@ -377,7 +380,7 @@ impl Gate<'_> {
     /// Explains why half of the agents with a signal cannot show its loss. A signal that no exporter counts may only
     /// feed a connector, so it matters only if it `is_alone`.
     fn gap(&self, is_alone: bool) -> Option<String> {
-        Signal::ALL.into_iter().find_map(|signal| {
+        let sentences = Signal::ALL.into_iter().filter_map(|signal| {
             let gaps =
                 self.findings(signal).filter_map(|it| if let Finding::Unjudged(gap) = it { Some(gap) } else { None });
             let gaps: Vec<_> = gaps.filter(|gap| is_alone || **gap != Gap::Uncounted).collect();
@@ -388,7 +391,8 @@ impl Gate<'_> {
                 Gap::Uncounted => "no exporter counts them".to_owned(),
             };
             Some(format!("The delivery of {signal} cannot be judged: {reason}."))
-        })
+        });
+        sentences.reduce(|text, sentence| format!("{text} {sentence}"))
     }
 
     /// Counts the agents without a known past that have shown nothing yet, but have not made three exports either.

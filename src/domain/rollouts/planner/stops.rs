@@ -47,16 +47,15 @@ impl Planner<'_> {
         is_due.then(|| {
             let control = match found.answer {
                 Answer::NoControl => "no agent on the old version gives a comparison".to_owned(),
-                Answer::Worse | Answer::Unproven | Answer::Same => format!("{others} from the old one"),
+                Answer::Worse | Answer::Unproven | Answer::Same => format!("the old one {others} times"),
             };
             let cause = if self.census.departures.lost >= leaving {
-                "The agents disconnected and did not return."
+                "They disconnected and did not return."
             } else {
                 "An eviction, for memory or disk, looks like a clean shutdown: read the events of the pods."
             };
-            let weakness = if may_roll_back { "" } else { " The evidence is too weak for an automatic rollback." };
-            let reason =
-                format!("There were {agents} departures from the new version, and {control}. {cause}{weakness}");
+            let weakness = if may_roll_back { "" } else { " The cause may lie elsewhere, so the rollout only pauses." };
+            let reason = format!("Agents have left the new version {agents} times, and {control}. {cause}{weakness}");
             Step::Halt { gate: Gate::Disconnected, agents, reason: reason.into(), may_roll_back }
         })
     }
@@ -114,8 +113,8 @@ fn held_reason(count: u32, names: &[Arc<str>]) -> String {
         (count as usize).checked_sub(names.len()).filter(|more| *more > 0).map(|more| format!("{more} more").into());
     let names: Vec<_> = names.iter().cloned().chain(more).collect();
     format!(
-        "Only agents with a stuck queue in memory remain, and a restart discards that data. Resume the rollout when their \
-         backend is back, or to restart them anyway: {}",
+        "Only agents with a stuck queue in memory remain. Resuming restarts them, which discards that data unless their \
+         backend is back. The flow shows where their data stops. They are {}.",
         enumerated(&names)
     )
 }

@@ -76,6 +76,19 @@ fn without_a_control_evictions_only_pause() {
 }
 
 #[test]
+fn a_pause_after_the_last_stage_gives_new_pods_the_last_finished_version() {
+    let mut world = fleet(Platform::Deployment, 20);
+    world.spoil(2, Flaw::Evicted);
+    world.edit(put("prod").version(2));
+    let (rollout, _) = outcome(&mut world);
+    assert!(rollout.settled_at.is_some() && rollout.gate == Some(Gate::Disconnected), "{rollout:#?}");
+    world.run(120);
+    assert_eq!((world.running(2), world.running(1)), (0, 20));
+    world.steer("prod", RolloutCommand::Resume).unwrap();
+    assert_eq!(world.running(2), 20);
+}
+
+#[test]
 fn a_container_that_is_killed_again_and_again_is_rolled_back_with_that_reason() {
     let mut world = fleet(Platform::DaemonSet, 5);
     world.spoil(2, Flaw::Killed);

@@ -90,6 +90,8 @@ impl Referee {
     pub(super) fn moved_by_itself(&mut self, fleet: &Fleet, agent: &Agent) {
         let account = self.accounts.entry(agent.uid).or_default();
         account.announced.extend(releases_of(group_of(fleet, agent)));
+        let paused = group_of(fleet, agent).and_then(|it| fleet.open_rollout(&it.name)).filter(|it| it.gate.is_some());
+        account.announced.extend(paused.and_then(|it| it.from.as_ref()).map(files));
         account.barred.retain(|_, groups| group_of(fleet, agent).is_some_and(|it| groups.first() == Some(&it.name)));
         account.forgotten.clear();
     }
@@ -230,7 +232,8 @@ impl Referee {
         for (agent, record) in agents.iter().filter_map(|agent| Some((agent, fleet.agent(agent.uid)?))) {
             let (account, group) = (&self.accounts[&agent.uid], fleet.group_of(record));
             let assigned = group.and_then(|group| group.assigned.as_ref()).map(files);
-            let under_way = group.and_then(|group| fleet.open_rollout(&group.name)).filter(|it| it.is_under_way());
+            let open = group.and_then(|group| fleet.open_rollout(&group.name));
+            let under_way = open.filter(|it| it.is_under_way() || it.is_active() && it.gate.is_some());
             let under_way = under_way.filter(|it| Some(files(&it.to)) == assigned);
             let is_troubled = releases_of(group).any(|it| account.troubled_by.contains(&it));
             let is_stopped = assigned.is_some_and(|it| self.stopped.contains(&it));

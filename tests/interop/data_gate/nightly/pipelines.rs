@@ -34,13 +34,13 @@ fn start_service(pipeline: Pipeline, site: &Site) -> Option<Process> {
     let (dir, port) = (site.dir.path(), site.service_port);
     let start = |words: &[&str]| Some(Process::with_children(dir, "service", words));
     if pipeline == Pipeline::Kafka {
-        start(&[build("kafka").join("kafka").to_str().unwrap(), &port.to_string()])
+        start(&[&build("kafka").join("kafka").to_string_lossy(), &port.to_string()])
     } else if pipeline == Pipeline::LoadBalancing {
         let yaml = Config::default().yaml().replace("logs/", "traces/").replace("{http:", "{grpc:");
         fs::write(dir.join("gateway.yaml"), yaml).unwrap();
         let collector = CollectorVersion::Pipelines.build("collector").join("otelcol-quiet");
         let (port, backend) = (format!("RECEIVER_PORT={port}"), format!("BACKEND={}", site.traffic.backend));
-        start(&[&port, &backend, collector.to_str().unwrap(), "--config=gateway.yaml"])
+        start(&[&port, &backend, &collector.to_string_lossy(), "--config=gateway.yaml"])
     } else if matches!(pipeline, Pipeline::RemoteWrite | Pipeline::RemoteWriteWithLog) {
         let address = format!("--web.listen-address=127.0.0.1:{port}");
         let options = ["--config.file=/dev/null", "--storage.tsdb.path=data", "--web.enable-remote-write-receiver"];

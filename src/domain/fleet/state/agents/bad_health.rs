@@ -42,12 +42,15 @@ impl Fleet {
             agent.health.as_ref().and_then(Health::illness).is_some_and(|illness| before.includes(illness))
         });
         // At feature level 1, bad health from before the offer had neither an illness nor a clock.
-        let untimed = BadHealth { precedes_offer: true, expects_restart: bad_health.expects_restart, ..BadHealth::default() };
+        let untimed =
+            BadHealth { precedes_offer: true, expects_restart: bad_health.expects_restart, ..BadHealth::default() };
         match agent.condition() {
             _ if is_as_before => None,
             Condition::Ill | Condition::Updating if *bad_health == untimed => None,
             Condition::Updating if !agent.description.is_bridge() => Some(Condition::Ill),
-            condition @ (Condition::Healthy | Condition::Starting | Condition::Updating | Condition::Ill) => Some(condition),
+            condition @ (Condition::Healthy | Condition::Starting | Condition::Updating | Condition::Ill) => {
+                Some(condition)
+            }
         }
     }
 

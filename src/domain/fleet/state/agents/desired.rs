@@ -142,6 +142,11 @@ impl Fleet {
             Some(Err(_)) | None => self.settled_release(group, open.map(Arc::as_ref), agent),
         };
 
+        // A gate has paused the settled release, so members that do not have it yet get the last finished one.
+        if let Some(from) = open.filter(|_| given.is_ok()).and_then(|open| self.release_during_pause(open, agent)) {
+            return keep(Some(from), Reason::Waiting, open.map(|open| open.id));
+        }
+
         // 6. An agent on which that release has failed returns to an earlier one, if there is any.
         if let Ok((release, basis)) = given
             && self.has_failed_with(agent, release, basis)
@@ -189,6 +194,15 @@ impl Fleet {
         }
         let is_unknown_to_backup = group.admission == Admission::Restored && agent.rollout_history.release.is_none();
         Err(if is_paused && is_unknown_to_backup && !agent.is_unconfigured() { Reason::Held } else { Reason::Waiting })
+    }
+
+    /// Returns the release that a rollout replaces, if a gate has paused its watch and the agent is new or still runs it.
+    fn release_during_pause<'a>(&self, open: &'a Rollout, agent: &AgentRecord) -> Option<&'a ReleaseRef> {
+        let from = open.from.as_ref().filter(|_| open.settled_at.is_some() && open.gate.is_some())?;
+        let lacks_it = agent.rollout_history.release.map_or_else(|| !agent.stays_on(&open.to), |id| id == from.id);
+        let has_tried = agent.attempt().is_some_and(|attempt| open.has_made(attempt));
+        let is_due = self.has_controls() && from.id != open.to.id && lacks_it && !has_tried;
+        (is_due && !is_restarted_bridge(agent) && self.check_may_give(agent, from).is_ok()).then_some(from)
     }
 
     /// Returns the settled release of a group for a member. `open` is the group's active rollout, which may watch it.

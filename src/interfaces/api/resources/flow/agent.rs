@@ -101,8 +101,8 @@ fn reason(standing: Standing, report: Option<&Report>) -> Option<String> {
         Standing::CannotBeJudged => {
             let exporter = report?.exporters.iter().find(|it| it.delivery == Delivery::Unconfirmed && it.sent > 0.0)?;
             format!(
-                "The delivery cannot be judged, because exporter `{}` counts items as sent without confirming it. `ampora \
-                 check collector` names the setting that changes that.",
+                "The delivery cannot be judged, because exporter `{}` counts items as sent without confirming it. The \
+                 command `ampora check collector` names the setting that changes that.",
                 ampora_redact::text(&exporter.id)
             )
         }

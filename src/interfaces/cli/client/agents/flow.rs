@@ -39,7 +39,7 @@ fn text(flow: &AgentFlow, options: &RenderOptions) -> String {
         .column("SENT", |exporter| delivered(exporter.sent, exporter.unconfirmed))
         .column("FAILED", |exporter| rate_of(exporter.failed, exporter.sent + exporter.failed))
         .column("QUEUE", |exporter| optional(exporter.queue_share.map(share)))
-        .column("LOSING", |exporter| yes_no(exporter.losing));
+        .column("LOSING", |exporter| if exporter.unconfirmed > 0.0 { "unknown" } else { yes_no(exporter.losing) });
     [
         card(&summary_lines(flow, options)),
         with_rates(signals, |(_, rates)| **rates).render_as_section(),

@@ -28,17 +28,23 @@ pub(super) fn lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
     lines
 }
 
-/// Returns the commands that can follow a stop by the data gate.
+/// Returns the commands that can follow a stop by a gate.
 pub(super) fn hints(rollout: &Rollout) -> Vec<String> {
-    let Some(data) = rollout.data.as_ref().filter(|_| rollout.gate == Some(Gate::Data)) else {
-        return Vec::new();
-    };
     let (id, group) = (cell(&rollout.id), cell(&rollout.group));
+    let Some(data) = rollout.data.as_ref().filter(|_| rollout.gate == Some(Gate::Data)) else {
+        let hint = format!(
+            "if the version is the cause: `ampora rollouts rollback {id}`; if not: `ampora rollouts resume {id}`"
+        );
+        return Vec::from_iter((rollout.state == RolloutState::Paused && rollout.gate.is_some()).then_some(hint));
+    };
     let declare = |command| {
         let signal = data.signal.filter(|_| data.may_be_intended)?;
         Some(format!("if the drop is intended: `ampora groups {command} {group} --expect-drop {signal}=PERCENT`"))
     };
     match (&rollout.state, &data.verdict) {
+        (RolloutState::Paused, DataVerdict::Losing) if data.old.active == 0 && !data.may_be_intended => {
+            vec![format!("check the backend first: `ampora rollouts rollback {id}` discards the data that is queued")]
+        }
         (RolloutState::Paused, DataVerdict::Losing) => {
             let back = format!("the loss goes on: `ampora rollouts rollback {id}` ends it");
             [back].into_iter().chain(declare("put")).collect()
@@ -67,7 +73,10 @@ pub(super) fn example(name: Option<&str>, uids: &[Uuid]) -> Option<String> {
 
 /// Formats the rates of both versions, signal by signal. `-o wide` adds the rates of the same agents before the change.
 pub(super) fn table(rollout: &Rollout, options: &RenderOptions) -> String {
-    let Some(RolloutData { new, old, .. }) = &rollout.data else {
+    // The figures leave out the items that cannot be judged, which would look like a loss.
+    let Some(RolloutData { new, old, .. }) =
+        rollout.data.as_ref().filter(|it| it.verdict != DataVerdict::CannotBeJudged)
+    else {
         return String::new();
     };
     let mut sides = Vec::new();

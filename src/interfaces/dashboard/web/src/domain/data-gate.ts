@@ -26,12 +26,16 @@ export const verdictView = ({ verdict }: RolloutData): Judgement =>
   VERDICTS[verdict] ?? { label: `Data: ${verdict}`, tone: 'off' }
 
 /** Splits the text of a verdict into its first sentence, which is the finding, and the rest. */
-export function sentencesOf({ text }: RolloutData) {
+export function sentencesOf({ text }: { text: string }) {
   const [finding = '', ...rest] = text.split(/(?<=\.) (?=[A-Z])/)
   return { finding, rest: rest.join(' ') }
 }
 
 export const isPausedByData = ({ state, gate }: Rollout) => state === 'paused' && gate === 'data'
+
+/** Whether a rollout has paused before it restarts agents with a stuck queue. Its reason then says what a resume costs. */
+export const asksToRestart = ({ state, gate, reason }: Rollout) =>
+  state === 'paused' && !gate && Boolean(reason?.includes('stuck queue'))
 
 export type HeldRollout = Rollout & { data: RolloutData }
 
@@ -58,6 +62,9 @@ export function dropToDeclare({ data, expected_drop }: Rollout): ExpectedDrop | 
   if (data?.verdict !== 'losing' || !data.signal || !data.may_be_intended) return undefined
   const { signal } = data
   const usual = deliveredShare(data.new.before, signal) || deliveredShare(data.old.signals, signal) || 1
-  const percent = Math.round(100 * (1 - (deliveredShare(data.new.signals, signal) ?? 0) / usual))
+  const kept = (deliveredShare(data.new.signals, signal) ?? 0) / usual
+  // A source that dries up delivers all of the few items that it still gets.
+  const accepted = ratio(data.new.signals[signal].accepted, data.new.before?.[signal].accepted) ?? 1
+  const percent = Math.round(100 * (1 - (accepted < 0.5 ? kept * accepted : kept)))
   return percent > 0 ? { ...expected_drop, [signal]: percent } : undefined
 }

@@ -4,7 +4,7 @@ import { agentFlowQuery } from '~/api/flow'
 import { rolloutQuery } from '~/api/rollouts'
 import { SCOPE } from '~/api/scope'
 import type { Agent, AgentFlow } from '~/api/types'
-import { isHeld } from '~/domain/data-gate'
+import { isHeld, sentencesOf } from '~/domain/data-gate'
 import { versionName } from '~/domain/format'
 import { useCanOpenGroup } from '~/session/team'
 import { Coded } from '~/ui/Coded'
@@ -17,6 +17,14 @@ import classes from './Diagnosis.module.css'
 export function FlowNote({ agent }: { agent: Agent }) {
   const flow = useQuery(agentFlowQuery(agent.instance_uid)).data
   if (flow?.state === 'losing') return <Loss agent={agent} flow={flow} />
+  if (flow?.state === 'cannot_be_judged') {
+    const { finding, rest } = sentencesOf({ text: flow.reason ?? '' })
+    return (
+      <Note tone="off" title={<Coded text={finding} />}>
+        <Coded text={rest} />
+      </Note>
+    )
+  }
   if (flow?.state !== 'no_telemetry' || (flow.cause === 'offline' && !flow.at)) return null
   const title = flow.at ? (
     <>

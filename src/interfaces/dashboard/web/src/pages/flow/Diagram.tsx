@@ -66,7 +66,8 @@ export function Diagram({ graph: whole, width, items, focus, onFocus }: Props) {
           {sent && (
             <path
               className={classes.sent}
-              data-vague={link.isUnconfirmed || isVague(link.from) || isVague(link.to) || undefined}
+              data-unconfirmed={link.isUnconfirmed || undefined}
+              data-vague={isVague(link.from) || isVague(link.to) || undefined}
               d={sent}
             />
           )}

@@ -64,8 +64,8 @@ function SignalBar({ flow, signal, isOld }: { flow: FleetFlow; signal: Signal; i
   return (
     <li>
       <Link to="/flow" search={{ signal }}>
-        <Toned tone={tone}>{capitalize(signal)}</Toned> <strong>{rate(sent)}</strong>{' '}
-        <span className="quiet">delivered</span>
+        <Toned tone={tone}>{capitalize(signal)}</Toned> <strong>{rate(sent || unconfirmed)}</strong>{' '}
+        <span className="quiet">{sent || !unconfirmed ? 'delivered' : 'unconfirmed'}</span>
       </Link>
       <RatesBar rates={rates} />
       <p>

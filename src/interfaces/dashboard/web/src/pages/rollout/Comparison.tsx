@@ -55,8 +55,9 @@ export function Comparison({ rollout, data: taken }: { rollout: Rollout; data: R
   const opened = rollout.stages[0]?.opened_at ?? rollout.started_at
   const start = Date.parse(opened)
   const [ofNew, ofOld] = [useSide(rollout, '=', start), useSide(rollout, '!=', start)]
-  // The gate keeps the figures with which it has paused the rollout, but the loss goes on.
-  const isLive = isPausedByData(rollout) && ofNew.points.length > 0
+  // The gate keeps the figures with which it has paused the rollout, but the loss goes on. A minute that began before
+  // the pause also holds figures of the old version.
+  const isLive = isPausedByData(rollout) && ofNew.points.some(({ at }) => Date.parse(at) >= Date.parse(taken.at))
   const data = isLive ? { ...taken, new: updated(taken.new, ofNew), old: updated(taken.old, ofOld) } : taken
   const sides = [
     { label: 'new', look: 'main', version: rollout.to, evidence: data.new, series: ofNew },

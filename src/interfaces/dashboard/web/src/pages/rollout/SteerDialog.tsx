@@ -4,6 +4,7 @@ import { useEffect, useState } from 'react'
 import { useRefresh } from '~/api/refresh'
 import { rolloutQuery, steerRollout, type RolloutCommand } from '~/api/rollouts'
 import type { Rollout } from '~/api/types'
+import { asksToRestart } from '~/domain/data-gate'
 import { isHeld, sentencesOf, verdictView } from '~/domain/data-gate'
 import { agents, versionName } from '~/domain/format'
 import { progressText, stageCoverage, stageName } from '~/domain/rollout'
@@ -40,7 +41,10 @@ const TEXTS: Record<RolloutCommand, Texts> = {
   resume: {
     title: 'Resume the rollout',
     verb: 'Resume',
-    effect: () => 'The plan continues. The gates count from zero, so the failures so far no longer stop it.',
+    effect: (rollout) =>
+      asksToRestart(rollout)
+        ? rollout.reason!
+        : 'The plan continues. The gates count from zero, so the failures so far no longer stop it.',
   },
   advance: { title: 'Advance the rollout', verb: 'Advance', effect: advanceEffect },
   cancel: {

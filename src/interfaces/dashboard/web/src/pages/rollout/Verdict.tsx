@@ -13,11 +13,12 @@ import { DeclareDrop } from './DeclareDrop'
 import classes from './RolloutPage.module.css'
 
 /** Says what follows from a verdict. */
-function consequenceOf(rollout: Rollout, { verdict }: RolloutData) {
+function consequenceOf(rollout: Rollout, { verdict, old, may_be_intended }: RolloutData) {
   const { state, gates, to } = rollout
   if (!isOpen({ state }) || state === 'rolling_back') return undefined
+  if (verdict === 'backend' || (verdict === 'losing' && !old.active && !may_be_intended))
+    return 'A rollback would restart the collectors and drop the data that they have queued.'
   if (verdict === 'losing') return `The agents on ${versionName(to)} keep it until you roll back.`
-  if (verdict === 'backend') return 'A rollback would restart the collectors and drop the data that they have queued.'
   if (isPausedByData(rollout)) return 'The rollout stays paused until you resume it.'
   const hasNoEvidence = ['cannot_be_judged', 'too_little_traffic', 'no_telemetry'].includes(verdict)
   return hasNoEvidence && gates?.require_data
