@@ -14,7 +14,7 @@
 //! | the reply may have been lost | polling, not reporting | 30 s, 60 s, then never |
 //! | the offer was made in an earlier session | polling, not reporting | none, once |
 //! | a new process reports no configuration | all | none |
-//! | a new process reports APPLYING, which a supervisor never ends by itself | reporting | none |
+//! | a new process still reports APPLYING, which a supervisor never ends by itself | reporting | none |
 //! | after a restart or after APPLIED, the agent reports another hash (C-121) | reporting | none, then 60 s, doubling |
 //! | another offer was made in between, and its result is unknown | reporting | none |
 //! | it failed, and the agent has become healthy since (once) | reporting | after being healthy for 6 s |
@@ -139,16 +139,6 @@ struct LastOffer {
     follows_open_offer: bool,
 }
 
-/// The relation of a status to the agent's current process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum StatusAge {
-    /// The process has reported none yet.
-    Awaited,
-    /// It is the first status of the process, which may have stored it before its restart.
-    Inherited,
-    Current,
-}
-
 /// The desired, reported and offered configurations of an agent.
 #[derive(Debug)]
 pub(super) struct OfferState {
@@ -158,8 +148,10 @@ pub(super) struct OfferState {
     reported_failed: bool,
     /// The last status was APPLYING.
     reported_applying: bool,
-    /// The process from which the last status comes.
-    status_age: StatusAge,
+    /// The next status is the first of a new process.
+    has_restarted: bool,
+    /// The last status was such a first one, and APPLYING like the one before.
+    was_interrupted: bool,
     /// Boxed because it is rare.
     failure: Option<Box<FailedConfig>>,
     offered: Option<LastOffer>,
@@ -176,7 +168,8 @@ impl OfferState {
             reported: stored.reported_hash.as_deref().map_or(ReportedHash::Nothing, ReportedHash::from_bytes),
             reported_failed: stored.status == wire::RemoteConfigStatuses::Failed,
             reported_applying: stored.status == wire::RemoteConfigStatuses::Applying,
-            status_age: StatusAge::Current,
+            has_restarted: false,
+            was_interrupted: false,
             failure: stored.failed_hash.map(FailedConfig::new),
             offered,
             discarded: None,
@@ -214,10 +207,9 @@ impl OfferState {
         let state = status.status();
         let applying_hash = self.reported_applying.then_some(self.reported);
         self.reported_applying = state == wire::RemoteConfigStatuses::Applying;
-        self.status_age = if self.status_age == StatusAge::Awaited { StatusAge::Inherited } else { StatusAge::Current };
-        if self.was_interrupted() {
-            self.offered = None;
-        }
+        self.was_interrupted =
+            std::mem::take(&mut self.has_restarted) && self.reported_applying && applying_hash.is_some();
+        self.offered.take_if(|_| self.was_interrupted);
         self.reported = ReportedHash::from_bytes(&status.last_remote_config_hash);
         self.reported_failed = state == wire::RemoteConfigStatuses::Failed;
         let applied = state == wire::RemoteConfigStatuses::Applied;
@@ -299,7 +291,7 @@ impl OfferState {
     /// Notes that the agent's process restarted. An agent that does not report its status may have lost its
     /// configuration.
     pub(super) fn process_restarted(&mut self, recipient: Recipient) {
-        self.status_age = StatusAge::Awaited;
+        self.has_restarted = true;
         self.offered = self.offered.filter(|_| recipient.reports_status());
         if let Some(offered) = &mut self.offered {
             offered.restarted = true;
@@ -395,13 +387,8 @@ impl OfferState {
         match &self.offered {
             Some(offered) if offered.hash == hash => false,
             Some(offered) => self.reported_failed || !offered.answered && offered.tries > 0,
-            None => self.reported_failed || self.was_interrupted(),
+            None => self.reported_failed || self.was_interrupted,
         }
-    }
-
-    /// Returns `true` if the agent restarted while it applied a configuration.
-    fn was_interrupted(&self) -> bool {
-        self.reported_applying && self.status_age == StatusAge::Inherited
     }
 
     pub(super) fn forget_failure(&mut self, hash: [u8; 32]) {
@@ -416,7 +403,7 @@ impl OfferState {
             return None;
         }
         let hash = self.desired?;
-        self.status_age = StatusAge::Current;
+        (self.has_restarted, self.was_interrupted) = (false, false);
         let previous = self.offered.filter(|offered| offered.hash == hash);
         // Reset the retry count if the previous process applied the configuration and ran for a while.
         let previous = previous.filter(|offered| !offered.ran_before_restart(now));

@@ -21,8 +21,9 @@ use crate::{bridge, synopsis, yaml};
 const LOCAL_EXPORTERS: [&str; 5] = ["debug", "file", "logging", "nop", "prometheus"];
 
 /// The settings that hold an address or a list of addresses, each with the port of an address that implies none.
-const ADDRESS_SETTINGS: [(&[&str], Option<&str>); 9] = [
+const ADDRESS_SETTINGS: [(&[&str], Option<&str>); 10] = [
     (&["endpoint"], None),
+    (&["http", "endpoint"], None),
     (&["endpoints"], None),
     (&["url"], None),
     (&["api_url"], None),

@@ -27,7 +27,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         122,
         "derived",
-        "A configuration whose hash the agent reports is not offered again, except once after FAILED if the agent is healthy.",
+        "A configuration whose hash the agent reports is not offered again, except once after FAILED if the agent is healthy, or after a restart during APPLYING.",
         c_122_equal_hash_is_not_offered_again
     ),
     row!(123, "SHOULD NOT", "An unchanged configuration is sent once.", c_123_sent_once),

@@ -49,6 +49,17 @@ fn a_reported_hash_is_not_offered_whatever_its_status() {
     }
 }
 
+#[test]
+fn an_agent_that_restarts_while_it_applies_is_offered_the_same_hash_once() {
+    let mut test = TestSession::with_unknown_agent();
+    test.session.set_desired(Some(A));
+    assert_eq!(test.reply_to(full_report(0).status(&A, APPLYING)), ACK);
+    assert_eq!(test.reply_to(heartbeat(1)), ACK);
+    test.reconnect();
+    assert_eq!(test.reply_to(full_report(0).status(&A, APPLYING)), offer(A));
+    assert_eq!(test.reply_to(heartbeat(1).status(&A, APPLYING)), ACK);
+}
+
 /// The agent last reported A, but may have switched to B since B was offered. A is therefore offered again.
 #[test]
 fn the_previous_configuration_is_offered_again_after_an_unanswered_offer() {

@@ -68,6 +68,7 @@ fn each_kind_of_exporter_has_its_own_settings() {
     for (id, settings, expected) in [
         ("otlphttp", "{endpoint: 'https://a', logs_endpoint: 'https://b', traces_endpoint: 'https://c'}", "b:443"),
         ("kafka", "{brokers: [a, 'b:9093']}", "a:9092 b:9093"),
+        ("prometheus_remote_write", "{http: {endpoint: 'https://a/write'}}", "a:443"),
         ("kafka/local", "null", "localhost:9092"),
         ("elasticsearch", "{endpoints: ['https://a:9200']}", "a:9200"),
         ("syslog", "{endpoint: a, port: 514}", "a:514"),
