@@ -137,7 +137,12 @@ impl SimulatedAgent {
             (name, health)
         };
         let config = yaml_serde::from_slice(&self.effective_body).unwrap_or_default();
-        let pipelines = pipeline_names(&config).into_iter().map(|(name, components)| {
+        let mut pipelines = pipeline_names(&config);
+        if pipelines.is_empty() {
+            // Before its first offer, the agent runs a local configuration whose exporter fails too.
+            pipelines.push(("pipeline:traces".to_owned(), vec!["exporter:otlp".to_owned()]));
+        }
+        let pipelines = pipelines.into_iter().map(|(name, components)| {
             let component_health_map = components.into_iter().map(component).collect();
             (name, wire::ComponentHealth { component_health_map, ..failing() })
         });
