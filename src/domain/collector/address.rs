@@ -55,6 +55,11 @@ pub(crate) fn host_and_port(endpoint: &str, default_port: Option<&str>) -> Optio
     })
 }
 
+/// Returns the DNS server that a target of gRPC names.
+pub(crate) fn resolver(endpoint: &str) -> Option<String> {
+    host_and_port(endpoint.trim().strip_prefix("dns://")?.split_once('/')?.0, None)
+}
+
 /// Shortens each reference to what cannot be a credential: the name of a variable, and the address in its default.
 fn shown_references(text: &str) -> String {
     let shown = REFERENCE.replace_all(text, |found: &Captures<'_>| {

@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use ampora_proto::config::Files;
 
-pub use self::routes::{Route, routes};
+pub use self::routes::{Route, Routes, routes};
 use crate::address::host_and_port;
 use crate::check::{self, SourceFile};
 use crate::own_metrics::{self, Obstacle};
+use crate::references::{self, ValueKind};
 use crate::topology::Topology;
 use crate::tree::{YamlNode, YamlValue};
 use crate::{bridge, synopsis, yaml};
@@ -72,6 +73,20 @@ pub fn of(files: &Files) -> Destinations {
         found.add_collector(&root);
     }
     found
+}
+
+/// Returns an address of [`Destinations`] with the values of its labels, and without credentials; `None` if a label is
+/// missing.
+#[must_use]
+pub fn with_labels<'a>(address: &str, label: impl Fn(&str) -> Option<&'a str>) -> Option<String> {
+    let (mut filled, mut end) = (String::new(), 0);
+    for reference in references::scan(address).filter(|it| it.kind == ValueKind::Label) {
+        filled += &address[end..reference.range.start];
+        filled += label(reference.name).or(reference.default)?;
+        end = reference.range.end;
+    }
+    filled += &address[end..];
+    Some(ampora_redact::text(&filled).into_owned())
 }
 
 /// The ways by which data and its own metrics leave one collector.

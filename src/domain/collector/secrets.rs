@@ -15,8 +15,8 @@ use ampora_redact::Certainty;
 
 pub use self::connections::HostProblem;
 pub(crate) use self::connections::is_address_setting;
-pub(crate) use self::holders::is_encoded;
 pub use self::holders::{HostError, SecretUse, Untraceable, uses};
+pub(crate) use self::holders::{is_encoded, second_spelling};
 use crate::references::{self, ValueKind};
 use crate::variables;
 

@@ -1,229 +1,248 @@
-//! Finds every setting that may decide where a collector sends data or secrets, so that two releases can be compared.
+//! Finds the facts that decide where a collector sends data or secrets, so that two releases can be compared.
 //!
-//! A setting counts unless it is listed as harmless. A file that the rules do not understand counts as a whole.
-//!
-//! A pattern in the lists stands for a setting and all below it. It names a component by its type. `*` matches any key, and
-//! `|` separates alternatives.
+//! A component counts as a whole, once by itself and once with each signal that it handles. Only the components in
+//! [`LOCAL`] and the settings in [`HARMLESS`] are exempt, and a reference counts even there. Files that these rules do
+//! not understand count as a whole.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use ampora_proto::config::Files;
 use sha2::{Digest, Sha256};
 
 use super::TEXT_BYTES_MAX;
-use crate::address::host_and_port;
+use crate::address::{host_and_port, resolver};
 use crate::check::{self, SourceFile, walk};
-use crate::secrets::{self, is_address_setting, is_encoded};
+use crate::components::normalize_type;
+use crate::secrets::{is_address_setting, is_encoded, second_spelling};
+use crate::tree::{YamlNode, YamlValue};
 use crate::{bridge, synopsis};
 
-/// The settings that send no data away. Their addresses count only in a component that holds a secret.
-const LOCAL: [&str; 5] = [
-    "exporters::debug|file|logging|nop|prometheus",
-    "extensions::health_check|healthcheckv2|pprof|zpages",
-    "receivers",
-    "service::extensions|pipelines",
-    "service::telemetry::metrics::readers::pull",
+/// The components that open no connection to a place of the author's choice, by section. Types have no underscores.
+const LOCAL: [(&str, &str); 6] = [
+    (
+        "receivers",
+        "filelog filestats fluentforward hostmetrics journald k8scluster k8sevents k8sobjects loki nop otlp otlpjsonfile \
+         statsd syslog tcplog udplog windowseventlog zipkin",
+    ),
+    (
+        "processors",
+        "attributes batch cumulativetodelta deltatocumulative deltatorate filter groupbyattrs groupbytrace interval \
+         k8sattributes logdedup memorylimiter metricstransform probabilisticsampler redaction resource span tailsampling \
+         transform",
+    ),
+    ("connectors", "count exceptions failover forward roundrobin routing signaltometrics spanmetrics sum"),
+    ("exporters", "debug file logging nop prometheus"),
+    ("extensions", "filestorage healthcheck healthcheckv2 pprof zpages"),
+    ("service", "extensions pipelines"),
 ];
 
-/// The settings that count only if they name an address, or a storage, which may be a remote one.
-const HARMLESS: [&str; 5] = [
-    "connectors|processors",
-    "exporters::*::compression|retry_on_failure|sending_queue|timeout",
-    "exporters::otlp|otlp_grpc|otlp_http|otlphttp::encoding|headers|keepalive",
-    "service::telemetry::logs|metrics|traces::level",
-    "service::telemetry::logs::encoding|sampling",
+/// The settings of the other components that redirect nothing, by section. `*` stands for any key.
+const HARMLESS: [(&str, &str); 3] = [
+    (
+        "receivers",
+        "collection_interval initial_delay metrics::*::enabled timeout config::*::scrape_interval \
+         config::*::metric_relabel_configs",
+    ),
+    ("exporters", "compression encoding keepalive retry_on_failure sending_queue timeout"),
+    ("service", "logs::level metrics::level traces::level logs::encoding logs::sampling metrics::readers::pull"),
 ];
 
 /// The fields of a bridge's resource that cannot redirect its collector.
 const HARMLESS_FIELDS: [&str; 3] = ["autoscaler", "replicas", "resources"];
 
-/// The exporters whose names do not matter, because the address alone decides who gets their data.
-const OTLP_EXPORTERS: &str = "exporters::otlp|otlp_grpc|otlp_http|otlphttp";
+/// The maximum number of facts. Files with more count as a whole.
+const ROUTES_MAX: usize = 65_536;
 
-/// One fact about where data or a secret goes. The fact may contain a credential, but its texts do not.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The facts about some files, by their digests. Files that have no fact beyond those of others send nothing to a new place.
+pub type Routes = BTreeMap<[u8; 32], Route>;
+
+/// The part of a fact that may be shown. It contains no credential.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Route {
-    /// The path of the setting, such as `exporters::kafka::brokers`. It is empty for a whole file.
+    /// The path of the component or setting, such as `exporters::kafka::brokers`. It is empty for whole files.
     pub setting: String,
     /// The `HOST` or `HOST:PORT` that the setting names, if any.
     pub address: Option<String>,
-    digest: [u8; 32],
 }
 
 impl Route {
-    fn new(keys: &[&str], value: impl AsRef<[u8]>, address: Option<&str>) -> Self {
-        let digest = keys.iter().fold(Sha256::new(), |sum, key| sum.chain_update(Sha256::digest(key)));
+    fn new(keys: &[&str], address: Option<&str>) -> Self {
         let shown = |text: &str| {
             let text = ampora_redact::text(text);
             text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned()
         };
-        let digest = digest.chain_update(Sha256::digest(value)).finalize().into();
-        Self { setting: shown(&keys.join("::")), address: address.map(shown), digest }
+        Self { setting: shown(&keys.join("::")), address: address.map(shown) }
     }
 }
 
-/// Returns the routes of files whose variables have been filled in. Files that have no route beyond those of others
-/// send nothing to a new place. Takes time in proportion to the size of the files.
+/// Returns the routes of files whose variables have been filled in. Takes time in proportion to their size.
 #[must_use]
-pub fn routes(files: &Files) -> BTreeSet<Route> {
-    let found = super::of(files);
-    let uses = secrets::uses(files).ok().filter(|_| !found.is_incomplete);
-    let signals = found.signals.iter();
-    let mut routes: BTreeSet<_> = signals
-        .map(|(address, signal)| Route::new(&["service", "pipelines", signal], address, Some(address)))
-        .collect();
-    routes.extend(found.unknown.iter().map(|id| Route::new(&["exporters", id], "", None)));
-    routes.extend(uses.iter().flatten().map(|it| Route::new(&[&it.component], &it.secret, None)));
-    let holders: BTreeSet<_> = uses.iter().flatten().map(|it| &*it.component).collect();
-    for file in files {
-        let whole_file = Route::new(&[], &file.body, None);
-        let is_for_collector = || check::merged(&[SourceFile { name: &file.name, body: &file.body }]).is_some();
-        let root =
-            synopsis::parse(&file.body).filter(|it| uses.is_some() && (bridge::is_resource(it) || is_for_collector()));
-        let Some(root) = root else {
-            routes.insert(whole_file);
-            continue;
-        };
-        let is_resource = bridge::is_resource(&root);
-        walk(&root, &mut Vec::new(), &mut |path, node| {
-            // A collector decodes such a key or value, so it can be any setting.
-            routes.extend(is_encoded(node).then(|| whole_file.clone()));
-            let Some(value) = node.text().filter(|_| !node.is_null()) else { return };
-            let path: Vec<_> = path.iter().flat_map(|key| key.split("::")).collect();
-            routes.extend(match &path[..] {
-                _ if !is_resource => route(&path, value, &holders),
-                ["spec", "config", inner @ ..] => route(inner, value, &holders),
-                ["spec", field, ..] => (!HARMLESS_FIELDS.contains(field)).then(|| Route::new(&path, value, None)),
-                _ => None,
-            });
-        });
-    }
-    routes
+pub fn routes(files: &Files) -> Routes {
+    let whole = || digest(files.iter().flat_map(|file| [file.name.as_bytes(), &file.body]));
+    understand(files).unwrap_or_else(|| [(whole(), Route::default())].into())
 }
 
-/// Returns the route of a collector's setting, unless the setting is harmless. `holders` are the components with a secret.
-fn route(path: &[&str], value: &str, holders: &BTreeSet<&str>) -> Option<Route> {
-    let [section, id, inner @ ..] = path else {
-        return Some(Route::new(path, value, None));
-    };
-    let id: String = id.split_whitespace().collect();
-    let by_type = [&[*section, id.split('/').next().unwrap_or_default()], inner].concat();
-    let is_in = |patterns: &[&str]| patterns.iter().any(|pattern| covers(pattern, &by_type));
-    let is_holder = holders.contains(&*format!("{section}::{id}"));
-    let is_address = inner.iter().any(|key| is_address_setting(key)) && !is_plain_header(inner);
-    let counts = if is_address || inner.last() == Some(&"storage") {
-        is_holder || !is_in(&LOCAL)
-    } else {
-        // A reference in the place of a component can stand for any settings.
-        inner.is_empty() && value.contains('$') || !is_in(&LOCAL) && !is_in(&HARMLESS)
-    };
-    let keys =
-        if is_in(&[OTLP_EXPORTERS]) && !is_holder { [&[*section, "otlp"], inner].concat() } else { path.to_vec() };
-    // A value below the key of an address may be a password.
-    let address =
-        inner.last().filter(|key| is_address && is_address_setting(key)).and_then(|_| host_and_port(value, None));
-    counts.then(|| Route::new(&keys, value, address.as_deref()))
+/// Returns `None` unless each file is for a collector or a bridge, and a collector reads it as Ampora does.
+fn understand(files: &Files) -> Option<Routes> {
+    let roots: Vec<_> = files.iter().map(|file| synopsis::parse(&file.body)).collect::<Option<_>>()?;
+    let (mut routes, mut sources, mut is_plain) = (Routes::new(), Vec::new(), second_spelling(&roots).is_none());
+    for (file, root) in files.iter().zip(&roots) {
+        // A collector decodes a key or value in Base64, so it can be any setting.
+        walk(root, &mut Vec::new(), &mut |_, node| is_plain &= !is_encoded(node));
+        if !bridge::is_resource(root) {
+            sources.push(SourceFile { name: &file.name, body: &file.body });
+            check::merged(&sources[sources.len() - 1..])?;
+            continue;
+        }
+        let mut fields = root.get("spec")?.clone();
+        let config = fields.get("config").cloned();
+        if let YamlValue::Map(entries) = &mut fields.value {
+            entries.retain(|(key, _)| key.text().is_none_or(|key| key != "config" && !HARMLESS_FIELDS.contains(&key)));
+        }
+        Component { section: "spec", id: &file.name, settings: &fields }.add_to(&mut routes);
+        add_collector(&check::expand_paths(config?), &mut routes)?;
+    }
+    check::merged(&sources).map_or(Some(()), |root| add_collector(&root, &mut routes))?;
+    is_plain.then_some(routes)
+}
+
+fn add_collector(root: &YamlNode, routes: &mut Routes) -> Option<()> {
+    let mut defined = BTreeMap::<_, BTreeMap<String, Vec<_>>>::new();
+    for (section, content) in as_map(root)? {
+        let section = section.text()?;
+        for (id, settings) in as_map(content)? {
+            let component = Component { section, id: id.text()?, settings };
+            let whole = component.add_to(routes);
+            defined
+                .entry(section)
+                .or_default()
+                .entry(component.id.split_whitespace().collect())
+                .or_default()
+                .push(whole);
+        }
+    }
+    for (name, pipeline) in root.at(&["service", "pipelines"]).map_or(&[][..], YamlNode::entries) {
+        let signal = name.text()?.split('/').next()?.trim();
+        for (section, list) in pipeline.entries() {
+            let section = section.text()?;
+            // A collector also takes a text with commas for a list.
+            let items =
+                if list.text().is_some() && !list.is_null() { std::slice::from_ref(list) } else { list.items() };
+            for id in items.iter().filter_map(YamlNode::text).flat_map(|text| text.split(',')) {
+                let id: String = id.split_whitespace().collect();
+                let sections = || [section, "connectors"].into_iter().filter_map(|name| defined.get(name));
+                let mut wholes: Vec<_> = sections().filter_map(|it| it.get(&id)).flatten().cloned().collect();
+                if wholes.is_empty() {
+                    // The host may define the component, and a reference can stand for any of them.
+                    let all = sections().flat_map(BTreeMap::values).flatten().filter(|_| id.contains('$'));
+                    wholes = all.cloned().chain([Some((digest([&id]), None))]).collect();
+                }
+                for (whole, address) in wholes.into_iter().flatten() {
+                    let route = Route::new(&["service", "pipelines", signal, section], address.as_deref());
+                    routes.insert(digest([&whole[..], signal.as_bytes(), section.as_bytes()]), route);
+                }
+                (routes.len() <= ROUTES_MAX).then_some(())?;
+            }
+        }
+    }
+    Some(())
+}
+
+fn as_map(node: &YamlNode) -> Option<&[(YamlNode, YamlNode)]> {
+    (matches!(node.value, YamlValue::Map(_)) || node.is_null()).then(|| node.entries())
+}
+
+/// An entry of a section.
+struct Component<'a> {
+    section: &'a str,
+    id: &'a str,
+    settings: &'a YamlNode,
+}
+
+impl Component<'_> {
+    /// Adds the component and each of its settings that counts. Returns the digest and the first address of a component
+    /// that counts as a whole.
+    fn add_to(&self, routes: &mut Routes) -> Option<([u8; 32], Option<String>)> {
+        let (kind, name) = self.id.split_once('/').unwrap_or((self.id, ""));
+        let kind = normalize_type(kind.trim());
+        let is_local = words(&LOCAL, self.section).any(|local| local == kind);
+        // Only pipelines refer to an exporter, and they are compared by its settings.
+        let identity = digest([self.section, &kind, if self.section == "exporters" { "" } else { name.trim() }]);
+        let (mut counted, mut first_address) = (Vec::new(), None);
+        visit_values(self.settings, &mut Vec::new(), &[0; 32], &mut |path, position, value| {
+            let is_exempt = is_local || words(&HARMLESS, self.section).any(|pattern| covers(pattern, path));
+            let is_remote_storage = path.last() == Some(&"storage") && !value.starts_with("file_storage");
+            if !is_exempt || is_remote_storage || path.iter().chain([&value]).any(|text| has_reference(text)) {
+                let address = path.last().filter(|key| is_address_setting(key)).and_then(|_| address_in(value));
+                let route = Route::new(&[&[self.section, self.id], path].concat(), address.as_deref());
+                first_address = first_address.take().or(address);
+                let setting = digest([&identity, position, value.as_bytes()]);
+                // This fact omits the position, so that a list in a local component can gain harmless items.
+                routes.insert(digest([identity, digest(path), digest([value])]), route);
+                counted.push(setting);
+            }
+        });
+        if is_local || counted.is_empty() && self.section == "service" {
+            return None;
+        }
+        counted.sort_unstable();
+        let whole = digest([identity].iter().chain(&counted));
+        routes.insert(whole, Route::new(&[self.section, self.id], None));
+        Some((whole, first_address))
+    }
+}
+
+/// Calls `visit` for each value without content, with its keys and the digest of its position, which includes the indices
+/// in lists. The recursion is bounded, because `yaml::read` has checked the depth.
+fn visit_values<'a>(
+    node: &'a YamlNode,
+    path: &mut Vec<&'a str>,
+    position: &[u8; 32],
+    visit: &mut impl FnMut(&[&'a str], &[u8], &str),
+) {
+    // A key without a value can switch a feature on.
+    if node.items().is_empty()
+        && node.entries().is_empty()
+        && (!path.is_empty() || node.text().is_some() && !node.is_null())
+    {
+        visit(path, position, node.text().unwrap_or_default());
+    }
+    for (index, item) in (0_u64..).zip(node.items()) {
+        visit_values(item, path, &digest([&position[..], b"item", &index.to_le_bytes()]), visit);
+    }
+    for (key, value) in node.entries() {
+        let key = key.text().unwrap_or_default();
+        path.push(key);
+        visit_values(value, path, &digest([position, key.as_bytes()]), visit);
+        path.pop();
+    }
+}
+
+/// Returns `true` if a text takes in a secret, or something from the collector's host. Labels are protected on their own.
+fn has_reference(text: &str) -> bool {
+    text.replace("$$", "").replace("${ampora:label.", "").contains("${")
+}
+
+/// Returns the host and port in a value, and the DNS server that it names.
+fn address_in(value: &str) -> Option<String> {
+    let address = host_and_port(value, None)?;
+    Some(resolver(value).map_or_else(|| address.clone(), |server| format!("{address}, as {server} resolves it")))
+}
+
+fn words(table: &'static [(&str, &str)], section: &str) -> impl Iterator<Item = &'static str> {
+    table.iter().filter(move |(name, _)| *name == section).flat_map(|(_, words)| words.split_whitespace())
 }
 
 /// Returns `true` if a pattern matches the setting at `path`, or one above it.
 fn covers(pattern: &str, path: &[&str]) -> bool {
     let mut keys = path.iter();
-    pattern.split("::").all(|wanted| keys.next().is_some_and(|key| wanted.split('|').any(|it| it == "*" || it == *key)))
+    pattern.split("::").all(|wanted| keys.next().is_some_and(|key| wanted == "*" || wanted == *key))
 }
 
-fn is_plain_header(path: &[&str]) -> bool {
-    matches!(path, [.., "headers", name] if !name.eq_ignore_ascii_case("host"))
+/// Hashes a series of values, so that no other series gives the same bytes.
+fn digest(values: impl IntoIterator<Item: AsRef<[u8]>>) -> [u8; 32] {
+    values.into_iter().fold(Sha256::new(), |sum, value| sum.chain_update(Sha256::digest(value))).finalize().into()
 }
 
 #[cfg(test)]
-mod tests {
-    use ampora_proto::config::File;
-
-    use super::*;
-
-    const BASE: &str = "\
-receivers: {otlp: {protocols: {grpc: {endpoint: 'localhost:4317'}}}, nginx: {endpoint: 'http://localhost/status'}}
-processors: {batch: {timeout: 1s}}
-exporters:
-  otlphttp: {endpoint: 'https://a.example/one', timeout: 5s, headers: {key: '${ampora:secret.key}'}}
-  otlp: {endpoint: '${env:GATEWAY}', compression: gzip}
-  awss3: {s3uploader: {s3_bucket: ours}}
-extensions: {health_check: {endpoint: 'localhost:13133'}, oauth2client: {token_url: 'https://id.example'}}
-service:
-  pipelines:
-    logs: {receivers: [otlp], exporters: [otlphttp, awss3]}
-    metrics: {receivers: [nginx], exporters: [otlp]}
-";
-
-    fn routes_of(text: &str) -> BTreeSet<Route> {
-        let file = File { name: String::new(), content_type: "text/yaml".to_owned(), body: text.to_owned().into() };
-        routes(&Files::new(vec![file]).unwrap())
-    }
-
-    #[test]
-    fn only_a_setting_that_can_redirect_data_or_a_secret_adds_a_route() {
-        for (old, new, adds_route) in [
-            ("timeout: 1s", "timeout: 2s", false),
-            ("timeout: 5s", "timeout: 9s", false),
-            ("gzip", "zstd", false),
-            ("localhost:4317", "0.0.0.0:4317", false),
-            ("localhost:13133", "localhost:13134", false),
-            ("[otlphttp, awss3]", "[otlphttp]", false),
-            ("gzip", "gzip, headers: {tenant: a}, sending_queue: {queue_size: 9}", false),
-            ("service:\n", "connectors: {count: {logs: {seen: {description: a}}}}\nservice:\n", false),
-            ("service:\n", "service:\n  telemetry: {logs: {level: debug}}\n", false),
-            (
-                "exporters:\n",
-                "exporters:\n  otlp_grpc/2: {endpoint: '${env:GATEWAY}'}\n  debug: {verbosity: basic}\n",
-                false,
-            ),
-            ("    metrics: {", "    metrics/host: {", false),
-            ("service:\n", "service:\n  telemetry: {resource: {level: dev}}\n", true),
-            ("gzip", "gzip, tls: {insecure: true}", true),
-            ("gzip", "gzip, headers: {Host: b.example}", true),
-            ("service:\n", "service:\n  telemetry: {logs: '${env:LOGS}'}\n", true),
-            ("service:\n", "connectors: {datadog: {api: {site: b.example}}}\nservice:\n", true),
-            ("a.example", "b.example", true),
-            ("/one", "/two", true),
-            ("timeout: 5s", "proxy_url: 'https://b.example'", true),
-            ("timeout: 5s", "traces_endpoint: 'https://b.example'", true),
-            ("env:GATEWAY", "env:OTHER", true),
-            ("ours", "theirs", true),
-            ("id.example", "b.example", true),
-            ("exporters: [otlp]", "exporters: [otlphttp]", true),
-            ("/status'", "/status', headers: {key: '${ampora:secret.key}'}", true),
-            ("timeout: 5s", "!!binary dGltZW91dA==: 9s", true),
-            ("timeout: 5s", "sending_queue: {storage: db_storage}", true),
-            ("exporters:\n", "exporters:\n  awss3/unused: {s3uploader: {s3_bucket: theirs}}\n", true),
-            ("extensions: {", "extensions: {redis_storage: {endpoint: 'b.example:6379'}, ", true),
-            (
-                "extensions: {",
-                "extensions: {opamp: {agent_description: {non_identifying_attributes: {env: dev}}}, ",
-                true,
-            ),
-            ("processors: {", "processors: {remotetap: {endpoint: '0.0.0.0:12001'}, ", true),
-            ("service:\n", "service:\n  telemetry: {resource: {env: dev}}\n", true),
-            ("service:\n", "service:\n  telemetry: {logs: {processors: [{endpoint: b.example}]}}\n", true),
-        ] {
-            assert!(BASE.contains(old), "{old}");
-            assert_eq!(!routes_of(&BASE.replace(old, new)).is_subset(&routes_of(BASE)), adds_route, "{new}");
-        }
-    }
-
-    #[test]
-    fn a_route_names_its_setting_and_host_but_no_credential() {
-        let text = BASE.replace("gzip", "gzip, proxy_url: 'http://ada:hunter2@b.example', proxy: {password: hunter2}");
-        let (new, old) = (routes_of(&text), routes_of(BASE));
-        let added: Vec<_> = new.difference(&old).map(|it| (&*it.setting, it.address.as_deref())).collect();
-        let expected =
-            [("exporters::otlp::proxy::password", None), ("exporters::otlp::proxy_url", Some("b.example:80"))];
-        assert_eq!(added, expected);
-    }
-
-    #[test]
-    fn every_change_of_a_file_for_another_agent_adds_a_route() {
-        for text in ["[OUTPUT]\n    Host a.example\n", "sinks: {out: {target: a.example}}\n"] {
-            assert!(!routes_of(&text.replace("a.example", "b.example")).is_subset(&routes_of(text)), "{text}");
-        }
-    }
-}
+mod tests;

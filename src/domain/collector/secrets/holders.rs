@@ -123,7 +123,7 @@ pub fn uses(files: &Files) -> Result<Vec<SecretUse>, Untraceable> {
 }
 
 /// Finds a setting that is written once with `::` and once in another way. Either may win in a collector.
-fn second_spelling(roots: &[YamlNode]) -> Option<SourceRange> {
+pub(crate) fn second_spelling(roots: &[YamlNode]) -> Option<SourceRange> {
     let mut spellings = BTreeMap::<Vec<&str>, BTreeMap<Vec<&str>, SourceRange>>::new();
     for root in roots {
         walk(root, &mut Vec::new(), &mut |path, node| {
