@@ -61,6 +61,7 @@ pub(crate) fn rows() -> Vec<Row> {
             agents: vec![SetLabels { agent: InstanceUid::from_u128(3), labels: vec![("a".into(), "b".into())] }],
             alters_membership: true,
             digest: [4; 32],
+            memberships: Vec::new(),
         },
         requested_at: at,
         expires_at: DeadlineTime::from_ms(5),

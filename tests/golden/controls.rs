@@ -2,12 +2,16 @@
 
 use std::fmt::Debug;
 
+use ampora_fleet::outcome::ApprovalRejection;
 use ampora_fleet::proposal::Step;
-use ampora_fleet::records::{BadHealth, Gate, Health, Illness, Obstacle, RolloutHistory};
+use ampora_fleet::records::{
+    BadHealth, ForgottenAgent, Gate, Health, Illness, Membership, Obstacle, Premises, RolloutHistory,
+};
+use ampora_fleet::rows::Row;
 use ampora_flow::{Cause, Delivery, State, Verdict};
 use ampora_index::flow::Standing;
 use ampora_storage::codec::EnvelopeKind;
-use ampora_time::FleetTime;
+use ampora_time::{FleetTime, WallTime};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -21,6 +25,14 @@ pub(super) fn ill_health() -> Health {
     Health { healthy: false, components: Illness::default().with_component("exporter:kafka"), ..proposals::health() }
 }
 
+pub(super) fn forgotten() -> Row {
+    let labels = vec![("env".into(), "prod".into()), ("rack".into(), "7".into())];
+    let (agent, granted, team_since) = (proposals::uid(9), labels[..1].to_vec(), WallTime::from_ms(3));
+    let row =
+        ForgottenAgent { agent, account: "id".into(), labels, granted, was_protected: true, team_since, removed: 4 };
+    Row::Forgotten(row.into())
+}
+
 #[test]
 fn the_values_of_level_2_are_unchanged() {
     check("health", ill_health());
@@ -30,7 +42,10 @@ fn the_values_of_level_2_are_unchanged() {
         BadHealth { precedes_offer: true, episodes: 2, illness_before, was_lost: true, ..Default::default() },
     );
     let departures = [9, 7].map(FleetTime::from_ms).into();
-    check("rollout_history", RolloutHistory { is_native: true, departures, ..Default::default() });
+    check("rollout_history", RolloutHistory { is_native: true, departures, was_protected: true, ..Default::default() });
+    let membership = Membership { selector: proposals::selector(), team: None, teams: vec!["pay".into()] };
+    check("premises", Premises { alters_membership: true, memberships: vec![membership], ..Default::default() });
+    check("other_owner", ApprovalRejection::OtherOwner);
     let halt = Step::Halt { gate: Gate::Disconnected, agents: 300, reason: "evicted".into(), may_roll_back: true };
     check("steps", [halt, Step::AskToRestart("stuck".into())]);
     check("obstacles", [Obstacle::Outage, Obstacle::Departures, Obstacle::Updating, Obstacle::NoConfirmation]);

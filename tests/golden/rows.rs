@@ -256,6 +256,7 @@ fn rows() -> Vec<Row> {
     rows.extend([cluster::member_notes(), cluster::progress()].concat());
     rows.extend(super::approval::rows());
     rows.extend(super::credentials::rows());
+    rows.push(super::controls::forgotten());
     [rows, super::regions::rows(), super::secrets::rows(), super::teams::rows(), super::notifications::rows()].concat()
 }
 
@@ -346,6 +347,7 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Credential(uid(9)),
         RowKey::EnrollmentRule("pods".into()),
         RowKey::Authority(300),
+        RowKey::Forgotten(uid(9)),
     ];
     let mut names = Vec::new();
     for key in keys {

@@ -128,7 +128,7 @@ pub struct ChangeRequest {
     pub groups: Vec<RequestedGroup>,
     /// The objects that change.
     pub edits: Vec<RequestedEdit>,
-    /// The effect, as it was when the change was requested.
+    /// The effect, as it was when the change was requested. An operator who reads one open request gets the present one.
     pub effect: Effect,
     /// Omitted while the request is open.
     #[serde(skip_serializing_if = "Option::is_none")]

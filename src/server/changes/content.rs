@@ -51,17 +51,27 @@ pub(crate) struct Additions {
     pub(crate) by_address: BTreeMap<String, (usize, BTreeSet<&'static str>)>,
 }
 
+/// The extent to which a description reveals the values of variables.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Values {
+    /// The result does not depend on them, or on a secret in the files.
+    Unknown,
+    /// The diffs name the variables that change, and compare the stored files.
+    Named,
+    /// The diffs compare the files with their variables filled in.
+    Shown,
+}
+
 /// Fills `destinations`, `diffs` and `deleted_collectors` of `effect`, and adds a note for whatever cannot be read or
 /// exceeds a limit. `switches` has the number of agents that make each switch. Returns who sends what to a new address.
 ///
-/// `new_files` holds the versions that are not stored yet. No diff shows the value of a variable. With `hides_values`,
-/// the result does not even depend on such a value, or on a secret in the files.
+/// `new_files` holds the versions that are not stored yet.
 pub(crate) async fn describe(
     bodies: &dyn Bodies,
     comparison: &Comparison<'_>,
     switches: &BTreeMap<Switch, usize>,
     new_files: &BTreeMap<ConfigHash, Files>,
-    hides_values: bool,
+    values: Values,
     effect: &mut Effect,
 ) -> Additions {
     // If a limit is reached, the switches of protected groups and of the most agents have been described.
@@ -73,7 +83,8 @@ pub(crate) async fn describe(
         bodies,
         fleets: [comparison.before, comparison.after],
         new_files,
-        hides_values,
+        hides_values: values == Values::Unknown,
+        shows_values: values == Values::Shown,
         templates: BTreeMap::new(),
         contents: BTreeMap::new(),
         bytes_left: EXAMINED_BYTES_MAX,
@@ -121,6 +132,7 @@ struct Reader<'a> {
     fleets: [&'a Fleet; 2],
     new_files: &'a BTreeMap<ConfigHash, Files>,
     hides_values: bool,
+    shows_values: bool,
     templates: BTreeMap<ConfigHash, Option<Files>>,
     contents: BTreeMap<(ReleaseId, PartSet), Option<Arc<Content>>>,
     bytes_left: usize,
@@ -373,16 +385,21 @@ impl<'a> Reader<'a> {
         Some(text)
     }
 
-    /// Returns the diff between the stored files of two layers.
+    /// Returns the diff between the files of two layers.
     async fn compare(&mut self, old: Option<&Layer>, new: Option<&Layer>) -> Option<String> {
         let mut text = String::new();
-        if old.map(|it| it.source.template) == new.map(|it| it.source.template) {
+        let hash = |it: &Layer| if self.shows_values { it.source.hash } else { it.source.template };
+        if old.map(hash) == new.map(hash) {
             return Some(text);
         }
         let mut sides = [Files::default(), Files::default()];
         for (side, layer) in sides.iter_mut().zip([old, new]) {
             if let Some(layer) = layer {
                 *side = self.files(layer.source.template, &layer.name).await?;
+                if self.shows_values {
+                    let (stored, values) = (std::mem::take(side), layer.variables.clone());
+                    *side = heavy(move || variables::render(&stored, &values).unwrap_or(stored)).await.ok()?;
+                }
             }
         }
         self.charge(&sides.each_ref())?;

@@ -16,6 +16,7 @@ use futures_util::future::BoxFuture;
 
 use crate::approval::{self, Draft};
 use crate::checks::{self, StageMatches};
+use crate::content::Values;
 use crate::effect::Comparison;
 use crate::members::GroupCounts;
 use crate::render::Renderer;
@@ -91,14 +92,15 @@ impl ChangeContext<'_> {
         effect.notes.extend(checks::check_files(self, &mut renderer, &request, &comparison, &impact).await?);
         // Another cluster must not learn the values of this one from a preview.
         let hides_values = self.hides_secrets || request.change.cluster.is_some();
+        let values = if hides_values { Values::Unknown } else { Values::Named };
         let routes = approval::new_routes(&mut renderer, &comparison).await;
         let keeps_destinations =
             routes.iter().filter(|(_, new)| new.is_empty()).map(|(it, _)| Arc::clone(it)).collect();
         let change = Change { keeps_destinations, ..request.change.clone() };
         let objections = after.fleet.objections(&view.fleet, &change);
-        let switches = approval::switches(&comparison, &impact, &objections);
+        let switches = approval::switches(&comparison, &impact, !objections.is_empty());
         let additions =
-            content::describe(self.bodies, &comparison, &switches, &request.new_files, hides_values, &mut effect).await;
+            content::describe(self.bodies, &comparison, &switches, &request.new_files, values, &mut effect).await;
         effect.approval = objections.iter().map(approval::objection_body).collect();
         let comment = Arc::clone(&request.comment);
         let draft = if objections.is_empty() {
@@ -172,7 +174,7 @@ fn name_group(fleet: &Fleet, error: ChangeError) -> ChangeError {
 
 /// Visits the agents that a change may affect, once. `after` knows the offers that cannot be rendered. Also counts
 /// the agents of `subject`, which must be one of the changed groups.
-async fn measure<'a>(
+pub(crate) async fn measure<'a>(
     comparison: &Comparison<'a>,
     after: &Fleet,
     subject: Option<&Group>,

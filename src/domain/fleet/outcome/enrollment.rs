@@ -40,7 +40,9 @@ impl EnrollmentRefusal {
             Self::Spent => "the enrollment token is spent: it takes no new agents",
             Self::TokenLimit => "the enrollment token has reached its agent limit (agents.max_per_token)",
             Self::AgentLimit => "the cluster has reached its agent limit (agents.max)",
-            Self::NeedsApproval => "enrolling would change labels of this agent that need approval",
+            Self::NeedsApproval => {
+                "enrolling would change labels of this uid that need approval: use a token with its labels, or a new uid"
+            }
             Self::ExchangeOnly => "the enrollment token opens no connection: exchange it with `ampora enroll`",
             Self::AgentRevoked => "the agent was revoked",
             Self::OtherAgent => "the credential belongs to another instance uid",

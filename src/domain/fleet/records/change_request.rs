@@ -7,7 +7,8 @@ use ampora_ids::{ChangeRequestId, RolloutId};
 use ampora_time::{DeadlineTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::PersonName;
+use super::grown::grown_layout;
+use super::{Membership, PersonName};
 use crate::proposal::{Change, SetLabels};
 
 /// The changes of a group that need approval. A later variant demands more.
@@ -108,7 +109,7 @@ pub struct Account {
 }
 
 /// The objects on which the effect of a change depends. The request is outdated as soon as one of them changes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Premises {
     /// The groups that the change edits or that demand approval, and those between which it moves agents.
     pub groups: Vec<Arc<str>>,
@@ -122,7 +123,12 @@ pub struct Premises {
     pub alters_membership: bool,
     /// The digest of all these objects.
     pub digest: [u8; 32],
+    /// The old and new forms of the memberships that the change alters. It depends only on the groups that overlap these,
+    /// or on all groups if the list is empty because it would be too long.
+    pub memberships: Vec<Membership>,
 }
+
+grown_layout!(Premises: [groups, configurations, secrets, agents] alters_membership [digest] + [memberships]);
 
 /// The end of a change request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -18,6 +18,7 @@ mod dispatch;
 mod downtime;
 mod enrollment;
 mod enrollment_rule;
+mod forgotten;
 mod group;
 mod grown;
 mod hash_key;
@@ -70,6 +71,7 @@ pub use dispatch::{Action, Counts, Delivery, DeliveryError, DeliveryState, Dispa
 pub use downtime::Downtime;
 pub use enrollment::{Enrollment, EnrollmentToken};
 pub use enrollment_rule::{Attestation, EnrollmentRule};
+pub use forgotten::ForgottenAgent;
 pub use group::{Admission, Group, Pace};
 pub use hash_key::HashKey;
 pub use health::{Condition, Health, Illness, SHUTDOWN_ERROR, normalized_words, pods};
@@ -101,7 +103,7 @@ pub use rollout_plan::{ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, St
 pub use secret::{EncryptedValue, Keyring, Sealed, Secret, SecretValue, UsedSecrets};
 pub use silence::Silence;
 pub use synopsis::{PipelineSet, Synopsis};
-pub(crate) use team::team_in;
-pub use team::{ALL_TEAMS, DEBUG_PART, TEAM_LABEL, Team, debug_part};
+pub use team::{ALL_TEAMS, DEBUG_PART, Membership, TEAM_LABEL, Team, debug_part};
+pub(crate) use team::{Labels, team_in, value_in};
 pub use telemetry::{LogStream, TelemetryOffer};
 pub use token::{Role, Token};

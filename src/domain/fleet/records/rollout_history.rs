@@ -38,12 +38,15 @@ pub struct RolloutHistory {
     /// The fleet times of the latest departures from which the agent has returned, newest first. At most
     /// [`crate::state::limits::DEPARTURES_MAX`].
     pub departures: Box<[FleetTime]>,
+    /// Whether the agent has changed its description, or was forgotten, in a group that demands approval. Its present
+    /// description may then come from a stand-in, so its labels stay protected whatever it reports.
+    pub was_protected: bool,
 }
 
 grown_layout!(RolloutHistory:
     [group] is_native
     [is_unverified, has_unknown_files, has_foreign_files, release, attempt, telemetry, overlay, unrenderable, team_since]
-    + [departures]
+    + [departures, was_protected]
 );
 
 impl RolloutHistory {

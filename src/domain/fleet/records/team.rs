@@ -6,6 +6,7 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::{AgentRecord, EnrollmentToken, Group, Quarantines};
+use crate::selector::Selector;
 
 /// The key of the server label that names the team of an agent. A reported label with this key means nothing.
 pub const TEAM_LABEL: &str = "ampora.team";
@@ -39,8 +40,16 @@ pub struct Team {
     pub audit_after: u64,
 }
 
+/// The server labels of an agent.
+pub(crate) type Labels = [(Arc<str>, Arc<str>)];
+
+/// Returns the value of a server label.
+pub(crate) fn value_in<'a>(labels: &'a Labels, key: &str) -> Option<&'a str> {
+    labels.iter().find(|(name, _)| **name == *key).map(|(_, value)| &**value)
+}
+
 /// Returns the team that server labels name.
-pub(crate) fn team_in(labels: &[(Arc<str>, Arc<str>)]) -> Option<&Arc<str>> {
+pub(crate) fn team_in(labels: &Labels) -> Option<&Arc<str>> {
     labels.iter().find(|(key, _)| **key == *TEAM_LABEL).map(|(_, team)| team)
 }
 
@@ -65,11 +74,36 @@ impl Quarantines {
     }
 }
 
+/// The agents that a group selects, whether or not another group takes precedence.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Membership {
+    /// See [`Group::selector`].
+    pub selector: Selector,
+    /// See [`Group::team`].
+    pub team: Option<Arc<str>>,
+    /// See [`Group::teams`].
+    pub teams: Vec<Arc<str>>,
+}
+
+impl Membership {
+    pub(crate) fn of(group: &Group) -> Self {
+        Self { selector: group.selector.clone(), team: group.team.clone(), teams: group.teams.clone() }
+    }
+
+    /// See [`Group::admits`].
+    pub(crate) fn admits(&self, team: Option<&Arc<str>>) -> bool {
+        admits(self.team.as_ref(), &self.teams, team)
+    }
+}
+
+fn admits(owner: Option<&Arc<str>>, guests: &[Arc<str>], team: Option<&Arc<str>>) -> bool {
+    team == owner || team.is_some_and(|team| guests.iter().any(|it| it == team || **it == *ALL_TEAMS))
+}
+
 impl Group {
     /// Returns `true` if agents of this team, or agents without a team, can be members.
     pub fn admits(&self, team: Option<&Arc<str>>) -> bool {
-        team == self.team.as_ref()
-            || team.is_some_and(|team| self.teams.iter().any(|it| it == team || **it == *ALL_TEAMS))
+        admits(self.team.as_ref(), &self.teams, team)
     }
 
     /// Returns `true` if the agent is a member, unless another group takes precedence.

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use super::ast::{Expr, Field, Key, Term, Test};
-use crate::records::{AgentRecord, TEAM_LABEL};
+use crate::records::{AgentRecord, Labels, TEAM_LABEL, value_in};
 
 impl Expr {
     /// Returns `true` if the expression holds. `term_result` returns the result of a comparison, or `None` if it is
@@ -59,17 +59,32 @@ pub(super) fn is_everyone(expr: &Expr) -> bool {
 
 /// Returns whether the expression matches an agent with these server labels, or `None` if that depends on what the
 /// agent reports.
-pub(super) fn evaluate_with_server_labels(expr: &Expr, server_labels: &[(Arc<str>, Arc<str>)]) -> Option<bool> {
-    let value = |key: &str| {
-        let found = server_labels.iter().find(|(name, _)| **name == *key);
-        found.map(|(_, value)| &**value)
+pub(super) fn evaluate_with_server_labels(expr: &Expr, server_labels: &Labels) -> Option<bool> {
+    evaluate(expr, &|term| evaluate_term_with(term, server_labels))
+}
+
+/// Returns `false` if it is certain that other server labels give no agent the result `wanted` that lacked it.
+pub(super) fn may_become(expr: &Expr, wanted: bool, labels: [&Labels; 2]) -> bool {
+    let [old, new] = labels.map(|labels| evaluate_with_server_labels(expr, labels));
+    let has_cause = || match expr {
+        Expr::Term(Term { key: Key::Label(key) | Key::Server(key), .. }) => {
+            value_in(labels[0], key) != value_in(labels[1], key)
+        }
+        Expr::Everyone | Expr::Term(_) => false,
+        Expr::Not(child) => may_become(child, !wanted, labels),
+        Expr::And(children) | Expr::Or(children) => children.iter().any(|child| may_become(child, wanted, labels)),
     };
-    evaluate(expr, &|term| match &term.key {
+    old != Some(wanted) && new != Some(!wanted) && has_cause()
+}
+
+fn evaluate_term_with(term: &Term, server_labels: &Labels) -> Option<bool> {
+    let value = |key| value_in(server_labels, key);
+    match &term.key {
         Key::Server(key) => Some(holds(&term.test, value(key))),
         Key::Label(key) if **key == *TEAM_LABEL => Some(holds(&term.test, value(key))),
         Key::Label(key) => value(key).map(|value| holds(&term.test, Some(value))),
         Key::Field(_) | Key::Reported(_) => None,
-    })
+    }
 }
 
 /// Evaluates an expression. `None` means unknown.

@@ -20,7 +20,7 @@ pub use reserved::ReservedKey;
 use serde::{Deserialize, Serialize};
 pub use version::Relation;
 
-use crate::records::AgentRecord;
+use crate::records::{AgentRecord, Labels};
 
 #[cfg(test)]
 mod tests;
@@ -73,6 +73,17 @@ impl Selector {
     /// Returns `true` if the selector matches every agent with these server labels, whatever it reports.
     pub fn matches_by_server_labels(&self, server_labels: &[(Arc<str>, Arc<str>)]) -> bool {
         eval::evaluate_with_server_labels(&self.expr, server_labels) == Some(true)
+    }
+
+    /// Returns `true` if the selector can match an agent with these server labels.
+    pub(crate) fn may_match(&self, server_labels: &Labels) -> bool {
+        eval::evaluate_with_server_labels(&self.expr, server_labels) != Some(false)
+    }
+
+    /// Returns `true` if going from the first server labels to the second can make an agent match (`wanted`), or stop
+    /// matching, given any description. It may also return `true` if no such description exists.
+    pub(crate) fn may_become(&self, wanted: bool, labels: [&Labels; 2]) -> bool {
+        eval::may_become(&self.expr, wanted, labels)
     }
 
     /// The syntax tree. When printed, it is the selector in canonical form.

@@ -223,8 +223,8 @@ pub const TOKEN_USES_MAX: u32 = 1_000_000;
 /// the enrollments of removed agents are retained.
 pub const ENROLLMENTS_MAX: usize = 4_000_000;
 
-/// The maximum number of enrollments that are retained for removed agents whose token has no use limit, and of
-/// credentials of removed agents.
+/// The maximum number of enrollments that are retained for removed agents whose token has no use limit, of
+/// credentials of removed agents, and of removed agents whose labels and protection are kept.
 pub const VACANT_ENROLLMENTS_MAX: usize = 250_000;
 
 /// The maximum number of agents that one `RevokeAgents` entry revokes. Each changes up to two rows.

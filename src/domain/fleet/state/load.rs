@@ -75,6 +75,7 @@ impl Fleet {
         }
         self.index_enrollments();
         self.index_credentials();
+        self.index_forgotten();
     }
 
     fn check_agents(&self) -> Result<(), LoadError> {

@@ -29,6 +29,7 @@ mod digest;
 pub(crate) mod dispatches;
 pub(crate) mod groups;
 pub(crate) mod leases;
+mod leftovers;
 mod levels;
 pub mod limits;
 mod load;
@@ -130,9 +131,9 @@ struct Derived {
     /// Revoked enrollment tokens that still have enrollments.
     orphans: Index<Arc<str>>,
     /// The credentials without a record that may be dropped to make room, by account and age.
-    absent_credentials: Index<(Arc<str>, u64, InstanceUid)>,
-    /// The number of entries in `absent_credentials` for each account. Accounts without any are omitted.
-    absent_count: Lookup<Arc<str>, u32>,
+    absent_credentials: leftovers::Leftovers,
+    /// The forgotten agents, by account, worth and age.
+    forgotten: leftovers::Leftovers,
     /// See `Fleet::credentialed_count`. Tokens without such agents are omitted.
     credentialed_count: Lookup<Arc<str>, u32>,
     /// The open rollout of each group. Groups without one are omitted.

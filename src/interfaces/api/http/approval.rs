@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use ampora_api_types::change_requests::{self as rest, ChangeRequestState, Description, RequestDecision};
 use ampora_fleet::outcome::{ApprovalRejection, Rejection};
+use ampora_fleet::proposal::Origin;
 use ampora_fleet::records::{ChangeRequest, Decision, Ending, PersonName, Role};
+use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::REQUEST_OPEN_MS;
 use ampora_ids::ChangeRequestId;
 use ampora_time::DeadlineTime;
@@ -30,11 +32,12 @@ impl Api {
 ///
 /// # Errors
 /// 403 if the caller could not make the change, is no person, or is the requester.
-pub(crate) fn approver(request: &ChangeRequest, caller: &Caller) -> Result<PersonName, Problem> {
+pub(crate) fn approver(fleet: &Fleet, request: &ChangeRequest, caller: &Caller) -> Result<PersonName, Problem> {
     authorize(caller, if request.needs_admin { Role::Admin } else { Role::Operator })?;
     if is_requester(request, caller) {
         return Err(Rejection::from(ApprovalRejection::OwnChange).into());
     }
+    fleet.check_approver(request, caller.team.as_ref()).map_err(Rejection::from)?;
     let no_person =
         || Problem::new(Code::PersonRequired, "only a person can approve: sign in, or use a token that has an owner");
     caller.person.clone().ok_or_else(no_person)
@@ -62,15 +65,16 @@ pub(crate) fn state_name(ending: Option<Ending>) -> ChangeRequestState {
     }
 }
 
-/// Returns a request as a caller sees it at the time `now`.
+/// Returns a request as it was described when it was made.
 ///
 /// # Errors
 /// 500 if this version cannot read its description.
 pub(crate) fn request_body(
+    api: &Api,
     request: &ChangeRequest,
     caller: &Caller,
-    now: DeadlineTime,
 ) -> Result<rest::ChangeRequest, Problem> {
+    let (fleet, now) = (api.backend.view().fleet, api.deadline_time());
     let Description { consequences, groups, edits, effect } = serde_json::from_str(&request.account.description)
         .map_err(|_| Problem::new(Code::Internal, "the description of a change request cannot be read"))?;
     let (ending, expires_at) = (request.ending(now), rfc3339(request.requested_at + REQUEST_OPEN_MS));
@@ -96,7 +100,30 @@ pub(crate) fn request_body(
         effect: effect.with_sentences(),
         decision: request.decision.as_ref().map(decided).or(expired),
         rollouts: request.decision.iter().flat_map(|it| &it.rollouts).map(ToString::to_string).collect(),
-        cannot_approve: is_closed.or_else(|| approver(request, caller).err().map(|it| it.detail().to_owned())),
+        cannot_approve: is_closed.or_else(|| approver(&fleet, request, caller).err().map(|it| it.detail().to_owned())),
         can_withdraw: matches!(ending, None | Some(Ending::Rejected)) && may_withdraw(request, caller),
     })
+}
+
+/// Like [`request_body`], but an operator sees an open request as it would turn out now, with the values of variables.
+///
+/// # Errors
+/// 500 if this version cannot read its description.
+pub(crate) async fn reviewed_body(
+    api: &Api,
+    request: &ChangeRequest,
+    caller: &Caller,
+) -> Result<rest::ChangeRequest, Problem> {
+    let mut body = request_body(api, request, caller)?;
+    let may_review = body.state == ChangeRequestState::Open && caller.role >= Role::Operator;
+    let Some(change) = request.change.as_ref().filter(|_| may_review) else { return Ok(body) };
+    let (actor, team) = (Arc::clone(&request.requester.actor), request.requester.team.clone());
+    let origin = Origin { actor, team, request_id: Arc::default(), idempotency: None, trace: None };
+    match api.change_context(origin).review(&api.backend.view(), change, &body.effect).await {
+        Ok(Description { consequences, groups, effect, .. }) => {
+            (body.consequences, body.groups, body.effect) = (consequences, groups, effect.with_sentences());
+        }
+        Err(error) => body.effect.notes.push(format!("the change cannot be made at present: {error}")),
+    }
+    Ok(body)
 }

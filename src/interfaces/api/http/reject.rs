@@ -86,6 +86,7 @@ fn approval_code(rejection: &ApprovalRejection) -> Code {
         ApprovalRejection::UnknownRequest(_) => Code::ChangeRequestNotFound,
         ApprovalRejection::Closed(_) => Code::ChangeRequestClosed,
         ApprovalRejection::OwnChange => Code::OwnChange,
+        ApprovalRejection::OtherOwner => Code::Forbidden,
     }
 }
 

@@ -180,7 +180,7 @@ fn answer<R>(
     report: Option<R>,
 ) -> Result<Ran<R>, NotMade> {
     if let Outcome::Requested(id) = outcome {
-        let body = request_body(&*api.change_request(id)?, &write.caller, api.deadline_time())?;
+        let body = request_body(api, &*api.change_request(id)?, &write.caller)?;
         return Err(NotMade::Requested(Box::new(body)));
     }
     Ok(Ran::Made(Box::new(Made { outcome: outcome.into_result()?, effect, counts, report })))

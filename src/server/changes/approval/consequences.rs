@@ -12,6 +12,7 @@ use ampora_collector::destinations::Route;
 use ampora_fleet::proposal::Edit;
 use ampora_fleet::records::{Approval, ReleaseRef};
 
+use super::label_hosts::LabelHosts;
 use super::{NewRoutes, approval_name};
 use crate::content::Additions;
 use crate::effect::Comparison;
@@ -22,6 +23,9 @@ const SENTENCES_MAX: usize = 20;
 /// The maximum number of names in one sentence.
 const NAMES_MAX: usize = 3;
 
+/// The maximum number of hosts that are named for an address with a label.
+const HOSTS_MAX: usize = 50;
+
 /// The detail of a new route that is not known.
 const READ_THE_DIFF: &str = "The files cannot be compared setting by setting, so check the diff and the variables.";
 
@@ -31,9 +35,11 @@ pub(super) fn of(
     effect: &Effect,
     additions: &Additions,
     routes: &NewRoutes,
+    label_hosts: &LabelHosts,
 ) -> (String, Vec<Consequence>) {
     let mut all = Vec::new();
     let kinds = [
+        (ConsequenceKind::Destination, label_hosts.iter().map(yielded_hosts).collect()),
         (ConsequenceKind::Destination, destinations(effect, additions, routes)),
         (ConsequenceKind::Protection, protections(comparison, effect)),
         (ConsequenceKind::Secret, secrets(comparison)),
@@ -81,6 +87,21 @@ fn destinations(effect: &Effect, additions: &Additions, routes: &NewRoutes) -> S
     unread.chain(rerouted).chain(added).chain(removed).collect()
 }
 
+/// Names the hosts that an address with a label yields. The rarest come first, because a stray one is what matters.
+fn yielded_hosts((address, hosts): (&String, &BTreeMap<String, usize>)) -> (String, String) {
+    let mut hosts: Vec<_> = hosts.iter().collect();
+    hosts.sort_by_key(|(_, agents)| **agents);
+    let mut items: Vec<_> =
+        hosts.iter().take(HOSTS_MAX).map(|(host, count)| format!("{host} ({})", agents(**count))).collect();
+    items.extend((hosts.len() > HOSTS_MAX).then(|| format!("{} more", hosts.len() - HOSTS_MAX)));
+    let detail = if items.is_empty() {
+        "No member has them yet.".to_owned()
+    } else {
+        format!("They yield {}.", enumerated(&items))
+    };
+    (format!("Labels decide the host in {address}"), detail)
+}
+
 /// Describes the new routes of a group that the `added` hosts do not explain. A diff does not show them if they come from
 /// a variable.
 fn other_routes(group: &str, routes: &BTreeSet<Route>, added: &[String]) -> Sentences {
@@ -88,14 +109,25 @@ fn other_routes(group: &str, routes: &BTreeSet<Route>, added: &[String]) -> Sent
         added.iter().any(|it| it == address || it.rsplit_once(':').is_some_and(|(host, _)| host == address))
     };
     let mut settings = BTreeMap::<_, BTreeSet<_>>::new();
-    for Route { setting, address, .. } in routes.iter().filter(|it| !it.address.as_deref().is_some_and(is_added)) {
+    // A component is named by itself only if it has lost a setting, and a pipeline only if it alone has the address.
+    let is_pipeline = |route: &Route| route.setting.starts_with("service::pipelines");
+    let is_explained = |route: &Route| {
+        let inside = format!("{}::", route.setting);
+        let next = routes.range(Route { setting: inside.clone(), address: None }..).next();
+        let has_address =
+            |other: &Route| !is_pipeline(other) && (route.address.is_none() || other.address == route.address);
+        route.address.as_deref().is_some_and(is_added)
+            || next.is_some_and(|it| it.setting.starts_with(&inside))
+            || is_pipeline(route) && routes.iter().any(has_address)
+    };
+    for Route { setting, address } in routes.iter().filter(|it| !is_explained(it)) {
         settings.entry(address.as_deref().unwrap_or("a new place")).or_default().insert(&**setting);
     }
     let sentence = |(place, settings): (&str, BTreeSet<&str>)| {
         let detail = if settings.contains("") {
             READ_THE_DIFF.to_owned()
         } else {
-            format!("The change sets {}.", listed(settings.into_iter()))
+            format!("The change alters {}.", listed(settings.into_iter()))
         };
         (format!("Agents of {group} may send data to {place}"), detail)
     };

@@ -3,6 +3,7 @@
 
 mod consequences;
 mod edits;
+mod label_hosts;
 mod routes;
 
 use std::cmp::Reverse;
@@ -11,15 +12,20 @@ use std::sync::Arc;
 
 use ampora_api_types::change_requests::{self as rest, Description};
 use ampora_api_types::changes::{Effect, GroupDiff};
+use ampora_fleet::proposal::Change;
 use ampora_fleet::records::{Account, Approval, Objection, ObjectionCause, ReleaseRef};
 use ampora_fleet::state::limits::{DESCRIPTION_BYTES_MAX, DETAIL_BYTES_MAX};
+use ampora_raft::View;
 use ampora_rollouts::impact::{Impact, PartSet, Switch};
+use futures_util::future::BoxFuture;
 use serde_json::json;
 
 pub(crate) use self::routes::{NewRoutes, new_routes};
-use crate::content::Additions;
+use crate::content::{Additions, Values, describe};
 use crate::effect::Comparison;
-use crate::{ChangeError, Planned};
+use crate::planning::measure;
+use crate::render::Renderer;
+use crate::{ChangeContext, ChangeError, Planned};
 
 /// The request for a change, before it is proposed.
 pub(crate) struct Draft {
@@ -41,9 +47,39 @@ impl Draft {
         comment: Arc<str>,
     ) -> Self {
         let (groups, edits) = (edits::rollouts(comparison, impact).await, edits::of(comparison));
-        let (title, consequences) = consequences::of(comparison, effect, additions, routes);
+        let label_hosts = label_hosts::of(comparison, additions, routes).await;
+        let (title, consequences) = consequences::of(comparison, effect, additions, routes, &label_hosts);
         let description = Description { consequences, groups, edits, effect: Effect::default() };
         Self { title, comment, description, secret: None }
+    }
+}
+
+impl ChangeContext<'_> {
+    /// Describes an open request to someone who may approve it: as it would turn out now, and with the values of
+    /// variables. The context must have the origin of the requester, and `stored` is the description that all readers get.
+    ///
+    /// # Errors
+    /// Fails if the change is no longer possible.
+    pub fn review<'a>(
+        &'a self,
+        view: &'a View,
+        change: &'a Change,
+        stored: &'a Effect,
+    ) -> BoxFuture<'a, Result<Description, ChangeError>> {
+        Box::pin(async move {
+            let (after, _) = self.apply_to_copy(view, &change.clone().into())?;
+            let (comparison, no_files) = (Comparison::new(&view.fleet, &after.fleet, change), BTreeMap::new());
+            let (impact, ..) = measure(&comparison, &after.fleet, None).await;
+            let mut effect = Effect { approval: stored.approval.clone(), ..comparison.effect(self, &impact) };
+            let routes = new_routes(&mut Renderer::new(self, &after.fleet, &no_files), &comparison).await;
+            let switches = switches(&comparison, &impact, true);
+            let additions = describe(self.bodies, &comparison, &switches, &no_files, Values::Shown, &mut effect).await;
+            // The warnings of the checks depend on nothing that can change while the request is open.
+            let warnings: Vec<_> = stored.notes.iter().filter(|note| !effect.notes.contains(note)).cloned().collect();
+            effect.notes.extend(warnings);
+            let draft = Draft::new(&comparison, &impact, &effect, &additions, &routes, Arc::default()).await;
+            Ok(Description { effect, ..draft.description })
+        })
     }
 }
 
@@ -93,13 +129,9 @@ fn encode(mut description: Description) -> String {
 }
 
 /// Returns the switches to describe. An approver must also see the new release of a group that gives it to no agent yet.
-pub(crate) fn switches(
-    comparison: &Comparison<'_>,
-    impact: &Impact,
-    objections: &[Objection],
-) -> BTreeMap<Switch, usize> {
+pub(crate) fn switches(comparison: &Comparison<'_>, impact: &Impact, needs_approval: bool) -> BTreeMap<Switch, usize> {
     let mut switches = impact.switches.clone();
-    for name in comparison.groups.iter().filter(|_| !objections.is_empty()) {
+    for name in comparison.groups.iter().filter(|_| needs_approval) {
         // A new group is compared with the one from which most of its agents come.
         let arrivals = impact.moved.iter().filter(|((_, to), _)| to.as_ref() == Some(name));
         let source = arrivals.max_by_key(|(_, agents)| **agents).and_then(|((from, _), _)| from.as_ref());
@@ -120,7 +152,7 @@ pub(crate) fn objection_body(Objection { group, cause }: &Objection) -> rest::Ob
     let (cause, text) = match cause {
         ObjectionCause::Weakening => (Name::Weakening, format!("{group} is deleted, or demands less approval")),
         ObjectionCause::Members => (Name::Members, format!("agents may enter or leave {group}, now or later")),
-        ObjectionCause::Labels => (Name::Labels, format!("the labels alter the files of an agent of {group}")),
+        ObjectionCause::Labels => (Name::Labels, format!("the labels may alter the files of an agent of {group}")),
         ObjectionCause::Secret => {
             (Name::Secret, format!("{group} gets another secret, or another value or host of one"))
         }

@@ -50,6 +50,10 @@ impl Fleet {
         agent: &mut AgentRecord,
     ) {
         self.note_own_move(before, agent);
+        if before.description != agent.description && !agent.rollout_history.was_protected && self.is_protected(before)
+        {
+            Arc::make_mut(&mut agent.rollout_history).was_protected = true;
+        }
         if update.description.is_some() || update.config.is_some() {
             self.verify_after_restore(now, before, agent);
         }

@@ -1,4 +1,4 @@
-//! `ForgetAgent`: removes a disconnected agent and all its data. If it connects again, it counts as new.
+//! `ForgetAgent`: removes a disconnected agent and its data, apart from what `forgotten` keeps.
 
 use ampora_ids::{Fence, InstanceUid};
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::effect::Effect;
 use crate::outcome::{ApprovalRejection, Rejection, Removal};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{AuditAction, DeliveryError, DeliveryState};
+use crate::records::{AgentRecord, AuditAction, DeliveryError, DeliveryState};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -36,8 +36,11 @@ impl Command for ForgetAgent {
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Removal, Rejection> {
         let Self { agent: uid, fence } = *self;
         let agent = fleet.agents.get(&uid).ok_or(Rejection::UnknownAgent(uid))?;
-        // The agent could return without the labels that operators have given it.
-        if let Some(objection) = fleet.objections_to_labels(agent, fleet.token_labels(uid)).into_iter().next() {
+        // Before feature level 2, the agent would return without the labels that operators have given it.
+        let returned = AgentRecord { server_labels: fleet.token_labels(uid).to_vec(), ..AgentRecord::clone(agent) };
+        if !fleet.has_controls()
+            && let Some(objection) = fleet.objections_to_labels(agent, &returned).into_iter().next()
+        {
             return Err(ApprovalRejection::LabelsProtected(objection.group).into());
         }
         if let Some(current) = fleet.valid_session(agent) {
@@ -65,7 +68,8 @@ impl Fleet {
     ///
     /// Deliveries that were already sent are finished by the node that sent them.
     pub(in crate::state) fn forget(&mut self, cx: &mut Context<'_>, uid: InstanceUid) -> bool {
-        let capacity = cx.rows_left().saturating_sub(ROWS_PER_AGENT) / ROWS_PER_DELIVERY;
+        let rows = ROWS_PER_AGENT + self.rows_to_remember();
+        let capacity = cx.rows_left().saturating_sub(rows) / ROWS_PER_DELIVERY;
         let queued: Vec<_> = self.queued_dispatches(uid).take(capacity).collect();
         for id in queued {
             if let Some(delivery) = self.delivery(id, uid) {
@@ -74,9 +78,10 @@ impl Fleet {
                 self.put_delivery(cx, ended);
             }
         }
-        if self.queued_dispatches(uid).next().is_some() || cx.rows_left() < ROWS_PER_AGENT {
+        if self.queued_dispatches(uid).next().is_some() || cx.rows_left() < rows {
             return false;
         }
+        self.remember_agent(cx, uid);
         self.remove_agent(cx, uid);
         cx.effect(Effect::AgentChanged { uid, may_change_desired: true });
         true

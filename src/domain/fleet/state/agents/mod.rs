@@ -4,6 +4,7 @@ mod attempts;
 pub(super) mod bad_health;
 pub(super) mod desired;
 pub(crate) mod forget_agent;
+mod forgotten;
 pub(crate) mod node_batch;
 pub(crate) mod note_read;
 pub(crate) mod note_silence;

@@ -68,6 +68,9 @@ impl Command for DecideRequest {
                 }
             }
         }
+        if matches!(answer, Answer::Approve(_)) && fleet.has_controls() {
+            fleet.check_approver(&request, cx.team)?;
+        }
         let (action, change) = match answer {
             Answer::Approve(_) => (AuditAction::ChangeRequestApprove, request.change.as_ref()),
             Answer::Reject => (AuditAction::ChangeRequestReject, None),

@@ -2,6 +2,7 @@
 //! `docs/adr/2026-12-27-approval.md`.
 
 pub(crate) mod decide_request;
+mod labels;
 mod objections;
 mod premises;
 mod publicity;
@@ -42,6 +43,11 @@ pub enum ApprovalRejection {
     /// The approver is the requester.
     #[error("you, or a program that acts for you, requested this change, so another person has to approve it")]
     OwnChange,
+    /// A group that demands approval of the change does not belong to the approver's team.
+    #[error(
+        "a group outside your team demands approval of this change, so an operator without a team has to approve it"
+    )]
+    OtherOwner,
 }
 
 impl Fleet {
@@ -72,6 +78,19 @@ impl Fleet {
                 && matches!(it.ending(now), None | Some(Ending::Rejected))
                 && self.lapse_of(it, now).is_none()
         })
+    }
+
+    /// Checks that a person of this team, or without a team, may change every group that objects to a request.
+    ///
+    /// # Errors
+    /// Fails if one of these groups does not belong to the team.
+    pub fn check_approver(&self, request: &ChangeRequest, team: Option<&Arc<str>>) -> Result<(), ApprovalRejection> {
+        let is_foreign = |name| self.groups.follow(name).is_some_and(|group| group.team.as_ref() != team);
+        if team.is_some() && request.groups.iter().any(is_foreign) {
+            Err(ApprovalRejection::OtherOwner)
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns `true` if a sweep at the time `now` would end or remove a request.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ampora_ids::ValueId;
 
 use crate::proposal::{Change, Edit, PutGroup};
-use crate::records::{AgentRecord, Approval, Group, Objection, ObjectionCause, ReleaseRef, SecretValue, TemporaryPart};
+use crate::records::{Approval, Group, Objection, ObjectionCause, ReleaseRef, SecretValue, TemporaryPart};
 use crate::state::Fleet;
 
 impl Fleet {
@@ -33,11 +33,8 @@ impl Fleet {
                 }
                 Edit::SetLabels(labels) => {
                     if let Some((old, new)) = before.agent(labels.agent).zip(after.agent(labels.agent)) {
-                        found.extend(before.objections_to_labels(old, &new.server_labels));
-                        // The approver of new selectors has seen which agents they move with their present labels.
-                        let is_awaited = |group: &&Arc<Group>| before.awaits_other_members(&group.name);
-                        let group = before.group_of(old).filter(|_| old.server_labels != new.server_labels);
-                        found.extend(group.filter(is_awaited).and_then(|it| objection(it, ObjectionCause::Members)));
+                        found.extend(before.objections_to_labels(old, new));
+                        found.extend(before.objection_to_any_label(old, new));
                     }
                 }
                 Edit::PutSecret(put) => {
@@ -53,7 +50,8 @@ impl Fleet {
             let (old, new) = (before.group(name), after.group(name));
             if let Some(old) = old.filter(|old| old.approval != Approval::None) {
                 let is_lifted = before.quarantines(name) != after.quarantines(name);
-                let causes = new.map_or(vec![ObjectionCause::Weakening], |new| causes(old, new, change, is_lifted));
+                let causes =
+                    new.map_or(vec![ObjectionCause::Weakening], |new| after.causes(old, new, change, is_lifted));
                 found.extend(causes.into_iter().filter_map(|cause| objection(old, cause)));
             }
             if let Some(new) = new.filter(|new| old.is_none_or(|old| old.membership() != new.membership())) {
@@ -66,49 +64,46 @@ impl Fleet {
         found.into_iter().collect()
     }
 
+    /// Returns the reasons why the edit of a protected group needs approval.
+    fn causes(&self, old: &Group, new: &Group, change: &Change, is_lifted: bool) -> Vec<ObjectionCause> {
+        let may_lose_members =
+            (&old.selector, &old.teams) != (&new.selector, &new.teams) || new.priority < old.priority;
+        let had = |secret: (&Arc<str>, _)| old.assigned.iter().flat_map(ReleaseRef::secrets).any(|it| it == secret);
+        let has_new_secret = new.assigned.iter().flat_map(ReleaseRef::secrets).any(|secret| !had(secret));
+        let may_reroute = self.has_other_files(old, new) && !change.keeps_destinations.contains(&new.name);
+        let all = [
+            (ObjectionCause::Weakening, new.approval < old.approval),
+            (ObjectionCause::Members, may_lose_members),
+            (ObjectionCause::Secret, has_new_secret),
+            (ObjectionCause::Destination, old.approval == Approval::Destinations && may_reroute),
+        ];
+        let mut causes: Vec<_> = all.into_iter().filter(|(_, applies)| *applies).map(|(cause, _)| cause).collect();
+        if causes.is_empty() && old.approval == Approval::Always && (is_lifted || !at_most_ends_parts(old, new)) {
+            causes.push(ObjectionCause::Edit);
+        }
+        causes
+    }
+
+    /// Returns `true` if the group `new` is assigned files that `old` was not, or a temporary part for longer.
+    pub fn has_other_files(&self, old: &Group, new: &Group) -> bool {
+        // Before feature level 2, the end of a temporary part does not count.
+        let is_known = |it: &TemporaryPart| {
+            old.has_granted(it) || !self.has_controls() && old.temporary.iter().any(|old| old.is_like(it))
+        };
+        new.assigned.as_ref().is_some_and(|new| old.assigned.as_ref().is_none_or(|old| old.hash != new.hash))
+            || !new.temporary.iter().all(|it| is_known(it))
+    }
+
     /// Returns the value of the secret `name` that may go to hosts to which it could not go in `before`.
     pub fn widened_value(&self, before: &Self, name: &str) -> Option<&Arc<SecretValue>> {
         let was_narrower =
             |new: &SecretValue| before.secret_value(new.id).is_some_and(|old| old.is_narrower_than(&new.hosts));
         self.secret_values().find(|value| *value.secret == *name && was_narrower(value))
     }
-
-    /// Returns `true` if a group has objected to an undecided request that changes which agents groups select.
-    fn awaits_other_members(&self, group: &Arc<str>) -> bool {
-        let mut undecided = self.change_requests.values().filter(|request| request.decision.is_none());
-        undecided.any(|request| request.premises.alters_membership && request.groups.contains(group))
-    }
-
-    /// Returns the reasons why an agent needs approval to have exactly these server labels.
-    pub(in crate::state) fn objections_to_labels(
-        &self,
-        old: &AgentRecord,
-        labels: &[(Arc<str>, Arc<str>)],
-    ) -> Vec<Objection> {
-        let new = AgentRecord { server_labels: labels.to_vec(), ..old.clone() };
-        let groups = [old, &new].map(|agent| self.group_of(agent));
-        match groups {
-            [Some(group), Some(same)] if group.name == same.name => {
-                // Going back needs no approval, so the labels must not alter an earlier release either.
-                let rollback_target =
-                    old.attempt().and_then(|attempt| self.release(attempt.rollback_target?)).map(|it| &it.reference);
-                let mut releases =
-                    group.assigned.iter().chain(&group.settled).chain(&group.previous).chain(rollback_target);
-                let alters_part = |it: &Arc<TemporaryPart>| {
-                    it.part.applies_to(old) != it.part.applies_to(&new)
-                        || it.part.source.labels.iter().any(|used| old.label(&used.key) != new.label(&used.key))
-                };
-                let alters_files = releases.any(|release| old.hash_of(release) != new.hash_of(release))
-                    || group.temporary.iter().any(alters_part);
-                Vec::from_iter(objection(group, ObjectionCause::Labels).filter(|_| alters_files))
-            }
-            _ => groups.into_iter().flatten().filter_map(|group| objection(group, ObjectionCause::Members)).collect(),
-        }
-    }
 }
 
 /// Returns the objection of a group, unless the group demands no approval.
-fn objection(group: &Group, cause: ObjectionCause) -> Option<Objection> {
+pub(super) fn objection(group: &Group, cause: ObjectionCause) -> Option<Objection> {
     (group.approval != Approval::None).then(|| Objection { group: Arc::clone(&group.name), cause })
 }
 
@@ -120,31 +115,11 @@ fn goes_back_one_release(before: &Fleet, after: &Fleet, name: &str) -> bool {
     })
 }
 
-/// Returns the reasons why the edit of a protected group needs approval.
-fn causes(old: &Group, new: &Group, change: &Change, is_lifted: bool) -> Vec<ObjectionCause> {
-    let may_lose_members = (&old.selector, &old.teams) != (&new.selector, &new.teams) || new.priority < old.priority;
-    let had = |secret: (&Arc<str>, _)| old.assigned.iter().flat_map(ReleaseRef::secrets).any(|it| it == secret);
-    let has_new_secret = new.assigned.iter().flat_map(ReleaseRef::secrets).any(|secret| !had(secret));
-    let may_reroute = new.has_other_files_than(old) && !change.keeps_destinations.contains(&new.name);
-    let all = [
-        (ObjectionCause::Weakening, new.approval < old.approval),
-        (ObjectionCause::Members, may_lose_members),
-        (ObjectionCause::Secret, has_new_secret),
-        (ObjectionCause::Destination, old.approval == Approval::Destinations && may_reroute),
-    ];
-    let mut causes: Vec<_> = all.into_iter().filter(|(_, applies)| *applies).map(|(cause, _)| cause).collect();
-    if causes.is_empty() && old.approval == Approval::Always && (is_lifted || !at_most_ends_parts(old, new)) {
-        causes.push(ObjectionCause::Edit);
-    }
-    causes
-}
-
 /// Returns `true` if two states of a group differ at most in temporary parts that end earlier.
 fn at_most_ends_parts(old: &Group, new: &Group) -> bool {
     let Group { revision, changed_at, .. } = *new;
     let (temporary, changed_by) = (new.temporary.clone(), Arc::clone(&new.changed_by));
-    let was_granted = |it: &TemporaryPart| old.temporary.iter().any(|old| old.is_like(it) && it.until <= old.until);
-    new.temporary.iter().all(|it| was_granted(it))
+    new.temporary.iter().all(|it| old.has_granted(it))
         && *new == Group { temporary, revision, changed_at, changed_by, ..old.clone() }
 }
 
@@ -158,15 +133,18 @@ impl TemporaryPart {
 impl Group {
     /// Returns `true` if the group gives out this value of a secret, or can return to it without approval.
     fn may_give_value(&self, id: ValueId) -> bool {
-        let mut releases = self.assigned.iter().chain(&self.settled).chain(&self.previous);
         let mut temporary = self.temporary.iter().flat_map(|it| it.part.source.secrets.values());
-        releases.any(|release| release.secret_values().any(|used| used == id))
+        self.releases().any(|release| release.secret_values().any(|used| used == id))
             || temporary.any(|used| *used == Some(id))
     }
 
-    /// Returns `true` if the group is assigned files that `old` was not, as a release or as a temporary part.
-    pub fn has_other_files_than(&self, old: &Self) -> bool {
-        self.assigned.as_ref().is_some_and(|new| old.assigned.as_ref().is_none_or(|old| old.hash != new.hash))
-            || self.temporary.iter().any(|new| old.temporary.iter().all(|old| !old.is_like(new)))
+    /// Iterates over the releases that the group gives out, or can return to without approval.
+    pub fn releases(&self) -> impl Iterator<Item = &ReleaseRef> {
+        self.assigned.iter().chain(&self.settled).chain(&self.previous)
+    }
+
+    /// Returns `true` if the group has this temporary part, with the same end or a later one.
+    pub fn has_granted(&self, part: &TemporaryPart) -> bool {
+        self.temporary.iter().any(|own| own.is_like(part) && part.until <= own.until)
     }
 }

@@ -7,9 +7,11 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use crate::proposal::{Change, CreateVersion, Edit, PutGroup, PutSecret, SetLabels};
-use crate::records::{AgentRecord, Group, Premises, ReleaseRef};
+use crate::records::{AgentRecord, Group, Membership, Premises, ReleaseRef};
 use crate::state::Fleet;
+use crate::state::limits::DESCRIPTION_BYTES_MAX;
 use crate::state::serializer::serialize;
+use crate::state::sizes::encoded_bytes;
 
 impl Change {
     /// Returns a digest that is the same for every repetition of the change. Encryption is random, so `secret` must be a
@@ -63,7 +65,16 @@ impl Fleet {
             let used = group.assigned.iter().flat_map(ReleaseRef::secrets);
             secrets.extend(used.map(|(name, _)| (group.team.clone(), Arc::clone(name))));
         }
+        let mut memberships = Vec::new();
+        for name in self.changed_groups(before) {
+            let forms = [before, self].map(|fleet| fleet.group(&name));
+            if self.has_controls() && forms[0].map(|it| it.membership()) != forms[1].map(|it| it.membership()) {
+                memberships.extend(forms.into_iter().flatten().map(|group| Membership::of(group)));
+            }
+        }
+        memberships.dedup();
         Premises {
+            memberships: if encoded_bytes(&memberships) <= DESCRIPTION_BYTES_MAX { memberships } else { Vec::new() },
             alters_membership: self.has_other_membership_than(before),
             groups: groups.into_iter().collect(),
             configurations: self.changed_configurations(before),
@@ -120,7 +131,10 @@ impl Fleet {
             }));
         }
         if premises.alters_membership {
-            let is_rival = |group: &&Arc<Group>| team.is_none() || group.admits(team);
+            let is_rival = |group: &&Arc<Group>| match &premises.memberships[..] {
+                [] => team.is_none() || group.admits(team),
+                memberships => memberships.iter().any(|it| group.may_overlap(it)),
+            };
             for it in self.groups.values().filter(is_rival) {
                 digest.add(&(&it.name, &it.selector.source, it.priority, &it.teams));
             }

@@ -17,11 +17,11 @@ use std::sync::Arc;
 use ampora_ids::InstanceUid;
 
 use super::context::Context;
+use super::leftovers::{Leftover, add_to};
 use super::limits::VACANT_ENROLLMENTS_MAX;
-use super::{Derived, Fleet, Lookup};
+use super::{Derived, Fleet};
 use crate::effect::Effect;
 use crate::records::{Authority, Credential, CredentialSource, Enrollment, EnrollmentRule, Proof};
-use crate::state::keys_in;
 
 impl Fleet {
     /// Returns the credential of an agent. In a team's fleet, the uid must come from a record that the team sees.
@@ -77,7 +77,7 @@ impl Fleet {
             Some(_) => {}
             None => {
                 if self.derived.absent_credentials.len() >= VACANT_ENROLLMENTS_MAX
-                    && let Some(displaced) = self.derived.most_dispensable_credential()
+                    && let Some(displaced) = self.derived.absent_credentials.most_dispensable()
                 {
                     self.take_credential(cx, displaced);
                 }
@@ -114,16 +114,15 @@ impl Derived {
         if has_record {
             self.count_credential(credential, 1);
         } else if credential.revoked_at.is_none() || !can_return(credential) {
-            self.absent_credentials.insert_cow(absence_of(credential));
-            add_to(&mut self.absent_count, credential.source.account(), 1);
+            self.absent_credentials.insert(absence_of(credential));
         }
     }
 
     fn unindex_credential(&mut self, credential: &Credential, has_record: bool) {
         if has_record {
             self.count_credential(credential, -1);
-        } else if self.absent_credentials.remove_cow(&absence_of(credential)) {
-            add_to(&mut self.absent_count, credential.source.account(), -1);
+        } else {
+            self.absent_credentials.remove(&absence_of(credential));
         }
     }
 
@@ -132,25 +131,10 @@ impl Derived {
             add_to(&mut self.credentialed_count, token, change);
         }
     }
-
-    /// Returns the oldest absent credential of the account that has the most, so that a flood displaces only itself.
-    pub(super) fn most_dispensable_credential(&self) -> Option<InstanceUid> {
-        let (account, _) = (&self.absent_count).into_iter().max_by_key(|(_, count)| **count)?;
-        let from = (Arc::clone(account), 0, InstanceUid::nil());
-        keys_in(&self.absent_credentials, from..).next().map(|(_, _, agent)| *agent)
-    }
 }
 
-fn absence_of(credential: &Credential) -> (Arc<str>, u64, InstanceUid) {
+fn absence_of(credential: &Credential) -> Leftover {
     (Arc::clone(credential.source.account()), credential.granted, credential.agent)
-}
-
-/// Changes a count, and omits it if it is zero.
-fn add_to(counts: &mut Lookup<Arc<str>, u32>, key: &Arc<str>, change: i32) {
-    match counts.get(key).map_or(0, |count| *count).saturating_add_signed(change) {
-        0 => drop(counts.remove_cow(key)),
-        count => drop(counts.insert_cow(Arc::clone(key), count)),
-    }
 }
 
 /// Returns `true` if the host could use the uid again once the fleet has lost the credential.

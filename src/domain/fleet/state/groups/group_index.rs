@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use immutable_chunkmap::map::Map;
 
-use crate::records::{AgentRecord, Group, TEAM_LABEL};
-use crate::selector::{self, Expr, Key, Test};
+use crate::records::{AgentRecord, Group, Membership, TEAM_LABEL};
+use crate::selector::{self, Expr, Key, Selector, Test};
 use crate::state::CHUNK;
 use crate::state::agents::search::label_hash;
 
@@ -86,8 +86,25 @@ impl Group {
     /// Returns `true` unless it is certain that this group takes no agent that `other` selects, now or in future.
     pub fn may_take_from(&self, other: &Self) -> bool {
         let shares_a_team = [(self, other), (other, self)].iter().any(|(one, other)| other.admits(one.team.as_ref()));
-        let (own, others) = (self.selector.expr(), other.selector.expr());
-        rank(self) < rank(other) && shares_a_team && !excludes(own, others) && !excludes(others, own)
+        self.precedes(other) && shares_a_team && self.selector.may_overlap(&other.selector)
+    }
+
+    /// Returns `true` if an agent that both groups select belongs to this one.
+    pub(crate) fn precedes(&self, other: &Self) -> bool {
+        rank(self) < rank(other)
+    }
+
+    /// Returns `true` unless it is certain that this group selects no agent of `other`, now or in future.
+    pub(crate) fn may_overlap(&self, other: &Membership) -> bool {
+        (self.admits(other.team.as_ref()) || other.admits(self.team.as_ref()))
+            && self.selector.may_overlap(&other.selector)
+    }
+}
+
+impl Selector {
+    /// Returns `true` unless it is certain that no agent matches both selectors.
+    pub fn may_overlap(&self, other: &Self) -> bool {
+        !excludes(self.expr(), other.expr()) && !excludes(other.expr(), self.expr())
     }
 }
 

@@ -54,6 +54,7 @@ audiences! {
     Enrollment: it => Audience::private(team_in(&it.labels)),
     EnrollmentRule: it => Audience::private(it.team()),
     EnrollmentToken: it => Audience::private(it.team()),
+    ForgottenAgent: it => Audience::private(team_in(&it.labels)),
     Group: it => Audience::private(it.team.as_ref()),
     GroupLoss: it => Audience::private(it.team.as_ref()),
     Notice: it => Audience::private(it.team.as_ref()),

@@ -113,6 +113,8 @@ declare::tables! {
     61 enrollment_rules: Table<EnrollmentRule> as EnrollmentRule(name: Arc<str>), parts: 9, user_data: "enrollment rules";
     /// A certificate authority.
     62 authorities: Table<Authority> as Authority(number: u64), parts: 5, user_data: "certificate authorities";
+    /// The labels and the protection of a forgotten agent.
+    63 forgotten: Table<ForgottenAgent> as Forgotten(agent: InstanceUid), parts: 2;
 }
 
 /// Describes the rows of one table.

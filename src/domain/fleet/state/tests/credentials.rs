@@ -198,7 +198,7 @@ fn the_account_with_the_most_unused_credentials_makes_room() {
     for (agent, token) in [(1, "a"), (3, "b"), (2, "b")] {
         log.accept(exchange(agent, 7, token));
     }
-    assert_eq!(log.fleet.derived.most_dispensable_credential(), Some(uid(3)));
+    assert_eq!(log.fleet.derived.absent_credentials.most_dispensable(), Some(uid(3)));
 }
 
 #[test]

@@ -115,27 +115,29 @@ impl Fleet {
     /// without a valid token, and read its reports, by claiming its uid.
     pub(in crate::state) fn would_change_team(&self, uid: InstanceUid, team: Option<&Arc<str>>) -> bool {
         let granted = team_in(self.granted_labels(uid));
-        let Some(agent) = self.agent(uid) else {
-            // The history of a forgotten agent remains.
-            let has_credential = self.credentials.get(&uid).is_some_and(|it| self.is_backed(it));
-            return (has_credential || self.live_enrollment(uid).is_some()) && team != granted;
-        };
-        let kept = agent.team().filter(|team| Some(*team) != granted);
-        team.or(kept) != agent.team()
+        let alters = |own: Option<&Arc<str>>, granted| team.or(own.filter(|own| Some(*own) != granted)) != own;
+        if let Some(agent) = self.agent(uid) {
+            return alters(agent.team(), granted);
+        }
+        // The history of a forgotten agent remains.
+        let has_credential = self.credentials.get(&uid).is_some_and(|it| self.is_backed(it));
+        (has_credential || self.live_enrollment(uid).is_some()) && team != granted
+            || self.recall(uid).is_some_and(|(agent, granted)| alters(agent.team(), team_in(granted)))
     }
 
     /// Returns `true` if an operator would need approval to give a known agent the labels that it gets by enrolling.
     pub(in crate::state) fn would_need_approval(&self, uid: InstanceUid, labels: &[(Arc<str>, Arc<str>)]) -> bool {
-        let granted = self.granted_labels(uid);
-        self.agent(uid).is_some_and(|agent| {
+        let would_object = |agent: &AgentRecord, granted: &[_]| {
             // Each poll with a foreign certificate comes here.
             if granted == labels && labels.iter().all(|label| agent.server_labels.contains(label)) {
                 return false;
             }
-            let mut enrolled = AgentRecord::clone(agent);
-            replace_token_labels(&mut enrolled, granted, labels);
-            !self.objections_to_labels(agent, &enrolled.server_labels).is_empty()
-        })
+            let mut enrolled = agent.clone();
+            replace_token_labels(&mut enrolled.server_labels, granted, labels);
+            !self.objections_to_labels(agent, &enrolled).is_empty()
+        };
+        self.agent(uid).is_some_and(|agent| would_object(agent, self.granted_labels(uid)))
+            || self.recall(uid).is_some_and(|(agent, granted)| would_object(&agent, granted))
     }
 
     /// The number of agents that came with a token and were not removed. `agents.max_per_token` limits it.

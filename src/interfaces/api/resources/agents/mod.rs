@@ -116,7 +116,9 @@ fn routes() -> Vec<Route> {
             ])
             .with_proposal_errors(),
         Route::write(FORGET_AGENT, OPERATOR, forget::forget)
-            .description("The agent must be disconnected. Its history is retained.")
+            .description(
+                "The agent must be disconnected. Its history is retained, and so are the labels that people gave it.",
+            )
             .returns(204, "The agent was forgotten")
             .errors(&[Code::AgentConnected, Code::AgentNotFound, Code::ApprovalRequired, Code::InvalidParameter]),
         labels_route(Route::change(PUT_LABELS, labels::put_labels))

@@ -18,7 +18,7 @@ use axum::extract::State;
 use serde_json::json;
 
 use crate::Api;
-use crate::http::approval::{approver, may_withdraw, request_body, state_name};
+use crate::http::approval::{approver, may_withdraw, request_body, reviewed_body, state_name};
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest, invalid_parameter};
 use crate::http::paging::PageRequest;
 use crate::http::problem::{Code, Problem};
@@ -43,6 +43,9 @@ fn routes() -> Vec<Route> {
     vec![
         Route::new(LIST_CHANGE_REQUESTS, VIEWER, list).returns(200, "A page of results"),
         Route::new(SHOW_CHANGE_REQUEST, VIEWER, show)
+            .description(
+                "An operator sees an open request as it would turn out now, and its diffs with the values of variables.",
+            )
             .returns(200, "The request")
             .errors(&[Code::ChangeRequestNotFound, Code::InvalidParameter]),
         answering(Route::write(APPROVE_CHANGE_REQUEST, OPERATOR, approve), "Agreed in SEC-1182")
@@ -79,7 +82,7 @@ async fn list(
     let (requests, next) = page.take(view.fleet.change_requests(before).filter(is_wanted), |it| it.id.0.to_be_bytes());
     let mut items = Vec::new();
     for request in requests {
-        let mut item = request_body(request, &read.caller, now)?;
+        let mut item = request_body(&api, request, &read.caller)?;
         item.effect.diffs.clear();
         items.push(item);
         tokio::task::consume_budget().await;
@@ -88,11 +91,11 @@ async fn list(
 }
 
 async fn show(State(api): State<Api>, PathParams(id): PathParams<String>, read: ReadRequest) -> Answered {
-    request_body(&*api.change_request(parse_id(&id)?)?, &read.caller, api.deadline_time()).map(Json)
+    reviewed_body(&api, &*api.change_request(parse_id(&id)?)?, &read.caller).await.map(Json)
 }
 
 async fn approve(State(api): State<Api>, PathParams(id): PathParams<String>, write: WriteRequest) -> Answered {
-    decide(&api, &write, &id, |request, _| approver(request, &write.caller).map(Answer::Approve)).await
+    decide(&api, &write, &id, |it, _| approver(&api.backend.view().fleet, it, &write.caller).map(Answer::Approve)).await
 }
 
 async fn reject(State(api): State<Api>, PathParams(id): PathParams<String>, write: WriteRequest) -> Answered {
@@ -122,7 +125,7 @@ async fn decide(
     let answer = answer(&*api.change_request(id)?, &comment)?;
     let wanted = answer.ending();
     let ending = write.propose(api, DecideRequest { id, answer, comment }).await?;
-    let body = request_body(&*api.change_request(id)?, &write.caller, api.deadline_time())?;
+    let body = request_body(api, &*api.change_request(id)?, &write.caller)?;
     if ending != wanted {
         let reason = body.decision.iter().filter(|it| !it.comment.is_empty()).map(|it| format!(": {}", it.comment));
         let detail = format!("change request {id} is {}{}", body.state, reason.collect::<String>());

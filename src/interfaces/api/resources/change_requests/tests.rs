@@ -1,12 +1,16 @@
 //! Tests of approval. This file has the fixture, and the life of a request.
 
 mod destinations;
+mod identity;
+mod series;
+mod shown;
 mod teams;
 mod ways_around;
 
-use ampora_fleet::proposal::{PutToken, Retention};
+use ampora_fleet::proposal::{PutToken, Retention, SetFeatureLevel};
 use ampora_fleet::records::{ConfigStatus, PersonName, Role, Subject, Token};
 use ampora_fleet::rows::{Row, RowKey};
+use ampora_fleet::state::FEATURE_LEVEL;
 use ampora_fleet::state::limits::{NOTICE_GROUPS_MAX, REQUEST_KEPT_MS, REQUEST_OPEN_MS};
 use ampora_ids::InstanceUid;
 use ampora_test_kit::TestProvider;
@@ -38,7 +42,12 @@ struct Site {
 
 impl Site {
     async fn new(approval: &str) -> Self {
+        Self::at_level(FEATURE_LEVEL, approval).await
+    }
+
+    async fn at_level(level: u16, approval: &str) -> Self {
         let app = TestApp::new();
+        app.apply(SetFeatureLevel { level }.into());
         let agents = [1, 2].map(|n| app.add_agent(n, &[("env", "prod")]));
         let site = Self { app, agents };
         for (token, owner) in [("mara", "mara"), ("mara-2", "Mara"), ("jonas", "jonas")] {

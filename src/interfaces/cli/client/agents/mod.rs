@@ -112,7 +112,7 @@ Examples:
   ampora agents adopt web-1 edge
   ampora agents adopt web-1 edge --dry-run > fleet/configurations/edge.yaml")]
     Adopt(adopt::AdoptArgs),
-    /// Remove a disconnected agent from the list; if it comes back, it is new
+    /// Remove a disconnected agent from the list; if it comes back, it has its labels again
     Forget(manage::ForgetArgs),
     /// Disconnect an agent, and refuse its uid from now on
     Revoke(credential::AgentArgs),

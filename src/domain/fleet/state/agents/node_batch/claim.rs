@@ -13,7 +13,7 @@ use super::Owner;
 use super::report::{apply_update, is_within_limits};
 use crate::effect::Effect;
 use crate::outcome::OpOutcome;
-use crate::records::{AgentRecord, AgentUpdate, ConfigState, RolloutHistory, SessionRecord, Transport};
+use crate::records::{AgentRecord, AgentUpdate, SessionRecord, Transport};
 use crate::state::Fleet;
 use crate::state::context::Context;
 
@@ -50,7 +50,7 @@ impl Fleet {
             }
         }
         let fence = self.next_fence();
-        let mut agent = stored.map_or_else(|| new_record(cx, owner, uid), Arc::unwrap_or_clone);
+        let mut agent = stored.map_or_else(|| self.new_record(uid, owner.node, cx.wall_time), Arc::unwrap_or_clone);
         self.time_health(cx.fleet_time, &mut agent, true);
         self.note_return(cx.fleet_time, &mut agent);
         agent.session = Some(SessionRecord { node: owner.node, epoch: owner.epoch, fence, transport });
@@ -88,26 +88,4 @@ fn with_report(
     updated.body_node = owner.node;
     updated.last_change = wall_time;
     is_within_limits(&updated).then_some(updated)
-}
-
-pub(super) fn new_record(cx: &Context<'_>, owner: Owner, uid: InstanceUid) -> AgentRecord {
-    AgentRecord {
-        uid,
-        description: Arc::default(),
-        server_labels: Vec::new(),
-        capabilities: 0,
-        health: None,
-        config: ConfigState::default(),
-        rollout_history: Arc::clone(RolloutHistory::blank()),
-        effective: None,
-        components_hash: None,
-        components: None,
-        packages: None,
-        body_node: owner.node,
-        session: None,
-        released: None,
-        first_seen: cx.wall_time,
-        last_change: cx.wall_time,
-        custom_capabilities: Box::default(),
-    }
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use ampora_ids::InstanceUid;
 
 use super::Owner;
-use super::claim::new_record;
 use crate::effect::Effect;
 use crate::outcome::{EnrollmentRefusal, OpOutcome};
 use crate::records::{AgentRecord, Credential, CredentialSource, Enrollment, Principal};
@@ -47,7 +46,7 @@ impl Fleet {
             return OpOutcome::NotEnrolled(EnrollmentRefusal::Revoked);
         };
         let stored = self.agent_record(agent).cloned();
-        let record = stored.map_or_else(|| new_record(cx, owner, agent), Arc::unwrap_or_clone);
+        let record = stored.map_or_else(|| self.new_record(agent, owner.node, cx.wall_time), Arc::unwrap_or_clone);
         let Some(record) = self.with_granted_labels(cx, record, labels) else {
             return OpOutcome::TooLarge;
         };
@@ -99,7 +98,7 @@ impl Fleet {
         labels: &[(Arc<str>, Arc<str>)],
     ) -> Option<AgentRecord> {
         let mut record = before.clone();
-        replace_token_labels(&mut record, self.granted_labels(before.uid), labels);
+        replace_token_labels(&mut record.server_labels, self.granted_labels(before.uid), labels);
         note_team(cx, &before, &mut record);
         self.note_own_move(&before, &mut record);
         record.last_change = cx.wall_time;
@@ -113,16 +112,14 @@ impl Fleet {
 /// If an operator changed a label of the previous token, that label is kept. If the combined labels exceed the limits,
 /// only those of the new token are kept.
 pub(in crate::state) fn replace_token_labels(
-    record: &mut AgentRecord,
+    labels: &mut Vec<(Arc<str>, Arc<str>)>,
     old_labels: &[(Arc<str>, Arc<str>)],
     new_labels: &[(Arc<str>, Arc<str>)],
 ) {
-    record
-        .server_labels
-        .retain(|label| !old_labels.contains(label) && !new_labels.iter().any(|(key, _)| *key == label.0));
-    record.server_labels.extend(new_labels.iter().cloned());
-    if !labels_fit(&record.server_labels) {
-        record.server_labels = new_labels.to_vec();
+    labels.retain(|label| !old_labels.contains(label) && !new_labels.iter().any(|(key, _)| *key == label.0));
+    labels.extend(new_labels.iter().cloned());
+    if !labels_fit(labels) {
+        *labels = new_labels.to_vec();
     }
-    record.server_labels.sort();
+    labels.sort();
 }

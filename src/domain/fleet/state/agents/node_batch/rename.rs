@@ -40,7 +40,8 @@ impl Fleet {
         }
         let mut agent = (**agent).clone();
         let enrollment_rows = self.enrollments.get(&from).map_or(0, |_| ENROLLMENT_ROWS);
-        let Some(spare_rows) = cx.rows_left().checked_sub(RENAME_ROWS + enrollment_rows) else {
+        let Some(spare_rows) = cx.rows_left().checked_sub(RENAME_ROWS + enrollment_rows + self.rows_to_remember())
+        else {
             return OpOutcome::TooLarge;
         };
         // Three rows are budgeted per delivery: its old row, its new row and, if it cannot be moved, its dispatch.
@@ -60,6 +61,8 @@ impl Fleet {
                 self.put_delivery(cx, delivery);
             }
         }
+        // The agent that asks for a new uid may be a stand-in for the one that has the old uid.
+        self.remember_agent(cx, from);
         if let Some(enrollment) = self.take_enrollment(cx, from) {
             let mut enrollment = Arc::unwrap_or_clone(enrollment);
             enrollment.agent = to;

@@ -55,8 +55,11 @@ async fn a_request_names_a_proxy_that_comes_from_a_variable() {
         site.settle();
         let request = site.request("PUT /groups/prod", with("b")).await;
         let sentences = [
-            ("Agents of prod may send data to a new place.", "The change sets exporters::otlp::tls::ca_file."),
-            ("Agents of prod may send data to proxy.b.example:80.", "The change sets exporters::otlp::proxy_url."),
+            ("Agents of prod may send data to a new place.", "The change alters exporters::otlphttp::tls::ca_file."),
+            (
+                "Agents of prod may send data to proxy.b.example:80.",
+                "The change alters exporters::otlphttp::proxy_url.",
+            ),
             ("2 agents will send logs to b.example:443.", "The host is new to them."),
         ];
         for (index, (text, detail)) in sentences.into_iter().enumerate() {
@@ -64,4 +67,36 @@ async fn a_request_names_a_proxy_that_comes_from_a_variable() {
         }
         assert!(!request.to_string().contains("hunter2"));
     }
+}
+
+#[tokio::test]
+async fn parts_that_only_together_send_a_signal_elsewhere_are_held() {
+    let site = Site::new("destinations").await;
+    let both = sending_to("a.example")
+        .replace("exporters: {", "exporters: {otlp/metrics: {endpoint: 'm.example:4317'}, ")
+        .replace("pipelines: {", "pipelines: {metrics: {receivers: [otlp], exporters: [otlp/metrics]}, ");
+    site.app.upload_version("edge", &both).await;
+    site.approved("PUT /groups/prod", version(4)).await;
+    site.settle();
+    let pipeline = |signal| format!("service: {{pipelines: {{{signal}: {{exporters: [otlp/x]}}}}}}\n");
+    let exporter = |host| format!("exporters: {{otlp/x: {{endpoint: '{host}:4317'}}}}\n");
+    site.app.upload_version("uses", &(exporter("x.example") + &pipeline("logs"))).await;
+    site.app.upload_version("points", &exporter("m.example")).await;
+    let part = |name: &str, selector: &str| json!({"name": name, "selector": selector, "override": true});
+    site.approved("PUT /groups/prod", json!({"parts": [part("uses", "zone=a")]})).await;
+    site.settle();
+    let with = |selector| json!({"parts": [part("uses", "zone=a"), part("points", selector)]});
+    assert_eq!(causes(&site.request("PUT /groups/prod", with("rack=7")).await), ["destination"]);
+    // No agent can get both parts.
+    site.make("PUT /groups/prod", with("zone=b")).await;
+}
+
+#[tokio::test]
+async fn a_temporary_part_is_compared_with_the_release_that_a_revert_brings_back() {
+    let site = Site::new("destinations").await;
+    site.approved("PUT /groups/prod", version(3)).await;
+    site.settle();
+    site.app.upload_version("pin", "exporters: {otlphttp: {endpoint: 'https://logs.example.net'}}\n").await;
+    let until = ampora_time::timestamp::rfc3339(site.app.memory.now().wall_time + 600_000);
+    site.request("PUT /groups/prod", json!({"parts": [{"name": "pin", "override": true, "until": until}]})).await;
 }

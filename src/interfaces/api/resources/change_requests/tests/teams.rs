@@ -97,6 +97,32 @@ async fn the_emergency_of_a_team_covers_only_its_own_groups() {
 }
 
 #[tokio::test]
+async fn a_team_does_not_approve_that_its_agents_leave_the_group_of_another_owner() {
+    let site = site().await;
+    let deleted = site.call("admin", "DELETE /groups/pay?emergency=test", Value::Null).await;
+    assert_eq!(deleted.status, 204);
+    site.make("PUT /groups/base", json!({"selector": "*", "priority": -1, "teams": ["pay"], "approval": "always"}))
+        .await;
+    let request = site.call("pia", "PUT /groups/pay", json!({"selector": "*"})).await.ok(202);
+    site.answer("paul", "approve", &request).await.problem(403, "forbidden");
+    let seen = site.call("paul", &format!("GET /change-requests/{}", id(&request)), Value::Null).await.ok(200);
+    assert!(seen["cannot_approve"].as_str().unwrap().contains("without a team"), "{seen}");
+    site.answer("jonas", "approve", &request).await.ok(200);
+}
+
+#[tokio::test]
+async fn only_a_group_that_can_compete_for_its_agents_outdates_a_request() {
+    let site = site().await;
+    site.make("PUT /groups/prod", json!({"approval": "always"})).await;
+    let request = site.request("PUT /groups/prod", json!({"selector": "env in (prod, live)"})).await;
+    site.call("wim", "PUT /groups/web", json!({"selector": "*"})).await.ok(201);
+    site.make("PUT /groups/dev", json!({"selector": "env=dev"})).await;
+    assert_eq!(site.state(&request).await, "open");
+    site.make("PUT /groups/live", json!({"selector": "env=live", "priority": 1})).await;
+    assert_eq!(site.state(&request).await, "outdated");
+}
+
+#[tokio::test]
 async fn one_team_cannot_use_up_the_open_requests() {
     let site = site().await;
     let put =

@@ -120,7 +120,9 @@ async fn labels_neither_move_a_member_nor_alter_its_files() {
 
         site.request(&format!("DELETE /agents/{uid}/labels"), Value::Null).await;
         site.app.release(uid, ReleaseReason::Goodbye);
-        site.call("mara", &format!("DELETE /agents/{uid}"), Value::Null).await.problem(409, "approval_required");
+        site.make(&format!("DELETE /agents/{uid}"), Value::Null).await;
+        site.app.add_agent(1, &[("env", "prod")]);
+        assert_eq!(site.app.memory.view().fleet.agent(uid).unwrap().label("sink"), Some(Some("b.example")));
     }
 }
 
@@ -193,9 +195,7 @@ async fn a_shared_or_temporary_part_is_held() {
         site.approved("PUT /groups/prod", parts(30)).await;
         let lasting = json!({"parts": [{"name": "shared", "version": 1}, {"name": "shared", "override": true}]});
         site.request("PUT /groups/prod", lasting).await;
-        if approval == "always" {
-            site.request("PUT /groups/prod", parts(60)).await;
-        }
+        site.request("PUT /groups/prod", parts(60)).await;
         site.make("PUT /groups/prod", parts(10)).await;
         site.make("PUT /groups/prod", json!({"parts": [{"name": "shared", "version": 1}]})).await;
     }

@@ -1,0 +1,36 @@
+//! The part of an agent that outlasts its record.
+
+use std::sync::Arc;
+
+use ampora_ids::InstanceUid;
+use ampora_time::WallTime;
+use serde::{Deserialize, Serialize};
+
+/// The labels and the protection of a forgotten agent.
+///
+/// Only an agent that had labels from a person, or was protected by approval, leaves this behind. The row has no meaning
+/// while the uid has a record with a description.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForgottenAgent {
+    /// The agent.
+    pub agent: InstanceUid,
+    /// The id of the token or the name of the rule that had admitted it; empty if there was none.
+    pub account: Arc<str>,
+    /// All its server labels, sorted by key.
+    pub labels: Vec<(Arc<str>, Arc<str>)>,
+    /// The labels that it had from its token or credential, sorted by key.
+    pub granted: Vec<(Arc<str>, Arc<str>)>,
+    /// See [`super::RolloutHistory::was_protected`].
+    pub was_protected: bool,
+    /// See [`super::RolloutHistory::team_since`].
+    pub team_since: WallTime,
+    /// The index of the log entry that removed the record.
+    pub removed: u64,
+}
+
+impl ForgottenAgent {
+    /// Iterates over the labels that people had given the agent.
+    pub fn labels_of_people(&self) -> impl Iterator<Item = &(Arc<str>, Arc<str>)> {
+        self.labels.iter().filter(|label| !self.granted.contains(label))
+    }
+}

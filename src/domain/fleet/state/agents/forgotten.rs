@@ -1,0 +1,114 @@
+//! Keeps the labels that people gave an agent, and its protection by approval, while the fleet has no record of it.
+
+use std::sync::Arc;
+
+use ampora_ids::{InstanceUid, NodeId};
+use ampora_time::WallTime;
+
+use super::node_batch::enroll::replace_token_labels;
+use crate::records::{AgentRecord, ConfigState, ForgottenAgent, Labels, RolloutHistory, team_in};
+use crate::state::Fleet;
+use crate::state::context::Context;
+use crate::state::leftovers::Leftover;
+use crate::state::limits::VACANT_ENROLLMENTS_MAX;
+
+impl Fleet {
+    /// Returns the number of rows that [`Self::remember_agent`] may change: the agent's, and one that makes room.
+    pub(super) fn rows_to_remember(&self) -> usize {
+        if self.has_controls() { 2 } else { 0 }
+    }
+
+    /// Returns what a forgotten agent has left behind, unless its team has been deleted since.
+    fn forgotten_agent(&self, uid: InstanceUid) -> Option<&Arc<ForgottenAgent>> {
+        let row = self.forgotten.follow(&uid)?;
+        let has_team = |name| self.teams.follow(name).is_some_and(|team| team.created <= row.removed);
+        team_in(&row.labels).is_none_or(has_team).then_some(row)
+    }
+
+    /// Stores what must outlast the record of an agent. Call this while the agent still has its enrollment.
+    pub(super) fn remember_agent(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
+        // A record without a description has not been labelled, so an earlier row still holds.
+        let Some(agent) = self.agent(uid).filter(|_| self.has_controls()) else { return };
+        let row = ForgottenAgent {
+            agent: uid,
+            account: self.account_of(uid).cloned().unwrap_or_default(),
+            labels: agent.server_labels.clone(),
+            granted: self.granted_labels(uid).to_vec(),
+            was_protected: self.is_protected(agent),
+            team_since: agent.rollout_history.team_since,
+            removed: cx.index,
+        };
+        self.drop_forgotten(cx, uid);
+        if !row.was_protected && row.labels_of_people().next().is_none() {
+            return;
+        }
+        if self.derived.forgotten.len() >= VACANT_ENROLLMENTS_MAX
+            && let Some(displaced) = self.derived.forgotten.most_dispensable()
+        {
+            self.drop_forgotten(cx, displaced);
+        }
+        self.derived.forgotten.insert(leftover_of(&row));
+        self.forgotten.put(cx, uid, row);
+    }
+
+    /// Returns the record of an agent that has just appeared, with what an earlier one of its uid has left behind.
+    pub(super) fn new_record(&self, uid: InstanceUid, node: NodeId, wall_time: WallTime) -> AgentRecord {
+        let mut record = AgentRecord {
+            uid,
+            description: Arc::default(),
+            server_labels: Vec::new(),
+            capabilities: 0,
+            health: None,
+            config: ConfigState::default(),
+            rollout_history: Arc::clone(RolloutHistory::blank()),
+            effective: None,
+            components_hash: None,
+            components: None,
+            packages: None,
+            body_node: node,
+            session: None,
+            released: None,
+            first_seen: wall_time,
+            last_change: wall_time,
+            custom_capabilities: Box::default(),
+        };
+        if let Some(row) = self.forgotten_agent(uid) {
+            record.server_labels = row.labels_of_people().cloned().collect();
+            let history = Arc::make_mut(&mut record.rollout_history);
+            (history.was_protected, history.team_since) = (row.was_protected, row.team_since);
+        }
+        record
+    }
+
+    /// Returns a record without a description that stands for a forgotten agent, and the labels in it that are granted.
+    pub(in crate::state) fn recall(&self, uid: InstanceUid) -> Option<(AgentRecord, &Labels)> {
+        let row = self.forgotten_agent(uid).filter(|_| self.agent(uid).is_none())?;
+        let granted = if self.account_of(uid).is_some() { self.granted_labels(uid) } else { &row.granted };
+        let mut record = self.new_record(uid, NodeId(0), WallTime::ZERO);
+        record.server_labels.clone_from(&row.labels);
+        replace_token_labels(&mut record.server_labels, &row.granted, granted);
+        Some((record, granted))
+    }
+
+    /// Iterates over records without a description that stand for the forgotten agents.
+    pub fn forgotten_agents(&self) -> impl Iterator<Item = AgentRecord> {
+        self.forgotten.values().filter_map(|row| Some(self.recall(row.agent)?.0))
+    }
+
+    /// Builds the index of forgotten agents after the rows were loaded.
+    pub(in crate::state) fn index_forgotten(&mut self) {
+        self.forgotten.values().for_each(|row| self.derived.forgotten.insert(leftover_of(row)));
+    }
+
+    fn drop_forgotten(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
+        if let Some(row) = self.forgotten.remove(cx, &uid) {
+            self.derived.forgotten.remove(&leftover_of(&row));
+        }
+    }
+}
+
+/// Ranks a row by age, and those with labels from people after all others.
+fn leftover_of(row: &ForgottenAgent) -> Leftover {
+    let worth = u64::from(row.labels_of_people().next().is_some()) << 63;
+    (Arc::clone(&row.account), worth | row.removed, row.agent)
+}

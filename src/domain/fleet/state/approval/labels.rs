@@ -1,0 +1,160 @@
+//! Finds the reasons why other server labels of an agent need approval, whether an operator or an enrollment sets them.
+//!
+//! The description of an agent cannot be trusted to tell which labels are harmless: whoever can use its uid for a moment
+//! can report another one. The labels of a protected agent are therefore judged for every description that it could have.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::objections::objection;
+use crate::proposal::{Assign, Edit, PutGroup};
+use crate::records::{
+    AgentRecord, Approval, ChangeRequest, Group, Labels, Membership, Objection, ObjectionCause, Part, ReleaseRef,
+    Source, TemporaryPart, team_in, value_in,
+};
+use crate::state::Fleet;
+
+/// The server labels of an agent before and after a step.
+#[derive(Clone, Copy)]
+struct Relabeling<'a>([&'a Labels; 2]);
+
+impl Relabeling<'_> {
+    fn alters_source(self, source: &Source) -> bool {
+        source.labels.iter().any(|used| value_in(self.0[0], &used.key) != value_in(self.0[1], &used.key))
+    }
+
+    fn alters_part(self, part: &Part) -> bool {
+        let selector = part.selector.as_ref();
+        let may_apply = selector.is_none_or(|it| it.may_match(self.0[1]));
+        selector.is_some_and(|it| it.may_become(true, self.0) || it.may_become(false, self.0))
+            || may_apply && self.alters_source(&part.source)
+    }
+
+    fn alters_release(self, release: &ReleaseRef) -> bool {
+        self.alters_source(&release.base()) || release.parts().iter().any(|part| self.alters_part(part))
+    }
+
+    /// Returns `true` if the labels matter to the files that an edit assigns.
+    fn alters_edit(self, edit: &Edit) -> bool {
+        let (assign, temporary) = if let Edit::PutGroup(PutGroup { assign, temporary, .. }) = edit {
+            (assign, temporary.as_deref().unwrap_or_default())
+        } else if let Edit::Revert { to: Some(assign), .. } = edit {
+            (assign, &[][..])
+        } else {
+            return false;
+        };
+        let rendered = if let Assign::Version { rendered, .. } = assign { rendered.as_deref() } else { None };
+        let mut parts = rendered.iter().flat_map(|it| &it.parts).chain(temporary.iter().map(|it| &it.part));
+        rendered.is_some_and(|it| self.alters_source(&it.base)) || parts.any(|part| self.alters_part(part))
+    }
+}
+
+impl AgentRecord {
+    /// Returns `true` if the description may be that of a stand-in, and the real agent may be selected by this group.
+    pub fn may_return_to(&self, group: &Group) -> bool {
+        self.rollout_history.was_protected && group.admits(self.team()) && group.selector.may_match(&self.server_labels)
+    }
+}
+
+impl Fleet {
+    /// Returns `true` if an agent is in a group that demands approval, or may have left one by a stand-in's word.
+    pub(in crate::state) fn is_protected(&self, agent: &AgentRecord) -> bool {
+        let is_member = || self.group_of(agent).is_some_and(|group| group.approval != Approval::None);
+        self.has_controls() && (agent.rollout_history.was_protected || is_member())
+    }
+
+    /// Returns the reasons why an agent needs approval to have the server labels of `new`.
+    pub(in crate::state) fn objections_to_labels(&self, old: &AgentRecord, new: &AgentRecord) -> Vec<Objection> {
+        let mut found = self.objections_as_described(old, new);
+        if self.is_protected(old) {
+            found.extend(self.objections_whatever_described(&old.server_labels, &new.server_labels));
+        }
+        // The approver of an open request is shown what it does with the present labels.
+        for request in self.change_requests.values().filter(|_| self.has_controls()) {
+            if let Some(cause) = self.effect_on_request(request, old, new) {
+                found.extend(request.groups.iter().filter_map(|name| objection(self.group(name)?, cause)));
+            }
+        }
+        let mut groups = BTreeSet::new();
+        found.retain(|it| groups.insert(Arc::clone(&it.group)));
+        found
+    }
+
+    /// Returns the objection to any other label of an agent, if new selectors wait for the approval of its group.
+    pub(super) fn objection_to_any_label(&self, old: &AgentRecord, new: &AgentRecord) -> Option<Objection> {
+        let group = self.group_of(old).filter(|_| old.server_labels != new.server_labels)?;
+        let mut undecided = self.change_requests.values().filter(|request| request.decision.is_none());
+        let is_awaited = undecided.any(|it| it.premises.alters_membership && it.groups.contains(&group.name));
+        objection(group, ObjectionCause::Members).filter(|_| is_awaited)
+    }
+
+    /// Returns the objections of the groups from which the labels could take an agent, or in which they could alter its
+    /// files, whatever the agent reports.
+    fn objections_whatever_described(&self, old: &Labels, new: &Labels) -> Vec<Objection> {
+        let (labels, team) = (Relabeling([old, new]), team_in(old));
+        let admitting: Vec<_> = self.groups.values().filter(|group| group.admits(team)).collect();
+        let certain: Vec<_> = admitting.iter().filter(|it| it.selector.matches_by_server_labels(old)).collect();
+        let attracting: Vec<_> = admitting.iter().filter(|it| it.selector.may_become(true, labels.0)).collect();
+        let cause = |group: &Group| {
+            let may_leave = team != team_in(new)
+                || group.selector.may_become(false, labels.0)
+                || attracting.iter().any(|rival| rival.may_take_from(group));
+            let alters_files = group.releases().any(|release| labels.alters_release(release))
+                || group.temporary.iter().any(|it| labels.alters_part(&it.part));
+            may_leave.then_some(ObjectionCause::Members).or(alters_files.then_some(ObjectionCause::Labels))
+        };
+        let protected = admitting.iter().filter(|it| it.approval != Approval::None && it.selector.may_match(old));
+        let possible = protected.filter(|group| certain.iter().all(|other| !other.precedes(group)));
+        possible.filter_map(|group| objection(group, cause(group)?)).collect()
+    }
+
+    /// Returns the way in which the other labels of an agent would alter the outcome of a request.
+    fn effect_on_request(
+        &self,
+        request: &ChangeRequest,
+        old: &AgentRecord,
+        new: &AgentRecord,
+    ) -> Option<ObjectionCause> {
+        let change = request.change.as_ref()?;
+        let (premises, labels) = (&request.premises, Relabeling([&old.server_labels, &new.server_labels]));
+        let selects = |it: &Membership, agent: &AgentRecord| {
+            let may_match = agent.rollout_history.was_protected && it.selector.may_match(&agent.server_labels);
+            it.admits(agent.team()) && (may_match || it.selector.matches(agent))
+        };
+        let mut selecting = premises.memberships.iter().filter(|it| selects(it, old) || selects(it, new)).peekable();
+        let is_selected = selecting.peek().is_some();
+        if selecting.any(|it| it.selector.may_become(true, labels.0) || it.selector.may_become(false, labels.0)) {
+            return Some(ObjectionCause::Members);
+        }
+        let groups = || premises.groups.iter().filter_map(|name| self.group(name));
+        let may_get = |group: &Arc<Group>| {
+            let is_own = |agent| self.group_of(agent).is_some_and(|own| own.name == group.name);
+            is_own(old) || is_own(new) || old.may_return_to(group)
+        };
+        // An agent that the request moves may get the present files of another group.
+        let alters_files = change.edits.iter().any(|edit| labels.alters_edit(edit))
+            || is_selected && groups().flat_map(|group| group.releases()).any(|it| labels.alters_release(it));
+        (alters_files && (is_selected || groups().any(may_get))).then_some(ObjectionCause::Labels)
+    }
+
+    /// Returns the objections to other labels of an agent, given its present description.
+    fn objections_as_described(&self, old: &AgentRecord, new: &AgentRecord) -> Vec<Objection> {
+        let groups = [old, new].map(|agent| self.group_of(agent));
+        match groups {
+            [Some(group), Some(same)] if group.name == same.name => {
+                // Going back needs no approval, so the labels must not alter an earlier release either.
+                let rollback_target =
+                    old.attempt().and_then(|attempt| self.release(attempt.rollback_target?)).map(|it| &it.reference);
+                let alters_part = |it: &Arc<TemporaryPart>| {
+                    it.part.applies_to(old) != it.part.applies_to(new)
+                        || it.part.source.labels.iter().any(|used| old.label(&used.key) != new.label(&used.key))
+                };
+                let mut releases = group.releases().chain(rollback_target);
+                let alters_files = releases.any(|release| old.hash_of(release) != new.hash_of(release))
+                    || group.temporary.iter().any(alters_part);
+                Vec::from_iter(objection(group, ObjectionCause::Labels).filter(|_| alters_files))
+            }
+            _ => groups.into_iter().flatten().filter_map(|group| objection(group, ObjectionCause::Members)).collect(),
+        }
+    }
+}

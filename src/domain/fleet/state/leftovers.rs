@@ -1,0 +1,50 @@
+//! Chooses which row makes room in a table of rows that removed agents leave behind.
+
+use std::sync::Arc;
+
+use ampora_ids::InstanceUid;
+
+use super::{Index, Lookup, keys_in};
+
+/// The account of an agent, the rank of its row, and its uid. The row with the lowest rank goes first.
+pub(super) type Leftover = (Arc<str>, u64, InstanceUid);
+
+/// An index of such rows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Leftovers {
+    order: Index<Leftover>,
+    /// The number of rows of each account. Accounts without any are omitted.
+    counts: Lookup<Arc<str>, u32>,
+}
+
+impl Leftovers {
+    pub(super) fn len(&self) -> usize {
+        self.order.len()
+    }
+
+    pub(super) fn insert(&mut self, row: Leftover) {
+        add_to(&mut self.counts, &row.0, 1);
+        self.order.insert_cow(row);
+    }
+
+    pub(super) fn remove(&mut self, row: &Leftover) {
+        if self.order.remove_cow(row) {
+            add_to(&mut self.counts, &row.0, -1);
+        }
+    }
+
+    /// Returns the first row of the account that has the most, so that a flood displaces only itself.
+    pub(super) fn most_dispensable(&self) -> Option<InstanceUid> {
+        let (account, _) = (&self.counts).into_iter().max_by_key(|(_, count)| **count)?;
+        let from = (Arc::clone(account), 0, InstanceUid::nil());
+        keys_in(&self.order, from..).next().map(|(_, _, agent)| *agent)
+    }
+}
+
+/// Changes a count, and omits it if it is zero.
+pub(super) fn add_to(counts: &mut Lookup<Arc<str>, u32>, key: &Arc<str>, change: i32) {
+    match counts.get(key).map_or(0, |count| *count).saturating_add_signed(change) {
+        0 => drop(counts.remove_cow(key)),
+        count => drop(counts.insert_cow(Arc::clone(key), count)),
+    }
+}
