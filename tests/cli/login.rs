@@ -7,7 +7,8 @@ use std::path::Path;
 use std::process::Stdio;
 
 use ampora_api_types::session::{CREATE_LOGIN_CODE, NewLoginCode};
-use ampora_test_kit::{Node, Output, Process, eventually, fetch};
+use ampora_test_kit::{Node, Output, Process, TestProvider, eventually, fetch};
+use serde_json::json;
 
 use super::assert_contains;
 use crate::AMPORA;
@@ -73,4 +74,32 @@ fn a_code_can_be_pasted_and_an_api_token_can_be_saved() {
     run(home, "tokens list").ok();
     assert_eq!(run(home, "context remove pasted -o name").ok(), "reader\n");
     assert_contains(&run(home, "context use pasted").failed(2), &["there is no context `pasted`"]);
+}
+
+#[test]
+fn a_person_switches_between_teams() {
+    let (provider, home) = (TestProvider::start(), tempfile::tempdir().unwrap());
+    let node = AMPORA.start(&[
+        "admin.public_url=https://ampora.example",
+        &format!("oidc.issuer={}", provider.url),
+        &format!("oidc.client_id={}", TestProvider::CLIENT_ID),
+        &format!("oidc.client_secret={}", TestProvider::CLIENT_SECRET),
+    ]);
+    for team in ["pay", "shop"] {
+        node.run(&["teams", "put", team]);
+        node.run(&["role-bindings", "put", team, "--role=operator", "--claim=groups=ops", "--team", team]);
+    }
+    let attempt = node.post("/session/provider", &json!({"return_to": "/"})).expect_success();
+    let (state, code) = provider.authorize(attempt["url"].as_str().unwrap(), &json!({"groups": "ops"}));
+    let answer =
+        node.post("/session", &json!({"provider": {"code": code, "state": state, "secret": attempt["secret"]}}));
+    let ticket = answer.headers["set-cookie"].to_str().unwrap().split(['=', ';']).nth(1).unwrap();
+
+    let home = home.path();
+    let signed_in = run(home, &format!("login {} --context prod --token amp_session_{ticket}", node.admin_url())).ok();
+    assert_contains(&signed_in, &["(operator in team pay)", "`ampora context use prod --team shop`"]);
+    assert_contains(&run(home, "context use prod --team shop").ok(), &["shop"]);
+    assert_contains(&run(home, "context use prod --no-team").failed(1), &["no role binding gives you a role there"]);
+    run(home, "groups put edge --selector a=b").succeeded();
+    assert_eq!(node.get("/groups/edge")["team"], "shop");
 }

@@ -151,6 +151,9 @@ pub struct Description {
     pub groups: Vec<RequestedGroup>,
     pub edits: Vec<RequestedEdit>,
     pub effect: Effect,
+    /// The people whom the requester's JWT names. They cannot approve, and no answer shows them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub named: Vec<Arc<str>>,
 }
 
 /// A reason why a change needs approval.

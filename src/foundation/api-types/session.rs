@@ -14,6 +14,8 @@ endpoints! {
     SIGN_IN = POST "/api/v1/session" body(SignIn) -> Session;
     /// Sign a browser out
     SIGN_OUT = DELETE "/api/v1/session";
+    /// Choose one of a person's teams
+    CHOOSE_TEAM = PUT "/api/v1/session/team" body(TeamChoice) -> ChosenTeam;
     /// Create a login link
     CREATE_LOGIN_LINK = POST "/api/v1/session/links" -> LoginLink;
     /// The identity provider
@@ -63,6 +65,33 @@ pub struct Session {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub team: Option<Arc<str>>,
+    /// The teams among which a person can choose. Omitted unless there are several.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub choices: Vec<TeamRole>,
+}
+
+/// The role of a person in a team.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TeamRole {
+    pub role: Role,
+    /// Null for the whole cluster.
+    pub team: Option<Arc<str>>,
+}
+
+/// A request to continue a session in another team.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TeamChoice {
+    /// Null for the whole cluster.
+    pub team: Option<Arc<str>>,
+}
+
+/// A session in its new team.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ChosenTeam {
+    pub session: Session,
+    /// The new secret for the header `Authorization: Bearer`; null for a browser.
+    pub token: Option<String>,
 }
 
 /// A link that signs one browser in.

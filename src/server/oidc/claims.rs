@@ -8,17 +8,35 @@ use crate::error::Refusal;
 /// The maximum difference between the clocks of an issuer and of this node, in seconds.
 const SKEW_SECONDS: u64 = 60;
 
+/// The claims whose values may be email addresses, which providers write in any case.
+const ADDRESS_CLAIMS: [&str; 4] = ["email", "preferred_username", "upn", "user_email"];
+
+/// The claims that name a person. For the one who has started a job, GitLab uses `user_…`, and GitHub `actor`.
+const NAME_CLAIMS: [&str; 7] = ["actor", "email", "preferred_username", "sub", "upn", "user_email", "user_login"];
+
 /// The statements of an issuer about a subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Claims(Map<String, Value>);
+pub struct Claims {
+    trusted: Map<String, Value>,
+    unverified_email: Option<Value>,
+}
 
 impl Claims {
-    /// Takes the claims, except an email address that the issuer has not verified: anybody could have entered it.
-    pub(crate) fn new(mut claims: Map<String, Value>) -> Self {
-        if !claims.get("email_verified").is_some_and(|flag| contains(flag, "true")) {
-            claims.remove("email");
-        }
-        Self(claims)
+    /// Takes the claims. An email address that the issuer has not verified is set aside: anybody could have entered it.
+    pub(crate) fn new(mut trusted: Map<String, Value>) -> Self {
+        let is_verified = trusted.get("email_verified").is_some_and(|flag| contains(flag, "true", str::eq));
+        let unverified_email = if is_verified { None } else { trusted.remove("email") };
+        Self { trusted, unverified_email }
+    }
+
+    /// Returns the email address that does not count, unless there is one that does.
+    pub fn unverified_email(&self) -> Option<&str> {
+        self.unverified_email.as_ref()?.as_str().filter(|_| !self.trusted.contains_key("email"))
+    }
+
+    /// Iterates over all names of a person in the claims, verified or not. They may deny something, but grant nothing.
+    pub fn alleged_names(&self) -> impl Iterator<Item = &str> {
+        NAME_CLAIMS.into_iter().filter_map(|name| self.text(name)).chain(self.unverified_email())
     }
 
     /// Returns the URL of the issuer.
@@ -33,19 +51,23 @@ impl Claims {
 
     /// Returns a claim if it is a text. `name` is as for [`Self::has`].
     pub fn text(&self, name: &str) -> Option<&str> {
-        find(&self.0, name)?.as_str()
+        find(&self.trusted, name)?.as_str()
     }
 
     /// Returns whether a claim equals `value`, or is a list that contains it. Numbers and flags are compared as text.
     ///
+    /// An email address matches in any case of its ASCII letters. Others could pass for those of another address.
+    ///
     /// Dots in `name` lead to nested claims. A claim whose own name contains dots is found too.
     pub fn has(&self, name: &str, value: &str) -> bool {
-        find(&self.0, name).is_some_and(|claim| contains(claim, value))
+        let is_address = ADDRESS_CLAIMS.contains(&name) && value.contains('@');
+        let equals = if is_address { str::eq_ignore_ascii_case } else { str::eq };
+        find(&self.trusted, name).is_some_and(|claim| contains(claim, value, equals))
     }
 
     /// Iterates over the names of the outermost claims.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.0.keys().map(String::as_str)
+        self.trusted.keys().map(String::as_str)
     }
 
     /// Checks that the claims are valid at the time `now`, give or take a minute.
@@ -63,13 +85,14 @@ impl Claims {
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&Value> {
-        self.0.get(name)
+        self.trusted.get(name)
     }
 
     /// Adds those claims of `other` that are missing here.
     pub(crate) fn complete_with(&mut self, other: Self) {
-        for (name, value) in other.0 {
-            self.0.entry(name).or_insert(value);
+        self.unverified_email = self.unverified_email.take().or(other.unverified_email);
+        for (name, value) in other.trusted {
+            self.trusted.entry(name).or_insert(value);
         }
     }
 
@@ -77,7 +100,7 @@ impl Claims {
     #[expect(clippy::cast_possible_truncation, reason = "the cast drops a fraction of a second, and saturates")]
     fn seconds(&self, name: &'static str) -> Result<Option<u64>, Refusal> {
         let read = |time: &Value| time.as_f64().map(|seconds| seconds as u64).ok_or(Refusal::Claim(name));
-        self.0.get(name).map(read).transpose()
+        self.trusted.get(name).map(read).transpose()
     }
 }
 
@@ -86,12 +109,12 @@ fn find<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
     claims.get(name).or_else(|| name.match_indices('.').find_map(nested))
 }
 
-fn contains(claim: &Value, wanted: &str) -> bool {
+fn contains(claim: &Value, wanted: &str, equals: fn(&str, &str) -> bool) -> bool {
     match claim {
-        Value::String(text) => text == wanted,
+        Value::String(text) => equals(text, wanted),
         Value::Bool(flag) => wanted.parse() == Ok(*flag),
         Value::Number(number) => number.to_string() == wanted,
-        Value::Array(items) => items.iter().any(|item| contains(item, wanted)),
+        Value::Array(items) => items.iter().any(|item| contains(item, wanted, equals)),
         Value::Null | Value::Object(_) => false,
     }
 }
@@ -140,5 +163,18 @@ mod tests {
         let mut unverified = claims(json!({"email": "a@b"}));
         unverified.complete_with(claims(json!({"email_verified": true})));
         assert_eq!(unverified.text("email"), None);
+    }
+
+    #[test]
+    fn only_addresses_match_in_any_case() {
+        let claims = claims(json!({
+            "email": "First@Example.com", "email_verified": true, "upn": "\u{212a}im@example.com",
+            "preferred_username": "First", "sub": "First@Example.com",
+        }));
+        assert!(claims.has("email", "first@example.COM"));
+        for (name, value) in [("upn", "kim@example.com"), ("preferred_username", "first"), ("sub", "first@example.com")]
+        {
+            assert!(!claims.has(name, value), "{name}");
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Role;
+use super::{Person, Role};
 
 /// The name of a claim, and one of its values.
 pub type Claim = (Arc<str>, Arc<str>);
@@ -25,4 +25,13 @@ pub struct RoleBinding {
     pub role: Role,
     /// The team to which the role is confined; `None` for the whole cluster.
     pub team: Option<Arc<str>>,
+}
+
+impl RoleBinding {
+    /// Returns `true` if the binding matches a person who has signed in.
+    pub fn admits(&self, person: &Person) -> bool {
+        self.audience.is_none()
+            && self.issuer == person.issuer
+            && self.claims.iter().all(|claim| person.claims.binary_search(claim).is_ok())
+    }
 }

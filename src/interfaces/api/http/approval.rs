@@ -32,7 +32,7 @@ impl Api {
 /// 403 if the caller could not make the change, is no person, or is the requester.
 pub(crate) fn approver(request: &ChangeRequest, caller: &Caller) -> Result<PersonName, Problem> {
     authorize(caller, if request.needs_admin { Role::Admin } else { Role::Operator })?;
-    if is_requester(request, caller) {
+    if is_requester(request, caller) || is_named(request, caller)? {
         return Err(Rejection::from(ApprovalRejection::OwnChange).into());
     }
     let no_person =
@@ -48,6 +48,17 @@ pub(crate) fn may_withdraw(request: &ChangeRequest, caller: &Caller) -> bool {
 fn is_requester(request: &ChangeRequest, caller: &Caller) -> bool {
     let requester = &request.requester;
     requester.token == caller.token || requester.person.is_some() && requester.person == caller.person
+}
+
+/// Returns `true` if the JWT that made a request names the caller.
+fn is_named(request: &ChangeRequest, caller: &Caller) -> Result<bool, Problem> {
+    let named = description(request)?.named;
+    Ok(caller.person.as_ref().is_some_and(|person| named.contains(person.text())))
+}
+
+fn description(request: &ChangeRequest) -> Result<Description, Problem> {
+    serde_json::from_str(&request.account.description)
+        .map_err(|_| Problem::new(Code::Internal, "the description of a change request cannot be read"))
 }
 
 /// Returns the name of a request's state in the API.
@@ -71,8 +82,7 @@ pub(crate) fn request_body(
     caller: &Caller,
     now: DeadlineTime,
 ) -> Result<rest::ChangeRequest, Problem> {
-    let Description { consequences, groups, edits, effect } = serde_json::from_str(&request.account.description)
-        .map_err(|_| Problem::new(Code::Internal, "the description of a change request cannot be read"))?;
+    let Description { consequences, groups, edits, effect, .. } = description(request)?;
     let (ending, expires_at) = (request.ending(now), rfc3339(request.requested_at + REQUEST_OPEN_MS));
     let decided = |Decision { by, at, comment, .. }: &Decision| RequestDecision {
         by: by.clone(),

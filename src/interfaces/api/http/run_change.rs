@@ -191,7 +191,7 @@ async fn propose(api: &Api, write: &WriteRequest, view: &View, planned: Planned)
     if planned.change.emergency.is_some() && write.caller.role < Role::Admin {
         return Err(Problem::at(Code::Forbidden, "/emergency", "only an administrator can declare an emergency"));
     }
-    let account = planned.account();
+    let account = planned.account(write.caller.named.iter().map(|name| name.text().clone()).collect());
     if let Some(account) = &account {
         // `apply` may run every minute, and must not write to the log each time.
         let team = write.caller.team.as_ref();

@@ -42,20 +42,21 @@ impl Draft {
     ) -> Self {
         let (groups, edits) = (edits::rollouts(comparison, impact).await, edits::of(comparison));
         let (title, consequences) = consequences::of(comparison, effect, additions, routes);
-        let description = Description { consequences, groups, edits, effect: Effect::default() };
+        let description = Description { consequences, groups, edits, ..Description::default() };
         Self { title, comment, description, secret: None }
     }
 }
 
 impl Planned {
-    /// Returns the account with which the change has to be requested; `None` if it may be made at once.
-    pub fn account(&self) -> Option<Account> {
+    /// Returns the account with which the change has to be requested; `None` if it may be made at once. `named` are
+    /// the people whom the requester's JWT names.
+    pub fn account(&self, named: Vec<Arc<str>>) -> Option<Account> {
         let Draft { title, comment, description, secret } = self.draft.as_ref()?;
         self.change.emergency.is_none().then(|| Account {
             fingerprint: self.change.fingerprint(*secret),
             title: title[..title.floor_char_boundary(DETAIL_BYTES_MAX)].into(),
             comment: Arc::clone(comment),
-            description: encode(Description { effect: self.effect.clone(), ..description.clone() }).into(),
+            description: encode(Description { effect: self.effect.clone(), named, ..description.clone() }).into(),
         })
     }
 }

@@ -32,13 +32,10 @@ impl Fleet {
         self.people.after(after.map(Arc::from))
     }
 
-    /// Returns the binding that gives a person a role and a team, or `None` if the person has no access.
+    /// Returns the binding that gives a person a role and a team until the person chooses another team, or `None` if
+    /// the person has no access.
     pub fn binding_of(&self, person: &Person) -> Option<&Arc<RoleBinding>> {
-        self.strongest_binding(|binding| {
-            binding.audience.is_none()
-                && binding.issuer == person.issuer
-                && binding.claims.iter().all(|claim| person.claims.binary_search(claim).is_ok())
-        })
+        self.strongest_binding(|binding| binding.admits(person))
     }
 
     /// Returns the one binding that counts among those that match: that with the highest role, then one without a team,

@@ -66,6 +66,7 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
         actor: actor_name(operator, &name),
         person: None,
         responsible: None,
+        named: Vec::new(),
         token: format!("{TOKEN_PREFIX}{name}").into(),
         team: None,
         credential: Credential::Region,

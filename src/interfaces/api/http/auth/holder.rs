@@ -1,9 +1,10 @@
 //! Holders: the API tokens and the people in whose name sessions exist.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_base::access::secrets;
-use ampora_fleet::records::{Person, RoleBinding, Token};
+use ampora_fleet::records::{Person, Role, RoleBinding, Token};
 use ampora_fleet::state::Fleet;
 use ampora_time::DeadlineTime;
 
@@ -36,11 +37,30 @@ impl Holder {
         }
     }
 
+    /// Returns the person with this ID in a team, or in the whole cluster, if a binding gives the person a role there.
+    pub(crate) fn in_team(api: &Api, id: &str, team: Option<&str>) -> Option<Self> {
+        let fleet = api.whole().backend.view().fleet;
+        let person = fleet.person(id)?;
+        Some(Self::of_person(person, fleet.strongest_binding(|it| it.team.as_deref() == team && it.admits(person))?))
+    }
+
+    /// Returns the highest role that the person with this ID has in each team, and in the whole cluster.
+    pub(crate) fn roles(api: &Api, id: &str) -> BTreeMap<Option<Arc<str>>, Role> {
+        let (fleet, mut roles) = (api.whole().backend.view().fleet, BTreeMap::new());
+        let Some(person) = fleet.person(id) else { return roles };
+        for binding in fleet.role_bindings(None).filter(|binding| binding.admits(person)) {
+            let role = roles.entry(binding.team.clone()).or_insert(binding.role);
+            *role = binding.role.max(*role);
+        }
+        roles
+    }
+
     pub(crate) fn of_person(person: &Person, binding: &RoleBinding) -> Self {
         let caller = Caller {
             actor: Arc::clone(person.name.text()),
             person: Some(person.name.clone()),
             responsible: Some(person.name.clone()),
+            named: Vec::new(),
             token: Arc::clone(&person.id),
             role: binding.role,
             team: binding.team.clone(),
@@ -54,6 +74,7 @@ impl Holder {
             actor: Arc::clone(token.owner.as_ref().map_or(&token.name, |owner| owner.text())),
             person: token.owner.clone(),
             responsible: token.owner.as_ref().or(token.creator.as_ref()).cloned(),
+            named: Vec::new(),
             token: Arc::clone(&token.id),
             role: token.role,
             team: token.team.clone(),

@@ -69,6 +69,7 @@ impl VerifiedJwt {
             person: None,
             // GitLab names the person who has started a job.
             responsible: claims.text("user_email").and_then(PersonName::parse).or_else(|| person_name(&fleet, claims)),
+            named: claims.alleged_names().filter_map(PersonName::parse).chain(person_name(&fleet, claims)).collect(),
             token: format!("binding:{}", binding.name).into(),
             role: binding.role,
             team: binding.team.clone(),
@@ -116,7 +117,11 @@ pub(crate) async fn ask_issuer<T>(
 /// Describes claims that no binding matches. Their names help to write a binding; their values may be private.
 pub(crate) fn unbound(claims: &Claims) -> String {
     let names = claims.names().collect::<Vec<_>>().join(", ");
-    format!("no role binding matches the subject {:?}, whose claims are {names:?}", printable(claims.subject()))
+    let dropped = claims.unverified_email().map_or("", |_| "; `email` does not count without `email_verified`");
+    format!(
+        "no role binding matches the subject {:?}, whose claims are {names:?}{dropped}",
+        printable(claims.subject())
+    )
 }
 
 /// Logs why a JWT or a sign-in at the provider was refused.

@@ -51,6 +51,8 @@ pub struct Caller {
     /// That person, or else the one who is known to be behind the program: the creator of its token, or the person whom
     /// its JWT names. This person cannot approve the caller's requests.
     pub responsible: Option<PersonName>,
+    /// All the names of a person in the caller's JWT, verified or not. None of them can approve its requests.
+    pub(crate) named: Vec<PersonName>,
     /// The ID of the token, or of the person, binding or cluster that takes its place. Names are not unique.
     pub token: Arc<str>,
     /// The role.

@@ -34,6 +34,7 @@ pub(super) fn proxy_user<B>(api: &Api, request: &http::Request<B>) -> Result<Opt
         actor: user.into(),
         person: PersonName::parse(user),
         responsible: PersonName::parse(user),
+        named: Vec::new(),
         token: format!("proxy-{}", hex::encode(&ampora_base::access::secrets::hash(user)[..8])).into(),
         role,
         team: None,

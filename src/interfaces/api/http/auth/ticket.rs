@@ -23,27 +23,32 @@ const CATCH_UP_SLEEP: Duration = Duration::from_millis(20);
 /// The text before a ticket that is a bearer token. It begins like an API token, for the sake of secret scanners.
 const BEARER_PREFIX: &str = "amp_session_";
 
-/// Refers to a session or login link. Its text form is `<log index>_<holder ID>_<secret>`.
+/// Refers to a session or login link. Its text form is `<log index>_<holder ID>_<secret>`, and then `~<team>` if a
+/// person has chosen one.
 pub(crate) struct Ticket {
     /// The log index at which the session or link was stored, or 0 for [`SessionScope::Node`].
     pub(crate) log_index: u64,
     holder_id: Arc<str>,
     secret: String,
+    /// The chosen team, which is empty for the whole cluster. It needs no protection, because each request checks it
+    /// against the bindings.
+    pub(crate) team: Option<Arc<str>>,
 }
 
 impl Ticket {
     /// Creates a ticket with a secret of 256 random bits.
     pub(crate) fn new(api: &Api, holder: &Holder) -> Ticket {
-        Ticket { log_index: 0, holder_id: Arc::clone(holder.id()), secret: auth::random_hex(api) }
+        Ticket { log_index: 0, holder_id: Arc::clone(holder.id()), secret: auth::random_hex(api), team: None }
     }
 
     pub(crate) fn parse(text: &str) -> Option<Ticket> {
+        let (text, team) = text.split_once('~').map_or((text, None), |(text, team)| (text, Some(team.into())));
         let (index, rest) = text.split_once('_')?;
         let (holder_id, secret) = rest.rsplit_once('_')?;
-        Some(Ticket { log_index: index.parse().ok()?, holder_id: holder_id.into(), secret: secret.to_owned() })
+        Some(Ticket { log_index: index.parse().ok()?, holder_id: holder_id.into(), secret: secret.to_owned(), team })
     }
 
-    pub(super) fn from_bearer_token(token: &str) -> Option<Ticket> {
+    pub(crate) fn from_bearer_token(token: &str) -> Option<Ticket> {
         Ticket::parse(token.strip_prefix(BEARER_PREFIX)?)
     }
 
@@ -71,9 +76,13 @@ impl Ticket {
         if self.log_index == 0 { SessionScope::Node } else { SessionScope::Cluster }
     }
 
-    /// Returns the holder of the ticket, unless it has lost access.
+    /// Returns the holder of the ticket, unless it has lost access. No other team takes the place of a chosen one, in
+    /// which the next change would then be made.
     pub(crate) fn holder(&self, api: &Api) -> Option<Holder> {
-        Holder::with_id(api, &self.holder_id)
+        match self.team.as_deref() {
+            Some(team) => Holder::in_team(api, &self.holder_id, Some(team).filter(|team| !team.is_empty())),
+            None => Holder::with_id(api, &self.holder_id),
+        }
     }
 
     /// Returns the user of the session, unless it has ended.
@@ -109,7 +118,8 @@ impl Ticket {
 
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}_{}_{}", self.log_index, self.holder_id, self.secret)
+        write!(f, "{}_{}_{}", self.log_index, self.holder_id, self.secret)?;
+        self.team.iter().try_for_each(|team| write!(f, "~{team}"))
     }
 }
 

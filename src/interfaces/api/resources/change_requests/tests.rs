@@ -222,12 +222,14 @@ async fn nobody_approves_the_request_of_a_jwt_that_names_them() {
     let (site, issuer) = (Site::new("always").await, TestProvider::start());
     let binding = json!({"issuer": issuer.url, "audience": "fleet", "claims": {"project_id": "7"}, "role": "operator"});
     site.app.put_binding("deploy", &binding).await.ok(201);
-    for (claim, number) in [("user_email", 1), ("preferred_username", 3)] {
-        let jwt = issuer.jwt(&json!({"sub": "job", "aud": "fleet", "project_id": 7, claim: "Mara"}));
-        let put =
-            site.app.request(Method::PUT, "/api/v1/groups/prod").header("authorization", &format!("Bearer {jwt}"));
-        let request = put.json(&version(number)).send().await.ok(202);
+    for claim in ["user_email", "preferred_username", "email", "user_login", "actor", "upn", "sub"] {
+        let mut claims = json!({"sub": "job", "aud": "fleet", "project_id": 7, "user_email": "other@example.com"});
+        claims[claim] = json!("Mara");
+        let put = site.app.request(Method::PUT, "/api/v1/groups/prod");
+        let put = put.header("authorization", &format!("Bearer {}", issuer.jwt(&claims)));
+        let request = put.json(&version(3)).send().await.ok(202);
         site.answer("mara", "approve", &request).await.problem(403, "own_change");
+        site.answer("admin", "withdraw", &request).await.ok(200);
     }
 }
 

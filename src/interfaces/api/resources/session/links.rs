@@ -128,8 +128,12 @@ async fn issue_link(
         })
     };
     let expires_at = rfc3339(api.backend.now().wall_time + LINK_LIFETIME_MS);
+    let team = (caller.team != holder.caller.team).then(|| caller.team.clone().unwrap_or_default());
+    let holder = Holder::in_team(api, &caller.token, caller.team.as_deref()).unwrap_or(holder);
     let author = Author { holder, request_id, client };
-    Ok((issue_ticket(api, &author, parent.map(|(scope, _)| scope), make_change).await?, expires_at))
+    let mut ticket = issue_ticket(api, &author, parent.map(|(scope, _)| scope), make_change).await?;
+    ticket.team = team;
+    Ok((ticket, expires_at))
 }
 
 /// Redeems a link. If another request redeems it first, a ticket is still returned, but refers to no session.
@@ -154,6 +158,7 @@ pub(super) async fn redeem(
         return Ok(None);
     };
     let mut ticket = Ticket::new(api, &holder);
+    ticket.team = code.team;
     let change = BrowserChange::RedeemLink { link, session: ticket.hash() };
     ticket.log_index = scope.store_change(api, &Author { holder, request_id, client }, change).await?;
     Ok(Some(ticket))

@@ -7,7 +7,9 @@ mod tests;
 
 use std::time::Duration;
 
-use ampora_api_types::session::{Authentication, SHOW_SESSION, SIGN_IN, SIGN_OUT, Session, SignIn};
+use ampora_api_types::session::{
+    Authentication, CHOOSE_TEAM, ChosenTeam, SHOW_SESSION, SIGN_IN, SIGN_OUT, Session, SignIn, TeamChoice, TeamRole,
+};
 use ampora_fleet::records::{BrowserChange, BrowserSession};
 use ampora_time::DeadlineTime;
 use ampora_time::timestamp::rfc3339;
@@ -27,7 +29,7 @@ use crate::http::auth::{self, Access, Caller, Credential, role_name, unauthentic
 use crate::http::backend::ProposeError;
 use crate::http::browser::{self, RequestedUrl};
 use crate::http::extract;
-use crate::http::extract::{ClientAddr, RequestId};
+use crate::http::extract::{ClientAddr, RequestId, WriteRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::Resource;
 use crate::http::route::{Route, VIEWER};
@@ -72,6 +74,14 @@ fn routes() -> Vec<Route> {
             .with_proposal_errors()
             .errors(ANONYMOUS_BODY_ERRORS)
             .errors(&[Code::IssuerUnavailable, Code::LimitReached]),
+        Route::new(CHOOSE_TEAM, VIEWER, choose_team)
+            .description(
+                "A browser gets a new cookie, and a command line a new token. The previous one keeps its team.",
+            )
+            .example(json!({"team": "pay"}))
+            .returns(200, "The user")
+            .errors(ANONYMOUS_BODY_ERRORS)
+            .errors(&[Code::IdempotencyKeyInvalid, Code::TeamNotFound]),
         Route::new(SIGN_OUT, VIEWER, sign_out)
             .description(
                 "Ends the session on every node, with its links and the sessions that they have started. The cookie \
@@ -114,6 +124,33 @@ async fn sign_in(
     let cookie = ticket::cookie(&api, &url, &ticket.to_string(), SESSION_LIFETIME_MS)?;
     let session = describe_session(&api, &caller, Authentication::Cookie);
     Ok(([(SET_COOKIE, cookie)], Extension(caller), Json(session)).into_response())
+}
+
+async fn choose_team(
+    State(api): State<Api>,
+    url: RequestedUrl,
+    headers: HeaderMap,
+    write: WriteRequest,
+) -> Result<Response, Problem> {
+    let TeamChoice { team } = write.json()?;
+    let bearer = auth::bearer_token(&headers);
+    let ticket = bearer.map_or_else(|| Ticket::from_cookie(&api, &headers), Ticket::from_bearer_token);
+    let (Some(mut ticket), Credential::Session { left_ms, .. }, Some(_)) =
+        (ticket, write.caller.credential, &write.caller.person)
+    else {
+        return Err(Problem::new(Code::Forbidden, "only a person who has signed in can choose a team"));
+    };
+    ticket.team = Some(team.unwrap_or_default());
+    let caller = ticket
+        .caller(&api)
+        .ok_or_else(|| Problem::new(Code::TeamNotFound, "no role binding gives you a role there"))?;
+    if bearer.is_some() {
+        let session = describe_session(&api, &caller, Authentication::Token);
+        return Ok(Json(ChosenTeam { session, token: Some(ticket.bearer_token()) }).into_response());
+    }
+    let cookie = ticket::cookie(&api, &url, &ticket.to_string(), left_ms)?;
+    let session = describe_session(&api, &caller, Authentication::Cookie);
+    Ok(([(SET_COOKIE, cookie)], Json(ChosenTeam { session, token: None })).into_response())
 }
 
 /// Reads the JSON body of a request that has no credentials. A page of another origin may not send one.
@@ -209,7 +246,9 @@ fn session_lifetime_ms(api: &Api, holder: &Holder) -> u64 {
 
 fn describe_session(api: &Api, caller: &Caller, via: Authentication) -> Session {
     let left_ms = if let Credential::Session { left_ms, .. } = caller.credential { Some(left_ms) } else { None };
+    let roles = Some(Holder::roles(api, &caller.token)).filter(|roles| roles.len() > 1).unwrap_or_default();
     Session {
+        choices: roles.into_iter().map(|(team, role)| TeamRole { role: role_name(role), team }).collect(),
         expires_at: left_ms.map(|left_ms| rfc3339(api.backend.now().wall_time + left_ms)),
         name: caller.actor.clone(),
         person: caller.person.as_ref().map(|person| person.text().clone()),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ampora_api_types::session::{self as rest, BEGIN_SIGN_IN, NewAttempt, Provider, ProviderAnswer, SHOW_PROVIDER};
 use ampora_fleet::proposal::SignInPerson;
-use ampora_fleet::records::{BrowserChange, BrowserSession, Person};
+use ampora_fleet::records::{BrowserChange, BrowserSession, Person, RoleBinding};
 use ampora_fleet::state::Fleet;
 use ampora_oidc::{Attempt, Claims, Issuers, RelyingParty};
 use ampora_regions::error::printable;
@@ -92,7 +92,14 @@ pub(super) async fn finish(
     let (binding, earlier) = (fleet.binding_of(&person), Holder::with_id(api, &person.id));
     let Some(binding) = binding else {
         log_refusal(client, &unbound(&claims));
-        let detail = format!("no role binding matches {}; ask an administrator for access", person.name);
+        let asks_for_email =
+            |it: &Arc<RoleBinding>| it.issuer == person.issuer && it.claims.iter().any(|(name, _)| &**name == "email");
+        let reason = if claims.unverified_email().is_some() && fleet.role_bindings(None).any(asks_for_email) {
+            ", whose email address does not count because the provider has not verified it"
+        } else {
+            ""
+        };
+        let detail = format!("no role binding matches {}{reason}; ask an administrator for access", person.name);
         if let Some(holder) = earlier {
             // The provider has withdrawn a claim, so the person's other sessions lose their role too.
             Author { holder, request_id, client }.submit(api, SignInPerson { person, session: None }.into()).await?;

@@ -31,6 +31,8 @@ pub(in crate::client) struct Context {
     pub(in crate::client) token: Option<String>,
     /// The name under which the token acts, for display.
     pub(in crate::client) user: Option<String>,
+    /// The team in which it acts, for display.
+    pub(in crate::client) team: Option<String>,
     /// The end of the session in RFC 3339, for display.
     pub(in crate::client) expires_at: Option<String>,
 }

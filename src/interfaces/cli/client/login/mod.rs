@@ -62,10 +62,17 @@ pub(crate) fn login(args: LoginArgs, leading_args: ConnectionArgs, process: &Pro
     })?;
     let until = session.expires_at.as_ref().map(|at| format!(", until {}", cell(at))).unwrap_or_default();
     let (user, role) = (cell(&session.name), cell(&session.role));
-    let text = format!("signed in as {user} ({role}){until}; the current context is {}\n", cell(&name));
+    let team = session.team.as_ref().map(|team| format!(" in team {}", cell(team))).unwrap_or_default();
+    let mut text = format!("signed in as {user} ({role}{team}){until}; the current context is {}\n", cell(&name));
+    for other in session.choices.iter().filter(|choice| choice.team != session.team) {
+        let option =
+            other.team.as_ref().map_or_else(|| "--no-team".to_owned(), |team| format!("--team {}", cell(team)));
+        text += &format!("`ampora context use {} {option}` makes you {} there\n", cell(&name), cell(&other.role));
+    }
     Contexts::update(process, |contexts| {
         let (user, expires_at) = (Some(session.name.to_string()), session.expires_at);
-        contexts.by_name.insert(name.clone(), Context { token: Some(token), user, expires_at, ..saved });
+        let team = session.team.as_deref().map(str::to_owned);
+        contexts.by_name.insert(name.clone(), Context { token: Some(token), user, team, expires_at, ..saved });
         contexts.current = Some(name);
         Ok(())
     })?;
@@ -140,7 +147,7 @@ pub(crate) fn logout(connection: ConnectionArgs, process: &ProcessContext) -> Re
     let saved = contexts.get(name)?;
     let settings = connect::from_context(name, saved, connection.client.clone())?;
     Contexts::update(process, |contexts| {
-        let signed_out = Context { token: None, user: None, expires_at: None, ..saved.clone() };
+        let signed_out = Context { token: None, user: None, team: None, expires_at: None, ..saved.clone() };
         contexts.by_name.insert(name.to_owned(), signed_out);
         Ok(())
     })?;

@@ -139,3 +139,23 @@ it('`ampora login` signs the command line in through the provider', async () => 
   })
   expect(record.actor).toBe('ada@example.com')
 })
+
+it('a person in two teams switches between them, in every tab', async () => {
+  for (const team of ['pay', 'shop']) {
+    await node.call('PUT', `/teams/${team}`, {})
+    await node.call('PUT', `/groups/${team}-hosts`, { selector: '*', team })
+    await node.call('PUT', `/role-bindings/${team}`, { claims: { groups: team }, role: 'operator', team })
+  }
+  for (const other of nodes) await until('the bindings', async () => (await other.get('/role-bindings')).items[2])
+  const page = await signedIn('joan', '/groups')
+  await sees(page, 'pay-hosts')
+  const other = await page.context().newPage()
+  await other.goto(page.url())
+  await sees(other, 'pay-hosts')
+  await press(page, 'Switch team: Team pay')
+  await page.getByRole('menuitem', { name: 'Team shop' }).click()
+  for (const tab of [page, other]) await tab.getByRole('button', { name: 'Switch team: Team shop' }).waitFor()
+  expect(await inspect(page)).toEqual([])
+  await open(page, '/groups')
+  await sees(page, 'shop-hosts')
+})

@@ -11,6 +11,7 @@ const SCOPES = { openid: ['sub'], email: ['email', 'email_verified'], groups: ['
 const ACCOUNTS: Record<string, object> = {
   ada: { groups: ['ops'] },
   grace: { access: { roles: ['read'] } },
+  joan: { groups: ['pay', 'shop'] },
   mallory: {},
 }
 

@@ -154,3 +154,50 @@ async fn a_person_cannot_revoke_the_last_admin_token() {
     let revoke = browser_request(&app, &cookie, Method::DELETE, "/api/v1/tokens/admin");
     revoke.send().await.problem(409, "last_admin_token");
 }
+
+#[tokio::test]
+async fn an_address_matches_in_any_case_and_a_refusal_names_an_unverified_one() {
+    let (app, provider) = app().await;
+    let account = |is_verified: bool| json!({"email": "First@Example.com", "email_verified": is_verified});
+    let refusal = async || sign_in_as(&app, &provider, &account(false)).await.problem(403, "forbidden").to_string();
+    assert!(!refusal().await.contains("not verified"));
+    app.put_binding("first", &json!({"claims": {"email": "first@example.com"}, "role": "admin"})).await.ok(201);
+    assert!(refusal().await.contains("the provider has not verified it"));
+    assert_eq!(sign_in_as(&app, &provider, &account(true)).await.ok(200)["role"], "admin");
+}
+
+#[tokio::test]
+async fn a_person_in_several_teams_chooses_among_them() {
+    let (app, provider) = app().await;
+    for (team, group, role) in [("pay", "ops", "admin"), ("shop", "ops", "operator"), ("web", "web", "admin")] {
+        app.as_admin(Method::PUT, &format!("/teams/{team}")).json(&json!({})).send().await.ok(201);
+        app.put_binding(team, &json!({"claims": {"groups": group}, "role": role, "team": team})).await.ok(201);
+    }
+    app.as_admin(Method::DELETE, "/role-bindings/ops").send().await;
+    let signed_in = sign_in_as(&app, &provider, &ada()).await;
+    let choices = [(None, "viewer"), (Some("pay"), "admin"), (Some("shop"), "operator")];
+    assert_eq!(signed_in.ok(200)["choices"], json!(choices.map(|(team, role)| json!({"team": team, "role": role}))));
+    let call = |cookie: &str, method, path: &str| browser_request(&app, cookie, method, &format!("/api/v1{path}"));
+    let pay = cookie_from(&signed_in);
+    let choose =
+        async |team: Option<&str>| call(&pay, Method::PUT, "/session/team").json(&json!({"team": team})).send().await;
+    for (team, role) in choices {
+        let chosen = choose(team).await;
+        assert_eq!(chosen.ok(200)["token"], Value::Null, "a page must not learn the cookie");
+        let session = call(&cookie_from(&chosen), Method::GET, "/session").send().await.ok(200);
+        assert_eq!([&session["team"], &session["role"]], [&json!(team), &json!(role)]);
+    }
+    choose(Some("web")).await.problem(404, "team_not_found");
+    assert!(!is_signed_in(&app, &format!("{pay}~web")).await);
+
+    let shop = cookie_from(&choose(Some("shop")).await);
+    let put = call(&shop, Method::PUT, "/groups/edge").json(&json!({"selector": "*"}));
+    assert_eq!(put.send().await.ok(201)["team"], "shop");
+    call(&pay, Method::GET, "/groups/edge").send().await.problem(404, "group_not_found");
+    let link = call(&shop, Method::POST, "/session/links").send().await.ok(201);
+    let code = link["url"].as_str().unwrap().split_once('#').unwrap().1;
+    assert_eq!(post_session(&app, &json!({"code": code})).await.ok(200)["team"], "shop");
+
+    app.as_admin(Method::DELETE, "/role-bindings/shop").send().await;
+    assert!(!is_signed_in(&app, &shop).await && is_signed_in(&app, &pay).await);
+}

@@ -35,3 +35,6 @@ export const createLink = async () => withSecret(await unwrapWrite(api.POST('/ap
 
 /** Creates the code that signs in the command line with this challenge. It is valid for a minute. */
 export const createCode = (challenge: string) => unwrapWrite(api.POST('/api/v1/session/codes', { body: { challenge } }))
+
+/** Continues the session in another team of the person, or with null in the whole cluster. */
+export const chooseTeam = (team: string | null) => unwrapWrite(api.PUT('/api/v1/session/team', { body: { team } }))

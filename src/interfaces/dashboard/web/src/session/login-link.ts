@@ -1,5 +1,5 @@
 /** The one-time code of a login link. As a fragment, it appears in no access log. */
-const CODE = /^#([\w-]{12,})$/
+const CODE = /^#([\w-]{12,}(~[\w.-]*)?)$/
 
 /** Reads the code and removes it from the URL and the browser history. */
 export function takeCode(): string | undefined {
