@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ampora_base::entropy;
 use ampora_fleet::rows::Row;
-use ampora_ids::{KeyId, NodeId};
+use ampora_ids::NodeId;
 use ampora_storage::backup::{BackupError, Header, Reader, Summary};
 use ampora_storage::restore::{NewCluster, VerifiedBackup};
 use ampora_storage::store::{StoreOptions, check_empty};
@@ -26,9 +26,7 @@ pub struct RestoreReport {
     pub lineage: u128,
     /// The only node of the new cluster.
     pub node: NodeId,
-    /// The secrets key of the backup, if it has one.
-    pub secrets_key: Option<KeyId>,
-    /// The names of its secrets, each with its team.
+    /// The names of the backup's secrets, each with its team.
     pub secrets: Vec<Arc<str>>,
 }
 
@@ -73,30 +71,28 @@ pub fn restore(
         wall_time: clock.wall_time(),
         is_survivor: false,
     };
-    let (secrets_key, secrets) = find_secrets(&file)?;
+    let secrets = find_secrets(&file)?;
     let summary = verified.summary().clone();
     let header = verified.header().clone();
     let restored = verified.restore(data_dir, new_cluster, &StoreOptions::default())?;
     NodeIdentity { node: new_cluster.node, cluster: Some(new_cluster.lineage) }.write(data_dir)?;
     restored.finish()?;
-    Ok(RestoreReport { header, summary, lineage: new_cluster.lineage, node: new_cluster.node, secrets_key, secrets })
+    Ok(RestoreReport { header, summary, lineage: new_cluster.lineage, node: new_cluster.node, secrets })
 }
 
-/// Returns the secrets key of a backup, and the names of its secrets.
-fn find_secrets(mut file: &File) -> Result<(Option<KeyId>, Vec<Arc<str>>), RestoreError> {
-    let (mut key, mut names) = (None, Vec::new());
+/// Returns the names of a backup's secrets.
+fn find_secrets(mut file: &File) -> Result<Vec<Arc<str>>, RestoreError> {
+    let mut names = Vec::new();
     file.rewind()?;
     let mut reader = Reader::open(file)?;
     while let Some(rows) = reader.next_rows()? {
         for (_, row) in rows {
-            if let Row::Keyring(keyring) = row {
-                key = keyring.key;
-            } else if let Row::Secret(secret) = row {
+            if let Row::Secret(secret) = row {
                 names.push(secret.display_name().into());
             }
         }
     }
-    Ok((key, names))
+    Ok(names)
 }
 
 /// Chooses the ID of the restored node. A node that was removed refuses to start, so the ID must not be listed as

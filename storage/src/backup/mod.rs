@@ -22,7 +22,7 @@ use std::io;
 
 use ampora_fleet::rows::RowKey;
 use ampora_fleet::state::{FEATURE_LEVEL, Fleet};
-use ampora_ids::NodeId;
+use ampora_ids::{KeyId, NodeId};
 use ampora_time::{FleetTime, WallTime};
 use bytes::Bytes;
 pub use export::{BodyRemoved, export};
@@ -130,6 +130,8 @@ pub struct Summary {
     pub bytes: u64,
     /// SHA-256 of everything before the end chunk.
     pub sha256: [u8; 32],
+    /// The secrets key that a restored node needs, if the cluster had one.
+    pub secrets_key: Option<KeyId>,
 }
 
 /// The reason why a backup cannot be used.

@@ -8,6 +8,7 @@ use std::io::{self, Read};
 use ampora_fleet::records::Interner;
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_fleet::state::FEATURE_LEVEL;
+use ampora_ids::KeyId;
 use sha2::{Digest, Sha256};
 
 use super::{
@@ -24,6 +25,7 @@ pub struct Reader<R> {
     counts: RowCounts,
     chunks: u64,
     interner: Interner,
+    secrets_key: Option<KeyId>,
     /// The hash of the backup, set once the end chunk has been verified.
     verified_sha256: Option<[u8; 32]>,
 }
@@ -67,6 +69,7 @@ impl<R: Read> Reader<R> {
             counts: RowCounts::default(),
             chunks: 0,
             interner: Interner::default(),
+            secrets_key: None,
             verified_sha256: None,
         })
     }
@@ -116,6 +119,9 @@ impl<R: Read> Reader<R> {
         let mut row = decode(EnvelopeKind::Row, &stored.row).map_err(damaged_at(offset))?;
         self.interner.intern_row(&mut row);
         self.counts.add(&key);
+        if let Row::Keyring(keyring) = &row {
+            self.secrets_key = keyring.key;
+        }
         Ok((key, row))
     }
 
@@ -144,6 +150,7 @@ impl<R: Read> Reader<R> {
             rows: self.counts.by_name(),
             bytes: self.input.offset,
             sha256: self.verified_sha256.unwrap_or_default(),
+            secrets_key: self.secrets_key,
         })
     }
 }

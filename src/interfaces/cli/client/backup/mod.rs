@@ -110,6 +110,8 @@ struct Backup {
     rows: BTreeMap<&'static str, u64>,
     size_bytes: u64,
     sha256: String,
+    /// The id of the secrets key that a restored node needs.
+    secrets_key: Option<String>,
 }
 
 impl Backup {
@@ -128,6 +130,7 @@ impl Backup {
             rows: summary.rows.iter().copied().collect(),
             size_bytes: summary.bytes,
             sha256: hex::encode(summary.sha256),
+            secrets_key: summary.secrets_key.map(|id| id.to_string()),
         }
     }
 
@@ -149,6 +152,7 @@ const BACKUP_VIEW: Renderers<Backup> = Renderers {
             ("rows", backup.row_counts()),
             ("bytes", cell(backup.size_bytes)),
             ("sha256", cell(&backup.sha256)),
+            ("needs key", backup.secrets_key.as_ref().map_or_else(|| "none".to_owned(), cell)),
         ])
     },
     names: |backup| vec![cell(&backup.id)],

@@ -32,8 +32,9 @@ struct Restored {
     /// The secrets that the node cannot read, because its key file lacks the key of the backup.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unreadable_secrets: Vec<Arc<str>>,
+    /// The key file, if it lacks that key.
     #[serde(skip)]
-    key_file: String,
+    key_file: Option<String>,
 }
 
 const RESTORED: Renderers<Restored> = Renderers {
@@ -47,12 +48,13 @@ const RESTORED: Renderers<Restored> = Renderers {
             ("node", cell(backup.node_id)),
             ("into", dir.clone()),
         ]);
-        let secrets = (!unreadable_secrets.is_empty()).then(|| {
+        let secrets = backup.secrets_key.as_ref().zip(key_file.as_ref()).map(|(id, key_file)| {
+            let names = joined(unreadable_secrets, ", ");
             format!(
-                "9. Backups do not contain the secrets key. Write the exported key to {}.\n   \
-                 If it is lost, run `ampora secrets key rotate --discard-values`, and set these secrets again: {}\n",
+                "9. Backups do not contain the secrets key. Write the exported key {id} to {}.\n   \
+                 If it is lost, run `ampora secrets key rotate --discard-values`{}{names}\n",
                 cell(key_file),
-                joined(unreadable_secrets, ", "),
+                if names.is_empty() { "." } else { ", and set these secrets again: " },
             )
         });
         format!(
@@ -92,13 +94,14 @@ pub(super) fn run(
         .map_err(|error| ClientError::backup("restore", path, error))?;
     let original = Backup::new(path, &restored.header, &restored.summary);
     let key_file = KeyFile::of(&config);
-    let has_key = key_file.read().is_ok_and(|keys| keys.iter().any(|key| Some(key.id()) == restored.secrets_key));
+    let has_key =
+        key_file.read().is_ok_and(|keys| keys.iter().any(|key| Some(key.id()) == restored.summary.secrets_key));
     let description = Restored {
         backup: Backup { lineage: format!("{:032x}", restored.lineage), node_id: restored.node.0, ..original },
         previous_lineage: original.lineage,
         data_dir: config.node.data_dir.display().to_string(),
         unreadable_secrets: if has_key { Vec::new() } else { restored.secrets },
-        key_file: key_file.path.display().to_string(),
+        key_file: (!has_key).then(|| key_file.path.display().to_string()),
     };
     output.show(&description.into(), RESTORED, SystemClock.wall_time())
 }

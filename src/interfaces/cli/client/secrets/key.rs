@@ -8,7 +8,7 @@ use clap::Subcommand;
 use crate::CliError;
 use crate::client::CommandContext;
 use crate::client::cells::{cell, optional};
-use crate::client::output::Renderers;
+use crate::client::output::{Renderers, print_note};
 use crate::client::text::card;
 
 /// The subcommands of `ampora secrets key`.
@@ -53,7 +53,17 @@ pub(super) async fn run(context: &CommandContext, command: KeyCommand) -> Result
         KeyCommand::Show => context.show(&client.call(SHOW_SECRETS_KEY.call()).await?, STATE),
         KeyCommand::Export => context.show(&client.call(EXPORT_SECRETS_KEY.call()).await?, EXPORTED),
         KeyCommand::Rotate { discard_values } => {
-            context.show(&client.call(ROTATE_SECRETS_KEY.call().body(&RotateKey { discard_values })).await?, STATE)
+            let old = client.call(SHOW_SECRETS_KEY.call()).await?.body;
+            context.show(&client.call(ROTATE_SECRETS_KEY.call().body(&RotateKey { discard_values })).await?, STATE)?;
+            if let Some(id) = old.id.as_ref().map(cell) {
+                let place = if old.managed && !old.exported {
+                    "It was never exported, so save a new backup now."
+                } else {
+                    "Keep your copy of it, and do not overwrite that with the new key."
+                };
+                print_note(&format!("The backups made so far need the previous key {id}. {place}"));
+            }
+            Ok(())
         }
     }
 }
