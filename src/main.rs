@@ -13,6 +13,7 @@ use ampora_base::observability::logs::StderrInfo;
 use ampora_cli::{
     ProcessContext,
     args::{self, Cli},
+    no_effect,
 };
 use clap::FromArgMatches;
 
@@ -38,6 +39,7 @@ fn main() -> ExitCode {
 fn parse_args() -> Cli {
     let mut command = args::command();
     let matches = command.get_matches_mut();
+    no_effect::warn(&command, &matches);
     Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
 

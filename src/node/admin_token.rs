@@ -11,6 +11,9 @@ use ampora_fleet::state::Fleet;
 use ampora_ids::NodeId;
 use ampora_time::WallTime;
 
+/// The maximum size of the file.
+const FILE_BYTES_MAX: u64 = 1024 * 1024;
+
 /// Ensures that the token file exists. Returns the token to propose, or `None` if the fleet already has it.
 ///
 /// The proposal invalidates the node's previous token.
@@ -28,7 +31,7 @@ pub(super) fn renew(
     random: [u8; 32],
 ) -> io::Result<Option<Token>> {
     let path = admin_token_path(data_dir);
-    let stored = match std::fs::read_to_string(&path) {
+    let stored = match std::fs::File::open(&path).and_then(|file| ampora_files::read_text(file, FILE_BYTES_MAX)) {
         Ok(stored) => Some(stored.trim_end().to_owned()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => return Err(error),

@@ -14,6 +14,7 @@ mod flow;
 mod hashes;
 pub(crate) mod host;
 mod housekeeping;
+mod inputs;
 mod login;
 mod node_discovery;
 mod parts;

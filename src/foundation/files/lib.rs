@@ -1,7 +1,9 @@
-//! Replaces and renames files so that a crash leaves either the old state or the new one.
+//! Replaces and renames files so that a crash leaves either the old state or the new one, and reads text files.
 //!
 //! A new name survives a crash only after its directory was synced, so `clippy.toml` forbids other ways to rename. All
 //! functions block on file I/O.
+
+mod text;
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -9,6 +11,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use tempfile::{NamedTempFile, TempPath};
+
+pub use self::text::{read_text, read_unmarked};
 
 /// Replaces a file that has a single writer. See [`Replacement::new`].
 ///

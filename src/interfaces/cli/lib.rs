@@ -26,6 +26,7 @@ pub mod args;
 pub mod client;
 mod enroll;
 mod migrate;
+pub mod no_effect;
 mod simulate;
 #[cfg(test)]
 mod tests;
@@ -194,7 +195,9 @@ fn source_args_only(leading_args: ConnectionArgs) -> Result<SourceArgs, CliError
     if leading_args.client == ClientArgs::default() {
         Ok(leading_args.source)
     } else {
-        Err(CliError::Usage("--context, --url, --token and --output only apply to commands that connect to a node"))
+        Err(CliError::Usage(
+            "--url, --token, --context, --output and the like only apply to commands that connect to a node",
+        ))
     }
 }
 

@@ -7,10 +7,14 @@ use ampora_base::config::{self, Sources};
 use ampora_history::postgres::options;
 use ampora_storage_history::postgres::Postgres;
 
+use super::client::print_note;
 use super::{CliError, print};
 
 pub(super) fn migrate(sources: &Sources) -> Result<(), CliError> {
     let loaded = config::load(sources)?;
+    for warning in &loaded.warnings {
+        print_note(&format!("warning: {warning}"));
+    }
     let Some(options) = options(&loaded.config.postgres) else {
         return Err(CliError::Usage("Postgres is not configured: set `postgres.url` or AMPORA_POSTGRES__URL"));
     };

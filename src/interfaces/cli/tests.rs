@@ -21,6 +21,17 @@ impl Server for NoServer {
     }
 }
 
+/// Returns a process with these variables and without a terminal.
+pub(crate) fn process_with(variables: &[(&str, &str)]) -> ProcessContext {
+    ProcessContext {
+        environment: variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
+        host_name: None,
+        stderr: StderrInfo { is_terminal: false, allows_color: false },
+        is_input_terminal: false,
+        is_output_terminal: false,
+    }
+}
+
 #[test]
 fn argument_definitions_are_consistent() {
     Cli::command().debug_assert();
@@ -114,14 +125,7 @@ fn check_config_output_includes_notes_and_can_be_loaded() {
 fn exit_code_and_error(argv: &[&str]) -> String {
     let words = [&["ampora"], argv].concat();
     let cli = Cli::try_parse_from(words).unwrap();
-    let process = ProcessContext {
-        environment: BTreeMap::new(),
-        host_name: None,
-        stderr: StderrInfo { is_terminal: false, allows_color: false },
-        is_input_terminal: false,
-        is_output_terminal: false,
-    };
-    let error = run(cli, &process, &NoServer).expect_err("the command should fail");
+    let error = run(cli, &process_with(&[]), &NoServer).expect_err("the command should fail");
     format!("{:?} {error}", error.exit_code())
 }
 

@@ -84,9 +84,34 @@ impl<'a> Comparison<'a> {
             moved,
             starts: self.started.iter().map(|rollout| started(rollout, wall_time)).collect(),
             ends: self.ended.iter().map(|rollout| ended(rollout)).collect(),
-            notes: notes.flatten().collect(),
+            notes: notes.flatten().chain(self.unused_inputs(impact)).collect(),
             ..Effect::default()
         }
+    }
+
+    /// Names the parts of the request that have no effect.
+    fn unused_inputs(&self, impact: &Impact) -> Vec<String> {
+        let Self { before, after, change, .. } = *self;
+        let is_idle =
+            impact.changed + impact.offline + impact.unmanaged == 0 && after.changed_rollouts(before).is_empty();
+        let options = [("--now", change.now.is_some()), ("--expect-drop", change.expected_drop.is_some())];
+        let options = options.into_iter().filter(|(_, is_given)| *is_given && is_idle);
+        let mut notes: Vec<_> =
+            options.map(|(name, _)| format!("{name} has no effect, because no rollout starts or changes")).collect();
+        let closed = change.replaces.iter().filter(|id| before.rollout(**id).is_none_or(|it| !it.is_open()));
+        notes.extend(closed.map(|id| format!("--replaces {id} has no effect, because that is no open rollout")));
+        for group in self.groups.iter().filter_map(|name| after.group(name)).filter(|it| it.temporary.is_empty()) {
+            let Some(release) = group.assigned.as_ref().and_then(|assigned| after.release(assigned.id)) else {
+                continue;
+            };
+            let (old, version) = (before.variables(&group.name), group_version(&release.reference));
+            let unused =
+                group.variables.keys().filter(|it| !old.contains_key(*it) && !release.variables.contains_key(*it));
+            notes.extend(unused.map(|name| {
+                format!("the variable {name} has no effect in {}, because {version} does not use it", group.name)
+            }));
+        }
+        notes
     }
 
     fn quarantine_note(&self, group: &Group) -> Option<String> {

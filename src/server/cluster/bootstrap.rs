@@ -2,7 +2,7 @@
 //! founding one.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -155,10 +155,7 @@ fn read_token<'a>(join_by: &'a JoinBy, file: Option<&Path>) -> Result<(DecodedJo
 }
 
 fn read_token_file(path: &Path) -> io::Result<String> {
-    let mut text = String::new();
-    let file = std::fs::File::open(path)?;
-    file.take(TOKEN_FILE_BYTES_MAX).read_to_string(&mut text)?;
-    Ok(text)
+    ampora_files::read_text(std::fs::File::open(path)?, TOKEN_FILE_BYTES_MAX)
 }
 
 /// Returns the display name of this node: `node.name`, or the host name.

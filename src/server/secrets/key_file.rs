@@ -1,7 +1,7 @@
 //! The file that holds a node's secrets keys, one per line, the newest first.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::PathBuf;
 
 use ampora_base::config::Config;
@@ -53,11 +53,10 @@ impl KeyFile {
     /// # Errors
     /// Fails if the file cannot be read, or has a line that is neither a key, a comment nor empty.
     pub fn read(&self) -> Result<Vec<Key>, KeyFileError> {
-        let mut text = String::new();
-        match File::open(&self.path).and_then(|file| file.take(BYTES_MAX).read_to_string(&mut text)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound && self.is_managed => {}
-            result => drop(result.map_err(|cause| self.io_error(cause))?),
-        }
+        let text = match File::open(&self.path).and_then(|file| ampora_files::read_text(file, BYTES_MAX)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && self.is_managed => String::new(),
+            result => result.map_err(|cause| self.io_error(cause))?,
+        };
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
         lines.map(Key::from_text).collect::<Option<_>>().ok_or_else(|| KeyFileError::Malformed(self.path.clone()))
     }

@@ -71,6 +71,26 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
     warnings
 }
 
+/// Returns a warning for each key that differs from its default, but has no effect without another one.
+pub(super) fn without_effect(config: &Config, origins: &Origins) -> Vec<String> {
+    let has_bucket = config.backup.s3.bucket.is_some();
+    // The beginning of the names of some keys, the key that they need, and whether that is set.
+    let needs = [
+        ("admin.proxy_auth", "`admin.trusted_proxies`", !config.admin.trusted_proxies.is_empty()),
+        ("backup.keep", "`backup.directory` or `backup.s3`", has_bucket || config.backup.directory.is_some()),
+        ("backup.s3.", "`backup.s3.bucket`", has_bucket),
+        ("oidc.", "`oidc.issuer`", config.oidc.issuer.is_some()),
+        ("postgres.", "`postgres.url`", config.postgres.url.is_some()),
+    ];
+    let defaults = Config::default();
+    let changed = super::keys().filter(|key| key.display(config) != key.display(&defaults));
+    let warnings = changed.filter_map(|key| {
+        let (_, needed, _) = needs.iter().find(|(start, _, is_set)| !is_set && key.name.starts_with(start))?;
+        Some(format!("{}: `{}` has no effect without {needed}", origins.get(key.name.as_str())?, key.name))
+    });
+    warnings.collect()
+}
+
 /// Checks that `cluster.join_token_file` is only used when `cluster.join` is an address.
 fn check_join(config: &Config, report: &mut impl FnMut(&str, String)) {
     let has_token_file = config.cluster.join_token_file.is_some();

@@ -87,6 +87,7 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     });
     if problems.is_empty() {
         warnings.extend(combinations::warnings(&config));
+        warnings.extend(combinations::without_effect(&config, &origins));
         Ok(Loaded { config, file, warnings })
     } else {
         Err(ConfigError { problems })

@@ -3,7 +3,6 @@
 
 use std::{
     fs::File,
-    io::Read,
     net::SocketAddr,
     ops::RangeInclusive,
     path::{Path, PathBuf},
@@ -109,17 +108,10 @@ impl RawValue {
     }
 }
 
-/// Reads a text file of at most `bytes_max` bytes. The limit is enforced while reading, because pipes and devices
-/// report a size of zero.
+/// Reads a text file of at most `bytes_max` bytes.
 pub(super) fn read_bounded(path: &Path, bytes_max: u64) -> Result<String, String> {
-    let read_error = |error: std::io::Error| format!("cannot read {}: {error}", path.display());
-    let file = File::open(path).map_err(read_error)?;
-    let mut bytes = Vec::new();
-    file.take(bytes_max + 1).read_to_end(&mut bytes).map_err(read_error)?;
-    if bytes.len() as u64 > bytes_max {
-        return Err(format!("{} is larger than {bytes_max} bytes", path.display()));
-    }
-    String::from_utf8(bytes).map_err(|_| format!("{} is not UTF-8 text", path.display()))
+    let text = File::open(path).and_then(|file| ampora_files::read_text(file, bytes_max));
+    text.map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
 fn describe_range(range: &RangeInclusive<u64>) -> String {
@@ -186,7 +178,10 @@ mod tests {
         assert_eq!((secret.file(), secret.expose().as_str()), (Some(file.as_path()), "s3cret"));
         std::fs::write(&file, "\n").unwrap();
         assert!(raw_text("password").secret_file().unwrap_err().ends_with("is empty"));
-        assert_eq!(raw_text("/dev/zero").secret_file().unwrap_err(), "/dev/zero is larger than 65536 bytes");
+        assert_eq!(
+            raw_text("/dev/zero").secret_file().unwrap_err(),
+            "cannot read /dev/zero: it is larger than 65536 bytes"
+        );
         assert!(raw_text("absent").secret_file().unwrap_err().starts_with("cannot read"));
     }
 }

@@ -2,7 +2,7 @@
 //! file.
 
 use std::fmt;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -171,12 +171,10 @@ impl TlsFileContents {
 fn read_file(configured_file: &ConfiguredFile) -> Result<Vec<u8>, TlsError> {
     let read_error = |error| TlsError::Read(configured_file.clone(), error);
     let file = std::fs::File::open(&configured_file.path).map_err(read_error)?;
-    let mut bytes = Vec::new();
-    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(read_error)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(TlsError::TooLarge(configured_file.clone()));
-    }
-    Ok(bytes)
+    ampora_files::read_unmarked(file, FILE_BYTES_MAX).map_err(|error| {
+        let is_too_large = error.kind() == io::ErrorKind::FileTooLarge;
+        if is_too_large { TlsError::TooLarge(configured_file.clone()) } else { read_error(error) }
+    })
 }
 
 fn parse_certificates(

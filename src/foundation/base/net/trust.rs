@@ -1,6 +1,6 @@
 //! TLS client configuration for the command line and for simulated agents.
 
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -96,11 +96,9 @@ pub fn client_settings(trust: &ServerTrust, identity: Option<&Path>) -> Result<C
 }
 
 fn read_file(path: &Path) -> Result<Vec<u8>, TrustError> {
-    let mut bytes = Vec::new();
     std::fs::File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
-        .map_err(|source| TrustError::Read { path: path.to_owned(), source })?;
-    Ok(bytes)
+        .and_then(|file| ampora_files::read_unmarked(file, FILE_BYTES_MAX))
+        .map_err(|source| TrustError::Read { path: path.to_owned(), source })
 }
 
 /// Reads the certificates in a file. Fails if there are none.

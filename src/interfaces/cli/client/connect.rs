@@ -2,7 +2,7 @@
 //! configuration, in that order.
 
 use std::fs::File;
-use std::io::{ErrorKind, Read};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use ampora_api_types::client::CallError;
@@ -13,6 +13,7 @@ use url::Url;
 
 use super::contexts::file::{Context, Contexts};
 use super::error::ClientError;
+use super::output::warn_of_no_effect;
 use crate::args::{ClientArgs, ConnectionArgs, SourceArgs};
 use crate::{CliError, ProcessContext, sources};
 
@@ -57,6 +58,16 @@ pub(super) enum TokenLookup {
 
 /// Determines the node's URL, the API token and the TLS settings.
 pub(super) fn find(connection: ConnectionArgs, process: &ProcessContext) -> Result<ClientSettings, CliError> {
+    let tls_options = [("--ca-file", &connection.client.ca_file), ("--client-cert", &connection.client.client_cert)];
+    let tls_options = tls_options.map(|(name, file)| file.is_some().then_some(name));
+    let settings = find_settings(connection, process)?;
+    for option in tls_options.into_iter().flatten().filter(|_| settings.url.scheme() == "http") {
+        warn_of_no_effect(option, "the address has no TLS");
+    }
+    Ok(settings)
+}
+
+fn find_settings(connection: ConnectionArgs, process: &ProcessContext) -> Result<ClientSettings, CliError> {
     reject_region(&connection)?;
     let names_node = connection.client.url.is_some() || connection.source != SourceArgs::default();
     if names_node && connection.client.context.is_some() {
@@ -116,6 +127,7 @@ fn find_without_context(connection: ConnectionArgs, process: &ProcessContext) ->
     if let (Some(url), Some(token)) = (&explicit_url, &token)
         && is_trust_known(url)
     {
+        warn_of_unread(&connection.source, "the address and the token are given");
         return Ok(ClientSettings {
             url: url.clone(),
             token: token.clone(),
@@ -126,6 +138,7 @@ fn find_without_context(connection: ConnectionArgs, process: &ProcessContext) ->
     let url_text = explicit_url.as_ref().map(Url::as_str);
     // The local configuration does not apply to a remote node.
     let config = if explicit_url.as_ref().is_some_and(is_remote) {
+        warn_of_unread(&connection.source, "the node is on another machine");
         Config::default()
     } else {
         let is_dir_explicit = connection.source.data_dir.is_some();
@@ -159,6 +172,18 @@ fn find_without_context(connection: ConnectionArgs, process: &ProcessContext) ->
         (None, None) => ServerTrust::System,
     };
     Ok(ClientSettings { url, token: token.unwrap_or_else(|| read_token_file(token_file.as_deref())), trust, identity })
+}
+
+/// Warns of the options for the settings of a local node, where the command does not read those.
+fn warn_of_unread(source: &SourceArgs, reason: &str) {
+    let SourceArgs { config, data_dir, set } = source;
+    for (option, is_given) in
+        [("--config", config.is_some()), ("--data-dir", data_dir.is_some()), ("--set", !set.is_empty())]
+    {
+        if is_given {
+            warn_of_no_effect(option, reason);
+        }
+    }
 }
 
 /// Fails if `--region` is still set. Commands that support the option remove it before they connect.
@@ -243,8 +268,7 @@ fn read_token_file(path: Option<&Path>) -> TokenLookup {
     };
     let read = || -> Result<String, String> {
         let file = File::open(path).map_err(|error| error.to_string())?;
-        let mut text = String::new();
-        file.take(TOKEN_FILE_BYTES_MAX).read_to_string(&mut text).map_err(|error| error.to_string())?;
+        let text = ampora_files::read_text(file, TOKEN_FILE_BYTES_MAX).map_err(|error| error.to_string())?;
         Ok(text.trim_end().to_owned())
     };
     let from = path.display().to_string();

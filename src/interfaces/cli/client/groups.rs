@@ -231,6 +231,9 @@ async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     let revision = args.parts.merge_into(&mut body, before.as_ref())?.or(revision);
     let query = args.overrides.query(&args.effect);
     let reply = context.client.call(PUT_GROUP.at([&args.name]).query(&query).at_revision(revision).body(&body)).await?;
+    if args.pace.is_some() && reply.body.plan.is_some() {
+        super::warn_of_no_effect("--pace", "the group follows its plan until --no-plan");
+    }
     let renderers = match reply.status {
         _ if args.effect.dry_run => DRY_RUN,
         StatusCode::CREATED => CREATED,

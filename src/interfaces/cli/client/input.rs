@@ -22,6 +22,11 @@ pub(super) fn open(path: &Path) -> Result<File, ClientError> {
     file.map_err(read_error(path))
 }
 
+/// Reads a text of at most `bytes_max` bytes from a file, or from standard input for `-`.
+pub(super) fn read_text(path: &Path, bytes_max: u64) -> Result<String, ClientError> {
+    ampora_files::read_text(open(path)?, bytes_max).map_err(read_error(path))
+}
+
 /// Returns a function that converts an I/O error into a [`ClientError::File`] for `path`.
 pub(super) fn read_error(path: &Path) -> impl Fn(io::Error) -> ClientError {
     move |source| ClientError::File { path: path.to_owned(), source }

@@ -87,8 +87,9 @@ pub(super) use enrollment::parse_label;
 pub use error::ClientError;
 pub use login::LoginArgs;
 pub(super) use login::{login, logout};
-pub(super) use output::print_note;
+pub(super) use output::{print_note, warn_of_no_effect};
 pub(super) use text::escape;
+pub(super) use times::parse_seconds_or_zero;
 pub(super) use token_file::read_token;
 
 /// The HTTP client and output settings of a command.

@@ -83,6 +83,11 @@ pub(crate) fn print_note(text: &str) {
     drop(writeln!(std::io::stderr().lock(), "{text}"));
 }
 
+/// Warns that an option or a line of a file has no effect. It is no error, because older scripts may contain it.
+pub(crate) fn warn_of_no_effect(what: &str, reason: &str) {
+    print_note(&escape(&format!("warning: {what} has no effect, because {reason}")));
+}
+
 /// A progress line that is updated in place. It is only shown on a terminal.
 pub(super) struct ProgressLine {
     is_shown: bool,

@@ -14,7 +14,7 @@ pub(super) fn parse_seconds(text: &str) -> Result<u64, String> {
 }
 
 /// Like [`parse_seconds`], but accepts 0.
-pub(super) fn parse_seconds_or_zero(text: &str) -> Result<u64, String> {
+pub(crate) fn parse_seconds_or_zero(text: &str) -> Result<u64, String> {
     parse_duration(text).map_or_else(|| parse_seconds(text), Ok)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Supports the modes of libpq, except the two that silently fall back to plain text.
 
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -72,8 +72,8 @@ fn full_verifier(
 /// Reads the certificates of a file. It must contain at least one.
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     let unusable = |source: io::Error| Error::Authorities { path: path.to_owned(), source };
-    let mut bytes = Vec::new();
-    std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)).map_err(unusable)?;
+    let bytes = std::fs::File::open(path).and_then(|file| ampora_files::read_unmarked(file, FILE_BYTES_MAX));
+    let bytes = bytes.map_err(unusable)?;
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     let parsed = parsed.map_err(|error| unusable(io::Error::other(error.to_string())))?;
     if parsed.is_empty() {

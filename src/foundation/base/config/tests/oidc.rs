@@ -31,3 +31,25 @@ fn the_keys_of_the_predecessor_are_accepted() {
     assert_eq!(config.oidc.client_secret.unwrap().expose(), "hunter2");
     assert!(warnings.concat().contains("`Authentication:Oidc:RoleClaim` is ignored"), "{warnings:?}");
 }
+
+#[test]
+fn a_key_that_needs_another_one_is_named() {
+    for (key, value, partner) in [
+        (
+            "oidc.client_secret",
+            "a",
+            "oidc.issuer=https://a.example oidc.client_id=a admin.public_url=https://b.example",
+        ),
+        ("admin.proxy_auth", "true", "admin.trusted_proxies=10.0.0.0/8"),
+        ("postgres.max_pool_size", "3", "postgres.url=postgres://localhost/a"),
+        ("backup.keep", "3", "backup.directory=/a"),
+    ] {
+        let setting = format!("{key}={value}");
+        let warnings = |others: &str| {
+            let set = Vec::from_iter(others.split_whitespace().chain([&*setting]));
+            try_load("", &[], &set).unwrap().warnings.concat()
+        };
+        assert!(warnings("").contains(&format!("`{key}` has no effect without")), "{key}");
+        assert_eq!(warnings(partner), "");
+    }
+}

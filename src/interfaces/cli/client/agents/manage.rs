@@ -8,7 +8,7 @@ use crate::client::cells::{cell, name_or_uid, optional};
 use crate::client::change::EffectArgs;
 use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
 use crate::client::naming::{AgentName, parse_agent_name};
-use crate::client::output::Renderers;
+use crate::client::output::{Renderers, warn_of_no_effect};
 use crate::client::text::escape;
 use crate::client::{ClientError, CommandContext};
 use crate::{CliError, args::Format, print};
@@ -85,7 +85,10 @@ fn apply_changes(agent: &Agent, changes: Vec<LabelChange>) -> Result<ServerLabel
         }
         match change {
             LabelChange::Set(key, value) => drop(labels.insert(key, value)),
-            LabelChange::Remove(key) => drop(labels.remove(&key)),
+            LabelChange::Remove(key) if labels.remove(&key).is_none() => {
+                warn_of_no_effect(&format!("{key}-"), "no operator has set that label");
+            }
+            LabelChange::Remove(_) => {}
         }
     }
     Ok(labels)

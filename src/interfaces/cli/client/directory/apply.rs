@@ -14,7 +14,7 @@ use ampora_proto::config::BODY_BYTES_MAX;
 use serde_json::json;
 
 use super::group_file::{self, GroupFile};
-use super::layout::{CONFIGURATIONS, GROUPS, Layout};
+use super::layout::{self, CONFIGURATIONS, GROUPS, Layout};
 use super::{content_types, error_at, invalid, parse_directory};
 use crate::args::ConnectionArgs;
 use crate::client::CommandContext;
@@ -24,7 +24,7 @@ use crate::client::change_requests;
 use crate::client::configs::upload;
 use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
 use crate::client::error::ClientError;
-use crate::client::output::{Renderers, print_note};
+use crate::client::output::{Renderers, print_note, warn_of_no_effect};
 use crate::client::text::{agents_text, counted, escape};
 use crate::{CliError, print};
 
@@ -73,6 +73,10 @@ const RESULT: Renderers<ApplyResult> = Renderers {
 
 pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) -> Result<(), CliError> {
     let layout = Layout::read(&args.directory)?;
+    for path in layout::unread(&args.directory) {
+        let reason = format!("only {CONFIGURATIONS}/, {GROUPS}/ and {} are read", content_types::FILE_NAME);
+        warn_of_no_effect(&path.display().to_string(), &reason);
+    }
     let mut body = request_body(&layout, &args)?;
     // Leave out `--max-affected`, so that even an effect that exceeds the limit is printed.
     let dry_run_call = APPLY.call().query(&ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() }).body(&body);
@@ -159,7 +163,11 @@ fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<ApplyRequest, Clien
         request.configurations.insert(name.clone(), version);
     }
     for (name, path) in &layout.groups {
-        request.groups.insert(name.clone(), GroupFile::read(path)?.into_request());
+        let file = GroupFile::read(path)?;
+        if file.has_unused_pace() {
+            warn_of_no_effect(&format!("`pace` in {}", path.display()), "the group follows its plan");
+        }
+        request.groups.insert(name.clone(), file.into_request());
     }
     Ok(request)
 }

@@ -1,6 +1,7 @@
 //! Reads the file that defines a group. It contains the body of `PUT /groups/{name}` as YAML.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -13,13 +14,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{error_at, invalid};
-use crate::client::configs::upload;
 use crate::client::error::ClientError;
+use crate::client::input;
 use crate::client::plan::without_defaults;
 
 /// The maximum file size, which is enough for the longest selector, all parts and all variables. It also bounds the expansion of
 /// YAML aliases.
-const FILE_BYTES_MAX: usize = 32 * 1024;
+const FILE_BYTES_MAX: u64 = 32 * 1024;
 
 /// The definition of a group. The client parses the YAML, so that errors have a line number and a variable value
 /// such as `1.10` stays a string instead of becoming the number 1.1.
@@ -77,17 +78,20 @@ fn is_off(telemetry: &Telemetry) -> bool {
 
 /// Reads a small YAML file. `what` describes the content in error messages, such as "a group".
 pub(in crate::client) fn read_yaml<T: DeserializeOwned>(path: &Path, what: &str) -> Result<T, ClientError> {
-    let bytes = upload::read(path)?;
-    if bytes.len() > FILE_BYTES_MAX {
-        return Err(invalid(path, format!("{what} must not exceed {FILE_BYTES_MAX} bytes")));
-    }
+    let text = ampora_files::read_text(input::open(path)?, FILE_BYTES_MAX).map_err(|error| {
+        let is_too_large = error.kind() == ErrorKind::FileTooLarge;
+        invalid(
+            path,
+            if is_too_large { format!("{what} must not exceed {FILE_BYTES_MAX} bytes") } else { error.to_string() },
+        )
+    })?;
     let to_client_error = |error: SyntaxError| {
         let position = (error.line as u64, error.column as u64);
         ClientError::InvalidFiles(error_at(path, Some(position), error.message))
     };
     // This first pass only validates: it limits nesting and aliases, and rejects repeated keys.
-    yaml::read(&bytes).map_err(to_client_error)?;
-    yaml_serde::from_slice(&bytes).map_err(|error| to_client_error(yaml::syntax_error(&error)))
+    yaml::read(text.as_bytes()).map_err(to_client_error)?;
+    yaml_serde::from_str(&text).map_err(|error| to_client_error(yaml::syntax_error(&error)))
 }
 
 impl GroupFile {
@@ -135,6 +139,11 @@ impl GroupFile {
         }
     }
 
+    /// Returns `true` if the file chooses a pace, although its plan decides.
+    pub(super) fn has_unused_pace(&self) -> bool {
+        self.plan.is_some() && self.pace != slow_start()
+    }
+
     /// Returns the versions that the file names by number. It refers to the newest versions of all others.
     pub(super) fn pinned(&self) -> impl Iterator<Item = (&str, u32)> {
         let own = self.configuration.iter().map(|assigned| (&assigned.name, assigned.version));
@@ -168,7 +177,7 @@ impl GroupFile {
 
 /// Returns the line and column of the first key named `field`, or `(1, 1)` if there is none.
 pub(super) fn position(path: &Path, field: &str) -> (u64, u64) {
-    let text = std::fs::read_to_string(path).unwrap_or_default();
+    let text = input::read_text(path, FILE_BYTES_MAX).unwrap_or_default();
     let found = (1..).zip(text.lines()).find_map(|(number, line)| {
         let (key, _) = line.split_once(':')?;
         let indent = key.len() - key.trim_start().len();

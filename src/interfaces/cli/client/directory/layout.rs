@@ -88,6 +88,22 @@ impl Layout {
     }
 }
 
+/// Returns the other entries of `directory` that look like definitions: YAML and JSON files, and folders with such.
+pub(super) fn unread(directory: &Path) -> Vec<PathBuf> {
+    let visible = |folder: &Path| {
+        let entries = fs::read_dir(folder).into_iter().flatten().flatten().take(ENTRIES_MAX);
+        let named = entries.map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path()));
+        named.filter(|(name, _)| !name.starts_with('.')).collect::<Paths>()
+    };
+    let is_definition = |name: &String| stem(name, &GROUP_EXTENSIONS).is_some();
+    let mut entries = visible(directory);
+    entries.retain(|name, path| {
+        ![CONFIGURATIONS, GROUPS, content_types::FILE_NAME].contains(&name.as_str())
+            && (is_definition(name) || visible(path).keys().any(is_definition))
+    });
+    entries.into_values().collect()
+}
+
 /// Returns `true` if a file exported under this name keeps the name when it is read back.
 pub(super) fn is_exportable_name(name: &str) -> bool {
     let is_plain = |part: &str| !part.is_empty() && !part.starts_with('.') && !part.contains(char::is_control);

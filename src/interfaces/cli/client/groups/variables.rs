@@ -2,6 +2,7 @@
 
 use ampora_api_types::groups::{Group, PutGroup};
 
+use crate::client::output::warn_of_no_effect;
 use crate::client::text::escape;
 
 /// The options of `groups put` that change variables.
@@ -35,6 +36,13 @@ impl VariableArgs {
             return None;
         }
         let mut values = group.map(|group| group.variables.clone()).unwrap_or_default();
+        for name in &self.unset_var {
+            if self.var.iter().any(|(set, _)| set == name) {
+                warn_of_no_effect(&format!("--unset-var {name}"), "--var sets it");
+            } else if !values.contains_key(name.as_str()) {
+                warn_of_no_effect(&format!("--unset-var {name}"), "the group has no such variable");
+            }
+        }
         values.retain(|name, _| !self.unset_var.iter().any(|unset| **unset == **name));
         values.extend(self.var.iter().map(|(name, value)| (name.as_str().into(), value.as_str().into())));
         body.variables = Some(values);

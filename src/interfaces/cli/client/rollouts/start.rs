@@ -14,7 +14,7 @@ use crate::client::change::{DropArgs, EffectArgs, OverrideArgs};
 use crate::client::directory::read_yaml;
 use crate::client::effect::{self, Run};
 use crate::client::error::ClientError;
-use crate::client::output::Renderers;
+use crate::client::output::{Renderers, warn_of_no_effect};
 use crate::client::plan::PlanArgs;
 use crate::{CliError, print};
 
@@ -96,7 +96,11 @@ fn with_plan(request: &NewRollout, path: &Path) -> Result<String, ClientError> {
     // change all agents at once.
     plan.entry("stages").or_insert(json!([]));
     if let Value::Object(fields) = json!(request) {
-        plan.extend(fields);
+        for (key, value) in fields {
+            if plan.insert(key.clone(), value.clone()).is_some_and(|stated| stated != value) {
+                warn_of_no_effect(&format!("`{key}` in {}", path.display()), "the command line decides it");
+            }
+        }
     }
     Ok(Value::Object(plan).to_string())
 }

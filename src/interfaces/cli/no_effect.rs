@@ -1,0 +1,156 @@
+//! Finds the options that the parser accepts, but that have no effect on their command line.
+//!
+//! They cause a warning, because an error would break older scripts. A new option states its conflicts to the parser
+//! instead. An option that only permits something, such as `--yes`, may go unused, and so may any in a dry run.
+
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Command};
+
+use self::When::{Always, With, WithValue, Without, WithoutValue};
+use crate::client::warn_of_no_effect;
+
+/// A condition on the other options, which are named by their ids.
+enum When {
+    Always,
+    With(&'static [&'static str]),
+    Without(&'static [&'static str]),
+    /// The option has this value.
+    WithValue(&'static str, &'static str),
+    /// No value of the option begins with this text.
+    WithoutValue(&'static str, &'static str),
+}
+
+/// A command with its subcommands, the ids of some options, when they have no effect, and why.
+type Rule = (&'static str, &'static [&'static str], When, &'static str);
+
+/// The options for calling a node.
+const CALLING: &[&str] = &["context", "url", "token", "ca_file", "client_cert", "region"];
+
+/// The options for reading a node's settings.
+const SETTINGS: &[&str] = &["config", "data_dir", "set"];
+
+const NO_CALL: &str = "the command calls no node";
+const NO_SETTINGS: &str = "the command reads no settings of a node";
+const ONE_FORMAT: &str = "the command has only one format";
+
+const RULES: &[Rule] = &[
+    ("agents logs", &["output"], With(&["stop"]), "--stop prints no result"),
+    ("audit export", &["output"], WithoutValue("output", "json"), ONE_FORMAT),
+    ("backup inspect", CALLING, Always, NO_CALL),
+    ("backup inspect", SETTINGS, Always, NO_SETTINGS),
+    ("backup restore", CALLING, Always, NO_CALL),
+    ("backup save", &["token", "ca_file", "client_cert", "region"], With(&["offline"]), NO_CALL),
+    ("backup save", &["output"], WithValue("file", "-"), "the backup goes to standard output"),
+    ("check collector", CALLING, Without(&["group", "all_groups"]), NO_CALL),
+    ("check collector", SETTINGS, Without(&["group", "all_groups"]), NO_SETTINGS),
+    ("cluster recover", &["token", "ca_file", "client_cert"], Always, NO_CALL),
+    ("completions", CALLING, Always, NO_CALL),
+    ("completions", SETTINGS, Always, NO_SETTINGS),
+    ("completions", &["output"], Always, ONE_FORMAT),
+    ("context", CALLING, Always, "the command works on the saved contexts"),
+    ("context", SETTINGS, Always, NO_SETTINGS),
+    ("enroll", &["unit_dir"], Without(&["install"]), "only --install writes units"),
+    ("login", SETTINGS, Always, NO_SETTINGS),
+    ("login", &["region"], Always, "each cluster has its own sessions"),
+    ("login", &["output"], Always, ONE_FORMAT),
+    ("login", &["url"], With(&["address"]), "URL names the cluster"),
+    ("login", &["token"], With(&["token_file"]), "--token-file has the token"),
+    ("login", &["paste"], With(&["token"]), "--token has the token"),
+    ("logout", SETTINGS, Always, NO_SETTINGS),
+    ("logout", &["region"], Always, "each cluster has its own sessions"),
+    ("logout", &["output"], Always, ONE_FORMAT),
+    ("man", CALLING, Always, NO_CALL),
+    ("man", SETTINGS, Always, NO_SETTINGS),
+    ("man", &["output"], Always, ONE_FORMAT),
+    ("migrate", &["data_dir"], Always, "the command changes only Postgres"),
+    ("simulate agents", SETTINGS, Always, NO_SETTINGS),
+    ("simulate agents", &["in_flight"], WithoutValue("profile", "flat-out"), "it needs --profile flat-out"),
+    ("simulate agents", &["effective_bytes"], WithValue("profile", "supervisor"), "a supervisor has its own size"),
+    ("simulate agents", &["ca_file"], WithoutValue("urls", "wss:"), "no address has TLS"),
+];
+
+/// Prints a warning for each option without effect.
+pub fn warn(root: &Command, matches: &ArgMatches) {
+    for (option, reason) in find(root, matches) {
+        warn_of_no_effect(&option, reason);
+    }
+}
+
+/// Returns each option without effect, with the reason.
+fn find(root: &Command, matches: &ArgMatches) -> Vec<(String, &'static str)> {
+    let (mut given, mut path, mut level) = (Vec::new(), String::new(), Some((root, matches)));
+    while let Some((command, matches)) = level {
+        let is_given = |arg: &&Arg| {
+            let id = arg.get_id().as_str();
+            matches.ids().any(|it| it == id) && matches.value_source(id) == Some(ValueSource::CommandLine)
+        };
+        for arg in command.get_arguments().filter(is_given) {
+            let values = matches.get_raw(arg.get_id().as_str()).into_iter().flatten();
+            given.push(Given { arg, values: values.map(|value| value.to_string_lossy().into_owned()).collect() });
+        }
+        path.extend(matches.subcommand_name().map(|name| format!("{name} ")));
+        level = matches.subcommand().and_then(|(name, matches)| Some((command.find_subcommand(name)?, matches)));
+    }
+    let mut found = Vec::new();
+    for option in &given {
+        let rules = RULES.iter().filter(|(command, ids, when, _)| {
+            path.starts_with(&format!("{command} ")) && option.is_any(ids) && when.holds(&given)
+        });
+        let repeated =
+            option.repeated_keys().map(|key| (format!("{} {key}", option.name()), "a later one replaces it"));
+        for finding in rules.map(|(.., reason)| (option.name(), *reason)).chain(repeated) {
+            // The parser copies an option to each command that inherits it.
+            if !found.contains(&finding) {
+                found.push(finding);
+            }
+        }
+    }
+    found
+}
+
+/// An option on the command line.
+struct Given<'a> {
+    arg: &'a Arg,
+    values: Vec<String>,
+}
+
+impl Given<'_> {
+    fn is_any(&self, ids: &[&str]) -> bool {
+        ids.contains(&self.arg.get_id().as_str())
+    }
+
+    fn name(&self) -> String {
+        self.arg.get_long().map_or_else(|| "the argument".to_owned(), |long| format!("--{long}"))
+    }
+
+    /// Returns the keys of `KEY=VALUE` that get another value later. For `--set`, that is the way to override a key.
+    fn repeated_keys(&self) -> impl Iterator<Item = &str> {
+        let has_keys = self.arg.get_value_names().into_iter().flatten().any(|name| name.contains('='));
+        let values = if has_keys && !self.is_any(&["set"]) { &self.values[..] } else { &[] };
+        values.iter().enumerate().filter_map(move |(index, value)| {
+            let last = values[index..].iter().rfind(|later| key_of(later) == key_of(value))?;
+            (last != value).then(|| key_of(value))
+        })
+    }
+}
+
+/// Returns the key of `KEY=VALUE`, or of `KEY-`, which removes a label.
+fn key_of(text: &str) -> &str {
+    text.split_once('=').map_or_else(|| text.strip_suffix('-').unwrap_or(text), |(key, _)| key)
+}
+
+impl When {
+    fn holds(&self, given: &[Given<'_>]) -> bool {
+        let values = |id| given.iter().filter(move |it| it.is_any(&[id])).flat_map(|it| &it.values);
+        match *self {
+            Always => true,
+            With(ids) => given.iter().any(|it| it.is_any(ids)),
+            Without(ids) => !given.iter().any(|it| it.is_any(ids)),
+            WithValue(id, text) => values(id).any(|value| value == text),
+            WithoutValue(id, start) => !values(id).any(|value| value.starts_with(start)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
