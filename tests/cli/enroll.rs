@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
 use ampora_proto::wire::{AgentDescription, AgentToServer, ServerToAgent};
-use ampora_test_kit::{Node, Process, TestProvider, eventually, free_port, http_client};
+use ampora_test_kit::{Node, Output, Process, TestProvider, eventually, free_port, http_client};
 use prost::Message;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -85,7 +85,7 @@ fn a_host_gets_one_secret_however_often_it_enrolls() {
 fn an_interrupted_run_is_completed_by_the_next() {
     let (node, token, url) = start();
     let host = new_host(&node, "host");
-    let unreachable = host.try_enroll(&format!("--url=ws://127.0.0.1:{}", free_port()), &token).failed(1);
+    let unreachable = host.try_enroll(&format!("--url=ws://127.0.0.1:{} --retry-for=1", free_port()), &token).failed(1);
     assert_contains(&unreachable, &["cannot reach the cluster"]);
     let pending = host.read(PENDING);
     assert!(!pending.is_empty() && host.read("supervisor.yaml").is_empty());
@@ -123,7 +123,11 @@ fn a_supervisor_with_a_shared_token_keeps_its_uid_and_its_settings() {
         [&json!(["a"]), &json!(["--own"])]
     );
     assert!(!host.read("supervisor.yaml").contains(token));
-    assert_eq!(host.read("supervisor.yaml.original"), original);
+    let copy = original.replace(token, "REMOVED");
+    assert_eq!(host.read("supervisor.yaml.original"), copy);
+    // Version 0.3.0 kept the token in the copy.
+    host.write("supervisor.yaml.original", &original);
+    assert_eq!((host.enroll("", ""), host.read("supervisor.yaml.original")), (uid, copy));
     connect(&node, uid, &host.read(SECRET));
     assert!(!is_served(&node, uid, token));
 }
@@ -276,4 +280,64 @@ fn a_jwt_gives_each_identity_one_uid_and_the_labels_of_its_rule() {
     assert_ne!(other.enroll(&url, &jwt("b")), uid);
     node.run(&["enrollment", "rules", "delete", "pods"]);
     assert!(!is_served(&node, uid, &new.read(SECRET)));
+}
+
+#[test]
+fn a_first_boot_waits_for_the_cluster() {
+    let listen = format!("opamp.listen=127.0.0.1:{}", free_port());
+    let (home, settings) = (tempfile::tempdir().unwrap(), ["opamp.auth=token", &listen]);
+    let node = AMPORA.start_in(home.path(), &settings);
+    let (host, token) = (new_host(&node, "host"), exchange_token(&node));
+    node.stop();
+    let mut command = host.command(&format!("--url=ws://{}", node.opamp_addr), &token);
+    let enrolling = Process::with_log(&mut command, &host.dir.join("log"));
+    eventually("the reason", || enrolling.log().contains("Connection refused"));
+    enrolling.assert_running();
+    let _node = AMPORA.start_in(home.path(), &settings);
+    assert!(enrolling.wait_for_exit().success(), "{}", enrolling.log());
+    assert_contains(&enrolling.log(), &["trying again for up to 300 s", "token still has a token", "has a secret"]);
+}
+
+#[test]
+fn the_service_gets_the_proxy_through_which_the_host_has_enrolled() {
+    let (node, token, _) = start();
+    // The node answers a request for any host, as a proxy does.
+    let (host, proxy) = (new_host(&node, "host"), format!("http://user:hidden@{}", node.opamp_addr));
+    let enroll = |options: &str| {
+        let mut command = host.command(&format!("--url=ws://opamp.invalid --retry-for=0 {options}"), &token);
+        Output::of(command.env("HTTP_PROXY", &proxy).env("NO_PROXY", "other")).printed()
+    };
+    assert_contains(&enroll(""), &["has a secret", "It needs the proxy too: set HTTP_PROXY"]);
+    assert!(!enroll("--install").contains("hidden"));
+    let variables = "units/opampsupervisor.service.d/ampora-proxy.env";
+    assert_contains(&host.read(variables), &[&format!("HTTP_PROXY=\"{proxy}\"\n"), "NO_PROXY=\"other\"\n"]);
+    assert_eq!(fs::metadata(host.dir.join(variables)).unwrap().permissions().mode() & 0o777, 0o600);
+    for unit in ["opampsupervisor", "ampora-renew"] {
+        assert_contains(
+            &host.read(&format!("units/{unit}.service.d/ampora-proxy.conf")),
+            &["EnvironmentFile=-/", variables],
+        );
+    }
+
+    fs::remove_file(host.dir.join(variables)).unwrap();
+    let _collector = run_collector(&host);
+    assert_contains(&enroll("--install --take-over"), &["The proxy is not passed on", "edge.service is disabled"]);
+    assert_eq!(host.read(variables), "");
+}
+
+#[test]
+fn a_pipe_in_the_place_of_a_file_holds_nothing_up() {
+    let node = AMPORA.start(&[]);
+    let settings = "server: {endpoint: 'wss://127.0.0.1:1', tls: {ca_file: ca, cert_file: key, key_file: key}, \
+                    headers: {a: '${file:header}'}}";
+    for (index, name) in ["supervisor-store/persistent_state.yaml", SECRET, "ca", "key", "header"].iter().enumerate() {
+        let host = new_host(&node, &index.to_string());
+        host.write("supervisor.yaml", settings);
+        host.write(name, "");
+        fs::remove_file(host.dir.join(name)).unwrap();
+        assert!(Command::new("mkfifo").arg(host.dir.join(name)).status().unwrap().success());
+        let enrolling = Process::with_log(&mut host.command("--retry-for=0", ""), &host.dir.join("log"));
+        assert_eq!(enrolling.wait_for_exit().code(), Some(1), "{name}");
+        assert_eq!(enrolling.log().contains("not a regular file"), index < 3, "{name}: {}", enrolling.log());
+    }
 }

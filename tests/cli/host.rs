@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use ampora_api_types::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
 use ampora_test_kit::{Node, Output, source};
@@ -31,10 +32,16 @@ impl Host {
 
     /// Runs `ampora enroll` with options that are separated by spaces, and with a token unless that is empty.
     pub(crate) fn try_enroll(&self, options: &str, token: &str) -> Output {
+        Output::of(&mut self.command(options, token))
+    }
+
+    /// Returns the command that [`Self::try_enroll`] runs.
+    pub(crate) fn command(&self, options: &str, token: &str) -> Command {
         let mut command = AMPORA.command(&self.dir);
         command.env("PATH", format!("{}:/usr/bin:/bin", source("tests/cli/bin").display()));
         command.arg("enroll").args(options.split_whitespace());
-        command.args(["--supervisor-config=supervisor.yaml", "--storage-dir=supervisor-store", "--unit-dir=units"]);
+        command.args(["--supervisor-config=supervisor.yaml", "--storage-dir=supervisor-store"]);
+        command.args(options.contains("--install").then_some("--unit-dir=units"));
         command.arg("--supervisor").arg(&self.programs[0]);
         if !options.contains("--take-over") {
             command.arg("--collector").arg(&self.programs[1]);
@@ -43,7 +50,7 @@ impl Host {
             self.write("token", token);
             command.arg("--token-file=token");
         }
-        Output::of(&mut command)
+        command
     }
 
     /// Like [`Self::try_enroll`], for a run that must succeed. Returns the agent's uid.

@@ -9,9 +9,9 @@ use ampora_credentials::issuance::{Issued, NewProof};
 use rcgen::{CertificateParams, DnType, KeyPair};
 use uuid::Uuid;
 
+use super::EnrollError;
 use super::files::{self, Owner};
 use super::supervisor::SupervisorFile;
-use super::{EnrollError, file_error};
 
 /// The secret, without a line break, which would fail every poll.
 const SECRET: &str = "secret";
@@ -171,7 +171,7 @@ impl CredentialFiles {
     ) -> Result<bool, EnrollError> {
         let mut needs_restart = false;
         if let Some(path) = authorities {
-            needs_restart |= self.write(AUTHORITIES, &fs::read_to_string(path).map_err(file_error(path))?)?;
+            needs_restart |= self.write(AUTHORITIES, &files::read_certificates(path)?)?;
             file.trust(&self.path(AUTHORITIES));
         }
         match (material, &issued.certificate) {

@@ -1,13 +1,16 @@
 //! Reads and replaces the files of a host.
 
+use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use ampora_files::Replacement;
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{Mode, OFlags, openat, readlinkat};
+use rustix::io::Errno;
 
 use super::{EnrollError, file_error};
 use crate::ProcessContext;
@@ -33,7 +36,10 @@ impl Owner {
     }
 }
 
-/// The number of symbolic links that [`check_way`] follows.
+/// The maximum size of a file that is read. The largest is the log of a collector.
+const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+/// The number of symbolic links that are followed on the way to a file.
 const LINKS_MAX: u8 = 40;
 
 /// For root, checks that only `user`, root and the caller of `sudo` can change what a path leads to.
@@ -106,21 +112,64 @@ pub(super) fn give_away(directory: &Path, owner: Owner) -> Result<(), EnrollErro
     if status.success() { Ok(()) } else { Err(file_error(directory)(io::Error::other("its owner cannot be changed"))) }
 }
 
-/// Returns the text of a file; `None` if it does not exist.
+/// Returns the text of a regular file; `None` if it does not exist.
+///
+/// A link of another user is followed only to a file of that user, because it could lead to a secret of root.
 pub(super) fn read(path: &Path) -> Result<Option<String>, EnrollError> {
-    match fs::read_to_string(path) {
+    read_regular(path, true)
+}
+
+/// Like [`read`], for a file that has no reason to be a link.
+pub(super) fn read_unless_link(path: &Path) -> Result<Option<String>, EnrollError> {
+    read_regular(path, false)
+}
+
+/// Like [`read`], for a file that must have certificates in PEM.
+pub(super) fn read_certificates(path: &Path) -> Result<String, EnrollError> {
+    let text = read(path)?.filter(|text| text.contains("-----BEGIN CERTIFICATE-----"));
+    text.ok_or_else(|| EnrollError::Host(format!("{} is missing, or has no certificate in PEM", path.display())))
+}
+
+fn read_regular(path: &Path, may_be_link: bool) -> Result<Option<String>, EnrollError> {
+    match open_regular(path, may_be_link).and_then(|file| ampora_files::read_unmarked(file, FILE_BYTES_MAX)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).map_err(file_error(path)),
+        read => read.map(|bytes| Some(String::from_utf8_lossy(&bytes).into_owned())).map_err(file_error(path)),
     }
 }
 
-/// Like [`read`], for a directory of another user, where a link could lead to a secret of root.
-pub(super) fn read_unless_link(path: &Path) -> Result<Option<String>, EnrollError> {
-    let opened = rustix::fs::open(path, OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
-    match opened.map_err(io::Error::from).and_then(|file| io::read_to_string(File::from(file))) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).map_err(file_error(path)),
+/// Opens one step of the path after the other, so that no step can be exchanged between its check and its use.
+fn open_regular(path: &Path, may_be_link: bool) -> io::Result<File> {
+    let steps_of = |path: &Path| Vec::from_iter(path.iter().rev().map(OsStr::to_owned));
+    let open = |directory: &File, name: &OsStr, flags: OFlags| {
+        openat(directory, name, flags | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty()).map(File::from)
+    };
+    let mut directory = File::from(rustix::fs::open("/", OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?);
+    let (mut steps, mut link_owners) = (steps_of(&std::path::absolute(path)?), Vec::new());
+    while let Some(name) = steps.pop() {
+        let step = open(&directory, &name, OFlags::PATH)?;
+        let found = step.metadata()?;
+        if found.is_symlink() {
+            if link_owners.len() >= usize::from(LINKS_MAX) || steps.is_empty() && !may_be_link {
+                return Err(Errno::LOOP.into());
+            }
+            link_owners.push(found.uid());
+            steps.extend(steps_of(Path::new(OsStr::from_bytes(readlinkat(&step, "", Vec::new())?.as_bytes()))));
+        } else if steps.is_empty() && found.is_file() {
+            // The file may have become a pipe meanwhile, which would wait for a writer.
+            let file = open(&directory, &name, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY)?;
+            let opened = file.metadata()?;
+            let trusted = [0, rustix::process::geteuid().as_raw(), opened.uid()];
+            if link_owners.iter().any(|owner| !trusted.contains(owner)) {
+                return Err(io::Error::other("a link of one user leads to a file of another"));
+            }
+            if opened.is_file() {
+                return Ok(file);
+            }
+        } else {
+            directory = step;
+        }
     }
+    Err(io::Error::other("it is not a regular file"))
 }
 
 /// Replaces a file in one durable step. Returns `false` if it has this text already.
@@ -150,7 +199,7 @@ pub(super) fn remove(path: &Path) -> Result<bool, EnrollError> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::symlink;
+    use std::os::unix::fs::{lchown, symlink};
 
     use super::*;
 
@@ -177,5 +226,35 @@ mod tests {
         let error = read_unless_link(&link).unwrap_err();
         let is_link = |source: &io::Error| source.raw_os_error() == Some(rustix::io::Errno::LOOP.raw_os_error());
         assert!(matches!(&error, EnrollError::File { source, .. } if is_link(source)), "{error:?}");
+    }
+
+    #[test]
+    fn only_a_regular_file_is_read() {
+        let home = tempfile::tempdir().unwrap();
+        let (pipe, circle) = (home.path().join("pipe"), home.path().join("circle"));
+        rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, Mode::RWXU).unwrap();
+        symlink("circle", &circle).unwrap();
+        for path in [&pipe, home.path(), Path::new("/dev/zero")] {
+            assert!(format!("{:?}", read(path)).contains("not a regular file"), "{path:?}");
+        }
+        assert!(read(&circle).is_err() && read(&home.path().join("missing/file")).unwrap().is_none());
+    }
+
+    #[test]
+    fn a_link_of_another_user_leads_only_to_files_of_that_user() {
+        let home = tempfile::tempdir().unwrap();
+        let [file, to_file, to_directory] = ["file", "a", "b"].map(|name| home.path().join(name));
+        fs::write(&file, "key").unwrap();
+        symlink(&file, &to_file).unwrap();
+        symlink(".", &to_directory).unwrap();
+        let are_read =
+            || [to_file.clone(), to_directory.join("file")].map(|path| read(&path).is_ok_and(|it| it.is_some()));
+        assert_eq!(are_read(), [true; 2]);
+        // Only root can give a link away.
+        if [&to_file, &to_directory].iter().all(|link| lchown(link, Some(4711), None).is_ok()) {
+            assert_eq!(are_read(), [false; 2]);
+            lchown(&file, Some(4711), None).unwrap();
+            assert_eq!(are_read(), [true; 2]);
+        }
     }
 }

@@ -7,10 +7,12 @@
 mod collector;
 mod credential;
 mod files;
+mod proxy;
 mod request;
 mod service;
 mod supervisor;
 mod systemd;
+mod tokens;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,8 +29,9 @@ use url::Url;
 
 use self::credential::{CredentialFiles, Identity, Material};
 use self::files::Owner;
+use self::proxy::Proxy;
 use self::supervisor::SupervisorFile;
-use crate::client::{build_runtime, escape, parse_label, print_note, read_token};
+use crate::client::{build_runtime, escape, parse_label, parse_seconds_or_zero, print_note, read_token};
 use crate::{CliError, ProcessContext, print};
 
 /// Arguments of `enroll`.
@@ -62,6 +65,9 @@ pub struct EnrollArgs {
     /// Label that the agent reports; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = parse_label)]
     labels: Vec<(String, String)>,
+    /// How long to keep trying while the cluster is busy or does not answer
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_seconds_or_zero)]
+    retry_for: u64,
     /// File of the supervisor, which is created or changed
     #[arg(long, value_name = "FILE", default_value = "/etc/opampsupervisor/config.yaml", help_heading = PATHS)]
     supervisor_config: PathBuf,
@@ -132,10 +138,15 @@ pub(super) fn run(args: &EnrollArgs, process: &ProcessContext) -> Result<(), Cli
     }
     let credentials = CredentialFiles::beside(&path, owner);
 
+    let proxy = Proxy::on_way_to(&request::url(&file)?, process);
+    let mut token_places = file.token_references();
+    let has_token_file = |path: &&PathBuf| path.is_file() && token.as_deref().is_some_and(tokens::is_in);
+    token_places.extend(args.token_file.iter().filter(has_token_file).map(|path| path.display().to_string()));
+
     let identity = choose_identity(args, &file, &credentials, token.is_some())?;
     let proof = identity.material.as_ref().map(Material::public_part).transpose()?;
     let request = Request { instance_uid: identity.uid, token, proof };
-    let answer = build_runtime()?.block_on(request::send(&file, args.ca_file.as_deref(), &request));
+    let answer = build_runtime()?.block_on(request::send(&file, args, proxy.as_ref(), &request));
     let issued = answer.inspect_err(|error| {
         // After any other error, the cluster may have stored the credential.
         if matches!(error, EnrollError::Refused(_)) {
@@ -153,7 +164,17 @@ pub(super) fn run(args: &EnrollArgs, process: &ProcessContext) -> Result<(), Cli
     }
     needs_restart |= file.write(issued.instance_uid)?;
     credentials.remove_replaced(identity.is_certificate())?;
+    if identity.material.is_some() && credentials.has_pending() {
+        token_places.extend(file.has_token().then(|| file.path.display().to_string()));
+        for place in token_places {
+            print_note(&format!("{place} still has a token, which this host no longer needs: remove it."));
+        }
+    }
+    if let Err(error) = file.clean_original() {
+        print_note(&format!("{error}, which still has a token: remove it."));
+    }
     if let Some(units) = &units {
+        needs_restart |= proxy.as_ref().map_or(Ok(false), |proxy| units.pass_on(proxy))?;
         let installed = units.install(&mut file, &credentials, needs_restart);
         // The certificate needs its renewals even if a collector could not be taken over.
         let end = issued.expires_at.as_deref().and_then(parse_rfc3339);
@@ -161,7 +182,7 @@ pub(super) fn run(args: &EnrollArgs, process: &ProcessContext) -> Result<(), Cli
         installed.and(units.schedule_renewal(&file, owner, lifetime_seconds))?;
     }
     credentials.discard_pending();
-    report(&identity, &issued, &file, needs_restart && units.is_none())
+    report(&identity, &issued, &file, proxy.as_ref(), needs_restart && units.is_none())
 }
 
 /// Returns the uid, and the secret or key for which to ask. A new one is stored as pending first.
@@ -201,6 +222,7 @@ fn report(
     identity: &Identity,
     issued: &Issued,
     file: &SupervisorFile<'_>,
+    proxy: Option<&Proxy>,
     needs_restart: bool,
 ) -> Result<(), CliError> {
     let credential = match (&identity.material, &issued.expires_at) {
@@ -211,6 +233,9 @@ fn report(
     print(&format!("agent {} has {credential}\n", issued.instance_uid))?;
     if needs_restart {
         print_note(&format!("Start or restart the supervisor: opampsupervisor --config {}", file.path.display()));
+        if let Some(proxy) = proxy {
+            print_note(&format!("It needs the proxy too: set {} in its environment.", proxy.names()));
+        }
         if identity.is_certificate() {
             print_note("Run this command daily, which renews the certificate. --install sets up a timer for that.");
         }

@@ -1,9 +1,12 @@
 //! Sends the request for a credential, on the way and with the credential that the supervisor has so far.
 
+use std::error::Error;
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::entropy;
 use ampora_base::net::trust::{ServerTrust, client_settings};
 use ampora_credentials::issuance::{self, Issued, Request};
 use ampora_fleet::outcome::EnrollmentRefusal;
@@ -11,11 +14,12 @@ use http::StatusCode;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use reqwest::{Client, redirect};
 use tempfile::NamedTempFile;
-use url::{Host, Url};
+use url::Url;
 
+use super::proxy::Proxy;
 use super::supervisor::SupervisorFile;
-use super::{EnrollError, file_error};
-use crate::client::escape;
+use super::{EnrollArgs, EnrollError, file_error, files};
+use crate::client::{escape, print_note};
 
 /// The default of `opamp.path`.
 const DEFAULT_PATH: &str = "/v1/opamp";
@@ -23,13 +27,7 @@ const DEFAULT_PATH: &str = "/v1/opamp";
 /// The time for one attempt.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The number of attempts while the cluster is busy.
-const ATTEMPTS: u32 = 10;
-
-/// The number of attempts while the cluster does not answer.
-const ATTEMPTS_WITHOUT_ANSWER: u32 = 3;
-
-/// The longest wait between two attempts, in seconds.
+/// The longest wait between two attempts, in seconds, before its random part.
 const WAIT_SECONDS_MAX: u64 = 10;
 
 /// The maximum size of an answer.
@@ -48,34 +46,60 @@ pub(super) fn parse_endpoint(text: &str) -> Result<Url, &'static str> {
     Ok(url)
 }
 
-/// Sends a request, and repeats it while the cluster is busy or does not answer.
-pub(super) async fn send(
-    file: &SupervisorFile<'_>,
-    ca_file: Option<&Path>,
-    request: &Request,
-) -> Result<Issued, EnrollError> {
+/// Returns the address of the supervisor's file as one of HTTP.
+pub(super) fn url(file: &SupervisorFile<'_>) -> Result<Url, EnrollError> {
     let as_http = |text: String| text.strip_prefix("ws").map_or_else(|| text.clone(), |rest| format!("http{rest}"));
     let url = file.text(&["server", "endpoint"]).and_then(|text| Url::parse(&as_http(text)).ok());
-    let url = url.ok_or_else(|| EnrollError::Host("name the address for agents with --url".into()))?;
-    let client = client(file, ca_file, &url)?;
-    let mut attempt = 0;
+    url.ok_or_else(|| EnrollError::Host("name the address for agents with --url".into()))
+}
+
+/// Sends a request, and repeats it for `--retry-for` while the cluster is busy or does not answer.
+pub(super) async fn send(
+    file: &SupervisorFile<'_>,
+    args: &EnrollArgs,
+    proxy: Option<&Proxy>,
+    request: &Request,
+) -> Result<Issued, EnrollError> {
+    let url = url(file)?;
+    let client = client(file, args.ca_file.as_deref(), &url, proxy.is_some())?;
+    let (started, mut pause_seconds, mut last_reason) = (SystemClock.micros(), 1, String::new());
     loop {
-        attempt += 1;
         let call = client.post(url.clone()).headers(file.headers()).header(CONTENT_TYPE, issuance::CONTENT_TYPE);
-        let (status, wait_seconds, body) = match exchange(call.body(serde_json::json!(request).to_string())).await {
-            Ok(answer) => answer,
-            Err(error) if attempt >= ATTEMPTS_WITHOUT_ANSWER => return Err(error.into()),
-            Err(_) => (StatusCode::SERVICE_UNAVAILABLE, None, Vec::new()),
+        let (error, asked_seconds) = match exchange(call.body(serde_json::json!(request).to_string())).await {
+            Err(error) => (error.into(), None),
+            Ok((status, seconds, body)) if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
+                (EnrollError::Unavailable(format!("the cluster answers {status}: {}", excerpt(&body))), seconds)
+            }
+            Ok((status, _, body)) => {
+                let issued = serde_json::from_slice(&body).ok().filter(|_| status == StatusCode::OK);
+                return issued.ok_or_else(|| EnrollError::Refused(explain(status, &body)));
+            }
         };
-        if !(status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS) {
-            let issued = serde_json::from_slice(&body).ok().filter(|_| status == StatusCode::OK);
-            return issued.ok_or_else(|| EnrollError::Refused(explain(status, &body)));
+        let left = Duration::from_secs(args.retry_for).saturating_sub(SystemClock.elapsed(started));
+        if left.is_zero() {
+            return Err(error);
         }
-        if attempt >= ATTEMPTS {
-            return Err(EnrollError::Unavailable(format!("the cluster answers {status}: {}", excerpt(&body))));
+        // A person who has mistyped the address must not have to wait for the reason.
+        let reason = reason(&error);
+        if reason != last_reason {
+            print_note(&format!("{reason}; trying again for up to {} s", left.as_secs() + 1));
+            last_reason = reason;
         }
-        tokio::time::sleep(Duration::from_secs(wait_seconds.unwrap_or(1).min(WAIT_SECONDS_MAX))).await;
+        // The random part spreads hosts that have started together.
+        let pause = Duration::from_secs(asked_seconds.unwrap_or(0).max(pause_seconds).min(WAIT_SECONDS_MAX));
+        let [random] = entropy::bytes();
+        tokio::time::sleep((pause + pause * u32::from(random) / 512).min(left)).await;
+        pause_seconds = (pause_seconds * 2).min(WAIT_SECONDS_MAX);
     }
+}
+
+/// Describes why an attempt has failed.
+fn reason(error: &EnrollError) -> String {
+    if let EnrollError::Unavailable(text) = error {
+        return text.clone();
+    }
+    let cause = std::iter::successors(error.source(), |cause| Error::source(*cause)).last();
+    format!("{error}: {}", escape(&cause.map(ToString::to_string).unwrap_or_default()))
 }
 
 /// Returns the status, `Retry-After` and the beginning of the body.
@@ -90,38 +114,37 @@ async fn exchange(call: reqwest::RequestBuilder) -> reqwest::Result<(StatusCode,
     Ok((response.status(), wait_seconds, body))
 }
 
-fn client(file: &SupervisorFile<'_>, ca_file: Option<&Path>, url: &Url) -> Result<Client, EnrollError> {
+fn client(
+    file: &SupervisorFile<'_>,
+    ca_file: Option<&Path>,
+    url: &Url,
+    has_proxy: bool,
+) -> Result<Client, EnrollError> {
     let mut builder = Client::builder().timeout(TIMEOUT).redirect(redirect::Policy::none()).http1_only();
-    // Like the supervisor, the command uses the proxy from the environment, except for its own machine.
-    let is_local = url.host().is_some_and(|host| match host {
-        Host::Domain(name) => name == "localhost",
-        Host::Ipv4(address) => address.is_loopback(),
-        Host::Ipv6(address) => address.is_loopback(),
-    });
-    if is_local {
+    if !has_proxy {
         builder = builder.no_proxy();
     }
     if url.scheme() != "https" {
         // A host without CA certificates can then enroll too.
         return Ok(builder.tls_certs_only([]).build()?);
     }
+    // These files may belong to the supervisor's user, so only copies of them are passed on.
+    let read = |key| files::read(Path::new(&file.text(&["server", "tls", key])?)).ok()?;
+    let identity = read("cert_file").zip(read("key_file"));
+    let identity =
+        identity.map(|(certificate, key)| if certificate == key { key } else { format!("{certificate}\n{key}") });
+    let identity = identity.as_deref().map(temporary_copy).transpose()?;
     let authorities = ca_file.map(Path::to_owned).or_else(|| file.text(&["server", "tls", "ca_file"]).map(Into::into));
-    let identity = present_certificate(file)?;
-    let trust = authorities.map_or(ServerTrust::System, ServerTrust::Authorities);
+    let authorities = authorities.map(|path| temporary_copy(&files::read_certificates(&path)?)).transpose()?;
+    let trust = authorities.as_ref().map_or(ServerTrust::System, |copy| ServerTrust::Authorities(copy.path().into()));
     let mut settings = client_settings(&trust, identity.as_ref().map(NamedTempFile::path))?;
     settings.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(builder.tls_backend_preconfigured(settings).build()?)
 }
 
-/// Returns a file with the supervisor's client certificate and its key, if it has both.
-fn present_certificate(file: &SupervisorFile<'_>) -> Result<Option<NamedTempFile>, EnrollError> {
-    let read = |key| std::fs::read_to_string(file.text(&["server", "tls", key])?).ok();
-    let Some((certificate, key)) = read("cert_file").zip(read("key_file")) else {
-        return Ok(None);
-    };
-    let text = if certificate == key { key } else { format!("{certificate}\n{key}") };
-    let joined = NamedTempFile::new().and_then(|mut joined| joined.write_all(text.as_bytes()).map(|()| joined));
-    joined.map(Some).map_err(file_error(&std::env::temp_dir()))
+fn temporary_copy(text: &str) -> Result<NamedTempFile, EnrollError> {
+    let copy = NamedTempFile::new().and_then(|mut copy| copy.write_all(text.as_bytes()).map(|()| copy));
+    copy.map_err(file_error(&std::env::temp_dir()))
 }
 
 /// Returns the reason for a refusal, and the way out.

@@ -7,6 +7,7 @@ use std::process::Command;
 use super::collector::{self, Collector};
 use super::credential::CredentialFiles;
 use super::files::{self, Owner};
+use super::proxy::Proxy;
 use super::supervisor::{COLLECTORS, SupervisorFile};
 use super::systemd::{self, quoted, systemctl};
 use super::{EnrollArgs, EnrollError, file_error};
@@ -23,6 +24,9 @@ const TIMER: &str = "ampora-renew.timer";
 
 /// The drop-in that gives the supervisor the settings of the service that it has taken over.
 const TAKE_OVER: &str = "opampsupervisor.service.d/ampora-take-over.conf";
+
+/// The variables for the proxy. Unlike those in a unit, they are hidden from other users, and may have a password.
+const PROXY_VARIABLES: &str = "opampsupervisor.service.d/ampora-proxy.env";
 
 /// The file in which a supervisor stores the configuration from the cluster.
 const REMOTE_CONFIG: &str = "last_recv_remote_config.dat";
@@ -91,6 +95,26 @@ impl Units {
     /// Returns whether the supervisor runs the pipelines of a former service, or is about to.
     pub(super) fn takes_over(&self) -> bool {
         self.replaced.is_some() || self.directory.join(TAKE_OVER).is_file()
+    }
+
+    /// Gives the proxy to the supervisor and to the renewal of its certificate. Returns whether that has changed.
+    pub(super) fn pass_on(&self, proxy: &Proxy) -> Result<bool, EnrollError> {
+        let (names, path) = (proxy.names(), self.directory.join(PROXY_VARIABLES));
+        let drop_in = format!("[Service]\nEnvironmentFile=-{}\n", path.to_string_lossy().replace('%', "%%"));
+        self.write(&format!("{RENEWAL}.d/ampora-proxy.conf"), &drop_in)?;
+        let mut is_changed = self.write(&format!("{SUPERVISOR}.d/ampora-proxy.conf"), &drop_in)?;
+        if self.takes_over() {
+            // The collector inherits the variables, and has reached its backends without them so far.
+            print_note(&format!(
+                "The proxy is not passed on, because it would reroute the data of the collector that is taken over. \
+                 If the supervisor needs it, write {names} to {}, with the backends in NO_PROXY.",
+                path.display()
+            ));
+        } else {
+            is_changed |= files::write(&path, &proxy.environment_file(), 0o600, None)?;
+            print_note(&format!("The supervisor and its collector get {names} from {}.", path.display()));
+        }
+        Ok(is_changed)
     }
 
     /// Writes and starts the supervisor's unit. It restarts only if `needs_restart` is set, or its unit changes.

@@ -11,7 +11,7 @@ use yaml_serde::Value;
 
 use super::collector::Collector;
 use super::files::{self, Owner};
-use super::{EnrollArgs, EnrollError};
+use super::{EnrollArgs, EnrollError, tokens};
 use crate::ProcessContext;
 
 /// The settings of a new file. A large collector can take more than the default of 3 s for its first start.
@@ -176,7 +176,7 @@ impl<'a> SupervisorFile<'a> {
         while let Some((before, rest)) = text.split_once("${") {
             let (reference, after) = rest.split_once('}')?;
             let value = match reference.strip_prefix("file:") {
-                Some(path) => fs::read_to_string(path).ok()?,
+                Some(path) => files::read(Path::new(path)).ok()??,
                 None => {
                     let variable = reference.strip_prefix("env:").unwrap_or(reference);
                     let (name, default) =
@@ -218,7 +218,7 @@ impl<'a> SupervisorFile<'a> {
 
     /// Returns the uid in the supervisor's storage.
     pub(super) fn stored_uid(&self) -> Result<Option<Uuid>, EnrollError> {
-        let state = files::read(&self.storage().join(STATE_FILE))?;
+        let state = files::read_unless_link(&self.storage().join(STATE_FILE))?;
         Ok(state.and_then(|text| yaml_serde::from_str::<Value>(&text).ok()?["instance_id"].as_str()?.parse().ok()))
     }
 
@@ -264,23 +264,47 @@ impl<'a> SupervisorFile<'a> {
         Ok(has_other_uid && files::remove(&self.storage().join(STATE_FILE))? || is_changed)
     }
 
-    /// Writes the file, and returns whether it has changed. Comments are lost, so the first text is kept beside it.
+    /// Writes the file, and returns whether it has changed. Comments are lost, so the first text is kept beside it,
+    /// without its tokens.
     pub(super) fn save(&mut self) -> Result<bool, EnrollError> {
         let is_changed = self.stored.as_ref().is_none_or(|(_, stored)| *stored != self.settings);
         if is_changed {
             // The path may be a link, such as into a directory that a tool manages.
             let target = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
             let (mode, owner) = (fs::metadata(&target).map_or(0o644, |it| it.mode() & 0o777), Owner::of(&target));
-            let original = self.path.with_added_extension("original");
+            let original = self.original_path();
             if let Some((text, _)) = self.stored.as_ref().filter(|(text, _)| text.contains('#') && !original.is_file())
             {
-                files::write(&original, text, mode, owner)?;
+                files::write(&original, &tokens::removed_from(text), mode, owner)?;
             }
             let text = yaml_serde::to_string(&self.settings).map_err(|error| EnrollError::Host(error.to_string()))?;
             files::write(&target, &text, mode, owner)?;
             self.stored = Some((text, self.settings.clone()));
         }
         Ok(is_changed)
+    }
+
+    fn original_path(&self) -> PathBuf {
+        self.path.with_added_extension("original")
+    }
+
+    /// Removes the tokens from the copy of the first text, in which version 0.3.0 has left them.
+    pub(super) fn clean_original(&self) -> Result<(), EnrollError> {
+        let path = self.original_path();
+        let Some(text) = files::read(&path).ok().flatten().filter(|text| tokens::is_in(text)) else { return Ok(()) };
+        files::write(&path, &tokens::removed_from(&text), 0o600, Owner::of(&path)).map(drop)
+    }
+
+    /// Returns the references, such as `${env:TOKEN}`, from which the settings take a token.
+    pub(super) fn token_references(&self) -> Vec<String> {
+        let text = yaml_serde::to_string(&self.settings).unwrap_or_default();
+        let references = text.split("${").skip(1).filter_map(|rest| Some(format!("${{{}}}", rest.split_once('}')?.0)));
+        references.filter(|reference| self.expand(reference).is_some_and(|value| tokens::is_in(&value))).collect()
+    }
+
+    /// Returns whether a token is written in the settings.
+    pub(super) fn has_token(&self) -> bool {
+        yaml_serde::to_string(&self.settings).is_ok_and(|text| tokens::is_in(&text))
     }
 
     fn set_path(&mut self, keys: &[&str], path: &Path) {

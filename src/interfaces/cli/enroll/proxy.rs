@@ -1,0 +1,63 @@
+//! The proxy that the environment names for the way to the cluster. A service does not inherit that environment.
+
+use hyper_util::client::proxy::matcher::Matcher;
+use url::{Host, Url};
+
+use crate::ProcessContext;
+
+/// The variables that a supervisor reads, with their values.
+pub(super) struct Proxy(Vec<(&'static str, String)>);
+
+impl Proxy {
+    /// Returns the proxy through which `url` is reached. Like the supervisor, it uses none for its own machine.
+    pub(super) fn on_way_to(url: &Url, process: &ProcessContext) -> Option<Self> {
+        let is_local = match url.host()? {
+            Host::Domain(name) => name == "localhost",
+            Host::Ipv4(address) => address.is_loopback(),
+            Host::Ipv6(address) => address.is_loopback(),
+        };
+        let variable = |name: &str| process.variable(name).or_else(|| process.variable(&name.to_lowercase()));
+        // A supervisor does not know `ALL_PROXY`.
+        let [http, https] = ["HTTP_PROXY", "HTTPS_PROXY"].map(|name| variable(name).or_else(|| variable("ALL_PROXY")));
+        let values = [http, https, variable("NO_PROXY")].map(Option::unwrap_or_default);
+        let matcher = Matcher::builder().http(values[0]).https(values[1]).no(values[2]).build();
+        matcher.intercept(&url.as_str().parse().ok()?).filter(|_| !is_local)?;
+        let variables = ["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"].into_iter().zip(values.map(str::to_owned));
+        Some(Self(variables.filter(|(_, value)| !value.is_empty()).collect()))
+    }
+
+    /// Returns the names of the variables. Their values may contain a password.
+    pub(super) fn names(&self) -> String {
+        Vec::from_iter(self.0.iter().map(|(name, _)| *name)).join(", ")
+    }
+
+    /// Returns the variables as the text of an `EnvironmentFile` of systemd.
+    pub(super) fn environment_file(&self) -> String {
+        let escaped = |value: &str| value.replace('\\', r"\\").replace('"', "\\\"");
+        self.0.iter().map(|(name, value)| format!("{name}=\"{}\"\n", escaped(value))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::process_with;
+
+    #[test]
+    fn only_a_proxy_on_the_way_to_the_cluster_is_passed_on() {
+        for (url, variables, expected) in [
+            (
+                "https://a.example",
+                &[("https_proxy", "p:1"), ("NO_PROXY", "b")][..],
+                "HTTPS_PROXY=\"p:1\"\nNO_PROXY=\"b\"\n",
+            ),
+            ("http://a.example", &[("ALL_PROXY", "p:1")], "HTTP_PROXY=\"p:1\"\nHTTPS_PROXY=\"p:1\"\n"),
+            ("https://a.example", &[("HTTP_PROXY", "p:1")], ""),
+            ("https://a.example", &[("HTTPS_PROXY", "p:1"), ("no_proxy", ".example")], ""),
+            ("https://127.0.0.1", &[("HTTPS_PROXY", "p:1")], ""),
+        ] {
+            let proxy = Proxy::on_way_to(&url.parse().unwrap(), &process_with(variables));
+            assert_eq!(proxy.map(|it| it.environment_file()).unwrap_or_default(), expected, "{url} {variables:?}");
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Finds tokens in the files of a host, which should keep none once it has a credential of its own.
+
+use ampora_base::access::secrets::{self, PREFIX};
+
+/// The text that takes the place of a token.
+const REMOVED: &str = "REMOVED";
+
+/// Splits a text into the words of which tokens consist, each with the character after it.
+fn words(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && !"-_".contains(letter);
+    text.split_inclusive(is_separator).map(move |piece| piece.split_at(piece.trim_end_matches(is_separator).len()))
+}
+
+/// The secret of an agent is longer than a token.
+fn is_token(word: &str) -> bool {
+    word.starts_with(PREFIX) && word.len() == secrets::text([0; 32]).len()
+}
+
+pub(super) fn is_in(text: &str) -> bool {
+    words(text).any(|(word, _)| is_token(word))
+}
+
+pub(super) fn removed_from(text: &str) -> String {
+    words(text).flat_map(|(word, after)| [if is_token(word) { REMOVED } else { word }, after]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_credentials::AgentSecret;
+
+    use super::*;
+
+    #[test]
+    fn tokens_are_removed_wherever_they_stand_and_nothing_else_is() {
+        let secret = AgentSecret { agent: uuid::Uuid::max(), random: [7; 32] }.to_text();
+        let text = |token: &str| format!("# früher: {token}\na: [\"Bearer {token}\", amp_dir, {secret}]\nb: {token}");
+        let with_token = text(&secrets::text([0xfb; 32]));
+        assert_eq!(removed_from(&with_token), text(REMOVED));
+        assert!(is_in(&with_token) && !is_in(&text(REMOVED)));
+    }
+}
