@@ -34,7 +34,7 @@ impl Api {
 /// 403 if the caller could not make the change, is no person, or is the requester.
 pub(crate) fn approver(fleet: &Fleet, request: &ChangeRequest, caller: &Caller) -> Result<PersonName, Problem> {
     authorize(caller, if request.needs_admin { Role::Admin } else { Role::Operator })?;
-    if is_requester(request, caller) {
+    if is_requester(request, caller) || is_named(request, caller)? {
         return Err(Rejection::from(ApprovalRejection::OwnChange).into());
     }
     fleet.check_approver(request, caller.team.as_ref()).map_err(Rejection::from)?;
@@ -51,6 +51,17 @@ pub(crate) fn may_withdraw(request: &ChangeRequest, caller: &Caller) -> bool {
 fn is_requester(request: &ChangeRequest, caller: &Caller) -> bool {
     let requester = &request.requester;
     requester.token == caller.token || requester.person.is_some() && requester.person == caller.person
+}
+
+/// Returns `true` if the JWT that made a request names the caller.
+fn is_named(request: &ChangeRequest, caller: &Caller) -> Result<bool, Problem> {
+    let named = description(request)?.named;
+    Ok(caller.person.as_ref().is_some_and(|person| named.contains(person.text())))
+}
+
+fn description(request: &ChangeRequest) -> Result<Description, Problem> {
+    serde_json::from_str(&request.account.description)
+        .map_err(|_| Problem::new(Code::Internal, "the description of a change request cannot be read"))
 }
 
 /// Returns the name of a request's state in the API.
@@ -75,8 +86,7 @@ pub(crate) fn request_body(
     caller: &Caller,
 ) -> Result<rest::ChangeRequest, Problem> {
     let (fleet, now) = (api.backend.view().fleet, api.deadline_time());
-    let Description { consequences, groups, edits, effect } = serde_json::from_str(&request.account.description)
-        .map_err(|_| Problem::new(Code::Internal, "the description of a change request cannot be read"))?;
+    let Description { consequences, groups, edits, effect, .. } = description(request)?;
     let (ending, expires_at) = (request.ending(now), rfc3339(request.requested_at + REQUEST_OPEN_MS));
     let decided = |Decision { by, at, comment, .. }: &Decision| RequestDecision {
         by: by.clone(),
