@@ -1,6 +1,7 @@
 //! Finds the URL by which a client has reached the listener.
 //!
-//! The URL is only offered back to that client, so the headers of a proxy count whether or not the proxy is trusted.
+//! A client can name any host, also without a proxy. The URL is therefore offered only to that client, and the
+//! headers of a proxy count whether or not the proxy is trusted.
 
 use std::sync::Arc;
 

@@ -2,11 +2,12 @@
 //!
 //! A collector restarts for every offer that differs from the last. An agent therefore keeps its URL, whichever node it
 //! reaches by whichever name, until it gets other files or another credential, or an operator pushes its configuration.
+//! A client can name any host, so a URL is never passed from one holder of a shared token to another.
 
 use std::sync::Arc;
 
 use ampora_collector::own_metrics;
-use ampora_fleet::records::{ReleaseRef, TelemetryOffer};
+use ampora_fleet::records::{Principal, ReleaseRef, TelemetryOffer};
 use ampora_fleet::state::Fleet;
 use ampora_ids::{ConfigHash, InstanceUid};
 use ampora_proto::capabilities::agent::REPORTS_OWN_LOGS;
@@ -78,7 +79,9 @@ impl Destination {
             is_pushed || record.is_none_or(|record| record.config.sent_hash != Some(ConfigHash(hash)))
         });
         let offered = earlier.map(|offer| &offer.url);
-        let url = offered.filter(|_| !is_renewed && !has_new_files).or(source.server_url.as_ref()).or(offered).cloned();
+        let is_shared = matches!(principal, Some(Principal::Token(_)));
+        let kept = offered.filter(|url| !is_shared || names_a_node(fleet, url, source.server_url.as_deref()));
+        let url = kept.filter(|_| !is_renewed && !has_new_files).or(source.server_url.as_ref()).or(kept).cloned();
         let own_address = || fleet.node(node.id).map_or("", |own| &own.opamp_address);
         let url = url.unwrap_or_else(|| format!("http://{}", own_address()).into());
         let credential = credential::issue(fleet, agent.uid, principal.as_ref());
@@ -132,4 +135,12 @@ impl Destination {
             ..Default::default()
         }
     }
+}
+
+/// Whether a URL has the address of a node, and the scheme of the URL that the connection has named.
+fn names_a_node(fleet: &Fleet, url: &str, named: Option<&str>) -> bool {
+    url.split_once("://").is_some_and(|(scheme, address)| {
+        named.and_then(|named| named.split_once("://")).is_none_or(|(named, _)| named == scheme)
+            && fleet.nodes().any(|node| *node.opamp_address == *address)
+    })
 }
