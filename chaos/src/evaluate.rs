@@ -54,7 +54,7 @@ impl World {
             calls: self.network.calls(),
             agents: server.sessions.registry.uids().len(),
             timers: server.sessions.timers.lock().len(),
-            deferred: server.sessions.deferred_full_states.lock().len(),
+            deferred: server.sessions.full_states.deferred_len(),
             marks: server.offers.pending_marks.backlog_len(),
             changes: server.reports.batches.backlog_len(),
             inbox: inbox.map_or(0, |inbox| inbox.max_capacity() - inbox.capacity()),

@@ -6,6 +6,7 @@ mod fleet;
 mod notifications;
 mod parts;
 mod reports;
+mod shares;
 mod stages;
 mod telemetry;
 

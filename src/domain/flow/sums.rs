@@ -9,7 +9,8 @@ use crate::{
     signal::{PerSignal, Rates, Signal},
 };
 
-/// The most destinations that have a name. Traffic to further ones counts under [`OTHER_DESTINATIONS`].
+/// The most destinations to which the agents of one node give a name. Traffic to further ones counts under
+/// [`OTHER_DESTINATIONS`].
 pub const MAX_DESTINATIONS: usize = 256;
 /// The name under which destinations beyond the limit count. No host has this name.
 pub const OTHER_DESTINATIONS: &str = "(other)";
@@ -122,13 +123,13 @@ impl Sums {
                 count(sum);
             }
         }
-        self.merge_group(group, &agent);
+        self.merge_group(group, &agent, MAX_DESTINATIONS);
     }
 
-    /// Adds the sums over other agents, such as those of another node.
+    /// Adds the sums over other agents, such as those of another node. Their destinations keep their names.
     pub fn merge(&mut self, other: &Self) {
         for (name, group) in &other.groups {
-            self.merge_group(name, group);
+            self.merge_group(name, group, usize::MAX);
         }
     }
 
@@ -136,17 +137,20 @@ impl Sums {
     #[must_use]
     pub fn of_groups(&self, is_kept: impl Fn(&str) -> bool) -> Self {
         let mut sums = Self::default();
-        self.groups.iter().filter(|(name, _)| is_kept(name)).for_each(|(name, group)| sums.merge_group(name, group));
+        self.groups
+            .iter()
+            .filter(|(name, _)| is_kept(name))
+            .for_each(|(name, group)| sums.merge_group(name, group, usize::MAX));
         sums
     }
 
-    fn merge_group(&mut self, name: &Arc<str>, other: &GroupSums) {
+    fn merge_group(&mut self, name: &Arc<str>, other: &GroupSums, names_max: usize) {
         let group = self.groups.entry(Arc::clone(name)).or_default();
         group.reporting = group.reporting.saturating_add(other.reporting);
         group.losing = group.losing.saturating_add(other.losing);
         group.signals.merge(&other.signals);
         for (destination, sums) in &other.destinations {
-            let name = admitted(&self.destinations, destination, MAX_DESTINATIONS);
+            let name = admitted(&self.destinations, destination, names_max);
             group.destinations.entry(Arc::clone(&name)).or_default().merge(sums);
             self.destinations.entry(name).or_default().merge(sums);
         }

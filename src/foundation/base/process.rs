@@ -29,3 +29,8 @@ pub fn raise_open_file_limit(connections: u32) -> Option<u64> {
     // Under a very low limit, reserve at most half of the descriptors.
     (final_limit < required).then(|| final_limit.saturating_sub(RESERVED_FILES).max(final_limit / 2))
 }
+
+/// Returns the number of processors that this process may use.
+pub fn processors() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}

@@ -1,5 +1,7 @@
 //! Identifiers of the replicated fleet. Each has its own type, so that they cannot be confused.
 
+pub mod quota;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};

@@ -1,11 +1,12 @@
 //! The bounded queue of events between sessions and the history writer.
 //!
-//! Pushing never blocks or fails. Events that do not fit are dropped and counted.
+//! Pushing never blocks or fails. Events that do not fit into the share of their quota key are dropped and counted.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::net::limits::{ActiveTeams, QuotaKey, SharePermit, SharedLimit, Shares};
 use ampora_base::observability::history::DropReason;
 use ampora_ids::{Fence, InstanceUid};
 use ampora_time::WallTime;
@@ -14,8 +15,14 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::event::AgentEvent;
 
-/// The maximum size of all queued events.
+/// The maximum size of the queued events of a quota key that is alone. Beyond it is a reserve for others.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// A quota key's share of the queue, and of the reservations.
+const SHARE_PERCENT: usize = 90;
+
+/// The part of the queue that a team has however many others are active.
+const TEAM_BYTES_MIN: usize = BYTES_MAX / 4;
 
 /// The size of the queued events from which the writer is behind. The rest of the queue is for the events of agents
 /// that the node has admitted already.
@@ -48,37 +55,41 @@ pub struct PendingEvent {
 #[derive(Clone, Debug, Default)]
 pub struct HistoryQueue(Option<Arc<SharedQueue>>);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct SharedQueue {
     state: Mutex<QueueState>,
     wake_writer: Condvar,
-    reserved_bytes: Mutex<usize>,
+    reservations: SharedLimit,
     /// Cancelled when the writer has stopped.
     writer_stopped: CancellationToken,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct QueueState {
-    events: VecDeque<PendingEvent>,
-    bytes: usize,
+    events: VecDeque<(QuotaKey, PendingEvent)>,
+    bytes: Shares,
     /// The queue length at which the writer is woken.
     wake_at_len: usize,
-    /// Whether an event was dropped since the writer fell behind.
-    has_overflowed: bool,
+    /// The teams that have lost an event since they fell behind. `None` stands for all agents without a team.
+    overflowed: BTreeSet<Option<Arc<str>>>,
     is_closed: bool,
 }
 
-/// Memory reserved for an event that will be queued later. Released on drop.
-#[derive(Debug)]
-pub struct EventReservation {
-    shared: Arc<SharedQueue>,
-    bytes: usize,
+impl QueueState {
+    /// Returns whether the events of a team take its part of [`BEHIND_BYTES`].
+    fn is_behind_with(&self, team: Option<&Arc<str>>) -> bool {
+        let parts = self.bytes.teams().len().max(capacity_for(BYTES_MAX) / self.bytes.part_of(team));
+        self.bytes.held_by(team) * parts >= BEHIND_BYTES
+    }
+
+    fn needs_relief_from(&self, team: Option<&Arc<str>>) -> bool {
+        self.is_behind_with(team) && !self.overflowed.contains(&team.cloned())
+    }
 }
 
-impl Drop for EventReservation {
-    fn drop(&mut self) {
-        *self.shared.reserved_bytes.lock() -= self.bytes;
-    }
+/// Returns the capacity of which a quota key that is alone gets `bytes`.
+fn capacity_for(bytes: usize) -> usize {
+    (bytes * 100).div_ceil(SHARE_PERCENT)
 }
 
 fn memory_size(event: &AgentEvent) -> usize {
@@ -88,22 +99,41 @@ fn memory_size(event: &AgentEvent) -> usize {
 impl HistoryQueue {
     /// Creates a queue for a writer to drain.
     pub fn new() -> Self {
-        Self(Some(Arc::default()))
+        let state = QueueState {
+            events: VecDeque::new(),
+            bytes: Shares::new(capacity_for(BYTES_MAX), SHARE_PERCENT),
+            wake_at_len: 0,
+            overflowed: BTreeSet::new(),
+            is_closed: false,
+        };
+        Self(Some(Arc::new(SharedQueue {
+            state: Mutex::new(state),
+            wake_writer: Condvar::new(),
+            reservations: SharedLimit::new(capacity_for(RESERVED_BYTES_MAX), SHARE_PERCENT),
+            writer_stopped: CancellationToken::new(),
+        })))
     }
 
-    /// Queues an event, or counts it as dropped if the queue is full or closed.
-    pub fn push(&self, pending: PendingEvent) {
+    /// Divides the memory between the active teams; see [`Shares::divide_among`].
+    pub fn divide_among(&self, teams: &ActiveTeams) {
+        if let Some(shared) = &self.0 {
+            shared.state.lock().bytes.divide_among(teams, TEAM_BYTES_MIN);
+            shared.reservations.divide_among(teams, TEAM_BYTES_MIN / 2);
+        }
+    }
+
+    /// Queues an event, or counts it as dropped if its share is full or the queue is closed.
+    pub fn push(&self, quota_key: QuotaKey, pending: PendingEvent) {
         let Some(shared) = &self.0 else { return };
         let bytes = memory_size(&pending.event);
         let mut state = shared.state.lock();
         let drop_reason = if state.is_closed {
             DropReason::Stopped
-        } else if state.bytes + bytes > BYTES_MAX {
-            state.has_overflowed = true;
+        } else if !state.bytes.take(&quota_key, bytes) {
+            state.overflowed.insert(quota_key.team().cloned());
             DropReason::QueueFull
         } else {
-            state.bytes += bytes;
-            state.events.push_back(pending);
+            state.events.push_back((quota_key, pending));
             let should_wake = state.events.len() >= state.wake_at_len;
             drop(state);
             if should_wake {
@@ -117,18 +147,12 @@ impl HistoryQueue {
 
     /// Reserves memory for an event that will be queued later. If that would exceed the limit, counts the event as
     /// dropped and returns `None`.
-    pub fn reserve(&self, event: &AgentEvent) -> Option<EventReservation> {
-        let shared = self.0.as_ref()?;
-        let bytes = memory_size(event);
-        let mut reserved = shared.reserved_bytes.lock();
-        if *reserved + bytes > RESERVED_BYTES_MAX {
-            drop(reserved);
+    pub fn reserve(&self, quota_key: QuotaKey, event: &AgentEvent) -> Option<SharePermit> {
+        let reservation = self.0.as_ref()?.reservations.take_many(quota_key, memory_size(event));
+        if reservation.is_none() {
             DropReason::QueueFull.count(1);
-            return None;
         }
-        *reserved += bytes;
-        drop(reserved);
-        Some(EventReservation { shared: shared.clone(), bytes })
+        reservation
     }
 
     /// Closes the queue. The writer drains it and stops.
@@ -176,11 +200,14 @@ impl HistoryQueue {
         let Some(shared) = &self.0 else {
             return Vec::new();
         };
-        let mut state = shared.state.lock();
+        let state = &mut *shared.state.lock();
         let count = state.events.len().min(max);
-        let batch: Vec<_> = state.events.drain(..count).collect();
-        state.bytes -= batch.iter().map(|pending| memory_size(&pending.event)).sum::<usize>();
-        state.has_overflowed &= state.bytes >= BEHIND_BYTES;
+        let batch = Vec::from_iter(state.events.drain(..count).map(|(quota_key, pending)| {
+            state.bytes.give_back(&quota_key, memory_size(&pending.event));
+            pending
+        }));
+        let overflowed = std::mem::take(&mut state.overflowed).into_iter();
+        state.overflowed = overflowed.filter(|team| state.is_behind_with(team.as_ref())).collect();
         if state.events.is_empty() {
             state.events.shrink_to(IDLE_CAPACITY);
         }
@@ -189,7 +216,7 @@ impl HistoryQueue {
 
     /// Returns whether events arrive faster than they are written.
     pub(super) fn is_behind(&self) -> bool {
-        self.0.as_ref().is_some_and(|shared| shared.state.lock().bytes >= BEHIND_BYTES)
+        self.0.as_ref().is_some_and(|shared| shared.state.lock().bytes.total() >= BEHIND_BYTES)
     }
 
     /// Returns whether the node should admit new agents more slowly, so that no event is dropped.
@@ -198,8 +225,13 @@ impl HistoryQueue {
     pub fn needs_relief(&self) -> bool {
         self.0.as_ref().is_some_and(|shared| {
             let state = shared.state.lock();
-            state.bytes >= BEHIND_BYTES && !state.has_overflowed
+            state.bytes.teams().any(|team| state.needs_relief_from(team))
         })
+    }
+
+    /// Like [`Self::needs_relief`], for the new agents of one team, or for those without a team.
+    pub fn needs_relief_from(&self, team: Option<&Arc<str>>) -> bool {
+        self.0.as_ref().is_some_and(|shared| shared.state.lock().needs_relief_from(team))
     }
 
     /// Returns the number of queued events.
@@ -210,7 +242,7 @@ impl HistoryQueue {
 
     /// Returns the bytes reserved for events outside the queue.
     pub fn reserved_bytes(&self) -> usize {
-        self.0.as_ref().map_or(0, |shared| *shared.reserved_bytes.lock())
+        self.0.as_ref().map_or(0, |shared| shared.reservations.read(Shares::total))
     }
 }
 
@@ -242,29 +274,29 @@ mod tests {
         let large = pending(BYTES_MAX / 64 - EVENT_OVERHEAD_BYTES);
         metrics::with_local_recorder(&recorder, || {
             for _ in 0..64 + 10 {
-                queue.push(large.clone());
+                queue.push(QuotaKey::default(), large.clone());
             }
         });
         let dropped = "ampora_history_dropped_total{reason=\"queue_full\"} 10\n";
         assert!(metrics_handle.render().contains(dropped));
         assert_eq!(queue.take(usize::MAX).len(), 64);
         for _ in 0..10 {
-            queue.push(pending(BYTES_MAX / 4));
+            queue.push(QuotaKey::default(), pending(BYTES_MAX / 4));
         }
         assert_eq!(queue.take(usize::MAX).len(), 3);
-        queue.push(pending(1));
+        queue.push(QuotaKey::default(), pending(1));
         assert_eq!(queue.take(usize::MAX).len(), 1);
     }
 
     #[test]
     fn a_long_queue_asks_for_relief_until_it_overflows() {
         let (queue, large) = (HistoryQueue::new(), pending(BEHIND_BYTES));
-        queue.push(pending(1));
+        queue.push(QuotaKey::default(), pending(1));
         assert!(!queue.needs_relief());
         for _ in 0..2 {
-            queue.push(large.clone());
+            queue.push(QuotaKey::default(), large.clone());
             assert!(queue.needs_relief());
-            (0..BYTES_MAX / BEHIND_BYTES).for_each(|_| queue.push(large.clone()));
+            (0..BYTES_MAX / BEHIND_BYTES).for_each(|_| queue.push(QuotaKey::default(), large.clone()));
             queue.take(2);
             assert!(queue.is_behind() && !queue.needs_relief());
             queue.take(usize::MAX);
@@ -275,19 +307,19 @@ mod tests {
     fn reservations_are_bounded_and_released_on_drop() {
         let queue = HistoryQueue::new();
         let half = health(RESERVED_BYTES_MAX / 2);
-        let first = queue.reserve(&half);
+        let first = queue.reserve(QuotaKey::default(), &half);
         assert!(first.is_some());
-        assert!(queue.reserve(&half).is_none());
+        assert!(queue.reserve(QuotaKey::default(), &half).is_none());
         drop(first);
-        assert!(queue.reserve(&half).is_some());
+        assert!(queue.reserve(QuotaKey::default(), &half).is_some());
     }
 
     #[test]
     fn closed_queue_drains_and_rejects_new_events() {
         let queue = HistoryQueue::new();
-        queue.push(pending(1));
+        queue.push(QuotaKey::default(), pending(1));
         queue.close();
-        queue.push(pending(1));
+        queue.push(QuotaKey::default(), pending(1));
         assert!(queue.wait(Duration::ZERO));
         assert_eq!(queue.take(usize::MAX).len(), 1);
         assert!(!queue.wait(Duration::from_secs(60)));
@@ -296,7 +328,25 @@ mod tests {
     #[test]
     fn queue_without_a_writer_discards_events() {
         let queue = HistoryQueue::default();
-        queue.push(pending(1));
-        assert!(queue.take(usize::MAX).is_empty() && queue.reserve(&health(1)).is_none());
+        queue.push(QuotaKey::default(), pending(1));
+        assert!(queue.take(usize::MAX).is_empty() && queue.reserve(QuotaKey::default(), &health(1)).is_none());
+    }
+
+    #[test]
+    fn a_team_that_floods_neither_drops_the_events_of_another_nor_holds_its_agents_back() {
+        let (queue, teams) = (HistoryQueue::new(), ActiveTeams::default());
+        queue.divide_among(&teams);
+        teams.set(100);
+        let key = |team: &str, token: usize| QuotaKey::account(token.to_string()).in_team(Some(team.into()));
+        queue.push(key("quiet", 0), pending(1));
+        queue.push(key("hostile", 0), pending(TEAM_BYTES_MIN / 4));
+        assert_eq!(["hostile", "quiet"].map(|team| queue.needs_relief_from(Some(&team.into()))), [true, false]);
+        let large = pending(1 << 20);
+        let _reserved = Vec::from_iter((0..100).map(|token| queue.reserve(key("hostile", token), &large.event)));
+        (0..100).for_each(|token| queue.push(key("hostile", token), large.clone()));
+        let flooded = queue.event_count();
+        assert!(flooded <= 16 && queue.reserved_bytes() <= TEAM_BYTES_MIN / 2);
+        queue.push(key("quiet", 0), large.clone());
+        assert!(queue.event_count() == flooded + 1 && queue.reserve(key("quiet", 0), &large.event).is_some());
     }
 }

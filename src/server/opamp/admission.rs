@@ -83,7 +83,7 @@ impl ConnectionLimits {
         random: u64,
     ) -> Result<(), Overloaded> {
         let has_capacity = self.open_connections < self.connections_max && !self.is_memory_low;
-        let take_handshake = |client: IpAddr| self.handshake_rate.take(&QuotaKey::Network(client.into()), now);
+        let take_handshake = |client: IpAddr| self.handshake_rate.take(&QuotaKey::of(None, Some(client)), now);
         if has_capacity && handshake_with.is_none_or(take_handshake) {
             self.set_open_connections(self.open_connections + 1);
             return Ok(());
@@ -126,7 +126,7 @@ impl ConnectionLimits {
 
     /// Refunds the handshake of a client that has failed to authenticate.
     pub(super) fn refund_handshake(&mut self, client: IpAddr) {
-        self.handshake_rate.refund(&QuotaKey::Network(client.into()));
+        self.handshake_rate.refund(&QuotaKey::of(None, Some(client)));
     }
 
     /// Records that an admitted connection has closed.
@@ -186,9 +186,8 @@ mod tests {
     #[test]
     fn one_token_leaves_a_part_of_the_accept_rate() {
         let mut admission = ConnectionLimits::new(usize::MAX, 100, BootTime::ZERO);
-        let charged = ["greedy", "other"].map(|token| {
-            (0..1000).filter(|_| admission.try_charge(&QuotaKey::Token(token.into()), BootTime::ZERO)).count()
-        });
+        let charged = ["greedy", "other"]
+            .map(|token| (0..1000).filter(|_| admission.try_charge(&QuotaKey::account(token), BootTime::ZERO)).count());
         assert_eq!(charged, [95, 5]);
     }
 

@@ -5,14 +5,14 @@
 //! and may time out.
 //!
 //! Partial messages could fill a share and all wait for more. To prevent this deadlock, some memory is set aside
-//! as *lanes*, each of which fits a message of the maximum size. A quota key gets one lane at a time, for its oldest
-//! waiting message, so a quota key that stalls cannot keep the messages of the others from completing.
+//! as *lanes*, each of which fits a message of the maximum size. A team, or a quota key without one, gets one lane at a
+//! time, so one that stalls cannot keep the messages of the others from completing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use ampora_base::net::limits::{FairQueue, QuotaKey, Shares};
+use ampora_base::net::limits::{ActiveTeams, FairQueue, QuotaKey, Shares};
 use parking_lot::Mutex;
 
 /// The size above which a message counts against the budget. A smaller one fits into one read from a socket, so its
@@ -25,7 +25,10 @@ const BUDGET_BYTES_MIN: usize = 256 * 1024 * 1024;
 /// A quota key's share of the pool.
 const POOL_PERCENT: usize = 90;
 
-/// The number of lanes, and thus of quota keys that would have to stall together to stop all large messages.
+/// The part of the pool that a team has however many others are active.
+const TEAM_BYTES_MIN: usize = 24 * 1024 * 1024;
+
+/// The number of lanes, and thus of teams that would have to stall together to stop all large messages.
 const LANES: usize = 4;
 
 /// The number of refusals after which a release stops looking for a message that fits. It exceeds [`LANES`], so a free
@@ -40,11 +43,13 @@ pub(super) struct MemoryBudget {
 
 impl MemoryBudget {
     /// Creates a budget for messages of at most `message_bytes_max`.
-    pub(super) fn new(message_bytes_max: usize) -> Self {
+    pub(super) fn new(message_bytes_max: usize, teams: &ActiveTeams) -> Self {
         let pool_bytes =
             BUDGET_BYTES_MIN.saturating_sub(message_bytes_max.saturating_mul(LANES)).max(message_bytes_max);
+        let mut pool = Shares::new(pool_bytes, POOL_PERCENT);
+        pool.divide_among(teams, TEAM_BYTES_MIN);
         let ledger = Ledger {
-            pool: Shares::new(pool_bytes, POOL_PERCENT),
+            pool,
             lanes: Shares::new(LANES, 100 / LANES),
             message_bytes_max,
             last_ticket: 0,
@@ -120,7 +125,7 @@ impl Ledger {
     }
 
     fn release(&mut self, quota_key: &QuotaKey, ticket: Ticket) {
-        self.waiting.remove(quota_key, ticket);
+        self.waiting.remove(quota_key, &ticket);
         match self.grants.remove(&ticket) {
             Some(Grant::Pool(bytes)) => self.pool.give_back(quota_key, bytes),
             Some(Grant::Lane) => self.lanes.give_back(quota_key, 1),
@@ -136,7 +141,7 @@ impl Ledger {
             && let Some((quota_key, ticket, &(bytes, _))) = self.waiting.next_turn()
         {
             if self.grow(&quota_key, ticket, bytes)
-                && let Some((_, waker)) = self.waiting.remove(&quota_key, ticket)
+                && let Some((_, waker)) = self.waiting.remove(&quota_key, &ticket)
             {
                 waker.wake();
                 refusals = 0;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use ampora_base::net::limits::QuotaKey;
+use ampora_base::net::limits::{ActiveTeams, QuotaKey};
 use ampora_base::observability::names;
 use ampora_fleet::records::Principal;
 use ampora_ids::InstanceUid;
@@ -33,13 +33,6 @@ pub struct ClientInfo {
     /// The URL by which the client reaches the listener, without a path: `opamp.public_url`, or else the one that its
     /// request names.
     pub server_url: Option<Arc<str>>,
-}
-
-impl ClientInfo {
-    /// Returns the party that is charged for the client's use of shared limits.
-    pub fn quota_key(&self) -> QuotaKey {
-        QuotaKey::of(self.principal.as_ref().map(Principal::account), Some(self.client))
-    }
 }
 
 /// The agent to which the client certificate of a connection belongs, or the reason why it belongs to none.
@@ -179,6 +172,15 @@ pub enum ExportKind {
     Logs,
 }
 
+/// The agent that sends an export.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exporter {
+    /// The agent whose credential came with the export.
+    pub uid: InstanceUid,
+    /// The party that is charged for the export.
+    pub quota_key: QuotaKey,
+}
+
 /// The body of an export is not a request of OTLP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MalformedExport;
@@ -206,6 +208,12 @@ pub trait AgentHandler: Send + Sync + 'static {
         headers: &HeaderMap,
         certified: Option<&Certified>,
     ) -> Result<Option<Principal>, AuthFailure>;
+
+    /// Returns the party that is charged for a client's use of shared limits.
+    fn quota_key(&self, client: &ClientInfo) -> QuotaKey;
+
+    /// Returns the number of active teams, which the listener sets to that of the teams with a connection.
+    fn active_teams(&self) -> ActiveTeams;
 
     /// Answers a request for a credential, and returns the body of the response.
     ///
@@ -237,13 +245,13 @@ pub trait AgentHandler: Send + Sync + 'static {
     fn poll_deferred(&self, uid: &str, wait: Duration);
 
     /// Returns the agent whose credential for telemetry a request carries, or `None` if it has no valid one.
-    fn exporter(&self, headers: &HeaderMap) -> Option<InstanceUid>;
+    fn exporter(&self, client: IpAddr, headers: &HeaderMap) -> Option<Exporter>;
 
     /// Takes an uncompressed export of an agent's own telemetry, without waiting for anything.
     ///
     /// # Errors
     /// Fails if the body cannot be decoded.
-    fn export(&self, sender: InstanceUid, kind: ExportKind, body: Bytes) -> Result<(), MalformedExport>;
+    fn export(&self, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), MalformedExport>;
 }
 
 /// The handler of one WebSocket.

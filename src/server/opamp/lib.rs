@@ -25,7 +25,7 @@ mod websocket;
 
 pub use exchange::{
     AgentConnection, AgentHandler, AuthFailure, Certified, ClientInfo, CloseReason, CredentialRequest, Denial,
-    ExportKind, MalformedExport, MessageReply, Push, RetryAfter,
+    ExportKind, Exporter, MalformedExport, MessageReply, Push, RetryAfter,
 };
 pub use listener::serve;
 pub use route::is_from_browser;

@@ -10,7 +10,7 @@ use ampora_base::clock::SystemClock;
 use ampora_base::config::Config;
 use ampora_base::entropy;
 use ampora_base::net::limits::{
-    ConnectionSlot, ConnectionSlots, CutReason, QuotaKey, SharePermit, SharedLimit, count_cut,
+    ActiveTeams, ConnectionSlot, ConnectionSlots, CutReason, SharePermit, SharedLimit, count_cut,
 };
 use ampora_base::net::{self, ConnectionAcceptor, HttpLimits};
 use ampora_base::observability::frames::{RejectReason, count_rejected};
@@ -25,21 +25,18 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::admission::{ConnectionLimits, Overloaded};
 use super::budget::MemoryBudget;
-use super::exchange::{AgentHandler, Certified, ClientInfo, CloseReason};
+use super::exchange::{AgentHandler, Certified, ClientInfo, CloseReason, Exporter};
 use super::issuance;
 use super::limits::{
     DRAIN_SHARE, FIRST_REQUEST_TIMEOUT_BUSY, HEADER_BYTES_MAX, KEEP_ALIVE, MULTIPLEXED_POLLS_MAX, OpampLimits,
     PENDING_BUSY, PENDING_MAX, SHARE_PERCENT,
 };
 use super::malformed::{MalformedLimiter, PerClientLimiter};
-use super::otlp::ExportBudget;
+use super::otlp::{ExportLimit, ExportPermit};
 use super::{memory, route, server_url, tls_failures};
 
 /// The name of this listener in metrics.
 const LISTENER: &str = "opamp";
-
-/// One agent's share of `opamp.max_telemetry_connections`.
-const TELEMETRY_SHARE_PERCENT: usize = 1;
 
 /// The state shared by all connections of the OpAMP listener.
 #[derive(Debug)]
@@ -47,7 +44,7 @@ pub(super) struct OpampListener<A> {
     pub(super) handler: A,
     pub(super) limits: OpampLimits,
     pub(super) budget: MemoryBudget,
-    pub(super) export_budget: ExportBudget,
+    pub(super) export_budget: ExportLimit,
     /// The polls in progress on HTTP/2 connections.
     pub(super) multiplexed_polls: SharedLimit,
     /// The requests for a credential that are in progress.
@@ -55,8 +52,10 @@ pub(super) struct OpampListener<A> {
     pub(super) tasks: Tasks,
     /// The admitted connections whose quota key is known, because they have sent a request.
     connections: SharedLimit,
+    /// The number of teams among `connections`.
+    teams: ActiveTeams,
     /// The connections that stay open for exports of telemetry.
-    telemetry_connections: SharedLimit,
+    telemetry_connections: ExportLimit,
     acceptor: ConnectionAcceptor,
     public_url: Option<Arc<str>>,
     /// Whether the listener has TLS, and takes client certificates of any authority.
@@ -71,13 +70,15 @@ impl<A: AgentHandler> OpampListener<A> {
     fn new(handler: A, acceptor: ConnectionAcceptor, config: &Config, tasks: &Tasks) -> Self {
         let limits = OpampLimits::from_config(config);
         let admission = ConnectionLimits::new(limits.connections_max, limits.accept_rate, SystemClock.boot_time());
+        let teams = handler.active_teams();
         Self {
             handler,
-            budget: MemoryBudget::new(limits.message_bytes_max),
+            budget: MemoryBudget::new(limits.message_bytes_max, &teams),
             multiplexed_polls: SharedLimit::new(MULTIPLEXED_POLLS_MAX, SHARE_PERCENT),
             connections: SharedLimit::new(limits.connections_max, SHARE_PERCENT),
-            telemetry_connections: SharedLimit::new(limits.telemetry_connections_max, TELEMETRY_SHARE_PERCENT),
-            export_budget: ExportBudget::default(),
+            telemetry_connections: ExportLimit::of_connections(limits.telemetry_connections_max),
+            export_budget: ExportLimit::of_memory(&teams),
+            teams,
             credential_requests: issuance::limit(),
             takes_certificates: !acceptor.is_plaintext() && config.opamp.tls.client_ca_file.is_none(),
             limits,
@@ -106,6 +107,10 @@ impl<A: AgentHandler> OpampListener<A> {
         let now = SystemClock.boot_time();
         self.admission.lock().admit(handshake_with, now, entropy::number())?;
         Ok(AdmissionPermit { shared: self.clone(), place: OnceLock::new() })
+    }
+
+    fn count_teams(&self) {
+        self.connections.read(|shares| self.teams.set(shares.teams().len()));
     }
 
     /// Chooses the retry delay for a client that has used up its share of a limit.
@@ -145,11 +150,12 @@ impl<A: AgentHandler> AdmissionPermit<A> {
     /// Charges the connection to the client, unless an earlier request has been charged for it.
     fn charge(self: Arc<Self>, client: &ClientInfo) -> Result<Arc<Self>, Overloaded> {
         if self.place.get().is_none() {
-            let (shared, quota_key) = (&self.shared, client.quota_key());
+            let (shared, quota_key) = (&self.shared, self.shared.handler.quota_key(client));
             let place = shared.connections.take(quota_key.clone());
             let place = place.filter(|_| shared.admission.lock().try_charge(&quota_key, SystemClock.boot_time()));
             let place = place.ok_or_else(|| shared.refuse())?;
             self.place.get_or_init(|| place);
+            shared.count_teams();
         }
         Ok(self)
     }
@@ -159,6 +165,7 @@ impl<A: AgentHandler> Drop for AdmissionPermit<A> {
     fn drop(&mut self) {
         // Free the place first, so that a newly admitted connection finds it.
         self.place.take();
+        self.shared.count_teams();
         self.shared.admission.lock().release();
     }
 }
@@ -182,7 +189,7 @@ struct HttpState<A: AgentHandler> {
     slot: Option<ConnectionSlot>,
     admission: AdmissionState<A>,
     /// The place among the connections for telemetry.
-    export_place: Option<SharePermit>,
+    export_place: Option<ExportPermit>,
     limiter: MalformedLimiter,
 }
 
@@ -237,7 +244,7 @@ impl<A: AgentHandler> HttpConnection<A> {
     }
 
     /// Records an authenticated export, and returns whether the connection may stay open after it.
-    pub(super) fn admit_exports(&self, quota_key: &QuotaKey) -> bool {
+    pub(super) fn admit_exports(&self, sender: &Exporter) -> bool {
         let mut state = self.state.lock();
         state.slot = None;
         // A proxy may send the polls of other agents over the same connection.
@@ -246,7 +253,7 @@ impl<A: AgentHandler> HttpConnection<A> {
         }
         state.admission = AdmissionState::Undecided;
         if state.export_place.is_none() {
-            state.export_place = self.shared.telemetry_connections.take(quota_key.clone());
+            state.export_place = self.shared.telemetry_connections.take(sender, 1);
         }
         state.export_place.is_some()
     }

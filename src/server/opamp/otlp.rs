@@ -4,21 +4,20 @@
 //! 429 or 503 and waits for a slow answer, until its supervisor declares the next configuration failed. This module
 //! therefore never sends those statuses and never waits for room: under overload it answers 200 and drops the export.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_base::net::limits::{QuotaKey, Shares};
+use ampora_base::net::limits::{ActiveTeams, QuotaKey, SharePermit, SharedLimit};
 use ampora_base::observability::exports::{ExportOutcome, count_exports};
-use ampora_ids::InstanceUid;
 use bytes::{Bytes, BytesMut};
 use http::header::CONNECTION;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
-use parking_lot::Mutex;
 
 use super::coding::{self, Coding, GunzipError};
-use super::exchange::{AgentHandler, ExportKind};
+use super::exchange::{AgentHandler, ExportKind, Exporter};
 use super::listener::{HttpConnection, OpampListener};
 use super::{reply, route};
 
@@ -31,8 +30,17 @@ const INLINE_BYTES_MAX: usize = 64 * 1024;
 /// The memory for all exports in progress.
 const BUDGET_BYTES: usize = 64 * 1024 * 1024;
 
+/// The part of [`BUDGET_BYTES`] that a team has however many others are active.
+const TEAM_BYTES_MIN: usize = 8 * 1024 * 1024;
+
+/// A quota key's share of [`BUDGET_BYTES`], and of `opamp.max_telemetry_connections`.
+const SHARE_PERCENT: usize = 90;
+
 /// One agent's share of [`BUDGET_BYTES`].
-const BUDGET_PERCENT: usize = 5;
+const AGENT_BUDGET_PERCENT: usize = 5;
+
+/// One agent's share of `opamp.max_telemetry_connections`.
+const AGENT_CONNECTIONS_PERCENT: usize = 1;
 
 /// The memory that an export is charged before its body arrives.
 const REQUEST_BYTES: usize = 8 * 1024;
@@ -40,36 +48,47 @@ const REQUEST_BYTES: usize = 8 * 1024;
 /// The time within which the body has to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The memory that exports in progress may use. Agents' messages have a budget of their own.
-#[derive(Clone, Debug)]
-pub(super) struct ExportBudget(Arc<Mutex<Shares>>);
+/// A limit of exports, which is divided between quota keys, and also between agents.
+#[derive(Debug)]
+pub(super) struct ExportLimit {
+    by_quota_key: SharedLimit,
+    by_agent: SharedLimit,
+}
 
-impl Default for ExportBudget {
-    fn default() -> Self {
-        Self(Arc::new(Mutex::new(Shares::new(BUDGET_BYTES, BUDGET_PERCENT))))
+impl ExportLimit {
+    /// Creates the limit of the memory that exports in progress use. Agents' messages have a budget of their own.
+    pub(super) fn of_memory(teams: &ActiveTeams) -> Self {
+        let limit = Self::new(BUDGET_BYTES, AGENT_BUDGET_PERCENT);
+        limit.by_quota_key.divide_among(teams, TEAM_BYTES_MIN);
+        limit
     }
-}
 
-/// The part of the budget that one export holds until it is dropped.
-struct Charge {
-    budget: ExportBudget,
-    quota_key: QuotaKey,
-    bytes: usize,
-}
+    /// Creates the limit of the connections that stay open for exports.
+    pub(super) fn of_connections(max: usize) -> Self {
+        Self::new(max, AGENT_CONNECTIONS_PERCENT)
+    }
 
-impl Charge {
-    fn add(&mut self, bytes: usize) -> Result<(), Refusal> {
-        if !self.budget.0.lock().take(&self.quota_key, bytes) {
-            return Err(Refusal::Overloaded);
+    fn new(capacity: usize, agent_percent: usize) -> Self {
+        Self {
+            by_quota_key: SharedLimit::new(capacity, SHARE_PERCENT),
+            by_agent: SharedLimit::new(capacity, agent_percent),
         }
-        self.bytes += bytes;
-        Ok(())
+    }
+
+    /// Takes `units`, if they fit into both shares of the sender.
+    pub(super) fn take(&self, sender: &Exporter, units: usize) -> Option<ExportPermit> {
+        let of_quota_key = self.by_quota_key.take_many(sender.quota_key.clone(), units)?;
+        Some(ExportPermit([of_quota_key, self.by_agent.take_many(QuotaKey::account(sender.uid.to_string()), units)?]))
     }
 }
 
-impl Drop for Charge {
-    fn drop(&mut self) {
-        self.budget.0.lock().give_back(&self.quota_key, self.bytes);
+/// The part of an [`ExportLimit`] that one export or connection holds until it is dropped.
+#[derive(Debug)]
+pub(super) struct ExportPermit([SharePermit; 2]);
+
+impl ExportPermit {
+    fn add(&mut self, bytes: usize) -> Result<(), Refusal> {
+        self.0.iter_mut().all(|permit| permit.grow(bytes)).then_some(()).ok_or(Refusal::Overloaded)
     }
 }
 
@@ -123,16 +142,18 @@ pub(super) fn kind_at(path: &str) -> Option<ExportKind> {
 /// Answers one export.
 pub(super) async fn respond<A: AgentHandler>(
     connection: &HttpConnection<A>,
+    client: IpAddr,
     kind: ExportKind,
     request: Request<Incoming>,
 ) -> Response<Full<Bytes>> {
     connection.refund();
-    let Some(sender) = connection.shared.handler.exporter(request.headers()) else {
+    let Some(sender) = connection.shared.handler.exporter(client, request.headers()) else {
         return Refusal::Unauthorized.into_response();
     };
-    let quota_key = QuotaKey::Token(sender.to_string().into());
-    let may_stay_open = connection.admit_exports(&quota_key);
-    let charge = Charge { budget: connection.shared.export_budget.clone(), quota_key, bytes: 0 };
+    let may_stay_open = connection.admit_exports(&sender);
+    let Some(charge) = connection.shared.export_budget.take(&sender, REQUEST_BYTES) else {
+        return Refusal::Overloaded.into_response();
+    };
     match receive(&connection.shared, sender, kind, charge, request).await {
         Ok(()) => success(may_stay_open),
         Err(refusal) => refusal.into_response(),
@@ -150,9 +171,9 @@ fn success(may_stay_open: bool) -> Response<Full<Bytes>> {
 
 async fn receive<A: AgentHandler>(
     shared: &Arc<OpampListener<A>>,
-    sender: InstanceUid,
+    sender: Exporter,
     kind: ExportKind,
-    mut charge: Charge,
+    mut charge: ExportPermit,
     request: Request<Incoming>,
 ) -> Result<(), Refusal> {
     if request.method() != Method::POST {
@@ -172,7 +193,7 @@ async fn receive<A: AgentHandler>(
                 GunzipError::TooLarge => Refusal::TooLarge,
             })?,
         };
-        listener.handler.export(sender, kind, body).map_err(|_| Refusal::Malformed)
+        listener.handler.export(&sender, kind, body).map_err(|_| Refusal::Malformed)
     };
     match decode(INLINE_BYTES_MAX) {
         Err(Refusal::TooLarge) => charge.add(EXPORT_BYTES_MAX)?,
@@ -186,11 +207,10 @@ async fn receive<A: AgentHandler>(
     decoding.await.unwrap_or(Err(Refusal::Overloaded))
 }
 
-async fn read_body(mut body: Incoming, charge: &mut Charge) -> Result<Bytes, Refusal> {
+async fn read_body(mut body: Incoming, charge: &mut ExportPermit) -> Result<Bytes, Refusal> {
     if body.size_hint().lower() > EXPORT_BYTES_MAX as u64 {
         return Err(Refusal::TooLarge);
     }
-    charge.add(REQUEST_BYTES)?;
     let mut joined = BytesMut::new();
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame.map_err(|_| Refusal::Malformed)?.into_data() else { continue };
@@ -205,20 +225,36 @@ async fn read_body(mut body: Incoming, charge: &mut Charge) -> Result<Bytes, Ref
 
 #[cfg(test)]
 mod tests {
+    use ampora_ids::InstanceUid;
+
     use super::*;
 
-    fn charge(budget: &ExportBudget, agent: &str) -> Charge {
-        Charge { budget: budget.clone(), quota_key: QuotaKey::Token(agent.into()), bytes: 0 }
+    fn sender(team: &str, token: u128, agent: u128) -> Exporter {
+        let quota_key = QuotaKey::account(token.to_string()).in_team(Some(team.into()).filter(|_| !team.is_empty()));
+        Exporter { uid: InstanceUid::from_u128(agent), quota_key }
     }
 
     #[test]
     fn an_agent_that_fills_its_share_gets_200_and_leaves_room_for_others() {
-        let budget = ExportBudget::default();
-        let mut greedy = charge(&budget, "a");
+        let budget = ExportLimit::of_memory(&ActiveTeams::default());
+        let mut greedy = budget.take(&sender("", 1, 1), 0).unwrap();
         let refusal = std::iter::repeat_with(|| greedy.add(EXPORT_BYTES_MAX)).find_map(Result::err).unwrap();
         assert_eq!(refusal.into_response().status(), StatusCode::OK);
-        assert_eq!(charge(&budget, "b").add(2 * EXPORT_BYTES_MAX + REQUEST_BYTES), Ok(()));
+        assert!(budget.take(&sender("", 1, 2), 2 * EXPORT_BYTES_MAX + REQUEST_BYTES).is_some());
         drop(greedy);
-        assert_eq!(charge(&budget, "a").add(EXPORT_BYTES_MAX), Ok(()));
+        assert!(budget.take(&sender("", 1, 1), EXPORT_BYTES_MAX).is_some());
+    }
+
+    #[test]
+    fn neither_many_agents_nor_many_tokens_take_the_room_of_another_team() {
+        let limits =
+            [(ExportLimit::of_memory(&ActiveTeams::default()), REQUEST_BYTES), (ExportLimit::of_connections(500), 1)];
+        for (limit, units) in limits {
+            for (team, tokens) in [("", 1), ("hostile", 100)] {
+                let flood = (1..10_000).filter_map(|agent| limit.take(&sender(team, agent % tokens, agent), units));
+                let _held = Vec::from_iter(flood);
+                assert!(limit.take(&sender("quiet", 0, 0), units).is_some(), "{team}");
+            }
+        }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! This module reads and decompresses the request body, enforces its size and time limits, and encodes the reply.
 
+use ampora_base::net::limits::QuotaKey;
 use ampora_base::observability::frames::{RejectReason, count_rejected};
 use ampora_base::tasks::Tasks;
 use bytes::{Bytes, BytesMut};
@@ -26,7 +27,11 @@ pub(super) async fn respond<A: AgentHandler>(
     request: Request<Incoming>,
 ) -> (Response<Full<Bytes>>, bool) {
     let accepts_gzip = coding::accepts_gzip(request.headers());
-    let (body, _reservation) = match read_body(shared, shared.budget.reservation(client.quota_key()), request).await {
+    // The quota key takes a lookup, which a heartbeat does not need.
+    let is_small = request.body().size_hint().upper().is_some_and(|bytes| bytes <= LARGE_BYTES as u64)
+        && coding::of_request(request.headers()) == Some(Coding::Identity);
+    let quota_key = if is_small { QuotaKey::default() } else { shared.handler.quota_key(&client) };
+    let (body, _reservation) = match read_body(shared, shared.budget.reservation(quota_key), request).await {
         Ok(read) => read,
         Err(error) => return error.into_response(),
     };

@@ -48,7 +48,7 @@ pub(super) async fn respond<A: AgentHandler>(
     if path != connection.shared.limits.path {
         if let Some(kind) = otlp::kind_at(path) {
             // Boxed, so that the futures of polls stay small.
-            return Box::pin(otlp::respond(connection, kind, request)).await;
+            return Box::pin(otlp::respond(connection, client, kind, request)).await;
         }
         // Log only requests that probably come from agents, because load balancers' health checks also use other paths.
         if is_protobuf(headers) || handshake::is_upgrade(headers) {
@@ -136,7 +136,7 @@ async fn handle_poll<A: AgentHandler>(
     // An HTTP/1.1 connection carries one poll at a time, so the limit on connections covers it.
     let mut place = None;
     if request.version() == Version::HTTP_2 {
-        place = connection.shared.multiplexed_polls.take(info.quota_key());
+        place = connection.shared.multiplexed_polls.take(connection.shared.handler.quota_key(&info));
         if place.is_none() {
             count_rejected(RejectReason::Overload);
             let refusal = connection.shared.refuse();

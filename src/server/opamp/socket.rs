@@ -57,7 +57,7 @@ pub(super) fn open<A: AgentHandler>(
         };
         tracing::debug!(connection = info.connection, client.address = %info.client, "a socket opened");
         let shared = &connection.shared;
-        let reservation = shared.budget.reservation(info.quota_key());
+        let reservation = shared.budget.reservation(shared.handler.quota_key(&info));
         let reader = FrameReader::new(parts.io.into_inner(), parts.read_buf, reservation);
         Some(Socket::new(reader, shared.handler.connect(info), &shared.limits))
     });

@@ -20,7 +20,7 @@ use ampora_proto::wire::{
 use ampora_time::WallTime;
 use bytes::Bytes;
 use prost::Message as _;
-use tokio_tungstenite::tungstenite::{self, Error, Message, WebSocket};
+use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Error, Message, WebSocket};
 use uuid::Uuid;
 
 use super::api::{block_on, http_client};
@@ -49,6 +49,8 @@ pub struct Agent {
     pub capabilities: u64,
     /// The text of its effective configuration. Without one, it reports the hash of the configuration that it runs.
     pub effective: Option<String>,
+    /// Further headers with which it opens a socket.
+    pub headers: Vec<(&'static str, String)>,
     /// Every offer that it received.
     pub offers: Vec<AgentRemoteConfig>,
     /// Every offer of connection settings that it received.
@@ -80,6 +82,7 @@ impl Agent {
             labels: Vec::new(),
             capabilities: reports | ACCEPTS_REMOTE_CONFIG | ACCEPTS_RESTART_COMMAND,
             effective: None,
+            headers: Vec::new(),
             offers: Vec::new(),
             settings: Vec::new(),
             full_states: 0,
@@ -120,7 +123,9 @@ impl Agent {
             let stream = TcpStream::connect(address).ok()?;
             stream.set_read_timeout(Some(TIMEOUT)).ok()?;
             stream.set_nodelay(true).ok()?;
-            tungstenite::client::client(format!("ws://{address}/v1/opamp"), stream).ok()
+            let request = ClientRequestBuilder::new(format!("ws://{address}/v1/opamp").parse().unwrap());
+            let request = self.headers.iter().fold(request, |request, (name, value)| request.with_header(*name, value));
+            tungstenite::client::client(request, stream).ok()
         });
         self.link = Link::Socket(Box::new(socket));
     }
@@ -179,6 +184,15 @@ impl Agent {
     /// Reports the full state.
     pub fn hello(&mut self) {
         self.report(self.full_state());
+    }
+
+    /// Reports the full state until the node has decided about the agent. Returns `false` if it refuses the agent.
+    pub fn try_hello(&mut self) -> bool {
+        let is_undecided = |reply: &ServerToAgent| {
+            reply.flags & ServerToAgentFlags::ReportFullState as u64 != 0 && reply.remote_config.is_none()
+        };
+        let reply = eventually("a decision", || Some(self.exchange(self.full_state())).filter(|it| !is_undecided(it)));
+        reply.error_response.is_none().then(|| self.handle(&reply)).is_some()
     }
 
     /// Sends a heartbeat, and returns the reply.

@@ -16,9 +16,21 @@ impl Agent {
     /// # Panics
     /// If the agent has no offer of own metrics, or the node does not accept the request.
     pub fn export(&self, start: WallTime, now: WallTime, counters: &[Counter<'_>]) {
+        self.export_with(start, now, counters, |_| Vec::new());
+    }
+
+    /// Like [`Self::export`], with further attributes for the component with an ID.
+    pub fn export_with(
+        &self,
+        start: WallTime,
+        now: WallTime,
+        counters: &[Counter<'_>],
+        attributes_of: impl Fn(&str) -> Vec<(&'static str, String)>,
+    ) {
         let metrics = counters.iter().flat_map(|(name, [key, id], value)| {
             let attribute = |key: &str, value: &str| field(7, [field(1, key), field(2, field(1, value))].concat());
             let mut point = [attribute(key, id), attribute("data_type", "logs")].concat();
+            point.extend(attributes_of(id).iter().flat_map(|(key, value)| attribute(key, value)));
             for (tag, number) in [(2, start.as_ms() * 1_000_000), (3, now.as_ms() * 1_000_000), (6, *value)] {
                 fixed64::encode(tag, &number, &mut point);
             }

@@ -105,6 +105,13 @@ pub struct RuleGrant {
     pub labels: Vec<(Arc<str>, Arc<str>)>,
 }
 
+impl RuleGrant {
+    /// Returns the team that the rule gives to the agent.
+    pub fn team(&self) -> Option<&Arc<str>> {
+        super::team_in(&self.labels)
+    }
+}
+
 impl Principal {
     /// Returns the agent, unless the principal is a token.
     pub fn identity(&self) -> Option<&AgentIdentity> {

@@ -89,6 +89,8 @@ struct Derived {
     groups: groups::group_index::GroupIndex,
     /// Agents without a description.
     undescribed: Index<InstanceUid>,
+    /// The number of agents of each team. Teams without agents are omitted.
+    team_sizes: Lookup<Arc<str>, u32>,
     /// Held or queued deliveries by agent, oldest dispatch first.
     queued: Index<(InstanceUid, DispatchId)>,
     /// Queued deliveries by dispatch.

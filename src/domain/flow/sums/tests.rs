@@ -46,3 +46,12 @@ fn destinations_beyond_the_limits_count_together() {
     assert!(sums.destinations().len() <= MAX_DESTINATIONS + 1 && sums.destinations().contains_key(OTHER_DESTINATIONS));
     assert_eq!(sums.destinations().values().map(|sum| sum.logs.rates.sent).sum::<f64>(), 20.0 * 50.0 * 10.0);
 }
+
+#[test]
+fn the_destinations_of_one_node_take_no_name_from_those_of_another() {
+    let [mut flooded, mut quiet] = [(); 2].map(|()| Sums::default());
+    (0..20).for_each(|n| flooded.add(&"eu".into(), &agent((0..50).map(|host| format!("{n}-{host}")), 0)));
+    quiet.add(&"us".into(), &agent(["backend".to_owned()], 0));
+    flooded.merge(&quiet);
+    assert!(flooded.of_groups(|_| true).destinations().contains_key("backend"));
+}

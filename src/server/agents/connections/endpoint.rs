@@ -8,14 +8,14 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
-use ampora_base::net::limits::QuotaKey;
+use ampora_base::net::limits::{ActiveTeams, QuotaKey};
 use ampora_credentials::CertificateRefusal;
 use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::records::{Principal, ReleaseReason};
 use ampora_ids::InstanceUid;
 use ampora_opamp::{
     AgentConnection, AgentHandler, AuthFailure, Certified, ClientInfo, CloseReason, CredentialRequest, Denial,
-    ExportKind, MalformedExport, MessageReply, Push, RetryAfter,
+    ExportKind, Exporter, MalformedExport, MessageReply, Push, RetryAfter,
 };
 use ampora_proto::frame::{self, Incoming, Malformed, MalformedReason};
 use ampora_proto::session::{ConnectionKey, full_state_request};
@@ -53,6 +53,20 @@ const NO_FORWARDED_TOKEN: &str = "the gateway has not forwarded the enrollment t
 /// The range of the jitter, in seconds, added to the one-second retry delay of a poll that was not processed.
 const POLL_RETRY_JITTER_SECONDS: u64 = 4;
 
+/// The work that a message causes beside its content, as an amount of input; see [`SharedWork`].
+///
+/// [`SharedWork`]: ampora_base::net::limits::SharedWork
+const MESSAGE_WORK_BYTES: usize = 256;
+
+/// The same for a poll.
+const POLL_WORK_BYTES: usize = 2 * 1024;
+
+/// The same for the first message of an agent on a socket, which causes a claim.
+const ARRIVAL_WORK_BYTES: usize = 8 * 1024;
+
+/// A socket is charged for its work in steps of this size, so that nearly no heartbeat takes a lock for it.
+const WORK_STEP_BYTES: usize = 16 * 1024;
+
 /// The agent server's interface to the transports.
 #[derive(Clone, Debug)]
 pub struct AgentEndpoint {
@@ -83,6 +97,14 @@ impl AgentHandler for AgentEndpoint {
         authentication::authenticate(&self.server.identities, client, headers, certified)
     }
 
+    fn quota_key(&self, peer: &ClientInfo) -> QuotaKey {
+        self.server.node.consensus.view().fleet.quota_key(None, peer.principal.as_ref(), Some(peer.client))
+    }
+
+    fn active_teams(&self) -> ActiveTeams {
+        self.server.sessions.teams.clone()
+    }
+
     async fn issue(&self, request: CredentialRequest<'_>) -> Result<Bytes, Denial> {
         issuance::answer_host(&self.server.identities, request).await
     }
@@ -93,7 +115,7 @@ impl AgentHandler for AgentEndpoint {
     }
 
     async fn admit_socket(&self, peer: &ClientInfo) -> bool {
-        admission::admit_socket(&self.server.reports, &peer.quota_key()).await
+        admission::admit_socket(&self.server.reports, &self.quota_key(peer)).await
     }
 
     fn connect(&self, peer: ClientInfo) -> AgentSocket {
@@ -119,6 +141,7 @@ impl AgentHandler for AgentEndpoint {
             pending_receipts: Vec::new(),
             must_prompt: false,
             admitted_messages: 0,
+            uncharged_work: 0,
         }
     }
 
@@ -130,16 +153,20 @@ impl AgentHandler for AgentEndpoint {
         }
     }
 
-    fn exporter(&self, headers: &HeaderMap) -> Option<InstanceUid> {
-        let presented = authentication::bearer_token(headers)?;
-        credential::verify(&self.server.node.consensus.view().fleet, presented, self.server.node.settings.needs_token)
+    fn exporter(&self, client: IpAddr, headers: &HeaderMap) -> Option<Exporter> {
+        let (fleet, presented) = (&self.server.node.consensus.view().fleet, authentication::bearer_token(headers)?);
+        let uid = credential::verify(fleet, presented, self.server.node.settings.needs_token)?;
+        Some(Exporter { uid, quota_key: fleet.quota_key(Some(uid), None, Some(client)) })
     }
 
-    fn export(&self, sender: InstanceUid, kind: ExportKind, body: Bytes) -> Result<(), MalformedExport> {
+    fn export(&self, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), MalformedExport> {
         flow::take(&self.server.flow, sender, kind, credential::erase(body))
     }
 
     async fn poll(&self, peer: ClientInfo, body: Bytes) -> Result<MessageReply, RetryAfter> {
+        if self.server.sessions.work.is_contested() {
+            Box::pin(wait_for_turn(&self.server, self.quota_key(&peer), POLL_WORK_BYTES + body.len())).await;
+        }
         let started = SystemClock.micros();
         let body = credential::erase(body);
         let incoming = frame::decode_http(body.clone());
@@ -185,6 +212,14 @@ impl AgentHandler for AgentEndpoint {
     }
 }
 
+/// Charges work, and waits while its team is beyond its share of the processors.
+async fn wait_for_turn(server: &AgentServer, quota_key: QuotaKey, bytes: usize) {
+    let pause = server.sessions.work.charge(&quota_key, bytes, server.node.clock.boot_time());
+    if !pause.is_zero() {
+        tokio::time::sleep(pause).await;
+    }
+}
+
 /// Wraps the reply to a poll that was forwarded to the node that owns the session.
 fn forwarded_reply(bytes: Bytes) -> MessageReply {
     MessageReply { bytes, malformed: false }
@@ -210,6 +245,8 @@ pub struct AgentSocket {
     must_prompt: bool,
     /// How many more messages may pass without waiting for the log.
     admitted_messages: u8,
+    /// The work since the last step; see [`WORK_STEP_BYTES`].
+    uncharged_work: usize,
 }
 
 impl AgentSocket {
@@ -218,7 +255,11 @@ impl AgentSocket {
         let mut agent = None;
         let incoming = incoming.and_then(|incoming| {
             agent = self.agents.get(uids::served_uid(self.source.principal.as_ref(), incoming.uid)).cloned();
-            if agent.is_some() || self.make_room() { Ok(incoming) } else { Err(too_many_agents(incoming.uid)) }
+            if agent.is_some() {
+                return Ok(incoming);
+            }
+            self.uncharged_work += ARRIVAL_WORK_BYTES;
+            if self.make_room() { Ok(incoming) } else { Err(too_many_agents(incoming.uid)) }
         });
         let forwarded_source;
         let source = match (&mut self.gateway, &incoming) {
@@ -227,7 +268,7 @@ impl AgentSocket {
                     let denial = enrollment::denial_reply(&self.source, incoming.uid, NO_FORWARDED_TOKEN);
                     return (Reply::without_session(&self.source, &denial), false);
                 };
-                gateway.last_account = Some(principal.account());
+                gateway.last_principal = Some(principal.clone());
                 forwarded_source =
                     MessageSource { principal: Some(principal), can_use_certificate: false, ..self.source.clone() };
                 &forwarded_source
@@ -240,8 +281,9 @@ impl AgentSocket {
 
     /// Returns the party that was charged for the socket's last message.
     fn quota_key(&self) -> QuotaKey {
-        let forwarded = self.gateway.as_ref().and_then(|gateway| gateway.last_account.clone());
-        forwarded.map_or_else(|| self.source.quota_key(), QuotaKey::Token)
+        let forwarded = self.gateway.as_ref().and_then(|gateway| gateway.last_principal.as_ref());
+        let principal = forwarded.or(self.source.principal.as_ref());
+        self.server.node.consensus.view().fleet.quota_key(None, principal, self.source.client)
     }
 
     /// Answers a message without a uid in which a gateway asks whether an agent may connect. Returns `None` for any
@@ -297,12 +339,19 @@ impl AgentSocket {
 
 impl AgentConnection for AgentSocket {
     async fn message(&mut self, payload: Bytes) -> MessageReply {
+        self.uncharged_work += MESSAGE_WORK_BYTES + payload.len();
+        if self.uncharged_work >= WORK_STEP_BYTES {
+            let bytes = std::mem::take(&mut self.uncharged_work);
+            if self.server.sessions.work.is_contested() {
+                Box::pin(wait_for_turn(&self.server, self.quota_key(), bytes)).await;
+            }
+        }
         let started = SystemClock.micros();
         let is_new_agent = |uid| self.agents.get(uid).is_none();
         if self.may_wait() && frame::peek_uid(&payload).is_none_or(is_new_agent) {
-            let _waiting = self.server.reports.admission.count_gateway(self.quota_key());
+            let _waiting = self.server.reports.admission.count_gateway(&self.quota_key());
             // Wait before decoding, because the decoded message is several times larger.
-            self.admitted_messages = Box::pin(self.server.reports.batches.wait_for_room()).await;
+            self.admitted_messages = Box::pin(self.server.reports.batches.wait_for_room(self.quota_key())).await;
         }
         self.admitted_messages = self.admitted_messages.saturating_sub(1);
         let (reply, malformed) = {
@@ -429,3 +478,6 @@ fn too_many_agents(uid: InstanceUid) -> Box<Malformed> {
         )),
     })
 }
+
+#[cfg(test)]
+mod tests;

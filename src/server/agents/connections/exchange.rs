@@ -318,14 +318,12 @@ fn run_session(
     if state.full_state_reserved.is_outstanding() && incoming.message.agent_description.is_some() {
         let reserved = std::mem::take(&mut state.full_state_reserved);
         let bytes = incoming.message.encoded_len();
-        reports.sessions.full_states.settle(reserved, bytes, now);
+        reports.sessions.full_states.settle(&source.quota_key(&reports.node, Some(uid)), reserved, bytes, now);
     }
     let mut reservation = None;
     let mut full_state_allowed = || {
-        reservation = reports.sessions.full_states.reserve(now);
-        if reservation.is_none() {
-            reports.sessions.deferred_full_states.lock().insert(uid);
-        }
+        reservation =
+            reports.sessions.full_states.reserve_or_defer(source.quota_key(&reports.node, Some(uid)), uid, now);
         reservation.is_some()
     };
     let components_known = |hash: &[u8]| components::is_known(reports, source, uid, hash);

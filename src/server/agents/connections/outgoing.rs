@@ -104,7 +104,8 @@ fn note_failed_offer(reports: &Reports, agent: &Agent, hash: [u8; 32], error: &O
         reason.truncate(reason.floor_char_boundary(TEXT_BYTES_MAX));
         let unrenderable = Some(Arc::new(Unrenderable { hash: ConfigHash(hash), reason: reason.into() }));
         let (update, now) = (AgentUpdate { unrenderable, ..AgentUpdate::default() }, reports.node.clock.boot_time());
-        reports.batches.report(agent.uid, agent.with(|state| state.quota_key()), update, &reports.node.consensus, now);
+        let quota_key = agent.with(|state| state.quota_key(&reports.node, Some(agent.uid)));
+        reports.batches.report(agent.uid, quota_key, update, &reports.node.consensus, now);
     } else if !matches!(error, OfferError::Outdated) {
         metrics::counter!(names::OFFERS_DISCARDED, "reason" => "unreadable").increment(1);
         // The readiness of the node tells of a missing key, which would otherwise be logged for every message.
@@ -171,7 +172,7 @@ pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
     let update = AgentUpdate { sent_hash, sent_telemetry, ..AgentUpdate::default() };
     server.reports.batches.report(
         agent.uid,
-        agent.with(|state| state.quota_key()),
+        agent.with(|state| state.quota_key(&server.node, Some(agent.uid))),
         update,
         &server.node.consensus,
         now,

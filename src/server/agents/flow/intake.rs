@@ -7,14 +7,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::net::limits::{ActiveTeams, QuotaKey, SharePermit, SharedLimit, SharedWork};
 use ampora_base::observability::exports::{ExportOutcome, count_exports};
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Sample, decode_logs, decode_metrics};
+use ampora_flow::{Reading, Sample, decode_logs, decode_metrics};
 use ampora_ids::{InstanceUid, NodeId};
-use ampora_opamp::{ExportKind, MalformedExport};
+use ampora_opamp::{ExportKind, Exporter, MalformedExport};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::messages::{self, Message, Reply};
@@ -25,33 +26,94 @@ use crate::reports::scrub::Scrub;
 /// The maximum number of samples that wait. A usual one takes 1 kB.
 const QUEUE_MAX: usize = 16_384;
 
+/// The least memory for which a sample is charged, so that the shares of the memory divide the places too.
+const SAMPLE_BYTES_MIN: usize = 2 * 1024;
+
+/// A quota key's share of the queue, and of what is on its way to a node.
+const SHARE_PERCENT: usize = 90;
+
+/// The part of each of those that a team has however many others are active.
+const TEAM_BYTES_MIN: usize = 4 * 1024 * 1024;
+
 /// The maximum number of samples in a batch. So many of the largest samples fit into a message between nodes.
 const BATCH_MAX: usize = 256;
 
 /// The time for which samples gather after a batch that was not full.
 const BATCH_DELAY: Duration = Duration::from_millis(50);
 
-/// The maximum number of messages with samples, and of those with lines, that are on their way to one node.
-const IN_FLIGHT_MAX: usize = 32;
+/// The memory for the samples, and again for the lines, that are on their way to one node.
+const IN_FLIGHT_BYTES: usize = 16 * 1024 * 1024;
+
+/// The memory for which a message with lines is charged.
+const LINES_BYTES: usize = IN_FLIGHT_BYTES / 32;
+
+/// A sample that waits, with its agent and its part of the queue.
+type Waiting = (InstanceUid, (Sample, SharePermit));
 
 /// The samples that wait to be passed on.
 #[derive(Debug)]
 pub(super) struct Intake {
-    queue: mpsc::Sender<(InstanceUid, Sample)>,
-    waiting: tokio::sync::Mutex<mpsc::Receiver<(InstanceUid, Sample)>>,
-    /// The permits by node, and by whether they are for lines. A node that hangs thus holds up only its own agents.
-    in_flight: Mutex<BTreeMap<(NodeId, bool), Arc<Semaphore>>>,
+    queue: mpsc::Sender<Waiting>,
+    waiting: tokio::sync::Mutex<mpsc::Receiver<Waiting>>,
+    queued_bytes: SharedLimit,
+    /// The work of decoding. It is apart from that of messages, so that a rollout cannot blind its own data gate.
+    work: SharedWork,
+    teams: ActiveTeams,
+    /// The limits by node, and by whether they are for lines. A node that hangs thus holds up only its own agents.
+    in_flight: Mutex<BTreeMap<(NodeId, bool), SharedLimit>>,
 }
 
-impl Default for Intake {
-    fn default() -> Self {
+impl Intake {
+    pub(super) fn new(teams: &ActiveTeams) -> Self {
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
-        Self { queue, waiting: waiting.into(), in_flight: Mutex::default() }
+        Self {
+            queue,
+            waiting: waiting.into(),
+            queued_bytes: memory_limit(QUEUE_MAX * SAMPLE_BYTES_MIN, teams),
+            // A byte of an export takes about half the work of one of a message.
+            work: SharedWork::new(teams, 2 * ampora_base::process::processors()),
+            teams: teams.clone(),
+            in_flight: Mutex::default(),
+        }
+    }
+
+    /// Queues a sample. Returns `false` if it does not fit into the share of its sender.
+    fn push(&self, sender: &Exporter, sample: Sample) -> bool {
+        let permit = self.queued_bytes.take_many(sender.quota_key.clone(), charged_bytes(&sample));
+        permit.is_some_and(|permit| self.queue.try_send((sender.uid, (sample, permit))).is_ok())
+    }
+
+    /// Takes room for an export on its way to another node, or counts the export as dropped.
+    fn room_to(&self, node: NodeId, kind: ExportKind, quota_key: &QuotaKey, bytes: usize) -> Option<SharePermit> {
+        let mut in_flight = self.in_flight.lock();
+        let limit = in_flight.entry((node, kind == ExportKind::Logs));
+        let permit =
+            limit.or_insert_with(|| memory_limit(IN_FLIGHT_BYTES, &self.teams)).take_many(quota_key.clone(), bytes);
+        if permit.is_none() {
+            count_exports(ExportOutcome::Overload, 1);
+        }
+        permit
     }
 }
 
+fn memory_limit(bytes: usize, teams: &ActiveTeams) -> SharedLimit {
+    let limit = SharedLimit::new(bytes, SHARE_PERCENT);
+    limit.divide_among(teams, TEAM_BYTES_MIN);
+    limit
+}
+
+fn charged_bytes(sample: &Sample) -> usize {
+    let bytes = |it: &Reading| size_of::<Reading>() + it.id.len() + it.destination.as_deref().map_or(0, str::len);
+    sample.readings.iter().map(bytes).sum::<usize>().max(SAMPLE_BYTES_MIN)
+}
+
 /// Takes an export. It counts for the agent whose credential it came with, whichever agent its content names.
-pub(crate) fn take(flow: &Arc<Flow>, uid: InstanceUid, kind: ExportKind, body: Bytes) -> Result<(), MalformedExport> {
+pub(crate) fn take(flow: &Arc<Flow>, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), MalformedExport> {
+    if !flow.intake.work.admits(&sender.quota_key, body.len().max(SAMPLE_BYTES_MIN), flow.node.clock.boot_time()) {
+        count_exports(ExportOutcome::Overload, 1);
+        return Ok(());
+    }
+    let uid = sender.uid;
     match kind {
         ExportKind::Metrics => match decode_metrics(body).map_err(|_| MalformedExport)? {
             None => count_exports(ExportOutcome::Unwanted, 1),
@@ -59,18 +121,18 @@ pub(crate) fn take(flow: &Arc<Flow>, uid: InstanceUid, kind: ExportKind, body: B
                 if let Some(scrub) = Scrub::of(&flow.sessions, uid) {
                     scrub.sample(&mut sample);
                 }
-                if flow.intake.queue.try_send((uid, sample)).is_err() {
+                if !flow.intake.push(sender, sample) {
                     count_exports(ExportOutcome::Overload, 1);
                 }
             }
         },
-        ExportKind::Logs => take_lines(flow, uid, decode_logs(body).map_err(|_| MalformedExport)?),
+        ExportKind::Logs => take_lines(flow, sender, decode_logs(body).map_err(|_| MalformedExport)?),
     }
     Ok(())
 }
 
-fn take_lines(flow: &Arc<Flow>, uid: InstanceUid, mut lines: Vec<ampora_flow::LogLine>) {
-    let view = flow.node.consensus.view();
+fn take_lines(flow: &Arc<Flow>, sender: &Exporter, mut lines: Vec<ampora_flow::LogLine>) {
+    let (uid, view) = (sender.uid, flow.node.consensus.view());
     if view.fleet.log_stream(uid, flow.node.consensus.fleet_time()).is_none() {
         return count_exports(ExportOutcome::Unwanted, 1);
     }
@@ -85,7 +147,10 @@ fn take_lines(flow: &Arc<Flow>, uid: InstanceUid, mut lines: Vec<ampora_flow::Lo
     match owner(&view.fleet, uid) {
         None => count_exports(ExportOutcome::NoOwner, 1),
         Some(node) if node == flow.node.id => flow.logs.append(uid, lines, flow.node.clock.wall_time()),
-        Some(node) => forward(flow, node, Message::Lines(uid, lines), 1),
+        Some(node) => {
+            let permit = flow.intake.room_to(node, ExportKind::Logs, &sender.quota_key, LINES_BYTES);
+            forward(flow, node, Message::Lines(uid, lines), Vec::from_iter(permit));
+        }
     }
 }
 
@@ -100,11 +165,22 @@ pub(super) async fn drive(flow: &Arc<Flow>, stop: &CancellationToken) {
     let mut batch = Vec::new();
     while let Some(size) = stop.run_until_cancelled(waiting.recv_many(&mut batch, BATCH_MAX)).await {
         for (node, samples) in by_owner(&flow.node, std::mem::take(&mut batch)) {
-            let exports = samples.len();
             match node {
-                None => count_exports(ExportOutcome::NoOwner, exports),
-                Some(node) if node == flow.node.id => tracks::record(flow, samples).await,
-                Some(node) => forward(flow, node, Message::Samples(samples), exports),
+                None => count_exports(ExportOutcome::NoOwner, samples.len()),
+                Some(node) if node == flow.node.id => {
+                    tracks::record(flow, samples.into_iter().map(|(uid, (sample, _))| (uid, sample)).collect()).await;
+                }
+                Some(node) => {
+                    let admitted = samples.into_iter().filter_map(|(uid, (sample, queued))| {
+                        let bytes = charged_bytes(&sample);
+                        Some((
+                            (uid, sample),
+                            flow.intake.room_to(node, ExportKind::Metrics, queued.quota_key(), bytes)?,
+                        ))
+                    });
+                    let (samples, permits) = admitted.unzip();
+                    forward(flow, node, Message::Samples(samples), permits);
+                }
             }
         }
         if size < BATCH_MAX {
@@ -126,22 +202,37 @@ pub(super) fn by_owner<T>(
     sorted
 }
 
-/// Sends a message with this many `exports` in the background.
-fn forward(flow: &Arc<Flow>, node: NodeId, message: Message, exports: usize) {
-    let permits = {
-        let mut in_flight = flow.intake.in_flight.lock();
-        let entry = in_flight.entry((node, matches!(message, Message::Lines(..))));
-        Arc::clone(entry.or_insert_with(|| Arc::new(Semaphore::new(IN_FLIGHT_MAX))))
-    };
-    let Ok(permit) = permits.try_acquire_owned() else {
-        return count_exports(ExportOutcome::Overload, exports);
-    };
+/// Sends a message in the background, if it has any export. Each of those has one of the `permits`.
+fn forward(flow: &Arc<Flow>, node: NodeId, message: Message, permits: Vec<SharePermit>) {
+    if permits.is_empty() {
+        return;
+    }
     let (sender, stop) = (Arc::clone(flow), flow.node.tasks.stopping());
     flow.node.tasks.spawn(async move {
-        let _permit = permit;
         let reply = stop.run_until_cancelled(messages::send(&sender, node, &message)).await;
         if !matches!(reply, Some(Some(Reply::Taken))) {
-            count_exports(ExportOutcome::NoOwner, exports);
+            count_exports(ExportOutcome::NoOwner, permits.len());
         }
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_team_with_many_tokens_and_agents_leaves_room_in_the_queue_and_on_the_way_to_a_node() {
+        let intake = Intake::new(&ActiveTeams::default());
+        let sender = |team: &str, number: u128| Exporter {
+            uid: InstanceUid::from_u128(number),
+            quota_key: QuotaKey::account((number % 100).to_string()).in_team(Some(team.into())),
+        };
+        let queued = (0..20_000).filter(|number| intake.push(&sender("hostile", *number), Sample::default())).count();
+        assert!(queued > QUEUE_MAX * 8 / 10 && intake.push(&sender("quiet", 0), Sample::default()), "{queued}");
+        for kind in [ExportKind::Metrics, ExportKind::Logs] {
+            let room = |team, number| intake.room_to(NodeId(2), kind, &sender(team, number).quota_key, LINES_BYTES);
+            let held = Vec::from_iter((0..100).filter_map(|number| room("hostile", number)));
+            assert!(held.len() < 32 && room("quiet", 0).is_some());
+        }
+    }
 }

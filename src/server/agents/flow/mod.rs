@@ -8,6 +8,7 @@ mod digests;
 mod intake;
 mod logs;
 mod messages;
+mod names;
 mod outlets;
 mod queues;
 mod state;

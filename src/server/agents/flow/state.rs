@@ -44,7 +44,7 @@ impl Flow {
             node: sessions.node.clone(),
             sessions: sessions.clone(),
             peers: OnceLock::new(),
-            intake: Intake::default(),
+            intake: Intake::new(&sessions.teams),
             tracks: Tracks::default(),
             outlets: OutletCache::default(),
             logs: Logs::default(),

@@ -16,6 +16,7 @@ use ampora_index::flow::{AgentFigures, Digest, Figures, HourSums, NO_GROUP, Stan
 use ampora_time::{FleetTime, WallTime};
 use parking_lot::Mutex;
 
+use super::names::{ChosenNames, WantedNames};
 use super::{Flow, intake, outlets, queues};
 use crate::node::LocalNode;
 use crate::sessions::StuckQueue;
@@ -183,9 +184,10 @@ impl Watched {
         (!stuck.is_empty()).then(|| queues::judge(flow, fleet, agent, topology, &stuck))
     }
 
-    fn add_to(&self, figures: &mut Figures, uid: InstanceUid, now: WallTime) {
+    fn add_to(&self, figures: &mut Figures, uid: InstanceUid, now: WallTime, names: Option<&ChosenNames>) {
         figures.at = figures.at.max(self.heard_at);
-        if let (Some(delta), Some(group)) = (self.track.delta(now), &self.group) {
+        if let (Some(mut delta), Some(group)) = (self.track.delta(now), &self.group) {
+            names.inspect(|names| names.apply(&mut delta));
             figures.add(uid, group, &delta, self.losing_since.unwrap_or(now));
         }
     }
@@ -289,11 +291,14 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> Digest {
             if watched.group.as_deref().is_some_and(is_foreign) {
                 watched.group = Some(NO_GROUP.into());
             }
-            watched.add_to(&mut digest.figures, *uid, now);
+            watched.add_to(&mut digest.figures, *uid, now, None);
             true
         });
     }
     queues::tell_sessions(flow, &queues);
+    if digest.figures.is_out_of_names() {
+        digest.figures = sum_with_shared_names(tracks, fleet, digest.standings.iter().map(|(uid, _)| *uid), now);
+    }
     digest.figures.note_teams(fleet);
     digest
 }
@@ -304,13 +309,37 @@ pub(super) fn sum(flow: &Flow, uids: &[InstanceUid], with_hour: bool) -> (Figure
     let (mut figures, mut hour) = (Figures::default(), HourSums::default());
     for uid in uids {
         flow.tracks.read(*uid, |watched| {
-            watched.add_to(&mut figures, *uid, now);
+            watched.add_to(&mut figures, *uid, now, None);
             let points = if with_hour { watched.track.series(now) } else { Vec::new() };
             // Some of the agents have not yet exported in the current minute.
             points.iter().filter(|point| point.at + 60_000 <= now).for_each(|point| hour.add(1, point));
         });
     }
+    if figures.is_out_of_names() {
+        figures = sum_with_shared_names(&flow.tracks, &flow.node.consensus.view().fleet, uids.iter().copied(), now);
+    }
     (figures, hour)
+}
+
+/// Sums the current rates of agents that name too many destinations, so that their quota keys share the names.
+fn sum_with_shared_names(
+    tracks: &Tracks,
+    fleet: &Fleet,
+    uids: impl Iterator<Item = InstanceUid> + Clone,
+    now: WallTime,
+) -> Figures {
+    let mut wanted = WantedNames::default();
+    for uid in uids.clone() {
+        if let Some(delta) = tracks.read(uid, |watched| watched.track.delta(now)).flatten() {
+            let names = delta.exporters.iter().filter_map(|exporter| exporter.destination.as_ref());
+            wanted.add(&fleet.quota_key(Some(uid), None, None), names);
+        }
+    }
+    let (names, mut figures) = (wanted.choose(), Figures::default());
+    for uid in uids {
+        tracks.read(uid, |watched| watched.add_to(&mut figures, uid, now, Some(&names)));
+    }
+    figures
 }
 
 /// Returns the figures of one agent.

@@ -76,14 +76,17 @@ pub async fn enroll(owner: &Owner, source: &MessageSource, uid: InstanceUid) -> 
         let mut refusal = match enrollment_status(&owner.node, source, uid, owner.node.deadline_time()) {
             None | Some(EnrollmentCheck::Enrolled) => return Ok(()),
             Some(EnrollmentCheck::Refused(why)) => Some(why),
-            Some(EnrollmentCheck::Eligible) => None,
+            Some(EnrollmentCheck::Eligible) => {
+                exceeds_share(&owner.node, principal, uid).then_some(EnrollmentRefusal::AgentLimit)
+            }
         };
         for _ in 0..ENROLL_ATTEMPTS {
             if let Some(why) = refusal {
                 make_room(owner, uid, principal, why).await?;
             }
             let per_token_max = owner.node.settings.agents_per_token_max;
-            let outcome = owner.reports.batches.enroll(uid, principal.clone(), per_token_max).await;
+            let quota_key = source.quota_key(&owner.node, None);
+            let outcome = owner.reports.batches.enroll(uid, quota_key, principal.clone(), per_token_max).await;
             if matches!(outcome, Ok(OpOutcome::Done)) {
                 tracing::debug!(agent.id = %uid, token.id = %principal.account(), "an agent enrolled");
                 return Ok(());
@@ -96,6 +99,13 @@ pub async fn enroll(owner: &Owner, source: &MessageSource, uid: InstanceUid) -> 
         Err(EnrollError::Pending)
     });
     tokio::time::timeout(CLAIM_WAIT, enrollment).await.unwrap_or(Err(EnrollError::Pending))
+}
+
+/// Whether the agent is new, and its team has used up its share of `agents.max`.
+fn exceeds_share(node: &LocalNode, principal: &Principal, uid: InstanceUid) -> bool {
+    let fleet = &node.consensus.view().fleet;
+    fleet.agent_record(uid).is_none()
+        && fleet.team_of(principal).is_some_and(|team| !fleet.has_room_in(team, node.agents_max))
 }
 
 /// Removes a disconnected agent if the only obstacle to an enrollment is `agents.max` or `agents.max_per_token`.

@@ -98,7 +98,7 @@ pub(crate) fn identify(
             check(new)?;
             if requests_uid && identities.node.consensus.view().fleet.agent_record(uid).is_some() {
                 // The outcome is irrelevant: a concurrent rename has the same result (C-068).
-                drop(identities.reports.batches.rename(uid, new, source.quota_key()));
+                drop(identities.reports.batches.rename(uid, new, source.quota_key(&identities.node, None)));
             }
         }
         new_uid
@@ -185,7 +185,7 @@ pub fn handle_pong(identities: &Identities, source: &MessageSource, agent: &Arc<
     }
     if let Some(UidAction::Keep { newcomer, .. }) = verdict {
         // There is no message to reply to, so the full state is requested in a message of its own.
-        identities.sessions.deferred_full_states.lock().insert(agent.uid);
+        identities.sessions.full_states.defer(source.quota_key(&identities.node, Some(agent.uid)), agent.uid);
         if newcomer == OTHER_NODE {
             claims::claim_in_background(&identities.owner, agent);
         }

@@ -85,6 +85,7 @@ fn name(proof: &Proof) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ampora_base::net::limits::QuotaKey;
     use ampora_fleet::outcome::{OpOutcome, Outcome};
     use ampora_fleet::proposal::{
         CreateEnrollmentToken, DeleteEnrollmentToken, Edit, ForgetAgent, Proposal, SetLabels,
@@ -119,7 +120,10 @@ mod tests {
         };
         operate(nodes, CreateEnrollmentToken { token }).await;
         let server = nodes.node(1);
-        assert!(matches!(server.reports.batches.enroll(UID, id.into(), None).await, Ok(OpOutcome::Done)));
+        assert!(matches!(
+            server.reports.batches.enroll(UID, QuotaKey::account(id), id.into(), None).await,
+            Ok(OpOutcome::Done)
+        ));
         issue(&server.node.consensus.view().fleet, UID, Some(&id.into()))
     }
 

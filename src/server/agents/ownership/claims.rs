@@ -137,7 +137,8 @@ async fn run_claim(owner: Arc<Owner>, agent: Arc<Agent>, claim: Claim) -> ClaimS
             break;
         }
         let expected_fence = recorded.map(|session| session.fence);
-        let (quota_key, first_report) = (agent.with(|state| state.quota_key()), claim.first_report.clone());
+        let (quota_key, first_report) =
+            (agent.with(|state| state.quota_key(&owner.node, None)), claim.first_report.clone());
         let outcome = owner.reports.batches.claim(uid, quota_key, expected_fence, claim.transport, first_report);
         match outcome.await {
             Ok(OpOutcome::Granted { fence, created, .. }) => {

@@ -104,10 +104,7 @@ fn request_deferred_full_states(sessions: &Sessions) {
         return;
     }
     for _ in 0..REQUESTS_PER_TICK_MAX {
-        if sessions.full_states.is_exhausted(now) {
-            return;
-        }
-        let Some(uid) = sessions.deferred_full_states.lock().pop_first() else {
+        let Some(uid) = sessions.full_states.next_deferred(now) else {
             return;
         };
         let Some(agent) = sessions.registry.get(uid) else {

@@ -64,7 +64,7 @@ fn perform(owner: &Owner, uid: InstanceUid, state: &mut ConnectionState, action:
         }
         Action::Release(fence, reason) => {
             let last_sequence = state.session.resumable_sequence();
-            owner.reports.batches.release(uid, &state.quota_key(), fence, reason, last_sequence);
+            owner.reports.batches.release(uid, &state.quota_key(&owner.node, None), fence, reason, last_sequence);
         }
         Action::ConnectionLost(connection) => {
             state.holder.connection_gone(connection);

@@ -4,6 +4,7 @@
 //! sockets. Every wait is bounded, so that neither a flood nor a failed disk can lock agents out.
 
 use std::collections::HashMap;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ampora_base::net::limits::QuotaKey;
@@ -32,24 +33,24 @@ const TURN_BEHIND_CROWD_MAX: Duration = Duration::from_millis(500);
 /// The sockets that wait for the node.
 #[derive(Debug, Default)]
 pub(crate) struct SocketQueue {
-    line: SocketLine,
-    line_behind_crowds: SocketLine,
-    /// The number of each quota key's gateways that wait for the log. It has no zeros.
+    line: SocketLines,
+    line_behind_crowds: SocketLines,
+    /// The number of gateways that wait for the log, by [party](QuotaKey::party). It has no zeros.
     waiting_gateways: Mutex<HashMap<QuotaKey, usize>>,
 }
 
 impl SocketQueue {
     /// Counts a gateway as waiting until the result is dropped.
-    pub(crate) fn count_gateway(&self, quota_key: QuotaKey) -> WaitingGateway<'_> {
-        *self.waiting_gateways.lock().entry(quota_key.clone()).or_default() += 1;
-        WaitingGateway(self, quota_key)
+    pub(crate) fn count_gateway(&self, quota_key: &QuotaKey) -> WaitingGateway<'_> {
+        *self.waiting_gateways.lock().entry(quota_key.party()).or_default() += 1;
+        WaitingGateway(self, quota_key.party())
     }
 
-    /// Lets the quota key's gateways finish before more of them begin. If thousands took turns, each would take as long
+    /// Lets the party's gateways finish before more of them begin. If thousands took turns, each would take as long
     /// as all together. Its heartbeats would wait behind its new agents, and its first agents would seem silent.
     async fn pass_crowd(&self, quota_key: &QuotaKey) -> bool {
-        let is_crowded = || self.waiting_gateways.lock().get(quota_key).is_some_and(|count| *count >= CROWD);
-        self.line_behind_crowds.pass(TURN_BEHIND_CROWD_MAX, is_crowded).await
+        let is_crowded = || self.waiting_gateways.lock().get(&quota_key.party()).is_some_and(|count| *count >= CROWD);
+        self.line_behind_crowds.pass(quota_key, TURN_BEHIND_CROWD_MAX, is_crowded).await
     }
 }
 
@@ -67,15 +68,29 @@ impl Drop for WaitingGateway<'_> {
     }
 }
 
-/// A line in which new sockets wait. They leave it one by one, so that each feels the effect of earlier ones.
+/// The lines in which new sockets wait: one for each team, and one for all others. Sockets leave a line one by one, so
+/// that each feels the effect of earlier ones.
 #[derive(Debug, Default)]
-struct SocketLine(tokio::sync::Mutex<()>);
+struct SocketLines(Mutex<HashMap<Option<Arc<str>>, Weak<Line>>>);
 
-impl SocketLine {
+type Line = tokio::sync::Mutex<()>;
+
+impl SocketLines {
+    fn line_of(&self, quota_key: &QuotaKey) -> Arc<Line> {
+        let (mut lines, team) = (self.0.lock(), quota_key.team().cloned());
+        lines.get(&team).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let line = Arc::default();
+            lines.retain(|_, line| line.strong_count() > 0);
+            lines.insert(team, Arc::downgrade(&line));
+            line
+        })
+    }
+
     /// Returns `true` at once if there is room. Otherwise, waits for a turn, and returns whether it came in time.
-    async fn pass(&self, turn_max: Duration, is_full: impl Fn() -> bool) -> bool {
+    async fn pass(&self, quota_key: &QuotaKey, turn_max: Duration, is_full: impl Fn() -> bool) -> bool {
         let turn = async {
-            let _first = self.0.lock().await;
+            let line = self.line_of(quota_key);
+            let _first = line.lock().await;
             wait_for_room(turn_max, &is_full).await;
         };
         !is_full() || tokio::time::timeout(LINE_WAIT_MAX, turn).await.is_ok()
@@ -88,8 +103,8 @@ pub(crate) async fn admit_socket(reports: &Reports, quota_key: &QuotaKey) -> boo
     let is_log_behind =
         || reports.batches.is_congested() && reports.batches.has_backlog(quota_key) && reports.node.may_act();
     let admission = &reports.admission;
-    admission.pass_crowd(quota_key).await
-        && admission.line.pass(TURN_MAX, || reports.history.needs_relief() || is_log_behind()).await
+    let is_full = || reports.history.needs_relief_from(quota_key.team()) || is_log_behind();
+    admission.pass_crowd(quota_key).await && admission.line.pass(quota_key, TURN_MAX, is_full).await
 }
 
 /// Delays the next batch if it has claims, and history is behind.
@@ -123,9 +138,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_full_node_admits_some_sockets_and_refuses_the_rest() {
-        let line = SocketLine::default();
-        assert_eq!(line.pass(TURN_MAX, || false).now_or_never(), Some(true));
-        let verdicts = join_all((0..3_000).map(|_| line.pass(TURN_MAX, || true))).await;
+        let (line, key) = (SocketLines::default(), QuotaKey::default());
+        assert_eq!(line.pass(&key, TURN_MAX, || false).now_or_never(), Some(true));
+        let verdicts = join_all((0..3_000).map(|_| line.pass(&key, TURN_MAX, || true))).await;
         let admitted = verdicts.iter().filter(|is_admitted| **is_admitted).count();
         assert!((1_500..=2_001).contains(&admitted), "{admitted}");
     }
@@ -134,7 +149,7 @@ mod tests {
     async fn a_crowd_of_gateways_holds_back_only_the_sockets_of_its_quota_key() {
         let admission = SocketQueue::default();
         let [own, other] = [1, 2].map(|host| QuotaKey::of(None, Some([192, 0, 2, host].into())));
-        let mut crowd = Vec::from_iter((0..CROWD).map(|_| admission.count_gateway(own.clone())));
+        let mut crowd = Vec::from_iter((0..CROWD).map(|_| admission.count_gateway(&own)));
         assert_eq!(admission.pass_crowd(&other).now_or_never(), Some(true));
         let verdicts = join_all((0..100).map(|_| admission.pass_crowd(&own))).await;
         let admitted = verdicts.iter().filter(|is_admitted| **is_admitted).count();
@@ -147,9 +162,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn waiting_sockets_do_not_all_enter_at_once() {
-        let (line, is_full, admitted) = (SocketLine::default(), Cell::new(true), Cell::new(0));
+        let key = QuotaKey::default();
+        let (line, is_full, admitted) = (SocketLines::default(), Cell::new(true), Cell::new(0));
         let sockets = join_all((0..100).map(|_| async {
-            assert!(line.pass(TURN_MAX, || is_full.get()).await);
+            assert!(line.pass(&key, TURN_MAX, || is_full.get()).await);
             admitted.set(admitted.get() + 1);
         }));
         tokio::join!(biased; sockets, async {
@@ -158,5 +174,16 @@ mod tests {
             tokio::time::sleep(10 * CHECK_INTERVAL).await;
             assert!((1..=20).contains(&admitted.get()), "{admitted:?}");
         });
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_sockets_of_one_team_neither_stand_in_the_line_of_another_nor_escape_their_crowd() {
+        let admission = SocketQueue::default();
+        let key = |team: &str, token: usize| QuotaKey::account(token.to_string()).in_team(Some(team.into()));
+        let keys = Vec::from_iter((0..3_000).map(|token| key("hostile", token)).chain([key("quiet", 0)]));
+        let verdicts = join_all(keys.iter().map(|key| admission.line.pass(key, TURN_MAX, || true))).await;
+        assert_eq!(verdicts[2_999..], [false, true]);
+        let _crowd = Vec::from_iter(keys[..CROWD].iter().map(|key| admission.count_gateway(key)));
+        assert_eq!([2_999, 3_000].map(|at| admission.pass_crowd(&keys[at]).now_or_never()), [None, Some(true)]);
     }
 }

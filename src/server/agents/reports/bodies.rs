@@ -1,10 +1,10 @@
 //! Stores *bodies* on disk. A body is a large report of an agent, such as its effective configuration or health tree.
 //!
-//! A background thread does the writing, and unwritten bodies are served from memory. If the
+//! A background thread does the writing, and unwritten bodies are served from memory. If its share of the
 //! backlog is full, the reporting connection writes its body itself. Each agent is rate limited,
 //! and the files of superseded bodies are deleted without waiting for a sweep.
 
-mod scope;
+mod shape;
 mod tracker;
 
 use std::collections::BTreeMap;
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::{Duration, SystemTime};
 
+use ampora_base::net::limits::{ActiveTeams, QuotaKey, SharePermit, SharedLimit};
 use ampora_base::observability::names;
 use ampora_ids::{BodyHash, InstanceUid};
 use ampora_storage::bodies::{BASE_BYTES_MAX, BASE_BYTES_MIN, Bases, Bodies, BodySweep, CompactBody};
@@ -21,7 +22,6 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-pub use self::scope::BodyScope;
 use self::tracker::BodyTracker;
 pub use self::tracker::{BodyKind, BodyReporter};
 
@@ -31,6 +31,12 @@ const JOBS_MAX: usize = 16_384;
 
 /// The backlog size above which callers write bodies themselves.
 const BACKLOG_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// A quota key's share of the backlog.
+const SHARE_PERCENT: usize = 90;
+
+/// The part of the backlog that a team has however many others are active.
+const TEAM_BYTES_MIN: usize = BACKLOG_BYTES_MAX / 8;
 
 /// How much is written between two checks of the free space. A check costs more than writing a small body.
 const UNCHECKED_BYTES_MAX: usize = 256 * 1024;
@@ -58,16 +64,12 @@ struct BodyWriter {
     disk: Disk,
     /// How much may still be written before the free space is checked again.
     unchecked_bytes: Mutex<usize>,
-    backlog: Mutex<Backlog>,
+    /// The bodies that wait, each with its part of `backlog_bytes`.
+    backlog: Mutex<BTreeMap<BodyHash, (UnwrittenBody, SharePermit)>>,
+    backlog_bytes: SharedLimit,
     tracker: Mutex<BodyTracker>,
-    /// The bases of effective configurations, by scope and shape.
-    bases: Mutex<Bases<(BodyScope, scope::Shape)>>,
-}
-
-#[derive(Debug, Default)]
-struct Backlog {
-    bodies: BTreeMap<BodyHash, UnwrittenBody>,
-    bytes: usize,
+    /// The bases of effective configurations, by quota key and shape.
+    bases: Mutex<Bases<(QuotaKey, shape::Shape)>>,
 }
 
 #[derive(Clone, Debug)]
@@ -93,6 +95,7 @@ impl ReportedBodies {
             disk,
             unchecked_bytes: Mutex::default(),
             backlog: Mutex::default(),
+            backlog_bytes: SharedLimit::new(BACKLOG_BYTES_MAX, SHARE_PERCENT),
             tracker: Mutex::default(),
             bases: Mutex::default(),
         });
@@ -102,13 +105,18 @@ impl ReportedBodies {
         Ok(Self { inner, jobs })
     }
 
-    /// Expresses an effective configuration against a similar one of the same scope, if there is one. `hash` must be
-    /// its [`BodyHash::of`].
-    pub fn compact(&self, scope: BodyScope, hash: BodyHash, body: Bytes) -> CompactBody {
+    /// Divides the backlog between the active teams.
+    pub(super) fn divide_among(&self, teams: &ActiveTeams) {
+        self.inner.backlog_bytes.divide_among(teams, TEAM_BYTES_MIN);
+    }
+
+    /// Expresses an effective configuration against a similar one of the same quota key, if there is one. `hash` must
+    /// be its [`BodyHash::of`].
+    pub fn compact(&self, quota_key: QuotaKey, hash: BodyHash, body: Bytes) -> CompactBody {
         if !(BASE_BYTES_MIN..=BASE_BYTES_MAX).contains(&body.len()) {
             return body.into();
         }
-        let key = (scope, scope::shape(&body));
+        let key = (quota_key, shape::shape(&body));
         self.inner.bases.lock().compact(key, hash, &body)
     }
 
@@ -116,7 +124,7 @@ impl ReportedBodies {
     /// limit.
     pub fn put(&self, reporter: &BodyReporter, kind: BodyKind, hash: BodyHash, body: &CompactBody) -> bool {
         if reporter.is_new_agent {
-            self.put_untracked(hash, body.clone());
+            self.put_untracked(&reporter.quota_key, hash, body.clone());
             return true;
         }
         let mut tracker = self.inner.tracker.lock();
@@ -126,7 +134,7 @@ impl ReportedBodies {
             count_dropped("rate");
             return false;
         };
-        self.write(hash, UnwrittenBody { content: body.clone(), is_tracked: true });
+        self.write(&reporter.quota_key, hash, UnwrittenBody { content: body.clone(), is_tracked: true });
         for hash in replaced {
             if self.jobs.try_send(BodyJob::Remove(hash)).is_err() {
                 run_inline(|| self.inner.remove(hash));
@@ -136,15 +144,15 @@ impl ReportedBodies {
     }
 
     /// Stores a body under `hash` without a rate limit. Only a sweep deletes it.
-    pub fn put_untracked(&self, hash: BodyHash, content: CompactBody) {
+    pub fn put_untracked(&self, quota_key: &QuotaKey, hash: BodyHash, content: CompactBody) {
         self.inner.tracker.lock().mark_shared(hash);
-        self.write(hash, UnwrittenBody { content, is_tracked: false });
+        self.write(quota_key, hash, UnwrittenBody { content, is_tracked: false });
     }
 
     /// Returns whether a body is stored. If so, only a sweep deletes it from now on, even if the agent that reported it
     /// replaces it.
     pub fn retain(&self, hash: BodyHash) -> bool {
-        if let Some(queued) = self.inner.backlog.lock().bodies.get_mut(&hash) {
+        if let Some((queued, _)) = self.inner.backlog.lock().get_mut(&hash) {
             queued.is_tracked = false;
             return true;
         }
@@ -152,23 +160,24 @@ impl ReportedBodies {
         self.inner.files.contains(hash)
     }
 
-    fn write(&self, hash: BodyHash, body: UnwrittenBody) {
+    fn write(&self, quota_key: &QuotaKey, hash: BodyHash, body: UnwrittenBody) {
         {
             let mut backlog = self.inner.backlog.lock();
-            if let Some(queued) = backlog.bodies.get_mut(&hash) {
+            if let Some((queued, _)) = backlog.get_mut(&hash) {
                 queued.is_tracked &= body.is_tracked;
                 return;
             }
-            if backlog.bytes + body.content.own_bytes() > BACKLOG_BYTES_MAX {
+            // The least charge divides the places for jobs too.
+            let bytes = body.content.own_bytes().max(BACKLOG_BYTES_MAX / JOBS_MAX);
+            let Some(permit) = self.inner.backlog_bytes.take_many(quota_key.clone(), bytes) else {
                 drop(backlog);
                 run_inline(|| {
                     let is_new = self.inner.write(hash, &body.content);
                     self.inner.update_tracker(hash, &body, is_new);
                 });
                 return;
-            }
-            backlog.bytes += body.content.own_bytes();
-            backlog.bodies.insert(hash, body);
+            };
+            backlog.insert(hash, (body, permit));
         }
         match self.jobs.try_send(BodyJob::Write(hash)) {
             Ok(()) => {}
@@ -200,7 +209,7 @@ impl ReportedBodies {
     /// # Errors
     /// Fails when the file cannot be read or is damaged.
     pub fn get(&self, hash: BodyHash) -> io::Result<Option<Vec<u8>>> {
-        if let Some(body) = self.inner.backlog.lock().bodies.get(&hash) {
+        if let Some((body, _)) = self.inner.backlog.lock().get(&hash) {
             return Ok(Some(body.content.to_bytes().into()));
         }
         self.inner.files.get(hash)
@@ -209,13 +218,12 @@ impl ReportedBodies {
 
 impl BodyWriter {
     fn write_from_backlog(&self, hash: BodyHash) {
-        let body = self.backlog.lock().bodies.get(&hash).cloned();
+        let body = self.backlog.lock().get(&hash).map(|(body, _)| body.clone());
         let Some(body) = body else { return };
         let is_new = self.write(hash, &body.content);
         let mut backlog = self.backlog.lock();
         // Another agent may have reported the same body during the write.
-        if let Some(body) = backlog.bodies.remove(&hash) {
-            backlog.bytes -= body.content.own_bytes();
+        if let Some((body, _permit)) = backlog.remove(&hash) {
             self.update_tracker(hash, &body, is_new);
         }
     }
@@ -319,7 +327,7 @@ mod tests {
             let shards = shards.filter_map(|shard| std::fs::read_dir(shard.path()).ok());
             let sizes = shards.flatten().flatten().map(|file| file.metadata());
             found = sizes.flatten().map(|metadata| metadata.len()).collect();
-            if bodies.inner.backlog.lock().bodies.is_empty() && found.len() == expected_count {
+            if bodies.inner.backlog.lock().is_empty() && found.len() == expected_count {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -331,7 +339,7 @@ mod tests {
     #[tokio::test]
     async fn disk_usage_of_an_agent_with_changing_reports_is_bounded() {
         let (dir, bodies) = start(Some(1));
-        let agent = BodyReporter::new(InstanceUid::from_u128(1), None, BootTime::ZERO);
+        let agent = BodyReporter::new(InstanceUid::from_u128(1), QuotaKey::default(), None, BootTime::ZERO);
         let report = |n: u32| {
             let mut body = vec![0; 1024 * 1024];
             body[..4].copy_from_slice(&n.to_be_bytes());
@@ -343,7 +351,7 @@ mod tests {
         let newest = accepted.last().unwrap();
         assert_eq!(wait_for_files(&dir, &bodies, 2).await, [1024 * 1024; 2]);
         assert!(bodies.get(*newest).unwrap().is_some());
-        let other = BodyReporter::new(InstanceUid::from_u128(2), None, BootTime::ZERO);
+        let other = BodyReporter::new(InstanceUid::from_u128(2), QuotaKey::default(), None, BootTime::ZERO);
         let other = put(&bodies, &other, BodyKind::Health, Bytes::from_static(b"fine"));
         assert!(other.is_some(), "the limit should not affect other agents");
     }
@@ -353,7 +361,8 @@ mod tests {
         for is_new_agent_first in [false, true] {
             let (dir, bodies) = start(Some(1));
             let report = |agent: u128, number: u8| {
-                let mut reporter = BodyReporter::new(InstanceUid::from_u128(agent), None, BootTime::ZERO);
+                let mut reporter =
+                    BodyReporter::new(InstanceUid::from_u128(agent), QuotaKey::default(), None, BootTime::ZERO);
                 reporter.is_new_agent = agent == 2;
                 put(&bodies, &reporter, BodyKind::Effective, vec![number; 20_000].into())
             };
@@ -371,10 +380,28 @@ mod tests {
         let free = Disk::new(&std::env::temp_dir(), None).state();
         let free = free.unwrap().free_bytes;
         let (dir, bodies) = start(Some(free / 2));
-        let agent = BodyReporter::new(InstanceUid::from_u128(1), None, BootTime::ZERO);
+        let agent = BodyReporter::new(InstanceUid::from_u128(1), QuotaKey::default(), None, BootTime::ZERO);
         let hash = put(&bodies, &agent, BodyKind::Health, Bytes::from_static(b"fine"));
         wait_for_files(&dir, &bodies, 0).await;
         let hash = hash.unwrap();
         assert_eq!(bodies.get(hash).unwrap(), None);
+    }
+
+    #[test]
+    fn a_team_that_fills_its_part_of_the_backlog_writes_its_bodies_itself_and_others_do_not() {
+        let ((_dir, started), teams) = (start(Some(1)), ActiveTeams::default());
+        // No thread takes these jobs.
+        let (jobs, _receiver) = sync_channel(JOBS_MAX);
+        let bodies = ReportedBodies { jobs, ..started };
+        bodies.divide_among(&teams);
+        teams.set(100);
+        let is_queued = |team: &str, number: u8| {
+            let body = Bytes::from(vec![number; 1 << 20]);
+            let (hash, quota_key) = (BodyHash::of(&body), QuotaKey::account(number.to_string()));
+            bodies.put_untracked(&quota_key.in_team(Some(team.into())), hash, body.into());
+            bodies.inner.backlog.lock().contains_key(&hash)
+        };
+        assert_eq!((1..=12).filter(|number| is_queued("hostile", *number)).count(), 7);
+        assert!(is_queued("quiet", 0));
     }
 }

@@ -17,7 +17,6 @@ use futures_util::stream::FuturesUnordered;
 use tokio_util::sync::CancellationToken;
 
 use super::Reports;
-use super::bodies::BodyScope;
 use crate::node::LocalNode;
 
 /// How long a claimed agent is left alone. Most agents send their full state in this time without being asked.
@@ -51,7 +50,7 @@ async fn collect(reports: &Reports, uid: InstanceUid, unreachable: &mut BTreeSet
     let Some((record, agent)) = owned_record(&reports.node, uid).zip(reports.sessions.registry.get(uid)) else {
         return;
     };
-    let quota_key = agent.lock().quota_key();
+    let quota_key = agent.lock().quota_key(&reports.node, Some(uid));
     let mut update = AgentUpdate::default();
     for hash in missing_bodies(reports, &record, &update) {
         let fetched = if unreachable.contains(&record.body_node) {
@@ -66,10 +65,9 @@ async fn collect(reports: &Reports, uid: InstanceUid, unreachable: &mut BTreeSet
             reports.sessions.request_full_states(BTreeSet::from([uid]));
             return;
         };
-        let scope = BodyScope { quota_key: quota_key.clone(), team: record.team().cloned() };
         let is_effective = record.effective == Some(hash);
-        let body = if is_effective { reports.bodies.compact(scope, hash, body) } else { body.into() };
-        reports.bodies.put_untracked(hash, body);
+        let body = if is_effective { reports.bodies.compact(quota_key.clone(), hash, body) } else { body.into() };
+        reports.bodies.put_untracked(&quota_key, hash, body);
     }
     update.moves_body_node = completes_move(reports, uid, &update);
     if update.moves_body_node {

@@ -1,25 +1,25 @@
 //! Remembers lists of components, so that the agents of one build need not all send theirs.
 //!
 //! An agent chooses the hash of its list, and the node cannot verify it. A list is therefore only assumed for agents of
-//! the same [scope](BodyScope), and only after two of them have sent it.
+//! the same quota key, and only after two of them have sent it.
 
 use std::num::NonZeroUsize;
 
+use ampora_base::net::limits::QuotaKey;
 use ampora_fleet::records::AgentUpdate;
 use ampora_ids::{BodyHash, InstanceUid};
 use lru::LruCache;
 use parking_lot::Mutex;
 
 use super::Reports;
-use super::bodies::BodyScope;
 use crate::sessions::source::MessageSource;
 
 /// The maximum number of lists that a node remembers.
 const LISTS_MAX: NonZeroUsize = NonZeroUsize::new(1_024).expect("the limit should not be zero");
 
-/// The recent lists of a node, by scope and by the hash that agents report.
+/// The recent lists of a node, by quota key and by the hash that agents report.
 #[derive(Debug)]
-pub(crate) struct KnownComponents(Mutex<LruCache<(BodyScope, Vec<u8>), KnownList>>);
+pub(crate) struct KnownComponents(Mutex<LruCache<(QuotaKey, Vec<u8>), KnownList>>);
 
 #[derive(Clone, Copy, Debug)]
 struct KnownList {
@@ -40,13 +40,13 @@ impl KnownComponents {
         self.0.lock().iter().map(|(_, list)| list.body).collect()
     }
 
-    fn add(&self, key: (BodyScope, Vec<u8>), body: BodyHash, sender: InstanceUid) {
+    fn add(&self, key: (QuotaKey, Vec<u8>), body: BodyHash, sender: InstanceUid) {
         let mut lists = self.0.lock();
         let is_confirmed = lists.get(&key).is_some_and(|list| list.body == body && list.only_sender != Some(sender));
         lists.put(key, KnownList { body, only_sender: (!is_confirmed).then_some(sender) });
     }
 
-    fn get(&self, key: &(BodyScope, Vec<u8>)) -> Option<BodyHash> {
+    fn get(&self, key: &(QuotaKey, Vec<u8>)) -> Option<BodyHash> {
         self.0.lock().get(key).filter(|list| list.only_sender.is_none()).map(|list| list.body)
     }
 }
@@ -62,7 +62,7 @@ pub(super) fn share(reports: &Reports, source: &MessageSource, uid: InstanceUid,
         return;
     };
     if let Some(body) = update.components {
-        reports.known_components.add((reports.body_scope(uid, source), hash.clone()), body, uid);
+        reports.known_components.add((source.quota_key(&reports.node, Some(uid)), hash.clone()), body, uid);
     } else if !has_own_list(reports, uid, hash) {
         update.components = shared_list(reports, source, uid, hash);
     }
@@ -75,7 +75,7 @@ fn has_own_list(reports: &Reports, uid: InstanceUid, hash: &[u8]) -> bool {
 }
 
 fn shared_list(reports: &Reports, source: &MessageSource, uid: InstanceUid, hash: &[u8]) -> Option<BodyHash> {
-    let list = reports.known_components.get(&(reports.body_scope(uid, source), hash.to_vec()));
+    let list = reports.known_components.get(&(source.quota_key(&reports.node, Some(uid)), hash.to_vec()));
     list.filter(|list| reports.bodies.retain(*list))
 }
 

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use ampora_base::net::limits::QuotaKey;
 use ampora_collector::synopsis;
 use ampora_fleet::records::{
     AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, PackageAggregate, PipelineSet,
@@ -21,7 +22,7 @@ use ampora_time::WallTime;
 use bytes::Bytes;
 use prost::Message;
 
-use super::bodies::{BodyKind, BodyReporter, BodyScope, ReportedBodies};
+use super::bodies::{BodyKind, BodyReporter, ReportedBodies};
 use super::labels;
 
 /// The size to which a long text is shortened before redaction.
@@ -81,9 +82,9 @@ impl LargeParts {
     }
 
     /// Lets the effective configuration share its bytes with similar ones, unless it does already.
-    pub fn compact(&mut self, bodies: &ReportedBodies, scope: impl FnOnce() -> BodyScope) {
+    pub fn compact(&mut self, bodies: &ReportedBodies, quota_key: &QuotaKey) {
         if let Some(body) = self.effective.as_mut().filter(|body| !body.is_stored && body.content.base().is_none()) {
-            body.content = bodies.compact(scope(), body.hash, body.content.to_bytes());
+            body.content = bodies.compact(quota_key.clone(), body.hash, body.content.to_bytes());
         }
     }
 
@@ -348,7 +349,7 @@ mod tests {
         let files = ampora_storage::bodies::Bodies::open(dir.path()).unwrap();
         let bodies = ReportedBodies::start(files).unwrap();
         let uid = InstanceUid::from_u128(1);
-        let reporter = BodyReporter::new(uid, None, BootTime::ZERO);
+        let reporter = BodyReporter::new(uid, QuotaKey::default(), None, BootTime::ZERO);
         let report = oversized_report();
         let mut parts = LargeParts::of_report(uid, &report);
         let update = to_update(&reporter, &report, &mut parts, &bodies, WallTime::MAX);

@@ -28,7 +28,7 @@ use parking_lot::Mutex;
 
 use self::admission::SocketQueue;
 use self::batches::Batcher;
-use self::bodies::{BodyReporter, BodyScope, ReportedBodies};
+use self::bodies::{BodyReporter, ReportedBodies};
 use self::components::KnownComponents;
 use crate::node::LocalNode;
 use crate::sessions::Sessions;
@@ -55,6 +55,8 @@ pub struct Reports {
 
 impl Reports {
     pub(crate) fn new(sessions: &Arc<Sessions>, history: HistoryQueue, bodies: ReportedBodies) -> Self {
+        history.divide_among(&sessions.teams);
+        bodies.divide_among(&sessions.teams);
         Self {
             node: sessions.node.clone(),
             sessions: sessions.clone(),
@@ -68,17 +70,10 @@ impl Reports {
     }
 
     /// Returns the context for storing the agent's bodies.
-    fn body_reporter(&self, uid: InstanceUid) -> BodyReporter {
+    fn body_reporter(&self, uid: InstanceUid, source: &MessageSource) -> BodyReporter {
         let view = self.node.consensus.view();
         let record = view.fleet.agent_record(uid);
-        BodyReporter::new(uid, record.map(|record| &**record), self.node.clock.boot_time())
-    }
-
-    /// Returns the agents with which the sender of a message may share parts of its reports.
-    fn body_scope(&self, uid: InstanceUid, source: &MessageSource) -> BodyScope {
-        let view = self.node.consensus.view();
-        let granted = || view.fleet.team_of(source.principal.as_ref()?);
-        let team = view.fleet.agent_record(uid).and_then(|agent| agent.team()).or_else(granted).cloned();
-        BodyScope { quota_key: source.quota_key(), team }
+        let quota_key = source.quota_key(&self.node, Some(uid));
+        BodyReporter::new(uid, quota_key, record.map(|record| &**record), self.node.clock.boot_time())
     }
 }

@@ -13,6 +13,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use ampora_base::net::limits::QuotaKey;
 use ampora_fleet::proposal::Retention;
 use ampora_fleet::records::{AgentRecord, AgentUpdate, ReleaseReason};
 use ampora_fleet::state::Fleet;
@@ -40,12 +41,13 @@ pub(crate) fn record_connected(
     record: Option<&AgentRecord>,
 ) {
     let transport = state.transport;
-    let at = reports.node.clock.wall_time();
-    reports.history.push(PendingEvent { at, agent: uid, fence, event: AgentEvent::Connected { transport } });
+    let quota_key = state.quota_key(&reports.node, Some(uid));
+    let push = |at, event| reports.history.push(quota_key.clone(), PendingEvent { at, agent: uid, fence, event });
+    push(reports.node.clock.wall_time(), AgentEvent::Connected { transport });
     for report in state.last_reported.take_held() {
         let is_lost = report.is_discarded && !report.hashes.is_in(record);
         if !is_lost && state.last_reported.replace_baseline(report.hashes, record) {
-            reports.history.push(PendingEvent { at: report.at, agent: uid, fence, event: report.event });
+            push(report.at, report.event);
         }
     }
 }
@@ -60,12 +62,8 @@ pub(crate) fn record_disconnected(
     why: DisconnectReason,
 ) {
     state.last_reported.clear();
-    reports.history.push(PendingEvent {
-        at: reports.node.clock.wall_time(),
-        agent: uid,
-        fence,
-        event: AgentEvent::Disconnected(why),
-    });
+    let (at, event) = (reports.node.clock.wall_time(), AgentEvent::Disconnected(why));
+    reports.history.push(state.quota_key(&reports.node, Some(uid)), PendingEvent { at, agent: uid, fence, event });
 }
 
 /// Records a disconnect for each session that the retention task released because its owner was declared dead.
@@ -84,12 +82,9 @@ pub fn record_dead_owners(node: &LocalNode, history: &HistoryQueue, before: &Fle
         let has_owner_died = released.is_some_and(|released| released.reason == ReleaseReason::OwnerDied);
         if let Some(session) = session.filter(|_| has_owner_died) {
             let reason = DisconnectReason::OwnerDied(session.node);
-            history.push(PendingEvent {
-                at,
-                agent: *uid,
-                fence: session.fence,
-                event: AgentEvent::Disconnected(reason),
-            });
+            let pending =
+                PendingEvent { at, agent: *uid, fence: session.fence, event: AgentEvent::Disconnected(reason) };
+            history.push(before.quota_key(Some(*uid), None, None), pending);
         }
     }
 }
@@ -99,6 +94,7 @@ pub fn record_dead_owners(node: &LocalNode, history: &HistoryQueue, before: &Fle
 pub(crate) fn record_report(
     reports: &Reports,
     agent: &Agent,
+    quota_key: &QuotaKey,
     report: &Report,
     update: &AgentUpdate,
     parts: &LargeParts,
@@ -111,11 +107,13 @@ pub(crate) fn record_report(
         let mut observe = |hashes: ReportHashes, event: &dyn Fn() -> AgentEvent| {
             if let Some(fence) = state.ownership.fence() {
                 if state.last_reported.replace_baseline(hashes, record) {
-                    reports.history.push(PendingEvent { at, agent: agent.uid, fence, event: event() });
+                    reports
+                        .history
+                        .push(quota_key.clone(), PendingEvent { at, agent: agent.uid, fence, event: event() });
                 }
             } else if state.ownership.is_connected() && !state.last_reported.is_repeated(hashes) {
                 let event = event();
-                if let Some(reservation) = reports.history.reserve(&event) {
+                if let Some(reservation) = reports.history.reserve(quota_key.clone(), &event) {
                     state.last_reported.hold(HeldReport {
                         hashes,
                         at,

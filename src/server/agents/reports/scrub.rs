@@ -81,8 +81,7 @@ pub(crate) fn request_withheld(sessions: &Sessions, uid: InstanceUid, state: &mu
         && !must_withhold(&sessions.node, &sessions.node.consensus.view().fleet, uid, None, || Contact::of(state))
     {
         state.was_withheld = false;
-        state.session.request_full_state();
-        sessions.deferred_full_states.lock().insert(uid);
+        sessions.request_full_state(uid, state);
     }
 }
 

@@ -19,6 +19,7 @@ use super::interval::Intervals;
 use super::last_reported::LastReported;
 use super::ownership::Ownership;
 use super::wake::SocketWakeup;
+use crate::node::LocalNode;
 
 /// An agent that this node serves.
 #[derive(Debug)]
@@ -115,9 +116,10 @@ impl ConnectionState {
         if self.expects_heartbeats { self.last_seen } else { self.alive_at() }
     }
 
-    /// Returns the party that is charged for the agent's claims and reports.
-    pub fn quota_key(&self) -> QuotaKey {
-        QuotaKey::of(self.principal.as_ref().map(Principal::account), self.client)
+    /// Returns the party that is charged for the agent's reports. Without its uid, returns that of its connection,
+    /// which is charged for claims and releases.
+    pub fn quota_key(&self, node: &LocalNode, agent: Option<InstanceUid>) -> QuotaKey {
+        node.consensus.view().fleet.quota_key(agent, self.principal.as_ref(), self.client)
     }
 
     /// Asks the agent's socket to send a ping. Returns `false` if there is no socket.

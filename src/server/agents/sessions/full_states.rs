@@ -1,8 +1,14 @@
 //! Limits how often this node asks agents to report their full state, in agents and in bytes per second (C-310).
 //!
-//! The size of a response is estimated at the time of the request and corrected when it arrives.
+//! The size of a response is estimated at the time of the request and corrected when it arrives. Deferred requests
+//! take turns by quota key. A team pays for its large responses from a budget of its own, so they delay no other team.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_base::net::limits::{FairQueue, QuotaKey};
 use ampora_base::observability::names;
+use ampora_ids::InstanceUid;
 use ampora_time::BootTime;
 use ampora_time::rate::TokenBucket;
 use parking_lot::Mutex;
@@ -18,9 +24,26 @@ const DEBT_MS_MAX: u64 = 60_000;
 
 const KIB: u64 = 1024;
 
+/// The most that the response of a team's agent costs in the budget of the node.
+const TEAM_RESPONSE_BYTES_MAX: usize = 128 * 1024;
+
 /// A node's rate limiter for full state requests.
 #[derive(Debug)]
-pub struct FullStateLimiter(Mutex<Budgets>);
+pub struct FullStateLimiter(Mutex<Requests>);
+
+#[derive(Debug)]
+struct Requests {
+    node: Budgets,
+    /// The bytes of the responses of each team. Teams with a full budget need no entry.
+    teams: BTreeMap<Arc<str>, TokenBucket>,
+    deferred: FairQueue<InstanceUid, ()>,
+}
+
+impl Requests {
+    fn is_in_debt(&self, quota_key: &QuotaKey, now: BootTime) -> bool {
+        quota_key.team().and_then(|team| self.teams.get(team)).is_some_and(|bytes| !bytes.has(1, now))
+    }
+}
 
 #[derive(Debug)]
 struct Budgets {
@@ -44,27 +67,72 @@ impl ReservedKib {
 impl FullStateLimiter {
     /// Creates a limiter with its whole budget available.
     pub fn new(agents_per_second: u32, bytes_per_second: u32) -> Self {
-        Self(Mutex::new(Budgets::new(agents_per_second, bytes_per_second)))
+        let node = Budgets::new(agents_per_second, bytes_per_second);
+        Self(Mutex::new(Requests { node, teams: BTreeMap::new(), deferred: FairQueue::default() }))
     }
 
-    /// Reserves budget for one request. Returns `None` if the request must be deferred.
+    /// Reserves budget for a request in a reply, or defers the request. A team that has deferred requests does not
+    /// overtake those of others.
+    pub fn reserve_or_defer(&self, quota_key: QuotaKey, uid: InstanceUid, now: BootTime) -> Option<ReservedKib> {
+        let mut requests = self.0.lock();
+        let would_overtake = (1..requests.deferred.len()).contains(&requests.deferred.len_of_party(&quota_key));
+        let must_wait = would_overtake || requests.is_in_debt(&quota_key, now);
+        let reservation = if must_wait { None } else { requests.node.reserve(now) };
+        if reservation.is_none() {
+            requests.deferred.insert(quota_key, uid, ());
+        }
+        counted(reservation)
+    }
+
+    /// Reserves budget for a request whose turn has come. Returns `None` if there is none.
     pub fn reserve(&self, now: BootTime) -> Option<ReservedKib> {
-        let reservation = self.0.lock().reserve(now);
-        let metric = if reservation.is_some() { names::FULL_STATES_ASKED } else { names::FULL_STATES_DEFERRED };
-        metrics::counter!(metric).increment(1);
-        reservation
+        counted(self.0.lock().node.reserve(now))
     }
 
-    /// Whether the budget is exhausted.
-    pub fn is_exhausted(&self, now: BootTime) -> bool {
-        !self.0.lock().allows_request(now)
+    /// Lets a request wait for its turn.
+    pub fn defer(&self, quota_key: QuotaKey, uid: InstanceUid) {
+        self.0.lock().deferred.insert(quota_key, uid, ());
+    }
+
+    /// Takes the next deferred request that the budgets allow.
+    pub fn next_deferred(&self, now: BootTime) -> Option<InstanceUid> {
+        let mut requests = self.0.lock();
+        let turns = if requests.node.allows_request(now) { requests.teams.len() + 1 } else { 0 };
+        (0..turns).find_map(|_| {
+            let (quota_key, uid, ()) = requests.deferred.next_turn()?;
+            (!requests.is_in_debt(&quota_key, now)).then(|| requests.deferred.remove(&quota_key, &uid))?.map(|()| uid)
+        })
     }
 
     /// Corrects the budget by the difference between the reserved size and the actual size of the response.
-    pub fn settle(&self, reserved: ReservedKib, bytes: usize, now: BootTime) {
+    pub fn settle(&self, quota_key: &QuotaKey, reserved: ReservedKib, bytes: usize, now: BootTime) {
         metrics::counter!(names::FULL_STATE_BYTES).increment(bytes as u64);
-        self.0.lock().settle(reserved, bytes, now);
+        let Requests { node, teams, .. } = &mut *self.0.lock();
+        let Some(team) = quota_key.team() else { return node.settle(reserved, bytes, now) };
+        node.settle(reserved, bytes.min(TEAM_RESPONSE_BYTES_MAX), now);
+        if !teams.contains_key(team) {
+            teams.retain(|_, budget| !budget.has(node.bytes_per_second.into(), now));
+        }
+        let budget = teams.entry(Arc::clone(team)).or_insert_with(|| TokenBucket::per_second(node.bytes_per_second));
+        budget.spend(bytes as u64, DEBT_MS_MAX, now);
     }
+
+    /// Returns the number of deferred requests.
+    pub fn deferred_len(&self) -> usize {
+        self.0.lock().deferred.len()
+    }
+
+    /// Whether an agent without a token and an address has the next turn.
+    #[cfg(test)]
+    pub(crate) fn is_deferred(&self, uid: InstanceUid) -> bool {
+        self.0.lock().deferred.first_of(&QuotaKey::default()) == Some(uid)
+    }
+}
+
+fn counted(reservation: Option<ReservedKib>) -> Option<ReservedKib> {
+    let metric = if reservation.is_some() { names::FULL_STATES_ASKED } else { names::FULL_STATES_DEFERRED };
+    metrics::counter!(metric).increment(1);
+    reservation
 }
 
 impl Budgets {
@@ -164,5 +232,21 @@ mod tests {
             }
             assert_eq!(budgets.estimate_kib, kib);
         }
+    }
+
+    #[test]
+    fn neither_the_many_requests_of_a_team_nor_its_large_responses_hold_back_another() {
+        let (limiter, uid) = (FullStateLimiter::new(10, 8 << 20), InstanceUid::from_u128);
+        let key = |team: &str, token: u128| QuotaKey::account(token.to_string()).in_team(Some(team.into()));
+        let flood =
+            |now| Vec::from_iter((1..99).filter_map(|n| limiter.reserve_or_defer(key("hostile", n), uid(n), now)));
+        let (granted, later) = (flood(BootTime::ZERO), BootTime::from_ms(1_000));
+        assert_eq!(limiter.reserve_or_defer(key("quiet", 0), uid(100), BootTime::ZERO), None);
+        assert_eq!((granted.len(), flood(later).len()), (10, 0));
+        assert!((0..2).any(|_| limiter.next_deferred(later) == Some(uid(100))));
+
+        granted.into_iter().for_each(|reserved| limiter.settle(&key("hostile", 1), reserved, 10 << 20, later));
+        limiter.defer(key("quiet", 0), uid(101));
+        assert_eq!([(); 2].map(|()| limiter.next_deferred(later)), [Some(uid(101)), None]);
     }
 }

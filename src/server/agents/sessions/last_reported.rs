@@ -5,10 +5,10 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::num::NonZeroU64;
 
+use ampora_base::net::limits::SharePermit;
 use ampora_base::observability::history::DropReason;
 use ampora_fleet::records::{AgentRecord, ConfigReport, ConfigStatus, Description, PackageAggregate};
 use ampora_history::event::AgentEvent;
-use ampora_history::queue::EventReservation;
 use ampora_storage_history::event::EventKind;
 use ampora_time::WallTime;
 
@@ -37,7 +37,7 @@ pub(crate) struct HeldReport {
     /// Whether the agent has disconnected since. The report then reaches the fleet only if it is part of the claim.
     pub(crate) is_discarded: bool,
     /// The memory reserved in the history queue.
-    pub(crate) _reservation: EventReservation,
+    pub(crate) _reservation: SharePermit,
 }
 
 /// The hashes of one part of a report.

@@ -18,6 +18,7 @@ pub mod wake;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ampora_base::net::limits::{ActiveTeams, SharedWork};
 use ampora_fleet::records::{AgentRecord, ConfigStatus, Transport};
 use ampora_ids::{InstanceUid, RolloutId};
 use ampora_proto::session::{OwnTelemetry, StoredState, still_unhealthy};
@@ -25,7 +26,7 @@ use ampora_proto::wire;
 use ampora_time::BootTime;
 use parking_lot::{Mutex, RwLock};
 
-use self::agent::Agent;
+use self::agent::{Agent, ConnectionState};
 use self::full_states::FullStateLimiter;
 use self::registry::{Presence, Registry};
 use crate::node::LocalNode;
@@ -39,9 +40,11 @@ pub struct Sessions {
     /// Session deadlines in boot time. Outdated entries are harmless.
     pub timers: Mutex<BTreeSet<(BootTime, InstanceUid)>>,
     /// The rate limiter for full state requests.
-    pub(crate) full_states: FullStateLimiter,
-    /// Agents whose full state request was deferred.
-    pub deferred_full_states: Mutex<BTreeSet<InstanceUid>>,
+    pub full_states: FullStateLimiter,
+    /// The teams that have a connection to this node.
+    pub(crate) teams: ActiveTeams,
+    /// The work that the messages of each team cause.
+    pub(crate) work: SharedWork,
     /// The agents whose restart would discard a queue. An entry outlasts a reconnect.
     pub(crate) stuck_queues: RwLock<BTreeMap<InstanceUid, StuckQueue>>,
 }
@@ -55,12 +58,14 @@ pub(crate) struct StuckQueue {
 
 impl Sessions {
     pub(crate) fn new(node: Arc<LocalNode>, full_states: FullStateLimiter) -> Self {
+        let teams = ActiveTeams::default();
         Self {
             node,
             registry: Registry::default(),
             timers: Mutex::default(),
             full_states,
-            deferred_full_states: Mutex::default(),
+            work: SharedWork::new(&teams, ampora_base::process::processors()),
+            teams,
             stuck_queues: RwLock::default(),
         }
     }
@@ -99,9 +104,14 @@ impl Sessions {
             let Some(agent) = self.registry.get(uid) else {
                 continue;
             };
-            agent.with(|state| state.session.request_full_state());
-            self.deferred_full_states.lock().insert(uid);
+            agent.with(|state| self.request_full_state(uid, state));
         }
+    }
+
+    /// Requests the full state of an agent in its turn, without waiting for its next message.
+    pub(crate) fn request_full_state(&self, uid: InstanceUid, state: &mut ConnectionState) {
+        state.session.request_full_state();
+        self.full_states.defer(state.quota_key(&self.node, Some(uid)), uid);
     }
 }
 

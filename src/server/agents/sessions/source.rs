@@ -6,11 +6,13 @@ use std::sync::Arc;
 use ampora_base::net::limits::QuotaKey;
 use ampora_base::observability::refusals::log_refusal_with;
 use ampora_fleet::records::{AgentIdentity, Principal, Transport};
+use ampora_ids::InstanceUid;
 use ampora_proto::identity::POLLS;
 use ampora_proto::session::ConnectionKey;
 use ampora_time::BootTime;
 
 use super::wake::SocketWakeup;
+use crate::node::LocalNode;
 
 /// The sender of a message.
 #[derive(Clone, Debug)]
@@ -63,9 +65,9 @@ impl MessageSource {
         self.principal.as_ref()?.identity()
     }
 
-    /// Returns the party that is charged for the message.
-    pub fn quota_key(&self) -> QuotaKey {
-        QuotaKey::of(self.principal.as_ref().map(Principal::account), self.client)
+    /// Returns the party that is charged for a message of an agent, or else for the connection.
+    pub fn quota_key(&self, node: &LocalNode, agent: Option<InstanceUid>) -> QuotaKey {
+        node.consensus.view().fleet.quota_key(agent, self.principal.as_ref(), self.client)
     }
 
     /// Asks the socket to send a ping. Does nothing for a poll.

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ampora_base::clock::SystemClock;
+use ampora_base::net::limits::QuotaKey;
 use ampora_fleet::records::Transport;
 use ampora_ids::{Fence, InstanceUid};
 use ampora_time::WallTime;
@@ -115,7 +116,7 @@ async fn full_spool_is_trimmed_before_the_next_append() {
     let mut flush_watch = start(queue.clone(), sink.clone(), Arc::new(SystemClock)).unwrap();
     let flush_guard = sink.flush_lock.lock();
     for number in 1..=5_000 {
-        queue.push(pending(number));
+        queue.push(QuotaKey::default(), pending(number));
     }
     drop(flush_guard);
     wait_for_flush(&mut flush_watch, 5_000).await;
@@ -128,7 +129,7 @@ async fn events_are_written_in_order_and_share_flushes() {
     let (queue, sink, mut flush_watch) = start_writer();
     let flush_guard = sink.flush_lock.lock();
     for number in 1..=5_000 {
-        queue.push(pending(number));
+        queue.push(QuotaKey::default(), pending(number));
     }
     drop(flush_guard);
     wait_for_flush(&mut flush_watch, 5_000).await;
@@ -141,19 +142,19 @@ async fn events_are_written_in_order_and_share_flushes() {
 #[tokio::test]
 async fn writer_recovers_after_a_full_disk() {
     let (queue, sink, mut flush_watch) = start_writer();
-    queue.push(pending(1));
+    queue.push(QuotaKey::default(), pending(1));
     wait_for_flush(&mut flush_watch, 1).await;
     sink.is_disk_full.store(true, Ordering::Relaxed);
-    queue.push(pending(2));
+    queue.push(QuotaKey::default(), pending(2));
     let drained = tokio::time::timeout(TIMEOUT, async {
         while queue.event_count() > 0 {
             tokio::task::yield_now().await;
         }
     });
     drained.await.unwrap();
-    queue.push(pending(3));
+    queue.push(QuotaKey::default(), pending(3));
     sink.is_disk_full.store(false, Ordering::Relaxed);
-    queue.push(pending(4));
+    queue.push(QuotaKey::default(), pending(4));
     wait_for_flush(&mut flush_watch, 2).await;
     queue.close();
     tokio::time::timeout(TIMEOUT, queue.wait_for_writer()).await.unwrap();
@@ -165,7 +166,7 @@ async fn writer_recovers_after_a_full_disk() {
 async fn queued_events_are_flushed_on_shutdown() {
     let (queue, sink, _flush_watch) = start_writer();
     for number in 1..=2_500 {
-        queue.push(pending(number));
+        queue.push(QuotaKey::default(), pending(number));
     }
     queue.close();
     tokio::time::timeout(TIMEOUT, queue.wait_for_writer()).await.unwrap();
@@ -200,7 +201,7 @@ fn a_long_trim_pauses_before_the_queue_overflows() {
     writer.trim();
     assert_eq!(*sink.trim_steps.lock(), TRIM_STEPS_MAX);
     while !queue.is_behind() {
-        queue.push(pending(1));
+        queue.push(QuotaKey::default(), pending(1));
     }
     writer.trim();
     assert_eq!(*sink.trim_steps.lock(), TRIM_STEPS_MAX + TRIM_STEPS_WHEN_BUSY);

@@ -1,9 +1,10 @@
 //! The rates of the last week.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
+use ampora_base::net::limits::Shares;
 use ampora_flow::{MAX_DESTINATIONS, PerSignal, Point, Rates, Series, Signal, Sum};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,9 @@ use super::{Tiers, Traffic};
 /// The maximum number of series of each [kind](Subject::kind). A full one takes about 40 kB. Agents name destinations,
 /// so these must not take the room of groups.
 const SERIES_MAX: [usize; 4] = [1, 1024, MAX_DESTINATIONS + 1, 1024];
+
+/// A team's share of the series of destinations, and of those of edges.
+const SHARE_PERCENT: usize = 75;
 
 /// A series that has had no rates for this time makes room for a new one of its kind.
 const UNUSED_MS: u64 = 10 * 60_000;
@@ -60,8 +64,9 @@ impl Archive {
         let destinations = traffic.destinations().into_iter();
         let destinations = destinations.map(|(name, sums)| (Subject::Destination(name), sums.rates()));
         let edges = traffic.edges.clone().into_iter().map(|((from, to), sums)| (Subject::Edge(from, to), sums.rates()));
-        let mut lacks_room = [false; 4];
-        for (subject, rates) in fleet.into_iter().chain(groups).chain(destinations).chain(edges) {
+        let (mut lacks_room, refused) = ([false; 4], self.beyond_shares(traffic, tiers, now));
+        let subjects = fleet.into_iter().chain(groups).chain(destinations).chain(edges);
+        for (subject, rates) in subjects.filter(|(subject, _)| !refused.contains(subject)) {
             let kind = subject.kind();
             match self.series_mut(subject) {
                 Some(series) => series.record(now, &rates),
@@ -69,15 +74,51 @@ impl Archive {
             }
         }
         for (kind, lacks_room) in lacks_room.into_iter().enumerate() {
-            self.drop_oldest(kind, if lacks_room { UNUSED_MS } else { Series::SPAN_MS }, now);
+            self.drop_oldest(|it| it.kind() == kind, if lacks_room { UNUSED_MS } else { Series::SPAN_MS }, now);
         }
     }
 
-    /// Drops the series of a kind that has been unused for longest, if that is longer than `age_max_ms`. The edges to a
+    /// Returns the new edges and destinations that exceed the share of their group's team. Such a team gives up an
+    /// unused series. A destination is charged to the group of its first edge.
+    fn beyond_shares(&mut self, traffic: &Traffic, tiers: &Tiers, now: WallTime) -> BTreeSet<Subject> {
+        let edges = traffic.edges.keys().map(|(from, to)| Subject::Edge(Arc::clone(from), Arc::clone(to)));
+        let new = Vec::from_iter(edges.filter(|edge| !self.series.contains_key(edge)));
+        let (mut refused, mut crowded) = (BTreeSet::new(), BTreeSet::new());
+        if new.is_empty() {
+            return refused;
+        }
+        let (mut shares, mut owners) = (SERIES_MAX.map(|max| Shares::new(max, SHARE_PERCENT)), BTreeMap::new());
+        for edge in self.series.keys().chain(&new) {
+            let Subject::Edge(from, to) = edge else { continue };
+            let Some(quota_key) = tiers.quota_key(from) else { break };
+            let subjects = [Subject::Destination(Arc::clone(to)), edge.clone()];
+            let lacks_room = |it: &Subject| {
+                !self.series.contains_key(it) && !owners.contains_key(it) && !shares[it.kind()].has_room(&quota_key, 1)
+            };
+            if let Some(full) = subjects.iter().find(|it| lacks_room(it)) {
+                crowded.insert((quota_key.party(), full.kind()));
+                refused.extend(subjects);
+                continue;
+            }
+            for subject in subjects {
+                owners.entry(subject).or_insert_with_key(|it| {
+                    shares[it.kind()].hold(&quota_key, 1);
+                    quota_key.party()
+                });
+            }
+        }
+        refused.retain(|it| !owners.contains_key(it) && !self.series.contains_key(it));
+        for (party, kind) in crowded {
+            self.drop_oldest(|it| it.kind() == kind && owners.get(it) == Some(&party), UNUSED_MS, now);
+        }
+        refused
+    }
+
+    /// Drops the candidate that has been unused for longest, if that is longer than `age_max_ms`. The edges to a
     /// destination go with it.
-    fn drop_oldest(&mut self, kind: usize, age_max_ms: u64, now: WallTime) {
-        let of_kind = self.series.iter().filter(|(subject, _)| subject.kind() == kind);
-        let oldest = of_kind.map(|(subject, series)| (series.latest(), subject)).min();
+    fn drop_oldest(&mut self, is_candidate: impl Fn(&Subject) -> bool, age_max_ms: u64, now: WallTime) {
+        let candidates = self.series.iter().filter(|(subject, _)| is_candidate(subject));
+        let oldest = candidates.map(|(subject, series)| (series.latest(), subject)).min();
         let Some((_, oldest)) = oldest.filter(|(latest, _)| latest.is_none_or(|it| now.ms_since(it) > age_max_ms))
         else {
             return;
@@ -212,5 +253,25 @@ mod tests {
         archive.average(&mut means, None, minute(0), minute(200));
         assert_eq!(means.groups.len(), 200);
         assert!((MAX_DESTINATIONS..=MAX_DESTINATIONS + 1).contains(&means.destinations().len()));
+    }
+
+    #[test]
+    fn a_team_that_names_many_destinations_leaves_room_for_others_and_gives_up_only_its_own() {
+        let (mut archive, mut tiers) = (Archive::default(), Tiers::default());
+        tiers.teams.insert("quiet".into(), "quiet".into());
+        tiers.teams.extend((0..8).map(|group| (group.to_string().into(), "hostile".into())));
+        let mut record = |number, edges: &mut dyn Iterator<Item = (String, String)>| {
+            let edges = edges.map(|(from, to)| ((from.into(), to.into()), PerSignal::default())).collect();
+            archive.record(minute(number), &Traffic { edges, ..traffic(["any".to_owned()]) }, &tiers);
+        };
+        let quiet = |to: &str| std::iter::once(("quiet".to_owned(), to.to_owned()));
+        record(0, &mut quiet("old"));
+        for number in [1, 20, 21] {
+            record(number, &mut (0..8 * 256).map(|it| ((it % 8).to_string(), format!("{}-{}", number / 20, it / 8))));
+        }
+        record(21, &mut quiet("new"));
+        let has = |from: &str, to: &str| archive.series.contains_key(&Subject::Edge(from.into(), to.into()));
+        assert!(has("quiet", "old") && has("quiet", "new"));
+        assert!((0..8).any(|group| has(&group.to_string(), "1-0")));
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Delivery, Delta, OTHER_DESTINATIONS, PerSignal, Signal, Sum, Sums};
+use ampora_flow::{Delivery, Delta, MAX_DESTINATIONS, OTHER_DESTINATIONS, PerSignal, Signal, Sum, Sums};
 use ampora_ids::InstanceUid;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
@@ -95,6 +95,11 @@ impl Figures {
         for place in lost_at {
             self.add_loss(place, SharedLoss { agents: 1, since: losing_since });
         }
+    }
+
+    /// Returns whether no further destination gets a name.
+    pub fn is_out_of_names(&self) -> bool {
+        self.sums.destinations().len() >= MAX_DESTINATIONS
     }
 
     /// Adds the figures of other agents.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_base::net::limits::QuotaKey;
 use ampora_fleet::state::Fleet;
 use ampora_flow::{PerSignal, Rates, Signal};
 
@@ -24,7 +25,7 @@ pub struct Tiers {
     /// The groups of each team by their addresses, in lower case.
     receivers: BTreeMap<Team, BTreeMap<String, Arc<str>>>,
     /// The team of each group that has one.
-    teams: BTreeMap<Arc<str>, Arc<str>>,
+    pub(super) teams: BTreeMap<Arc<str>, Arc<str>>,
     /// The team whose view this is. All senders are its agents, also those in groups that it does not see.
     scope: Team,
 }
@@ -49,6 +50,13 @@ impl Tiers {
             let groups = self.receivers.get(team)?;
             groups.get(&destination).or_else(|| groups.get(destination.rsplit_once(':')?.0))
         })
+    }
+
+    /// Returns the party that is charged for the series of a group, or `None` if no group has a team. All groups
+    /// without a team count like one team, because the agents of any team may be in them.
+    pub(super) fn quota_key(&self, group: &Arc<str>) -> Option<QuotaKey> {
+        let team = self.teams.get(group).cloned().unwrap_or_default();
+        (!self.teams.is_empty()).then(|| QuotaKey::account(Arc::clone(group)).in_team(Some(team)))
     }
 
     /// Returns the tier of each group to which another one sends.

@@ -10,12 +10,12 @@ const MESSAGE_BYTES_MAX: usize = 10 * MIB;
 
 /// Creates a budget of the default size.
 pub(crate) fn budget() -> MemoryBudget {
-    MemoryBudget::new(MESSAGE_BYTES_MAX)
+    MemoryBudget::new(MESSAGE_BYTES_MAX, &ActiveTeams::default())
 }
 
 /// Creates a reservation of the token with this name.
 pub(crate) fn reservation(budget: &MemoryBudget, token: &str) -> Reservation {
-    budget.reservation(QuotaKey::Token(token.into()))
+    budget.reservation(QuotaKey::account(token))
 }
 
 /// Returns as many reservations of `bytes` as a token gets without waiting.
@@ -73,4 +73,18 @@ fn released_memory_goes_to_the_oldest_waiting_message() {
     assert!(!fits(&mut newer, MIB) && fits(&mut older, MIB));
     held[1].shrink_to(MIB / 4);
     assert!(fits(&mut newer, MIB));
+}
+
+#[test]
+fn a_team_that_stalls_with_many_tokens_gets_one_lane_and_a_small_part_of_the_pool() {
+    let teams = ActiveTeams::default();
+    let budget = MemoryBudget::new(MESSAGE_BYTES_MAX, &teams);
+    teams.set(100);
+    let of =
+        |team: &str, token: u32| budget.reservation(QuotaKey::account(token.to_string()).in_team(Some(team.into())));
+    let mut stalled = Vec::from_iter((0..300).map(|token| of("hostile", token)));
+    let granted = stalled.iter_mut().map(|it| usize::from(fits(it, MIB))).sum::<usize>();
+    assert_eq!(granted, TEAM_BYTES_MIN / MIB, "the last MiB of the team's part fits no token, and one has the lane");
+    let mut quiet = [(); 2].map(|()| of("quiet", 0));
+    assert!(quiet.iter_mut().all(|it| fits(it, MESSAGE_BYTES_MAX)));
 }

@@ -2,8 +2,8 @@
 
 use std::task::{Context, Poll};
 
+use ampora_base::net::limits::QuotaKey;
 use ampora_fleet::records::Principal;
-use ampora_ids::InstanceUid;
 use bytes::Bytes;
 use futures_util::future::select_all;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER};
@@ -44,6 +44,14 @@ impl AgentHandler for HoldingHandler {
         Ok(headers[AUTHORIZATION].to_str().ok().map(Principal::from))
     }
 
+    fn quota_key(&self, client: &ClientInfo) -> QuotaKey {
+        QuotaKey::of(client.principal.as_ref().map(Principal::account), None)
+    }
+
+    fn active_teams(&self) -> ActiveTeams {
+        ActiveTeams::default()
+    }
+
     fn certify(&self, _: &[rustls::pki_types::CertificateDer<'_>]) -> Certified {
         unreachable!()
     }
@@ -69,11 +77,11 @@ impl AgentHandler for HoldingHandler {
 
     fn poll_deferred(&self, _: &str, _: Duration) {}
 
-    fn exporter(&self, _: &HeaderMap) -> Option<InstanceUid> {
+    fn exporter(&self, _: IpAddr, _: &HeaderMap) -> Option<Exporter> {
         unreachable!()
     }
 
-    fn export(&self, _: InstanceUid, _: ExportKind, _: Bytes) -> Result<(), MalformedExport> {
+    fn export(&self, _: &Exporter, _: ExportKind, _: Bytes) -> Result<(), MalformedExport> {
         unreachable!()
     }
 }

@@ -193,6 +193,7 @@ impl Derived {
         self.postings = Postings::of(agents.map(|agent| {
             self.index_rollout_history(None, Some(agent));
             self.index_undescribed(None, Some(agent));
+            self.index_team(None, Some(agent));
             (agent.uid, term_hashes(agent))
         }));
     }
@@ -201,6 +202,7 @@ impl Derived {
     pub(in crate::state) fn index_agent(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
         self.index_rollout_history(old, new);
         self.index_undescribed(old, new);
+        self.index_team(old, new);
         self.index_terms(old, new);
     }
 

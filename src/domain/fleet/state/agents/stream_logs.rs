@@ -3,6 +3,7 @@
 //! A stream ends by the passing of fleet time, without an entry. Its row stays until the next request.
 
 use ampora_ids::InstanceUid;
+use ampora_ids::quota::Shares;
 use ampora_time::FleetTime;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +15,9 @@ use crate::state::audit::Json;
 use crate::state::context::Context;
 use crate::state::limits::{LOG_STREAM_SECONDS_MAX, LOG_STREAMS_MAX};
 use crate::state::{Fleet, limit_reached};
+
+/// A team's share of [`LOG_STREAMS_MAX`].
+const SHARE_PERCENT: usize = 90;
 
 /// Asks an agent for its own log, for as long as it also sends its own metrics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +47,8 @@ impl Command for StreamLogs {
             return Err(Rejection::LacksCapability);
         } else if !is_open && fleet.log_streams().filter(|it| now < it.until).count() >= LOG_STREAMS_MAX {
             return Err(limit_reached("log streams", LOG_STREAMS_MAX));
+        } else if !is_open && team.is_some() && fleet.has_controls() {
+            fleet.check_stream_share(uid, now)?;
         }
         let ended: Vec<_> = fleet.log_streams().filter(|it| it.until <= now).map(|it| it.agent).collect();
         for agent in ended {
@@ -65,6 +71,17 @@ impl Command for StreamLogs {
 }
 
 impl Fleet {
+    /// Rejects a stream of an agent whose team, or whose token or rule, has used up its share.
+    fn check_stream_share(&self, agent: InstanceUid, now: FleetTime) -> Result<(), Rejection> {
+        let (mut shares, quota_key) =
+            (Shares::new(LOG_STREAMS_MAX, SHARE_PERCENT), self.quota_key(Some(agent), None, None));
+        for stream in self.log_streams().filter(|it| now < it.until) {
+            shares.hold(&self.quota_key(Some(stream.agent), None, None), 1);
+        }
+        let refusal = || limit_reached("log streams of one team or token", shares.held_by(quota_key.team()));
+        shares.has_room(&quota_key, 1).then_some(()).ok_or_else(refusal)
+    }
+
     /// Returns the stream of an agent's own log, if it is open at the fleet time `now`.
     pub fn log_stream(&self, agent: InstanceUid, now: FleetTime) -> Option<LogStream> {
         self.log_streams.get(&agent).map(|stream| **stream).filter(|stream| now < stream.until)

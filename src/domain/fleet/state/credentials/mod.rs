@@ -11,6 +11,7 @@ pub(crate) mod put_authority;
 pub(crate) mod put_enrollment_rule;
 pub(crate) mod reset_credential;
 pub(crate) mod revoke_agents;
+mod shares;
 
 use std::sync::Arc;
 
@@ -21,7 +22,6 @@ use super::limits::VACANT_ENROLLMENTS_MAX;
 use super::{Derived, Fleet, Lookup};
 use crate::effect::Effect;
 use crate::records::{Authority, Credential, CredentialSource, Enrollment, EnrollmentRule, Proof};
-use crate::state::keys_in;
 
 impl Fleet {
     /// Returns the credential of an agent. In a team's fleet, the uid must come from a record that the team sees.
@@ -77,7 +77,7 @@ impl Fleet {
             Some(_) => {}
             None => {
                 if self.derived.absent_credentials.len() >= VACANT_ENROLLMENTS_MAX
-                    && let Some(displaced) = self.derived.most_dispensable_credential()
+                    && let Some(displaced) = self.most_dispensable_credential()
                 {
                     self.take_credential(cx, displaced);
                 }
@@ -131,13 +131,6 @@ impl Derived {
         if let Some(token) = credential.source.token().filter(|_| credential.revoked_at.is_none()) {
             add_to(&mut self.credentialed_count, token, change);
         }
-    }
-
-    /// Returns the oldest absent credential of the account that has the most, so that a flood displaces only itself.
-    pub(super) fn most_dispensable_credential(&self) -> Option<InstanceUid> {
-        let (account, _) = (&self.absent_count).into_iter().max_by_key(|(_, count)| **count)?;
-        let from = (Arc::clone(account), 0, InstanceUid::nil());
-        keys_in(&self.absent_credentials, from..).next().map(|(_, _, agent)| *agent)
     }
 }
 

@@ -198,7 +198,7 @@ fn the_account_with_the_most_unused_credentials_makes_room() {
     for (agent, token) in [(1, "a"), (3, "b"), (2, "b")] {
         log.accept(exchange(agent, 7, token));
     }
-    assert_eq!(log.fleet.derived.most_dispensable_credential(), Some(uid(3)));
+    assert_eq!(log.fleet.most_dispensable_credential(), Some(uid(3)));
 }
 
 #[test]
@@ -298,4 +298,29 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn a_team_with_many_tokens_displaces_only_its_own_unused_credentials_and_enrollments() {
+    let mut log = Log::default();
+    log.accept(crate::proposal::Initialize { lineage: 5, ..Default::default() });
+    log.register(NODE);
+    for (team, tokens) in [("quiet", &["a"][..]), ("hostile", &["b", "c", "d"])] {
+        log.accept(PutTeam { name: team.into(), description: None });
+        for id in tokens {
+            log.add_enrollment_token(EnrollmentToken {
+                labels: labels(&[(TEAM_LABEL, team)]),
+                ..token(id, None, None)
+            });
+        }
+    }
+    for (agent, token) in (1..).zip(["a", "a", "b", "c", "d"]) {
+        log.accept(exchange(agent, 7, token));
+        log.try_enroll(agent + 10, token);
+        log.accept(ForgetAgent { agent: uid(agent + 10), fence: None });
+    }
+    let displaced = |fleet: &Fleet| [fleet.most_dispensable_credential(), fleet.evictable_enrollment()];
+    assert_eq!(displaced(&log.fleet), [1, 11].map(|n| Some(uid(n))), "older nodes have to agree");
+    log.accept(Proposal::from(crate::proposal::SetFeatureLevel { level: 2 }).by_operator("".into()));
+    assert_eq!(displaced(&log.fleet), [5, 15].map(|n| Some(uid(n))));
 }

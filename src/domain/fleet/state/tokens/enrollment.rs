@@ -7,6 +7,7 @@ use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
 use ampora_ids::InstanceUid;
+use ampora_ids::quota::{QuotaKey, largest_holder};
 use ampora_time::{DeadlineTime, WallTime};
 
 use crate::effect::Effect;
@@ -328,14 +329,18 @@ impl Fleet {
         }
     }
 
-    /// Finds a vacant enrollment whose token has no limit of uses.
-    fn evictable_enrollment(&self) -> Option<InstanceUid> {
+    /// Finds a vacant enrollment whose token has no limit of uses, in the team and token that have the most.
+    pub(in crate::state) fn evictable_enrollment(&self) -> Option<InstanceUid> {
         let has_unlimited_uses = |token: &Arc<str>| {
             let token = self.enrollment_tokens.get(token);
             token.is_none_or(|token| token.uses.is_none())
         };
-        let mut tokens = self.derived.vacant_count.into_iter();
-        let (token, _) = tokens.find(|(token, _)| has_unlimited_uses(token))?;
+        let tokens = self.derived.vacant_count.into_iter().filter(|(token, _)| has_unlimited_uses(token));
+        let mut tokens = tokens.map(|(token, count)| {
+            let team = self.enrollment_tokens.get(token).and_then(|token| token.team().cloned());
+            (QuotaKey::account(Arc::clone(token)).in_team(team), *count, token)
+        });
+        let token = if self.has_controls() { largest_holder(tokens)? } else { tokens.next()?.2 };
         let from = Included((Arc::clone(token), InstanceUid::nil()));
         let mut bindings = keys_in(&self.derived.vacant, (from, Unbounded));
         bindings.next().map(|(_, agent)| *agent)

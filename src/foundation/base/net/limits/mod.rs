@@ -4,12 +4,15 @@ mod fair_queue;
 mod rate;
 mod shares;
 mod slots;
+mod work;
 mod write_timeout;
 
+pub use ampora_ids::quota::{ActiveTeams, ClientNetwork, QuotaKey, Shares};
 pub use fair_queue::FairQueue;
 pub use rate::SharedRate;
-pub use shares::{ClientNetwork, QuotaKey, SharePermit, SharedLimit, Shares};
+pub use shares::{SharePermit, SharedLimit};
 pub use slots::{ConnectionSlot, ConnectionSlots};
+pub use work::SharedWork;
 pub use write_timeout::WriteTimeout;
 
 use crate::observability::names;

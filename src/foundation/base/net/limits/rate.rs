@@ -1,10 +1,10 @@
-//! Divides a rate between tokens or addresses, so that none of them can use all of it.
+//! Divides a rate between quota keys, so that none of them can use all of it.
 
 use std::collections::VecDeque;
 
 use ampora_time::BootTime;
 
-use super::shares::{QuotaKey, Shares};
+use super::{QuotaKey, Shares};
 
 /// Refills are counted in thousandths of an event, so that none is rounded away.
 const EVENT_MILLI: u64 = 1000;
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     fn take_all(rate: &mut SharedRate, token: &str, ms: u64) -> usize {
-        (0..).take_while(|_| rate.take(&QuotaKey::Token(token.into()), BootTime::from_ms(ms))).count()
+        (0..).take_while(|_| rate.take(&QuotaKey::account(token), BootTime::from_ms(ms))).count()
     }
 
     #[test]
@@ -95,9 +95,9 @@ mod tests {
     fn a_refund_frees_only_a_place_of_that_quota_key() {
         let mut rate = SharedRate::new(1, 90, BootTime::ZERO);
         assert_eq!(take_all(&mut rate, "a", 0), 1);
-        rate.refund(&QuotaKey::Token("b".into()));
+        rate.refund(&QuotaKey::account("b"));
         assert_eq!(take_all(&mut rate, "b", 0), 0);
-        rate.refund(&QuotaKey::Token("a".into()));
+        rate.refund(&QuotaKey::account("a"));
         assert_eq!(take_all(&mut rate, "b", 0), 1);
     }
 }

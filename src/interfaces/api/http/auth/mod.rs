@@ -86,7 +86,7 @@ pub(crate) enum Credential {
 impl Caller {
     /// Returns the party that is charged for the caller's use of shared limits.
     pub(crate) fn quota_key(&self) -> QuotaKey {
-        QuotaKey::Token(Arc::clone(&self.token))
+        QuotaKey::account(Arc::clone(&self.token)).in_team(self.team.clone())
     }
 
     /// Returns `true` for a browser session that began without a quorum. Such a session is stored only on this node and

@@ -48,8 +48,8 @@ pub(crate) struct Gateway {
     tokens: BTreeSet<Arc<str>>,
     /// The agents whose own secret the gateway has forwarded. A secret names its agent, so they need no turns.
     identities: BTreeMap<InstanceUid, Principal>,
-    /// The [account](Principal::account) of the last message.
-    pub(crate) last_account: Option<Arc<str>>,
+    /// The principal of the last message.
+    pub(crate) last_principal: Option<Principal>,
     ticks: Interval,
 }
 
@@ -62,7 +62,7 @@ impl Gateway {
             admissions: Admissions::new(),
             tokens: BTreeSet::new(),
             identities: BTreeMap::new(),
-            last_account: None,
+            last_principal: None,
             ticks,
         })
     }

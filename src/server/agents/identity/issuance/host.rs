@@ -96,12 +96,12 @@ async fn serve(identities: &Identities, from: &CredentialRequest<'_>, request: R
     let principal = authentication::principal_of(&fleet, from.headers, from.certified).ok();
     // A foreign certificate is the same proof for every agent, so the uid has to be compared here.
     let principal = principal.filter(|principal| principal.identity().is_none_or(|identity| identity.agent == agent));
-    let account = match &grant {
-        Some(EnrollmentGrant::Token(id)) => Some(Arc::clone(id)),
-        Some(EnrollmentGrant::Rule(grant)) => Some(Arc::clone(&grant.rule)),
-        None => principal.as_ref().map(Principal::account),
+    let quota_key = match &grant {
+        Some(EnrollmentGrant::Token(id)) => fleet.quota_key(None, Some(&Principal::Token(Arc::clone(id))), None),
+        Some(EnrollmentGrant::Rule(grant)) => QuotaKey::account(Arc::clone(&grant.rule)).in_team(grant.team().cloned()),
+        None => fleet.quota_key(None, principal.as_ref(), Some(from.client)),
     };
-    let (presented, quota_key) = (principal.as_ref().map(Principal::proof), QuotaKey::of(account, Some(from.client)));
+    let presented = principal.as_ref().map(Principal::proof);
     let certificate = issue(identities, Order { agent, material, grant, presented, quota_key }).await?;
     Ok(Issued {
         instance_uid: agent,

@@ -4,6 +4,7 @@
 //! history cannot record that report until the claim is granted. While a gateway waits, its messages stay in the
 //! network.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ const BACKLOG_OVERRUN: usize = 2 * BACKLOG_MAX;
 /// The number of messages that a gateway may send in one turn. Their replies can then share a write.
 const MESSAGES_PER_TURN: u8 = 16;
 
-/// The number of queued operations from which a quota key's gateways wait. Below it, others have caused the congestion.
+/// The number of queued operations from which a team's gateways wait. Below it, others have caused the congestion.
 const OWN_BACKLOG_MIN: usize = 16;
 
 /// The longest wait for one message. The other agents of the gateway get no replies in the meantime.
@@ -37,9 +38,10 @@ impl Batcher {
         self.backlog.load(Ordering::SeqCst) >= BACKLOG_OVERRUN
     }
 
-    /// Returns whether the quota key's gateways should wait while the queue is congested.
+    /// Returns whether the quota key's gateways should wait while the queue is congested. The backlog of its whole team
+    /// counts, so that more tokens do not help.
     pub fn has_backlog(&self, quota_key: &QuotaKey) -> bool {
-        self.queue.lock().session_ops.len_of(quota_key) >= OWN_BACKLOG_MIN
+        self.queue.lock().session_ops.len_of_party(quota_key) >= OWN_BACKLOG_MIN
     }
 
     /// Updates [`Self::is_congested`], which sockets read without a lock. Returns the length of the queue.
@@ -54,18 +56,30 @@ impl Batcher {
     ///
     /// Returns the number of messages that the caller may handle. That is one if the time has run out. Otherwise,
     /// thousands of gateways would together pass more agents than the log takes, and the queue would only grow.
-    pub async fn wait_for_room(&self) -> u8 {
+    pub async fn wait_for_room(&self, quota_key: QuotaKey) -> u8 {
         let mut has_room = std::pin::pin!(self.has_room.notified());
         // Register first, so that the last batch cannot be taken unnoticed between the check and the wait.
         has_room.as_mut().enable();
-        let is_overdue = self.is_congested() && tokio::time::timeout(WAIT_MAX, has_room).await.is_err();
+        let of_team =
+            quota_key.team().map(|_| self.queue.lock().team_has_room.entry(quota_key.party()).or_default().clone());
+        let room = async {
+            let Some(of_team) = of_team else { return has_room.await };
+            tokio::select! { biased; () = has_room => {}, () = of_team.notified() => {} }
+        };
+        let is_overdue = self.is_congested() && tokio::time::timeout(WAIT_MAX, room).await.is_err();
         if is_overdue { 1 } else { MESSAGES_PER_TURN }
     }
 
     /// Wakes one waiting gateway for each free place in the queue, after `taken` operations were taken from it. Wakes
     /// all of them if there is nothing to propose, because no later batch would wake them.
     pub(super) fn wake_gateways(&self, taken: usize) {
-        let backlog = self.update_congestion(&self.queue.lock());
+        let mut queue = self.queue.lock();
+        let backlog = self.update_congestion(&queue);
+        queue.team_has_room.retain(|_, has_room| Arc::strong_count(has_room) > 1);
+        for (team, has_room) in &queue.team_has_room {
+            (queue.session_ops.len_of_party(team)..OWN_BACKLOG_MIN).for_each(|_| has_room.notify_one());
+        }
+        drop(queue);
         if taken + backlog == 0 {
             return self.has_room.notify_waiters();
         }
@@ -163,9 +177,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_gateway_that_has_waited_in_vain_passes_one_message() {
         let batches = Batcher::default();
-        assert_eq!(batches.wait_for_room().await, MESSAGES_PER_TURN);
+        assert_eq!(batches.wait_for_room(QuotaKey::default()).await, MESSAGES_PER_TURN);
         congest(&batches, CLIENT);
-        assert_eq!(batches.wait_for_room().await, 1);
+        assert_eq!(batches.wait_for_room(QuotaKey::default()).await, 1);
         assert!(!batches.is_overrun());
         congest(&batches, CLIENT);
         assert!(batches.is_overrun());
@@ -175,7 +189,7 @@ mod tests {
     async fn a_batch_wakes_one_gateway_for_each_operation_and_an_idle_log_wakes_all() {
         let batches = Batcher::default();
         congest(&batches, CLIENT);
-        let mut waiting = Vec::from_iter((0..3_000).map(|_| Box::pin(batches.wait_for_room())));
+        let mut waiting = Vec::from_iter((0..3_000).map(|_| Box::pin(batches.wait_for_room(QuotaKey::default()))));
         let mut count_waiting = || {
             // Without `unconstrained`, the runtime would make most of them yield.
             waiting.retain_mut(|gateway| unconstrained(gateway).now_or_never().is_none());
@@ -188,5 +202,21 @@ mod tests {
         while !batches.next_batch(BootTime::ZERO, false).ops.is_empty() {}
         batches.wake_gateways(0);
         assert_eq!(count_waiting(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_team_with_many_tokens_has_one_backlog_and_the_gateways_of_others_do_not_wait_for_it() {
+        let batches = Batcher::default();
+        let key = |team: &str, token: u128| QuotaKey::account(token.to_string()).in_team(Some(team.into()));
+        for number in 0..5_000 {
+            let quota_key = if number < 4_900 { key("hostile", number) } else { key("quiet", 0) };
+            drop(batches.claim(InstanceUid::from_u128(number), quota_key, None, Transport::WebSocket, None));
+        }
+        assert!(batches.has_backlog(&key("hostile", 0)) && batches.has_backlog(&key("quiet", 0)));
+        let mut gateways = ["hostile", "quiet"].map(|team| Box::pin(batches.wait_for_room(key(team, 0))));
+        let mut passed = || gateways.each_mut().map(|gateway| gateway.now_or_never().is_some());
+        assert_eq!(passed(), [false, false]);
+        batches.wake_gateways(batches.next_batch(BootTime::ZERO, false).ops.len());
+        assert_eq!(passed(), [false, true]);
     }
 }

@@ -10,7 +10,7 @@ mod drive;
 mod op;
 mod session_ops;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
@@ -68,6 +68,8 @@ struct OpQueue {
     /// Whether `epoch` has ended and the next one has not begun.
     is_suspended: bool,
     session_ops: SessionOps,
+    /// Wakes the waiting gateways of a team once its own backlog is gone. The key is the team's party.
+    team_has_room: BTreeMap<QuotaKey, Arc<Notify>>,
     /// Outstanding enrollments and renames, so that each is queued only once.
     requests: BTreeSet<RequestKey>,
     reports: PendingReports,
@@ -190,11 +192,11 @@ impl Batcher {
     pub fn enroll(
         &self,
         uid: InstanceUid,
+        quota_key: QuotaKey,
         principal: Principal,
         per_token_max: Option<u32>,
     ) -> oneshot::Receiver<OpOutcome> {
         let (sender, receiver) = oneshot::channel();
-        let quota_key = QuotaKey::Token(principal.account());
         self.push(QueuedOp {
             op: SessionOp::Enroll { uid, principal, per_token_max },
             quota_key,

@@ -46,7 +46,7 @@ impl SessionOps {
     /// Takes the first operation of the quota key whose turn it is.
     pub(super) fn pop(&mut self) -> Option<QueuedOp> {
         let (quota_key, position, _) = self.queue.next_turn()?;
-        self.queue.remove(&quota_key, position).inspect(|queued| uncount(&mut self.agents, queued))
+        self.queue.remove(&quota_key, &position).inspect(|queued| uncount(&mut self.agents, queued))
     }
 
     /// Keeps only the operations that satisfy `keep`.
@@ -67,6 +67,10 @@ impl SessionOps {
 
     pub(super) fn len_of(&self, quota_key: &QuotaKey) -> usize {
         self.queue.len_of(quota_key)
+    }
+
+    pub(super) fn len_of_party(&self, quota_key: &QuotaKey) -> usize {
+        self.queue.len_of_party(quota_key)
     }
 
     pub(super) fn len(&self) -> usize {

@@ -6,7 +6,7 @@ use ampora_time::BootTime;
 use super::*;
 
 fn token(id: &str) -> QuotaKey {
-    QuotaKey::Token(id.into())
+    QuotaKey::account(id)
 }
 
 fn claim(batcher: &Batcher, agent: u128, token_id: &str) {

@@ -8,6 +8,7 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
+use ampora_base::net::limits::QuotaKey;
 use ampora_fleet::records::AgentRecord;
 use ampora_ids::{BodyHash, InstanceUid};
 use ampora_time::BootTime;
@@ -35,10 +36,12 @@ pub enum BodyKind {
 }
 
 /// The agent that reports a body, and the bodies that its record refers to.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct BodyReporter {
     /// The agent's uid.
     pub uid: InstanceUid,
+    /// The party that is charged for the bodies.
+    pub quota_key: QuotaKey,
     /// Whether this is the first message of an agent that is new to the fleet. Its bodies are not tracked.
     pub is_new_agent: bool,
     /// Boot time.
@@ -50,9 +53,10 @@ pub struct BodyReporter {
 
 impl BodyReporter {
     /// Creates a reporter from the agent's record, if it has one.
-    pub fn new(uid: InstanceUid, record: Option<&AgentRecord>, now: BootTime) -> Self {
+    pub fn new(uid: InstanceUid, quota_key: QuotaKey, record: Option<&AgentRecord>, now: BootTime) -> Self {
         Self {
             uid,
+            quota_key,
             is_new_agent: false,
             now,
             effective: record.and_then(|record| record.effective),
@@ -212,7 +216,7 @@ mod tests {
     fn agent(n: u128, recorded: Option<u8>) -> BodyReporter {
         BodyReporter {
             effective: recorded.map(hash),
-            ..BodyReporter::new(InstanceUid::from_u128(n), None, BootTime::ZERO)
+            ..BodyReporter::new(InstanceUid::from_u128(n), QuotaKey::default(), None, BootTime::ZERO)
         }
     }
 

@@ -27,7 +27,7 @@ impl Schedule {
 
     pub(super) fn remove(&mut self, due_at: BootTime, uid: InstanceUid) {
         if let Some(quota_key) = self.entries.remove(&(due_at, uid)) {
-            self.ready.remove(&quota_key, (due_at, uid));
+            self.ready.remove(&quota_key, &(due_at, uid));
         }
     }
 

@@ -147,10 +147,10 @@ fn a_node_that_is_cut_off_withholds_reports_of_unknown_files_and_asks_for_them_l
         assert_eq!(error_after_cleaning(confirmation(1)), WITHHELD);
         agent.send(confirmation(1)).await;
         assert_eq!(error_after_cleaning(without_status()), WITHHELD);
-        assert!(!server.sessions.deferred_full_states.lock().contains(&uid));
+        assert!(!server.sessions.full_states.is_deferred(uid));
 
         nodes.resume_renewals(2);
-        until(|| server.sessions.deferred_full_states.lock().contains(&uid)).await;
+        until(|| server.sessions.full_states.is_deferred(uid)).await;
         assert_eq!(error_after_cleaning(confirmation(1)), VALUE);
     });
 }

@@ -1,0 +1,43 @@
+//! Chooses the destinations that have a name in the sums of a node, if its agents name too many.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_base::net::limits::{FairQueue, QuotaKey};
+use ampora_flow::{Delta, MAX_DESTINATIONS, OTHER_DESTINATIONS};
+
+/// The destinations that the agents of each quota key name.
+#[derive(Debug, Default)]
+pub(super) struct WantedNames(FairQueue<Arc<str>, ()>);
+
+impl WantedNames {
+    pub(super) fn add<'a>(&mut self, quota_key: &QuotaKey, names: impl Iterator<Item = &'a Arc<str>>) {
+        if self.0.len_of(quota_key) < MAX_DESTINATIONS {
+            names.for_each(|name| self.0.insert(quota_key.clone(), Arc::clone(name), ()));
+        }
+    }
+
+    /// Lets the quota keys take turns until the names run out.
+    pub(super) fn choose(mut self) -> ChosenNames {
+        let mut chosen = BTreeSet::from([OTHER_DESTINATIONS.into()]);
+        while chosen.len() < MAX_DESTINATIONS
+            && let Some((quota_key, name, ())) = self.0.next_turn()
+        {
+            self.0.remove(&quota_key, &name);
+            chosen.insert(name);
+        }
+        ChosenNames(chosen)
+    }
+}
+
+/// The destinations that have a name.
+#[derive(Debug)]
+pub(super) struct ChosenNames(BTreeSet<Arc<str>>);
+
+impl ChosenNames {
+    /// Lets all other destinations of an agent count together.
+    pub(super) fn apply(&self, delta: &mut Delta) {
+        let names = delta.exporters.iter_mut().filter_map(|exporter| exporter.destination.as_mut());
+        names.filter(|name| !self.0.contains(&***name)).for_each(|name| *name = OTHER_DESTINATIONS.into());
+    }
+}
