@@ -20,6 +20,7 @@ mod process;
 mod returning;
 mod rolling;
 mod scale;
+mod shares;
 mod storm;
 mod teams;
 mod throughput;
@@ -62,6 +63,8 @@ enum Benchmark {
     Events(events::EventLoad),
     /// Compares the cost of a team's list, summary and event stream with that of an administrator's without teams.
     Teams(teams::Teams),
+    /// Measures the heartbeats of quiet teams and the memory of the node, while one team floods every intake.
+    Shares(shares::Shares),
     /// Compares the cost of agents with a secret or certificate of their own with that of agents that share a token.
     Credentials(credentials::Credentials),
     /// Measures the cost of agents that export their own metrics, and the time that `GET /flow` takes.
@@ -91,6 +94,7 @@ async fn main() -> anyhow::Result<()> {
         Benchmark::Fleet(fleet) => fleet.run().await?,
         Benchmark::Events(events) => events.run().await?,
         Benchmark::Teams(teams) => teams.run().await?,
+        Benchmark::Shares(shares) => shares.run().await?,
         Benchmark::Credentials(credentials) => credentials.run().await?,
         Benchmark::Flow(flow) => flow.run().await?,
         Benchmark::Nodes(sizes) => sizes.run().await?,
