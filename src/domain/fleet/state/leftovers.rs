@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ampora_ids::InstanceUid;
+use ampora_ids::quota::{QuotaKey, largest_holder};
 
 use super::{Index, Lookup, keys_in};
 
@@ -33,11 +34,13 @@ impl Leftovers {
         }
     }
 
-    /// Returns the first row of the account that has the most, so that a flood displaces only itself.
-    pub(super) fn most_dispensable(&self) -> Option<InstanceUid> {
-        let (account, _) = (&self.counts).into_iter().max_by_key(|(_, count)| **count)?;
-        let from = (Arc::clone(account), 0, InstanceUid::nil());
-        keys_in(&self.order, from..).next().map(|(_, _, agent)| *agent)
+    /// Returns the first row of the team and account that have the most, so that a flood displaces only itself.
+    pub(super) fn most_dispensable(&self, team_of: impl Fn(InstanceUid) -> Option<Arc<str>>) -> Option<InstanceUid> {
+        largest_holder((&self.counts).into_iter().filter_map(|(account, count)| {
+            let from = (Arc::clone(account), 0, InstanceUid::nil());
+            let (_, _, first) = keys_in(&self.order, from..).next()?;
+            Some((QuotaKey::account(Arc::clone(account)).in_team(team_of(*first)), *count, *first))
+        }))
     }
 }
 

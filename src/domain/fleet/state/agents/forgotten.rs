@@ -42,8 +42,9 @@ impl Fleet {
         if !row.was_protected && row.labels_of_people().next().is_none() {
             return;
         }
+        let team_of = |uid| team_in(&self.forgotten.get(&uid)?.labels).cloned();
         if self.derived.forgotten.len() >= VACANT_ENROLLMENTS_MAX
-            && let Some(displaced) = self.derived.forgotten.most_dispensable()
+            && let Some(displaced) = self.derived.forgotten.most_dispensable(team_of)
         {
             self.drop_forgotten(cx, displaced);
         }

@@ -11,6 +11,7 @@ pub(crate) mod put_authority;
 pub(crate) mod put_enrollment_rule;
 pub(crate) mod reset_credential;
 pub(crate) mod revoke_agents;
+mod shares;
 
 use std::sync::Arc;
 
@@ -77,7 +78,7 @@ impl Fleet {
             Some(_) => {}
             None => {
                 if self.derived.absent_credentials.len() >= VACANT_ENROLLMENTS_MAX
-                    && let Some(displaced) = self.derived.absent_credentials.most_dispensable()
+                    && let Some(displaced) = self.most_dispensable_credential()
                 {
                     self.take_credential(cx, displaced);
                 }
