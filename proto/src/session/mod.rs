@@ -32,7 +32,8 @@ use offers::{OfferState, Recipient};
 pub use outgoing::{MessageOutcome, Outgoing, SessionEvent, full_state_request};
 use queue::InstructionQueue;
 pub use queue::{
-    InstructionError, InstructionId, OUTSTANDING_MAX, PUSH_CONFIRM_MS, RESTART_CONFIRM_MS, still_unhealthy,
+    InstructionError, InstructionId, OUTSTANDING_MAX, PUSH_CONFIRM_MS, RESTART_CONFIRM_MS, TURN_WAIT_MS,
+    still_unhealthy,
 };
 pub use report::Report;
 pub use sequence::{FULL_STATE_FIRST_MS, FULL_STATE_MAX_MS};
@@ -217,6 +218,9 @@ impl Session {
         if std::mem::take(&mut self.full_state_due) && self.sequence.needs_full_state() {
             return Some(outgoing::full_state_request(uid));
         }
+        if self.awaits_restart(now) {
+            return None;
+        }
         let offer = self.take_offer(now);
         let telemetry = self.take_telemetry(offer.is_some());
         let instruction_ids = offer.map(|hash| self.attach_pushes(hash, now)).unwrap_or_default();
@@ -288,8 +292,15 @@ impl Session {
         let instructions = self.instructions.as_ref();
         let has_push = instructions.is_some_and(|queue| queue.has_pushes());
         let instruction_due_at = instructions.and_then(|queue| queue.next_deadline());
-        let offer_due_at = if self.can_initiate() { self.offers.due_at(self.recipient(), has_push) } else { None };
-        instruction_due_at.into_iter().chain(self.startup.due_at().or(offer_due_at)).min()
+        let order_due_at = if !self.can_initiate() {
+            None
+        } else if instructions.is_some_and(|queue| queue.has_restarts()) {
+            Some(self.offers.applying_until(self.recipient()).unwrap_or(BootTime::ZERO))
+        } else {
+            let earliest = instructions.and_then(|queue| queue.restarting_until()).unwrap_or(BootTime::ZERO);
+            self.offers.due_at(self.recipient(), has_push).map(|at| at.max(earliest))
+        };
+        instruction_due_at.into_iter().chain(self.startup.due_at().or(order_due_at)).min()
     }
 
     /// Ends instructions whose deadline has passed.
@@ -395,7 +406,8 @@ impl Session {
             message.custom_message = Some(custom);
             instruction_ids.push(id);
         }
-        let offer = if !may_instruct {
+        let may_offer = may_instruct && !self.awaits_restart(now);
+        let offer = if !may_offer {
             None
         } else if repeated && self.reply_had_offer {
             self.offers.hash_to_repeat()
@@ -406,7 +418,7 @@ impl Session {
         if let Some(hash) = offer {
             instruction_ids.extend(self.attach_pushes(hash, now));
         }
-        let telemetry = if may_instruct { self.take_telemetry(offer.is_some()) } else { None };
+        let telemetry = if may_offer { self.take_telemetry(offer.is_some()) } else { None };
         Outgoing { message, offer, telemetry, instruction_ids }
     }
 
@@ -415,7 +427,16 @@ impl Session {
         self.is_owned && self.is_attached && self.transport == Transport::WebSocket
     }
 
+    /// Returns `true` while offers wait for a restart that is queued or under way.
+    fn awaits_restart(&self, now: BootTime) -> bool {
+        let queue = self.instructions.as_ref();
+        queue.is_some_and(|it| it.has_restarts() || it.restarting_until().is_some_and(|until| now < until))
+    }
+
     fn next_restart(&mut self, uid: &Bytes, now: BootTime) -> Option<Outgoing> {
+        if self.offers.applying_until(self.recipient()).is_some_and(|until| now < until) {
+            return None;
+        }
         let id = self.instructions.as_mut()?.next_restart(now)?;
         let mut message = outgoing::ack(uid.clone());
         message.command = Some(wire::ServerToAgentCommand { r#type: wire::CommandType::Restart.into() });

@@ -26,7 +26,7 @@ mod attribution;
 
 use ampora_time::BootTime;
 
-use super::{StoredState, Transport};
+use super::{StoredState, TURN_WAIT_MS, Transport};
 use crate::capabilities::agent;
 use crate::wire;
 
@@ -279,6 +279,14 @@ impl OfferState {
     /// Returns `true` if the agent reported this hash with a status other than FAILED.
     pub(super) fn is_in_use(&self, hash: [u8; 32]) -> bool {
         self.reported == ReportedHash::Hash(hash) && !self.reported_failed
+    }
+
+    /// Returns the time until which the last offer counts as being applied, unless the agent reports its result.
+    pub(super) fn applying_until(&self, recipient: Recipient) -> Option<BootTime> {
+        let offered = self.offered.filter(|offered| offered.tries > 0 && recipient.reports_status())?;
+        // A supervisor does not answer an offer of what it runs.
+        let has_result = (offered.answered || self.is_in_use(offered.hash)) && !self.reported_applying;
+        (!has_result).then_some(offered.at + TURN_WAIT_MS)
     }
 
     /// Notes that the agent reconnected or restarted.

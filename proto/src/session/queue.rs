@@ -15,6 +15,10 @@ use crate::wire;
 pub const OUTSTANDING_MAX: usize = 16;
 /// After a restart command was written, its effect must be visible within this time.
 pub const RESTART_CONFIRM_MS: u64 = 120_000;
+/// The longest time for which an offer waits for the end of a restart, and a restart for the result of an offer.
+///
+/// Both restart a collector, and a supervisor that gets them together reports the offer as failed.
+pub const TURN_WAIT_MS: u64 = 30_000;
 /// The result of a push is decided this long after it was written. The session cannot wait for a status instead,
 /// because a supervisor does not report an unchanged hash.
 pub const PUSH_CONFIRM_MS: u64 = 60_000;
@@ -174,6 +178,15 @@ impl InstructionQueue {
             overtaken: false,
         });
         Some(id)
+    }
+
+    pub(super) fn has_restarts(&self) -> bool {
+        !self.restarts.is_empty()
+    }
+
+    /// Returns the time until which a restart that was sent counts as under way, unless it is confirmed.
+    pub(super) fn restarting_until(&self) -> Option<BootTime> {
+        self.sent_restarts.iter().map(|sent| sent.since + TURN_WAIT_MS).max()
     }
 
     pub(super) fn has_pushes(&self) -> bool {

@@ -1,5 +1,7 @@
 //! R. The restart command is sent only to agents that accept it, in a message of its own, and at most once.
 
+use ampora_proto::wire::{RemoteConfigStatuses, ServerToAgent};
+
 use crate::agent::{Agent, BOTH, Via};
 use crate::deadline::until;
 use crate::messages;
@@ -36,6 +38,12 @@ fn expect_restart(agent: &mut Agent<'_>) {
     assert_eq!(message.command.expect("a command").r#type, 0, "restart");
 }
 
+/// Reports the health of a collector that restarts. Returns the reply to the last report.
+fn act_out_restart(agent: &mut Agent<'_>) -> ServerToAgent {
+    agent.send_part(|message| message.health = Some(messages::health(false, "StatusStarting")));
+    agent.send_part(|message| message.health = Some(messages::health(true, "StatusOK")))
+}
+
 fn c_239_restart_requires_the_capability() {
     let server = server::shared();
     for via in BOTH {
@@ -58,13 +66,18 @@ fn c_240_command_has_no_other_parts() {
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         restart(&server, &agent);
         let (mut offers, mut commands) = (0, 0);
+        let mut reply = None;
         while offers == 0 || commands == 0 {
-            let message = agent.next();
+            let message = reply.take().unwrap_or_else(|| agent.next());
             // the `invariants` module checks that a message with a command has no other parts
-            commands += usize::from(message.command.is_some());
+            if message.command.is_some() {
+                commands += 1;
+                reply = Some(act_out_restart(&mut agent));
+            }
             if let Some(offer) = &message.remote_config {
                 assert_eq!(offer.config_hash, hash);
                 offers += 1;
+                reply = Some(agent.report(&hash, RemoteConfigStatuses::Applied));
             }
         }
         assert_eq!((offers, commands), (1, 1), "{via:?}");
@@ -79,6 +92,8 @@ fn c_241_command_before_offer() {
     restart(&server, &agent);
     let reply = agent.send_heartbeat();
     assert!(reply.command.is_some() && reply.remote_config.is_none(), "{reply:?}");
+    assert_eq!(agent.send_heartbeat().remote_config, None, "the restart is still under way");
+    act_out_restart(&mut agent);
     assert_eq!(agent.offer().config_hash, hash);
 }
 

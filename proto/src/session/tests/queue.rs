@@ -57,8 +57,46 @@ fn commands_are_sent_in_order_and_separately_from_the_offer() {
         test.session.next_unsolicited(BootTime::ZERO).map(|second| second.instruction_ids),
         Some(vec![SECOND_ID])
     );
+    test.advance(TURN_WAIT_MS);
     assert_eq!(test.next_unsolicited(), Some(offer(A)));
     assert_eq!(test.next_unsolicited(), None);
+}
+
+#[test]
+fn a_restart_waits_for_the_result_of_an_offer_but_not_for_ever() {
+    for result in [Some(APPLIED), Some(FAILED), None] {
+        let mut test = TestSession::with_known_agent();
+        test.session.set_desired(Some(A));
+        assert_eq!(test.next_unsolicited(), Some(offer(A)));
+        test.session.restart(FIRST_ID).unwrap();
+        assert_eq!(test.next_unsolicited(), None);
+        // A further offer would prolong the wait.
+        test.session.set_desired(Some(B));
+        assert_eq!(test.reply_to(heartbeat(1).status(&A, APPLYING)), ACK);
+        assert_eq!(test.session.poll_timeout(), Some(test.now + TURN_WAIT_MS));
+        test.advance(TURN_WAIT_MS - 1);
+        assert_eq!(test.next_unsolicited(), None);
+        match result {
+            Some(status) => assert_eq!(test.reply_to(heartbeat(2).status(&A, status)), ACK),
+            None => assert_eq!(test.advance(1), []),
+        }
+        assert!(test.session.poll_timeout().is_some_and(|at| at <= test.now));
+        assert_eq!(test.next_unsolicited(), Some(RESTART), "{result:?}");
+    }
+}
+
+#[test]
+fn an_offer_waits_for_the_end_of_a_restart_but_not_for_ever() {
+    for recovers in [true, false] {
+        let mut test = with_restart_sent();
+        test.session.set_desired(Some(A));
+        assert_eq!(test.reply_to(heartbeat(1).health(false)), ACK);
+        assert_eq!(test.session.poll_timeout(), Some(test.now + TURN_WAIT_MS));
+        test.advance(TURN_WAIT_MS - 1);
+        assert_eq!(test.next_unsolicited(), None);
+        test.advance((!recovers).into());
+        assert_eq!(test.reply_to(heartbeat(2).health(recovers)), offer(A));
+    }
 }
 
 /// Over WebSocket, a reply never contains the command.
@@ -67,7 +105,7 @@ fn over_websocket_commands_are_sent_separately_from_replies() {
     let mut test = TestSession::with_known_agent();
     test.session.restart(FIRST_ID).unwrap();
     test.session.set_desired(Some(A));
-    assert_eq!(test.reply_to(heartbeat(1)), offer(A));
+    assert_eq!(test.reply_to(heartbeat(1)), ACK);
     assert_eq!(test.next_unsolicited(), Some(RESTART));
     assert_eq!(test.next_unsolicited(), None);
 }
@@ -80,8 +118,9 @@ fn over_http_a_reply_contains_the_command_and_the_offer_waits() {
     test.session.restart(FIRST_ID).unwrap();
     test.session.set_desired(Some(A));
     assert_eq!(test.reply_to(heartbeat(3)), RESTART, "the request for the full state waits too");
-    assert_eq!(test.reply_to(heartbeat(3)), Reply { offer: Some(A), ..FULL_STATE });
-    assert_eq!(test.reply_to(full_report(4)), ACK);
+    assert_eq!(test.reply_to(heartbeat(3)), FULL_STATE);
+    assert_eq!(test.reply_to(full_report(4).health(false)), ACK);
+    assert_eq!(test.reply_to(heartbeat(5).health(true)), offer(A));
 }
 
 /// C-242: the command is not sent again, even if it was lost.
