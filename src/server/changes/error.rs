@@ -53,7 +53,11 @@ pub enum ChangeError {
     PartsConflict { group: Arc<str>, conflict: Box<MergeError> },
     #[error("agents of {group} would get the same files as with {version}, which is quarantined")]
     RepeatsQuarantine { group: Arc<str>, version: GroupVersion },
-    #[error("{version} uses components that connected agents of {group} lack")]
+    #[error(
+        "{version} uses components that connected agents of {group} lack. A supervisor reports the components that its \
+         collector had when the supervisor started: if the collectors were replaced since, restart the supervisors' \
+         service, or allow missing components"
+    )]
     ComponentsMissing { group: Arc<str>, version: GroupVersion, missing: Vec<MissingComponent> },
     #[error(
         "{version} cannot be checked, because the components that {agents} connected {} of {group} reported cannot be read",

@@ -79,6 +79,8 @@ async fn assignment_with_missing_components_requires_allow_missing() {
     let refused = refused.problem(409, "components_missing");
     let detail = refused["errors"][0]["detail"].as_str().unwrap();
     assert!(detail.starts_with("2 agents lack the exporter kafka"), "{detail}");
+    let advice = refused["detail"].as_str().unwrap();
+    assert!(advice.contains("if the collectors were replaced since, restart the supervisors' service"), "{advice}");
     app.get("/groups/prod").await.problem(404, "group_not_found");
     body["allow_missing"] = json!(true);
     put_group(&app, "prod", body.clone()).await.ok(201);
