@@ -9,10 +9,10 @@ use ampora_collector::settings;
 use super::clients::build;
 use super::collector_files::{findings, validate};
 
-const SERVICE: &str = "service: {pipelines: {logs: {receivers: [nop], exporters: [nop]}}}";
+const SERVICE: &str = "service::pipelines: {logs: {receivers: [nop], exporters: [nop]}}";
 
 /// Settings that the collector accepts, each as the component's section and type, a space, and its settings.
-const VALID: [&str; 7] = [
+const VALID: [&str; 11] = [
     "processors::batch {timeout: 1h0.5m, send_batch_size: 0x1_0, send_batch_max_size: 1e3, metadata_keys: 'a,b'}",
     "processors::batch {timeout: 5, send_batch_size: !!int '3', metadata_keys: ~}",
     "processors::batch {timeout: '0', metadata_keys: [yes, 1.2.3, '1', !!str 2, 1234e567]}",
@@ -20,10 +20,14 @@ const VALID: [&str; 7] = [
     "receivers::otlp {protocols: {grpc: {keepalive: {enabled: true}}, http: {idle_timeout: 1s, transport: tcp}}}",
     "receivers::otlp {protocols: {http: {response_headers: {a: b}}}}",
     "receivers::otlp {protocols: {http: {response_headers: [{name: a, value: b}]}}}",
+    "processors::batch {send_batch_size: 10, send_batch_max_size: 0}",
+    "service::telemetry::logs {level: WARNING, encoding: json, output_paths: stdout, sampling: {tick: 1s}}",
+    "service::telemetry::traces {level: none, propagators: [b3], processors: [], sampler: {}, limits: {}}",
+    "service::telemetry::resource {a: b, c: null}",
 ];
 
 /// Settings that the collector refuses.
-const INVALID: [&str; 12] = [
+const INVALID: [&str; 19] = [
     "processors::batch {timout: 5s}",
     "processors::batch {Timeout: 5s}",
     "processors::batch {timeout: 1d}",
@@ -36,6 +40,13 @@ const INVALID: [&str; 12] = [
     "exporters::debug {sending_queue: true}",
     "receivers::otlp {protocols: {grpc: {tls: {insecure: true}}}}",
     "receivers::otlp {protocols: {grpc: {middlewares: a}}}",
+    "receivers::otlp {protocols: {http: {response_headers: {a: 1}}}}",
+    "receivers::otlp {protocols: {http: {response_headers: [{name: a, value: true}]}}}",
+    "processors::batch {send_batch_size: 10, send_batch_max_size: 9}",
+    "service::telemetry {metrics: {address: ':8888'}}",
+    "service::telemetry {logs: {level: verbose}}",
+    "service::telemetry {traces: {level: all}}",
+    "service::telemetry {resource: {a: 1}}",
 ];
 
 /// Returns whether the collector and the check accept a case.

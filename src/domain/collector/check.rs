@@ -12,6 +12,7 @@ mod delivery;
 mod exposure;
 mod extensions;
 mod findings;
+mod listeners;
 mod merge;
 pub(crate) mod outline;
 mod pipelines;
@@ -98,8 +99,9 @@ pub enum Unchecked {
     /// A file could not be read, or no file is meant for a collector.
     #[strum(to_string = "everything except the YAML syntax")]
     Content,
-    /// Everything about settings except the names, types and allowed values that the table has.
-    #[strum(to_string = "required settings, nested languages such as OTTL, and service::telemetry")]
+    /// Everything about settings except the names, types and allowed values that the table has, and the commonest
+    /// rules between them.
+    #[strum(to_string = "most rules between settings, and nested languages such as OTTL")]
     Settings,
     /// The signals of the components that the check does not know.
     #[strum(to_string = "which signals the less common components support")]
@@ -227,12 +229,13 @@ fn check_merged(root: &YamlNode, findings: &mut Findings) -> CheckReport {
     let mut unchecked = BTreeSet::from([Unchecked::Settings, Unchecked::Components, Unchecked::LocalFiles]);
     structure::check(root, findings);
     references::check(root, findings, &mut unchecked);
-    settings::check(root, findings, &mut unchecked);
+    settings::check(root, &outline, findings, &mut unchecked);
     pipelines::check(root, &outline, findings);
     connectors::check(&outline, findings);
     signals::check(&outline, findings, &mut unchecked);
     extensions::check(&outline, findings);
     exposure::check(&outline, findings);
+    listeners::check(root, &outline, findings);
     delivery::check(&outline, findings);
     if let Some((location, text)) = own_metrics::find_conflict(root) {
         findings.info("own_metrics", location, &own_metrics::PATH, format!("in a group with telemetry, {text}"));

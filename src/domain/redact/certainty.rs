@@ -84,6 +84,9 @@ const STAND_IN_PARTS: [&str; 10] =
 /// Values that switch a credential on or off, or name its scheme.
 const SWITCH_WORDS: [&str; 8] = ["basic", "bearer", "disabled", "enabled", "no", "none", "off", "yes"];
 
+/// The endings of values that name a way to get a credential, such as `default_credentials`.
+const METHOD_ENDINGS: [&str; 4] = ["_account", "_credentials", "_identity", "_principal"];
+
 /// The delimiters of references and of the variables of template languages.
 const REFERENCE_DELIMITERS: [(&str, &str); 3] = [("${", "}"), ("{{", "}}"), ("$(", ")")];
 
@@ -99,7 +102,14 @@ fn is_stand_in(value: &str) -> bool {
         name.is_some_and(|name| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b" _-.<>".contains(&byte)))
     });
     let is_path = value.starts_with("./") || value.strip_prefix('/').is_some_and(|rest| rest.contains('/'));
+    // The scanner of `key=value` ends a value at a space or a brace, and so within the action of a template.
+    let starts_action =
+        lower.strip_prefix("{{").is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '$', '-']));
+    let names_method = METHOD_ENDINGS.iter().any(|ending| value.ends_with(ending))
+        && value.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
     has_reference
+        || starts_action
+        || names_method
         || is_blank
         || is_path
         || value.bytes().all(|byte| matches!(byte, b'0' | b'-'))

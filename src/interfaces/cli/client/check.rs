@@ -273,14 +273,14 @@ logs
 ├─ receivers: otlp
 └─ exporters: debug, dbug
 
-not checked: required settings, nested languages such as OTTL, and service::telemetry
+not checked: most rules between settings, and nested languages such as OTTL
 not checked: which signals the less common components support
 not checked: whether the agents have these components
 not checked: local files that a supervisor adds
 "
         );
         let mended = output_for(&source.replace(", dbug", ""));
-        assert!(mended.contains("debug\n\nno problems found\nnot checked: required settings"), "{mended}");
+        assert!(mended.contains("debug\n\nno problems found\nnot checked: most rules"), "{mended}");
     }
 
     #[test]

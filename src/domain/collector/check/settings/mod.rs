@@ -1,10 +1,13 @@
-//! Checks the names, types and values of the settings of components against the [table](crate::settings).
+//! Checks the names, types and values of the settings of components against the [table](crate::settings), and
+//! likewise those of `service::telemetry`.
 
+mod relations;
 mod scalar;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use ampora_api_types::settings::{SettingKind, SettingType};
 use ampora_redact::REPLACEMENT;
@@ -12,7 +15,7 @@ use ampora_redact::REPLACEMENT;
 use self::scalar::Scalar;
 use super::advice::advice;
 use super::findings::{Findings, shorten};
-use super::outline::Id;
+use super::outline::{Id, Outline};
 use super::{FINDINGS_MAX, Unchecked};
 use crate::components::ComponentKind;
 use crate::settings::TABLE;
@@ -23,21 +26,39 @@ const INVALID_SETTING: &str = "invalid_setting";
 /// The rules whose findings hold for the release of the table, and perhaps not for other collectors.
 pub const SETTING_RULES: [&str; 2] = [UNKNOWN_SETTING, INVALID_SETTING];
 
+/// The types that a collector decodes by hand, so that the table lacks them.
+static BY_HAND: LazyLock<BTreeMap<String, SettingType>> =
+    LazyLock::new(|| serde_json::from_str(include_str!("by_hand.json")).expect("tests parse the file"));
+
+/// The settings without a type in the table that hold texts by name, either as a map or as a list of pairs.
+const HEADER_KEYS: [&str; 3] = ["const_labels", "headers", "response_headers"];
+
 /// Checks every component that is defined. Collectors read the settings of unused components too.
-pub(super) fn check(root: &YamlNode, findings: &mut Findings, unchecked: &mut BTreeSet<Unchecked>) {
+pub(super) fn check(
+    root: &YamlNode,
+    outline: &Outline<'_>,
+    findings: &mut Findings,
+    unchecked: &mut BTreeSet<Unchecked>,
+) {
     let mut checker = Checker { findings, path: Vec::new(), unknown_count: 0 };
-    for section in ComponentKind::ALL.map(ComponentKind::section) {
+    checker.check_telemetry(root);
+    for kind in ComponentKind::ALL {
+        let section = kind.section();
         for (key, settings) in root.get(section).map(YamlNode::entries).unwrap_or_default() {
-            match TABLE.components.get(section).and_then(|known| known.get(Id::of(key).type_name())) {
-                // `wrong_type` reports settings that are not a map.
-                _ if settings.entries().is_empty() => {}
-                None => {
-                    unchecked.insert(Unchecked::OtherComponents);
-                }
-                Some(type_name) => {
-                    checker.path = vec![section, shorten(key.text().unwrap_or_default())];
-                    checker.check(settings, type_name);
-                }
+            let id = Id::of(key);
+            let Some(type_name) = TABLE.components.get(section).and_then(|known| known.get(id.type_name())) else {
+                unchecked.extend((!settings.entries().is_empty()).then_some(Unchecked::OtherComponents));
+                continue;
+            };
+            checker.path = vec![section, shorten(key.text().unwrap_or_default())];
+            // `wrong_type` reports settings that are not a map.
+            if !settings.entries().is_empty() {
+                checker.check(settings, type_name);
+            }
+            // A part names a receiver or an exporter without settings in order to use it in a pipeline.
+            let is_stated = !settings.entries().is_empty() || settings.is_null() && kind == ComponentKind::Processor;
+            if is_stated && outline.is_used(kind, &id.text) {
+                checker.check_required(key, settings, type_name);
             }
         }
     }
@@ -53,9 +74,24 @@ struct Checker<'a> {
 }
 
 impl<'a> Checker<'a> {
+    fn check_telemetry(&mut self, root: &'a YamlNode) {
+        for (key, settings) in root.at(&["service", "telemetry"]).map(YamlNode::entries).unwrap_or_default() {
+            let name = shorten(key.text().unwrap_or_default());
+            self.path = vec!["service", "telemetry", name];
+            if name == "resource" {
+                // Its lists and maps are settings of their own, and all single values are attributes.
+                let attributes = settings.entries().iter().filter(|(_, value)| value.text().is_some());
+                attributes.for_each(|(key, value)| self.check_entry(key, value, "string"));
+            } else if !settings.entries().is_empty() {
+                self.check(settings, &format!("telemetry::{name}"));
+            }
+        }
+    }
+
     /// Checks a value and all values in it. The recursion is bounded, because no type of the table contains itself.
     fn check(&mut self, node: &'a YamlNode, type_name: &str) {
-        let Some(expected) = TABLE.types.get(type_name).filter(|_| is_known(node)) else { return };
+        let expected = TABLE.types.get(type_name).or_else(|| BY_HAND.get(type_name));
+        let Some(expected) = expected.filter(|_| is_known(node)) else { return };
         let inner = expected.of.as_deref().unwrap_or_default();
         match (&expected.kind, &node.value) {
             (SettingKind::List, YamlValue::List(items)) => items.iter().for_each(|item| self.check(item, inner)),
@@ -65,10 +101,11 @@ impl<'a> Checker<'a> {
             (SettingKind::Object | SettingKind::ObjectOrString, YamlValue::Map(entries)) => {
                 for (key, value) in entries {
                     match expected.settings.get(key.text().unwrap_or_default()) {
-                        Some(type_name) => self.check_entry(key, value, type_name),
+                        Some(type_name) => self.check_entry(key, value, refined(key, value, type_name)),
                         None => self.report_unknown(key, expected),
                     }
                 }
+                self.check_relations(node, type_name);
             }
             _ => {
                 // The message never repeats the value, which may be a secret.
@@ -104,6 +141,15 @@ impl<'a> Checker<'a> {
     /// Names the current value, and the collector for which a finding about it holds.
     fn place(&self) -> String {
         format!("in collector {}, {}", TABLE.release, self.path.join("::"))
+    }
+}
+
+/// Returns the type of a setting that has the type `listed` in the table.
+fn refined<'t>(key: &YamlNode, value: &YamlNode, listed: &'t str) -> &'t str {
+    match &value.value {
+        _ if listed != "any" || !HEADER_KEYS.contains(&key.text().unwrap_or_default()) => listed,
+        YamlValue::List(_) => "list of header",
+        YamlValue::Map(_) | YamlValue::Text(_) => "headers",
     }
 }
 

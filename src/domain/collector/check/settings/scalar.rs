@@ -47,3 +47,27 @@ fn is_number(text: &str) -> bool {
 pub(super) fn is_duration(text: &str) -> bool {
     DURATION.is_match(text)
 }
+
+/// Returns a decimal number, or a duration in nanoseconds; `None` for any other value.
+pub(super) fn quantity(node: &YamlNode) -> Option<f64> {
+    let text = node.text()?;
+    if Scalar::of(node) == Some(Scalar::Number) {
+        let is_octal = text.len() > 1 && text.starts_with('0') && !text.contains('.');
+        return text.replace('_', "").parse().ok().filter(|_| !is_octal);
+    }
+    let is_digit = |letter: char| letter.is_ascii_digit() || letter == '.';
+    let amounts = text.split(|letter| !is_digit(letter)).filter(|it| !it.is_empty());
+    let units = text.trim_start_matches('+').split(is_digit).filter(|it| !it.is_empty());
+    let parts = amounts.zip(units).map(|(amount, unit)| {
+        let factor = match unit {
+            "h" => 3600e9,
+            "m" => 60e9,
+            "s" => 1e9,
+            "ms" => 1e6,
+            "ns" => 1.0,
+            _ => 1e3,
+        };
+        Some(amount.parse::<f64>().ok()? * factor)
+    });
+    parts.sum::<Option<f64>>().filter(|_| is_duration(text) && !text.starts_with('-'))
+}

@@ -66,3 +66,58 @@ fn a_component_outside_the_table_is_named_as_not_checked() {
     assert!(report.unchecked.contains(&Unchecked::OtherComponents));
     assert!(report.findings.iter().all(|finding| !SETTING_RULES.contains(&finding.rule)));
 }
+
+#[test]
+fn the_own_telemetry_and_the_values_of_headers_are_checked() {
+    let quotes = "must be a string: put the value in quotes";
+    for (text, place, expected) in [
+        ("service::telemetry::metrics::address: ':8888'", "service::telemetry::metrics", "has no setting \"address\""),
+        ("service::telemetry::logs::level: verbose", "service::telemetry::logs::level", "must be one of debug, info"),
+        ("service::telemetry::resource: {a: 1, attributes: []}", "service::telemetry::resource::a", quotes),
+        ("exporters::otlp_http::headers: {a: 1, b: c}", "exporters::otlp_http::headers::a", quotes),
+        ("exporters::otlp_http::headers: [{name: a, value: true}]", "exporters::otlp_http::headers::value", quotes),
+    ] {
+        let found = messages(text);
+        assert!(found.len() == 1 && found[0].starts_with(&format!("{place} {expected}")), "{found:?}");
+    }
+    assert_eq!(findings("service::telemetry::logs: {level: WARN, initial_fields: {headers: 1}}"), []);
+}
+
+#[test]
+fn rules_between_settings_are_checked() {
+    for (text, expected) in [
+        ("processors::batch: {send_batch_size: 1_0, send_batch_max_size: 9}", "must not exceed send_batch_max_size"),
+        ("processors::memory_limiter: {limit_mib: 5, spike_limit_mib: 5}", "must be less than limit_mib"),
+        ("processors::memory_limiter: {check_interval: 0s}", "must be greater than 0"),
+        ("exporters::otlp: {endpoint: 'https://gateway'}", "must end with a port, such as :4317"),
+        ("exporters::otlp::retry_on_failure: {max_interval: 1m1s, max_elapsed_time: 60s}", "max_elapsed_time"),
+    ] {
+        assert!(matches!(&messages(text)[..], [only] if only.ends_with(expected)), "{text}");
+    }
+    for text in [
+        "processors::batch: {send_batch_size: 10, send_batch_max_size: 0}",
+        "processors::batch: {send_batch_size: '${env:A}', send_batch_max_size: 1}",
+        "exporters::otlp: {endpoint: '${env:A}', sending_queue: {enabled: false, queue_size: 0}}",
+        "exporters::otlp: {endpoint: 'unix:///a', retry_on_failure: {max_interval: 900ms, max_elapsed_time: 1s}}",
+        "exporters::load_balancing::protocol::otlp::endpoint: unused",
+    ] {
+        assert_eq!(findings(text), [], "{text}");
+    }
+}
+
+#[test]
+fn a_missing_setting_of_a_component_in_use_stays_a_warning() {
+    let missing = |processor: &str, settings: &str, used: &str| {
+        let text = format!("processors::{processor}: {settings}\nservice::pipelines::logs::processors: [{used}]");
+        assert_eq!(findings(&text), []);
+        let all = check(&[SourceFile { name: "", body: text.as_bytes() }]).findings.into_iter();
+        let needs = all.filter(|it| it.rule == "missing_setting");
+        needs.map(|it| it.message.split_once(" needs ").unwrap().1.to_owned()).collect::<Vec<_>>()
+    };
+    let limiter = |settings| missing("memory_limiter", settings, "memory_limiter");
+    assert_eq!(limiter("{limit_mib: 5}"), ["check_interval"]);
+    assert_eq!(limiter(""), ["check_interval", "limit_mib or limit_percentage"]);
+    assert!(missing("batch", "{send_batch_max_size: 100}", "batch")[0].starts_with("send_batch_size, whose default"));
+    let unknown = [limiter("'${file:a}'"), limiter("{'${ampora:key}': 1}"), missing("memory_limiter", "", "")];
+    assert_eq!(unknown.concat(), [""; 0]);
+}

@@ -1,0 +1,180 @@
+//! Finds two listeners on one address. The collector then exits at its start, and `otelcol validate` does not notice.
+
+use std::collections::BTreeMap;
+
+use super::findings::{Findings, shorten};
+use super::outline::{Id, Outline};
+use crate::components::ComponentKind::{self, Exporter, Extension, Receiver};
+use crate::tree::{SourceRange, YamlNode};
+
+const TCP: &str = "tcp";
+const UDP: &str = "udp";
+
+/// The listeners of components: the kind, the type without underscores, the path of the address, the transport, and the
+/// port on `localhost` that is the default, or 0. A listener in a map of its own exists only if that map is written.
+const LISTENERS: [(ComponentKind, &str, &[&str], &str, u16); 18] = [
+    (Receiver, "collectd", &["endpoint"], TCP, 8081),
+    (Receiver, "fluentforward", &["endpoint"], TCP, 0),
+    (Receiver, "jaeger", &["protocols", "grpc", "endpoint"], TCP, 14250),
+    (Receiver, "jaeger", &["protocols", "thrift_binary", "endpoint"], UDP, 6832),
+    (Receiver, "jaeger", &["protocols", "thrift_compact", "endpoint"], UDP, 6831),
+    (Receiver, "jaeger", &["protocols", "thrift_http", "endpoint"], TCP, 14268),
+    (Receiver, "otlp", &["protocols", "grpc", "endpoint"], TCP, 4317),
+    (Receiver, "otlp", &["protocols", "http", "endpoint"], TCP, 4318),
+    (Receiver, "statsd", &["endpoint"], UDP, 8125),
+    (Receiver, "syslog", &["tcp", "listen_address"], TCP, 0),
+    (Receiver, "syslog", &["udp", "listen_address"], UDP, 0),
+    (Receiver, "tcplog", &["listen_address"], TCP, 0),
+    (Receiver, "udplog", &["listen_address"], UDP, 0),
+    (Receiver, "zipkin", &["endpoint"], TCP, 9411),
+    (Exporter, "prometheus", &["endpoint"], TCP, 0),
+    (Extension, "healthcheck", &["endpoint"], TCP, 13133),
+    (Extension, "pprof", &["endpoint"], TCP, 1777),
+    (Extension, "zpages", &["endpoint"], TCP, 55679),
+];
+
+const OWN_METRICS: [&str; 3] = ["service", "telemetry", "metrics"];
+
+/// The port on which a collector serves its own metrics unless it has other readers.
+const OWN_METRICS_PORT: u16 = 8888;
+
+/// The host that stands for all addresses.
+const ANY_HOST: &str = "";
+
+/// The names of the listeners that were seen, by transport and port, and then by host.
+struct Ports<'a> {
+    taken: BTreeMap<(&'a str, u16), BTreeMap<&'a str, String>>,
+    findings: &'a mut Findings,
+}
+
+/// Checks the components that are started, and the readers of the collector's own metrics.
+pub(super) fn check(root: &YamlNode, outline: &Outline<'_>, findings: &mut Findings) {
+    let mut ports = Ports { taken: BTreeMap::new(), findings };
+    ports.add_own_metrics(root);
+    for kind in [Extension, Receiver, Exporter] {
+        for (key, settings) in root.get(kind.section()).map(YamlNode::entries).unwrap_or_default() {
+            let id = Id::of(key);
+            let type_name = id.type_name().replace('_', "");
+            let listeners = LISTENERS.iter().filter(|it| (it.0, it.1) == (kind, &*type_name));
+            for (_, _, path, transport, default) in listeners.filter(|_| outline.is_used(kind, &id.text)) {
+                let Some((address_key, parents)) = path.split_last() else { continue };
+                let Some(map) = settings.at(parents).filter(|map| is_listener(map)) else { continue };
+                let transport = map.get("transport").and_then(YamlNode::text).unwrap_or(transport);
+                let (address, at) = match map.get(address_key).filter(|address| !address.is_null()) {
+                    Some(address) => (address.text().and_then(split), address.location),
+                    None => (Some(("localhost", *default)), key.location),
+                };
+                let path = [&[kind.section(), id.shown()], parents].concat();
+                address.into_iter().for_each(|address| ports.add(transport, address, at, &path));
+            }
+        }
+    }
+}
+
+/// Returns whether settings are known, and not switched off.
+fn is_listener(map: &YamlNode) -> bool {
+    let is_on = map.get("enabled").is_none_or(|enabled| enabled.text() == Some("true"));
+    map.is_null() || map.text().is_none() && is_on
+}
+
+/// Splits an address into its host and port. The same reference stands for the same host.
+fn split(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    Some((host, port.parse().ok()?))
+}
+
+impl<'a> Ports<'a> {
+    fn add_own_metrics(&mut self, root: &'a YamlNode) {
+        let Some(service) = root.get("service") else { return };
+        let setting = |name| root.at(&OWN_METRICS).and_then(|metrics| metrics.get(name));
+        let mut maps = (1..=OWN_METRICS.len()).filter_map(|length| root.at(&OWN_METRICS[..length]));
+        let level = setting("level").and_then(YamlNode::text).unwrap_or_default();
+        if level.eq_ignore_ascii_case("none") || level.contains("${") || !maps.all(is_listener) {
+            return;
+        }
+        let Some(readers) = setting("readers") else {
+            return self.add(TCP, ("localhost", OWN_METRICS_PORT), service.location, &OWN_METRICS);
+        };
+        for server in readers.items().iter().filter_map(|reader| reader.at(&["pull", "exporter", "prometheus"])) {
+            let [host, port] = ["host", "port"].map(|name| server.get(name).and_then(YamlNode::text));
+            if let Some(address) = host.zip(port.and_then(|port| port.parse().ok())) {
+                self.add(TCP, address, server.location, &OWN_METRICS);
+            }
+        }
+    }
+
+    fn add(&mut self, transport: &'a str, (host, port): (&'a str, u16), at: SourceRange, path: &[&str]) {
+        if port == 0 || ![TCP, UDP].contains(&transport) {
+            return;
+        }
+        let host = match host {
+            "0.0.0.0" | "::" | "[::]" => ANY_HOST,
+            "localhost" => "127.0.0.1",
+            host => host,
+        };
+        let (hosts, name) = (self.taken.entry((transport, port)).or_default(), path.join("::"));
+        let other = if host == ANY_HOST { hosts.values().next() } else { hosts.get(host).or(hosts.get(ANY_HOST)) };
+        if let Some(other) = other {
+            let message = format!("{name} and {} both listen on port {port}, so the collector exits", shorten(other));
+            self.findings.warning("address_in_use", at, path, message);
+        }
+        hosts.entry(host).or_insert(name);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::check::{SourceFile, check};
+
+    /// Returns the clashes in a file whose receivers `otlp` and `otlp/b` have these protocols.
+    fn clashes([first, second]: [&str; 2], more: &str) -> Vec<String> {
+        let text = format!(
+            "receivers: {{otlp: {{protocols: {{{first}}}}}, otlp/b: {{protocols: {{{second}}}}}, otlp/unused: \
+             {{protocols: {{http: }}}}}}\n{more}\n\
+             service::pipelines::logs: {{receivers: [otlp, otlp/b, statsd], exporters: [prometheus]}}"
+        );
+        let findings = check(&[SourceFile { name: "", body: text.as_bytes() }]).findings.into_iter();
+        findings.filter(|it| it.rule == "address_in_use").map(|it| it.message).collect()
+    }
+
+    fn on(addresses: [&str; 2]) -> usize {
+        let [first, second] = addresses.map(|address| format!("grpc: {{endpoint: '{address}'}}"));
+        clashes([&first, &second], "").len()
+    }
+
+    #[test]
+    fn addresses_clash_if_they_overlap() {
+        for pair in [["localhost:1", "127.0.0.1:1"], ["a:1", ":1"], ["[::]:1", "a:1"], ["${env:IP}:1", "${env:IP}:1"]] {
+            assert_eq!(on(pair), 1, "{pair:?}");
+        }
+        for pair in [["a:1", "a:2"], ["a:1", "b:1"], ["a:0", "a:0"], ["${env:A}:1", "${env:B}:1"], ["${A}", ":4317"]] {
+            assert_eq!(on(pair), 0, "{pair:?}");
+        }
+    }
+
+    #[test]
+    fn default_ports_clash_unless_the_listener_is_off_or_unknown() {
+        let expected = "receivers::otlp/b::protocols::http and receivers::otlp::protocols::http both listen on port \
+                        4318, so the collector exits";
+        assert_eq!(clashes(["http: ", "http: {endpoint: 'localhost:4318'}"], ""), [expected]);
+        for second in ["grpc: ", "http: {enabled: false}", "http: '${file:a}'"] {
+            assert_eq!(clashes(["http: ", second], ""), [""; 0], "{second}");
+        }
+    }
+
+    #[test]
+    fn other_components_and_the_own_metrics_take_ports_too() {
+        let reader =
+            "service::telemetry::metrics::readers: [{pull: {exporter: {prometheus: {host: '::', port: 4318}}}}]";
+        for (more, expected) in [
+            ("receivers::statsd: {endpoint: ':4318'}", 0),
+            ("receivers::statsd: {endpoint: ':4318', transport: tcp}", 1),
+            ("exporters::prometheus: {endpoint: ':8888'}", 1),
+            ("exporters::prometheus: {endpoint: ':8888'}\nservice::telemetry::metrics::level: none", 0),
+            ("extensions::health_check: {endpoint: ':4317'}\nservice::extensions: [health_check]", 1),
+            (reader, 1),
+        ] {
+            assert_eq!(clashes(["http: ", "grpc: "], more).len(), expected, "{more}");
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! The rules between the settings of one component, which a collector checks after it has decoded them.
+
+use super::{Checker, INVALID_SETTING, is_known, is_literal_key, scalar};
+use crate::tree::YamlNode;
+
+/// A rule for settings that are all written. Each name is a path within the settings, such as `batch::min_size`.
+#[derive(Clone, Copy)]
+enum Relation {
+    Positive(&'static str),
+    Percentage(&'static str),
+    /// The first is less than the second, unless that is 0.
+    Below(&'static str, &'static str),
+    /// The first is at most the second, unless that is 0.
+    AtMost(&'static str, &'static str),
+    /// The target of a gRPC client has a port.
+    HasPort(&'static str),
+}
+
+use Relation::*;
+
+/// The rules, by the name of a type in the table.
+const RELATIONS: [(&str, &[Relation]); 5] = [
+    ("batchprocessor.Config", &[AtMost("send_batch_size", "send_batch_max_size")]),
+    (
+        "configretry.BackOffConfig",
+        &[AtMost("initial_interval", "max_elapsed_time"), AtMost("max_interval", "max_elapsed_time")],
+    ),
+    (
+        "exporterhelper.QueueBatchConfig?",
+        &[Positive("queue_size"), Positive("num_consumers"), AtMost("batch::min_size", "batch::max_size")],
+    ),
+    (
+        "memorylimiterprocessor.Config",
+        &[
+            Positive("check_interval"),
+            Percentage("limit_percentage"),
+            Percentage("spike_limit_percentage"),
+            Below("spike_limit_mib", "limit_mib"),
+            Below("spike_limit_percentage", "limit_percentage"),
+        ],
+    ),
+    ("otlpexporter.Config", &[HasPort("endpoint")]),
+];
+
+/// The settings of which a component needs at least one, by the name of its type in the table.
+const REQUIRED: [(&str, &[&str]); 6] = [
+    ("fileexporter.Config", &["path"]),
+    ("memorylimiterprocessor.Config", &["check_interval"]),
+    ("memorylimiterprocessor.Config", &["limit_mib", "limit_percentage"]),
+    ("otlpexporter.Config", &["endpoint"]),
+    (
+        "otlphttpexporter.Config",
+        &["endpoint", "logs_endpoint", "metrics_endpoint", "profiles_endpoint", "traces_endpoint"],
+    ),
+    ("otlpreceiver.Config", &["protocols::grpc", "protocols::http"]),
+];
+
+/// The default of `send_batch_size` in the processor `batch`.
+const BATCH_SIZE: f64 = 8192.0;
+
+impl Checker<'_> {
+    /// Checks the rules of a type.
+    pub(super) fn check_relations(&mut self, settings: &YamlNode, type_name: &str) {
+        // A component that embeds an exporter, as `load_balancing` does, gives it its endpoints.
+        let is_embedded = type_name == "otlpexporter.Config" && self.path.len() > 2;
+        let relations = RELATIONS.iter().filter(|(name, _)| *name == type_name && !is_embedded);
+        for (name, requirement) in relations.flat_map(|(_, all)| *all).filter_map(|it| it.violation(settings)) {
+            let at = value(settings, name).unwrap_or(settings).location;
+            let message = format!("{}::{name} must {requirement}", self.place());
+            self.findings.warning(INVALID_SETTING, at, &[&self.path[..], &[name]].concat(), message);
+        }
+    }
+
+    /// Finds the settings that a component lacks. Another part or a supervisor's local file may have them, so that is
+    /// never an error.
+    pub(super) fn check_required(&mut self, key: &YamlNode, settings: &YamlNode, type_name: &str) {
+        let lacks = |name: &&str| is_absent(settings, name);
+        let missing = REQUIRED.iter().filter(|(of, names)| *of == type_name && names.iter().all(lacks));
+        let mut needs: Vec<_> = missing.map(|(_, names)| names.join(" or ")).collect();
+        let max_size = number(settings, "send_batch_max_size").filter(|_| type_name == "batchprocessor.Config");
+        if max_size.is_some_and(|max| max > 0.0 && max < BATCH_SIZE) && lacks(&"send_batch_size") {
+            needs.push(format!("send_batch_size, whose default of {BATCH_SIZE} exceeds send_batch_max_size"));
+        }
+        for need in needs {
+            let message = format!("{} needs {need}", self.place());
+            self.findings.warning("missing_setting", key.location, &self.path, message);
+        }
+    }
+}
+
+impl Relation {
+    /// Returns the setting that breaks the rule, and what it must do. The text never repeats a value.
+    fn violation(self, settings: &YamlNode) -> Option<(&'static str, String)> {
+        let number = |name| number(settings, name);
+        let limit = |name| number(name).filter(|limit| *limit > 0.0);
+        match self {
+            Positive(name) => (number(name)? <= 0.0).then(|| (name, "be greater than 0".to_owned())),
+            Percentage(name) => (number(name)? > 100.0).then(|| (name, "be at most 100".to_owned())),
+            Below(name, of) => (number(name)? >= limit(of)?).then(|| (name, format!("be less than {of}"))),
+            AtMost(name, of) => (number(name)? > limit(of)?).then(|| (name, format!("not exceed {of}"))),
+            HasPort(name) => {
+                let target = value(settings, name)?.text()?.trim();
+                let has_port = target.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+                let is_socket =
+                    ["unix", "npipe"].iter().any(|scheme| target.contains(':') && target.starts_with(scheme));
+                (!has_port && !is_socket).then(|| (name, "end with a port, such as :4317".to_owned()))
+            }
+        }
+    }
+}
+
+/// Returns a setting if it can be judged, and no map above it may be switched off.
+fn value<'a>(settings: &'a YamlNode, name: &str) -> Option<&'a YamlNode> {
+    let is_on = |map: &YamlNode| map.get("enabled").is_none_or(|it| it.text().is_some_and(|it| it == "true"));
+    name.split("::").try_fold(settings, |map, key| map.get(key).filter(|_| is_on(map))).filter(|it| is_known(it))
+}
+
+fn number(settings: &YamlNode, name: &str) -> Option<f64> {
+    scalar::quantity(value(settings, name)?)
+}
+
+/// Returns whether a setting is not written, and no reference can supply it.
+fn is_absent(settings: &YamlNode, name: &str) -> bool {
+    let mut map = settings;
+    for key in name.split("::") {
+        let has_open_key = map.entries().iter().any(|(key, _)| !is_literal_key(key.text().unwrap_or_default()));
+        match map.get(key) {
+            _ if has_open_key || !map.is_null() && !is_known(map) => return false,
+            Some(inner) => map = inner,
+            None => return true,
+        }
+    }
+    false
+}
