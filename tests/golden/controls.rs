@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use ampora_fleet::proposal::Step;
-use ampora_fleet::records::{BadHealth, Gate, Health, Illness, Obstacle, RolloutHistory};
+use ampora_fleet::records::{BadHealth, Gate, Health, Illness, Obstacle, Rollout, RolloutHistory, StoppedTeam};
 use ampora_flow::{Cause, Delivery, State, Verdict};
 use ampora_index::flow::Standing;
 use ampora_storage::codec::EnvelopeKind;
@@ -37,4 +37,13 @@ fn the_values_of_level_2_are_unchanged() {
     check("verdicts", (Verdict::CannotBeJudged, [Cause::Fallen, Cause::Unmade]));
     check("standings", [Standing::CannotBeJudged, Standing::Stuck, Standing::Held]);
     check("reports", (State::CannotBeJudged, Delivery::Unconfirmed));
+}
+
+#[test]
+fn a_stopped_team_is_unchanged() {
+    let rollout = super::rows::rollouts::rollouts().last().unwrap();
+    let (team, gate, at) = (Some("pay".into()), Some(Gate::Data), FleetTime::from_ms(300));
+    let stop = StoppedTeam { team, release: rollout.to.id, gate, reason: "lost".into(), is_returned: true, at };
+    check("stop_team", Step::StopTeam(stop.clone()));
+    check("stopped_teams", Rollout { stopped_teams: vec![stop], ..rollout });
 }

@@ -4,6 +4,11 @@
 //! if its labels put its agents into that group. If a group has such a token, members that merely report those labels
 //! are *guests*. All guests with the same token count as one agent toward a gate. Otherwise three fake agents could take
 //! a working release away from the whole group.
+//!
+//! In a group of several teams, each team also gets a census of its own, so that no other team can alter its evidence.
+//! A team that was returned counts there as one agent, like the guests of a token.
+
+mod teams;
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,13 +18,14 @@ use ampora_fleet::records::{
     AgentRecord, Attempt, ConfigStatus, Gate, Group, ReleaseReason, ReleaseRef, Rollout, RolloutFailure, Transport,
     normalized_words,
 };
-use ampora_fleet::state::limits::{FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX};
+use ampora_fleet::state::limits::{FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX, STAGE_NAMED_MAX};
 use ampora_fleet::state::{Account, Basis, Fleet, Reason};
 use ampora_ids::{InstanceUid, RolloutId};
 use ampora_time::FleetTime;
 
+use self::teams::Teams;
 use crate::coverage::Coverage;
-use crate::data_gate::{DataReading, DataSample};
+use crate::data_gate::{DataReading, DataSample, Readings};
 use crate::departures::Departures;
 use crate::illnesses::Illnesses;
 use crate::standing::{Standing, Tally, until};
@@ -33,7 +39,7 @@ pub struct Censuses<'a> {
     fleet: &'a Fleet,
     now: FleetTime,
     held: BTreeSet<InstanceUid>,
-    by_rollout: BTreeMap<RolloutId, Census>,
+    by_rollout: BTreeMap<RolloutId, (Census, Teams)>,
 }
 
 /// The agents of one rollout.
@@ -41,6 +47,14 @@ pub struct Censuses<'a> {
 pub struct Census {
     /// The rollout.
     pub rollout: Arc<Rollout>,
+    /// The census of each team, if the teams are judged apart. This one then lacks the teams that were stopped.
+    pub(crate) teams: Vec<Census>,
+    /// The team, in the census of one. The agents without a team count as one more team.
+    pub(crate) team: Option<Arc<str>>,
+    /// The number of agents that the current stage may name for this census.
+    pub(crate) named_max: usize,
+    /// For each opened stage, the members that it covered from its start without naming them.
+    first_members: Vec<u32>,
     /// The members that each opened stage adds.
     pub(crate) stages: Vec<Tally>,
     /// Agents that no stage covers, but that were sent the release or are offered it because it has settled.
@@ -57,8 +71,8 @@ pub struct Census {
     pub(crate) coverage: Coverage,
     /// The named agents of the current stage.
     pub(crate) named: Vec<(InstanceUid, Standing)>,
-    /// The gate of the first failed guest of each enrollment token.
-    pub(crate) guest_votes: BTreeMap<Arc<str>, Gate>,
+    /// The gate of the first failure of each party that has only one vote.
+    pub(crate) votes: BTreeMap<Voter, Gate>,
     pub(crate) departures: Departures,
     pub(crate) illnesses: Illnesses,
     /// The number of members that are [held](Standing::Held), and the names of the first.
@@ -69,12 +83,21 @@ pub struct Census {
     pub(crate) changes_at: Option<FleetTime>,
     /// The fleet time of the latest offer to an agent that was known before the rollout.
     pub(crate) last_offer_at: Option<FleetTime>,
-    /// The latest reading of the data gate, which the caller adds before it plans.
-    pub data_reading: Option<DataReading>,
+    /// The latest reading of the data gate.
+    pub(crate) data_reading: Option<DataReading>,
     data_sample: Option<DataSample>,
     has_dedicated_token: bool,
     /// Whether all nodes can read the steps of feature level 2.
     pub(crate) has_controls: bool,
+}
+
+/// Agents whose failures count as one.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Voter {
+    /// The guests with this enrollment token or rule.
+    Guests(Arc<str>),
+    /// Another team, which was returned.
+    Team(Option<Arc<str>>),
 }
 
 /// The agents of a rollback that have not been restored.
@@ -91,7 +114,7 @@ pub(crate) struct Returns {
 /// Returns `true` if a member runs the release without having been given it by the rollout, or by one that was withdrawn.
 pub fn is_unchanged(fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord) -> bool {
     let attempt = agent.attempt().filter(|attempt| attempt.release == rollout.to.id);
-    attempt.is_none_or(|attempt| !rollout.has_made(attempt) && !fleet.is_given_up(attempt))
+    attempt.is_none_or(|attempt| !rollout.has_made(attempt) && !fleet.is_given_up(agent, attempt))
         && agent.stays_on(&rollout.to)
 }
 
@@ -100,8 +123,14 @@ impl<'a> Censuses<'a> {
     /// would discard a stuck queue.
     pub fn new(fleet: &'a Fleet, now: FleetTime, held: BTreeSet<InstanceUid>) -> Self {
         let accounts = LazyCell::new(|| fleet.accounts().collect::<Vec<_>>());
-        let by_rollout = fleet.open_rollouts().map(|open| (open.id, Census::new(fleet, open, &accounts))).collect();
-        Self { fleet, now, held, by_rollout }
+        let by_rollout = fleet.open_rollouts().map(|open| {
+            let is_dedicated = |it: &&Account<'_>| {
+                fleet.group(&open.group).is_some_and(|group| group.selector.matches_by_server_labels(it.labels))
+            };
+            let dedicated: BTreeSet<_> = accounts.iter().filter(is_dedicated).map(|it| it.team().cloned()).collect();
+            (open.id, (Census::new(fleet, open, !dedicated.is_empty()), Teams::new(fleet, open, dedicated)))
+        });
+        Self { fleet, now, held, by_rollout: by_rollout.collect() }
     }
 
     /// Counts an agent for the rollout of its group, and for the rollout that has sent it a release.
@@ -109,37 +138,43 @@ impl<'a> Censuses<'a> {
         let (fleet, group) = (self.fleet, self.fleet.group_of(agent));
         let open = group.and_then(|group| fleet.open_rollout(&group.name));
         let of_group = open.filter(|open| agent.takes_part(&open.to)).map(|open| open.id);
-        if let Some(census) = open.filter(|_| of_group.is_none()).and_then(|open| self.by_rollout.get_mut(&open.id)) {
+        if let Some((census, _)) =
+            open.filter(|_| of_group.is_none()).and_then(|open| self.by_rollout.get_mut(&open.id))
+        {
             census.add_unable(fleet, agent);
         }
         let of_attempt = agent.attempt().and_then(|attempt| fleet.rollout_of(attempt)).map(|rollout| rollout.id);
         for id in of_group.into_iter().chain(of_attempt.filter(|id| Some(*id) != of_group)) {
-            if let Some(census) = self.by_rollout.get_mut(&id) {
+            if let Some((whole, teams)) = self.by_rollout.get_mut(&id) {
                 let member_of = group.filter(|_| Some(id) == of_group).map(|group| &**group);
-                census.add(fleet, agent, member_of, (self.now, self.held.contains(&agent.uid)));
+                let of_team = teams.census_of(fleet, &whole.rollout, agent.team());
+                let is_stopped = of_team.as_ref().is_some_and(|census| census.stop().is_some());
+                for census in of_team.into_iter().chain((!is_stopped).then_some(whole)) {
+                    census.add(fleet, agent, member_of, (self.now, self.held.contains(&agent.uid)));
+                }
             }
         }
     }
 
     /// Returns the censuses, the oldest rollout first.
     pub fn finish(self) -> impl Iterator<Item = Census> + use<> {
-        self.by_rollout.into_values().map(|mut census| {
-            census.failures.sort_by_key(|failure| (failure.message.is_empty(), std::cmp::Reverse(failure.agents)));
-            if let Some(sample) = &mut census.data_sample {
-                sample.has_turnover = census.departures.has_turnover();
-            }
+        self.by_rollout.into_values().map(|(whole, teams)| {
+            let mut census = teams.finish(whole);
+            census.teams.iter_mut().for_each(Census::finish);
+            census.finish();
             census
         })
     }
 }
 
 impl Census {
-    fn new(fleet: &Fleet, rollout: &Arc<Rollout>, accounts: &[Account<'_>]) -> Self {
-        let has_dedicated_token = fleet.group(&rollout.group).is_some_and(|group| {
-            accounts.iter().any(|account| group.selector.matches_by_server_labels(account.labels))
-        });
+    fn new(fleet: &Fleet, rollout: &Arc<Rollout>, has_dedicated_token: bool) -> Self {
         Self {
             rollout: Arc::clone(rollout),
+            teams: Vec::new(),
+            team: None,
+            named_max: STAGE_NAMED_MAX,
+            first_members: vec![0; rollout.stages.len()],
             stages: vec![Tally::default(); rollout.stages.len()],
             unstaged: Tally::default(),
             waiting: Tally::default(),
@@ -148,7 +183,7 @@ impl Census {
             has_unrenderable: false,
             coverage: Coverage::default(),
             named: Vec::new(),
-            guest_votes: BTreeMap::new(),
+            votes: BTreeMap::new(),
             departures: Departures::default(),
             illnesses: Illnesses::default(),
             held: Default::default(),
@@ -163,8 +198,25 @@ impl Census {
         }
     }
 
+    fn finish(&mut self) {
+        self.failures.sort_by_key(|failure| (failure.message.is_empty(), std::cmp::Reverse(failure.agents)));
+        if let Some(sample) = &mut self.data_sample {
+            sample.has_turnover = self.departures.has_turnover();
+        }
+    }
+
+    /// Takes the latest readings of the data gate, and returns the samples for the next ones. Call it before planning.
+    pub fn exchange_readings(&mut self, readings: &Readings) -> Vec<DataSample> {
+        if let Some(sample) = &mut self.data_sample {
+            self.data_reading = readings.get(&sample.subject()).cloned();
+            sample.follow(self.data_reading.as_ref());
+        }
+        let own = self.data_sample().cloned();
+        own.into_iter().chain(self.teams.iter_mut().flat_map(|team| team.exchange_readings(readings))).collect()
+    }
+
     /// Returns the agents that the data gate compares; `None` if the gate has nothing to judge.
-    pub fn data_sample(&self) -> Option<&DataSample> {
+    pub(crate) fn data_sample(&self) -> Option<&DataSample> {
         self.data_sample.as_ref().filter(|sample| sample.has_subject())
     }
 
@@ -226,10 +278,7 @@ impl Census {
                 u32::from(standing == Standing::Works && selector.is_some_and(|it| it.matches(agent)));
             &mut self.unchanged
         } else if let Some(stage) = stage {
-            self.coverage.add_covered();
-            if Some(stage) == current && rollout.stages[stage].named.binary_search(&agent.uid).is_ok() {
-                self.named.push((agent.uid, standing));
-            }
+            self.add_covered(agent, stage, standing);
             &mut self.stages[stage]
         } else {
             if rollout.is_under_way() {
@@ -243,6 +292,17 @@ impl Census {
             if attempt.is_some() || rollout.settled_at.is_some() { &mut self.unstaged } else { &mut self.waiting }
         };
         tally.add(standing, failure.map(|failure| failure.gate), agent.runs(&rollout.to));
+    }
+
+    /// Notes a member of the stage with this index.
+    fn add_covered(&mut self, agent: &AgentRecord, index: usize, standing: Standing) {
+        let stage = &self.rollout.stages[index];
+        self.coverage.add_covered();
+        if stage.named.binary_search(&agent.uid).is_err() {
+            self.first_members[index] += u32::from(standing != Standing::Absent && agent.first_seen <= stage.opened_at);
+        } else if index + 1 == self.stages.len() {
+            self.named.push((agent.uid, standing));
+        }
     }
 
     /// Notes a member that a later stage can cover. Unless it `is_free`, no stage counts on it.
@@ -305,7 +365,7 @@ impl Census {
     fn count_vote(&mut self, token: &Arc<str>, standing: Standing) -> Standing {
         if matches!(standing, Standing::Failed | Standing::Unhealthy) {
             let gate = if standing == Standing::Failed { Gate::Failed } else { Gate::Unhealthy };
-            self.guest_votes.entry(Arc::clone(token)).or_insert(gate);
+            self.votes.entry(Voter::Guests(Arc::clone(token))).or_insert(gate);
         }
         Standing::Guest
     }

@@ -2,6 +2,12 @@
 //!
 //! Each agent has a placement, a hash of its uid and the version. A percentage stage has a threshold, and covers the
 //! agents whose placement is below it.
+//!
+//! An agent chooses its uid, and so its placement. Among several teams, a threshold therefore does not follow from the
+//! placements, and a stage names an agent of each team that the threshold misses.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use ampora_fleet::records::{AgentRecord, Stage};
 use ampora_fleet::state::limits::{STAGE_NAMED_MAX, STAGES_MAX};
@@ -9,7 +15,7 @@ use ampora_fleet::state::placement;
 use ampora_ids::{ConfigHash, InstanceUid};
 
 /// A group member that accepts remote configuration and is not yet covered by any stage.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct UncoveredAgent {
     /// The agent's instance UID.
     pub uid: InstanceUid,
@@ -20,6 +26,7 @@ pub struct UncoveredAgent {
     pub(crate) is_guest: bool,
     /// Whether it could return to an earlier release.
     has_rollback_target: bool,
+    team: Option<Arc<str>>,
     placement: u64,
     /// For each stage, whether its selector matches the agent.
     matches_stage: [bool; STAGES_MAX],
@@ -33,9 +40,23 @@ pub struct UncoveredAgent {
 pub struct Coverage {
     covered: usize,
     uncovered: Vec<UncoveredAgent>,
+    /// Whether the members belong to several teams, each of which is judged by itself.
+    pub(crate) has_several_teams: bool,
+}
+
+impl UncoveredAgent {
+    /// Orders the candidates for a stage. Agents without a way back, guests and unhealthy agents come last.
+    fn rank(&self) -> impl Ord + use<> {
+        (!self.is_healthy, self.is_guest, !self.has_rollback_target, self.placement)
+    }
 }
 
 impl Coverage {
+    /// Lets the stages take agents of every team, if the uncovered members belong to several.
+    pub fn divide_among_teams(&mut self) {
+        self.has_several_teams = self.uncovered.windows(2).any(|pair| pair[0].team != pair[1].team);
+    }
+
     /// Adds a member of an opened stage.
     pub fn add_covered(&mut self) {
         self.covered += 1;
@@ -49,6 +70,7 @@ impl Coverage {
             is_healthy: !record.is_unhealthy(),
             is_guest: false,
             has_rollback_target: false,
+            team: record.team().cloned(),
             placement: placement(record.uid, hash),
             matches_stage: std::array::from_fn(|index| {
                 let selector = stages.get(index).and_then(Stage::selector);
@@ -67,12 +89,23 @@ impl Coverage {
     /// Opens the stage with this index. Returns its threshold (0 if it needs none) and the agents that it adds.
     pub fn open(&mut self, index: usize, stage: &Stage) -> (u64, Vec<UncoveredAgent>) {
         let threshold = stage.percent().map_or(0, |percent| self.threshold(percent));
-        let added: Vec<_> = self
-            .uncovered
-            .extract_if(.., |agent| agent.placement < threshold || agent.matches_stage.get(index) == Some(&true))
-            .collect();
+        let named = if stage.percent().is_some() { self.one_of_each_team(threshold) } else { Vec::new() };
+        let is_added = |agent: &mut UncoveredAgent| {
+            agent.placement < threshold || agent.matches_stage.get(index) == Some(&true) || named.contains(&agent.uid)
+        };
+        let added: Vec<_> = self.uncovered.extract_if(.., is_added).collect();
         self.covered += added.len();
         (threshold, added)
+    }
+
+    /// Returns a connected member of each of several teams that has none below a threshold, as far as a stage can name
+    /// them.
+    pub(crate) fn one_of_each_team(&self, threshold: u64) -> Vec<InstanceUid> {
+        let mut agents: Vec<_> = self.uncovered.iter().filter(|it| self.has_several_teams && it.is_connected).collect();
+        let mut teams: BTreeSet<_> = agents.iter().filter(|it| it.placement < threshold).map(|it| &it.team).collect();
+        agents.retain(|agent| !teams.contains(&agent.team));
+        agents.sort_unstable_by_key(|agent| agent.rank());
+        agents.iter().filter(|agent| teams.insert(&agent.team)).take(STAGE_NAMED_MAX).map(|agent| agent.uid).collect()
     }
 
     /// Returns whether the group has no members.
@@ -85,19 +118,21 @@ impl Coverage {
         self.uncovered.iter().map(|agent| u32::from(agent.is_connected)).sum()
     }
 
+    /// Returns the number of those that a threshold covers.
+    pub(crate) fn connected_below(&self, threshold: u64) -> u32 {
+        self.uncovered.iter().map(|agent| u32::from(agent.is_connected && agent.placement < threshold)).sum()
+    }
+
     /// Returns the number of those that could give evidence, because they are neither unhealthy nor guests.
     pub(crate) fn possible_witnesses(&self) -> u32 {
         self.uncovered.iter().map(|it| u32::from(it.is_connected && it.is_healthy && !it.is_guest)).sum()
     }
 
-    /// Returns up to `count` uncovered members that are connected and eligible, by placement. Agents without a way
-    /// back, guests and unhealthy agents come last.
+    /// Returns up to `count` uncovered members that are connected and eligible, the best candidates first.
     pub(crate) fn pick(&self, count: u32, is_eligible: impl Fn(&UncoveredAgent) -> bool) -> Vec<InstanceUid> {
         let mut agents: Vec<_> =
             self.uncovered.iter().filter(|agent| agent.is_connected && is_eligible(agent)).collect();
-        agents.sort_unstable_by_key(|agent| {
-            (!agent.is_healthy, agent.is_guest, !agent.has_rollback_target, agent.placement)
-        });
+        agents.sort_unstable_by_key(|agent| agent.rank());
         agents.iter().take(count as usize).map(|agent| agent.uid).collect()
     }
 
@@ -115,7 +150,7 @@ impl Coverage {
     /// Returns the lowest threshold with which `percent` of all members are covered, or 0 if they already are. Without
     /// members, the threshold covers that share of the agents that come to need the release.
     fn threshold(&mut self, percent: u32) -> u64 {
-        if percent >= 100 || self.is_empty() {
+        if percent >= 100 || self.is_empty() || self.has_several_teams {
             return share_of_range(percent);
         }
         let target_count = ((self.covered + self.uncovered.len()) * percent as usize).div_ceil(100);
@@ -160,6 +195,7 @@ mod tests {
                 is_healthy: true,
                 is_guest: false,
                 has_rollback_target: true,
+                team: None,
                 placement: at * percent,
                 matches_stage: [false; STAGES_MAX],
             });

@@ -52,7 +52,7 @@ impl Reading {
             (Gate::Disconnected, Outlook::Now) => tally[Standing::Lost],
             (Gate::Disconnected, Outlook::IfProblemsLast) => tally.sum(&[Standing::Lost, Standing::Missing]),
         };
-        let votes = |gate| census.guest_votes.values().filter(|vote| **vote == gate).map(|_| 1).sum::<u32>();
+        let votes = |gate| census.votes.values().filter(|vote| **vote == gate).map(|_| 1).sum::<u32>();
         let counted = PerGate::from_fn(|gate| count(&covered, gate) + votes(gate));
         let usual = PerGate::from_fn(|gate| {
             let share = (u64::from(covered.present() + covered[Standing::Lost]) * u64::from(gates.percent.get(gate)))

@@ -169,6 +169,9 @@ pub struct Rollout {
     /// The secrets that get a new value. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub renewed_secrets: Vec<Arc<str>>,
+    /// The teams that do not get the version, while the group's other teams do. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stopped_teams: Vec<StoppedTeam>,
     /// The time at which a scheduled rollout starts, the change window opens, or soaking ends.
     pub until: Option<String>,
     /// With `region`: the name of the cluster.
@@ -215,6 +218,18 @@ pub struct RolloutCounts {
     pub stranded: u32,
     /// Agents that stayed unhealthy after they were sent the version.
     pub unhealthy: u32,
+}
+
+/// A team for which a rollout was stopped. Lifting the group's quarantine offers it the version again.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct StoppedTeam {
+    /// Null if the team only held the others back.
+    pub gate: Option<Gate>,
+    pub reason: String,
+    /// Whether its agents were rolled back. Otherwise those that have the version keep it.
+    pub returned: bool,
+    /// Null for the agents without a team.
+    pub team: Option<Arc<str>>,
 }
 
 /// An error that agents reported. Numbers, addresses and identifiers in it may vary by agent.

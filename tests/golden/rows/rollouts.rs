@@ -176,7 +176,7 @@ fn stages() -> Vec<OpenedStage> {
 }
 
 /// Returns a rollout in every state. Together they have every plan, gate and obstacle.
-fn rollouts() -> impl Iterator<Item = Rollout> {
+pub(crate) fn rollouts() -> impl Iterator<Item = Rollout> {
     let obstacles = [
         Obstacle::NoAgent,
         Obstacle::NoWorkingAgent,
@@ -220,6 +220,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         settled_at: Some(FleetTime::from_ms(13)),
         progress: progress(obstacles.get(n).copied()),
         trace: (n == 0).then_some(TraceContext { trace_id: [15; 16], span_id: [16; 8] }),
+        stopped_teams: Vec::new(),
     })
 }
 

@@ -137,5 +137,6 @@ actions! {
         RolloutRolledBack = "rollout.rolled_back": "The rollout of {target} was rolled back",
         RolloutStageOpened = "rollout.stage_opened": "The rollout of {target} began a stage",
         RolloutSucceeded = "rollout.succeeded": "The rollout of {target} succeeded",
+        RolloutTeamStopped = "rollout.team_stopped": "The rollout of {target} was stopped for a team",
     }
 }

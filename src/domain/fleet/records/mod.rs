@@ -94,7 +94,7 @@ pub use release::{EXITED_MARKER, Quarantined, Quarantines, Release, ReleaseRef, 
 pub use role_binding::{Claim, RoleBinding};
 pub use rollout::{
     Obstacle, OpenedStage, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan, RolloutRules, RolloutState,
-    StageProgress, StageState,
+    StageProgress, StageState, StoppedTeam,
 };
 pub use rollout_history::{Attempt, BadHealth, Failure, RolloutHistory};
 pub use rollout_plan::{ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};

@@ -9,12 +9,13 @@ use ampora_ids::{InstanceUid, ReleaseId, RolloutId, TraceContext};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
+use super::grown::grown_layout;
 use super::{
     Admission, Attempt, DataCheck, ExpectedDrop, Gate, GateAction, Gates, PerGate, ReleaseRef, Stage, StagedPlan,
 };
 
 /// A rollout.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rollout {
     /// The id, which is higher than that of every earlier rollout.
     pub id: RolloutId,
@@ -81,9 +82,56 @@ pub struct Rollout {
     pub progress: Progress,
     /// The span that proposed it, if the request was traced. The spans of its offers are children of that span.
     pub trace: Option<TraceContext>,
+    /// The teams that do not get `to`, or an earlier release that the group still has. The group's latest rollout
+    /// decides, even after its end. At most [`crate::state::limits::STOPPED_TEAMS_MAX`] for each of three releases.
+    pub stopped_teams: Vec<StoppedTeam>,
+}
+
+grown_layout!(Rollout:
+    [id, continues, continued_by, group, from, to, plan, plan_of, expected_drop] is_revert
+    [admission, rollback_targets, started_by, cluster, started_at, state, reason, gate, changed_at, changed_at_fleet,
+        revision, failures_seen, counted_since, loss_accepted_at, offering_since, held_until, stages, current_stage,
+        settled_at, progress, trace]
+    + [stopped_teams]
+);
+
+/// A team to which the offers of a release have ended, in a group of several teams.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoppedTeam {
+    /// The team; `None` for the agents without a team.
+    pub team: Option<Arc<str>>,
+    /// The release.
+    pub release: ReleaseId,
+    /// The gate; `None` if the team has only held the others back.
+    pub gate: Option<Gate>,
+    /// The sign in words, at most [`crate::state::limits::STOP_REASON_BYTES_MAX`] bytes. Empty for an earlier release.
+    pub reason: Arc<str>,
+    /// Whether its agents return to their rollback targets. Otherwise those that have the release keep it.
+    pub is_returned: bool,
+    /// Fleet time of the census that stopped it.
+    pub at: FleetTime,
+}
+
+impl StoppedTeam {
+    /// Says in one line what has happened to the team, and why.
+    pub fn sentence(&self) -> String {
+        let agents = self.team.as_ref().map_or_else(|| "without a team".to_owned(), |team| format!("of team {team}"));
+        let fate = if self.is_returned { "were rolled back" } else { "get no further offers" };
+        format!("the agents {agents} {fate} ({})", self.reason.trim_end_matches('.'))
+    }
 }
 
 impl Rollout {
+    /// Returns the teams that do not get the new release.
+    pub fn teams_left_out(&self) -> impl Iterator<Item = &StoppedTeam> {
+        self.stopped_teams.iter().filter(|it| it.release == self.to.id)
+    }
+
+    /// Returns the record that keeps a release from a team, if there is one.
+    pub fn stop_of(&self, team: Option<&Arc<str>>, release: ReleaseId) -> Option<&StoppedTeam> {
+        self.stopped_teams.iter().find(|it| it.release == release && it.team.as_ref() == team)
+    }
+
     /// Returns the secrets that both releases use, with different values.
     pub fn renewed_secrets(&self) -> BTreeSet<&Arc<str>> {
         let earlier = |name: &str| self.from.as_ref()?.secret(name);

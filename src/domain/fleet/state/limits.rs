@@ -165,6 +165,12 @@ pub const ROLLBACK_TARGETS_MAX: usize = 64;
 /// The maximum number of agents that a stage lists by UID, in addition to the agents that its threshold covers.
 pub const STAGE_NAMED_MAX: usize = 32;
 
+/// The maximum number of teams for which one release is stopped. A sign in one more team stops it for all.
+pub const STOPPED_TEAMS_MAX: usize = 8;
+
+/// The maximum length of the reason why a release is stopped for a team.
+pub const STOP_REASON_BYTES_MAX: usize = 256;
+
 /// The maximum number of rollouts that one entry can move.
 pub const ROLLOUT_MOVES_MAX: usize = 20;
 

@@ -5,11 +5,13 @@
 
 mod sample;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_fleet::proposal::Step;
 use ampora_fleet::records::{DataCheck, Gate, Obstacle, Rollout, RolloutState};
 use ampora_flow::Verdict;
+use ampora_ids::RolloutId;
 use ampora_time::FleetTime;
 
 pub use self::sample::DataSample;
@@ -33,6 +35,12 @@ const PERIOD_MAX_MS: u64 = 10_000;
 /// The age at which a reading no longer counts.
 const READING_AGE_MAX_MS: u64 = 3 * PERIOD_MAX_MS;
 
+/// The rollout that a sample is about, and the team if its teams are judged apart.
+pub type Subject = (RolloutId, Option<Option<Arc<str>>>);
+
+/// The latest reading of each subject.
+pub type Readings = BTreeMap<Subject, DataReading>;
+
 /// The result of judging a sample. It lives in the memory of the duty, and a new holder of the lease takes another.
 #[derive(Clone, Debug)]
 pub struct DataReading {
@@ -51,16 +59,16 @@ impl DataReading {
     }
 }
 
-/// Returns the start of the gate's patience if the verdict is a doubt. `confirmed_at` is the latest confirmation.
+/// Returns the start of the gate's patience if the verdict is a doubt. `earlier` is that of the verdict before, and
+/// `confirmed_at` the latest confirmation.
 fn doubted_since(
     rollout: &Rollout,
     verdict: Verdict,
-    confirmed_at: Option<FleetTime>,
+    [earlier, confirmed_at]: [Option<FleetTime>; 2],
     now: FleetTime,
 ) -> Option<FleetTime> {
-    let stored = rollout.progress.data.as_ref().and_then(|stored| stored.doubted_since);
     // A doubt that arises late in a soak gets the same time as an early one.
-    let since = stored.or(confirmed_at.filter(|at| now.ms_since(*at) <= FIRST_EXPORTS_MS)).unwrap_or(now);
+    let since = earlier.or(confirmed_at.filter(|at| now.ms_since(*at) <= FIRST_EXPORTS_MS)).unwrap_or(now);
     matches!(verdict, Verdict::Suspect | Verdict::Backend).then(|| since.max(rollout.counted_since))
 }
 
@@ -83,8 +91,13 @@ impl<'a> DataGate<'a> {
         Self { rollout, reading: census.data_reading.as_ref().filter(is_current).filter(|_| applies), applies, now }
     }
 
-    fn check(&self) -> Option<&'a Arc<DataCheck>> {
+    pub(crate) fn check(&self) -> Option<&'a Arc<DataCheck>> {
         self.reading?.check.as_ref()
+    }
+
+    /// Returns `true` if the gate waits for the duty, and not for the agents.
+    pub(crate) fn awaits_reading(&self) -> bool {
+        self.applies && self.reading.is_none()
     }
 
     /// Returns the verdict to store with the census. `step` is the step that the planner takes.

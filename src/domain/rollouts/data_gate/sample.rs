@@ -11,12 +11,15 @@ use ampora_flow::{Canary, Change, Difference, Evidence, Judgment, PerSignal, Ver
 use ampora_ids::{InstanceUid, ReleaseId};
 use ampora_time::{FleetTime, WallTime};
 
-use super::{DataReading, PATIENCE_MS, doubted_since};
+use super::{DataReading, PATIENCE_MS, Subject, doubted_since};
 use crate::impact::PartSet;
 use crate::standing::Standing;
 
 /// The number of agents on each release that the gate looks at.
 const SAMPLE_MAX: usize = 50;
+
+/// The number of agents on each release that the samples of all teams share, and the fewest that each team keeps.
+const TEAM_SAMPLES: (usize, usize) = (10 * SAMPLE_MAX, 5);
 
 /// An offer is recorded up to this long after it was sent, and the collector may have restarted by then.
 const RECORDING_DELAY_MS: u64 = 5_000;
@@ -27,6 +30,9 @@ const RECORDING_DELAY_MS: u64 = 5_000;
 pub struct DataSample {
     /// The rollout.
     pub rollout: Arc<Rollout>,
+    subject: Subject,
+    /// The start of the gate's patience, if the latest verdict is a doubt.
+    doubted_since: Option<FleetTime>,
     new: BTreeMap<u64, Offered>,
     old: BTreeMap<u64, (InstanceUid, Option<PartSet>)>,
     /// Whether an agent that the rollout has reached works, even if it cannot be in the sample.
@@ -54,11 +60,33 @@ impl DataSample {
         let has_telemetry = rollout.to.telemetry || rollout.from.as_ref().is_some_and(|from| from.telemetry);
         (rollout.is_active() && (has_telemetry || rollout.gates().requires_data)).then(|| Self {
             rollout: Arc::clone(rollout),
+            subject: (rollout.id, None),
+            doubted_since: rollout.progress.data.as_ref().and_then(|stored| stored.doubted_since),
             new: BTreeMap::new(),
             old: BTreeMap::new(),
             has_working_agent: false,
             has_turnover: false,
         })
+    }
+
+    /// Returns the key of the sample's readings.
+    pub fn subject(&self) -> Subject {
+        self.subject.clone()
+    }
+
+    /// Makes this the sample of one of so many `teams`.
+    pub(crate) fn narrow(&mut self, team: Option<Arc<str>>, teams: usize) {
+        let size = (TEAM_SAMPLES.0 / teams).max(TEAM_SAMPLES.1);
+        self.subject.1 = Some(team);
+        self.new = std::mem::take(&mut self.new).into_iter().take(size).collect();
+        self.old = std::mem::take(&mut self.old).into_iter().take(size).collect();
+    }
+
+    /// Lets the sample of a team continue the doubt of its latest reading. The stored verdict may be another team's.
+    pub(crate) fn follow(&mut self, latest: Option<&DataReading>) {
+        if self.subject.1.is_some() {
+            self.doubted_since = latest.and_then(|reading| reading.check.as_ref()?.doubted_since);
+        }
     }
 
     /// Considers a member of the group. `attempt` is its attempt if the rollout made it, and `has_passed` says
@@ -157,7 +185,7 @@ impl DataSample {
         let losing = self.new.values().zip(&new).filter(|(_, canary)| judgment.new.losing > 0 && loses(canary));
         let examples = losing.map(|(agent, _)| agent.uid).take(FAILURE_EXAMPLES_MAX).collect();
         let confirmed_at = self.new.values().filter_map(|agent| agent.confirmed_at).max();
-        let doubted_since = doubted_since(rollout, judgment.verdict, confirmed_at, now);
+        let doubted_since = doubted_since(rollout, judgment.verdict, [self.doubted_since, confirmed_at], now);
         let check = DataCheck { judgment, examples, at: wall_time, at_fleet: now, doubted_since };
         // After an operator has accepted a loss, the gate has nothing to say until further agents get the release.
         let is_moot = new.is_empty() && rollout.loss_accepted_at.is_some_and(|at| at > FleetTime::ZERO);

@@ -7,6 +7,7 @@
 //! agents must outnumber those that speak against the release.
 
 mod stops;
+mod teams;
 
 use ampora_comparison::Answer;
 use ampora_fleet::mutants::{self, Mutant};
@@ -15,9 +16,10 @@ use ampora_fleet::records::{
     Gate, GateAction, Obstacle, OpenedStage, PerGate, Progress, Rollout, RolloutCounts, RolloutRules, RolloutState,
     Stage, StageProgress, StageState,
 };
-use ampora_fleet::state::limits::STAGE_NAMED_MAX;
+use ampora_ids::InstanceUid;
 use ampora_time::{FleetTime, WallTime};
 
+use self::teams::Teams;
 use crate::census::Census;
 use crate::coverage::tighten;
 use crate::data_gate::DataGate;
@@ -69,6 +71,7 @@ pub struct Decision {
 }
 
 /// The result of one rule.
+#[derive(Clone)]
 enum Next {
     Take(Step),
     Until(FleetTime),
@@ -83,6 +86,8 @@ struct Planner<'a> {
     data_gate: DataGate<'a>,
     departures: departures::Verdict,
     outage: Option<Outage>,
+    /// The agents that fail now.
+    due: Vec<InstanceUid>,
     now: FleetTime,
     /// The fleet time until which the current stage waits for answers.
     deadline: FleetTime,
@@ -93,18 +98,15 @@ struct Planner<'a> {
 /// Decides the next step of a rollout.
 pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
     let rollout = &*census.rollout;
-    let deadline = rollout.offering_since.max(now.planning_since) + rules.confirm_timeout_ms;
-    let data_gate = DataGate::of(census, now.fleet_time);
-    let offers_end_at = census.last_offer_at.map(|at| at.max(now.planning_since) + rules.confirm_timeout_ms);
-    let departures = census.departures.judge(rollout, now.fleet_time);
-    let (due, outage) = census.illnesses.judge(census.reached().present(), census.departures.control_agents());
-    let planner =
-        Planner { census, rollout, rules, data_gate, departures, outage, now: now.fleet_time, deadline, offers_end_at };
+    let planner = Planner::new(census, rules, now);
+    let teams = Teams::of(&planner, now);
     let mut progress = planner.progress();
     let (hold, schedule_check) = check_schedule(rollout, now);
-    let next = if rollout.is_active() {
+    let next = if let Some(teams) = &teams {
+        teams.urgent().or(hold).map_or_else(|| teams.advance(), Next::Take)
+    } else if rollout.is_active() {
         let stop = planner.stop().or_else(|| planner.data_gate.stop());
-        let urgent = stop.or_else(|| (!due.is_empty()).then_some(Step::MarkFailed(due)));
+        let urgent = stop.or_else(|| (!planner.due.is_empty()).then(|| Step::MarkFailed(planner.due.clone())));
         urgent.or(hold).map_or_else(|| planner.ask_operator(planner.advance()), Next::Take)
     } else {
         planner.finish_rollback(&mut progress.counts)
@@ -119,22 +121,15 @@ pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
         }
         Next::Idle => (None, None),
     };
-    progress.data = planner.data_gate.to_store(step.as_ref());
-    let checks = [
-        until,
-        census.changes_at,
-        schedule_check,
-        Some(deadline),
-        offers_end_at,
-        planner.patience_ends_at(),
-        planner.quiet_at(),
-    ];
+    progress.data = teams.as_ref().map_or(&planner, Teams::gravest).data_gate.to_store(step.as_ref());
+    let checks =
+        [until, schedule_check].into_iter().chain(planner.checks()).chain(teams.iter().flat_map(Teams::checks));
     let Rollout { id, revision, failures_seen, .. } = *rollout;
     let next_move = RolloutMove { rollout: id, revision, failures_seen, progress, step };
     let next_move = if census.has_controls { next_move } else { next_move.at_first_level() };
     Decision {
         rollout_move: Some(next_move).filter(|it| it.step.is_some() || it.progress != rollout.progress),
-        check_at: checks.into_iter().flatten().filter(|at| *at > now.fleet_time).min(),
+        check_at: checks.flatten().filter(|at| *at > now.fleet_time).min(),
     }
 }
 
@@ -153,7 +148,22 @@ fn check_schedule(rollout: &Rollout, now: Now) -> (Option<Step>, Option<FleetTim
     (hold, schedule.next_change().map(|at| now.fleet_time + at.ms_since(wall_time).min(SCHEDULE_CHECK_MS)))
 }
 
-impl Planner<'_> {
+impl<'a> Planner<'a> {
+    fn new(census: &'a Census, rules: RolloutRules, now: Now) -> Self {
+        let (rollout, Now { fleet_time: now, planning_since, .. }) = (&*census.rollout, now);
+        let deadline = rollout.offering_since.max(planning_since) + rules.confirm_timeout_ms;
+        let data_gate = DataGate::of(census, now);
+        let offers_end_at = census.last_offer_at.map(|at| at.max(planning_since) + rules.confirm_timeout_ms);
+        let departures = census.departures.judge(rollout, now);
+        let (due, outage) = census.illnesses.judge(census.reached().present(), census.departures.control_agents());
+        Self { census, rollout, rules, data_gate, departures, outage, due, now, deadline, offers_end_at }
+    }
+
+    /// Returns the fleet times at which a step may become due.
+    fn checks(&self) -> [Option<FleetTime>; 5] {
+        [self.census.changes_at, Some(self.deadline), self.offers_end_at, self.patience_ends_at(), self.quiet_at()]
+    }
+
     fn reading(&self, stage: Option<usize>, outlook: Outlook) -> Reading {
         Reading::of((self.census, &self.departures), stage, self.rules, outlook)
     }
@@ -340,6 +350,7 @@ impl Planner<'_> {
             opened.size == 0 && stage.members() == 0 && self.census.stages.iter().any(|it| it.members() > 0);
         if has_selector
             || is_meant_empty
+            || self.census.named_max == 0
             || !self.rollout.may_offer()
             || self.passes_by_time()
             || self.are_departures_spreading()
@@ -352,7 +363,7 @@ impl Planner<'_> {
         vacating.extend((self.now >= self.deadline).then_some(Expected));
         vacating.extend([Excused, Guest].into_iter().filter(|_| self.witnesses(stage) == 0));
         let (named_max, remaining) =
-            (u32::try_from(STAGE_NAMED_MAX).unwrap_or(1), stage.members() - stage.sum(&vacating));
+            (u32::try_from(self.census.named_max).unwrap_or(1), stage.members() - stage.sum(&vacating));
         let staying = self.census.named.iter().filter(|(_, standing)| !vacating.contains(standing));
         // If none of many polling agents has come, most of them have ended.
         let missing = if stage[Dormant] >= FIRST_BATCH && stage[Dormant] == remaining {

@@ -384,7 +384,7 @@ impl Agent {
         }
         let is_new_attempt = matches!(basis, Basis::Rollout(_))
             && reason != Some(Reason::Failed)
-            && record.attempt().is_some_and(|it| fleet.is_given_up(it));
+            && record.attempt().is_some_and(|it| fleet.is_given_up(record, it));
         let is_in_flight = session.reports.iter().any(|(_, update, _)| update.sent_hash == Some(hash));
         if is_new_attempt && record.config.failed_hash == Some(hash) && !is_in_flight {
             (session.failed, session.offered) = (None, None);

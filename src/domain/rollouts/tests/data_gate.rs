@@ -322,3 +322,14 @@ fn a_large_group_is_judged_by_a_sample_and_a_steady_verdict_is_stored_every_thir
     world.run(300);
     assert_eq!(world.index - before, 10);
 }
+
+#[test]
+fn one_agent_of_a_small_control_that_claims_a_loss_protects_no_version() {
+    let mut world = reporting(3, 6);
+    world.traffic.edits.insert(2, Leak::Rejected);
+    world.agents[8].collector.as_mut().unwrap().outage = Some(Outage::Rejecting);
+    world.edit(put("prod").version(2).start(canaries_first(0)));
+    assert!(until_stopped(&mut world) <= 200);
+    world.finish();
+    assert_eq!((status(&world), world.reached(2)), (ROLLED_BACK, 3));
+}

@@ -108,23 +108,26 @@ fn the_census_groups_errors_and_keeps_its_counts_during_the_rollback() {
 pub(super) fn with_tokens(labels: &[(&str, &str)]) -> World {
     let mut world = World::new();
     for (number, id) in (0..).zip(["own", "other", "third"]) {
-        let labels = labels.iter().filter(|_| id == "own").map(|(key, value)| ((*key).into(), (*value).into()));
-        let token = EnrollmentToken {
-            id: id.into(),
-            name: id.into(),
-            hash: [number; 32],
-            uses: None,
-            expires_at: None,
-            exchange_only: false,
-            exchanges: 0,
-            expires_at_wall: None,
-            labels: labels.collect(),
-            created_at: WallTime::ZERO,
-            created_by: "".into(),
-        };
+        let token = token(number, id, if id == "own" { labels } else { &[] });
         world.commit(CreateEnrollmentToken { token }).check().unwrap();
     }
     world
+}
+
+pub(super) fn token(number: u8, id: &str, labels: &[(&str, &str)]) -> EnrollmentToken {
+    EnrollmentToken {
+        id: id.into(),
+        name: id.into(),
+        hash: [number; 32],
+        uses: None,
+        expires_at: None,
+        exchange_only: false,
+        exchanges: 0,
+        expires_at_wall: None,
+        labels: labels.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect(),
+        created_at: WallTime::ZERO,
+        created_by: "".into(),
+    }
 }
 
 /// Returns [`with_tokens`] with a group, and with eight agents that `own` has enrolled.

@@ -18,6 +18,7 @@ mod platforms;
 mod referee;
 mod rollback_target;
 mod study;
+mod teams;
 mod traffic;
 mod world;
 

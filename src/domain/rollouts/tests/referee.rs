@@ -53,6 +53,8 @@ struct Account {
     barred: BTreeMap<Files, BTreeSet<Arc<str>>>,
     /// Quarantined files that a restore has forgotten. They are barred until an operator acts.
     forgotten: BTreeSet<Files>,
+    /// Whether a rollout has been stopped for its team.
+    has_stopped_team: bool,
     /// Whether it has been away since a restore.
     is_unheard: bool,
 }
@@ -92,6 +94,13 @@ impl Referee {
         account.announced.extend(releases_of(group_of(fleet, agent)));
         let paused = group_of(fleet, agent).and_then(|it| fleet.open_rollout(&it.name)).filter(|it| it.gate.is_some());
         account.announced.extend(paused.and_then(|it| it.from.as_ref()).map(files));
+        let (group, record) = (group_of(fleet, agent), fleet.agent(agent.uid));
+        if let Some((group, record)) = group.zip(record)
+            && fleet.teams_left_out(group).any(|stop| stop.team.as_ref() == record.team())
+        {
+            account.has_stopped_team = true;
+            account.announced.extend(group.previous.iter().map(files));
+        }
         account.barred.retain(|_, groups| group_of(fleet, agent).is_some_and(|it| groups.first() == Some(&it.name)));
         account.forgotten.clear();
     }
@@ -213,6 +222,12 @@ impl Referee {
                     }
                 }
             }
+        } else if let Step::StopTeam(stop) = step {
+            for record in fleet.agents(None).filter(|record| record.team() == stop.team.as_ref()) {
+                let account = self.accounts.entry(record.uid).or_default();
+                account.has_stopped_team = true;
+                account.may_return |= stop.is_returned;
+            }
         } else if rollout.state == RolloutState::RolledBack {
             for agent in agents.iter().filter(|agent| agent.is_present()) {
                 self.check_restored(fleet, agent, rollout);
@@ -246,7 +261,7 @@ impl Referee {
                 Some(Reason::Unverified) => account.is_unheard,
                 Some(Reason::Unassigned) => assigned.is_none(),
                 Some(Reason::Failed) => is_troubled,
-                Some(Reason::Quarantined) => is_stopped && under_way.is_none(),
+                Some(Reason::Quarantined) => is_stopped && under_way.is_none() || account.has_stopped_team,
                 Some(Reason::Waiting) => under_way.is_some_and(|it| !is_up_to_date || !is_reached(it)),
                 Some(Reason::Held) => {
                     assigned.is_some() && !is_barred && under_way.is_none_or(|it| it.state == RolloutState::Paused)

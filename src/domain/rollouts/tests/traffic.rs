@@ -7,14 +7,13 @@ use ampora_collector::topology::Topology;
 use ampora_fleet::records::{AgentRecord, Offer};
 use ampora_fleet::state::Fleet;
 use ampora_flow::{Difference, Sample, Track};
-use ampora_ids::RolloutId;
 use ampora_test_pipelines::{Config, Edit, Outage, Pipeline, Process, Weather};
 use ampora_time::{FleetTime, WallTime};
 use rand::Rng;
 
 use super::world::World;
 use crate::census::Census;
-use crate::data_gate::{DataReading, DataSample};
+use crate::data_gate::{DataReading, DataSample, Readings};
 
 /// The traffic of all collectors, and the memory of the duty.
 #[derive(Clone, Debug, Default)]
@@ -28,7 +27,7 @@ pub(super) struct Traffic {
     /// Whether the owners of the agents fail to answer the duty.
     pub(super) are_owners_silent: bool,
     samples: Vec<DataSample>,
-    readings: BTreeMap<RolloutId, DataReading>,
+    readings: Readings,
 }
 
 /// The items that reach each collector.
@@ -54,6 +53,8 @@ pub(super) struct Collector {
     track: Track,
     /// The mean of its items per second, if agents differ in it.
     rate: u64,
+    /// An outage that this collector alone reports.
+    pub(super) outage: Option<Outage>,
     /// The process with its configuration, and the agent's number of offers and its boot time when it started.
     running: Option<(Process, Config, (usize, u64))>,
     started: WallTime,
@@ -74,7 +75,7 @@ impl Traffic {
 
 impl Collector {
     pub(super) fn new(now: WallTime, rate: u64) -> Self {
-        Self { track: Track::new(now), rate, running: None, started: now, offer: None }
+        Self { track: Track::new(now), rate, outage: None, running: None, started: now, offer: None }
     }
 
     /// Returns the component that makes the collector unhealthy.
@@ -117,19 +118,23 @@ impl World {
                 Pattern::Bursts => 0,
             };
             process.config = traffic.config(files.version);
-            process.run(Weather { items, outage: traffic.outage, has_incident: traffic.has_incident });
+            process.run(Weather {
+                items,
+                outage: traffic.outage.or(collector.outage),
+                has_incident: traffic.has_incident,
+            });
             if now.ms_since(collector.started).is_multiple_of(60_000) {
                 collector.export(fleet, fleet.agent_record(agent.uid).unwrap(), now);
             }
         }
         let is_due = |sample: &&DataSample| {
-            let last = self.traffic.readings.get(&sample.rollout.id);
+            let last = self.traffic.readings.get(&sample.subject());
             last.is_none_or(|last| last.next_at(&sample.rollout) <= self.fleet_time())
         };
         let due: Vec<_> = self.traffic.samples.iter().filter(is_due).cloned().collect();
         for sample in &due {
             let reading = self.read(sample);
-            self.traffic.readings.insert(sample.rollout.id, reading);
+            self.traffic.readings.insert(sample.subject(), reading);
         }
         !due.is_empty()
     }
@@ -152,10 +157,8 @@ impl World {
 
     /// Takes the samples of the censuses, and gives them the latest readings.
     pub(super) fn exchange_readings(&mut self, censuses: &mut [Census]) {
-        self.traffic.samples = censuses.iter().filter_map(Census::data_sample).cloned().collect();
-        for census in censuses {
-            census.data_reading = self.traffic.readings.get(&census.rollout.id).cloned();
-        }
+        self.traffic.samples =
+            censuses.iter_mut().flat_map(|it| it.exchange_readings(&self.traffic.readings)).collect();
     }
 
     /// Forgets the tracks and the readings, which live in the memory of the node.

@@ -265,7 +265,9 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
     // The ids of another cluster mean nothing to this cluster.
     if rollout.region.is_none() {
         let failed = (failed_count(&rollout.counts) > 0).then(|| failed_agents_hint(&rollout.id));
-        lines.extend(failed.into_iter().chain(data::hints(rollout)).map(|hint| ("hint", hint)));
+        let again = (!rollout.stopped_teams.is_empty())
+            .then(|| format!("`ampora groups lift {}` offers the version to all teams again", cell(&rollout.group)));
+        lines.extend(failed.into_iter().chain(again).chain(data::hints(rollout)).map(|hint| ("hint", hint)));
     }
     let failures = Table::new(&rollout.failures, options)
         .column("AGENTS", |failure| failure.agents)

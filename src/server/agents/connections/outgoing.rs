@@ -187,7 +187,7 @@ fn offer_span(fleet: &Fleet, uid: InstanceUid, hash: ConfigHash) -> Option<Span>
     let rollout = match desired.basis {
         Basis::Rollout(id) => fleet.rollout(id),
         Basis::Kept | Basis::Settled => {
-            fleet.rollout_of(record.attempt().filter(|attempt| fleet.is_given_up(attempt))?)
+            fleet.rollout_of(record.attempt().filter(|attempt| fleet.is_given_up(record, attempt))?)
         }
     }?;
     Some(traces::child_span(rollout.trace, || {

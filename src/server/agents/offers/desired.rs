@@ -79,7 +79,7 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
     if let (Basis::Rollout(id), Some(hash)) = (desired.basis, desired_hash)
         && !desired.has_failed()
         && record.config.failed_hash == Some(hash)
-        && record.attempt().is_some_and(|attempt| fleet.is_given_up(attempt))
+        && record.attempt().is_some_and(|attempt| fleet.is_given_up(record, attempt))
         && std::mem::replace(&mut state.retried_for, id) != id
     {
         state.session.forget_failure(hash.0);

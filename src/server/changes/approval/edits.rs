@@ -99,6 +99,10 @@ fn group_details(comparison: &Comparison<'_>, old: Option<&Group>, new: &Group) 
     if old.is_some_and(|old| old.withdrawn.is_some()) && comparison.change.edits.iter().any(is_lift) {
         lines.push("withdrawn release allowed again".to_owned());
     }
+    if let Some(old) = old.filter(|_| comparison.change.edits.iter().any(is_lift)) {
+        let teams = comparison.before.teams_left_out(old).map(|it| it.team.as_deref().unwrap_or("none"));
+        lines.extend(teams.map(|team| format!("release offered again to team: {team}")));
+    }
     if let Some(started) = comparison.started.iter().find(|it| it.group == new.name) {
         let own_plan = started.staged_plan().filter(|_| comparison.has_own_plan(started));
         lines.extend(own_plan.map(|plan| format!("plan of this rollout: {}", plan_text(plan))));

@@ -1,20 +1,15 @@
 //! Takes the readings of the data gate beside the rounds of the duty, so that a slow owner delays no step.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_agents::flow::{Flow, difference, evidence};
-use ampora_ids::RolloutId;
-use ampora_rollouts::data_gate::{DataReading, DataSample};
+use ampora_rollouts::data_gate::{DataReading, DataSample, Readings, Subject};
 use futures_util::future::join_all;
 use tokio::sync::watch;
 
-/// The number of rollouts whose owners are asked at the same time.
+/// The number of samples whose owners are asked at the same time.
 const CONCURRENT_MAX: usize = 16;
-
-/// The latest reading of each rollout.
-pub(super) type Readings = BTreeMap<RolloutId, DataReading>;
 
 /// Keeps `readings` current for the samples of the latest census. Returns when their sender is dropped.
 pub(super) async fn keep_current(
@@ -27,8 +22,8 @@ pub(super) async fn keep_current(
         let (due, wait_ms) = {
             let (samples, mut schedule) = (samples.borrow_and_update(), Vec::new());
             readings.send_if_modified(|readings| {
-                readings.retain(|id, _| samples.binary_search_by_key(id, |sample| sample.rollout.id).is_ok());
-                let next_at = |it: &DataSample| readings.get(&it.rollout.id).map(|last| last.next_at(&it.rollout));
+                readings.retain(|subject, _| samples.binary_search_by_key(subject, DataSample::subject).is_ok());
+                let next_at = |it: &DataSample| readings.get(&it.subject()).map(|last| last.next_at(&it.rollout));
                 schedule.extend(samples.iter().map(|sample| (next_at(sample), sample)));
                 false
             });
@@ -49,9 +44,9 @@ pub(super) async fn keep_current(
     }
 }
 
-async fn take(flow: &Arc<Flow>, sample: &DataSample) -> (RolloutId, DataReading) {
+async fn take(flow: &Arc<Flow>, sample: &DataSample) -> (Subject, DataReading) {
     let difference = difference(flow, &sample.rollout, &sample.earlier_releases()).await;
     // The time precedes the answers, so that no export is taken for later than it is.
     let now = (flow.node.consensus.fleet_time(), flow.node.clock.wall_time());
-    (sample.rollout.id, sample.judge(evidence(flow, &sample.agents()).await, difference, now))
+    (sample.subject(), sample.judge(evidence(flow, &sample.agents()).await, difference, now))
 }

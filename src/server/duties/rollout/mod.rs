@@ -19,13 +19,12 @@ use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::ROLLOUT_MOVES_MAX;
 use ampora_ids::InstanceUid;
 use ampora_rollouts::census::{Census, Censuses};
-use ampora_rollouts::data_gate::DataSample;
+use ampora_rollouts::data_gate::{DataSample, Readings};
 use ampora_rollouts::overlays::{self, OverlayPlanner};
 use ampora_rollouts::planner::{Now, plan};
 use ampora_time::FleetTime;
 use tokio::sync::watch;
 
-use self::data_readings::Readings;
 use self::quarantine_log::QuarantineTracker;
 use self::transitions::Transitions;
 use crate::leases::LeaseGuard;
@@ -79,11 +78,8 @@ async fn run_rounds(
         quarantine_log.log_new(&view.fleet, node.clock.wall_time());
         let (now, began_at) = (node.consensus.fleet_time(), node.clock.boot_time());
         let mut censuses = take_census(&view.fleet, now, flow.board().standings.held()).await;
-        samples.send_replace(censuses.iter().filter_map(Census::data_sample).cloned().collect());
         readings.mark_unchanged();
-        for census in &mut censuses {
-            census.data_reading = readings.borrow().get(&census.rollout.id).cloned();
-        }
+        samples.send_replace(censuses.iter_mut().flat_map(|it| it.exchange_readings(&readings.borrow())).collect());
         let has_overlays = overlays::are_in_use(&view.fleet);
         let outdated = if has_overlays { temporary_parts::find_outdated(&view.fleet).await } else { Vec::new() };
         // The wait for commits is not included: one that a leader failure delays would pause the duty for minutes.

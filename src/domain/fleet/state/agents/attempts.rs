@@ -187,9 +187,9 @@ impl Fleet {
         let (has_it, attempt) = (agent.rollout_history.release == Some(release), agent.attempt());
         let is_made_by =
             |id: RolloutId| self.rollout(id).zip(attempt).is_some_and(|(it, attempt)| it.has_made(attempt));
-        let is_return =
-            attempt.is_some_and(|it| it.rollback_target == Some(release) && self.is_given_up(it) && rollout.is_none());
-        let is_retry = attempt.is_some_and(|it| it.release == release && self.is_given_up(it));
+        let is_return = attempt
+            .is_some_and(|it| it.rollback_target == Some(release) && self.is_given_up(agent, it) && rollout.is_none());
+        let is_retry = attempt.is_some_and(|it| it.release == release && self.is_given_up(agent, it));
         let is_new = match basis {
             Basis::Kept => false,
             Basis::Settled => !has_it && !is_return,
@@ -240,7 +240,7 @@ impl Fleet {
             // The confirmation may arrive in one update with the next offer.
             let runs_it = || self.release(attempt.release).is_some_and(|it| agent.runs(&it.reference));
             let is_confirmed = attempt.confirmed_at.is_some() || agent.reports_status() && runs_it();
-            !is_confirmed || self.is_given_up(attempt) || rollout.is_some_and(|rollout| rollout.is_under_way())
+            !is_confirmed || self.is_given_up(agent, attempt) || rollout.is_some_and(|rollout| rollout.is_under_way())
         };
         match agent.attempt() {
             Some(attempt) if agent.rollout_history.release == Some(attempt.release) && is_unproven(attempt) => {

@@ -56,7 +56,7 @@ pub enum Reason {
     Failed,
     /// The release is made for another kind of agent.
     WrongKind,
-    /// A gate has stopped the release.
+    /// A gate has stopped the release, for all agents or for the agent's team.
     Quarantined,
     /// The release cannot be rendered for the agent.
     CannotRender,
@@ -143,7 +143,8 @@ impl Fleet {
         };
 
         // A gate has paused the settled release, so members that do not have it yet get the last finished one.
-        if let Some(from) = open.filter(|_| given.is_ok()).and_then(|open| self.release_during_pause(open, agent)) {
+        let during_pause = open.filter(|_| given.is_ok()).and_then(|open| self.release_during_pause(open, agent));
+        if let Some(from) = during_pause.filter(|from| self.stop_for(group, agent, from.id).is_none()) {
             return keep(Some(from), Reason::Waiting, open.map(|open| open.id));
         }
 
@@ -161,6 +162,7 @@ impl Fleet {
         // 7. An agent that is given nothing keeps its release. If it cannot run the assigned one, it is left alone.
         let (release, basis) = match given {
             Ok((release, basis)) => (Some(release), basis),
+            Err(Reason::Quarantined) => (self.release_for_stopped_team(group, agent), Basis::Kept),
             Err(_) if agent.can_run(assigned) || self.must_return(agent) => (self.kept_release(agent), Basis::Kept),
             Err(_) => (None, Basis::Kept),
         };
@@ -187,7 +189,11 @@ impl Fleet {
         let is_new = || self.has_controls() && agent.first_seen > open.started_at && agent.attempt().is_none();
         let is_covered =
             || open.stage_of(agent).is_some() || group.settled.is_none() && (agent.is_unconfigured() || is_new());
-        if agent.attempt().is_some_and(|attempt| open.has_made(attempt)) || may_offer && is_covered() {
+        let is_reached = agent.attempt().is_some_and(|attempt| open.has_made(attempt));
+        if open.stop_of(agent.team(), open.to.id).is_some_and(|stop| stop.is_returned || !is_reached) {
+            return Err(Reason::Quarantined);
+        }
+        if is_reached || may_offer && is_covered() {
             // The release may have been assigned under another name since the start.
             let release = group.assigned.as_ref().filter(|assigned| assigned.id == open.to.id);
             return Ok((release.unwrap_or(&open.to), Basis::Rollout(open.id)));
@@ -203,6 +209,13 @@ impl Fleet {
         let has_tried = agent.attempt().is_some_and(|attempt| open.has_made(attempt));
         let is_due = self.has_controls() && from.id != open.to.id && lacks_it && !has_tried;
         (is_due && !is_restarted_bridge(agent) && self.check_may_give(agent, from).is_ok()).then_some(from)
+    }
+
+    /// Returns the release for a member whose team does not get the settled one. A new member gets the one before.
+    fn release_for_stopped_team<'a>(&'a self, group: &'a Group, agent: &AgentRecord) -> Option<&'a ReleaseRef> {
+        let is_allowed =
+            |it: &&ReleaseRef| self.stop_for(group, agent, it.id).is_none() && self.check_may_give(agent, it).is_ok();
+        self.kept_release(agent).or(group.previous.as_ref().filter(is_allowed))
     }
 
     /// Returns the settled release of a group for a member. `open` is the group's active rollout, which may watch it.
@@ -221,6 +234,9 @@ impl Fleet {
     fn admitted_release<'a>(&self, group: &'a Group, agent: &AgentRecord) -> Result<&'a ReleaseRef, Reason> {
         let settled = group.settled.as_ref().ok_or(Reason::Held)?;
         self.check_may_give(agent, settled)?;
+        if self.stop_for(group, agent, settled.id).is_some() {
+            return Err(Reason::Quarantined);
+        }
         // The bridge may have collectors that are newer than the backup.
         if group.admission == Admission::Restored && is_restarted_bridge(agent) {
             return Err(Reason::Held);
@@ -230,7 +246,7 @@ impl Fleet {
         let is_rollback_target = |attempt: &Attempt| {
             let from = || self.rollout_of(attempt).filter(|it| it.group == group.name)?.from.as_ref();
             let is_stranded =
-                attempt.rollback_target.is_none() && attempt.release != settled.id && self.is_given_up(attempt);
+                attempt.rollback_target.is_none() && attempt.release != settled.id && self.is_given_up(agent, attempt);
             is_stranded && from().is_some_and(|from| from.id == settled.id)
         };
         let is_admitted = group.admission == Admission::All
@@ -242,7 +258,8 @@ impl Fleet {
 
     /// Returns `true` if the agent must give up a release or temporary parts, whatever its group gives it.
     fn must_return(&self, agent: &AgentRecord) -> bool {
-        agent.attempt().is_some_and(|attempt| self.is_given_up(attempt)) || agent.rollout_history.overlay.is_some()
+        agent.attempt().is_some_and(|attempt| self.is_given_up(agent, attempt))
+            || agent.rollout_history.overlay.is_some()
     }
 
     /// Returns `true` if the release has failed on the agent. A new rollout tries again, and so do new labels that
@@ -256,7 +273,7 @@ impl Fleet {
             } else {
                 // The agent skipped the release before this attempt, and must not get it in a rollback.
                 let was_skipped = ![attempt.rollback_target, agent.rollout_history.release].contains(&Some(release.id));
-                was_skipped && agent.has_refused(release) && self.is_given_up(attempt)
+                was_skipped && agent.has_refused(release) && self.is_given_up(agent, attempt)
             };
             has_failed && !is_retried
         })
@@ -264,8 +281,9 @@ impl Fleet {
 
     /// Returns the release that the agent has, or its rollback target if it must give that release up.
     fn kept_release(&self, agent: &AgentRecord) -> Option<&ReleaseRef> {
-        let given_up =
-            agent.attempt().filter(|it| agent.rollout_history.release == Some(it.release) && self.is_given_up(it));
+        let given_up = agent
+            .attempt()
+            .filter(|it| agent.rollout_history.release == Some(it.release) && self.is_given_up(agent, it));
         let release =
             self.release(given_up.map_or(agent.rollout_history.release, |attempt| attempt.rollback_target)?)?;
         Some(&release.reference).filter(|release| self.check_may_give(agent, release).is_ok())
@@ -284,14 +302,15 @@ impl Fleet {
         let current = &self.release(agent.rollout_history.release?)?.reference;
         let goes_back = group.previous.as_ref().is_some_and(|previous| previous.id == open.to.id);
         let has_it = current.id == open.to.id || agent.offer_of(current) == agent.offer_of(&open.to);
-        let is_given_up = agent.attempt().is_some_and(|it| it.release == current.id && self.is_given_up(it));
+        let is_given_up = agent.attempt().is_some_and(|it| it.release == current.id && self.is_given_up(agent, it));
         let may_keep = !is_given_up && !self.is_revoked(current) && current.may_reach(agent);
         (may_keep && !goes_back && !has_it).then_some(open)
     }
 
-    /// Returns `true` if the attempt has failed, or its rollout has been withdrawn.
-    pub fn is_given_up(&self, attempt: &Attempt) -> bool {
-        attempt.failure.is_some() || self.rollout_of(attempt).is_some_and(|rollout| rollout.is_withdrawn())
+    /// Returns `true` if an agent's attempt has failed, or its rollout was withdrawn from the agent's team.
+    pub fn is_given_up(&self, agent: &AgentRecord, attempt: &Attempt) -> bool {
+        let is_returned = |it: &Rollout| it.stop_of(agent.team(), attempt.release).is_some_and(|stop| stop.is_returned);
+        attempt.failure.is_some() || self.rollout_of(attempt).is_some_and(|it| it.is_withdrawn() || is_returned(it))
     }
 }
 

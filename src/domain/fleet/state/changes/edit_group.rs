@@ -225,9 +225,11 @@ impl Fleet {
     ) -> Result<(), Rejection> {
         let mut group = self.group_at_revision(name, revision)?;
         let withdrawn = group.withdrawn.take();
+        let leaves_teams_out = self.teams_left_out(&group).next().is_some();
         let is_retried = self.assigned_quarantine(&group).is_some()
+            || leaves_teams_out
             || withdrawn.is_some() && withdrawn == group.assigned.as_ref().map(|assigned| assigned.id);
-        if self.quarantines.remove(cx, name).is_none() && withdrawn.is_none() {
+        if self.quarantines.remove(cx, name).is_none() && withdrawn.is_none() && !leaves_teams_out {
             return Err(Rejection::NothingQuarantined(Arc::clone(name)));
         }
         cx.effect(Effect::GroupChanged { name: Arc::clone(name) });

@@ -14,6 +14,7 @@ use crate::records::{
 use crate::state::Fleet;
 use crate::state::context::Context;
 use crate::state::limits::ROLLBACK_TARGETS_MAX;
+use crate::state::rollouts::teams::inherited_stops;
 
 /// What the edits of a change mean for the rollout of one group.
 #[derive(Debug, Default)]
@@ -91,6 +92,12 @@ impl Fleet {
         for source in it.arrival.iter().flat_map(|arrival| &arrival.sources) {
             self.inherit_quarantines(cx, &group.name, source);
         }
+        // A rename does not give the teams a release that was stopped for them.
+        let renamed = it.intent.renames.as_ref().filter(|old| !self.stopped_teams(old).is_empty());
+        if let Some(old) = renamed.filter(|_| group.rollout.is_none() && it.under_way().is_none()) {
+            group.rollout = old.rollout;
+            self.put_group_record(cx, group.clone());
+        }
         let is_quarantined = |release: &ReleaseRef| self.quarantine(&group.name, release.id).is_some();
         let target = self.target_release(&group).filter(|target| !is_quarantined(target)).cloned();
         if it.intent.cause == Cause::None && it.open.as_ref().is_some_and(|it| it.is_active() && is_quarantined(&it.to))
@@ -98,7 +105,9 @@ impl Fleet {
             // Agents arrive for which the release of the open rollout is quarantined.
             return Err(Rejection::VersionQuarantined(group.name));
         }
-        let has_newcomers = it.brings_other_than(target.as_ref());
+        // The teams that get another chance follow the plan, as newcomers do.
+        let retries_teams = it.intent.cause == Cause::Lifted && self.teams_left_out(&group).next().is_some();
+        let has_newcomers = it.brings_other_than(target.as_ref()) || retries_teams && group.next().is_none();
         // An agent that brings the new release along must not be sent the settled one first.
         let restricts = has_newcomers || group.settled.is_some() && it.brings_other_than(group.settled.as_ref());
         if restricts && group.admission == Admission::All && !mutants::is_active(Mutant::NewcomersAdmitted) {
@@ -116,7 +125,7 @@ impl Fleet {
         let has_work = !is_settled || group.admission != Admission::All;
         let starts = match it.intent.cause {
             Cause::Started(_) => true,
-            _ if has_newcomers => true,
+            _ if has_newcomers || retries_teams => true,
             _ if is_open => it.under_way().map_or(!is_settled, |open| restarts(it, open, &group)),
             Cause::Assigned | Cause::Reverted if is_settled => group.admission == Admission::Natives,
             Cause::Assigned | Cause::Reverted | Cause::Lifted => has_work,
@@ -217,7 +226,11 @@ impl Fleet {
         let id = RolloutId(cx.index.max(newest.saturating_add(1)));
         let latest = it.open.as_ref().or_else(|| self.rollout(group.rollout?)).filter(|latest| latest.to.id == to.id);
         let expected_drop = it.change.expected_drop.or(latest.map(|latest| latest.expected_drop)).unwrap_or_default();
-        let mut rollout = Rollout { plan_of, expected_drop, ..new_rollout(cx, it, id, &group, to, plan) };
+        let stopped_teams = (it.open.as_ref().or_else(|| self.rollout(group.rollout?)))
+            .map(|latest| inherited_stops(latest, &group, to.id, it.intent.cause == Cause::Lifted))
+            .unwrap_or_default();
+        let mut rollout =
+            Rollout { plan_of, expected_drop, stopped_teams, ..new_rollout(cx, it, id, &group, to, plan) };
         if let Some(open) = &it.open {
             self.check_may_end(cx, it, open)?;
             if blinds_data_gate(it, open, &rollout) {
@@ -354,5 +367,6 @@ fn new_rollout(
         settled_at: None,
         progress: Progress::default(),
         trace: cx.trace.copied(),
+        stopped_teams: Vec::new(),
     }
 }

@@ -59,7 +59,8 @@ impl Fleet {
                 let is_losing = rollout.progress.data.as_ref().is_some_and(|it| it.judgment.verdict == Verdict::Losing);
                 let accepts_loss = is_losing && rollout.gate == Some(Gate::Data);
                 let loss_accepted_at = accepts_loss.then_some(cx.fleet_time).or(rollout.loss_accepted_at);
-                let resumed = Rollout { gate: None, counted_since, loss_accepted_at, offering_since, ..rollout };
+                let mut resumed = Rollout { gate: None, counted_since, loss_accepted_at, offering_since, ..rollout };
+                resumed.stopped_teams.retain(|it| it.is_returned || it.release != resumed.to.id);
                 self.set_rollout_state(cx, resumed, Is::Running, "");
             }
             (Do::RollBack, _) => self.roll_back_for_operator(cx, AuditAction::RolloutRollback, &rollout),

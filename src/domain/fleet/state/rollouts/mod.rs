@@ -5,6 +5,7 @@
 
 pub(crate) mod move_rollouts;
 pub(crate) mod put_rollout_rules;
+pub(super) mod teams;
 
 use std::sync::Arc;
 
@@ -112,7 +113,8 @@ impl Fleet {
     /// Removes rollouts at the end of their retention, and the oldest ended ones if there are too many.
     pub(super) fn drop_old_rollouts(&mut self, cx: &mut Context<'_>, started: usize) {
         for _ in 0..REMOVALS_MAX + started {
-            let Some(oldest) = self.rollouts.values().find(|rollout| !rollout.is_open()).cloned() else {
+            let Some(oldest) = self.rollouts.values().find(|it| !it.is_open() && !self.keeps_teams_out(it)).cloned()
+            else {
                 return;
             };
             if oldest.changed_at_fleet + ROLLOUT_KEPT_MS > cx.fleet_time && self.rollouts.len() <= ROLLOUTS_MAX {

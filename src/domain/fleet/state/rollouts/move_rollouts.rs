@@ -12,7 +12,7 @@ use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
     AuditAction, Gate, GateAction, LOST_MESSAGE, Obstacle, OpenedStage, Progress, Quarantined, Rollout, RolloutPlan,
-    RolloutState, StageState,
+    RolloutState, StageState, StoppedTeam,
 };
 use crate::state::Fleet;
 use crate::state::audit::{AuditedChange, Json};
@@ -97,6 +97,8 @@ pub enum Step {
     /// Pauses the rollout for this reason, so that resuming it restarts the agents with a stuck queue. It needs feature
     /// level 2.
     AskToRestart(Arc<str>),
+    /// Ends the offers to one of the group's teams, while the rollout goes on for the others. It needs feature level 2.
+    StopTeam(StoppedTeam),
 }
 
 impl RolloutMove {
@@ -188,6 +190,7 @@ impl Fleet {
                 rollout.loss_accepted_at.get_or_insert(FleetTime::ZERO);
                 return self.pause_for(cx, rollout, &reason[..reason.floor_char_boundary(DETAIL_BYTES_MAX)]);
             }
+            Step::StopTeam(ref stop) => return self.stop_team(cx, rollout, stop),
             Step::MarkFailed(ref agents) => return agents.iter().for_each(|uid| self.fail_if_due(cx, *uid)),
             Step::Hold(until) => {
                 (rollout.held_until, rollout.offering_since) = (until, cx.fleet_time);
@@ -231,7 +234,10 @@ impl Fleet {
         };
         let detail = if counts.stranded > 0 { ("stranded", counts.stranded) } else { ("confirmed", counts.confirmed) };
         self.record_rollout_event(cx, action, &rollout, (detail.0, Json::from(detail.1)));
-        let reason = Arc::clone(&rollout.reason);
+        // The notice of a success must not hide the teams that were left out.
+        let left_out = rollout.teams_left_out().filter(|_| state == RolloutState::Succeeded);
+        let reason = left_out.map(StoppedTeam::sentence).reduce(|all, next| format!("{all}; {next}"));
+        let reason = reason.unwrap_or_else(|| rollout.reason.to_string());
         self.set_rollout_state(cx, rollout, state, &reason);
     }
 

@@ -70,7 +70,7 @@ declare::tables! {
     /// The log entries that members have confirmed.
     24 log_progress: Single<LogProgress> as LogProgress, parts: 1, on_restore: clear;
     /// A rollout.
-    25 rollouts: Table<Rollout> as Rollout(id: RolloutId), parts: 18;
+    25 rollouts: Table<Rollout> as Rollout(id: RolloutId), parts: 20;
     /// The browser sessions of an API token or a person. Their users may have signed out since a backup was taken.
     26 browser_sessions: Keyless<BrowserSessions> as BrowserSessions(holder: Arc<str>), parts: 1, on_restore: clear;
     /// The silence of a connected agent.

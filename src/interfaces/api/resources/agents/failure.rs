@@ -164,7 +164,7 @@ fn condition_hint(
         }
         ConfigCondition::Quarantined => {
             return Cow::Owned(format!(
-                "the assigned version failed on too many agents of group {group} and is not offered there: \
+                "the assigned version was stopped in group {group}, for all agents or for this agent's team: \
                  assign a corrected version, give it up with `ampora groups revert {group}`, or offer it \
                  again with `ampora groups lift {group}`"
             ));

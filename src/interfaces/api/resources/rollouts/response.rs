@@ -10,6 +10,7 @@ use ampora_api_types::rollouts as rest;
 use ampora_changes::groups::{group_version, plan_name};
 use ampora_fleet::records::{
     ChangeWindow, GateAction, Gates, Obstacle, Rollout, RolloutFailure, RolloutState, StageState, StagedPlan,
+    StoppedTeam,
 };
 use ampora_fleet::state::Fleet;
 use ampora_rollouts::phase;
@@ -32,6 +33,10 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
     let record = &*with_current_schedule(record, now);
     let counts = record.progress.counts;
     let (reason, until) = explain_state(fleet, record, now);
+    // The stored reason of a success names these teams already.
+    let left_out = record.teams_left_out().filter(|_| record.state != RolloutState::Succeeded);
+    let left_out = left_out.map(|team| ampora_redact::text(&team.sentence()).into_owned());
+    let reasons = Some(reason).filter(|reason| !reason.is_empty()).into_iter().chain(left_out);
     let plan = record.staged_plan();
     rest::Rollout {
         applied_index: None,
@@ -52,7 +57,7 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
         group: Arc::clone(&record.group),
         id: record.id.to_string(),
         plan: plan_name(&record.plan),
-        reason: Some(reason).filter(|reason| !reason.is_empty()),
+        reason: reasons.reduce(|all, next| format!("{all}; {next}")),
         stages: stages::of(record, future_wall_time(phase::soaks_until(record), now)),
         stage: record.current_stage.try_into().ok(),
         gates: plan.map(|plan| gates_body(plan.gates)),
@@ -65,6 +70,7 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
         state: phase::state(record),
         to: group_version(&record.to),
         renewed_secrets: record.renewed_secrets().into_iter().cloned().collect(),
+        stopped_teams: record.teams_left_out().map(stopped_team_body).collect(),
         until: until.map(rfc3339),
         region: None,
     }
@@ -117,6 +123,15 @@ fn failure_body(fleet: &Fleet, failure: &RolloutFailure) -> rest::RolloutFailure
     }
 }
 
+fn stopped_team_body(stop: &StoppedTeam) -> rest::StoppedTeam {
+    rest::StoppedTeam {
+        gate: stop.gate.map(|gate| gate.as_str().into()),
+        reason: ampora_redact::text(&stop.reason).into_owned(),
+        returned: stop.is_returned,
+        team: stop.team.clone(),
+    }
+}
+
 fn gates_body(Gates { percent, min_agents, requires_data }: Gates) -> RolloutGates {
     RolloutGates {
         disconnected_percent: percent.disconnected,
@@ -146,10 +161,11 @@ fn future_wall_time(fleet_time: Option<FleetTime>, now: Now) -> Option<WallTime>
 /// Returns the reason for the state of a rollout, and the wall time at which that state ends. An empty reason means
 /// that there is none.
 fn explain_state(fleet: &Fleet, record: &Rollout, now: Now) -> (String, Option<WallTime>) {
-    if record.state == RolloutState::Succeeded && record.progress.is_untried {
+    let is_complete = record.state == RolloutState::Succeeded && record.teams_left_out().next().is_none();
+    if is_complete && record.progress.is_untried {
         return (UNTRIED.to_owned(), None);
     }
-    if record.state == RolloutState::Succeeded && record.progress.obstacle == Some(Obstacle::NoConfirmation) {
+    if is_complete && record.progress.obstacle == Some(Obstacle::NoConfirmation) {
         return (explain_obstacle(record, Obstacle::NoConfirmation).to_owned(), None);
     }
     if record.state != RolloutState::Running {

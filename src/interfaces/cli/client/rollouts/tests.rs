@@ -20,6 +20,7 @@ fn rollout() -> Rollout {
         data: None,
         expected_drop: None,
         renewed_secrets: Vec::new(),
+        stopped_teams: Vec::new(),
         counts: RolloutCounts { agents: 10, confirmed: 6, failed: 2, silent: 0, stranded: 0, unhealthy: 1 },
         effect: None,
         ended_at: None,

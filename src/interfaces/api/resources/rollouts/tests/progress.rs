@@ -1,8 +1,10 @@
 //! Tests how a rollout shows its census.
 
-use ampora_fleet::records::ReleaseReason;
+use ampora_fleet::proposal::Step;
+use ampora_fleet::records::{Gate, ReleaseReason, StoppedTeam};
 
 use super::*;
+use crate::http::backend::Backend;
 
 #[tokio::test]
 async fn a_rollout_shows_its_gates_and_says_what_it_waits_for() {
@@ -27,4 +29,25 @@ async fn a_rollout_shows_its_gates_and_says_what_it_waits_for() {
     app.plan_rollouts();
     let rollout = &app.get("/rollouts").await.ok(200)["items"][0];
     assert_eq!(rollout["reason"], "no agent that can run the version is connected");
+}
+
+#[tokio::test]
+async fn a_rollout_names_its_stopped_teams_until_a_lift_offers_them_the_version_again() {
+    let (app, _) = app().await;
+    let id = assign_version(&app, 1, "all-at-once").await["rollout"].as_str().unwrap().to_owned();
+    let open = app.memory.view().fleet.open_rollout("prod").cloned().unwrap();
+    let (team, gate, reason) = (Some("pay".into()), Some(Gate::Failed), "3 agents failed: password=hunter22".into());
+    let stop = StoppedTeam { team, release: open.to.id, gate, reason, is_returned: true, at: open.counted_since };
+    app.take_step("prod", Step::StopTeam(stop));
+    let reason = "3 agents failed: password=[REDACTED]";
+    for step in [Step::Soak, Step::End] {
+        app.take_step("prod", step);
+        let rollout = app.get(&format!("/rollouts/{id}")).await.ok(200);
+        let expected = json!([{"team": "pay", "gate": "failed", "reason": reason, "returned": true}]);
+        assert_eq!(rollout["stopped_teams"], expected);
+        assert_eq!(rollout["reason"], format!("the agents of team pay were rolled back ({reason})"));
+    }
+    app.write(Method::POST, "/groups/prod/quarantine/lift").send().await.ok(200);
+    let again = &app.get("/rollouts").await.ok(200)["items"][0];
+    assert_eq!((&again["plan"], &again["stopped_teams"]), (&json!("slow-start"), &Value::Null));
 }

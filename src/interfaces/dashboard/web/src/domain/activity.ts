@@ -50,6 +50,7 @@ const TONES: Record<string, Tone> = {
   'rollout.rolled_back': 'warn',
   'rollout.stage_opened': 'busy',
   'rollout.succeeded': 'ok',
+  'rollout.team_stopped': 'warn',
 }
 
 /** Describes an entry. `actor` is empty for events of the fleet. A node of version 0.3.0 sends no sentence. */
