@@ -8,5 +8,5 @@ mod vault;
 
 pub use self::key::Key;
 pub use self::key_file::{KeyFile, KeyFileError};
-pub use self::scrub::Scrubber;
+pub use self::scrub::{REFERENCE_START, Scrubber, Search};
 pub use self::vault::{Contents, MissingKey, NewKeyError, Vault};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ampora_base::entropy;
 use ampora_fleet::proposal::PutKeyring;
-use ampora_fleet::records::{EncryptedValue, Keyring, Sealed};
+use ampora_fleet::records::{EncryptedValue, Keyring, Sealed, SecretValue};
 use ampora_fleet::state::Fleet;
 use ampora_ids::{KeyId, ValueId};
 use parking_lot::{Mutex, RwLock};
@@ -147,7 +147,8 @@ impl Vault {
         // A node that has missed a rotation still reads the earlier values.
         let earlier = cached.iter().flat_map(|earlier| earlier.data_keys.clone());
         data_keys.extend(earlier.filter(|(id, _)| keyring.data_keys.iter().any(|(kept, _)| kept == id)));
-        Arc::clone(cached.insert(Arc::new(Contents::decrypt(fleet, data_keys))))
+        let contents = Contents::decrypt(fleet, data_keys, cached.as_deref());
+        Arc::clone(cached.insert(Arc::new(contents)))
     }
 }
 
@@ -158,23 +159,33 @@ impl fmt::Debug for Vault {
 }
 
 impl Contents {
-    fn decrypt(fleet: &Fleet, data_keys: BTreeMap<KeyId, Key>) -> Self {
+    /// Reads the values of a state. Only those that `earlier` lacks cost time in proportion to their size.
+    fn decrypt(fleet: &Fleet, data_keys: BTreeMap<KeyId, Key>, earlier: Option<&Self>) -> Self {
         let readable = fleet.secret_values().filter_map(|stored| {
-            let bytes = data_keys.get(&stored.sealed.key)?.open(&purpose(&stored.secret, stored.id), &stored.sealed);
-            let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
+            let key = data_keys.get(&stored.sealed.key)?;
+            let text = earlier.and_then(|earlier| earlier.value(stored.id)).cloned().or_else(|| open(key, stored));
             if text.is_none() {
                 tracing::error!(secret = %stored.secret, version = stored.version, "the value of a secret is damaged");
             }
-            Some((stored, Arc::from(text?)))
+            Some((stored, text?))
         });
-        let readable: Vec<(_, Arc<str>)> = readable.collect();
+        let readable: Vec<_> = readable.collect();
+        let values = readable.iter().map(|(stored, text)| (stored.id, &*stored.secret, &**text));
         Self {
             revision: fleet.keyring().revision,
             is_complete: readable.len() == fleet.secret_values().count(),
-            scrubber: Scrubber::new(readable.iter().map(|(stored, text)| (stored.id, &*stored.secret, &**text))),
+            scrubber: match earlier {
+                Some(earlier) => earlier.scrubber.with_values(values),
+                None => Scrubber::empty(entropy::number()).with_values(values),
+            },
             values: readable.into_iter().map(|(stored, text)| (stored.id, text)).collect(),
             data_keys,
         }
+    }
+
+    /// Decrypts a value that need not be committed yet, if this node has its key.
+    pub fn open(&self, stored: &SecretValue) -> Option<Arc<str>> {
+        self.value(stored.id).cloned().or_else(|| open(self.data_keys.get(&stored.sealed.key)?, stored))
     }
 
     /// Returns a value, even a revoked one, if this node can read it.
@@ -233,6 +244,10 @@ impl fmt::Debug for Contents {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Contents").field("revision", &self.revision).finish_non_exhaustive()
     }
+}
+
+fn open(key: &Key, stored: &SecretValue) -> Option<Arc<str>> {
+    String::from_utf8(key.open(&purpose(&stored.secret, stored.id), &stored.sealed)?).ok().map(Arc::from)
 }
 
 /// Binds a ciphertext to its secret, so that nobody can move it to a secret with other hosts in a backup.

@@ -12,6 +12,9 @@ use super::grown::grown_layout;
 /// The statuses of a collector that starts or stops. A supervisor reports none before its collector runs.
 const TRANSIENT_STATUSES: [&str; 4] = ["", "StatusStarting", "StatusStopping", "StatusStopped"];
 
+/// The other statuses of a collector and its components.
+const LASTING_STATUSES: [&str; 4] = ["StatusOK", "StatusRecoverableError", "StatusPermanentError", "StatusFatalError"];
+
 /// The error with which a supervisor says goodbye.
 pub const SHUTDOWN_ERROR: &str = "Supervisor is shutdown";
 
@@ -48,6 +51,14 @@ pub enum Condition {
 }
 
 impl Health {
+    /// Returns `true` if a status or an error is one of the fixed texts by which gates judge an agent.
+    pub fn is_keyword(text: &str) -> bool {
+        TRANSIENT_STATUSES.contains(&text)
+            || LASTING_STATUSES.contains(&text)
+            || text == SHUTDOWN_ERROR
+            || pods(text).is_some()
+    }
+
     /// Returns the meaning of the report.
     pub fn condition(&self) -> Condition {
         if self.healthy {

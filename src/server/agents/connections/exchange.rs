@@ -29,7 +29,8 @@ use crate::offers::{Offers, bridges, connection_settings, delivery, desired};
 use crate::ownership::claims::{self, ClaimStatus};
 use crate::ownership::transitions;
 use crate::reports::convert::LargeParts;
-use crate::reports::{Reports, components, scrub, updates};
+use crate::reports::scrub::{self, Cleaned};
+use crate::reports::{Reports, components, updates};
 use crate::server::AgentServer;
 use crate::sessions::agent::{Agent, ConnectionState};
 use crate::sessions::last_seen;
@@ -37,6 +38,9 @@ use crate::sessions::source::MessageSource;
 
 /// The error for an agent whose credential is in use.
 const CLONE_ERROR: &str = "another live agent has the same credential: enroll each host by itself";
+
+/// The error for a message whose search for secrets has failed.
+const SEARCH_ERROR: &str = "the node could not search the message for secrets";
 
 /// The reply to a message, and its effect on the connection.
 pub type ExchangeResult = (EncodedMessage, Attachment);
@@ -58,7 +62,7 @@ pub enum Attachment {
 pub enum Reply {
     /// The reply is available immediately, as for most messages.
     Ready(ExchangeResult),
-    /// The reply waits for a claim, a delivery, or the body of an offer.
+    /// The reply waits for the search for secrets, a claim, a delivery, or the body of an offer.
     Pending(Pin<Box<dyn Future<Output = ExchangeResult> + Send>>),
 }
 
@@ -102,8 +106,31 @@ pub fn handle(
             return Reply::without_session(source, &malformed.reply);
         }
     };
+    let cleaning = match scrub::clean(&server.sessions, incoming.uid, source.principal.as_ref(), &mut incoming.message)
+    {
+        Cleaned::Now { is_withheld } => return handle_clean(server, source, attached_agent, incoming, is_withheld),
+        Cleaned::Later(cleaning) => cleaning,
+    };
+    let (server, source) = (server.clone(), source.clone());
+    Reply::Pending(Box::pin(async move {
+        let Some((message, is_withheld)) = cleaning.await else {
+            let reply = enrollment::overload_reply(&server.node, &source, incoming.uid, SEARCH_ERROR);
+            return Reply::without_session(&source, &reply).resolve().await;
+        };
+        *incoming.message = message;
+        handle_clean(&server, &source, attached_agent, incoming, is_withheld).resolve().await
+    }))
+}
+
+/// Handles a message that has no value of a secret any more.
+fn handle_clean(
+    server: &Arc<AgentServer>,
+    source: &MessageSource,
+    attached_agent: Option<Arc<Agent>>,
+    incoming: Incoming,
+    is_withheld: bool,
+) -> Reply {
     let sent_uid = incoming.uid;
-    let is_withheld = scrub::clean(&server.sessions, sent_uid, source.principal.as_ref(), &mut incoming.message);
     frames::count_received(message_kind(&incoming.message));
     match uids::identify(&server.identities, source, incoming) {
         Ok(arrival) => serve(server, source, attached_agent, Arrival { is_withheld, ..arrival }, false),

@@ -47,6 +47,9 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
         return false;
     }
     scrub::request_withheld(sessions, record.uid, state);
+    if scrub::request_hidden_labels(sessions, fleet, record, state) {
+        return false;
+    }
     // The description is no longer pending once the record contains it.
     state.pending_description.take_if(|latest| **latest == *record.description);
     let latest = match &state.pending_description {

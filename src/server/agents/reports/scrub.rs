@@ -5,30 +5,40 @@
 //!
 //! The reports of a team's agent lose only the values that it may have been given. Otherwise the team could report guesses
 //! of the values of others, and see which are replaced.
+//!
+//! Texts on which a decision rests stay as they are, so that storing a secret moves no agent: the labels that a group
+//! reads, and the fixed texts of health reports.
 
 #[cfg(test)]
 mod tests;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_fleet::records::{ConfigReport, Group, Principal, ReleaseRef};
+use ampora_base::tasks::Tasks;
+use ampora_fleet::records::{AgentRecord, ConfigReport, Group, Health, Principal, ReleaseRef};
 use ampora_fleet::state::Fleet;
 use ampora_flow::Sample;
 use ampora_ids::{InstanceUid, ValueId};
 use ampora_proto::wire::{self, any_value::Value};
 use ampora_raft::View;
-use ampora_secrets::Contents;
+use ampora_secrets::{Contents, REFERENCE_START, Search};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use prost::Message as _;
 
 use super::convert::config_report;
 use crate::node::LocalNode;
 use crate::sessions::Sessions;
 use crate::sessions::agent::ConnectionState;
 
-/// The size of the shortest value that is removed from labels. A shorter one may equal a label by chance, and its removal
-/// would move agents between groups. No configuration can turn a secret into a label.
+/// The size of the shortest value that is removed from labels. A shorter one may equal a label by chance. No
+/// configuration can turn a secret into a label.
 const LABEL_VALUE_BYTES_MIN: usize = 16;
+
+/// The size of the largest message that is searched on a thread which serves agents.
+const INLINE_BYTES_MAX: usize = 64 * 1024;
 
 /// The text in the place of one that is withheld.
 const WITHHELD: &str = "withheld, because it may hold a secret that the node cannot read";
@@ -41,6 +51,19 @@ pub(crate) struct Scrub {
     uid: InstanceUid,
     /// The team of the agent, or that which a new one gets by enrolling.
     team: Option<Arc<str>>,
+    search: RefCell<Search>,
+}
+
+/// The result of [`clean`].
+pub(crate) enum Cleaned {
+    /// The message is clean.
+    Now {
+        /// Whether its free text was withheld.
+        is_withheld: bool,
+    },
+    /// The message is large, and has been taken. The future returns it clean, and whether its free text was withheld;
+    /// `None` if the search has failed.
+    Later(BoxFuture<'static, Option<(wire::AgentToServer, bool)>>),
 }
 
 /// The relation of this node to an agent.
@@ -58,21 +81,52 @@ impl Contact {
     }
 }
 
-/// Cleans a message. Returns `true` if its free text was withheld.
+/// Cleans a message. A large one is searched on another thread, of which each team gets one.
 pub(crate) fn clean(
-    sessions: &Sessions,
+    sessions: &Arc<Sessions>,
     uid: InstanceUid,
     principal: Option<&Principal>,
     message: &mut wire::AgentToServer,
-) -> bool {
-    if !has_text(message) {
-        return false;
+) -> Cleaned {
+    let report = || message.remote_config_status.as_ref().map(config_report);
+    let Some(scrub) = has_text(message).then(|| Scrub::after(sessions, uid, principal, report().as_ref())).flatten()
+    else {
+        return Cleaned::Now { is_withheld: false };
+    };
+    if message.encoded_len() <= INLINE_BYTES_MAX {
+        scrub.message(sessions, message);
+        return Cleaned::Now { is_withheld: scrub.withholds };
     }
-    let report = message.remote_config_status.as_ref().map(config_report);
-    Scrub::after(sessions, uid, principal, report.as_ref()).is_some_and(|scrub| {
-        scrub.message(message);
-        scrub.withholds
-    })
+    let (sessions, mut message) = (Arc::clone(sessions), std::mem::take(message));
+    Cleaned::Later(Box::pin(async move {
+        let turn = sessions.scrubbing.turn(scrub.team.as_ref()).lock_owned().await;
+        // The job holds the turn, even if the agent stops waiting.
+        let job = Tasks::new().spawn_blocking(move || {
+            let _turn = turn;
+            scrub.message(&sessions, &mut message);
+            (message, scrub.withholds)
+        });
+        job.await.ok()
+    }))
+}
+
+/// Asks an agent for its description if its record hides a label that a group has begun to read. Returns `true`
+/// if it asks.
+pub(crate) fn request_hidden_labels(
+    sessions: &Sessions,
+    fleet: &Fleet,
+    record: &AgentRecord,
+    state: &mut ConnectionState,
+) -> bool {
+    let mut hidden = record.description.labels.iter().filter(|label| label.value.contains(REFERENCE_START));
+    let is_needed = fleet.keyring().key.is_some()
+        && hidden.any(|label| sessions.scrubbing.deciding_labels(fleet, record.team()).contains(&label.key));
+    let is_due = !std::mem::replace(&mut state.was_asked_for_labels, is_needed) && is_needed;
+    if is_due {
+        state.session.request_full_state();
+        sessions.deferred_full_states.lock().insert(record.uid);
+    }
+    is_due
 }
 
 /// Asks an agent for its full state if a report was withheld, and the next one would not be.
@@ -108,7 +162,14 @@ impl Scrub {
         }
         let granted = || fleet.team_of(principal?);
         let team = fleet.agent_record(uid).and_then(|agent| agent.team()).or_else(granted).cloned();
-        Some(Self { contents: sessions.node.vault.contents(fleet), withholds, view, uid, team })
+        Some(Self {
+            contents: sessions.node.vault.contents(fleet),
+            withholds,
+            view,
+            uid,
+            team,
+            search: RefCell::default(),
+        })
     }
 
     /// Cleans free text, such as an error or a line of a log.
@@ -127,7 +188,7 @@ impl Scrub {
     }
 
     /// Cleans every text in a message. The message is taken apart, so that a new field cannot be overlooked.
-    fn message(&self, message: &mut wire::AgentToServer) {
+    fn message(&self, sessions: &Sessions, message: &mut wire::AgentToServer) {
         let wire::AgentToServer {
             agent_description,
             health,
@@ -147,12 +208,17 @@ impl Scrub {
             flags: _,
         } = message;
         if let Some(description) = agent_description {
-            self.attributes(&mut description.identifying_attributes, LABEL_VALUE_BYTES_MIN);
-            self.attributes(&mut description.non_identifying_attributes, LABEL_VALUE_BYTES_MIN);
+            let deciding = sessions.scrubbing.deciding_labels(&self.view.fleet, self.team.as_ref());
+            let labels =
+                description.identifying_attributes.iter_mut().chain(&mut description.non_identifying_attributes);
+            self.attributes(labels.filter(|label| !deciding.contains(&*label.key)), LABEL_VALUE_BYTES_MIN);
         }
         health.iter_mut().for_each(|health| self.health(health));
         for files in effective_config.iter_mut().filter_map(|effective| effective.config_map.as_mut()) {
-            self.entries(&mut files.config_map, |file| self.body(&mut file.body));
+            self.entries(&mut files.config_map, |file| {
+                self.name(&mut file.content_type);
+                self.body(&mut file.body);
+            });
         }
         remote_config_status.iter_mut().for_each(|status| self.text(&mut status.error_message));
         connection_settings_status.iter_mut().for_each(|status| self.text(&mut status.error_message));
@@ -166,8 +232,12 @@ impl Scrub {
 
     /// The decoder limits the depth of the recursion, also that in [`Self::value`].
     fn health(&self, health: &mut wire::ComponentHealth) {
-        self.text(&mut health.last_error);
-        self.replace(&mut health.status, 0);
+        if !Health::is_keyword(&health.last_error) {
+            self.text(&mut health.last_error);
+        }
+        if !Health::is_keyword(&health.status) {
+            self.replace(&mut health.status, 0);
+        }
         if self.withholds {
             health.attributes.clear();
         }
@@ -183,7 +253,7 @@ impl Scrub {
         }
     }
 
-    fn attributes(&self, attributes: &mut [wire::KeyValue], value_bytes_min: usize) {
+    fn attributes<'a>(&self, attributes: impl IntoIterator<Item = &'a mut wire::KeyValue>, value_bytes_min: usize) {
         for wire::KeyValue { key, value } in attributes {
             self.name(key);
             value.iter_mut().for_each(|value| self.value(value, value_bytes_min));
@@ -233,7 +303,7 @@ impl Scrub {
             // The value is newer than the view.
             (None, _) => true,
         };
-        self.contents.scrubber().scrub(text, value_bytes_min, is_sought)
+        self.contents.scrubber().scrub(&mut self.search.borrow_mut(), text, value_bytes_min, is_sought)
     }
 }
 

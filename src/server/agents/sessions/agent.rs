@@ -59,6 +59,8 @@ pub struct ConnectionState {
     pub record_is_foreign: bool,
     /// Whether a report was withheld, so that the agent has to repeat it once the node can clean it.
     pub was_withheld: bool,
+    /// Whether the agent has been asked to repeat a label that its record hides, and that a group has begun to read.
+    pub was_asked_for_labels: bool,
     /// The agent's latest transport.
     pub transport: Transport,
     /// The latest conflict over a uid. Boxed because it is rare.
@@ -146,6 +148,7 @@ impl Agent {
                 retried_for: RolloutId::default(),
                 record_is_foreign: false,
                 was_withheld: false,
+                was_asked_for_labels: false,
                 transport,
                 conflict: None,
                 last_seen: BootTime::ZERO,

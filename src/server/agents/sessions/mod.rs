@@ -10,6 +10,7 @@ pub(crate) mod last_reported;
 pub mod last_seen;
 pub mod ownership;
 pub mod registry;
+pub(crate) mod scrubbing;
 pub mod silence;
 pub mod source;
 pub mod undescribed;
@@ -28,6 +29,7 @@ use parking_lot::{Mutex, RwLock};
 use self::agent::Agent;
 use self::full_states::FullStateLimiter;
 use self::registry::{Presence, Registry};
+use self::scrubbing::Scrubbing;
 use crate::node::LocalNode;
 
 /// The agents of this node, with the deadlines and requests that wait for them.
@@ -44,6 +46,8 @@ pub struct Sessions {
     pub deferred_full_states: Mutex<BTreeSet<InstanceUid>>,
     /// The agents whose restart would discard a queue. An entry outlasts a reconnect.
     pub(crate) stuck_queues: RwLock<BTreeMap<InstanceUid, StuckQueue>>,
+    /// What the searches for secrets in reports share.
+    pub(crate) scrubbing: Scrubbing,
 }
 
 /// A queue in the memory of a collector, from which the exporter sends nothing.
@@ -62,6 +66,7 @@ impl Sessions {
             full_states,
             deferred_full_states: Mutex::default(),
             stuck_queues: RwLock::default(),
+            scrubbing: Scrubbing::default(),
         }
     }
 

@@ -1,8 +1,9 @@
 //! Finds the values of secrets in text that agents report, and puts their references in their place.
 //!
 //! Each form of a value is sought twice: as it is, and in the [`skeleton`] of the text, from which quoting, escaping and
-//! indentation have been removed. The cost is linear in the text, however many secrets there are.
+//! indentation have been removed. Time and memory are linear in the text, whatever the values are.
 
+mod dictionary;
 mod skeleton;
 #[cfg(test)]
 mod tests;
@@ -11,73 +12,97 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use aho_corasick::AhoCorasick;
 use ampora_ids::ValueId;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// The length of the piece of a form that the automaton finds. The rest is compared afterwards.
-const ANCHOR_BYTES: usize = 16;
-/// The length of the shortest skeleton that is sought. A shorter one would match ordinary words.
-const SKELETON_BYTES_MIN: usize = 6;
+use self::dictionary::{Dictionary, PATTERN_BYTES_MIN, Pattern, count_step, waypoints};
+
+/// The beginning of the reference that takes the place of a value.
+pub const REFERENCE_START: &str = "${ampora:secret.";
+
 /// The length of the shortest item of a list that is sought on its own. It equals that of the shortest value.
 const ITEM_BYTES_MIN: usize = 8;
 /// The maximum number of items of one value that are sought on their own.
 const ITEMS_MAX: usize = 16;
+/// The number of places that one search tells apart. Each further place reaches to the end of its text, because a
+/// reference can be ten times as long as the value.
+const PLACES_MAX: usize = 16_384;
 
 /// Removes the values of secrets from texts.
 pub struct Scrubber {
-    exact: Patterns,
-    skeletons: Patterns,
+    /// The base of all hashes.
+    base: u64,
+    exact: Dictionary,
+    skeletons: Dictionary,
 }
 
-/// Byte strings that are sought together.
-struct Patterns {
-    /// Finds the middle of each pattern, because many values begin and end alike.
-    anchors: AhoCorasick,
-    patterns: Vec<Pattern>,
+/// The state of the search of one scrubber in all texts of one report. It keeps many short texts from repeating work.
+#[derive(Default)]
+pub struct Search {
+    /// Whether a value is sought, by the minimum length of values.
+    verdicts: BTreeMap<(usize, ValueId), bool>,
+    /// The longest sought pattern with which a pattern begins, by the minimum length of values and the dictionary.
+    sought: BTreeMap<(usize, Form, usize), Option<usize>>,
+    places: usize,
 }
 
-/// One form of a value.
-struct Pattern {
-    bytes: Vec<u8>,
-    value: ValueId,
-    /// The length of the value itself; 0 for an item, which may well equal a label.
-    value_bytes: usize,
-    /// The text that replaces it.
-    reference: Arc<str>,
+/// The form of a text that is searched.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Form {
+    Exact,
+    Skeleton,
 }
 
 impl Scrubber {
-    /// Prepares the search for values, each given after its id and the name of its secret.
-    pub(crate) fn new<'a>(values: impl Iterator<Item = (ValueId, &'a str, &'a str)>) -> Self {
-        let (mut exact, mut skeletons) = (Vec::new(), Vec::new());
-        for (id, name, value) in values {
-            let reference: Arc<str> = format!("${{ampora:secret.{name}}}").into();
-            let pattern =
-                |bytes| Pattern { bytes, value: id, value_bytes: value.len(), reference: Arc::clone(&reference) };
-            let written = BTreeSet::from([value.to_owned(), value.replace('$', "$$")]);
-            exact.extend(written.into_iter().filter(|it| !it.is_empty()).map(|it| pattern(it.into_bytes())));
-            let reduced: BTreeSet<_> = encodings(value).iter().map(|it| skeleton::of(it.as_bytes())).collect();
-            skeletons.extend(reduced.into_iter().filter(|it| it.len() >= SKELETON_BYTES_MIN).map(pattern));
-            let items = items(value).map(|it| skeleton::of(it.as_bytes())).filter(|it| it.len() >= SKELETON_BYTES_MIN);
-            skeletons.extend(items.map(|bytes| Pattern { value_bytes: 0, ..pattern(bytes) }));
+    /// Creates a scrubber without values. Whoever stores secrets or reports texts must not know `random`.
+    pub(crate) fn empty(random: u64) -> Self {
+        let dictionary = || Dictionary::new(Vec::new(), random);
+        Self { base: random, exact: dictionary(), skeletons: dictionary() }
+    }
+
+    /// Returns a scrubber for other values, each given after its id and the name of its secret. It shares the patterns
+    /// of the values that this one has too.
+    pub(crate) fn with_values<'a>(&self, values: impl Iterator<Item = (ValueId, &'a str, &'a str)>) -> Self {
+        let mut added: BTreeMap<_, _> = values.map(|(id, name, value)| (id, (name, value))).collect();
+        let [mut exact, mut skeletons] = [&self.exact, &self.skeletons]
+            .map(|it| Vec::from_iter(it.patterns.iter().filter(|it| added.contains_key(&it.value)).cloned()));
+        for pattern in exact.iter().chain(&skeletons) {
+            added.remove(&pattern.value);
         }
-        Self { exact: Patterns::new(exact), skeletons: Patterns::new(skeletons) }
+        for (id, (name, value)) in added {
+            let reference: Arc<str> = format!("{REFERENCE_START}{name}}}").into();
+            let pattern = |bytes: Vec<u8>, value_bytes| {
+                let (waypoints, reference) = (waypoints(&bytes, self.base), Arc::clone(&reference));
+                (bytes.len() >= PATTERN_BYTES_MIN)
+                    .then(|| Arc::new(Pattern { bytes, value: id, value_bytes, reference, waypoints }))
+            };
+            let written = BTreeSet::from([value.to_owned(), value.replace('$', "$$")]);
+            exact.extend(written.into_iter().filter_map(|it| pattern(it.into_bytes(), value.len())));
+            let reduced: BTreeSet<_> = encodings(value).iter().map(|it| skeleton::of(it.as_bytes())).collect();
+            skeletons.extend(reduced.into_iter().filter_map(|it| pattern(it, value.len())));
+            skeletons.extend(items(value).filter_map(|it| pattern(skeleton::of(it.as_bytes()), 0)));
+        }
+        let [exact, skeletons] = [exact, skeletons].map(|patterns| Dictionary::new(patterns, self.base));
+        Self { base: self.base, exact, skeletons }
     }
 
     /// Returns `text` without the values that have at least `value_bytes_min` bytes and are sought, or `None` if it
-    /// has none of them. `is_sought` is called once for each value that the text has.
-    pub fn scrub(&self, text: &[u8], value_bytes_min: usize, is_sought: impl Fn(ValueId) -> bool) -> Option<Vec<u8>> {
+    /// has none of them. A search calls `is_sought` once for each value that it meets and each minimum.
+    pub fn scrub(
+        &self,
+        search: &mut Search,
+        text: &[u8],
+        value_bytes_min: usize,
+        is_sought: impl Fn(ValueId) -> bool,
+    ) -> Option<Vec<u8>> {
         if self.exact.patterns.is_empty() {
             return None;
         }
-        let mut found = self.skeletons.find(&skeleton::of(text), value_bytes_min);
+        let mut found = self.places(search, Form::Skeleton, &skeleton::of(text), value_bytes_min, &is_sought);
         skeleton::locate(text, found.iter_mut().map(|(range, _)| range));
-        found.extend(self.exact.find(text, value_bytes_min));
-        let mut verdicts = BTreeMap::new();
-        found.retain(|(_, pattern)| *verdicts.entry(pattern.value).or_insert_with(|| is_sought(pattern.value)));
+        found.extend(self.places(search, Form::Exact, text, value_bytes_min, &is_sought));
         if found.is_empty() {
             return None;
         }
@@ -91,6 +116,64 @@ impl Scrubber {
         }
         scrubbed.extend(&text[copied_to..]);
         Some(scrubbed)
+    }
+
+    /// Returns the places of the sought patterns in order. Places that overlap become one, which has the first pattern.
+    fn places(
+        &self,
+        search: &mut Search,
+        form: Form,
+        text: &[u8],
+        value_bytes_min: usize,
+        is_sought: &impl Fn(ValueId) -> bool,
+    ) -> Vec<(Range<usize>, &Pattern)> {
+        let dictionary = if form == Form::Exact { &self.exact } else { &self.skeletons };
+        let mut places = Vec::<(Range<usize>, _)>::new();
+        for (start, longest) in dictionary.find(text) {
+            let Some(index) = search.longest_sought(dictionary, form, longest, value_bytes_min, is_sought) else {
+                continue;
+            };
+            let pattern = &*dictionary.patterns[index];
+            let end = text.len().min(start + pattern.bytes.len());
+            if let Some((last, _)) = places.last_mut().filter(|(last, _)| start < last.end) {
+                last.end = last.end.max(end);
+            } else {
+                search.places += 1;
+                places.push((start..if search.places > PLACES_MAX { text.len() } else { end }, pattern));
+            }
+        }
+        places
+    }
+}
+
+impl Search {
+    /// Returns the longest sought pattern with which the pattern `longest` begins. A search passes each pattern once.
+    fn longest_sought(
+        &mut self,
+        dictionary: &Dictionary,
+        form: Form,
+        longest: usize,
+        value_bytes_min: usize,
+        is_sought: impl Fn(ValueId) -> bool,
+    ) -> Option<usize> {
+        let (mut next, mut passed) = (Some(longest), Vec::new());
+        while let Some(index) = next {
+            count_step();
+            if let Some(known) = self.sought.get(&(value_bytes_min, form, index)) {
+                next = *known;
+                break;
+            }
+            passed.push((value_bytes_min, form, index));
+            let Pattern { value, value_bytes, .. } = *dictionary.patterns[index];
+            if value_bytes >= value_bytes_min
+                && *self.verdicts.entry((value_bytes_min, value)).or_insert_with(|| is_sought(value))
+            {
+                break;
+            }
+            next = dictionary.shorter[index];
+        }
+        self.sought.extend(passed.into_iter().map(|key| (key, next)));
+        next
     }
 }
 
@@ -113,29 +196,4 @@ fn encodings(value: &str) -> Vec<String> {
         forms.extend(encoded.iter().filter_map(|text| text.get(own.clone())).map(str::to_owned));
     }
     forms
-}
-
-impl Pattern {
-    fn anchor(&self) -> Range<usize> {
-        let start = self.bytes.len().saturating_sub(ANCHOR_BYTES) / 2;
-        start..self.bytes.len().min(start + ANCHOR_BYTES)
-    }
-}
-
-impl Patterns {
-    fn new(patterns: Vec<Pattern>) -> Self {
-        let anchors = AhoCorasick::new(patterns.iter().map(|pattern| &pattern.bytes[pattern.anchor()]));
-        Self { anchors: anchors.expect("the fleet's limits keep the automaton small"), patterns }
-    }
-
-    /// Returns the places of the patterns in a text. They may overlap.
-    fn find(&self, text: &[u8], value_bytes_min: usize) -> Vec<(Range<usize>, &Pattern)> {
-        let found = self.anchors.find_overlapping_iter(text).filter_map(|anchor| {
-            let pattern = &self.patterns[anchor.pattern().as_usize()];
-            let start = anchor.start().checked_sub(pattern.anchor().start)?;
-            let is_match = pattern.value_bytes >= value_bytes_min && text[start..].starts_with(&pattern.bytes);
-            is_match.then(|| (start..start + pattern.bytes.len(), pattern))
-        });
-        found.collect()
-    }
 }

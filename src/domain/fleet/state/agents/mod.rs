@@ -2,6 +2,7 @@
 
 mod attempts;
 pub(super) mod bad_health;
+mod deciding_labels;
 pub(super) mod desired;
 pub(crate) mod forget_agent;
 pub(crate) mod node_batch;

@@ -1,7 +1,10 @@
 //! Tests which texts lose their values, and whose texts are withheld.
 
-use ampora_fleet::proposal::{Edit, PutSecret, PutTeam};
-use ampora_fleet::records::ConfigStatus;
+use std::time::Duration;
+
+use ampora_fleet::proposal::{Edit, PutGroup, PutSecret, PutTeam};
+use ampora_fleet::records::{Condition, ConfigStatus, SHUTDOWN_ERROR};
+use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Restore;
 use ampora_flow::{Kind, Reading, Signal};
 use ampora_ids::NodeId;
@@ -12,16 +15,29 @@ use crate::testing::{TTL, TestAgent, TestNodes, run, until};
 
 const VALUE: &str = "first-value";
 const REFERENCE: &str = "${ampora:secret.key}";
+const ACCOUNT: &str = "account-0123456789";
 
-/// Starts a node that has the secret `key`, and returns the scrub for one of its agents.
-async fn scrub_with_secret() -> Scrub {
-    let nodes = TestNodes::start(1).await;
-    let (server, fleet) = (nodes.node(1), || nodes.consensus.view().fleet.clone());
-    nodes.propose(server.node.vault.new_keyring(&fleet()).unwrap().into()).await.check().unwrap();
-    let value = server.node.vault.contents(&fleet()).seal(fleet().keyring(), "key", VALUE).unwrap();
-    let put = PutSecret { name: "key".into(), value: Some(value), ..PutSecret::default() };
+async fn put_secret(nodes: &TestNodes, name: &str, text: &str) {
+    let (vault, fleet) = (&nodes.node(1).node.vault, || nodes.consensus.view().fleet.clone());
+    if fleet().keyring().key.is_none() {
+        nodes.propose(vault.new_keyring(&fleet()).unwrap().into()).await.check().unwrap();
+    }
+    let value = vault.contents(&fleet()).seal(fleet().keyring(), name, text).unwrap();
+    let put = PutSecret { name: name.into(), value: Some(value), ..PutSecret::default() };
     nodes.propose(Edit::PutSecret(put).into()).await.check().unwrap();
-    Scrub::of(&server.sessions, InstanceUid::from_u128(1)).unwrap()
+}
+
+async fn put_group(nodes: &TestNodes, name: &str, selector: &str) {
+    let put = PutGroup { name: name.into(), selector: Selector::parse(selector).ok(), ..PutGroup::default() };
+    nodes.propose(Edit::PutGroup(put).into()).await.check().unwrap();
+}
+
+/// Starts a node that has the secret `key`, and returns its sessions and the scrub for one of its agents.
+async fn scrub_with_secret() -> (Arc<Sessions>, Scrub) {
+    let nodes = TestNodes::start(1).await;
+    put_secret(&nodes, "key", VALUE).await;
+    let sessions = &nodes.node(1).sessions;
+    (Arc::clone(sessions), Scrub::of(sessions, InstanceUid::from_u128(1)).unwrap())
 }
 
 /// Returns a message with a text in a nested attribute of a component's health, and in a custom message.
@@ -41,12 +57,12 @@ fn message_with(text: &str) -> wire::AgentToServer {
 
 #[test]
 fn attributes_of_health_and_custom_messages_lose_a_value() {
-    let (scrub, mut message) = (run(scrub_with_secret()), message_with(VALUE));
-    scrub.message(&mut message);
+    let ((sessions, scrub), mut message) = (run(scrub_with_secret()), message_with(VALUE));
+    scrub.message(&sessions, &mut message);
     assert_eq!(message, message_with(REFERENCE));
 
     let mut message = message_with("second-value");
-    Scrub { withholds: true, ..scrub }.message(&mut message);
+    Scrub { withholds: true, ..scrub }.message(&sessions, &mut message);
     assert!(!format!("{message:?}").contains("second-value"), "{message:?}");
 }
 
@@ -61,7 +77,7 @@ fn a_destination_that_may_have_a_value_is_dropped() {
         scrub.sample(&mut sample);
         Vec::from_iter(sample.readings.iter().map(|reading| reading.destination.is_some()))
     };
-    let scrub = run(scrub_with_secret());
+    let (_, scrub) = run(scrub_with_secret());
     assert_eq!(kept(&scrub), [false, true]);
     assert_eq!(kept(&Scrub { withholds: true, ..scrub }), [false, false]);
 }
@@ -89,6 +105,77 @@ fn a_team_can_neither_confirm_a_guess_nor_rewrite_the_labels_of_others() {
         assert_eq!(removed(&teams[0], 0), [true, false, false]);
         assert_eq!(removed(&None, 0), [true, true, true]);
         assert_eq!(removed(&None, LABEL_VALUE_BYTES_MIN), [false, false, true]);
+    });
+}
+
+/// Returns a description in which each of these labels is [`ACCOUNT`].
+fn description_with(keys: &[&str]) -> wire::AgentToServer {
+    let value = Some(wire::AnyValue { value: Some(Value::StringValue(ACCOUNT.to_owned())) });
+    let labels = keys.iter().map(|key| wire::KeyValue { key: (*key).to_owned(), value: value.clone() });
+    let description = wire::AgentDescription { identifying_attributes: labels.collect(), ..Default::default() };
+    wire::AgentToServer { agent_description: Some(description), ..Default::default() }
+}
+
+#[test]
+fn a_secret_alters_no_label_that_a_group_reads_now_or_later() {
+    run(async {
+        let nodes = TestNodes::start(1).await;
+        put_group(&nodes, "guarded", &format!("account={ACCOUNT}, name={ACCOUNT}")).await;
+        put_secret(&nodes, "key", ACCOUNT).await;
+        let (mut agent, fleet) = (TestAgent::new(nodes.node(1), 1, 1), || nodes.consensus.view().fleet.clone());
+        let (uid, description) = (agent.uid, description_with(&["account", "host.name", "owner"]));
+        let owner = || Some(fleet().agent(uid)?.label("owner")??.to_owned());
+        agent.send(description.clone()).await;
+        until(|| owner().is_some()).await;
+        assert_eq!(owner().unwrap(), REFERENCE);
+        assert_eq!(fleet().group_of(fleet().agent(uid).unwrap()).map(|group| &*group.name), Some("guarded"));
+
+        let is_asked = || nodes.node(1).sessions.registry.get(uid).unwrap().with(|state| state.was_asked_for_labels);
+        assert!(!is_asked());
+        put_group(&nodes, "later", &format!("reported.owner={ACCOUNT}")).await;
+        until(is_asked).await;
+        assert_ne!(agent.heartbeat().await.flags & wire::ServerToAgentFlags::ReportFullState as u64, 0);
+        agent.send(description).await;
+        until(|| owner().is_some_and(|owner| owner == ACCOUNT)).await;
+    });
+}
+
+#[test]
+fn a_secret_does_not_make_a_stopping_agent_ill() {
+    run(async {
+        let nodes = TestNodes::start(1).await;
+        put_secret(&nodes, "status", "Stopping").await;
+        put_secret(&nodes, "error", "shutdown").await;
+        let (status, last_error) = ("StatusStopping".to_owned(), SHUTDOWN_ERROR.to_owned());
+        let health = Some(wire::ComponentHealth { status, last_error, ..Default::default() });
+        let mut message = wire::AgentToServer { health, ..Default::default() };
+        clean(&nodes.node(1).sessions, InstanceUid::from_u128(1), None, &mut message);
+        let wire::ComponentHealth { status, last_error, .. } = message.health.unwrap();
+        let health = Health { status: status.into(), last_error: last_error.into(), ..Health::default() };
+        assert_eq!(health.condition(), Condition::Starting);
+    });
+}
+
+#[test]
+fn a_large_report_waits_only_for_those_of_its_own_team() {
+    run(async {
+        let nodes = TestNodes::start(1).await;
+        put_secret(&nodes, "key", VALUE).await;
+        let (sessions, uid) = (&nodes.node(1).sessions, InstanceUid::from_u128(1));
+        let large = |text| message_with(&format!("{text}{}", " ".repeat(INLINE_BYTES_MAX)));
+        let _other_team = sessions.scrubbing.turn(Some(&"pay".into())).lock_owned().await;
+        let own_team = sessions.scrubbing.turn(None).lock_owned().await;
+        let Cleaned::Later(mut cleaning) = clean(sessions, uid, None, &mut large(VALUE)) else { panic!("inline") };
+        assert!(tokio::time::timeout(Duration::from_millis(200), &mut cleaning).await.is_err());
+        assert!(matches!(clean(sessions, uid, None, &mut message_with(VALUE)), Cleaned::Now { .. }));
+        drop(own_team);
+        assert!(cleaning.await == Some((large(REFERENCE), false)));
+
+        let mut agent = TestAgent::new(nodes.node(1), 1, 1);
+        agent.connect().await;
+        agent.report_unhealthy(&format!("{VALUE}{}", " ".repeat(INLINE_BYTES_MAX))).await;
+        let error = || Some(Arc::clone(&nodes.consensus.view().fleet.agent(agent.uid)?.health.as_ref()?.last_error));
+        until(|| error().is_some_and(|error| error.starts_with(REFERENCE))).await;
     });
 }
 

@@ -1,0 +1,37 @@
+//! Lists the reported labels on which the group of an agent, its stage and its files depend.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::records::Stage;
+use crate::selector::{Field, Key};
+use crate::state::Fleet;
+
+impl Fleet {
+    /// Returns the keys of the reported labels that a selector or a file reads in the groups that admit a team. Visits
+    /// every group.
+    pub fn deciding_labels(&self, team: Option<&Arc<str>>) -> BTreeSet<Arc<str>> {
+        let mut keys = BTreeSet::new();
+        for group in self.groups.values().filter(|group| group.admits(team)) {
+            let releases = || group.assigned.iter().chain(&group.settled).chain(&group.previous);
+            let parts = || releases().flat_map(|it| it.parts()).chain(group.temporary.iter().map(|it| &it.part));
+            let bases = releases().flat_map(|it| &it.recipe).map(|recipe| &recipe.base);
+            let filled_in = bases.chain(parts().map(|part| &part.source)).flat_map(|source| &source.labels);
+            keys.extend(filled_in.map(|label| Arc::clone(&label.key)));
+
+            let plans = self.open_rollout(&group.name).and_then(|open| open.staged_plan());
+            let stages = plans.into_iter().chain(group.plan.as_deref()).flat_map(|plan| &plan.stages);
+            let selectors = parts().flat_map(|part| &part.selector).chain(stages.filter_map(Stage::selector));
+            for term in selectors.chain([&group.selector]).flat_map(|selector| selector.expr().terms()) {
+                match &term.key {
+                    Key::Label(key) | Key::Reported(key) => keys.extend([Arc::clone(key)]),
+                    Key::Field(Field::Name) => keys.extend(["host.name", "service.instance.id"].map(Arc::from)),
+                    Key::Field(Field::AgentType) => keys.extend(["service.name".into()]),
+                    Key::Field(Field::AgentVersion) => keys.extend(["service.version".into()]),
+                    Key::Server(_) => {}
+                }
+            }
+        }
+        keys
+    }
+}

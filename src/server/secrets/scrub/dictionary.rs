@@ -1,0 +1,143 @@
+//! Finds the longest of many byte strings at each position of a text, in a bounded number of steps for each byte.
+//!
+//! Whoever stores secrets chooses the strings, so they may be long, repeat themselves and contain each other. An
+//! automaton of the whole strings would be too large, and comparing candidates would cost the product of text and
+//! strings. So a small automaton finds the positions at which a string may begin, and a binary search over lengths does
+//! the rest. It compares Karp-Rabin hashes, whose base is random.
+
+use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasherDefault, Hasher};
+use std::iter::successors;
+use std::sync::Arc;
+
+use aho_corasick::AhoCorasick;
+use ampora_ids::ValueId;
+
+/// The length of the shortest pattern, and of the beginnings that the automaton finds. A shorter pattern would match
+/// ordinary words.
+pub(super) const PATTERN_BYTES_MIN: usize = 6;
+
+/// The prime modulus of the hashes. Two different strings of 16 KiB have the same hash for one base in 10¹⁴.
+const MODULUS: u64 = (1 << 61) - 1;
+
+/// One form of a value.
+pub(super) struct Pattern {
+    pub(super) bytes: Vec<u8>,
+    pub(super) value: ValueId,
+    /// The length of the value itself; 0 for an item, which may well equal a label.
+    pub(super) value_bytes: usize,
+    /// The text that replaces it.
+    pub(super) reference: Arc<str>,
+    /// The result of [`waypoints`].
+    pub(super) waypoints: Vec<(usize, u64)>,
+}
+
+/// Patterns that are sought together.
+pub(super) struct Dictionary {
+    base: u64,
+    /// The powers of the base, up to the length of the longest pattern.
+    powers: Vec<u64>,
+    beginnings: AhoCorasick,
+    /// The patterns in the order of their bytes.
+    pub(super) patterns: Vec<Arc<Pattern>>,
+    /// For each pattern, the longest earlier one with which it begins.
+    pub(super) shorter: Vec<Option<usize>>,
+    /// For the hash of each waypoint, the longest pattern with which that waypoint begins.
+    waypoints: HashMap<u64, Option<usize>, BuildHasherDefault<Spread>>,
+}
+
+/// Returns the length and the hash of each prefix that a binary search passes on its way to the length of `bytes`.
+pub(super) fn waypoints(bytes: &[u8], base: u64) -> Vec<(usize, u64)> {
+    let hashes = bytes.iter().scan(0, |hash, byte| {
+        *hash = extended(*hash, *byte, base);
+        Some(*hash)
+    });
+    (1_usize..).zip(hashes).filter(|(length, _)| (bytes.len() ^ length) >> length.trailing_zeros() == 0).collect()
+}
+
+impl Dictionary {
+    /// Prepares the search for patterns whose waypoints have this base. It is fastest if most of them are in order.
+    pub(super) fn new(mut patterns: Vec<Arc<Pattern>>, base: u64) -> Self {
+        patterns.sort_by(|a, b| (&a.bytes, &a.reference).cmp(&(&b.bytes, &b.reference)));
+        let (mut waypoints, mut shorter, mut prefixes) = (HashMap::default(), Vec::new(), Vec::<usize>::new());
+        for (index, pattern) in patterns.iter().enumerate() {
+            while prefixes.pop_if(|it| !pattern.bytes.starts_with(&patterns[*it].bytes)).is_some() {}
+            shorter.push(prefixes.last().copied());
+            prefixes.push(index);
+            for (length, hash) in &pattern.waypoints {
+                let fitting = prefixes.partition_point(|it| patterns[*it].bytes.len() <= *length);
+                waypoints.insert(*hash, prefixes[..fitting].last().copied());
+            }
+        }
+        let mut beginnings: Vec<_> = patterns.iter().map(|it| &it.bytes[..PATTERN_BYTES_MIN]).collect();
+        beginnings.dedup();
+        let beginnings = AhoCorasick::new(beginnings).expect("the fleet's limits keep the automaton small");
+        let longest = patterns.iter().map(|it| it.bytes.len()).max().unwrap_or(0);
+        let powers = successors(Some(1), |power| Some(product(*power, base))).take(longest + 1).collect();
+        Self { base, powers, beginnings, patterns, shorter, waypoints }
+    }
+
+    /// Iterates over the positions at which patterns begin, in order, each with the index of the longest one.
+    pub(super) fn find<'a>(&'a self, text: &'a [u8]) -> impl Iterator<Item = (usize, usize)> {
+        // The hashes of the text from some earlier position up to `start`, `start + 1` and so on.
+        let (mut hashes, mut start) = (VecDeque::new(), 0);
+        self.beginnings.find_overlapping_iter(text).filter_map(move |beginning| {
+            hashes.drain(..hashes.len().min(beginning.start() - start));
+            start = beginning.start();
+            Some((start, self.longest_prefix(&text[start..], &mut hashes)?))
+        })
+    }
+
+    fn longest_prefix(&self, text: &[u8], hashes: &mut VecDeque<u64>) -> Option<usize> {
+        let reach = text.len().min(self.powers.len() - 1);
+        while hashes.len() <= reach {
+            count_step();
+            hashes.push_back(hashes.back().map_or(0, |hash| extended(*hash, text[hashes.len() - 1], self.base)));
+        }
+        let (mut length, mut longest) = (0, None);
+        for step in (0..=reach.ilog2()).rev().map(|bit| 1 << bit) {
+            count_step();
+            let Some(end) = hashes.get(length + step) else { continue };
+            let hash = (end + MODULUS - product(hashes[0], self.powers[length + step])) % MODULUS;
+            if let Some(pattern) = self.waypoints.get(&hash) {
+                (length, longest) = (length + step, *pattern);
+            }
+        }
+        longest
+    }
+}
+
+/// Returns the hash of a string with one more byte. No byte counts as 0, so the hash also depends on the length.
+fn extended(hash: u64, byte: u8, base: u64) -> u64 {
+    (product(hash, base) + u64::from(byte) + 1) % MODULUS
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "the product is split into its low and its high bits")]
+fn product(a: u64, b: u64) -> u64 {
+    let wide = u128::from(a) * u128::from(b % MODULUS);
+    ((wide as u64 & MODULUS) + (wide >> 61) as u64) % MODULUS
+}
+
+/// Lets tests count the work of a search.
+pub(super) fn count_step() {
+    #[cfg(test)]
+    super::tests::STEPS.set(super::tests::STEPS.get() + 1);
+}
+
+/// Spreads keys that are random already over all 64 bits.
+#[derive(Default)]
+struct Spread(u64);
+
+impl Hasher for Spread {
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
+    }
+
+    fn write_u64(&mut self, key: u64) {
+        self.0 = (self.0 ^ key).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
