@@ -138,9 +138,12 @@ pub fn hash_files(fleet: &Fleet, files: &Files) -> ConfigHash {
     fleet.meta().hash_key.config_hash(config::hash(files))
 }
 
-/// Returns whether a version already refers to the body with this hash, which then needs no staging.
+/// Returns whether a version that the caller sees refers to the body with this hash, which then needs no staging.
+///
+/// The files of another team are staged again, or the log would tell the caller that it has guessed them.
 pub fn is_stored(fleet: &Fleet, hash: ConfigHash) -> bool {
-    fleet.body(&hash).is_some_and(|body| body.references > 0)
+    let is_visible = || fleet.configurations(None).flat_map(|it| &it.versions).any(|version| version.hash == hash);
+    fleet.body(&hash).is_some_and(|body| body.references > 0) && (fleet.scope().is_none() || is_visible())
 }
 
 /// Returns the proposals that stage the files.

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ampora_fleet::records::{AgentUpdate, ConfigStatus, Health};
+use ampora_fleet::records::{AgentUpdate, ConfigStatus, Description, Health, Label};
 use ampora_ids::{Fence, InstanceUid, NodeId};
 use ampora_storage_history::event::{EventKind, StreamId};
 use ampora_storage_history::query::{Item, Position};
@@ -84,9 +84,12 @@ fn report_secret(app: &TestApp, uid: InstanceUid, error: &str, document: &str) {
         "healthy": false, "status": error, "last_error": error, "start_time": null, "status_time": null,
         "components": {}, "attributes": {"api_key": SECRET},
     });
+    let mut description = Description::clone(&app.memory.view().fleet.agent(uid).unwrap().description);
+    description.labels.push(Label::cut(format!("zone://u:{SECRET}@h/").into()));
     app.report(
         uid,
         AgentUpdate {
+            description: Some(Arc::new(description)),
             health: Some(Health {
                 healthy: false,
                 status: Arc::from(error),
@@ -155,6 +158,16 @@ async fn no_endpoint_returns_a_secret_to_a_viewer() {
         }
     }
     assert!(checked_count > 20, "{checked_count}");
+}
+
+#[tokio::test]
+async fn a_viewers_dry_run_of_labels_answers_with_the_redacted_agent() {
+    let (app, uid) = app().await;
+    for (role, has_secret) in [("viewer", false), ("operator", true)] {
+        let put = app.request(Method::PUT, &format!("/api/v1/agents/{uid}/labels?dry_run=true")).role(role);
+        let agent = put.json(&json!({"ring": "canary"})).send().await.ok(200).to_string();
+        assert_eq!(agent.contains(SECRET), has_secret, "{agent}");
+    }
 }
 
 #[tokio::test]

@@ -27,6 +27,7 @@ pub use self::entry::{IndexedAgent, Shortfall};
 pub(crate) use self::prefetch::prefetched;
 pub use self::problems::{ProblemKind, SharedProblem, error_filter};
 use self::redaction::Redactor;
+pub use self::redaction::redacted;
 use self::tally::Tally;
 pub use self::trigrams::Trigrams;
 use crate::flow::{Standing, Standings};

@@ -1,4 +1,5 @@
-//! Removes secrets from agent records when they enter the index, so that queries do not have to.
+//! Decides what a viewer sees of an agent's record. The index redacts records when they enter it, so that queries do
+//! not have to.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,6 +13,11 @@ use super::IndexedAgent;
 const CACHE_MAX: usize = 4096;
 
 type LabelPair = (Arc<str>, Arc<str>);
+
+/// Returns a record as viewers see it, for a record that may not be in the index.
+pub fn redacted(record: &Arc<AgentRecord>) -> Arc<AgentRecord> {
+    Redactor::default().redact_record(record, None)
+}
 
 /// Redacts the records of one update, and caches the results for repeated texts.
 #[derive(Default)]
@@ -32,24 +38,44 @@ impl Redactor {
             return Arc::clone(&previous.redacted);
         }
         let mut redacted = AgentRecord::clone(record);
+        // The record is taken apart, so that a new field cannot be overlooked.
+        let AgentRecord {
+            description,
+            server_labels,
+            health,
+            config,
+            rollout_history,
+            custom_capabilities,
+            // These fields hold no text.
+            uid: _,
+            capabilities: _,
+            effective: _,
+            components_hash: _,
+            components: _,
+            packages: _,
+            body_node: _,
+            session: _,
+            released: _,
+            first_seen: _,
+            last_change: _,
+        } = &mut redacted;
         if let Some(previous) = previous {
-            redacted.description = Arc::clone(&previous.redacted.description);
-            redacted.server_labels.clone_from(&previous.redacted.server_labels);
+            *description = Arc::clone(&previous.redacted.description);
+            server_labels.clone_from(&previous.redacted.server_labels);
         } else {
-            redacted.description = Arc::new(self.redact_description(&record.description));
-            for label in &mut redacted.server_labels {
+            *description = Arc::new(self.redact_description(description));
+            for label in server_labels {
                 *label = self.redact_label(&label.0, &label.1);
             }
         }
-        redacted.config.error = self.redact_text(&record.config.error);
+        let of_health = health.iter_mut().flat_map(|health| [&mut health.status, &mut health.last_error]);
+        for text in of_health.chain(custom_capabilities).chain([&mut config.error]) {
+            *text = self.redact_text(text);
+        }
         if let Some(failure) = record.attempt().and_then(|attempt| attempt.failure.as_ref())
-            && let Some(attempt) = &mut Arc::make_mut(&mut redacted.rollout_history).attempt
+            && let Some(attempt) = &mut Arc::make_mut(rollout_history).attempt
         {
             attempt.failure = Some(Box::new(Failure { message: self.redact_text(&failure.message), ..**failure }));
-        }
-        if let Some(health) = &mut redacted.health {
-            health.status = self.redact_text(&health.status);
-            health.last_error = self.redact_text(&health.last_error);
         }
         if redacted == **record { Arc::clone(record) } else { Arc::new(redacted) }
     }

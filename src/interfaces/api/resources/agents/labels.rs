@@ -70,9 +70,11 @@ async fn set_labels(
             dry_run: Some(true),
             would_change: Some(planned.would_change()),
             effect: Some(planned.effect),
-            ..agent_response(api, &planned.after, uid)?
+            ..agent_response(api, &planned.after, uid, write.caller.role)?
         },
-        Ran::Made(made) => Agent { effect: Some(made.effect), ..agent_response(api, &api.backend.view(), uid)? },
+        Ran::Made(made) => {
+            Agent { effect: Some(made.effect), ..agent_response(api, &api.backend.view(), uid, write.caller.role)? }
+        }
     }))
 }
 
@@ -101,9 +103,9 @@ fn refuse_guesses(labels: &BTreeMap<Arc<str>, Arc<str>>) -> Result<(), Problem> 
     }
 }
 
-fn agent_response(api: &Api, view: &View, uid: InstanceUid) -> Result<Agent, Problem> {
+fn agent_response(api: &Api, view: &View, uid: InstanceUid, role: Role) -> Result<Agent, Problem> {
     let record = super::find_agent(view, &uid.to_string())?;
-    Ok(AgentPresenter::new(api, view).agent(&record))
+    Ok(AgentPresenter::new(api, view).agent(&record, role))
 }
 
 /// Validates label syntax and size limits, and reports every violation.

@@ -16,7 +16,7 @@ use axum::{Extension, Json};
 
 use super::faults::FaultCache;
 use super::filter::{parse_uids, query_filter, split_list};
-use super::response::{AgentPresenter, redacted_for};
+use super::response::AgentPresenter;
 use super::{authorize_selector, past};
 use crate::Api;
 use crate::http::backend::View;
@@ -170,8 +170,7 @@ async fn list_current(api: &Api, query: &AgentListQuery, role: Role) -> Result<(
     presenter.fetch_live_details(&records).await;
     let items = agents.iter().map(|agent| {
         if query.fields.is_none() {
-            let full = presenter.agent_in_state(&agent.record, agent.state);
-            return AgentItem::Full(Box::new(redacted_for(full, role)));
+            return AgentItem::Full(Box::new(presenter.agent_in_state(&agent.record, agent.state, role)));
         }
         let mut row = agent_row(agent, role, api.state::<FaultCache>().get(&agent.record));
         row.last_seen = Some(presenter.last_seen(&agent.record).0);

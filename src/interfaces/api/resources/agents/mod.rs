@@ -196,7 +196,7 @@ async fn show(
     let record = find_agent(&view, &uid)?;
     let mut presenter = AgentPresenter::new(&api, &view);
     presenter.fetch_live_details(std::slice::from_ref(&record)).await;
-    Ok(Json(response::redacted_for(presenter.agent(&record), reader.caller.role)))
+    Ok(Json(presenter.agent(&record, reader.caller.role)))
 }
 
 /// Describes an unredacted read of `body` for its audit record.

@@ -57,12 +57,9 @@ impl RawAccess {
             (true, Ok(text)) => (Some(text.to_owned()), None),
             (true, Err(_)) => (None, Some(STANDARD.encode(&file.body))),
         };
-        EffectiveFile {
-            body,
-            body_base64,
-            content_type: file.content_type.clone(),
-            name: if self.is_raw() { file.name.clone() } else { ampora_redact::shared(&file.name) },
-        }
+        let [content_type, name] = [&file.content_type, &file.name]
+            .map(|text| if self.is_raw() { text.clone() } else { ampora_redact::shared(text) });
+        EffectiveFile { body, body_base64, content_type, name }
     }
 
     /// Redacts a JSON value unless this is a raw read.

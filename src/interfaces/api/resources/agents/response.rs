@@ -8,7 +8,7 @@ use ampora_api_types::agents::{Agent, AgentConfig, AgentHealth, AgentPackages, A
 use ampora_fleet::records::{AgentRecord, ConfigStatus, ReleaseReason, Role};
 use ampora_history::names::{status_name, transport_name};
 use ampora_ids::{InstanceUid, NodeId};
-use ampora_index::index::error_filter;
+use ampora_index::index::{error_filter, redacted};
 use ampora_index::row::desired_version;
 use ampora_index::state::{StateContext, config_condition, config_error, withheld};
 use ampora_proto::capabilities;
@@ -78,18 +78,21 @@ impl<'a> AgentPresenter<'a> {
         self.context.state(&self.view.fleet, record)
     }
 
-    /// Returns the API representation of an agent.
-    pub(crate) fn agent(&self, record: &AgentRecord) -> Agent {
-        self.agent_in_state(record, self.state(record))
+    /// Returns the API representation of an agent for a role.
+    pub(crate) fn agent(&self, record: &Arc<AgentRecord>, role: Role) -> Agent {
+        self.agent_in_state(record, self.state(record), role)
     }
 
     /// Like [`Self::agent`], but uses the state that the agent had when a list selected it.
-    pub(super) fn agent_in_state(&self, record: &AgentRecord, state: AgentState) -> Agent {
+    pub(super) fn agent_in_state(&self, record: &Arc<AgentRecord>, state: AgentState, role: Role) -> Agent {
+        // Texts come from `shown`, and decisions from `record`. Other roles than viewers may edit labels, so they
+        // get the original ones: an edit would otherwise save the redacted text.
+        let shown = if role > Role::Viewer { Arc::clone(record) } else { redacted(record) };
         let valid_session = self.context.session(&self.view.fleet, record);
         let transport =
             self.presence(record).map(|presence| presence.transport).or(valid_session.map(|session| session.transport));
         let (last_seen, last_seen_exact) = self.last_seen(record);
-        let description = &record.description;
+        let description = &shown.description;
         let config = self.config(record, state);
         let config_error = (config.why == ConfigCondition::Failed.into()).then(|| config.error.to_string());
         let unhealthy = record.health.as_ref().filter(|health| !health.healthy);
@@ -107,11 +110,11 @@ impl<'a> AgentPresenter<'a> {
             labels: description.intact_labels().map(|label| (label.key.clone(), label.value.clone())).collect(),
             labels_truncated: description.truncated,
             labels_cut: description.cut_keys().cloned().collect(),
-            server_labels: record.server_labels.iter().cloned().collect(),
-            token_labels: self.token_labels(record),
+            server_labels: shown.server_labels.iter().cloned().collect(),
+            token_labels: self.token_labels(record, role),
             credential: credential::describe(&self.view.fleet, record.uid, self.api.backend.now().wall_time),
             capabilities: capability_names(record.capabilities),
-            custom_capabilities: record.custom_capability_names().cloned().collect(),
+            custom_capabilities: shown.custom_capability_names().cloned().collect(),
             custom_capabilities_truncated: record.has_more_custom_capabilities(),
             health: record.health.as_ref().map(|health| AgentHealth {
                 healthy: health.healthy,
@@ -137,9 +140,12 @@ impl<'a> AgentPresenter<'a> {
         }
     }
 
-    fn token_labels(&self, record: &AgentRecord) -> BTreeMap<Arc<str>, Arc<str>> {
+    fn token_labels(&self, record: &AgentRecord, role: Role) -> BTreeMap<Arc<str>, Arc<str>> {
         let labels = self.view.fleet.token_labels(record.uid).iter();
-        labels.cloned().collect()
+        if role > Role::Viewer {
+            return labels.cloned().collect();
+        }
+        labels.map(|(key, value)| (ampora_redact::shared(key), ampora_redact::labelled(key, value))).collect()
     }
 
     fn config(&self, record: &AgentRecord, state: AgentState) -> AgentConfig {
@@ -196,31 +202,4 @@ fn packages(record: &AgentRecord) -> Option<AgentPackages> {
 /// Returns the OpAMP names of capability bits.
 fn capability_names(bits: u64) -> Vec<String> {
     capabilities::names(bits).into_iter().map(Cow::into_owned).collect()
-}
-
-/// Redacts labels.
-fn redact_labels(labels: BTreeMap<Arc<str>, Arc<str>>) -> BTreeMap<Arc<str>, Arc<str>> {
-    let labels = labels.into_iter().map(|(key, value)| {
-        let value = ampora_redact::labelled(&key, &value);
-        (ampora_redact::shared(&key), value)
-    });
-    labels.collect()
-}
-
-/// Redacts the agent for viewers. Other roles may edit labels, so they get the original values. Otherwise, an edit
-/// would save the redacted text.
-pub(super) fn redacted_for(agent: Agent, role: Role) -> Agent {
-    if role > Role::Viewer {
-        return agent;
-    }
-    Agent {
-        name: ampora_redact::shared(&agent.name),
-        agent_type: ampora_redact::shared(&agent.agent_type),
-        agent_version: ampora_redact::shared(&agent.agent_version),
-        labels: redact_labels(agent.labels),
-        server_labels: redact_labels(agent.server_labels),
-        token_labels: redact_labels(agent.token_labels),
-        custom_capabilities: agent.custom_capabilities.iter().map(ampora_redact::shared).collect(),
-        ..agent
-    }
 }

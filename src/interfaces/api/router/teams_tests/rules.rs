@@ -225,3 +225,22 @@ async fn the_address_of_a_group_hides_no_destination_of_another_team() {
     send(&app, "admin", Method::PUT, "/groups/common-gateways", gateways).await;
     assert!(destinations().await.is_empty());
 }
+
+#[tokio::test]
+async fn a_right_guess_of_the_files_of_another_team_looks_like_a_wrong_one() {
+    let TwoTeams { app, .. } = TwoTeams::new().await;
+    let files = |guess: &str| json!([{"name": "a.yaml", "body": format!("pin: {guess}\n")}]);
+    for pin in ["1234", "5678"] {
+        send(&app, THEIRS, Method::POST, "/configurations/vault/versions", json!({"files": files(pin)})).await;
+    }
+    let entries = async |path: &str, body: Value| {
+        let before = app.memory.view().applied_index;
+        send(&app, OURS, Method::POST, path, body).await;
+        app.memory.view().applied_index - before
+    };
+    let upload = async |pin| entries("/configurations/guess/versions", json!({"files": files(pin)})).await;
+    assert_eq!(upload("1234").await, upload("1111").await);
+    let apply = async |pin| entries("/apply", json!({"configurations": {"guess": {"files": files(pin)}}})).await;
+    assert_eq!(apply("5678").await, apply("2222").await);
+    assert_eq!(upload("1234").await, 1, "a team's own files are not staged again");
+}
