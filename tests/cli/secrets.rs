@@ -25,3 +25,24 @@ fn a_directory_has_the_reference_and_applies_without_a_change_after_a_new_value(
     assert_contains(&run_line(&node, &format!("apply -f {}", directory.display())).ok(), &["nothing to change"]);
     assert_contains(&run_line(&node, "secrets delete key").failed(1), &["group prod uses secret key"]);
 }
+
+#[test]
+fn the_files_of_a_directory_become_secrets_in_one_change() {
+    let node = AMPORA.start(&[]);
+    let directory = node.home().join("tls");
+    fs::create_dir_all(directory.join("..data")).unwrap();
+    let put = |flags: &str| run_line(&node, &format!("secrets put --from {} {flags}", directory.display()));
+    assert_contains(&put("").failed(2), &["has no files"]);
+    for (name, value) in [("tls.crt", "a certificate\n"), ("tls.key", "short")] {
+        fs::write(directory.join(name), value).unwrap();
+    }
+    assert_contains(&put("").failed(1), &["tls.key", "8 to"]);
+    fs::write(directory.join("tls.key"), "a private key\n").unwrap();
+    assert_contains(&put("--dry-run").ok(), &["tls.crt", "tls.key"]);
+    assert_eq!(run_line(&node, "secrets list -o name").ok(), "");
+    assert_eq!(put("-o name").ok(), "tls.crt\ntls.key\n");
+    assert_eq!(run_line(&node, "secrets list -o name").ok(), "tls.crt\ntls.key\n");
+
+    fs::write(directory.join("README"), "not a secret").unwrap();
+    assert_contains(&put("").failed(2), &["README cannot be a secret"]);
+}

@@ -10,7 +10,7 @@ use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
 
 use crate::parts::{self, MergeError, Merged, Origin};
-use crate::secrets::{self, HostError, SecretUse, Untraceable};
+use crate::secrets::{self, Form, HostError, SecretUse, Untraceable};
 use crate::template::{Place, Problem, Template, ValueError, ValueKind};
 use crate::variables;
 
@@ -160,6 +160,12 @@ impl Composition {
     pub fn endpoint_labels(&self) -> impl Iterator<Item = (&str, Origin)> {
         let labels = self.secret_uses().iter().flatten().flat_map(SecretUse::endpoint_labels);
         labels.map(|(key, place)| (&**key, self.origin(place)))
+    }
+
+    /// Returns each secret with the forms that its settings demand.
+    pub fn secret_forms(&self) -> impl Iterator<Item = (&str, Form, Origin)> {
+        let uses = self.secret_uses().iter().flatten();
+        uses.flat_map(move |it| it.forms.iter().map(move |(form, place)| (&*it.secret, *form, self.origin(place))))
     }
 
     fn secret_uses(&self) -> &Result<Vec<SecretUse>, Untraceable> {

@@ -2,6 +2,7 @@
 //! settings take one in plain text, as [`ampora_redact`] defines it.
 
 mod connections;
+mod forms;
 mod holders;
 #[cfg(test)]
 mod tests;
@@ -15,6 +16,7 @@ use ampora_redact::Certainty;
 
 pub use self::connections::HostProblem;
 pub(crate) use self::connections::is_address_setting;
+pub use self::forms::Form;
 pub(crate) use self::holders::is_encoded;
 pub use self::holders::{HostError, SecretUse, Untraceable, uses};
 use crate::references::{self, ValueKind};

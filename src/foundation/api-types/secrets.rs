@@ -1,5 +1,6 @@
 //! `/secrets`: values that agents get and no response contains, and `/secrets-key`, which encrypts them.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -16,6 +17,8 @@ endpoints! {
     SHOW_SECRET = GET "/api/v1/secrets/{name}" query(SecretQuery) -> Secret;
     /// Create a secret, or change its value or hosts
     PUT_SECRET = PUT "/api/v1/secrets/{name}" query(ChangeQuery) body(PutSecret) -> Secret;
+    /// Create or change several secrets in one change
+    PUT_SECRETS = POST "/api/v1/secrets" query(ChangeQuery) body(PutSecrets) -> ChangedSecrets;
     /// Delete a secret
     DELETE_SECRET = DELETE "/api/v1/secrets/{name}" query(SecretQuery);
     /// Get the state of the secrets key
@@ -59,6 +62,25 @@ impl fmt::Debug for PutSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PutSecret").field("hosts", &self.hosts).finish_non_exhaustive()
     }
+}
+
+/// A request to create or change secrets together, such as a certificate and its key. Other secrets are unchanged.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PutSecrets {
+    /// From 1 to 100 secrets, by name.
+    pub secrets: BTreeMap<String, PutSecret>,
+}
+
+/// The secrets of one change, without their values.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ChangedSecrets {
+    pub items: Vec<Secret>,
+    /// Set in the answer to a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub dry_run: Option<bool>,
+    pub effect: Effect,
 }
 
 page!(SecretList of Secret: "A page of secrets, sorted by name.");

@@ -20,7 +20,7 @@ use crate::effect::Comparison;
 use crate::in_use::{COMBINATIONS_MAX, Members, layers_of};
 use crate::members::visit_members;
 use crate::render::Renderer;
-use crate::{ChangeError, RequestedChange, secrets};
+use crate::{ChangeContext, ChangeError, RequestedChange, secrets};
 
 /// The maximum number of notes about one group.
 const NOTES_MAX: usize = 5;
@@ -36,6 +36,8 @@ struct Check<'a, 'r> {
     passed: BTreeMap<CheckKey, Vec<(String, Origin)>>,
     /// The secrets of the current group.
     secrets: secrets::Values,
+    /// The warnings of values that do not fit their settings.
+    misfits: BTreeSet<String>,
     /// Whether the table of settings describes a member of the current group.
     is_described: bool,
 }
@@ -43,6 +45,7 @@ struct Check<'a, 'r> {
 /// Checks the groups in which a rollout starts, a temporary part is added or a secret gets hosts. Nothing delays a
 /// revert. Returns notes, and the fleet after the change with the offers that nodes will be unable to render.
 pub(crate) async fn check(
+    context: &ChangeContext<'_>,
     renderer: &mut Renderer<'_>,
     request: &RequestedChange,
     comparison: &Comparison<'_>,
@@ -53,6 +56,7 @@ pub(crate) async fn check(
         refuses_errors: request.refuses_errors,
         passed: BTreeMap::new(),
         secrets: Default::default(),
+        misfits: BTreeSet::new(),
         is_described: false,
     };
     let mut restricted = BTreeSet::new();
@@ -74,7 +78,7 @@ pub(crate) async fn check(
         // A temporary part must not stand in the way of a release. It is withdrawn if it conflicts with one.
         let temporary = if comparison.new_temporary_parts(group).next().is_some() { &group.temporary[..] } else { &[] };
         if starts && release.reference.recipe.is_some() || !temporary.is_empty() || restricted.contains(&group.name) {
-            check.secrets = secrets::Values::of(after, &release.reference);
+            check.secrets = secrets::Values::of(context, after, &release.reference);
             let proven = comparison.before.group(&group.name).and_then(|old| old.settled.as_ref());
             let found = check.group(after, &group.name, &release, proven, temporary).await;
             notes.extend(found.map_err(|error| error.in_group(&group.name))?.into_iter().take(NOTES_MAX));
@@ -84,6 +88,7 @@ pub(crate) async fn check(
             }
         }
     }
+    notes.extend(check.misfits.into_iter().take(secrets::WARNINGS_MAX));
     Ok((notes, foreseen))
 }
 
@@ -213,7 +218,7 @@ impl Check<'_, '_> {
             let composition = Composition::new(&layers)?;
             Ok((first_error(&composition, judges_settings), secrets.map(|it| it.check(&composition, is_complete))))
         };
-        let (first_error, labels) = match heavy(examine).await.map_err(ChangeError::unchecked)? {
+        let (first_error, (labels, misfits)) = match heavy(examine).await.map_err(ChangeError::unchecked)? {
             Ok((first_error, secrets)) => {
                 (first_error.filter(|_| is_complete), secrets.transpose()?.unwrap_or_default())
             }
@@ -222,6 +227,7 @@ impl Check<'_, '_> {
             }
             Err(error) => return Err(ChangeError::invalid("/parts", error)),
         };
+        self.misfits.extend(misfits);
         let note = labels.first().map(|(key, origin)| {
             format!(
                 "the label {key} on {origin} decides where a secret goes, so agents that only report it get nothing"

@@ -9,6 +9,7 @@ use ampora_fleet::proposal::{Entry, Origin, Proposal};
 use ampora_ids::{BodyHash, ConfigHash, InstanceUid, NodeId};
 use ampora_proto::config::{File, Files};
 use ampora_raft::View;
+use ampora_secrets::Contents;
 use ampora_time::{FleetTime, WallTime};
 use futures_util::future::BoxFuture;
 use serde_json::Value;
@@ -40,6 +41,7 @@ pub trait Bodies: Sync {
 }
 
 /// The inputs of a change, apart from the fleet and the request.
+#[derive(Clone)]
 pub struct ChangeContext<'a> {
     /// The stored bodies.
     pub bodies: &'a dyn Bodies,
@@ -57,6 +59,8 @@ pub struct ChangeContext<'a> {
     pub agents_enroll: bool,
     /// Whether this node lacks the secrets key, and so cannot offer files that have a secret.
     pub lacks_secrets_key: bool,
+    /// The values and keys of a committed state of the fleet.
+    pub secrets: Arc<Contents>,
     /// The agents whose restart would discard a stuck queue.
     pub stuck_agents: Arc<BTreeSet<InstanceUid>>,
 }

@@ -77,7 +77,7 @@ impl ChangeContext<'_> {
         let comparison = Comparison::new(&view.fleet, &after.fleet, &request.change);
         secrets::check_invited(&comparison)?;
         quarantines::check(&comparison).await?;
-        let (notes, foreseen) = combinations::check(&mut renderer, &request, &comparison).await?;
+        let (notes, foreseen) = combinations::check(self, &mut renderer, &request, &comparison).await?;
         let subject = outcome.group.as_ref().map(|group| &group.name).filter(|name| comparison.groups.contains(name));
         let subject = subject.and_then(|name| foreseen.group(name)).map(Arc::as_ref);
         let (impact, matches, counts) = measure(&comparison, &foreseen, subject).await;

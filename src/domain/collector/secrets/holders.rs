@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ampora_proto::config::Files;
 
 use super::connections::{Connections, HostProblem};
+use super::forms::Form;
 use crate::check::{self, walk};
 use crate::references::{self, ValueKind};
 use crate::template::Place;
@@ -26,6 +27,8 @@ pub struct SecretUse {
     pub component: String,
     /// The line on which the secret becomes a label of the agent. Labels must stay as agents report them, so no secret may.
     pub as_label: Option<Place>,
+    /// The forms that the settings with the reference demand, each with its first line.
+    pub forms: BTreeMap<Form, Place>,
     connections: Arc<Connections>,
 }
 
@@ -180,6 +183,7 @@ fn follow(
     for (index, component) in components.iter().enumerate() {
         let secrets = secrets(component.settings, |_| true);
         let labels = self::secrets(component.settings, |path| becomes_label(component, path));
+        let forms = forms(component.settings);
         let (mut pending, mut holders) = (Vec::from_iter((!secrets.is_empty()).then_some(index)), BTreeSet::new());
         while let Some(index) = pending.pop() {
             if !holders.insert(index) {
@@ -197,6 +201,7 @@ fn follow(
                 place: place(*at),
                 component: format!("{}::{}", holder.section, holder.id).trim_end_matches(':').to_owned(),
                 as_label: labels.get(secret).copied().map(place),
+                forms: forms.get(secret).into_iter().flatten().map(|(form, at)| (*form, place(*at))).collect(),
                 connections: Arc::clone(connections),
             }));
         }
@@ -211,6 +216,21 @@ fn secrets(settings: &YamlNode, is_wanted: impl Fn(&[&str]) -> bool) -> BTreeMap
         let references = references::scan(node.text().unwrap_or_default());
         for secret in references.filter(|it| it.kind == ValueKind::Secret && is_wanted(path)) {
             found.entry(secret.name).or_insert(node.location);
+        }
+    });
+    found
+}
+
+/// Returns the forms that settings demand of each secret, with the first position of each.
+fn forms(settings: &YamlNode) -> BTreeMap<&str, BTreeMap<Form, SourceRange>> {
+    let mut found = BTreeMap::<_, BTreeMap<_, _>>::new();
+    walk(settings, &mut Vec::new(), &mut |path, node| {
+        let text = node.text().unwrap_or_default();
+        let mut form = None;
+        for secret in references::scan(text).filter(|it| it.kind == ValueKind::Secret) {
+            let is_whole = || text.trim().rfind("${") == Some(0) && text.trim().ends_with('}');
+            let form = *form.get_or_insert_with(|| Form::at(path, is_whole()));
+            found.entry(secret.name).or_default().entry(form).or_insert(node.location);
         }
     });
     found

@@ -136,3 +136,33 @@ fn a_variable_is_a_plain_secret_if_it_is_used_as_one_and_holds_no_reference() {
     let names = plain_secret_variables(&files.unwrap(), &values.map(|(k, v)| (k.into(), v.into())).into());
     assert_eq!(names.iter().map(|name| &**name).collect::<Vec<_>>(), ["db", "inner", "random"]);
 }
+
+#[test]
+fn a_value_must_have_the_form_that_its_setting_demands() {
+    let pem = "-----BEGIN CERTIFICATE-----\nMIIE\n-----END CERTIFICATE-----\n";
+    for (settings, value, flaw) in [
+        ("headers: {a: 'Basic ${ampora:secret.s}'}", "dXNlcjpw\nYXNz", Some("line break")),
+        ("headers: [{name: a, value: '@'}]", "a-token\r", Some("line break")),
+        ("headers::a: '@'", "\u{feff}a-token", Some("byte order mark")),
+        ("headers: {a: '@'}", "a\0t\0o\0k\0", Some("control character")),
+        ("headers: {a: '@'}", "a\u{a0}token", Some("outside ASCII")),
+        ("headers: {a: '@'}", "Bearer a-token", None),
+        ("endpoint: 'https://a.example/${ampora:secret.s}'", "a-token ", Some("space")),
+        ("api: {key: '@'}", "a-token\n", Some("line break")),
+        ("note: '@', token: '@'", "a-token\n", Some("line break")),
+        ("password: '@'", "a pässword", None),
+        ("private_key: '@'", pem, None),
+        ("tls: {cert_pem: '@'}", pem, None),
+        ("tls: {cert_pem: '@'}", &pem.replace('\n', "\\n"), Some("not in PEM")),
+        ("tls: {cert_pem: '@'}", "LS0tLS1CRUdJTi", Some("not in PEM")),
+        ("tls: {cert_pem: \"-----BEGIN A-----\\n${ampora:secret.s}\"}", "MIIE\nMIIE", None),
+    ] {
+        let uses = uses_in(&format!("exporters: {{otlp: {{{settings}}}}}"));
+        let found = uses[0].forms.keys().find_map(|form| form.flaw(value));
+        assert_eq!(
+            found.map(|it| flaw.is_some_and(|flaw| it.contains(flaw))),
+            flaw.map(|_| true),
+            "{settings}: {found:?}"
+        );
+    }
+}

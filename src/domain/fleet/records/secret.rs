@@ -41,8 +41,8 @@ impl Secret {
     }
 }
 
-/// One value of a secret. It is kept while a release uses it, even if the secret has been deleted, because agents may
-/// still report it.
+/// One value of a secret. It is kept while a release uses it, and then while there is room, even if the secret has been
+/// deleted, because agents may still report it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretValue {
     /// The identity.

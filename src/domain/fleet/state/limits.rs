@@ -364,6 +364,9 @@ pub const SECRETS_MAX: usize = 1_000;
 /// The maximum number of current and earlier values of all secrets. Every node keeps them in memory.
 pub const SECRET_VALUES_MAX: usize = 4_000;
 
+/// The number of values up to which those that no release uses are kept, because a host may still have them.
+pub const SECRET_VALUES_KEPT: usize = SECRET_VALUES_MAX - SECRETS_MAX;
+
 /// The maximum size of the value of a secret. A private key with its certificates fits.
 pub const SECRET_BYTES_MAX: usize = 16 * 1024;
 

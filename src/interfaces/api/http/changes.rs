@@ -19,7 +19,7 @@ use crate::Api;
 impl Api {
     /// Returns the context for a change that `origin` makes now.
     pub(crate) fn change_context(&self, origin: Origin) -> ChangeContext<'_> {
-        let now = self.backend.now();
+        let (now, fleet) = (self.backend.now(), self.backend.view().fleet);
         ChangeContext {
             bodies: self,
             origin,
@@ -28,7 +28,8 @@ impl Api {
             hides_secrets: false,
             chooses_versions: false,
             agents_enroll: self.settings.agents_enroll,
-            lacks_secrets_key: self.backend.vault().missing_key(&self.backend.view().fleet).is_some(),
+            lacks_secrets_key: self.backend.vault().missing_key(&fleet).is_some(),
+            secrets: self.backend.vault().contents(&fleet),
             stuck_agents: Arc::clone(&self.backend.flow().standings.stuck),
         }
     }

@@ -27,7 +27,7 @@ pub(crate) struct Draft {
     comment: Arc<str>,
     /// The description, still without the effect.
     description: Description,
-    /// A keyed digest of the value that the change gives a secret.
+    /// A keyed digest of the values that the change gives secrets.
     pub(crate) secret: Option<[u8; 32]>,
 }
 

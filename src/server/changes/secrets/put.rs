@@ -1,66 +1,89 @@
-//! Turns a request for a secret into one change: the encrypted value, and a new release for each group that uses it.
+//! Turns a request for secrets into one change: the encrypted values, and one new release for each group that uses any.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::secrets as rest;
 use ampora_fleet::proposal::{Edit, PutSecret};
-use ampora_fleet::records::Group;
+use ampora_fleet::records::{Group, ReleaseRef};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::SECRET_BYTES_MAX;
 use ampora_raft::View;
 use ampora_redact::REPLACEMENT;
-use ampora_secrets::Vault;
+use ampora_secrets::{Contents, Vault};
 use futures_util::future::BoxFuture;
 
 use crate::groups::normalize_addresses;
+use crate::names::validate_name;
 use crate::{ChangeContext, ChangeError, Planned, RequestedChange};
 
 /// The size of the shortest value. A shorter one cannot be told from ordinary text in the reports of agents.
 const VALUE_BYTES_MIN: usize = 8;
 
-/// A valid request to create or change a secret.
+/// The maximum number of secrets in one request.
+const SECRETS_MAX: usize = 100;
+
+/// A valid request to create or change secrets.
 #[derive(Debug)]
 pub struct SecretRequest {
-    name: Arc<str>,
-    body: rest::PutSecret,
+    secrets: Vec<NamedSecret>,
     query: ChangeQuery,
 }
 
+/// The request for one secret.
+#[derive(Debug)]
+struct NamedSecret {
+    name: Arc<str>,
+    body: rest::PutSecret,
+    /// The place of `body` in the request.
+    pointer: String,
+}
+
 impl SecretRequest {
-    /// Validates a request.
+    /// Validates a request for one secret.
     ///
     /// # Errors
     /// Fails if the value or a host is not valid. The error does not quote the value.
-    pub fn new(name: Arc<str>, mut body: rest::PutSecret, query: ChangeQuery) -> Result<Self, ChangeError> {
-        body.hosts = body.hosts.map(|hosts| normalize_addresses(hosts, "/hosts")).transpose()?;
-        let detail = match body.value.as_deref() {
-            Some(value) if !(VALUE_BYTES_MIN..=SECRET_BYTES_MAX).contains(&value.len()) => {
-                format!("a value must have {VALUE_BYTES_MIN} to {SECRET_BYTES_MAX} bytes")
-            }
-            Some(value) if value.starts_with(['\t', '\n']) => "a value cannot start with a tab or a line break".into(),
-            Some(REPLACEMENT) => format!("the value is the redaction marker {REPLACEMENT}"),
-            Some(_) | None => return Ok(Self { name, body, query }),
-        };
-        Err(ChangeError::invalid("/value", detail))
+    pub fn one(name: Arc<str>, body: rest::PutSecret, query: ChangeQuery) -> Result<Self, ChangeError> {
+        Ok(Self { secrets: vec![NamedSecret::new(name, body, String::new())?], query })
+    }
+
+    /// Validates a request for several secrets.
+    ///
+    /// # Errors
+    /// Fails like [`Self::one`], or if a name or the number of secrets is not valid.
+    pub fn several(body: rest::PutSecrets, query: ChangeQuery) -> Result<Self, ChangeError> {
+        if !(1..=SECRETS_MAX).contains(&body.secrets.len()) {
+            return Err(ChangeError::invalid("/secrets", format!("a request can change 1 to {SECRETS_MAX} secrets")));
+        }
+        let secrets = body
+            .secrets
+            .into_iter()
+            .map(|(name, body)| NamedSecret::new(validate_name(&name, "/secrets")?, body, format!("/secrets/{name}")));
+        Ok(Self { secrets: secrets.collect::<Result<_, _>>()?, query })
+    }
+
+    /// Iterates over the team, if the request names it, and the name of each secret.
+    pub fn names(&self) -> impl Iterator<Item = (Option<&Arc<str>>, &Arc<str>)> {
+        self.secrets.iter().map(|secret| (secret.body.team.as_ref(), &secret.name))
     }
 
     /// Plans the request like [`ChangeContext::plan`].
     ///
     /// # Errors
-    /// Fails if the node lacks the secrets key, if a needed value is omitted, or if a group cannot use the secret as it
+    /// Fails if the node lacks the secrets key, if a needed value is omitted, or if a group cannot use a secret as it
     /// would be.
     pub fn plan<'a>(
         &'a self,
         context: &'a ChangeContext<'a>,
         view: &'a View,
-        vault: &'a Vault,
     ) -> BoxFuture<'a, Result<Planned, ChangeError>> {
         Box::pin(async move {
             if view.fleet.keyring().key.is_some() {
-                let mut planned = context.plan(view, self.to_change(context, &view.fleet, vault)?).await?;
-                if let Some((draft, value)) = planned.draft.as_mut().zip(self.body.value.as_deref()) {
-                    draft.secret = Some(vault.contents(&view.fleet).digest(view.fleet.keyring(), value.as_bytes())?);
+                let mut planned = context.plan(view, self.to_change(context, &view.fleet)?).await?;
+                if let Some(draft) = &mut planned.draft {
+                    draft.secret = self.digest(&context.secrets, &view.fleet)?;
                 }
                 return Ok(planned);
             }
@@ -68,44 +91,94 @@ impl SecretRequest {
             let vault = Vault::default();
             let keyring = vault.new_keyring(&view.fleet).map_err(ChangeError::unchecked)?;
             let (view, _) = context.apply_to_copy(view, &keyring.into())?;
-            context.plan(&view, self.to_change(context, &view.fleet, &vault)?).await
+            let context = ChangeContext { secrets: vault.contents(&view.fleet), ..context.clone() };
+            context.plan(&view, self.to_change(&context, &view.fleet)?).await
         })
     }
 
-    fn to_change(
-        &self,
-        context: &ChangeContext<'_>,
-        fleet: &Fleet,
-        vault: &Vault,
-    ) -> Result<RequestedChange, ChangeError> {
-        let (name, rest::PutSecret { value, hosts, revoke_old, team }) = (&self.name, &self.body);
+    /// Returns a keyed digest of all values; `None` if the request has none.
+    fn digest(&self, contents: &Contents, fleet: &Fleet) -> Result<Option<[u8; 32]>, ChangeError> {
+        let values: Vec<_> =
+            self.secrets.iter().map(|it| it.body.value.as_deref().unwrap_or_default().as_bytes()).collect();
+        // UTF-8 lacks the separator.
+        let joined = values.iter().any(|value| !value.is_empty()).then(|| values.join(&0xff));
+        Ok(joined.map(|joined| contents.digest(fleet.keyring(), &joined)).transpose()?)
+    }
+
+    fn to_change(&self, context: &ChangeContext<'_>, fleet: &Fleet) -> Result<RequestedChange, ChangeError> {
+        if self.secrets.len() > 1 && !fleet.has_controls() {
+            return Err(ChangeError::NeedsUpgrade);
+        }
+        let puts = self.secrets.iter().map(|it| it.to_put(context, fleet)).collect::<Result<Vec<_>, _>>()?;
+        // For each group, its secrets that are given a value or revoked, and whether one of them needs a new release.
+        let mut users = BTreeMap::<_, (&Group, Vec<_>, bool)>::new();
+        let given = self.secrets.iter().zip(&puts).filter(|(it, put)| it.body.value.is_some() || put.revokes_old);
+        for put in given.map(|(_, put)| put) {
+            for group in fleet.groups_using(put.team.as_ref(), &put.name) {
+                // The same value still reaches a group that a rollback has left with a revoked one.
+                let used = fleet.target_release(group).and_then(|release| release.secret(&put.name));
+                let (_, names, is_due) = users.entry(&group.name).or_insert((group, Vec::new(), false));
+                *is_due |= put.value.is_some() || put.revokes_old || used.is_some_and(|id| !fleet.may_offer_value(id));
+                names.push(&put.name);
+            }
+        }
+        let mut renewals = Vec::new();
+        for (group, names, is_due) in users.into_values() {
+            if is_due || names.len() > 1 && !has_tried_together(fleet, group, &names) {
+                let renewal = |secret| Edit::RenewSecret { group: Arc::clone(&group.name), secret: Arc::clone(secret) };
+                renewals.extend(names.into_iter().map(renewal));
+            }
+        }
+        RequestedChange::new(puts.iter().cloned().map(Edit::PutSecret).chain(renewals).collect(), &self.query)
+    }
+}
+
+/// Returns `true` if a group has, or has gone back from, a release with the current values of all these secrets. Values
+/// that have failed one by one may well work together.
+fn has_tried_together(fleet: &Fleet, group: &Group, names: &[&Arc<str>]) -> bool {
+    let has_all = |release: &ReleaseRef| {
+        let mut used = names.iter().filter(|name| release.uses_secret(name)).peekable();
+        used.peek().is_some()
+            && used.all(|name| release.secret(name) == fleet.secret(group.team.as_ref(), name).map(|it| it.value))
+    };
+    let quarantined = fleet.quarantines(&group.name).iter().map(|it| &it.release);
+    let withdrawn = group.withdrawn.and_then(|id| fleet.release(id)).map(|it| &it.reference);
+    group.assigned.iter().chain(quarantined).chain(withdrawn).any(has_all)
+}
+
+impl NamedSecret {
+    fn new(name: Arc<str>, mut body: rest::PutSecret, pointer: String) -> Result<Self, ChangeError> {
+        body.hosts = body.hosts.map(|hosts| normalize_addresses(hosts, &format!("{pointer}/hosts"))).transpose()?;
+        let detail = match body.value.as_deref() {
+            Some(value) if !(VALUE_BYTES_MIN..=SECRET_BYTES_MAX).contains(&value.len()) => {
+                format!("a value must have {VALUE_BYTES_MIN} to {SECRET_BYTES_MAX} bytes")
+            }
+            Some(value) if value.starts_with(['\t', '\n']) => "a value cannot start with a tab or a line break".into(),
+            Some(REPLACEMENT) => format!("the value is the redaction marker {REPLACEMENT}"),
+            Some(_) | None => return Ok(Self { name, body, pointer }),
+        };
+        Err(ChangeError::invalid(format!("{pointer}/value"), detail))
+    }
+
+    /// Returns the edit, which has a value only if that is new.
+    fn to_put(&self, context: &ChangeContext<'_>, fleet: &Fleet) -> Result<PutSecret, ChangeError> {
+        let Self { name, body: rest::PutSecret { value, hosts, revoke_old, team }, pointer } = self;
         let team = team.as_ref().or(fleet.scope());
-        let (stored, contents) =
-            (fleet.secret(team, name).and_then(|it| fleet.secret_value(it.value)), vault.contents(fleet));
+        let stored = fleet.secret(team, name).and_then(|it| fleet.secret_value(it.value));
         if value.is_none() && stored.is_none_or(|stored| hosts.as_ref().is_some_and(|new| stored.is_narrower_than(new)))
         {
-            return Err(ChangeError::invalid("/value", "a new secret needs a value, and so does a further host"));
+            let detail = "a new secret needs a value, and so does a further host";
+            return Err(ChangeError::invalid(format!("{pointer}/value"), detail));
         }
         // A viewer's dry run must not confirm a guess.
-        let current = stored.filter(|_| !context.hides_secrets).and_then(|stored| contents.value(stored.id));
-        let new = value.as_deref().filter(|value| current.is_none_or(|current| **current != **value));
-        // The same value still reaches a group that a rollback has left with a revoked one.
-        let is_stuck = |group: &Group| {
-            let used = fleet.target_release(group).and_then(|release| release.secret(name));
-            value.is_some() && used.is_some_and(|id| !fleet.may_offer_value(id))
-        };
-        let users = fleet.groups_using(team, name).filter(|group| new.is_some() || *revoke_old || is_stuck(group));
-        let value = new.map(|value| contents.seal(fleet.keyring(), name, value)).transpose()?;
-        let renewals =
-            users.map(|group| Edit::RenewSecret { group: Arc::clone(&group.name), secret: Arc::clone(name) });
-        let renewals: Vec<_> = renewals.collect();
-        let put = PutSecret {
+        let current = stored.filter(|_| !context.hides_secrets).and_then(|stored| context.secrets.open(stored));
+        let new = value.as_deref().filter(|value| current.as_deref() != Some(value));
+        Ok(PutSecret {
             name: Arc::clone(name),
             team: team.cloned(),
-            value,
+            value: new.map(|value| context.secrets.seal(fleet.keyring(), name, value)).transpose()?,
             hosts: hosts.clone(),
             revokes_old: *revoke_old,
-        };
-        RequestedChange::new(std::iter::once(Edit::PutSecret(put)).chain(renewals).collect(), &self.query)
+        })
     }
 }

@@ -1,4 +1,4 @@
-//! Checks the uses of secrets in files and releases. No check reads a value.
+//! Checks the uses of secrets in files and releases. No message reveals a value.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::groups::group_version;
 use crate::{ChangeContext, ChangeError};
 
 /// The maximum number of warnings about one change.
-const WARNINGS_MAX: usize = 20;
+pub(crate) const WARNINGS_MAX: usize = 20;
 
 /// Returns the values of a team's secrets to which a version refers: those of `kept` where possible, and else the
 /// current ones.
@@ -64,20 +64,24 @@ fn at_line(line: usize, detail: &str) -> ProblemDetail {
     ProblemDetail { line: Some(line as u64), detail: detail.to_owned(), ..ProblemDetail::default() }
 }
 
-/// The values that a release uses, without their text.
+/// The values that a release uses, each with its text if this node can read it.
 #[derive(Clone, Default)]
-pub(crate) struct Values(Vec<Arc<SecretValue>>);
+pub(crate) struct Values(Vec<(Arc<SecretValue>, Option<Arc<str>>)>);
+
+/// The labels in the endpoints that get a secret, and the warnings of values that do not fit their settings.
+type Findings = (Vec<(String, Origin)>, Vec<String>);
 
 impl Values {
-    pub(crate) fn of(fleet: &Fleet, release: &ReleaseRef) -> Self {
+    pub(crate) fn of(context: &ChangeContext<'_>, fleet: &Fleet, release: &ReleaseRef) -> Self {
         let ids: BTreeSet<_> = release.secret_values().collect();
-        Self(ids.into_iter().filter_map(|id| fleet.secret_value(id).cloned()).collect())
+        let values = ids.into_iter().filter_map(|id| fleet.secret_value(id));
+        Self(values.map(|value| (Arc::clone(value), context.secrets.open(value))).collect())
     }
 
     /// Checks that the values can stand where files have them. Unless the files are complete, they may lack an endpoint.
-    /// Returns the labels in the endpoints that get a secret.
-    pub(crate) fn check(&self, files: &Composition, is_complete: bool) -> Result<Vec<(String, Origin)>, ChangeError> {
-        let value = |name: &str| self.0.iter().find(|value| *value.secret == *name);
+    pub(crate) fn check(&self, files: &Composition, is_complete: bool) -> Result<Findings, ChangeError> {
+        let find = |name: &str| self.0.iter().find(|(value, _)| *value.secret == *name);
+        let value = |name: &str| find(name).map(|(value, _)| value);
         match files.check_hosts(|name| value(name).map_or(&[], |value| &value.hosts)) {
             Err(CompositionError::Host(_, error)) if !is_complete && error.problem == HostProblem::NoEndpoint => {}
             Err(CompositionError::Host(origin, error)) => {
@@ -93,7 +97,11 @@ impl Values {
             ValueKind::Label | ValueKind::Variable => Some(String::new()),
         });
         filled.map_err(|error| ChangeError::invalid("", error))?;
-        Ok(files.endpoint_labels().map(|(key, origin)| (key.to_owned(), origin)).collect())
+        let misfits = files.secret_forms().filter_map(|(name, form, origin)| {
+            let flaw = form.flaw(find(name)?.1.as_ref()?)?;
+            Some(format!("the value of the secret {name} {flaw}, so collectors probably cannot use it on {origin}"))
+        });
+        Ok((files.endpoint_labels().map(|(key, origin)| (key.to_owned(), origin)).collect(), misfits.collect()))
     }
 }
 

@@ -42,6 +42,8 @@ struct Session<'a> {
     /// The groups whose rollouts may have to start or end, by name.
     intents: BTreeMap<Arc<str>, Intent>,
     arrivals: BTreeMap<&'a str, &'a Arrival>,
+    /// The secrets that each group has yet to renew.
+    renewals: BTreeMap<&'a str, Vec<&'a Arc<str>>>,
 }
 
 impl Command for Change {
@@ -86,7 +88,8 @@ impl Fleet {
         let arrivals = edits
             .iter()
             .filter_map(|edit| if let Edit::Arrive(arrival) = edit { Some((&*arrival.group, arrival)) } else { None });
-        let mut session = Session { change, before, intents: BTreeMap::new(), arrivals: arrivals.collect() };
+        let (arrivals, renewals) = (arrivals.collect(), renew_secret::by_group(&edits));
+        let mut session = Session { change, before, intents: BTreeMap::new(), arrivals, renewals };
         self.check_invited(change, &edits)?;
         self.note_renames(&mut session, &edits);
         let mut audited = Vec::new();
@@ -107,7 +110,7 @@ impl Fleet {
         if is_effective {
             self.meta_mut().last_change = cx.index;
             self.drop_unused_releases(cx, session.intents.len());
-            self.drop_unused_values(cx);
+            self.drop_unused_values(cx, before);
             self.drop_old_rollouts(cx, session.intents.len());
         }
         if is_effective || change.staged.is_some() {

@@ -1,18 +1,32 @@
-//! Gives a group the current value of a secret. The group keeps its versions, variables and parts.
+//! Gives a group the current values of secrets. The group keeps its versions, variables and parts.
 //!
 //! A secret's change neither resumes nor hurries the rollout of something else, unless the operator names that rollout.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Session;
 use super::edit_group::assign;
 use super::roll_out::Cause;
+use super::{Edit, Session};
 use crate::outcome::Rejection;
 use crate::records::{AuditAction, Group, Quarantined, Release, ReleaseRef, Rollout, RolloutState};
 use crate::state::Fleet;
 use crate::state::context::Context;
 
+/// Returns the secrets that edits renew, by group.
+pub(super) fn by_group<'a>(edits: &[&'a Edit]) -> BTreeMap<&'a str, Vec<&'a Arc<str>>> {
+    let mut renewals = BTreeMap::<_, Vec<_>>::new();
+    for edit in edits {
+        if let Edit::RenewSecret { group, secret } = edit {
+            renewals.entry(&**group).or_default().push(secret);
+        }
+    }
+    renewals
+}
+
 impl Fleet {
+    /// Applies one edit, together with the later ones of its group. A release with only some of the new values may be
+    /// quarantined, and must not exist even between two edits.
     pub(super) fn renew_secret(
         &mut self,
         cx: &mut Context<'_>,
@@ -20,23 +34,39 @@ impl Fleet {
         name: &Arc<str>,
         secret: &Arc<str>,
     ) -> Result<(), Rejection> {
+        let secrets = if self.has_controls() { session.renewals.remove(&**name) } else { Some(vec![secret]) };
+        secrets.map_or(Ok(()), |secrets| self.renew_secrets(cx, session, name, &secrets))
+    }
+
+    fn renew_secrets(
+        &mut self,
+        cx: &mut Context<'_>,
+        session: &mut Session<'_>,
+        name: &Arc<str>,
+        secrets: &[&Arc<str>],
+    ) -> Result<(), Rejection> {
         let mut group = self.group_at_revision(name, None)?;
-        let value =
-            self.secret(group.team.as_ref(), secret).ok_or_else(|| Rejection::UnknownSecret(Arc::clone(secret)))?.value;
-        let key = self.meta.hash_key;
-        let renew = |release: &ReleaseRef| release.clone().with_secret(secret, value, key);
+        let current = secrets.iter().map(|secret| match self.secret(group.team.as_ref(), secret) {
+            Some(stored) => Ok((*secret, stored.value)),
+            None => Err(Rejection::UnknownSecret(Arc::clone(secret))),
+        });
+        let (current, key) = (current.collect::<Result<Vec<_>, _>>()?, self.meta.hash_key);
+        let renew = |release: &ReleaseRef| {
+            current.iter().fold(release.clone(), |release, (secret, value)| release.with_secret(secret, *value, key))
+        };
+        let uses_any = |release: &&ReleaseRef| secrets.iter().any(|secret| release.uses_secret(secret));
         // If the assigned release is quarantined, the value goes into the one that agents run, unless that has no use for it.
-        let kept = self.target_release(&group).into_iter().chain(&group.assigned).find(|it| it.uses_secret(secret));
+        let kept = self.target_release(&group).into_iter().chain(&group.assigned).find(uses_any);
         let Some((kept, stored)) = kept.and_then(|kept| Some((kept.clone(), self.releases.get(&kept.id)?))) else {
-            return self.rely_on_open_rollout(session, &group, secret, renew);
+            return self.rely_on_open_rollout(session, &group, secrets, renew);
         };
         let renewed = Release { reference: renew(&kept), variables: stored.variables.clone() };
-        if self.quarantine(name, renewed.reference.id).is_some() && self.revokes(session, &kept, secret) {
+        if self.quarantine(name, renewed.reference.id).is_some() && self.revokes(session, &kept, secrets) {
             // The current value has failed here, so the group would be left without one.
             return Err(Rejection::VersionQuarantined(Arc::clone(name)));
         }
         if renewed.reference.id == kept.id || group.assigned.as_ref().is_some_and(|it| it.id == renewed.reference.id) {
-            return self.rely_on_open_rollout(session, &group, secret, renew);
+            return self.rely_on_open_rollout(session, &group, secrets, renew);
         }
         if let Some(open) = self.unrelated_rollout(session, &group, renew)
             && (open.state == RolloutState::Paused || session.change.now.is_some() && open.staged_plan().is_some())
@@ -47,7 +77,8 @@ impl Fleet {
         // A release that was stopped while it had the working value is at fault itself. `apply` must not bring it back
         // with the new one.
         let is_at_fault = |it: &ReleaseRef| {
-            it.secret(secret) == kept.secret(secret) && it.uses_secret(secret) && it.hash != kept.hash
+            let mut used = secrets.iter().filter(|secret| it.uses_secret(secret));
+            used.all(|secret| it.secret(secret) == kept.secret(secret)) && uses_any(&it) && it.hash != kept.hash
         };
         let quarantines = self.quarantines(name).iter().filter(|it| is_at_fault(&it.release)).cloned();
         for quarantine in quarantines.collect::<Vec<_>>() {
@@ -76,16 +107,18 @@ impl Fleet {
         &self,
         session: &mut Session<'_>,
         group: &Group,
-        secret: &str,
+        secrets: &[&Arc<str>],
         renew: impl Fn(&ReleaseRef) -> ReleaseRef,
     ) -> Result<(), Rejection> {
-        let is_revoked = |it: &&ReleaseRef| it.secret(secret).is_some_and(|id| !self.may_offer_value(id));
+        let is_revoked = |it: &&ReleaseRef| {
+            secrets.iter().filter_map(|secret| it.secret(secret)).any(|id| !self.may_offer_value(id))
+        };
         let open = self.open_rollout(&group.name).filter(|open| open.is_under_way());
         let Some(settled) = group.settled.as_ref().filter(is_revoked).filter(|_| open.is_some()) else {
             return Ok(());
         };
         if let Some(open) = self.unrelated_rollout(session, group, renew)
-            && (session.change.now.is_some() || self.revokes(session, settled, secret))
+            && (session.change.now.is_some() || self.revokes(session, settled, secrets))
         {
             return Err(blocked_by(open));
         }
@@ -93,8 +126,8 @@ impl Fleet {
         Ok(())
     }
 
-    /// Returns the rollout that is under way in a group, if it changes more than the value of the secret, and the operator
-    /// has not named it. `renew` gives a release the current value.
+    /// Returns the rollout that is under way in a group, if it changes more than the values of the secrets, and
+    /// the operator has not named it. `renew` gives a release the current values.
     fn unrelated_rollout(
         &self,
         session: &Session<'_>,
@@ -107,9 +140,10 @@ impl Fleet {
         })
     }
 
-    /// Returns `true` if the change revokes the value that a release has for a secret.
-    fn revokes(&self, session: &Session<'_>, release: &ReleaseRef, secret: &str) -> bool {
-        release.secret(secret).is_some_and(|id| session.before.may_offer_value(id) && !self.may_offer_value(id))
+    /// Returns `true` if the change revokes the value that a release has for one of the secrets.
+    fn revokes(&self, session: &Session<'_>, release: &ReleaseRef, secrets: &[&Arc<str>]) -> bool {
+        let mut values = secrets.iter().filter_map(|secret| release.secret(secret));
+        values.any(|id| session.before.may_offer_value(id) && !self.may_offer_value(id))
     }
 }
 

@@ -88,7 +88,8 @@ pub enum Edit {
         /// Its team; `None` for that of the proposer.
         team: Option<Arc<str>>,
     },
-    /// Assigns a group its release again, with the current value of a secret.
+    /// Assigns a group its release again, with the current value of a secret. From feature level 2 on, all such edits
+    /// of one group make one release.
     RenewSecret {
         /// The group.
         group: Arc<str>,

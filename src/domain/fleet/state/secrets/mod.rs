@@ -1,16 +1,17 @@
-//! Reads secrets, and keeps their values while releases use them. A [`Change`](crate::proposal::Change) edits them.
+//! Reads secrets, and keeps their earlier values. A [`Change`](crate::proposal::Change) edits them.
 
 pub(crate) mod note_key_export;
 pub(crate) mod put_keyring;
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_ids::ValueId;
 
 use super::Fleet;
 use super::context::Context;
-use super::limits::RELEASES_STEP;
+use super::limits::{RELEASES_STEP, SECRET_VALUES_KEPT};
 use crate::records::{AgentRecord, Group, Keyring, ReleaseRef, Sealed, Secret, SecretValue};
 
 impl Fleet {
@@ -34,11 +35,12 @@ impl Fleet {
         self.secret_values.values()
     }
 
-    /// Iterates over everything that data keys have encrypted.
-    fn sealed(&self) -> impl Iterator<Item = &Sealed> {
+    /// Iterates over everything that data keys have encrypted, apart from the values in `left_out`.
+    fn sealed<'a>(&'a self, left_out: &'a BTreeSet<ValueId>) -> impl Iterator<Item = &'a Sealed> {
         let of_notifications = self.notifications.values().flat_map(|notification| notification.settings.sealed());
         let of_authorities = self.authorities().flat_map(|authority| &authority.key);
-        self.secret_values().map(|value| &value.sealed).chain(of_notifications).chain(of_authorities)
+        let values = self.secret_values().filter(|value| !left_out.contains(&value.id));
+        values.map(|value| &value.sealed).chain(of_notifications).chain(of_authorities)
     }
 
     /// Returns the encrypted keys.
@@ -83,8 +85,9 @@ impl Fleet {
     /// Returns `true` if an agent of a team may have been given a value. `agent` is its record, unless it is new.
     pub fn may_have_reached(&self, value: &SecretValue, team: &Arc<str>, agent: Option<&AgentRecord>) -> bool {
         let offers = |group: &Arc<Group>| {
-            let mut values = group.assigned.iter().chain(&group.settled).flat_map(ReleaseRef::secret_values);
-            group.admits(Some(team)) && values.any(|id| id == value.id)
+            // An agent that was forgotten may return with any earlier value of the group's secrets.
+            let mut releases = group.assigned.iter().chain(&group.settled).chain(&group.previous);
+            group.team.is_none() && group.admits(Some(team)) && releases.any(|it| it.uses_secret(&value.secret))
         };
         value.team.as_ref() == Some(team)
             || agent.is_some_and(|it| {
@@ -120,18 +123,44 @@ impl Fleet {
         of_groups.chain(of_rollouts)
     }
 
-    /// Removes some of the values that neither a secret nor a release has.
-    pub(in crate::state) fn drop_unused_values(&mut self, cx: &mut Context<'_>) {
+    /// Returns the values that neither a secret nor a release has.
+    fn unused_values(&self) -> BTreeSet<ValueId> {
+        let of_releases = self.releases.values().flat_map(|release| release.reference.secret_values());
+        let used: BTreeSet<_> = self.secrets.values().map(|secret| secret.value).chain(of_releases).collect();
+        self.secret_values().map(|value| value.id).filter(|id| !used.contains(id)).collect()
+    }
+
+    /// Removes some unused values, more than the entry has added to the fleet `before`.
+    ///
+    /// The fleet does not know all files that hosts still have, and nodes can only remove from reports the values that
+    /// they know. From feature level 2 on, a value is therefore kept until it is lost or its room is needed.
+    pub(in crate::state) fn drop_unused_values(&mut self, cx: &mut Context<'_>, before: &Self) {
         if self.secret_values.len() == self.secrets.len() {
             return;
         }
-        let of_releases = self.releases.values().flat_map(|release| release.reference.secret_values());
-        let used: BTreeSet<_> = self.secrets.values().map(|secret| secret.value).chain(of_releases).collect();
-        let unused = self.secret_values.values().map(|value| value.id).filter(|id| !used.contains(id));
-        for id in unused.take(RELEASES_STEP).collect::<Vec<_>>() {
+        let unused = self.unused_values();
+        let dropped: Vec<_> = if self.has_controls() {
+            let added = self.secret_values.len().saturating_sub(before.secret_values.len());
+            self.spare_values(&unused).into_iter().take(RELEASES_STEP + added).collect()
+        } else {
+            unused.into_iter().take(RELEASES_STEP).collect()
+        };
+        for id in dropped {
             self.secret_values.remove(cx, &id);
             self.revise_keyring(cx, Keyring::clone(&self.keyring));
         }
+    }
+
+    /// Returns the unused values that are lost, and then those beyond [`SECRET_VALUES_KEPT`]. The team that has most
+    /// gives up its oldest, so that no team can push out those of others.
+    fn spare_values(&self, unused: &BTreeSet<ValueId>) -> Vec<ValueId> {
+        let unused = unused.iter().filter_map(|id| self.secret_value(*id));
+        let (lost, mut kept): (Vec<_>, Vec<_>) = unused.partition(|value| self.keyring.has_lost(&value.sealed));
+        kept.sort_by_key(|value| Reverse(value.version));
+        sort_in_turns(&mut kept, |value| (&value.team, &value.secret));
+        sort_in_turns(&mut kept, |value| &value.team);
+        let excess = self.secret_values.len().saturating_sub(SECRET_VALUES_KEPT + lost.len());
+        lost.into_iter().chain(kept.into_iter().rev().take(excess)).map(|value| value.id).collect()
     }
 
     /// Stores the keyring with a new revision, from which nodes learn that they have to read the values again.
@@ -139,4 +168,13 @@ impl Fleet {
         let revision = self.keyring.revision.saturating_add(1);
         self.keyring.set(cx, Keyring { revision, ..keyring });
     }
+}
+
+/// Puts the first item of each owner first, then the second of each, and so on.
+fn sort_in_turns<T: Copy, K: Ord>(items: &mut Vec<T>, owner: impl Fn(T) -> K) {
+    let (mut counts, mut turns) = (BTreeMap::new(), BTreeMap::<usize, Vec<T>>::new());
+    for item in items.drain(..) {
+        turns.entry(*counts.entry(owner(item)).and_modify(|count| *count += 1).or_default()).or_default().push(item);
+    }
+    items.extend(turns.into_values().flatten());
 }

@@ -36,8 +36,15 @@ impl Command for PutKeyring {
             return Err(Rejection::ChangeOutdated);
         }
         let newest = self.data_keys.last().map(|(id, _)| *id);
-        let needed: BTreeSet<_> = fleet.sealed().map(|sealed| sealed.key).chain(newest).collect();
-        let data_keys: Vec<_> = self.data_keys.iter().filter(|(id, _)| needed.contains(id)).cloned().collect();
+        let keys_without = |left_out: BTreeSet<_>| -> Vec<_> {
+            let needed: BTreeSet<_> = fleet.sealed(&left_out).map(|sealed| sealed.key).chain(newest).collect();
+            self.data_keys.iter().filter(|(id, _)| needed.contains(id)).cloned().collect()
+        };
+        let mut data_keys = keys_without(BTreeSet::new());
+        if data_keys.len() > DATA_KEYS_MAX && fleet.has_controls() {
+            // Values that are only kept for the search in reports must not prevent a rotation.
+            data_keys = keys_without(fleet.unused_values());
+        }
         if data_keys.len() > DATA_KEYS_MAX {
             return Err(limit_reached("keys whose values are still in use", DATA_KEYS_MAX));
         } else if data_keys.iter().any(|(_, sealed)| sealed.bytes.len() > KEY_BYTES_MAX) {

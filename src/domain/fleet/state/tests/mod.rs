@@ -26,6 +26,7 @@ mod regions;
 mod restore;
 mod retention;
 mod search;
+mod secrets;
 mod sessions;
 
 use std::sync::Arc;

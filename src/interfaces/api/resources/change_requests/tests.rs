@@ -386,3 +386,23 @@ async fn a_request_counts_the_agents_of_each_stage() {
     let request = site.request("POST /rollouts", rollout).await;
     assert_eq!(request["groups"][0]["stage_agents"], json!([1, 2]));
 }
+
+#[tokio::test]
+async fn several_secrets_are_one_request() {
+    let site = Site::new("always").await;
+    site.app.apply(ampora_fleet::proposal::SetFeatureLevel { level: 2 }.into());
+    let pair = |cert: &str, key: &str| json!({"secrets": {"cert": {"value": cert}, "key": {"value": key}}});
+    site.make("POST /secrets", pair("first certificate", "first key")).await;
+    let uses = "extensions: {a: {cert: '${ampora:secret.cert}', key: '${ampora:secret.key}'}}\n";
+    site.app.upload_version("edge", &(sending_to("a.example") + uses)).await;
+    site.approved("PUT /groups/prod", version(4)).await;
+    site.settle();
+
+    let request = site.request("POST /secrets", pair("second certificate", "second key")).await;
+    assert_eq!(id(&site.request("POST /secrets", pair("second certificate", "second key")).await), id(&request));
+    assert_ne!(id(&site.request("POST /secrets", pair("second certificate", "third key")).await), id(&request));
+    site.answer("jonas", "approve", &request).await.ok(200);
+    let fleet = site.app.memory.view().fleet;
+    let values = fleet.open_rollout("prod").unwrap().to.secret_values();
+    assert_eq!(Vec::from_iter(values.map(|id| fleet.secret_value(id).unwrap().version)), [2, 2]);
+}

@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::secrets::{
-    self as rest, DELETE_SECRET, LIST_SECRETS, PUT_SECRET, SHOW_SECRET, SecretList, SecretQuery, SecretUser,
+    self as rest, ChangedSecrets, DELETE_SECRET, LIST_SECRETS, PUT_SECRET, PUT_SECRETS, SHOW_SECRET, SecretList,
+    SecretQuery, SecretUser,
 };
 use ampora_changes::names::validate_name;
 use ampora_changes::secrets::SecretRequest;
@@ -18,11 +19,11 @@ use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::Edit;
 use ampora_fleet::records::Secret;
 use ampora_fleet::state::Fleet;
-use ampora_secrets::Vault;
 use ampora_time::timestamp::rfc3339;
 use axum::Json;
 use axum::extract::State;
 use http::StatusCode;
+use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::Api;
@@ -42,6 +43,18 @@ pub(super) const RESOURCE: Resource = Resource {
     parameters: &[PathParameter::NAME],
 };
 
+/// The errors of a request that stores secrets.
+const PUT_ERRORS: &[Code] = &[
+    Code::InvalidParameter,
+    Code::RolloutOpen,
+    Code::SecretHost,
+    Code::SecretsKeyMissing,
+    Code::StageEmpty,
+    Code::TooManyAffected,
+    Code::ValidationFailed,
+    Code::VersionQuarantined,
+];
+
 fn routes() -> Vec<Route> {
     vec![
         Route::new(LIST_SECRETS, VIEWER, list).returns(200, "A page of results"),
@@ -55,16 +68,16 @@ fn routes() -> Vec<Route> {
             .returns(200, "The updated secret, or a preview with `dry_run`")
             .returns(201, "The new secret")
             .with_approval()
-            .errors(&[
-                Code::InvalidParameter,
-                Code::RolloutOpen,
-                Code::SecretHost,
-                Code::SecretsKeyMissing,
-                Code::StageEmpty,
-                Code::TooManyAffected,
-                Code::ValidationFailed,
-                Code::VersionQuarantined,
-            ]),
+            .errors(PUT_ERRORS),
+        Route::change(PUT_SECRETS, put_several)
+            .description(
+                "Each group gets one release with all new values, so no agent gets only some of them, and a rollback \
+                 restores all. Values that a group has only tried one by one are tried again together.",
+            )
+            .example(json!({"secrets": {"user": {"value": "an example user"}, "key": {"value": "an example key"}}}))
+            .returns(200, "The secrets, or a preview with `dry_run`")
+            .with_approval()
+            .errors(PUT_ERRORS),
         Route::write(DELETE_SECRET, OPERATOR, delete)
             .description("No value of the secret is offered again.")
             .returns(204, "The resource was deleted")
@@ -87,15 +100,12 @@ async fn show(
     find(&api.backend.view().fleet, query.team.as_ref(), &name).map(Json)
 }
 
-/// A request for a secret, with the keys that encrypt it.
-struct Put<'a>(SecretRequest, &'a Vault);
-
-impl Plannable for Put<'_> {
-    /// Whether the secret is new.
+impl Plannable for SecretRequest {
+    /// Whether a secret is new.
     type Report = bool;
 
     async fn plan(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, bool), Problem> {
-        let planned = self.0.plan(context, view, self.1).await?;
+        let planned = SecretRequest::plan(self, context, view).await?;
         let is_new = planned.after.fleet.secrets(None).count() > view.fleet.secrets(None).count();
         Ok((planned, is_new))
     }
@@ -105,35 +115,49 @@ async fn put(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
-    mut write: WriteRequest,
+    write: WriteRequest,
 ) -> Result<(StatusCode, Json<rest::Secret>), NotMade> {
     let (name, is_dry_run) = (validate_name(&name, "/path/name")?, query.is_dry_run());
-    let body: rest::PutSecret = write.json().map_err(|problem| {
-        // The parser's message may quote the value.
-        let detail = "the body can have the texts value and team, the list hosts and the flag revoke_old";
+    let request = SecretRequest::one(name, parse(&write, "the body")?, query)?;
+    let (ChangedSecrets { mut items, dry_run, effect }, is_new) = store(&api, write, &request, is_dry_run).await?;
+    let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
+    Ok((status, Json(rest::Secret { dry_run, effect: Some(effect), ..items.remove(0) })))
+}
+
+async fn put_several(
+    State(api): State<Api>,
+    QueryParams(query): QueryParams<ChangeQuery>,
+    write: WriteRequest,
+) -> Result<Json<ChangedSecrets>, NotMade> {
+    let is_dry_run = query.is_dry_run();
+    let request = SecretRequest::several(parse(&write, "the body needs the map secrets, in which each name")?, query)?;
+    Ok(Json(store(&api, write, &request, is_dry_run).await?.0))
+}
+
+/// Parses a body with values. The parser's message may quote one, so the problem says what `subject` can have instead.
+fn parse<T: DeserializeOwned>(write: &WriteRequest, subject: &str) -> Result<T, Problem> {
+    write.json().map_err(|problem| {
+        let detail = format!("{subject} can have the texts value and team, the list hosts and the flag revoke_old");
         if problem.code() == Code::ValidationFailed { Problem::new(Code::ValidationFailed, detail) } else { problem }
-    })?;
-    let team = body.team.clone();
-    let request = Put(SecretRequest::new(Arc::clone(&name), body, query)?, api.backend.vault());
-    if !is_dry_run {
-        key::prepare_to_encrypt(&api, &mut write).await?;
-    }
-    Ok(match run_change(&api, &write, &request, is_dry_run).await? {
-        Ran::Tried(planned, _) => {
-            let secret = find(&planned.after.fleet, team.as_ref(), &name)?;
-            (StatusCode::OK, Json(rest::Secret { dry_run: Some(true), effect: Some(planned.effect), ..secret }))
-        }
-        Ran::Made(made) => {
-            let status = if made.report == Some(true) { StatusCode::CREATED } else { StatusCode::OK };
-            (
-                status,
-                Json(rest::Secret {
-                    effect: Some(made.effect),
-                    ..find(&api.backend.view().fleet, team.as_ref(), &name)?
-                }),
-            )
-        }
     })
+}
+
+/// Runs a request. Returns one item for each of its secrets, and whether it has created any.
+async fn store(
+    api: &Api,
+    mut write: WriteRequest,
+    request: &SecretRequest,
+    is_dry_run: bool,
+) -> Result<(ChangedSecrets, bool), NotMade> {
+    if !is_dry_run {
+        key::prepare_to_encrypt(api, &mut write).await?;
+    }
+    let (view, effect, is_new) = match run_change(api, &write, request, is_dry_run).await? {
+        Ran::Tried(planned, _) => (planned.after, planned.effect, false),
+        Ran::Made(made) => (api.backend.view(), made.effect, made.report == Some(true)),
+    };
+    let items = request.names().map(|(team, name)| find(&view.fleet, team, name)).collect::<Result<_, _>>()?;
+    Ok((ChangedSecrets { items, dry_run: is_dry_run.then_some(true), effect }, is_new))
 }
 
 async fn delete(

@@ -1,8 +1,9 @@
 //! Tests of secrets as changes: their values, their hosts, and the way back.
 
 mod other_rollouts;
+mod several;
 
-use ampora_fleet::proposal::{PutKeyring, Step};
+use ampora_fleet::proposal::{PutKeyring, SetFeatureLevel, Step};
 use ampora_fleet::records::ConfigStatus;
 use ampora_fleet::rows::Row;
 use ampora_ids::{InstanceUid, KeyId};
@@ -346,4 +347,44 @@ async fn the_list_gives_each_secret_its_own_users() {
     let users: Vec<_> = list["items"].as_array().unwrap().iter().map(|it| &it["used_by"]).collect();
     let of_key = json!([{"group": "lab", "versions": [2]}, {"group": "prod", "versions": [1, 2]}]);
     assert_eq!(json!(users), json!([of_key, [{"group": "lab", "versions": [1]}], []]));
+}
+
+#[tokio::test]
+async fn a_value_that_does_not_fit_its_setting_is_named_whichever_of_them_changes() {
+    let (app, _) = app().await;
+    let notes = |answer: Value| {
+        assert!(!answer.to_string().contains("d3JhcHBlZA"), "{answer}");
+        answer["effect"]["notes"].to_string()
+    };
+    let wrapped = json!({"value": "d3JhcHBlZA\nd3JhcHBlZA"});
+    for query in ["?dry_run=true", ""] {
+        let notes = notes(put(&app, query, wrapped.clone()).await.ok(200));
+        assert!(notes.contains("secret key has a line break") && notes.contains("line 4"), "{notes}");
+    }
+    assert!(!notes(put(&app, "", json!({"value": "d3JhcHBlZA"})).await.ok(200)).contains("cannot use it"));
+
+    app.write(Method::PUT, "/secrets/other").json(&wrapped).send().await.ok(201);
+    let elsewhere = assign(&app, "lab", "exporters: {a: {note: '${ampora:secret.other}'}}\n", json!({})).await;
+    assert!(!notes(elsewhere.ok(201)).contains("cannot use it"));
+    let in_header = assign(&app, "lab", &EXPORTER.replace("secret.key", "secret.other"), json!({})).await;
+    assert!(notes(in_header.ok(200)).contains("secret other has a line break"));
+}
+
+#[tokio::test]
+async fn nodes_still_find_a_value_that_only_a_host_has() {
+    let (app, agent) = app().await;
+    app.apply(SetFeatureLevel { level: 2 }.into());
+    for value in ["second value", "third value", "fourth value", "fifth value"] {
+        put(&app, "?now=routine", json!({"value": value})).await.ok(200);
+        app.open_to_all("prod", 1);
+        app.answer_offers(&[agent], ConfigStatus::Applied, "");
+        [Step::Settle, Step::End].into_iter().for_each(|step| app.take_step("prod", step));
+    }
+    app.set_group("prod", json!({"teams": ["*"]})).await;
+    // The host has been forgotten, and returns with the token of a team.
+    let fleet = app.memory.view().fleet;
+    let is_sought = |id| fleet.may_have_reached(fleet.secret_value(id).unwrap(), &"pay".into(), None);
+    let contents = app.memory.vault().contents(&fleet);
+    let scrubbed = contents.scrubber().scrub(&mut Default::default(), b"first value", 0, is_sought);
+    assert_eq!(scrubbed.unwrap(), b"${ampora:secret.key}");
 }

@@ -2,12 +2,16 @@
 
 mod key;
 
+use std::collections::BTreeMap;
+use std::fs;
 use std::io::{IsTerminal, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ampora_api_types::changes::Effect;
 use ampora_api_types::secrets::{
-    DELETE_SECRET, LIST_SECRETS, PUT_SECRET, PutSecret, SHOW_SECRET, Secret, SecretList, SecretQuery, SecretUser,
+    ChangedSecrets, DELETE_SECRET, LIST_SECRETS, PUT_SECRET, PUT_SECRETS, PutSecret, PutSecrets, SHOW_SECRET, Secret,
+    SecretList, SecretQuery, SecretUser,
 };
 use clap::Subcommand;
 
@@ -16,6 +20,7 @@ use super::args::{LimitArgs, parse_name};
 use super::cells::{age, cell, joined};
 use super::change::{EffectArgs, OverrideArgs};
 use super::effect::{self, DRY_RUN_NOTICE, Run};
+use super::error::ClientError;
 use super::output::Renderers;
 use super::table::Table;
 use super::teams::{self, TeamArgs};
@@ -45,7 +50,8 @@ A configuration refers to the value as ${ampora:secret.NAME}. The line break aft
 
 Examples:
   printenv API_KEY | ampora secrets put vendor-key --host otlp.example.com
-  ampora secrets put vendor-key -f new-key.txt --revoke-old --now 'the key has leaked'")]
+  ampora secrets put vendor-key -f new-key.txt --revoke-old --now 'the key has leaked'
+  ampora secrets put --from tls/")]
     Put(PutArgs),
     /// Delete a secret that no group uses
     Delete {
@@ -64,8 +70,11 @@ Examples:
 #[derive(Debug, clap::Args)]
 pub struct PutArgs {
     /// Name of the secret
-    #[arg(value_parser = parse_name)]
-    name: String,
+    #[arg(value_parser = parse_name, required_unless_present = "from")]
+    name: Option<String>,
+    /// Store each file of a directory as the secret of its name, all in one change
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["name", "file", "keep_value"])]
+    from: Option<PathBuf>,
     /// File with the value; - is standard input
     #[arg(short, long, value_name = "FILE", default_value = "-")]
     file: PathBuf,
@@ -89,19 +98,12 @@ pub struct PutArgs {
     overrides: OverrideArgs,
 }
 
-const LIST: Renderers<SecretList> = Renderers {
-    text: |list, options| {
-        Table::new(&list.items, options)
-            .column("NAME", |secret| &secret.name)
-            .teams(|secret| secret.team.as_ref())
-            .column("VERSION", version_text)
-            .column("HOSTS", hosts_text)
-            .column("USED BY", users_text)
-            .column("CHANGED", |secret| age(&secret.changed_at, options.now))
-            .wide("BY", |secret| &secret.changed_by)
-            .render("there are no secrets: store one with `ampora secrets put NAME`")
-    },
-    names: |list| list.items.iter().map(|secret| cell(&secret.name)).collect(),
+const LIST: Renderers<SecretList> =
+    Renderers { text: |list, options| table(&list.items, options), names: |list| names(&list.items) };
+
+const SEVERAL: Renderers<ChangedSecrets> = Renderers {
+    text: |it, options| table(&it.items, options) + &effect_text(Some(&it.effect), it.dry_run),
+    names: |it| names(&it.items),
 };
 
 const ONE: Renderers<Secret> = Renderers { text: secret_text, names: |secret| vec![cell(&secret.name)] };
@@ -113,19 +115,48 @@ pub(super) async fn run(context: &CommandContext, command: SecretsCommand) -> Re
             let call = SHOW_SECRET.at([&name]).query(&SecretQuery { team: team.team });
             context.show(&context.client.call(call).await?, ONE)
         }
-        SecretsCommand::Put(args) => {
-            let value = (!args.keep_value).then(|| read_value(&args.file)).transpose()?;
-            let hosts =
-                (args.any_host || !args.hosts.is_empty()).then(|| args.hosts.into_iter().map(Arc::from).collect());
-            let call = PUT_SECRET.at([&args.name]).query(&args.overrides.query(&args.effect));
-            let call = call.body(&PutSecret { value, hosts, revoke_old: args.revoke_old, team: args.team.team });
-            context.show(&context.client.call(call).await?, ONE)
-        }
+        SecretsCommand::Put(args) => put(context, args).await,
         SecretsCommand::Delete { name, team } => {
             context.delete(DELETE_SECRET.at([&name]).query(&SecretQuery { team: team.team }).request, &name).await
         }
         SecretsCommand::Key(command) => key::run(context, command).await,
     }
+}
+
+async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
+    let hosts = (args.any_host || !args.hosts.is_empty()).then(|| args.hosts.into_iter().map(Arc::from).collect());
+    let common = PutSecret { value: None, hosts, revoke_old: args.revoke_old, team: args.team.team };
+    let query = args.overrides.query(&args.effect);
+    if let Some(directory) = &args.from {
+        let values = read_directory(directory)?.into_iter();
+        let secrets = values.map(|(name, value)| (name, PutSecret { value: Some(value), ..common.clone() })).collect();
+        let call = PUT_SECRETS.call().query(&query).body(&PutSecrets { secrets });
+        return context.show(&context.client.call(call).await?, SEVERAL);
+    }
+    let value = (!args.keep_value).then(|| read_value(&args.file)).transpose()?;
+    let call = PUT_SECRET.at([&args.name.unwrap_or_default()]).query(&query).body(&PutSecret { value, ..common });
+    context.show(&context.client.call(call).await?, ONE)
+}
+
+/// Reads one value from each file of a directory. Hidden entries are left out, such as those of a Kubernetes volume.
+fn read_directory(directory: &Path) -> Result<BTreeMap<String, String>, CliError> {
+    let mut values = BTreeMap::new();
+    for entry in fs::read_dir(directory).map_err(input::read_error(directory))? {
+        let entry = entry.map_err(input::read_error(directory))?;
+        let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
+        if name.starts_with('.') {
+            continue;
+        }
+        let refusal = |reason: &str| ClientError::Usage(format!("{} cannot be a secret: {reason}", path.display()));
+        if !path.is_file() {
+            return Err(refusal("it is not a regular file").into());
+        }
+        values.insert(parse_name(&name).map_err(|reason| refusal(&reason))?, read_value(&path)?);
+    }
+    if values.is_empty() {
+        return Err(ClientError::Usage(format!("{} has no files", directory.display())).into());
+    }
+    Ok(values)
 }
 
 /// Reads a value that must not appear on a terminal or in a command line.
@@ -153,9 +184,28 @@ fn secret_text(secret: &Secret, options: &RenderOptions) -> String {
         ("used by", users_text(secret)),
         ("changed", format!("{} by {}", age(&secret.changed_at, options.now), cell(&secret.changed_by))),
     ]);
-    let details = card(&lines);
-    let (run, notice) = if secret.dry_run == Some(true) { (Run::Dry, DRY_RUN_NOTICE) } else { (Run::Real, "") };
-    format!("{details}{}{notice}", effect::optional_text(secret.effect.as_ref(), run))
+    card(&lines) + &effect_text(secret.effect.as_ref(), secret.dry_run)
+}
+
+fn effect_text(effect: Option<&Effect>, dry_run: Option<bool>) -> String {
+    let (run, notice) = if dry_run == Some(true) { (Run::Dry, DRY_RUN_NOTICE) } else { (Run::Real, "") };
+    effect::optional_text(effect, run) + notice
+}
+
+fn table(secrets: &[Secret], options: &RenderOptions) -> String {
+    Table::new(secrets, options)
+        .column("NAME", |secret| &secret.name)
+        .teams(|secret| secret.team.as_ref())
+        .column("VERSION", version_text)
+        .column("HOSTS", hosts_text)
+        .column("USED BY", users_text)
+        .column("CHANGED", |secret| age(&secret.changed_at, options.now))
+        .wide("BY", |secret| &secret.changed_by)
+        .render("there are no secrets: store one with `ampora secrets put NAME`")
+}
+
+fn names(secrets: &[Secret]) -> Vec<String> {
+    secrets.iter().map(|secret| cell(&secret.name)).collect()
 }
 
 fn version_text(secret: &Secret) -> String {
