@@ -10,6 +10,7 @@ pub(crate) mod last_reported;
 pub mod last_seen;
 pub mod ownership;
 pub mod registry;
+pub(crate) mod scrubbing;
 pub mod silence;
 pub mod source;
 pub mod undescribed;
@@ -29,6 +30,7 @@ use parking_lot::{Mutex, RwLock};
 use self::agent::{Agent, ConnectionState};
 use self::full_states::FullStateLimiter;
 use self::registry::{Presence, Registry};
+use self::scrubbing::Scrubbing;
 use crate::node::LocalNode;
 
 /// The agents of this node, with the deadlines and requests that wait for them.
@@ -47,6 +49,8 @@ pub struct Sessions {
     pub(crate) work: SharedWork,
     /// The agents whose restart would discard a queue. An entry outlasts a reconnect.
     pub(crate) stuck_queues: RwLock<BTreeMap<InstanceUid, StuckQueue>>,
+    /// What the searches for secrets in reports share.
+    pub(crate) scrubbing: Scrubbing,
 }
 
 /// A queue in the memory of a collector, from which the exporter sends nothing.
@@ -67,6 +71,7 @@ impl Sessions {
             work: SharedWork::new(&teams, ampora_base::process::processors()),
             teams,
             stuck_queues: RwLock::default(),
+            scrubbing: Scrubbing::default(),
         }
     }
 
