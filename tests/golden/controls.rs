@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use ampora_fleet::proposal::Step;
-use ampora_fleet::records::{BadHealth, Gate, Health, Illness, Obstacle, RolloutHistory};
+use ampora_fleet::records::{BadHealth, FileRules, Gate, HashKey, Health, Illness, Obstacle, RolloutHistory};
 use ampora_flow::{Cause, Delivery, State, Verdict};
 use ampora_index::flow::Standing;
 use ampora_storage::codec::EnvelopeKind;
@@ -11,7 +11,7 @@ use ampora_time::FleetTime;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{check_round_trip, proposals};
+use super::{check_round_trip, proposals, rows};
 
 fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(name: &str, value: T) {
     check_round_trip("controls.txt", name, EnvelopeKind::Row, &value);
@@ -37,4 +37,7 @@ fn the_values_of_level_2_are_unchanged() {
     check("verdicts", (Verdict::CannotBeJudged, [Cause::Fallen, Cause::Unmade]));
     check("standings", [Standing::CannotBeJudged, Standing::Stuck, Standing::Held]);
     check("reports", (State::CannotBeJudged, Delivery::Unconfirmed));
+    let mut rendered = rows::rollouts::rendered();
+    (rendered.base.rules, rendered.parts[0].source.rules) = (FileRules::Second, FileRules::Second);
+    check("file_rules", rows::rollouts::release(3).made_of(rendered.base, rendered.parts, HashKey([5; 32])));
 }

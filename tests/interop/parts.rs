@@ -8,7 +8,7 @@ use ampora_api_types::agents::PUT_LABELS;
 use ampora_api_types::groups::{self, PutGroup};
 use ampora_collector::parts::{Part, merge};
 use ampora_collector::template::Template;
-use ampora_fleet::records::Variables;
+use ampora_fleet::records::{FileRules, Variables};
 use ampora_proto::config::{File, Files};
 use ampora_test_kit::{TIMEOUT, requests};
 use proptest::prelude::*;
@@ -71,14 +71,16 @@ fn read(files: &[&Files]) -> Value {
 
 fn merged(texts: &[&str]) -> Files {
     let owned: Vec<_> = texts.iter().copied().map(files).collect();
-    let parts: Vec<_> = owned.iter().map(|files| Part { name: "part", files, overrides: false }).collect();
+    let parts: Vec<_> =
+        owned.iter().map(|files| Part { name: "part", files, overrides: false, rules: FileRules::LATEST }).collect();
     merge("base", &files(BASE), &parts).unwrap().files
 }
 
 #[test]
 fn a_collector_accepts_merged_parts() {
     for count in 1..=PARTS.len() {
-        let filled = Template::new(&merged(&PARTS[..count])).unwrap().fill(|_, _| Some("100")).unwrap();
+        let filled =
+            Template::new(&merged(&PARTS[..count]), FileRules::LATEST).unwrap().fill(|_, _| Some("100")).unwrap();
         collector(&["validate"], &[&filled]);
         if count == PARTS.len() {
             let config = read(&[&filled]);
@@ -122,7 +124,7 @@ fn assert_values_arrive(values: &[String]) {
     let variables: Variables =
         values.iter().zip(0..).map(|(value, index)| (format!("{index}").into(), (**value).into())).collect();
     let fill = |files: &Files| {
-        let template = Template::new(files).unwrap().with_variables(&variables).unwrap();
+        let template = Template::new(files, FileRules::LATEST).unwrap().with_variables(&variables).unwrap();
         template.fill(|_, name| variables.get(name)).unwrap()
     };
     for config in [read(&[&files(BASE), &fill(&files(&text))]), read(&[&fill(&merged(&[&text]))])] {

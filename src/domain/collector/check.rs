@@ -28,7 +28,7 @@ mod walk;
 use std::collections::BTreeSet;
 
 pub(crate) use ampora_api_types::checks::Severity;
-use ampora_fleet::records::Variables;
+use ampora_fleet::records::{FileRules, Variables};
 use ampora_proto::config::Files;
 
 use self::findings::Findings;
@@ -255,7 +255,8 @@ fn check_merged(root: &YamlNode, findings: &mut Findings) -> CheckReport {
 
 /// Finds the first `${ampora:…}` that no value can fill. A syntax error is left to the other rules.
 pub(crate) fn unfillable_reference(files: &Files) -> Option<Finding> {
-    let ValueError { place, problem } = Template::new(files).err().filter(|it| it.problem != Problem::Unreadable)?;
+    let error = Template::new(files, FileRules::First).err();
+    let ValueError { place, problem } = error.filter(|it| it.problem != Problem::Unreadable)?;
     Some(Finding {
         severity: Severity::Error,
         rule: "invalid_reference",

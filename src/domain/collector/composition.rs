@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use ampora_fleet::records::{AgentRecord, LabelUse, Part, Release, Source, TemporaryPart, UsedSecrets, Variables};
+use ampora_fleet::records::{
+    AgentRecord, FileRules, LabelUse, Part, Release, Source, TemporaryPart, UsedSecrets, Variables,
+};
 use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
 
@@ -49,6 +51,11 @@ impl Layer {
         Self::of_part(&temporary.part, &temporary.variables)
     }
 
+    /// Returns the layer as a part with these files.
+    pub fn as_part<'a>(&'a self, files: &'a Files) -> parts::Part<'a> {
+        parts::Part { name: &self.name, files, overrides: self.overrides, rules: self.source.rules }
+    }
+
     fn of_part(part: &Part, variables: &Variables) -> Self {
         let name = format!("{}@{}", part.configuration, part.version);
         Self { name, source: part.source.clone(), variables: variables.clone(), overrides: part.overrides }
@@ -62,7 +69,7 @@ pub fn source(template: ConfigHash, hash: ConfigHash, filled: &Template, secrets
         *labels.entry(&*reference.name).or_insert(true) &= reference.has_default;
     }
     let labels = labels.into_iter().map(|(key, has_default)| LabelUse { key: Arc::from(key), has_default });
-    Source { template, hash, labels: labels.collect(), secrets }
+    Source { template, hash, labels: labels.collect(), secrets, rules: filled.rules() }
 }
 
 /// The reason why files cannot be made. It never contains a value.
@@ -103,21 +110,29 @@ impl Composition {
     /// # Errors
     /// Fails if a variable cannot be filled in, or if the layers cannot be merged.
     pub fn new(layers: &[(Layer, Files)]) -> Result<Self, CompositionError> {
+        Self::compose(layers, false)
+    }
+
+    fn compose(layers: &[(Layer, Files)], is_lenient: bool) -> Result<Self, CompositionError> {
         let mut filled = Vec::new();
-        for (Layer { name, variables, overrides, .. }, files) in layers {
-            let files = variables::render(files, variables).map_err(|ValueError { place, problem }| {
-                let origin = Origin { source: name.as_str().into(), file: place.file.into(), line: place.line };
-                CompositionError::Value(origin, problem)
-            })?;
-            filled.push((name, files, *overrides));
+        for (layer @ Layer { name, variables, source, .. }, files) in layers {
+            let files =
+                variables::render(files, variables, source.rules).map_err(|ValueError { place, problem }| {
+                    let origin = Origin { source: name.as_str().into(), file: place.file.into(), line: place.line };
+                    CompositionError::Value(origin, problem)
+                })?;
+            filled.push((layer, files));
         }
-        let all: Vec<_> =
-            filled.iter().map(|(name, files, overrides)| parts::Part { name, files, overrides: *overrides }).collect();
+        let all: Vec<_> = filled.iter().map(|(layer, files)| layer.as_part(files)).collect();
         let merged = match all.split_first() {
+            Some((base, parts)) if is_lenient => parts::merge_leniently(base.name, base.files, parts)?,
             Some((base, parts)) => parts::merge(base.name, base.files, parts)?,
             None => parts::merge("", &Files::default(), &[])?,
         };
-        let template = Template::new(&merged.files).map_err(|error| locate(&merged, error))?;
+        // A temporary part may have later rules than the release, and must not change how that is filled in.
+        let mut sources = layers.iter().map(|(layer, _)| &layer.source);
+        let rules = sources.find(|source| !source.is_fixed()).map_or(FileRules::First, |source| source.rules);
+        let template = Template::new(&merged.files, rules).map_err(|error| locate(&merged, error))?;
         Ok(Self { merged, template, secret_uses: OnceLock::new() })
     }
 
@@ -126,9 +141,13 @@ impl Composition {
     ///
     /// # Errors
     /// Fails if a variable cannot be filled in, or if a layer is not a collector's YAML.
-    pub fn lenient(mut layers: Vec<(Layer, Files)>) -> Result<Self, CompositionError> {
-        layers.iter_mut().for_each(|(layer, _)| layer.overrides = true);
-        Self::new(&layers)
+    pub fn lenient(layers: &[(Layer, Files)]) -> Result<Self, CompositionError> {
+        Self::compose(layers, true)
+    }
+
+    /// Returns the result of the merge.
+    pub fn merged(&self) -> &Merged {
+        &self.merged
     }
 
     /// Returns the files, in which labels and secrets are still references.

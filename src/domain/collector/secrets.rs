@@ -9,7 +9,7 @@ mod tests;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_fleet::records::Variables;
+use ampora_fleet::records::{FileRules, Variables};
 use ampora_proto::config::Files;
 use ampora_redact::Certainty;
 
@@ -30,7 +30,7 @@ pub fn secret_variables(files: &Files, values: &Variables, threshold: Certainty)
     let marked_values = values.iter().enumerate().map(|(index, (name, value))| {
         (Arc::clone(name), (value.replace(|letter: char| !letter.is_ascii_alphanumeric(), "") + &marker(index)).into())
     });
-    let Ok(marked_files) = variables::render(files, &marked_values.collect()) else {
+    let Ok(marked_files) = variables::render(files, &marked_values.collect(), FileRules::First) else {
         return values.keys().cloned().collect();
     };
     let mut secrets = String::new();

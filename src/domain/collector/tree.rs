@@ -15,6 +15,8 @@ const COPIED_BYTES_BASE: usize = 256 * 1024;
 const COPIED_BYTES_PER_BYTE: usize = 32;
 /// The tags with which go-yaml reads a scalar as something other than its text.
 const CONVERTING_TAGS: [&str; 6] = ["binary", "bool", "float", "int", "null", "timestamp"];
+/// The name of the tag `!override`, with which a list or map of a part replaces an earlier one.
+pub(super) const OVERRIDE_TAG: &str = "override";
 
 /// A value and its source position.
 #[derive(Clone, Debug)]
@@ -23,7 +25,7 @@ pub(super) struct YamlNode {
     pub(super) location: SourceRange,
     /// Whether this is a scalar without quotes, whose type depends on its text.
     pub(super) is_plain: bool,
-    /// The type into which a tag such as `!!int` converts the text of a scalar.
+    /// The type into which a tag such as `!!int` converts a scalar, or the [`OVERRIDE_TAG`] of a list or map.
     pub(super) tag: Option<&'static str>,
 }
 
@@ -93,6 +95,8 @@ impl<'a, I: Iterator<Item = (Event<'a>, Span)>> TreeReader<I> {
         // `binary` and `timestamp` are not in the core schema of YAML 1.2.
         let suffix = event.tag().and_then(|tag| tag.suffix_in_namespace("tag:yaml.org,2002:"));
         let tag = CONVERTING_TAGS.into_iter().find(|it| suffix.as_deref() == Some(*it));
+        let overrides = event.scalar().is_none() && event.tag().is_some_and(|it| it.parts() == ("!", OVERRIDE_TAG));
+        let tag = if overrides { Some(OVERRIDE_TAG) } else { tag };
         let (value, end) = if let Some(target) = event.alias_id() {
             return copy_within(self.anchors.get(&target)?, &mut self.copy_budget);
         } else if let Some((text, style)) = event.scalar() {

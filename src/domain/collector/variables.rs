@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_fleet::records::Variables;
+use ampora_fleet::records::{FileRules, Variables};
 use ampora_fleet::state::check_variables_size;
 use ampora_fleet::state::limits::{VARIABLES_BYTES_MAX, VARIABLES_MAX};
 use ampora_proto::config::Files;
@@ -79,8 +79,8 @@ pub fn validate(values: &Variables) -> Result<(), VariableError> {
 ///
 /// # Errors
 /// Fails as [`Template::new`] and [`Template::with_variables`] do.
-pub fn render(files: &Files, values: &Variables) -> Result<Files, ValueError> {
-    Ok(Template::new(files)?.with_variables(values)?.files().clone())
+pub fn render(files: &Files, values: &Variables, rules: FileRules) -> Result<Files, ValueError> {
+    Ok(Template::new(files, rules)?.with_variables(values)?.files().clone())
 }
 
 /// The way in which a value is written.

@@ -18,6 +18,10 @@ endpoints! {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub struct CheckScope {
+    /// The configuration of which the files are a new version. If the group merges it with others, the merged files
+    /// are checked. Needs `group`.
+    #[param(example = "export-logs")]
+    pub configuration: Option<String>,
     /// Reports the components that members of this group lack.
     #[param(example = "prod")]
     pub group: Option<String>,
@@ -38,6 +42,9 @@ pub struct ConfigurationDraft {
     /// Ignored.
     #[serde(default)]
     pub allow_empty: bool,
+    /// An alternative to the `configuration` query parameter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub configuration: Option<String>,
     /// An alternative to the `group` query parameter.
     pub group: Option<String>,
     /// An alternative to the `selector` query parameter.
@@ -57,6 +64,9 @@ pub struct CheckedConfiguration {
     pub extensions: Vec<String>,
     /// Up to 100 findings, errors first.
     pub findings: Vec<Finding>,
+    /// The configuration and its parts in the order in which they were merged. Absent without parts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub merge_order: Vec<String>,
     /// The component types that the selected agents lack.
     pub missing_components: Vec<MissingComponent>,
     /// The limits of this check, each as a phrase such as `whether the agents have these components`. A configuration

@@ -334,6 +334,10 @@ pub struct CombinedVersion {
     pub name: String,
     /// Whether its values replace different earlier ones.
     pub r#override: bool,
+    /// The edition of the rules by which it is merged and filled in. Absent for the first, that of version 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub rules: Option<u8>,
     /// The values with which it is rendered. Viewers see only the names.
     #[schema(value_type = BTreeMap<String, String>)]
     pub variables: BTreeMap<Arc<str>, Arc<str>>,

@@ -13,6 +13,7 @@ use crate::effect::Comparison;
 use crate::files::run_collector_checks;
 use crate::groups::group_version;
 use crate::render::Renderer;
+use crate::rules::releases_of;
 use crate::settings::escalate_for_users;
 use crate::{ChangeContext, ChangeError, OnMissing, RequestedChange, components};
 
@@ -96,8 +97,14 @@ pub(crate) async fn check_files(
             continue;
         };
         let is_new = comparison.is_new_release(rollout);
+        let was_run = comparison.before.group(name).is_some_and(|old| releases_of(old).any(|it| it.has_inputs_of(to)));
         // The answer lists the findings of a version that the change itself creates. Merged files have been checked.
-        if is_new && to.recipe.is_none() && !request.new_files.contains_key(&to.template) && seen.insert(to.template) {
+        if is_new
+            && !was_run
+            && to.recipe.is_none()
+            && !request.new_files.contains_key(&to.template)
+            && seen.insert(to.template)
+        {
             let mut findings = run_collector_checks(renderer.template(to.template).await?).await?.report.findings;
             escalate_for_users(after, &to.configuration, Some(to.version), &mut findings).await;
             if findings.iter().any(|finding| finding.severity == Severity::Error) {

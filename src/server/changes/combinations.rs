@@ -3,30 +3,56 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ampora_api_types::checks::{Finding, Severity};
+use ampora_api_types::checks::Severity;
 use ampora_base::tasks::heavy;
 use ampora_collector::check::SETTING_RULES;
 use ampora_collector::composition::{Composition, CompositionError, Layer};
-use ampora_collector::files::check_files;
-use ampora_collector::parts::{MergeError, Origin};
-use ampora_collector::template::Place;
+use ampora_collector::files::{check_files, holds_for_part};
+use ampora_collector::parts::{Located, MergeError, Origin};
 use ampora_fleet::proposal::Edit;
-use ampora_fleet::records::{Release, ReleaseRef, TemporaryPart, Unrenderable, UsedSecrets};
+use ampora_fleet::records::{FileRules, Group, Release, ReleaseRef, TemporaryPart, Unrenderable, UsedSecrets};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
+use ampora_proto::config::Files;
 use ampora_rollouts::impact::PartSet;
 
 use crate::effect::Comparison;
-use crate::in_use::{COMBINATIONS_MAX, Members, layers_of};
+use crate::in_use::{COMBINATIONS_MAX, Combination, Members, layers_of};
 use crate::members::visit_members;
 use crate::render::Renderer;
+use crate::rules::releases_of;
 use crate::{ChangeError, RequestedChange, secrets};
 
 /// The maximum number of notes about one group.
 const NOTES_MAX: usize = 5;
+/// The maximum number of warnings about the merged files of one change.
+const WARNINGS_MAX: usize = 20;
 
 /// All that decides the check of a combination: its layers, and whether wrong settings are errors.
-type CheckKey = (Vec<(ConfigHash, UsedSecrets, bool)>, bool);
+type CheckKey = (Vec<(ConfigHash, UsedSecrets, bool, FileRules)>, bool);
+
+/// How far a combination is judged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Depth {
+    /// Only the merge is judged, because other parts may be needed to complete the files.
+    Merge,
+    /// The merged files are checked.
+    Files,
+    /// Wrong settings are errors too.
+    Settings,
+}
+
+/// What is known about a combination.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    /// No member has it, and other parts may be needed to complete it.
+    Incomplete,
+    /// Members get it for the first time.
+    New,
+    /// Members have had it, perhaps with other values of secrets. The check may have gained errors since, and must not
+    /// stand in its way.
+    Familiar,
+}
 
 /// The check of all groups of a change.
 struct Check<'a, 'r> {
@@ -34,6 +60,10 @@ struct Check<'a, 'r> {
     refuses_errors: bool,
     /// The layers that have passed, with the labels that decide where their secrets go. Groups often share them.
     passed: BTreeMap<CheckKey, Vec<(String, Origin)>>,
+    /// The layers among them whose files have been checked too.
+    judged: BTreeSet<CheckKey>,
+    /// The warnings about merged files, each once. One more than [`WARNINGS_MAX`] at most.
+    warnings: Vec<String>,
     /// The secrets of the current group.
     secrets: secrets::Values,
     /// Whether the table of settings describes a member of the current group.
@@ -52,6 +82,8 @@ pub(crate) async fn check(
         renderer,
         refuses_errors: request.refuses_errors,
         passed: BTreeMap::new(),
+        judged: BTreeSet::new(),
+        warnings: Vec::new(),
         secrets: Default::default(),
         is_described: false,
     };
@@ -75,8 +107,7 @@ pub(crate) async fn check(
         let temporary = if comparison.new_temporary_parts(group).next().is_some() { &group.temporary[..] } else { &[] };
         if starts && release.reference.recipe.is_some() || !temporary.is_empty() || restricted.contains(&group.name) {
             check.secrets = secrets::Values::of(after, &release.reference);
-            let proven = comparison.before.group(&group.name).and_then(|old| old.settled.as_ref());
-            let found = check.group(after, &group.name, &release, proven, temporary).await;
+            let found = check.group(comparison, &group.name, &release, temporary).await;
             notes.extend(found.map_err(|error| error.in_group(&group.name))?.into_iter().take(NOTES_MAX));
             if starts && release.reference.secret_values().next().is_some() {
                 let found = check.reported_endpoints(comparison, &group.name, &release, &mut foreseen).await;
@@ -84,25 +115,30 @@ pub(crate) async fn check(
             }
         }
     }
+    if let Some(last) = check.warnings.get_mut(WARNINGS_MAX) {
+        "further warnings about merged files are left out".clone_into(last);
+    }
+    notes.append(&mut check.warnings);
     Ok((notes, foreseen))
 }
 
 impl Check<'_, '_> {
-    /// Checks a group's release. `proven` is the one that had settled before the change.
+    /// Checks a group's release.
     async fn group(
         &mut self,
-        fleet: &Fleet,
+        comparison: &Comparison<'_>,
         name: &Arc<str>,
         release: &Release,
-        proven: Option<&ReleaseRef>,
         temporary: &[Arc<TemporaryPart>],
     ) -> Result<Vec<String>, ChangeError> {
+        let old = comparison.before.group(name).map(Arc::as_ref);
+        let proven = old.and_then(|old| old.settled.as_ref());
         let (parts, proven_parts) = (release.reference.parts(), proven.map_or(&[][..], ReleaseRef::parts));
         if let Some(part) = parts.iter().find(|part| part.configuration == release.reference.configuration) {
             let detail = format!("{} is the configuration of {name}, so it cannot be a part", part.configuration);
             return Err(ChangeError::invalid("/parts", detail));
         }
-        let members = Members::of(fleet, name, &release.reference, temporary).await;
+        let members = Members::of(comparison.after, name, &release.reference, temporary).await;
         self.is_described = members.is_described;
         if members.combinations.len() > COMBINATIONS_MAX {
             let detail = format!("the members of {name} have more than {COMBINATIONS_MAX} combinations of these parts");
@@ -114,17 +150,21 @@ impl Check<'_, '_> {
         // A future member gets at least the parts without a selector. Other parts may be needed to complete them.
         let with =
             |extra| parts.iter().enumerate().map(|(at, it)| it.selector.is_none() || Some(at) == extra).collect();
+        let familiar = familiar_combinations(comparison.before, old, &release.reference).await;
+        let standing = |combination| if familiar.contains(&combination) { Standing::Familiar } else { Standing::New };
         if members.combinations.is_empty() {
-            let is_complete = parts.iter().all(|part| part.selector.is_none());
-            notes.extend(self.combination(name, layers((with(None), PartSet::default())), is_complete).await?);
+            let (common, is_complete) =
+                ((with(None), PartSet::default()), parts.iter().all(|it| it.selector.is_none()));
+            let standing = if is_complete { standing(common) } else { Standing::Incomplete };
+            notes.extend(self.combination(name, layers(common), standing).await?);
         }
         for combination in &members.combinations {
-            notes.extend(self.combination(name, layers(*combination), true).await?);
+            notes.extend(self.combination(name, layers(*combination), standing(*combination)).await?);
         }
         // Parse unused parts, but ignore their conflicts: those only block a later offer.
         let is_unused = |index: &usize| members.combinations.iter().all(|(own, _)| !own.contains(*index));
         for index in (0..parts.len()).filter(is_unused) {
-            match self.combination(name, layers((with(Some(index)), PartSet::default())), false).await {
+            match self.combination(name, layers((with(Some(index)), PartSet::default())), Standing::Incomplete).await {
                 Err(ChangeError::PartsConflict { conflict, .. }) => {
                     notes.push(format!(
                         "no member of {name} gets {} yet, and none can: {conflict}",
@@ -186,37 +226,44 @@ impl Check<'_, '_> {
     }
 
     fn key(&self, layers: &[Layer]) -> CheckKey {
-        let sources = layers.iter().map(|layer| (layer.source.hash, layer.source.secrets.clone(), layer.overrides));
+        let sources =
+            layers.iter().map(|it| (it.source.hash, it.source.secrets.clone(), it.overrides, it.source.rules));
         (sources.collect(), self.is_described)
     }
 
-    /// Merges one combination. If it `is_complete`, the result is checked as well. Returns a note about its errors.
+    /// Merges one combination, and checks the result if it is new. Returns a note about its errors.
     async fn combination(
         &mut self,
         group: &Arc<str>,
         layers: Vec<Layer>,
-        is_complete: bool,
+        standing: Standing,
     ) -> Result<Option<String>, ChangeError> {
-        let key = self.key(&layers);
+        let (key, is_complete) = (self.key(&layers), standing != Standing::Incomplete);
+        let is_done =
+            if standing == Standing::New { self.judged.contains(&key) } else { self.passed.contains_key(&key) };
         // A viewer's dry run lacks the variables, which may form endpoints and other settings.
         let has_values = !layers.iter().any(|layer| self.renderer.disguises(layer));
         let checks_secrets = has_values && layers.iter().any(|layer| !layer.source.secrets.is_empty());
-        if layers.len() == 1 && !is_complete && !checks_secrets || self.passed.contains_key(&key) {
+        if layers.len() == 1 && !is_complete && !checks_secrets || is_done {
             return Ok(None);
         }
         let names = layers.iter().map(|layer| &*layer.name).collect::<Vec<_>>().join("+");
         let refuses_errors = self.refuses_errors && layers.len() > 1;
-        let judges_settings = self.is_described && has_values;
+        let depth = match standing {
+            Standing::Familiar => None,
+            Standing::Incomplete => Some(Depth::Merge),
+            Standing::New if self.is_described && has_values => Some(Depth::Settings),
+            Standing::New => Some(Depth::Files),
+        };
         let layers = self.renderer.read_layers(layers).await?;
         let secrets = checks_secrets.then(|| self.secrets.clone());
         let examine = move || {
             let composition = Composition::new(&layers)?;
-            Ok((first_error(&composition, judges_settings), secrets.map(|it| it.check(&composition, is_complete))))
+            let judgment = depth.map(|depth| judge(&layers, &composition, depth)).unwrap_or_default();
+            Ok((judgment, secrets.map(|it| it.check(&composition, is_complete))))
         };
-        let (first_error, labels) = match heavy(examine).await.map_err(ChangeError::unchecked)? {
-            Ok((first_error, secrets)) => {
-                (first_error.filter(|_| is_complete), secrets.transpose()?.unwrap_or_default())
-            }
+        let ((first_error, warnings), labels) = match heavy(examine).await.map_err(ChangeError::unchecked)? {
+            Ok((judgment, secrets)) => (judgment, secrets.transpose()?.unwrap_or_default()),
             Err(CompositionError::Merge(conflict @ MergeError::Conflict { .. })) => {
                 return Err(ChangeError::PartsConflict { group: Arc::clone(group), conflict: Box::new(conflict) });
             }
@@ -227,6 +274,12 @@ impl Check<'_, '_> {
                 "the label {key} on {origin} decides where a secret goes, so agents that only report it get nothing"
             )
         });
+        for warning in warnings {
+            if self.warnings.len() <= WARNINGS_MAX && !self.warnings.contains(&warning) {
+                self.warnings.push(warning);
+            }
+        }
+        self.judged.extend((standing == Standing::New).then(|| key.clone()));
         self.passed.extend(is_complete.then_some((key, labels)));
         match first_error {
             Some(error) if refuses_errors => {
@@ -239,15 +292,44 @@ impl Check<'_, '_> {
     }
 }
 
-/// Returns the rule and the origin of the first error. Its message could quote a variable.
-fn first_error(composition: &Composition, judges_settings: bool) -> Option<String> {
-    let mut findings = check_files(composition.template().files()).report.findings.into_iter();
-    let is_wrong_setting = |finding: &Finding| judges_settings && SETTING_RULES.contains(&&*finding.rule);
-    let error = findings.find(|finding| finding.severity == Severity::Error || is_wrong_setting(finding));
-    error.map(|it| {
-        let origin = composition.origin(&Place { file: it.file, line: it.line });
-        format!("{} on {origin}, which `ampora check collector` explains", it.rule)
-    })
+/// Returns the combinations of a release that the members of a group had before the change, if it ran these inputs.
+async fn familiar_combinations(before: &Fleet, old: Option<&Group>, release: &ReleaseRef) -> BTreeSet<Combination> {
+    let Some(old) = old.filter(|old| releases_of(old).any(|known| known.has_inputs_of(release))) else {
+        return BTreeSet::new();
+    };
+    let mut combinations = Members::of(before, &old.name, release, &[]).await.combinations;
+    if release.parts().iter().all(|part| part.selector.is_none()) {
+        combinations.insert((release.parts().iter().map(|_| true).collect(), PartSet::default()));
+    }
+    combinations
+}
+
+/// Checks merged files. Returns the rule and the origin of the first error, whose message could quote a variable, and
+/// the warnings that the configuration does not have without its parts.
+fn judge(layers: &[(Layer, Files)], composition: &Composition, depth: Depth) -> (Option<String>, Vec<String>) {
+    let check = |files| check_files(files).report.findings;
+    let findings = if depth == Depth::Merge { Vec::new() } else { check(composition.template().files()) };
+    let mut found = composition.merged().locate(findings);
+    let by_rule =
+        |it: &Located| format!("{} on {}, which `ampora check collector` explains", it.finding.rule, it.origin);
+    let is_error = |it: &&Located| {
+        it.finding.severity == Severity::Error || depth == Depth::Settings && SETTING_RULES.contains(&&*it.finding.rule)
+    };
+    let first_error = found.iter().find(is_error).map(by_rule);
+    let [(base, files), _, ..] = layers else { return (first_error, Vec::new()) };
+    found.retain(|it| it.finding.severity == Severity::Warning);
+    if found.iter().any(|it| *it.origin.source == base.name) {
+        let own: Vec<_> = check(files).into_iter().filter(holds_for_part).map(|it| (it.rule, it.line)).collect();
+        found.retain(|it| *it.origin.source != base.name || !own.contains(&(it.finding.rule.clone(), it.origin.line)));
+    }
+    let has_variables = layers.iter().any(|(layer, _)| layer.source.hash != layer.source.template);
+    let warning = |it: &Located| match it {
+        Located { is_of_merge: false, .. } if has_variables => {
+            format!("the merged file has the warning {}", by_rule(it))
+        }
+        Located { origin, finding, .. } => format!("{origin}: {} ({})", finding.message, finding.rule),
+    };
+    (first_error, found.iter().map(warning).collect())
 }
 
 fn label_note(group: &str, key: &str, agents: usize) -> String {

@@ -236,17 +236,16 @@ impl<'a> Reader<'a> {
         for layer in layers {
             let files = self.files(layer.source.template, &layer.name).await?;
             self.charge(&[&files])?;
-            sources.push((files, (!self.hides_values).then_some(layer.variables)));
+            sources.push((layer, files));
         }
+        let hides_values = self.hides_values;
         let found = heavy(move || {
-            let filled = sources.into_iter().map(|(files, values)| match values {
-                Some(values) => variables::render(&files, &values).ok(),
-                None => Some(files),
-            });
-            let filled: Vec<_> = filled.collect::<Option<_>>()?;
-            let (base, added) = filled.split_first()?;
-            let added: Vec<_> = added.iter().map(|files| parts::Part { name: "", files, overrides: true }).collect();
-            let files = parts::merge("", base, &added).ok()?.files;
+            for (layer, files) in sources.iter_mut().filter(|_| !hides_values) {
+                *files = variables::render(files, &layer.variables, layer.source.rules).ok()?;
+            }
+            let all: Vec<_> = sources.iter().map(|(layer, files)| layer.as_part(files)).collect();
+            let (base, added) = all.split_first()?;
+            let files = parts::merge_leniently("", base.files, added).ok()?.files;
             Some(Arc::new(Content {
                 destinations: destinations::of(&files),
                 topology: destinations::outlets(&files).topology,

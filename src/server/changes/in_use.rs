@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_api_types::groups::{CombinedVersion, GroupCombinations};
 use ampora_collector::composition::Layer;
-use ampora_fleet::records::{AgentRecord, Group, Release, ReleaseRef, TemporaryPart};
+use ampora_fleet::records::{AgentRecord, FileRules, Group, Release, ReleaseRef, TemporaryPart};
 use ampora_fleet::state::Fleet;
 use ampora_rollouts::impact::PartSet;
 use futures_util::future::BoxFuture;
@@ -83,8 +83,12 @@ pub fn list_combinations<'a>(fleet: &'a Fleet, group: &'a Group) -> BoxFuture<'a
                 }
             }
         }
-        let describe =
-            |Layer { name, variables, overrides, .. }| CombinedVersion { name, r#override: overrides, variables };
+        let describe = |Layer { name, variables, overrides, source }| CombinedVersion {
+            name,
+            r#override: overrides,
+            rules: (source.rules != FileRules::First).then_some(source.rules as u8),
+            variables,
+        };
         GroupCombinations { versions: known.into_iter().map(describe).collect(), ..list }
     })
 }

@@ -146,6 +146,31 @@ pub fn move_to_newest(
     Ok((newest, notes))
 }
 
+/// Takes the groups of a team out of a request of [`move_to_newest`], and returns a note about that.
+///
+/// This happens if `error` says that one of them does not fit the new version, in a way that the caller cannot waive.
+/// Nothing is taken out if no group would remain, so a version that fits nobody is still refused.
+pub fn skip_team(fleet: &Fleet, request: &mut RequestedChange, error: &ChangeError) -> Option<String> {
+    let ChangeError::InGroup { group, error } = error else { return None };
+    let is_of_team = matches!(
+        **error,
+        ChangeError::PartsConflict { .. }
+            | ChangeError::VariablesMissing { .. }
+            | ChangeError::SecretMissing { .. }
+            | ChangeError::SecretHost { .. }
+            | ChangeError::RepeatsQuarantine { .. }
+            | ChangeError::StandingStageEmpty { .. }
+    );
+    let team = fleet.group(group)?.team.as_ref().filter(|_| is_of_team)?;
+    let stays = |name: &str| fleet.group(name).is_some_and(|group| group.team.as_ref() != Some(team));
+    if !request.parts.keys().any(|name| stays(name)) {
+        return None;
+    }
+    request.parts.retain(|name, _| stays(name));
+    request.change.edits.retain(|edit| !matches!(edit, Edit::PutGroup(put) if !stays(&put.name)));
+    Some(format!("the groups of team {team} are skipped, and keep their version: {error}"))
+}
+
 /// Returns `true` if the configuration `name` is all that a release changes in the settled one.
 fn differs_only_in(name: &str, release: &ReleaseRef, settled: Option<&ReleaseRef>) -> bool {
     let rest = |release: &ReleaseRef| {

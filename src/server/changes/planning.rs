@@ -21,7 +21,7 @@ use crate::members::GroupCounts;
 use crate::render::Renderer;
 use crate::scan::AgentScan;
 use crate::{
-    ChangeContext, ChangeError, RequestedChange, combinations, content, hidden, quarantines, restarts, secrets,
+    ChangeContext, ChangeError, RequestedChange, combinations, content, hidden, quarantines, restarts, rules, secrets,
 };
 
 /// A change that has passed all checks.
@@ -99,6 +99,7 @@ impl ChangeContext<'_> {
         let switches = approval::switches(&comparison, &impact, &objections);
         let additions =
             content::describe(self.bodies, &comparison, &switches, &request.new_files, hides_values, &mut effect).await;
+        rules::describe(&mut renderer, &comparison, switches.keys(), hides_values, &mut effect).await;
         effect.approval = objections.iter().map(approval::objection_body).collect();
         let comment = Arc::clone(&request.comment);
         let draft = if objections.is_empty() {

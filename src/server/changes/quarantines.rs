@@ -3,7 +3,7 @@
 //! The fleet compares the identities of releases. A release with a further part, or a temporary part on top of the settled
 //! release, has another identity but can give the members the same files. Only a scan of the members shows that.
 
-use ampora_fleet::records::{AgentRecord, Group, Part, Quarantined, ReleaseRef, TemporaryPart};
+use ampora_fleet::records::{AgentRecord, Group, Part, Quarantined, ReleaseRef, Source, TemporaryPart};
 use ampora_fleet::state::Fleet;
 
 use crate::ChangeError;
@@ -90,14 +90,20 @@ async fn find_in_temporary_parts<'a>(
 
 /// Returns `true` if a release has the configuration of a quarantined one, and its telemetry if that is to blame.
 fn has_base_of(release: &ReleaseRef, quarantine: &Quarantined) -> bool {
-    release.base() == quarantine.release.base()
+    is_same(&release.base(), &quarantine.release.base())
         && (quarantine.twin.is_some() || release.telemetry == quarantine.release.telemetry)
 }
 
 /// Returns `true` if these parts are those that a quarantined release has for the agent.
 fn has_parts_of<'a>(agent: &AgentRecord, mut parts: impl Iterator<Item = &'a Part>, quarantine: &Quarantined) -> bool {
     let mut quarantined = own_parts(agent, &quarantine.release);
-    parts.all(|part| quarantined.next().is_some_and(|it| it.adds_same_as(part))) && quarantined.next().is_none()
+    let repeats = |a: &Part, b: &Part| is_same(&a.source, &b.source) && a.overrides == b.overrides;
+    parts.all(|part| quarantined.next().is_some_and(|it| repeats(it, part))) && quarantined.next().is_none()
+}
+
+/// Ignores the rules, which usually make no difference. Later rules must not bring quarantined files back.
+fn is_same(a: &Source, b: &Source) -> bool {
+    (a.template, a.hash, &a.secrets) == (b.template, b.hash, &b.secrets)
 }
 
 fn own_parts<'a>(agent: &AgentRecord, release: &'a ReleaseRef) -> impl Iterator<Item = &'a Part> {

@@ -13,7 +13,7 @@ use ampora_collector::template::{self, Problem, Template, ValueError, ValueKind}
 use ampora_collector::variables;
 use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::{Assign, Edit, PutGroup, Rendered};
-use ampora_fleet::records::{Part, ReleaseRef, Source, TemporaryPart, Variables};
+use ampora_fleet::records::{FileRules, Part, ReleaseRef, Source, TemporaryPart, Variables};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
@@ -22,7 +22,7 @@ use ampora_time::WallTime;
 use crate::groups::group_version;
 use crate::parts::{DeclaredPart, DeclaredParts};
 use crate::versions::{hash_files, read_files};
-use crate::{ChangeContext, ChangeError, hidden, secrets};
+use crate::{ChangeContext, ChangeError, hidden, rules, secrets};
 
 /// The maximum total size of the files that the groups of one change get. Each is parsed, so this bounds the work.
 const CHECKED_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -60,6 +60,7 @@ struct Values<'a> {
     stored: &'a Variables,
     /// The release whose values of secrets take the place of the current ones.
     secrets_of: Option<&'a ReleaseRef>,
+    rules: FileRules,
 }
 
 /// Renders the versions of one change.
@@ -143,12 +144,14 @@ impl<'a> Renderer<'a> {
             requested: put.variables.as_ref().unwrap_or(stored),
             stored,
             secrets_of: None,
+            rules: fleet.file_rules(),
         };
         if let Some(temporary) = temporary {
             put.temporary = Some(self.render_temporary(temporary, values).await?);
         }
         let telemetry = put.telemetry.unwrap_or_else(|| group.is_some_and(|group| group.telemetry));
-        let new = self.render(&mut put.assign, &parts, values).await?;
+        let known = rules::known_releases(fleet, &put.name, put.selector.as_ref());
+        let new = self.render(&mut put.assign, &parts, values, &known).await?;
         Ok(new.map(|new| RenderedRelease { version: new.version.with_telemetry(telemetry), ..new }))
     }
 
@@ -167,11 +170,36 @@ impl<'a> Renderer<'a> {
         let stored = known.and_then(|it| fleet.release(it.id)).map_or(&group.variables, |it| &it.variables);
         let parts = DeclaredPart::all_of(known.or(group.assigned.as_ref()).map_or(&[], ReleaseRef::parts));
         let (team, secrets_of) = (group.team.as_ref(), fleet.target_release(group));
-        self.render(to, &parts, Values { group: name, team, requested: stored, stored, secrets_of }).await
+        let merged = known.or(group.assigned.as_ref()).filter(|it| !it.parts().is_empty());
+        let rules = merged.map_or(fleet.file_rules(), ReleaseRef::rules);
+        let values = Values { group: name, team, requested: stored, stored, secrets_of, rules };
+        self.render(to, &parts, values, &Vec::from_iter(known)).await
     }
 
-    /// Renders a version with its parts, and pins their numbers.
+    /// Renders a version with its parts, and pins their numbers. The first `known` release that these are the inputs of
+    /// decides the rules.
     async fn render(
+        &mut self,
+        assign: &mut Assign,
+        declared: &[DeclaredPart],
+        values: Values<'_>,
+        known: &[&ReleaseRef],
+    ) -> Result<Option<RenderedRelease>, ChangeError> {
+        let Some(new) = self.render_by_rules(assign, declared, values).await? else { return Ok(None) };
+        let others: Vec<_> = known.iter().take_while(|it| !it.has_inputs_of(&new.version)).collect();
+        if let Some(other) = others.iter().find(|it| it.has_files_of(&new.version) && it.rules() != new.version.rules())
+        {
+            let mut kept = assign.clone();
+            let old = self.render_by_rules(&mut kept, declared, Values { rules: other.rules(), ..values }).await?;
+            if let Some(old) = old.filter(|old| others.iter().any(|it| it.has_inputs_of(&old.version))) {
+                *assign = kept;
+                return Ok(Some(old));
+            }
+        }
+        Ok(Some(new))
+    }
+
+    async fn render_by_rules(
         &mut self,
         assign: &mut Assign,
         declared: &[DeclaredPart],
@@ -182,7 +210,14 @@ impl<'a> Renderer<'a> {
         };
         let found = self.fleet.find_version(configuration, *version);
         let found = found.map_err(|unknown| ChangeError::from(unknown).within("/configuration"))?;
-        let base = self.render_version(found, values).await?;
+        let mut base = self.render_version(found.clone(), values).await?;
+        // A configuration to which the rules make no difference keeps its hash, so that its agents do not restart.
+        if base.source.is_fixed() && values.rules != FileRules::First {
+            let first = self.render_version(found, Values { rules: FileRules::First, ..values }).await?;
+            if first.source.hash == base.source.hash {
+                base = first;
+            }
+        }
         let (found, source) = (base.found.clone(), base.source.clone());
         let (mut all, mut parts) = (vec![base], Vec::new());
         for declared in declared {
@@ -249,7 +284,7 @@ impl<'a> Renderer<'a> {
     async fn render_version(&mut self, found: ReleaseRef, values: Values<'_>) -> Result<RenderedVersion, ChangeError> {
         let stored = self.template(found.template).await?;
         let error = |error| variable_error(values.group, &found, &stored, error);
-        let template = Template::new(&stored).map_err(error)?;
+        let template = Template::new(&stored, values.rules).map_err(error)?;
         let visible = template.with_variables(&self.visible(values.requested)).map_err(error)?;
         let files = visible.files().clone();
         let (filled, hash) = if files == stored {
@@ -287,7 +322,7 @@ impl<'a> Renderer<'a> {
     /// Returns the stored files of a layer, and the same with the variables that the caller may know.
     pub(crate) async fn files_of(&mut self, layer: &Layer) -> Result<[Files; 2], ChangeError> {
         let stored = self.template(layer.source.template).await?;
-        let files = variables::render(&stored, &self.visible(&layer.variables));
+        let files = variables::render(&stored, &self.visible(&layer.variables), layer.source.rules);
         Ok([stored, files.map_err(|error| ChangeError::invalid("/variables", error))?])
     }
 

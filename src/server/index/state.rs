@@ -99,7 +99,10 @@ pub fn config_condition(record: &AgentRecord, desired: &Desired, state: AgentSta
 
 /// Returns how far the reports of an agent show that it runs `version`, which it has confirmed or was sent.
 fn evidence(record: &AgentRecord, version: &ReleaseRef) -> ConfigCondition {
-    if record.config.pipelines.is_some_and(|reported| !reported.covers(version.synopsis.pipelines)) {
+    // The synopsis describes the configuration without its parts.
+    if record.config.pipelines.is_some_and(|reported| !reported.covers(version.synopsis.pipelines))
+        && !record.parts_of(version).any(|part| part.may_remove())
+    {
         ConfigCondition::Diverged
     } else if record.reports_status() {
         ConfigCondition::Current

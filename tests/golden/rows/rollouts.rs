@@ -54,6 +54,7 @@ fn source() -> Source {
         hash: hash(2),
         labels: vec![LabelUse { key: "zone".into(), has_default: true }],
         secrets: [("token".into(), Some(crate::secrets::VALUE))].into(),
+        rules: Default::default(),
     }
 }
 

@@ -2,87 +2,170 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::position;
-use crate::tree::{SourceRange, YamlNode, YamlValue};
+use ampora_fleet::records::FileRules;
+
+use super::ids::{self, id, name};
+use super::{Part, REMARKS_MAX, RemarkKind, position, remove};
+use crate::tree::{OVERRIDE_TAG, SourceRange, YamlNode, YamlValue};
 use crate::yaml::scalar::is_typed;
 
 type Entries = Vec<(YamlNode, YamlNode)>;
 
-/// Two different values for the setting at `path`.
+/// Two different values, or orders, for the setting at `path`.
 pub(super) struct Conflict {
     pub(super) path: String,
+    pub(super) aspect: &'static str,
     pub(super) earlier: SourceRange,
     pub(super) later: SourceRange,
 }
 
-/// Merges the root map `later` into `earlier`.
-pub(super) fn combine(earlier: &mut YamlNode, later: YamlNode, overrides: bool) -> Result<(), Conflict> {
-    match (&mut earlier.value, later.value) {
-        (YamlValue::Map(entries), YamlValue::Map(added)) => combine_maps(entries, added, overrides, &mut Vec::new()),
-        _ => Ok(()),
-    }
+/// The merge of one part.
+pub(super) struct Combiner {
+    /// Whether the part has `override`.
+    pub(super) overrides: bool,
+    /// Whether the part has changed the tree so far.
+    pub(super) has_effect: bool,
+    /// Whether the part wins every conflict.
+    wins: bool,
+    rules: FileRules,
+    remarks: Vec<(RemarkKind, SourceRange)>,
+    path: Vec<String>,
 }
 
-/// The recursion is bounded, because `yaml::read` has checked the depth.
-fn combine_maps(
-    entries: &mut Entries,
-    added: Entries,
-    overrides: bool,
-    path: &mut Vec<String>,
-) -> Result<(), Conflict> {
-    let indices: BTreeMap<_, _> = entries.iter().map(|(key, _)| name(key, path)).zip(0..).collect();
-    for (key, value) in added {
-        let name = name(&key, path);
-        let Some(entry) = indices.get(&name).map(|index: &usize| &mut entries[*index]) else {
-            entries.push((key, value));
-            continue;
-        };
-        path.push(name);
-        combine_entries(entry, (key, value), overrides, path)?;
-        path.pop();
+/// Merges the root map `later` of a part into `earlier`. Returns the remarks on its lines.
+pub(super) fn combine(
+    earlier: &mut YamlNode,
+    mut later: YamlNode,
+    &Part { overrides, rules, .. }: &Part<'_>,
+    is_lenient: bool,
+) -> Result<Vec<(RemarkKind, SourceRange)>, Conflict> {
+    let wins = overrides || is_lenient;
+    let mut combiner = Combiner { overrides, has_effect: false, wins, rules, remarks: Vec::new(), path: Vec::new() };
+    let start = later.entries().first().map(|(key, _)| key.location).filter(|_| rules != FileRules::First);
+    if rules != FileRules::First {
+        ids::adopt_spellings(earlier, &mut later);
+        remove::remove(&mut combiner, earlier, &mut later);
     }
-    Ok(())
+    if let (YamlValue::Map(entries), YamlValue::Map(added)) = (&mut earlier.value, later.value) {
+        combiner.maps(entries, added)?;
+    }
+    if let Some(start) = start.filter(|_| !combiner.has_effect && combiner.remarks.is_empty()) {
+        combiner.remark(RemarkKind::NothingNew, start);
+    }
+    Ok(combiner.remarks)
 }
 
-fn combine_entries(
-    earlier: &mut (YamlNode, YamlNode),
-    (key, later): (YamlNode, YamlNode),
-    overrides: bool,
-    path: &mut Vec<String>,
-) -> Result<(), Conflict> {
-    let list = joined_list(path);
-    let (was_null, is_null) = (earlier.1.is_null(), later.is_null());
-    match (&mut earlier.1.value, later) {
-        _ if is_null => {}
-        (YamlValue::Map(entries), YamlNode { value: YamlValue::Map(added), .. }) => {
-            combine_maps(entries, added, overrides, path)?;
+impl Combiner {
+    pub(super) fn remark(&mut self, kind: RemarkKind, at: SourceRange) {
+        if self.remarks.len() < REMARKS_MAX {
+            self.remarks.push((kind, at));
         }
-        (YamlValue::List(items), YamlNode { value: YamlValue::List(added), .. }) if list.is_some() => {
-            join(items, added, list == Some("processors"));
+    }
+
+    /// The recursion is bounded, because `yaml::read` has checked the depth.
+    fn maps(&mut self, entries: &mut Entries, added: Entries) -> Result<(), Conflict> {
+        let indices: BTreeMap<_, _> = entries.iter().map(|(key, _)| name(key, &self.path)).zip(0..).collect();
+        for (key, value) in added {
+            let name = name(&key, &self.path);
+            let Some(entry) = indices.get(&name).map(|index: &usize| &mut entries[*index]) else {
+                entries.push((key, value));
+                self.has_effect = true;
+                continue;
+            };
+            self.path.push(name);
+            self.entries(entry, (key, value))?;
+            self.path.pop();
         }
-        (_, later) if was_null && matches!(later.value, YamlValue::Map(_)) => earlier.1 = later,
-        (_, later) => {
-            if is_same(&earlier.1, &later) {
-                return Ok(());
-            } else if !was_null && !overrides {
-                let (earlier, later) = (position(&earlier.0, &earlier.1), position(&key, &later));
-                return Err(Conflict { path: path.join("::"), earlier, later });
+        Ok(())
+    }
+
+    fn entries(
+        &mut self,
+        earlier: &mut (YamlNode, YamlNode),
+        (key, later): (YamlNode, YamlNode),
+    ) -> Result<(), Conflict> {
+        let replaces = later.tag == Some(OVERRIDE_TAG) && self.rules != FileRules::First;
+        let list = joined_list(&self.path).filter(|_| !replaces);
+        let (was_null, is_null) = (earlier.1.is_null(), later.is_null());
+        let places = [position(&earlier.0, &earlier.1), position(&key, &later)];
+        let conflict =
+            |path: &[String], aspect| Conflict { path: path.join("::"), aspect, earlier: places[0], later: places[1] };
+        match (&mut earlier.1.value, later) {
+            _ if is_null => {}
+            (YamlValue::Map(entries), YamlNode { value: YamlValue::Map(added), .. }) if !replaces => {
+                self.maps(entries, added)?;
             }
-            *earlier = (key, later);
+            (YamlValue::List(items), YamlNode { value: YamlValue::List(added), .. }) if list.is_some() => {
+                let are_processors = list == Some("processors");
+                if self.rules == FileRules::First {
+                    join(items, added, are_processors);
+                } else if !self.join_in_order(items, added, are_processors, places[1]) {
+                    return Err(conflict(&self.path, "order"));
+                }
+            }
+            (_, later) if was_null && matches!(later.value, YamlValue::Map(_)) => {
+                (earlier.1, self.has_effect) = (later, true);
+            }
+            (_, later) => {
+                if is_same(&earlier.1, &later) {
+                    return Ok(());
+                } else if !was_null && !self.wins {
+                    return Err(conflict(&self.path, "value"));
+                }
+                (*earlier, self.has_effect) = ((key, later), true);
+            }
         }
+        Ok(())
     }
-    Ok(())
+
+    /// Joins two lists of IDs. A new ID goes directly before the next one of `stated` that `items` has, or else
+    /// after the last such one. Returns `false` if the lists order processors differently, and the part does not win.
+    fn join_in_order(
+        &mut self,
+        items: &mut Vec<YamlNode>,
+        mut stated: Vec<YamlNode>,
+        are_processors: bool,
+        at: SourceRange,
+    ) -> bool {
+        let mut seen = BTreeSet::new();
+        stated.retain(|item| seen.insert(id(item)));
+        let indices: BTreeMap<_, usize> = items.iter().map(id).zip(0..).collect();
+        let mut shared: Vec<_> = stated.iter().filter_map(|item| indices.get(&id(item)).copied()).collect();
+        let reorders = are_processors && !shared.is_sorted();
+        if reorders && !self.wins {
+            return false;
+        } else if reorders {
+            shared.sort_unstable();
+        }
+        self.has_effect |= reorders || stated.len() > shared.len();
+        if are_processors && shared.is_empty() && !items.is_empty() && !stated.is_empty() {
+            self.remark(RemarkKind::UnstatedOrder, at);
+        }
+        if self.overrides && shared.len() < indices.len() {
+            self.remark(RemarkKind::JoinedList, at);
+        }
+        let end = items.len() - usize::from(are_processors && items.last().is_some_and(is_batch));
+        let end = shared.last().map_or(end, |last| last + 1);
+        let (mut before, mut waiting, mut shared) = (vec![Vec::new(); items.len() + 1], Vec::new(), shared.into_iter());
+        for item in stated {
+            let Some(index) = indices.get(&id(&item)).and_then(|_| shared.next()) else {
+                waiting.push(item);
+                continue;
+            };
+            before[index].append(&mut waiting);
+            if reorders {
+                items[index] = item;
+            }
+        }
+        before[end].append(&mut waiting);
+        let mut kept = std::mem::take(items).into_iter();
+        items.extend(before.into_iter().flat_map(|added| added.into_iter().chain(kept.next())));
+        true
+    }
 }
 
-/// Returns the text by which a key of the map at `path` is compared.
-fn name(key: &YamlNode, path: &[String]) -> String {
-    let is_id = path.len() == 1 || path == ["service", "pipelines"];
-    if is_id { id(key) } else { key.text().unwrap_or_default().to_owned() }
-}
-
-/// Returns an ID without the whitespace around its parts, which collectors ignore.
-fn id(node: &YamlNode) -> String {
-    node.text().unwrap_or_default().splitn(2, '/').map(str::trim).collect::<Vec<_>>().join("/")
+fn is_batch(processor: &YamlNode) -> bool {
+    id(processor).split('/').next() == Some("batch")
 }
 
 /// Returns the name of the list at `path`, if it is one that parts add to.
@@ -96,10 +179,10 @@ fn joined_list(path: &[String]) -> Option<&'static str> {
     }
 }
 
-/// Adds the IDs that a list lacks.
+/// Adds the IDs that a list lacks, by the first rules.
 fn join(items: &mut Vec<YamlNode>, added: Vec<YamlNode>, are_processors: bool) {
     let mut known: BTreeSet<_> = items.iter().map(id).collect();
-    let last = items.pop_if(|last| are_processors && id(last).split('/').next() == Some("batch"));
+    let last = items.pop_if(|last| are_processors && is_batch(last));
     items.extend(added.into_iter().filter(|item| known.insert(id(item))).chain(last));
 }
 

@@ -1,8 +1,14 @@
 //! Merges a configuration and its parts into one file. `docs/guides/parts.md` has the rules.
 //!
-//! References are ordinary text here. Nodes merge the files themselves, so the result for given inputs must never change.
+//! References are ordinary text here. Nodes merge the files themselves, so the result for given inputs and
+//! [rules](FileRules) must never change.
 
 mod combine;
+mod ids;
+mod judge;
+mod remove;
+#[cfg(test)]
+mod second_rules_tests;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -10,14 +16,19 @@ mod write;
 use std::fmt;
 use std::sync::Arc;
 
+use ampora_fleet::records::FileRules;
 use ampora_proto::config::{BODY_BYTES_MAX, File, Files};
 
+pub use self::judge::Located;
+use self::judge::RemarkKind;
 use crate::template::Place;
 use crate::tree::{SourceRange, YamlNode};
 use crate::{bridge, check, files, yaml};
 
 /// Maximum number of parts in one merge.
 pub const PARTS_MAX: usize = 32;
+/// Maximum number of remarks on one part.
+const REMARKS_MAX: usize = 20;
 
 /// A configuration that is added to another.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +39,8 @@ pub struct Part<'a> {
     pub files: &'a Files,
     /// Whether its values replace different earlier ones, instead of conflicting with them.
     pub overrides: bool,
+    /// The rules by which it is merged.
+    pub rules: FileRules,
 }
 
 /// The place where something was written.
@@ -50,11 +63,14 @@ impl fmt::Display for Origin {
 /// The reason why parts cannot be merged. It never contains a value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MergeError {
-    /// Two sources give different values to one setting, and the later one does not override.
-    #[error("{path} has one value on {earlier} and another on {later}")]
+    /// Two sources give different values to one setting, or different orders to processors, and the later one does not
+    /// override.
+    #[error("{path} has one {aspect} on {earlier} and another on {later}")]
     Conflict {
         /// The setting in the collector's notation, such as `exporters::otlp::endpoint`.
         path: String,
+        /// The word `value` or `order`.
+        aspect: &'static str,
         /// The place of the earlier value.
         earlier: Origin,
         /// The place of the later value.
@@ -79,6 +95,8 @@ pub struct Merged {
     configuration: Arc<str>,
     /// The origin of each line of the merged file. It is empty if there are no parts.
     origins: Vec<Origin>,
+    /// The lines of parts that may not do what their author means.
+    remarks: Vec<(RemarkKind, Origin)>,
 }
 
 impl Merged {
@@ -96,8 +114,24 @@ impl Merged {
 /// # Errors
 /// Returns the first conflict or unreadable file, or the limit that is exceeded. Without parts, it never fails.
 pub fn merge(name: &str, files: &Files, parts: &[Part<'_>]) -> Result<Merged, MergeError> {
+    merge_all(name, files, parts, false)
+}
+
+/// Like [`merge`], but the later part wins every conflict.
+///
+/// This is for describing files whose values are masked, or whose parts are meant for different agents. It differs from
+/// `override`, which also removes.
+///
+/// # Errors
+/// Returns the first unreadable file, or the limit that is exceeded.
+pub fn merge_leniently(name: &str, files: &Files, parts: &[Part<'_>]) -> Result<Merged, MergeError> {
+    merge_all(name, files, parts, true)
+}
+
+fn merge_all(name: &str, files: &Files, parts: &[Part<'_>], is_lenient: bool) -> Result<Merged, MergeError> {
+    let (configuration, mut remarks) = (name.into(), Vec::new());
     if parts.is_empty() {
-        return Ok(Merged { files: files.clone(), configuration: name.into(), origins: Vec::new() });
+        return Ok(Merged { files: files.clone(), configuration, origins: Vec::new(), remarks });
     } else if parts.len() > PARTS_MAX {
         return Err(MergeError::TooMany);
     }
@@ -105,11 +139,13 @@ pub fn merge(name: &str, files: &Files, parts: &[Part<'_>]) -> Result<Merged, Me
     let mut root = names.read(name, files)?;
     for part in parts {
         let later = names.read(part.name, part.files)?;
-        combine::combine(&mut root, later, part.overrides).map_err(|conflict| MergeError::Conflict {
+        let found = combine::combine(&mut root, later, part, is_lenient).map_err(|conflict| MergeError::Conflict {
             path: conflict.path,
+            aspect: conflict.aspect,
             earlier: names.origin(conflict.earlier),
             later: names.origin(conflict.later),
         })?;
+        remarks.extend(found.into_iter().map(|(kind, at)| (kind, names.origin(at))));
     }
     let (text, lines) = write::write(&root).ok_or(MergeError::TooLarge)?;
     yaml::read(text.as_bytes()).map_err(|_| MergeError::TooLarge)?;
@@ -117,7 +153,7 @@ pub fn merge(name: &str, files: &Files, parts: &[Part<'_>]) -> Result<Merged, Me
     let file_name = last.map(|file| file.name.clone()).unwrap_or_default();
     let file = File { name: file_name, content_type: "text/yaml".to_owned(), body: text.into() };
     let files = Files::new(vec![file]).map_err(|_| MergeError::TooLarge)?;
-    Ok(Merged { files, configuration: name.into(), origins: lines.into_iter().map(|at| names.origin(at)).collect() })
+    Ok(Merged { files, configuration, origins: lines.into_iter().map(|at| names.origin(at)).collect(), remarks })
 }
 
 /// The source and the name of each file that has been read, by the index that positions hold.

@@ -40,26 +40,30 @@ const VALUES: [&str; 20] = [
     "{'x::y': 1, x: {z: 2}, '<<x': '---'}",
 ];
 
-fn files(texts: &[(&str, &str)]) -> Files {
+pub(super) fn files(texts: &[(&str, &str)]) -> Files {
     let file =
         |&(name, text): &(&str, &str)| File { name: name.to_owned(), body: text.to_owned().into(), ..File::default() };
     Files::new(texts.iter().map(file).collect()).unwrap()
 }
 
 /// Merges files. The parts are named `0`, `1` and so on, and override if they start with `#!`.
-fn merged(base: &str, parts: &[&str]) -> Result<Merged, MergeError> {
+pub(super) fn merged_by(rules: FileRules, base: &str, parts: &[&str]) -> Result<Merged, MergeError> {
     let owned: Vec<_> =
         parts.iter().zip(0..).map(|(it, index)| (format!("{index}"), files(&[("p", *it)]), it)).collect();
     let parts: Vec<_> =
-        owned.iter().map(|(name, files, it)| Part { name, files, overrides: it.starts_with("#!") }).collect();
+        owned.iter().map(|(name, files, it)| Part { name, files, overrides: it.starts_with("#!"), rules }).collect();
     merge("base", &files(&[("", base)]), &parts)
 }
 
-fn text(merged: &Merged) -> String {
+fn merged(base: &str, parts: &[&str]) -> Result<Merged, MergeError> {
+    merged_by(FileRules::LATEST, base, parts)
+}
+
+pub(super) fn text(merged: &Merged) -> String {
     merged.files.iter().map(|file| String::from_utf8_lossy(&file.body)).collect()
 }
 
-fn tree(text: &str) -> YamlNode {
+pub(super) fn tree(text: &str) -> YamlNode {
     files::tree(files(&[("", text)]).iter().next().unwrap(), 0).unwrap()
 }
 
@@ -70,7 +74,7 @@ fn lines(merged: &Merged) -> Vec<(String, Origin)> {
 }
 
 #[test]
-fn maps_merge_and_the_lists_of_the_service_are_joined() {
+fn the_first_rules_merge_maps_and_join_the_lists_of_the_service() {
     let part = "\
 processors::batch::timeout: 5s
 exporters: {otlp: {endpoint: \"a:1\", retry: [1, 2]}, debug: }
@@ -83,7 +87,7 @@ processors:
       one
       two
 ";
-    let merged = merged(BASE, &[part, "exporters: {otlp: }", "# nothing"]).unwrap();
+    let merged = merged_by(FileRules::First, BASE, &[part, "exporters: {otlp: }", "# nothing"]).unwrap();
     let shown = lines(&merged).into_iter().map(|(line, origin)| format!("{}:{} {line}\n", origin.source, origin.line));
     let expected = "\
 base:1 processors:
@@ -141,7 +145,8 @@ fn the_files_of_one_source_override_each_other_and_stay_as_they_are_without_part
     let alone = merge("base", &base, &[]).unwrap();
     assert_eq!(alone.files, base);
     assert_eq!(alone.origin(&Place { file: "z".to_owned(), line: 2 }).to_string(), "line 2 of z in base");
-    let merged = merge("base", &base, &[Part { name: "p", files: &Files::default(), overrides: false }]).unwrap();
+    let empty = Part { name: "p", files: &Files::default(), overrides: false, rules: FileRules::LATEST };
+    let merged = merge("base", &base, &[empty]).unwrap();
     let shown: Vec<_> = lines(&merged).iter().map(|(line, origin)| format!("{line}, {origin}")).collect();
     assert_eq!(shown, ["a: last, line 2 in base", "b: 1, line 2 of z in base"]);
 }

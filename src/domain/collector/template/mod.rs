@@ -2,8 +2,9 @@
 //! secrets. `docs/guides/parts.md` has the rules.
 //!
 //! Each value arrives as given, inside one YAML scalar, and every line keeps its number. Nodes fill the files themselves,
-//! so the result for given inputs must never change.
+//! so the result for given inputs and [rules](FileRules) must never change.
 
+mod needs;
 mod pieces;
 mod scalars;
 mod source;
@@ -15,7 +16,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
 
-use ampora_fleet::records::Variables;
+use ampora_fleet::records::{FileRules, Variables};
 use ampora_fleet::state::limits::VARIABLES_MAX;
 use ampora_proto::config::{BODY_BYTES_MAX, File, Files};
 
@@ -115,7 +116,8 @@ impl Problem {
 /// all that an agent needs.
 #[must_use]
 pub fn references(files: &Files) -> Vec<Reference> {
-    files.iter().filter_map(|file| Source::read(file).ok()?).flat_map(|source| source.references()).collect()
+    let sources = files.iter().filter_map(|file| Source::read(file, FileRules::First).ok()?);
+    sources.flat_map(|source| source.references()).collect()
 }
 
 /// Files whose references have been located and checked. It takes about twice their memory.
@@ -126,6 +128,7 @@ pub struct Template {
     pieces: Vec<Pieces>,
     references: Vec<Reference>,
     variables: Variables,
+    rules: FileRules,
 }
 
 impl Template {
@@ -133,14 +136,14 @@ impl Template {
     ///
     /// # Errors
     /// Fails if a reference is malformed, or a label or secret stands where it may not.
-    pub fn new(files: &Files) -> Result<Self, ValueError> {
+    pub fn new(files: &Files, rules: FileRules) -> Result<Self, ValueError> {
         let (mut pieces, mut references) = (Vec::new(), Vec::new());
         for file in files {
-            let source = Source::read(file)?;
+            let source = Source::read(file, rules)?;
             pieces.push(source.as_ref().map(Pieces::cut).transpose()?.unwrap_or_default());
             references.extend(source.iter().flat_map(Source::references));
         }
-        Ok(Self { files: files.clone(), pieces, references, variables: Variables::new() })
+        Ok(Self { files: files.clone(), pieces, references, variables: Variables::new(), rules })
     }
 
     /// Returns the files to show and to check, in which all that has not been filled is still a reference.
@@ -153,6 +156,12 @@ impl Template {
     #[must_use]
     pub fn references(&self) -> &[Reference] {
         &self.references
+    }
+
+    /// Returns the rules by which values are filled in.
+    #[must_use]
+    pub fn rules(&self) -> FileRules {
+        self.rules
     }
 
     /// Returns the variables that [`Self::with_variables`] has used, directly or through others.
@@ -173,9 +182,9 @@ impl Template {
         self.refuse_variables(|it| !it.has_default && !values.contains_key(&*it.name))?;
         let mut resolver = Resolver::new(values);
         let files = self.rewrite(|file, _| {
-            Source::read(file)?.map(|source| substitute::substitute(&source, &mut resolver)).transpose()
+            Source::read(file, self.rules)?.map(|source| substitute::substitute(&source, &mut resolver)).transpose()
         })?;
-        let filled = Self { variables: resolver.into_used(), ..Self::new(&files)? };
+        let filled = Self { variables: resolver.into_used(), ..Self::new(&files, self.rules)? };
         // Values that stand side by side can spell a new reference.
         filled.refuse_variables(|_| true)?;
         Ok(filled)

@@ -2,6 +2,7 @@
 
 use ampora_proto::config::BODY_BYTES_MAX;
 
+use super::needs::Need;
 use super::scalars::Scalar;
 use super::source::Source;
 use super::{Place, Problem, ValueError, is_number_or_boolean};
@@ -35,8 +36,8 @@ struct Slot {
 /// The position of a slot in its scalar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Position {
-    /// The slot is the whole scalar, and has no quotes.
-    Bare,
+    /// The slot is the whole scalar, and has no quotes. Its setting may be known to need a type.
+    Bare(Option<Need>),
     /// The slot is within double quotes, and only indentation may precede it on its line.
     LineStart,
     /// The slot is within double quotes.
@@ -87,7 +88,7 @@ impl Pieces {
             if let Some(&(_, place)) = obstacles.iter().find(|(it, _)| *it && written.kind != ValueKind::Variable) {
                 return Err(Problem::Misplaced(written.kind, place).at(source.place(offset)));
             }
-            let position = requoted.as_mut().map_or(Position::Bare, |requoted| {
+            let position = requoted.as_mut().map_or(Position::Bare(scalar.need), |requoted| {
                 requoted.push(&mut self.text, before);
                 if requoted.is_at_line_start() { Position::LineStart } else { Position::Quoted }
             });
@@ -154,11 +155,16 @@ impl Slot {
         if value.starts_with(['\t', '\n']) {
             return Err(Problem::LeadingWhitespace(self.kind, self.name.clone()));
         }
-        let is_typed = self.kind == ValueKind::Label && is_number_or_boolean(value);
+        let is_label = self.kind == ValueKind::Label;
+        let is_typed = |need: Option<Need>| match need {
+            // An agent could report a fraction in another notation, in which the search for secrets would miss it.
+            Some(need) => need.unquotes(value) && (is_label || !value.contains('.')),
+            None => is_label && is_number_or_boolean(value),
+        };
         let (start, end) = match self.position {
-            Position::Bare if !is_typed => ("\"", "\""),
+            Position::Bare(need) if !is_typed(need) => ("\"", "\""),
             Position::LineStart if value.starts_with(' ') => ("\\", ""),
-            Position::Bare | Position::LineStart | Position::Quoted => ("", ""),
+            Position::Bare(_) | Position::LineStart | Position::Quoted => ("", ""),
         };
         out.push_str(start);
         for character in value.chars() {

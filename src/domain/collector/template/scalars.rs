@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, StructureStyle};
 
+use super::needs::Need;
 use crate::references::{self, Written};
 use crate::yaml::{self, scalar};
 
@@ -23,6 +24,10 @@ pub(super) struct Scalar {
     pub(super) is_in_flow: bool,
     /// Whether a tag other than `!!str` makes a parser convert the text.
     pub(super) is_converted: bool,
+    /// The line and the column of its start.
+    pub(super) start: (usize, usize),
+    /// The type that its setting needs, if the rules consider that.
+    pub(super) need: Option<Need>,
     /// The number of spaces before a further line of the scalar.
     indentation: usize,
 }
@@ -68,6 +73,8 @@ pub(super) fn find(text: &str) -> Result<Vec<Scalar>, usize> {
                     is_key,
                     is_in_flow,
                     is_converted,
+                    start: (span.start.line(), span.start.col() + 1),
+                    need: None,
                     indentation,
                 });
             }
@@ -115,9 +122,15 @@ impl Scalar {
         written.map(move |it| Written { range: start + it.range.start..start + it.range.end, ..it })
     }
 
-    /// Returns whether the scalar is one reference without quotes, so that its value may be a number or a boolean.
+    /// Returns whether the scalar is a value on one line of the file `text`, so that its quotes decide its type.
+    pub(super) fn can_change_type(&self, text: &str) -> bool {
+        !(self.is_key || self.is_converted || is_block(self.style) || text[self.range.clone()].contains('\n'))
+    }
+
+    /// Returns whether the scalar is one reference whose value may be a number or a boolean: it has no quotes, or its
+    /// setting needs such a value.
     pub(super) fn is_bare_reference(&self) -> bool {
-        self.style == ScalarStyle::Plain
+        (self.style == ScalarStyle::Plain || self.need == Some(Need::NumberOrBoolean))
             && references::scan(&self.value).next().is_some_and(|it| it.range.len() == self.value.len())
     }
 

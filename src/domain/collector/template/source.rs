@@ -2,10 +2,11 @@
 
 use std::borrow::Cow;
 
+use ampora_fleet::records::FileRules;
 use ampora_proto::config::File;
 
 use super::scalars::{self, Scalar};
-use super::{Place, Problem, Reference, ValueError};
+use super::{Place, Problem, Reference, ValueError, needs};
 use crate::references::{self, Written};
 use crate::{files, yaml};
 
@@ -21,12 +22,19 @@ pub(super) struct Source<'a> {
 
 impl<'a> Source<'a> {
     /// Returns `None` if the file is not text or has no reference.
-    pub(super) fn read(file: &'a File) -> Result<Option<Self>, ValueError> {
+    pub(super) fn read(file: &'a File, rules: FileRules) -> Result<Option<Self>, ValueError> {
         let Some(text) = yaml::decode_text(&file.body).ok().filter(|text| text.contains(references::PREFIX)) else {
             return Ok(None);
         };
         let unreadable = |line| Problem::Unreadable.at(Place { file: file.name.clone(), line });
-        let scalars = files::is_checked_as_yaml(file).then(|| scalars::find(&text)).transpose().map_err(unreadable)?;
+        let scalars = files::is_checked_as_yaml(file).then(|| scalars::find(&text));
+        let mut scalars = scalars.transpose().map_err(unreadable)?;
+        if let Some(scalars) = scalars.as_mut().filter(|_| rules != FileRules::First) {
+            let needs = needs::of_file(file);
+            for scalar in scalars.iter_mut().filter(|scalar| scalar.can_change_type(&text)) {
+                scalar.need = needs.get(&scalar.start).copied().flatten();
+            }
+        }
         let line_starts = [0].into_iter().chain(text.match_indices('\n').map(|(offset, _)| offset + 1)).collect();
         Ok(Some(Self { file, text, scalars, line_starts }))
     }

@@ -30,7 +30,9 @@ pub(super) fn substitute(source: &Source<'_>, resolver: &mut Resolver<'_>) -> Re
             continue;
         }
         out.push_str(&text[copied_to..scalar.range.start]);
-        if keeps_style(text, scalar, &values, &value) {
+        if scalar.need.is_some_and(|need| need.unquotes(&value)) {
+            out.push_str(&value);
+        } else if keeps_style(text, scalar, &values, &value) {
             out.push_str(&text[scalar.range.start..scalar.content_start]);
             out.push_str(&splice(&text[scalar.content_start..scalar.range.end], &values));
         } else {
@@ -84,7 +86,7 @@ fn keeps_style(text: &str, scalar: &Scalar, values: &[Option<String>], value: &s
     };
     scalar.written(text).map(|it| &text[it.range]).eq(in_value)
         && match scalar.style {
-            ScalarStyle::Plain if scalar.is_bare_reference() && is_number_or_boolean(value) => true,
+            ScalarStyle::Plain if scalar.is_bare_reference() && is_number_or_boolean(value) => scalar.need.is_none(),
             ScalarStyle::Plain => lacks(&[]) && fits_plain(value, scalar.is_in_flow) && !is_typed(value),
             ScalarStyle::SingleQuoted => lacks(&['\'']),
             ScalarStyle::DoubleQuoted => lacks(&['"', '\\']),

@@ -36,7 +36,9 @@ fn text_of(files: &Files) -> String {
 /// Fills a file in both steps. `values` are the variables, the labels and the secrets alike.
 fn fill_as(content_type: &str, text: &str, values: &[(&str, &str)]) -> Result<Files, ValueError> {
     let variables: Variables = values.iter().map(|&(name, value)| (name.into(), value.into())).collect();
-    Template::new(&file(text, content_type))?.with_variables(&variables)?.fill(|_, name| variables.get(name))
+    Template::new(&file(text, content_type), FileRules::LATEST)?
+        .with_variables(&variables)?
+        .fill(|_, name| variables.get(name))
 }
 
 fn fill(text: &str, values: &[(&str, &str)]) -> String {
@@ -169,7 +171,7 @@ fn the_first_step_leaves_labels_and_secrets_as_references() {
     };
     assert_eq!(listed(&references(&files)), ["variable v false 3:5", "label k true 3:17"]);
     let values = [("v", "${ampora:w}"), ("w", "${ampora:secret.s}"), ("unused", "")];
-    let template = Template::new(&files).unwrap();
+    let template = Template::new(&files, FileRules::LATEST).unwrap();
     assert_eq!(template.fill(|_, _| Some("")).unwrap_err().problem, Problem::MissingVariables(vec!["v".to_owned()]));
     let template = template.with_variables(&values.map(|(name, value)| (name.into(), value.into())).into()).unwrap();
     assert_eq!(listed(template.references()), ["secret s false 3:5", "label k true 3:24"]);
@@ -183,4 +185,43 @@ fn the_size_of_the_result_is_limited() {
         let text = format!("a: {}", reference.repeat(128));
         assert_eq!(fill_as("text/yaml", &text, &[("v", &value)]).unwrap_err().problem, Problem::TooLarge);
     }
+}
+
+#[test]
+fn a_value_gets_the_type_of_its_setting_unless_the_first_rules_apply() {
+    // Each case has a file, the value, and its text by the second and by the first rules, for a variable or a label.
+    for (text, value, second, first) in [
+        ("exporters: {otlphttp/a: {headers: {X-Tenant: @}}}", "4711", "\"4711\"", "4711"),
+        ("exporters::vendor::headers:\n- name: a\n  value: @", "true", "\"true\"", "true"),
+        ("exporters: {vendor: {password: @}}", "1.5", "\"1.5\"", "1.5"),
+        ("receivers: {file_log: {include: [@]}}", "1", "\"1\"", "1"),
+        ("service::telemetry::resource::rack: @", "7", "\"7\"", "7"),
+        ("x: &a @\nexporters: {kafka: {client_id: *a}}", "7", "\"7\"", "7"),
+        ("kind: OpenTelemetryCollector\nspec: {config: {exporters: {file: {path: @}}}}", "7", "\"7\"", "7"),
+        ("processors: {batch: {send_batch_size: \"@\"}}", "100", "100", "\"100\""),
+        ("exporters::otlp::tls::insecure: \"@\"", "true", "true", "\"true\""),
+        ("processors::probabilistic_sampler::sampling_percentage: \"@\"", "0.50", "0.50", "\"0.50\""),
+        ("processors: {batch: {send_batch_size: \"@\"}}", "1, a: 2", "\"1, a: 2\"", "\"1, a: 2\""),
+        ("exporters: {vendor: {size: @}}", "7", "7", "7"),
+        ("exporters: {kafka: {client_id: &a @, sending_queue: {queue_size: *a}}}", "7", "7", "7"),
+    ] {
+        let values = Variables::from([("v".into(), value.into()), ("w".into(), "${ampora:label.v}".into())]);
+        for reference in ["${ampora:v}", "${ampora:label.v}", "${ampora:w}"] {
+            for (rules, expected) in [(FileRules::Second, second), (FileRules::First, first)] {
+                let template = Template::new(&file(&text.replace('@', reference), "text/yaml"), rules).unwrap();
+                let filled = template.with_variables(&values).unwrap().fill(|_, _| Some(value)).unwrap();
+                assert_eq!(text_of(&filled), text.replace("\"@\"", "@").replace('@', expected), "{reference}");
+            }
+        }
+    }
+    let secret = "processors::probabilistic_sampler::hash_seed: ${ampora:secret.v}";
+    assert!(fill(secret, &[("v", "12345678")]).ends_with(": 12345678"));
+    assert!(fill(secret, &[("v", "1234.5678")]).ends_with(": \"1234.5678\""));
+}
+
+#[test]
+fn the_needs_of_the_second_rules_never_change() {
+    use sha2::Digest;
+    let digest = sha2::Sha256::digest(include_str!("needs.txt"));
+    assert_eq!(digest[..4], [153, 98, 220, 35], "other needs would change the files of agents, so they need new rules");
 }

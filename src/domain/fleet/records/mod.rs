@@ -18,6 +18,7 @@ mod dispatch;
 mod downtime;
 mod enrollment;
 mod enrollment_rule;
+mod file_rules;
 mod group;
 mod grown;
 mod hash_key;
@@ -70,6 +71,7 @@ pub use dispatch::{Action, Counts, Delivery, DeliveryError, DeliveryState, Dispa
 pub use downtime::Downtime;
 pub use enrollment::{Enrollment, EnrollmentToken};
 pub use enrollment_rule::{Attestation, EnrollmentRule};
+pub use file_rules::FileRules;
 pub use group::{Admission, Group, Pace};
 pub use hash_key::HashKey;
 pub use health::{Condition, Health, Illness, SHUTDOWN_ERROR, normalized_words, pods};

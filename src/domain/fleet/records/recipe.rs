@@ -10,7 +10,8 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::{AgentRecord, HashKey, ReleaseRef, UsedSecrets, Variables};
+use super::file_rules::StoredSource;
+use super::{AgentRecord, FileRules, HashKey, ReleaseRef, UsedSecrets, Variables};
 use crate::selector::Selector;
 
 /// The inputs of a release whose files differ between agents, or are merged from parts.
@@ -26,6 +27,7 @@ pub struct Recipe {
 
 /// The files of one version with their variables filled in, and the values that they still need.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "StoredSource", try_from = "StoredSource")]
 pub struct Source {
     /// The hash of the stored files.
     pub template: ConfigHash,
@@ -35,10 +37,12 @@ pub struct Source {
     pub labels: Vec<LabelUse>,
     /// The secrets to which the files refer.
     pub secrets: UsedSecrets,
+    /// The rules by which the files are filled in and merged.
+    pub rules: FileRules,
 }
 
 /// A label whose value goes into the files.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LabelUse {
     /// The key.
     pub key: Arc<str>,
@@ -101,7 +105,7 @@ pub struct Unrenderable {
 impl Source {
     /// Describes files that need no further value.
     pub fn fixed(template: ConfigHash, hash: ConfigHash) -> Self {
-        Self { template, hash, labels: Vec::new(), secrets: UsedSecrets::new() }
+        Self { template, hash, labels: Vec::new(), secrets: UsedSecrets::new(), rules: FileRules::First }
     }
 
     /// Returns `true` if the files need no further value.
@@ -115,6 +119,9 @@ impl Source {
         for value in self.secrets.values() {
             digest.update(value.map_or([0; 16], |id| id.0));
         }
+        if self.rules != FileRules::First {
+            digest.update([self.rules as u8]);
+        }
     }
 }
 
@@ -122,6 +129,11 @@ impl Part {
     /// Returns `true` if a member of the group gets the part.
     pub fn applies_to(&self, agent: &AgentRecord) -> bool {
         self.selector.as_ref().is_none_or(|selector| selector.matches(agent))
+    }
+
+    /// Returns `true` if the part is able to remove a pipeline or a component.
+    pub fn may_remove(&self) -> bool {
+        self.overrides && self.source.rules != FileRules::First
     }
 
     /// Returns `true` if both parts do the same to an agent that gets them.

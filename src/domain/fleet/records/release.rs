@@ -10,7 +10,7 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::{AgentRecord, ConfigKind, Gate, HashKey, Part, Recipe, Source, Synopsis};
+use super::{AgentRecord, ConfigKind, FileRules, Gate, HashKey, Part, Recipe, Source, Synopsis};
 
 /// Part of a supervisor's error when its collector has exited.
 pub const EXITED_MARKER: &str = "exited unexpectedly";
@@ -54,7 +54,7 @@ pub struct ReleaseRef {
     pub telemetry: bool,
     /// The synopsis of the version.
     pub synopsis: Synopsis,
-    /// The parts, labels and secrets; `None` if the release has none of them.
+    /// The parts, labels, secrets and later rules; `None` if the release has none of them.
     pub recipe: Option<Arc<Recipe>>,
 }
 
@@ -79,7 +79,7 @@ impl ReleaseRef {
         if !parts.is_empty() && self.synopsis.kind == ConfigKind::Other {
             self.synopsis.kind = ConfigKind::Collector;
         }
-        let (hash, recipe) = if base.is_fixed() && parts.is_empty() {
+        let (hash, recipe) = if base.is_fixed() && parts.is_empty() && base.rules == FileRules::First {
             (base.hash, None)
         } else {
             let recipe = Recipe { key: key.for_offers(), base, parts };

@@ -5,6 +5,7 @@
 
 use super::Fleet;
 use crate::proposal::Proposal;
+use crate::records::FileRules;
 
 /// The level of a new fleet, whatever version creates it. `SetFeatureLevel` raises it afterwards.
 ///
@@ -43,6 +44,11 @@ impl Fleet {
     /// Returns `true` if every node knows the records, steps and states of gates that compare with a control.
     pub fn has_controls(&self) -> bool {
         self.meta.feature_level >= CONTROL_LEVEL
+    }
+
+    /// Returns the newest rules for merging and filling in that every node knows.
+    pub fn file_rules(&self) -> FileRules {
+        if self.has_controls() { FileRules::Second } else { FileRules::First }
     }
 
     /// The highest feature level that every node supports. A node without peers has only its own program to consider.

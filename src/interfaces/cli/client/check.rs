@@ -2,6 +2,7 @@
 //! node only if `--group` or `--all-groups` is given.
 
 mod in_use;
+mod merged;
 mod program;
 mod trials;
 
@@ -20,6 +21,8 @@ use ampora_time::WallTime;
 use bytes::Bytes;
 use clap::Args;
 
+use self::in_use::Source;
+use self::merged::MergedSources;
 use super::args::parse_name;
 use super::cells::{cell, optional};
 use super::configs::upload::read;
@@ -38,6 +41,9 @@ pub struct CollectorArgs {
     /// Files, or `-` for standard input; several are merged by name
     #[arg(value_name = "FILE", required_unless_present = "with")]
     files: Vec<PathBuf>,
+    /// Merge this file into the others as a group merges a part; may be repeated
+    #[arg(long = "part", value_name = "FILE[+override]", requires = "files")]
+    parts: Vec<String>,
     /// Also report components that connected agents of this group lack; with --with, check its files
     #[arg(long, value_parser = parse_name)]
     group: Option<String>,
@@ -91,10 +97,12 @@ pub(crate) fn check_collector(
     if let Some(path) = args.with.take() {
         return trials::run(path, args, process);
     }
-    let files = read_files(&args.files)?;
+    let sources = (!args.parts.is_empty()).then(|| Source::local(&args.files, &args.parts)).transpose()?;
+    let merged = sources.map(MergedSources::new);
+    let mut files = merged.as_ref().map_or_else(|| read_files(&args.files), |merged| Ok(merged.to_check()))?;
     let connection = args.connection;
     let output = output_settings(&connection, process);
-    let report = match &args.group {
+    let mut report: Reply<CheckedConfiguration> = match &args.group {
         None => check_files(&to_files(&files)?).report.into(),
         Some(group) => {
             let client = Client::new(connect::find(connection, process)?)?;
@@ -104,6 +112,9 @@ pub(crate) fn check_collector(
             report?
         }
     };
+    if let Some(merged) = merged {
+        files = merged.locate(&mut report.body);
+    }
     print_report(&report, &files, output)?;
     let error_count = report.body.findings.iter().filter(|finding| finding.severity == Severity::Error).count();
     match error_count + report.body.missing_components.len() {
@@ -153,7 +164,7 @@ async fn check_on_node(
         body_base64: None,
     });
     let draft = ConfigurationDraft { files: files.collect(), ..ConfigurationDraft::default() };
-    let scope = CheckScope { group: Some(group.to_owned()), selector: None };
+    let scope = CheckScope { group: Some(group.to_owned()), ..CheckScope::default() };
     client.call(CHECK_CONFIGURATION.call().query(&scope).body(&draft)).await
 }
 
@@ -171,9 +182,10 @@ fn print_report(report: &Reply<CheckedConfiguration>, files: &[InputFile], outpu
 }
 
 fn report_text(report: &CheckedConfiguration, files: &[InputFile]) -> String {
+    let mut text = order_text(report, files);
     let is_quoted = |file: &&InputFile| report.findings.iter().any(|finding| finding.file == file.name);
     let files: Vec<_> = files.iter().filter(is_quoted).map(InputFile::masked).collect();
-    let mut text: String = report.findings.iter().map(|finding| finding_text(finding, &files)).collect();
+    text.extend(report.findings.iter().map(|finding| finding_text(finding, &files)));
     for missing in &report.missing_components {
         text.push_str(&format!(
             "error: {} {} the {} {}, such as {}\n\n",
@@ -194,6 +206,22 @@ fn report_text(report: &CheckedConfiguration, files: &[InputFile]) -> String {
     }
     text.extend(report.not_checked.iter().map(|limit| format!("not checked: {}\n", escape(limit))));
     text
+}
+
+/// Says in which order several files were merged, and by which rules.
+fn order_text(report: &CheckedConfiguration, files: &[InputFile]) -> String {
+    if !report.merge_order.is_empty() {
+        return format!("merged as a group merges parts: {}\n\n", escape(&report.merge_order.join(", then ")));
+    } else if files.len() < 2 {
+        return String::new();
+    }
+    let mut sorted: Vec<_> = files.iter().collect();
+    sorted.sort_by_key(|file| &file.name);
+    let order = sorted.iter().map(|file| &*file.path).collect::<Vec<_>>().join(", then ");
+    format!(
+        "merged by name, as a supervisor does: {}\nto merge a file as a part, give it with --part\n\n",
+        escape(&order)
+    )
 }
 
 /// Formats a finding with its source line underlined.
@@ -281,6 +309,33 @@ not checked: local files that a supervisor adds
         );
         let mended = output_for(&source.replace(", dbug", ""));
         assert!(mended.contains("debug\n\nno problems found\nnot checked: required settings"), "{mended}");
+    }
+
+    #[test]
+    fn parts_are_merged_as_in_a_group_and_the_order_is_named() {
+        let directory = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| {
+            std::fs::write(directory.path().join(name), text).unwrap();
+            directory.path().join(name)
+        };
+        let base = "receivers: {otlp: }\nexporters: {debug: }\n\
+                    service::pipelines::logs: {receivers: [otlp], exporters: [debug]}";
+        let part = "exporters:\n  debug: null\n  nop:\nservice::pipelines::logs::exporters: [nop]";
+        let paths = [write("edge.yaml", base), write("edge-archive.yaml", part)];
+        let shortened = |text: String| text.replace(&format!("{}/", directory.path().display()), "");
+        let output = |suffix: &str| {
+            let parts = [format!("{}{suffix}", paths[1].display())];
+            let merged = MergedSources::new(Source::local(&paths[..1], &parts).unwrap());
+            let mut report = check_files(&to_files(&merged.to_check()).unwrap()).report;
+            let files = merged.locate(&mut report);
+            shortened(report_text(&report, &files))
+        };
+        let joined = output("");
+        assert!(joined.starts_with("merged as a group merges parts: edge.yaml, then edge-archive.yaml\n"), "{joined}");
+        assert!(joined.contains("edge-archive.yaml:2:3\n") && joined.contains("exporters: debug, nop\n"), "{joined}");
+        assert!(output("+override").contains("exporters: nop\n\nno problems found"));
+        let by_name = shortened(order_text(&CheckedConfiguration::default(), &read_files(&paths).unwrap()));
+        assert!(by_name.starts_with("merged by name, as a supervisor does: edge-archive.yaml, then edge.yaml\n"));
     }
 
     #[test]

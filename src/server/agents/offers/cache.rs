@@ -210,7 +210,8 @@ async fn load(
 fn verify(layer: &Layer, files: &Files, key: HashKey) -> Result<(), OfferError> {
     let hash = layer.source.hash;
     let is_same = |files: Files| key.config_hash(config::hash(&files)) == hash;
-    let is_verified = hash == layer.source.template || variables::render(files, &layer.variables).is_ok_and(is_same);
+    let is_verified = hash == layer.source.template
+        || variables::render(files, &layer.variables, layer.source.rules).is_ok_and(is_same);
     if is_verified { Ok(()) } else { Err(OfferError::Rendering(hash)) }
 }
 
@@ -231,7 +232,7 @@ async fn read_layers(layers: Vec<Layer>, consensus: &Consensus) -> Result<Vec<(L
 /// Fails if a body cannot be read, or the files cannot be merged.
 pub async fn read_files(layers: Vec<Layer>, consensus: &Consensus) -> anyhow::Result<Files> {
     let layers = read_layers(layers, consensus).await?;
-    Ok(heavy(move || Composition::lenient(layers)).await??.template().files().clone())
+    Ok(heavy(move || Composition::lenient(&layers)).await??.template().files().clone())
 }
 
 impl Prepared {
@@ -279,7 +280,7 @@ mod tests {
     fn release_with_secret(fleet: &Fleet) -> Release {
         let hash = ConfigHash([1; 32]);
         let secrets = [("key".into(), Some(fleet.secret(None, "key").unwrap().value))].into();
-        let base = Source { template: hash, hash, labels: Vec::new(), secrets };
+        let base = Source { secrets, ..Source::fixed(hash, hash) };
         let reference = ReleaseRef {
             id: ReleaseId([1; 16]),
             team: None,

@@ -8,6 +8,7 @@ use ampora_api_types::configurations::NewVersion;
 use ampora_api_types::problem::ProblemDetail;
 use ampora_collector::files::holds_for_part;
 use ampora_fleet::proposal::{CreateVersion, Edit};
+use ampora_fleet::records::ReleaseRef;
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::STAGED_BODIES_MAX;
 use ampora_ids::ConfigHash;
@@ -29,6 +30,8 @@ pub(super) struct AddedVersion {
     name: Arc<str>,
     number: u32,
     files: Files,
+    /// Whether the version takes a group back, so that errors do not refuse it.
+    was_run: bool,
 }
 
 impl Planner<'_> {
@@ -59,7 +62,8 @@ impl Planner<'_> {
         if self.merged.contains(&*name) {
             change.findings.retain(holds_for_part);
         }
-        if !allow_errors {
+        let was_run = self.was_run(&files);
+        if !allow_errors && !was_run {
             refuse_errors(&change, &files)?;
         }
         if !self.context.hides_secrets {
@@ -77,7 +81,7 @@ impl Planner<'_> {
         (self.with_versions, _) = self.context.apply_to_copy(&self.with_versions, &version.clone().into())?;
         self.request.change.edits.push(Edit::CreateVersion(version));
         let position = self.result.changes.len();
-        self.added.push(AddedVersion { position, name, number: newest.saturating_add(1), files });
+        self.added.push(AddedVersion { position, name, number: newest.saturating_add(1), files, was_run });
         self.result.changes.push(change);
         Ok(true)
     }
@@ -85,14 +89,22 @@ impl Planner<'_> {
     /// Judges the settings of the new versions by the agents that get them, which are known once the groups are
     /// planned.
     pub(super) async fn judge_settings(&mut self, after: &Fleet, allow_errors: bool) -> Result<(), ChangeError> {
-        for AddedVersion { position, name, number, files } in &self.added {
+        for AddedVersion { position, name, number, files, was_run } in &self.added {
             let change = &mut self.result.changes[*position];
             escalate_for_users(after, name, Some(*number), &mut change.findings).await;
-            if !allow_errors {
+            if !allow_errors && !was_run {
                 refuse_errors(change, files).map_err(locate_error(PlannedKind::Configuration, &change.name))?;
             }
         }
         Ok(())
+    }
+
+    /// Returns `true` if these files are in the release on which a group has settled, or in the one before. The check
+    /// may have gained errors since, and must not block the way back.
+    fn was_run(&self, files: &Files) -> bool {
+        let (fleet, hash) = (&self.before.fleet, hash_files(&self.before.fleet, files));
+        let proven = fleet.groups(None).flat_map(|group| group.settled.iter().chain(&group.previous));
+        proven.flat_map(ReleaseRef::versions).any(|(.., template)| template == hash)
     }
 
     /// Adds the files of a new version to the request, unless they are stored. Returns their hash.

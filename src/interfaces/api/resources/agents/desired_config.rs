@@ -59,11 +59,12 @@ fn redacted_files(layers: Vec<(Layer, Files)>, record: &AgentRecord) -> Result<V
     let mut redacted = Vec::new();
     for (mut layer, files) in layers {
         secret_variables::mask(&files, &mut layer.variables);
-        let filled = variables::render(&files, &layer.variables).map_err(|error| error.to_string())?;
+        let filled = variables::render(&files, &layer.variables, layer.source.rules);
+        let filled = filled.map_err(|error| error.to_string())?;
         let files = filled.iter().map(|file| File { body: ampora_redact::body(&file.body).into(), ..file.clone() });
         redacted.push((layer, Files::new(files.collect()).map_err(|error| error.to_string())?));
     }
-    let composition = Composition::lenient(redacted).map_err(|error| error.to_string())?;
+    let composition = Composition::lenient(&redacted).map_err(|error| error.to_string())?;
     let files = composition.fill(|kind, name| match kind {
         ValueKind::Label => record.label(name).flatten().map(|value| ampora_redact::labelled(name, &value.into())),
         ValueKind::Secret | ValueKind::Variable => Some(Arc::from(ampora_redact::REPLACEMENT)),

@@ -7,12 +7,16 @@ use ampora_api_types::checks::{CheckScope, CheckedConfiguration};
 use ampora_api_types::paging::NoQuery;
 use ampora_api_types::settings::SettingsTable;
 use ampora_changes::components::{ComponentSurvey, survey_group, survey_selected};
+use ampora_changes::drafts::Draft;
 use ampora_changes::files::run_collector_checks;
 use ampora_changes::names::parse_selector;
 use ampora_changes::settings::{escalate_for_group, escalate_for_selected};
 use ampora_collector::check::{FINDINGS_MAX, Unchecked, undefined_secrets, undefined_variables};
 use ampora_collector::files::{CheckedFiles, describe_finding, holds_for_part};
 use ampora_collector::settings::TABLE;
+use ampora_fleet::records::Role;
+use ampora_fleet::state::Fleet;
+use ampora_proto::config::Files;
 use axum::Json;
 use axum::extract::State;
 
@@ -32,8 +36,8 @@ pub(super) async fn check_draft(
     write: WriteRequest,
 ) -> Result<Json<CheckedConfiguration>, Problem> {
     let (files, scope) = parse_draft(&write, query)?;
-    let CheckedFiles { mut report, required } = run_collector_checks(files.clone()).await?;
     let view = api.backend.view();
+    let CheckedFiles { mut report, required } = check(&api, &view.fleet, &files, &scope, reader.caller.role).await?;
     // A draft without a group may be meant for any team that the caller can see.
     let team = scope.group.as_ref().and_then(|name| view.fleet.group(name)).map(|group| &group.team);
     let secrets = view.fleet.secrets(None).filter(|secret| team.is_none_or(|team| *team == secret.team));
@@ -48,9 +52,6 @@ pub(super) async fn check_draft(
                 let detail = format!("there is no group {name:?}");
                 Problem::new(Code::GroupNotFound, detail)
             })?;
-            if group.assigned.as_ref().is_some_and(|release| !release.parts().is_empty()) {
-                report.findings.retain(holds_for_part);
-            }
             // The variables are only checked, not substituted. Otherwise, viewers could read their values in the
             // response.
             let undefined = undefined_variables(&files, &name, view.fleet.variables(&name));
@@ -83,6 +84,31 @@ pub(super) async fn check_draft(
         missing_components: survey.missing,
         ..report
     }))
+}
+
+/// Checks the files, merged with the other files of the group if the scope says whose place they take.
+async fn check(
+    api: &Api,
+    fleet: &Fleet,
+    files: &Files,
+    scope: &CheckScope,
+    role: Role,
+) -> Result<CheckedFiles, Problem> {
+    if scope.configuration.is_some() && scope.group.is_none() {
+        return Err(Problem::at(Code::ValidationFailed, "/configuration", "a configuration needs a group"));
+    }
+    let mut checked = run_collector_checks(files.clone()).await?;
+    let Some(group) = scope.group.as_ref().and_then(|name| fleet.group(name)) else { return Ok(checked) };
+    if let Some(configuration) = &scope.configuration {
+        let draft = Draft { configuration, files, hides_secrets: role == Role::Viewer };
+        if draft.judge_in(api, fleet, group, &mut checked).await? {
+            return Ok(checked);
+        }
+    }
+    if group.assigned.as_ref().is_some_and(|release| !release.parts().is_empty()) {
+        checked.report.findings.retain(holds_for_part);
+    }
+    Ok(checked)
 }
 
 /// `GET /collector-settings`.

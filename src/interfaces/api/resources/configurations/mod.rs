@@ -151,7 +151,7 @@ async fn version(
             if !is_raw {
                 secret_variables::mask(&files, &mut release.variables);
             }
-            if let Ok(rendered) = variables::render(&files, &release.variables) {
+            if let Ok(rendered) = variables::render(&files, &release.variables, release.reference.base().rules) {
                 files = rendered;
                 metadata.hash = release.reference.hash.to_string();
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::configurations::{MovedGroups, NewestRollout, ROLL_OUT_CONFIGURATION};
-use ampora_changes::parts::move_to_newest;
+use ampora_changes::parts::{move_to_newest, skip_team};
 use ampora_changes::versions::find_configuration;
 use ampora_changes::{ChangeContext, OnMissing, Planned, RequestedChange};
 use axum::Json;
@@ -18,12 +18,16 @@ use crate::http::problem::{Code, Problem};
 use crate::http::route::Route;
 use crate::http::run_change::{NotMade, Plannable, Ran, run_change};
 
+/// The maximum number of teams that are skipped. The change is planned again for each.
+const SKIPPED_TEAMS_MAX: usize = 16;
+
 pub(super) fn route() -> Route {
     Route::change(ROLL_OUT_CONFIGURATION, roll_out)
         .description(
             "Moves the groups that use an older version, as their configuration or as a part, in one change. Each group \
              follows its own plan. Temporary parts keep their versions. A group whose release is quarantined is \
-             skipped with a note, unless this configuration alone can be the cause.",
+             skipped with a note, unless this configuration alone can be the cause. So are the groups of a team \
+             whose own files conflict with the new version, if other groups can move.",
         )
         .example(json!({}))
         .returns(200, "The groups and the effect")
@@ -55,9 +59,16 @@ impl Plannable for ToNewest {
 
     async fn plan(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, Self::Report), Problem> {
         let mut request = self.request.clone();
-        let (newest, skipped) = move_to_newest(&view.fleet, &self.name, &mut request)?;
-        let groups = request.parts.keys().cloned().collect();
-        let mut planned = context.plan(view, request).await?;
+        let (newest, mut skipped) = move_to_newest(&view.fleet, &self.name, &mut request)?;
+        let mut tried = context.plan(view, request.clone()).await;
+        for _ in 0..SKIPPED_TEAMS_MAX {
+            let Some(note) = tried.as_ref().err().and_then(|it| skip_team(&view.fleet, &mut request, it)) else {
+                break;
+            };
+            skipped.push(note);
+            tried = context.plan(view, request.clone()).await;
+        }
+        let (mut planned, groups) = (tried?, request.parts.into_keys().collect());
         planned.effect.notes.extend(skipped);
         Ok((planned, (newest, groups)))
     }

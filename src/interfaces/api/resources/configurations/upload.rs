@@ -35,7 +35,11 @@ pub(super) fn parse_draft(write: &WriteRequest, scope: CheckScope) -> Result<(Fi
         return Ok((yaml_files(write)?, scope));
     }
     let form: ConfigurationDraft = write.json()?;
-    let scope = CheckScope { group: scope.group.or(form.group), selector: scope.selector.or(form.selector) };
+    let scope = CheckScope {
+        configuration: scope.configuration.or(form.configuration),
+        group: scope.group.or(form.group),
+        selector: scope.selector.or(form.selector),
+    };
     Ok((decode_files(form.files)?, scope))
 }
 

@@ -11,6 +11,7 @@ mod changes;
 mod components;
 mod content;
 mod kinds;
+mod merging;
 mod parts;
 mod plans;
 mod quarantined_parts;

@@ -6,7 +6,7 @@ use ampora_changes::members::UnableCounts;
 use ampora_changes::versions::read_files;
 use ampora_collector::check::SourceFile;
 use ampora_collector::own_metrics;
-use ampora_collector::parts::{Part, merge};
+use ampora_collector::parts::{Part, merge_leniently};
 use ampora_fleet::records::{Group, ReleaseRef, Role};
 use ampora_fleet::state::Fleet;
 
@@ -39,10 +39,12 @@ async fn telemetry_warning(api: &Api, group: &Group) -> Option<String> {
     for (.., template) in release.versions() {
         versions.push(read_files(api, template).await.ok()?);
     }
+    let declared = release.parts().to_vec();
     let conflict = heavy(move || {
         // Parts that are meant for different agents may conflict.
-        let parts: Vec<_> = versions.iter().skip(1).map(|files| Part { name: "", files, overrides: true }).collect();
-        let files = merge("", versions.first()?, &parts).ok()?.files;
+        let parts = versions.iter().skip(1).zip(&declared);
+        let parts = parts.map(|(files, it)| Part { name: "", files, overrides: it.overrides, rules: it.source.rules });
+        let files = merge_leniently("", versions.first()?, &parts.collect::<Vec<_>>()).ok()?.files;
         let sources: Vec<_> = files.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
         own_metrics::conflict(&sources)
     });

@@ -1,11 +1,14 @@
-//! Fetches and merges the files that the agents of a group run.
+//! Reads and merges a configuration and its parts: local files, or those that the agents of a group run.
+
+use std::path::PathBuf;
 
 use ampora_api_types::groups::{CombinedVersion, GroupCombinations};
-use ampora_collector::parts::{self, Merged, Part};
+use ampora_collector::parts::{self, MergeError, Merged, Part};
 use ampora_collector::{variables, yaml};
+use ampora_fleet::records::FileRules;
 use ampora_proto::config::Files;
 
-use super::InputFile;
+use super::{InputFile, read_files, to_files};
 use crate::client::args::parse_version_name;
 use crate::client::configs::raw_files;
 use crate::client::error::ClientError;
@@ -21,23 +24,46 @@ pub(super) struct Source {
     pub(super) rendered: Files,
     /// Whether its values replace different earlier ones.
     pub(super) overrides: bool,
+    rules: FileRules,
 }
 
 impl Source {
+    /// Reads the files of a configuration, and then one file for each part, which is given as `FILE[+override]`.
+    pub(super) fn local(files: &[PathBuf], parts: &[String]) -> Result<Vec<Self>, ClientError> {
+        let read = |paths: &[PathBuf], overrides| {
+            let written = read_files(paths)?;
+            let name = written.iter().map(|file| &*file.path).collect::<Vec<_>>().join(", ");
+            Ok(Self { name, rendered: to_files(&written)?, written, overrides, rules: FileRules::LATEST })
+        };
+        let parts = parts.iter().map(|part| {
+            let overriding = part.strip_suffix("+override");
+            read(&[overriding.unwrap_or(part).into()], overriding.is_some())
+        });
+        [read(files, false)].into_iter().chain(parts).collect()
+    }
+
     /// Fetches the versions of a group's combinations, in their order. This needs the role `operator`.
     pub(super) async fn all_of(client: &Client, list: &GroupCombinations) -> Result<Vec<Self>, ClientError> {
         let mut sources = Vec::new();
-        for CombinedVersion { name, r#override, variables } in &list.versions {
+        for CombinedVersion { name, r#override, rules, variables } in &list.versions {
+            let unknown = || ClientError::Usage(format!("{name} is merged by rules that only a later ampora knows"));
+            let rules = rules.map_or(Some(FileRules::First), FileRules::numbered).ok_or_else(unknown)?;
             let version = parse_version_name(name).map_err(ClientError::Usage)?;
             let files = raw_files(client, &version.name, version.version.unwrap_or_default()).await?;
-            let rendered = variables::render(&files, variables);
+            let rendered = variables::render(&files, variables, rules);
             let rendered = rendered.map_err(|error| ClientError::Usage(format!("in {name}, {error}")))?;
             let written = files.iter().map(|file| InputFile {
                 path: if file.name.is_empty() { name.clone() } else { format!("{name}/{}", file.name) },
                 name: file.name.clone(),
                 text: yaml::decode_text(&file.body).unwrap_or_default().into_owned(),
             });
-            sources.push(Self { name: name.clone(), written: written.collect(), rendered, overrides: *r#override });
+            sources.push(Self {
+                name: name.clone(),
+                written: written.collect(),
+                rendered,
+                overrides: *r#override,
+                rules,
+            });
         }
         Ok(sources)
     }
@@ -47,9 +73,13 @@ impl Source {
 ///
 /// # Errors
 /// Returns the reason why no agent gets these files.
-pub(super) fn merge(sources: &[&Source]) -> Result<Merged, String> {
-    let all: Vec<_> =
-        sources.iter().map(|it| Part { name: &it.name, files: &it.rendered, overrides: it.overrides }).collect();
-    let (base, parts) = all.split_first().ok_or("there are no files")?;
-    parts::merge(base.name, base.files, parts).map_err(|error| error.to_string())
+pub(super) fn merge(sources: &[&Source]) -> Result<Merged, MergeError> {
+    let all: Vec<_> = sources
+        .iter()
+        .map(|it| Part { name: &it.name, files: &it.rendered, overrides: it.overrides, rules: it.rules })
+        .collect();
+    match all.split_first() {
+        Some((base, parts)) => parts::merge(base.name, base.files, parts),
+        None => parts::merge("", &Files::default(), &[]),
+    }
 }

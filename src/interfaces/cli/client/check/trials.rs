@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::in_use::{Source, merge};
 use super::program::Program;
-use super::{CollectorArgs, InputFile, finding_text, read_files, to_files};
+use super::{CollectorArgs, InputFile, finding_text};
 use crate::client::cells::cell;
 use crate::client::http::Client;
 use crate::client::output::{Output, ProgressLine, Renderers};
@@ -100,12 +100,12 @@ pub(super) fn run(path: PathBuf, args: CollectorArgs, process: &ProcessContext) 
         return Err(CliError::Usage("--with needs one of FILE, --group and --all-groups"));
     }
     if !args.files.is_empty() {
-        let written = read_files(&args.files)?;
-        let name = written.iter().map(|file| &*file.path).collect::<Vec<_>>().join(", ");
-        let source = Source { name, rendered: to_files(&written)?, written, overrides: false };
+        let sources = Source::local(&args.files, &args.parts)?;
+        let sources: Vec<_> = sources.iter().collect();
+        merge(&sources).map_err(|error| CliError::Failed(error.to_string()))?;
         return build_runtime()?.block_on(async {
             let mut trials = Trials::start(program, environment).await?;
-            trials.add(None, &[&source]).await?;
+            trials.add(None, &sources).await?;
             trials.finish(output)
         });
     }

@@ -28,6 +28,7 @@ fn source() -> impl Strategy<Value = Source> {
         .prop_map(|(key, has_default)| LabelUse { key: key.into(), has_default });
     (config_hash(), config_hash(), option::weighted(0.3, label)).prop_map(|(template, hash, label)| Source {
         secrets: Default::default(),
+        rules: Default::default(),
         template,
         hash,
         labels: Vec::from_iter(label),

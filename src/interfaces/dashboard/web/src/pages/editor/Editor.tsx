@@ -37,7 +37,7 @@ export function Editor({ name, base, newest, original }: Props) {
   const [selectedFinding, setSelectedFinding] = useState<Finding>()
   const [settled] = useDebouncedValue(files, CHECK_AFTER_MS)
   const group = usesOf(name, useQuery(groupsQuery()).data ?? [])[0]?.group.name
-  const check = useQuery(checkQuery(settled, group))
+  const check = useQuery(checkQuery(name, settled, group))
   const available = useQuery(availableComponentsQuery(group)).data
   const settings = useQuery(settingsQuery()).data
   const file = files[open]!
