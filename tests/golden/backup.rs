@@ -17,7 +17,7 @@ const FILE: &str = "backup.txt";
 fn the_backup_format_is_unchanged() {
     assert_eq!(FEATURE_LEVEL, 2, "add a sample of the new level");
     check_level("level_1", 1, Health { healthy: false, ..proposals::health() });
-    check_level("level_2", 2, super::controls::ill_health());
+    check_level("level_2", 2, super::level_2::ill_health());
     check_coverage(FILE, &[], &["level_1", "level_2"].map(str::to_owned));
 }
 

@@ -256,7 +256,7 @@ fn rows() -> Vec<Row> {
     rows.extend([cluster::member_notes(), cluster::progress()].concat());
     rows.extend(super::approval::rows());
     rows.extend(super::credentials::rows());
-    rows.push(super::controls::forgotten());
+    rows.push(super::level_2::forgotten());
     [rows, super::regions::rows(), super::secrets::rows(), super::teams::rows(), super::notifications::rows()].concat()
 }
 

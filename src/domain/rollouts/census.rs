@@ -88,7 +88,7 @@ pub struct Census {
     data_sample: Option<DataSample>,
     has_dedicated_token: bool,
     /// Whether all nodes can read the steps of feature level 2.
-    pub(crate) has_controls: bool,
+    pub(crate) has_level_2: bool,
 }
 
 /// Agents whose failures count as one.
@@ -194,7 +194,7 @@ impl Census {
             data_reading: None,
             data_sample: DataSample::of(rollout),
             has_dedicated_token,
-            has_controls: fleet.has_controls(),
+            has_level_2: fleet.has_level_2(),
         }
     }
 

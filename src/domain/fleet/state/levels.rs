@@ -5,23 +5,24 @@
 
 use super::Fleet;
 use crate::proposal::Proposal;
+use crate::records::FileRules;
 
 /// The level of a new fleet, whatever version creates it. `SetFeatureLevel` raises it afterwards.
 ///
 /// The value must not change, because later versions replay the first entry and must get the same result.
 pub const FIRST_LEVEL: u16 = 1;
 
-/// The level from which the gates compare every sign with a control.
-const CONTROL_LEVEL: u16 = 2;
+/// The level of version 0.4.0: gates that compare with a control, shares of teams, and the second rules for files.
+const SECOND_LEVEL: u16 = 2;
 
 /// The highest feature level that this version supports.
-pub const FEATURE_LEVEL: u16 = CONTROL_LEVEL;
+pub const FEATURE_LEVEL: u16 = SECOND_LEVEL;
 
 /// Returns the first version of the program that supports a feature level, or `None` above [`FEATURE_LEVEL`].
 pub const fn first_version(level: u16) -> Option<&'static str> {
     match level {
         ..=FIRST_LEVEL => Some("0.3.0"),
-        CONTROL_LEVEL => Some("0.4.0"),
+        SECOND_LEVEL => Some("0.4.0"),
         _ => None,
     }
 }
@@ -40,9 +41,14 @@ pub struct LevelNotReached {
 }
 
 impl Fleet {
-    /// Returns `true` if every node knows the records, steps and states of gates that compare with a control.
-    pub fn has_controls(&self) -> bool {
-        self.meta.feature_level >= CONTROL_LEVEL
+    /// Returns `true` if every node knows the records and rules of feature level 2.
+    pub fn has_level_2(&self) -> bool {
+        self.meta.feature_level >= SECOND_LEVEL
+    }
+
+    /// Returns the newest rules for merging and filling in that every node knows.
+    pub fn file_rules(&self) -> FileRules {
+        if self.has_level_2() { FileRules::Second } else { FileRules::First }
     }
 
     /// The highest feature level that every node supports. A node without peers has only its own program to consider.

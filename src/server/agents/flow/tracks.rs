@@ -143,7 +143,7 @@ impl Watched {
             }
         }
         // Older nodes could not read the states that follow from the wiring.
-        if fleet.has_controls() {
+        if fleet.has_level_2() {
             self.track.set_wiring(wiring);
         }
         let delta = self.track.record(&sample, now);
@@ -179,7 +179,7 @@ impl Watched {
         agent: &AgentRecord,
         now: WallTime,
     ) -> Option<(Standing, StuckQueue)> {
-        let topology = &self.process.as_ref().filter(|_| fleet.has_controls())?.outlets.topology;
+        let topology = &self.process.as_ref().filter(|_| fleet.has_level_2())?.outlets.topology;
         let stuck: Vec<_> = self.track.stuck_exporters(now).filter(|id| topology.has_memory_queue(id)).collect();
         (!stuck.is_empty()).then(|| queues::judge(flow, fleet, agent, topology, &stuck))
     }

@@ -91,7 +91,7 @@ impl LargeParts {
     /// Takes the health of components and collectors into the summary, if all nodes judge by it.
     pub fn refine_health(&mut self, fleet: &Fleet) {
         if let (Some(refined), Some((summary, _)), true) =
-            (self.refined_health.take(), &mut self.health, fleet.has_controls())
+            (self.refined_health.take(), &mut self.health, fleet.has_level_2())
         {
             *summary = *refined;
         }

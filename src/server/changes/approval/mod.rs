@@ -25,7 +25,7 @@ use crate::content::{Additions, Values, describe};
 use crate::effect::Comparison;
 use crate::planning::measure;
 use crate::render::Renderer;
-use crate::{ChangeContext, ChangeError, Planned};
+use crate::{ChangeContext, ChangeError, Planned, rules};
 
 /// The request for a change, before it is proposed.
 pub(crate) struct Draft {
@@ -71,9 +71,11 @@ impl ChangeContext<'_> {
             let (comparison, no_files) = (Comparison::new(&view.fleet, &after.fleet, change), BTreeMap::new());
             let (impact, ..) = measure(&comparison, &after.fleet, None).await;
             let mut effect = Effect { approval: stored.approval.clone(), ..comparison.effect(self, &impact) };
-            let routes = new_routes(&mut Renderer::new(self, &after.fleet, &no_files), &comparison).await;
+            let mut renderer = Renderer::new(self, &after.fleet, &no_files);
+            let routes = new_routes(&mut renderer, &comparison).await;
             let switches = switches(&comparison, &impact, true);
             let additions = describe(self.bodies, &comparison, &switches, &no_files, Values::Shown, &mut effect).await;
+            rules::describe(&mut renderer, &comparison, switches.keys(), false, &mut effect).await;
             // The warnings of the checks depend on nothing that can change while the request is open.
             let warnings: Vec<_> = stored.notes.iter().filter(|note| !effect.notes.contains(note)).cloned().collect();
             effect.notes.extend(warnings);

@@ -10,7 +10,7 @@ use ampora_base::tasks::heavy;
 use ampora_collector::composition::{Composition, CompositionError, Layer};
 use ampora_collector::destinations::{Route, Routes, routes};
 use ampora_collector::parts::MergeError;
-use ampora_fleet::records::{Approval, Group, Part, Release, TemporaryPart};
+use ampora_fleet::records::{Approval, FileRules, Group, Part, Release, TemporaryPart};
 use ampora_fleet::selector::Selector;
 use ampora_ids::ConfigHash;
 
@@ -82,7 +82,7 @@ impl<'a> Combination<'a> {
 /// Reads the routes of each list of layers once, because groups often share them.
 struct Reader<'a, 'r> {
     renderer: &'a mut Renderer<'r>,
-    known: BTreeMap<Vec<(ConfigHash, bool)>, Arc<Routes>>,
+    known: BTreeMap<Vec<(ConfigHash, bool, FileRules)>, Arc<Routes>>,
 }
 
 impl Reader<'_, '_> {
@@ -110,7 +110,7 @@ impl Reader<'_, '_> {
     }
 
     async fn routes(&mut self, layers: Vec<Layer>) -> Option<Arc<Routes>> {
-        let key: Vec<_> = layers.iter().map(|layer| (layer.source.hash, layer.overrides)).collect();
+        let key: Vec<_> = layers.iter().map(|layer| (layer.source.hash, layer.overrides, layer.source.rules)).collect();
         if let Some(known) = self.known.get(&key) {
             return Some(Arc::clone(known));
         }

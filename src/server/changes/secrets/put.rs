@@ -106,7 +106,7 @@ impl SecretRequest {
     }
 
     fn to_change(&self, context: &ChangeContext<'_>, fleet: &Fleet) -> Result<RequestedChange, ChangeError> {
-        if self.secrets.len() > 1 && !fleet.has_controls() {
+        if self.secrets.len() > 1 && !fleet.has_level_2() {
             return Err(ChangeError::NeedsUpgrade);
         }
         let puts = self.secrets.iter().map(|it| it.to_put(context, fleet)).collect::<Result<Vec<_>, _>>()?;

@@ -35,7 +35,7 @@ const KILLED_TEXT: &str =
 impl Fleet {
     /// Returns the condition that counts against an attempt; `None` if the agent is as ill as it was before the offer.
     pub fn counted_condition(&self, agent: &AgentRecord, bad_health: &BadHealth) -> Option<Condition> {
-        if !self.has_controls() {
+        if !self.has_level_2() {
             return if agent.is_unhealthy() { (!bad_health.precedes_offer).then_some(Condition::Ill) } else { HEALTHY };
         }
         let is_as_before = bad_health.illness_before.is_some_and(|before| {
@@ -60,7 +60,7 @@ impl Fleet {
         let (ill_ms, start_ms) = (rules.unhealthy_limit_ms(), rules.confirm_timeout_ms);
         let left_ms = match self.counted_condition(agent, &attempt.bad_health) {
             _ if attempt.failure.is_some() => return None,
-            _ if !self.has_controls() => ill_ms.saturating_sub(past_ms),
+            _ if !self.has_level_2() => ill_ms.saturating_sub(past_ms),
             None | Some(Condition::Healthy) => return None,
             Some(Condition::Starting) => {
                 let gate = if attempt.timed_out_at.is_some() { Gate::Failed } else { Gate::Unhealthy };
@@ -86,13 +86,13 @@ impl Fleet {
     pub(super) fn keeps_exiting(&self, attempt: &Attempt, agent: &AgentRecord) -> bool {
         let has_ill_components = agent.health.as_ref().is_some_and(|health| health.components.names_components());
         attempt.bad_health.episodes >= EPISODES_MAX
-            && (!self.has_controls() || agent.is_unhealthy() && !has_ill_components)
+            && (!self.has_level_2() || agent.is_unhealthy() && !has_ill_components)
     }
 
     /// Returns the bad health with which an attempt begins.
     pub(super) fn health_at_offer(&self, now: FleetTime, agent: &AgentRecord) -> BadHealth {
         let initial = BadHealth { precedes_offer: agent.is_unhealthy(), ..BadHealth::default() };
-        if !self.has_controls() {
+        if !self.has_level_2() {
             return initial;
         }
         let illness_before = agent.health.as_ref().and_then(Health::illness);
@@ -109,7 +109,7 @@ impl Fleet {
         [before, agent]: [&AgentRecord; 2],
         is_confirmed: bool,
     ) {
-        if !self.has_controls() {
+        if !self.has_level_2() {
             return follow_any_bad_health(it, now, before.is_unhealthy(), agent.is_unhealthy(), is_confirmed);
         }
         let (was, is) = (self.counted_condition(before, it), self.counted_condition(agent, it));
@@ -157,17 +157,17 @@ impl Fleet {
         };
         let condition = self.counted_condition(agent, &stored);
         let mut timed = BadHealth { since: stored.since.filter(|_| self.session_valid(agent)), ..stored };
-        if self.has_controls() {
+        if self.has_level_2() {
             self.stop_clock(&mut timed, now, condition);
         } else {
             timed.past_ms = timed.past_ms.saturating_add(timed.since.take().map_or(0, |since| now.ms_since(since)));
         }
         if is_connecting && self.watching_rollout(agent).is_some() {
-            let is_bridge = self.has_controls() && agent.description.is_bridge();
+            let is_bridge = self.has_level_2() && agent.description.is_bridge();
             timed.since = condition.filter(|it| *it != Condition::Healthy || is_bridge).map(|_| now);
             // A new connection can also replace a session whose end the node has not noticed.
             let was_lost = agent.released().map_or(self.session_valid(agent), |it| it.reason == ReleaseReason::Lost);
-            timed.was_lost = was_lost && self.has_controls();
+            timed.was_lost = was_lost && self.has_level_2();
         }
         if timed != stored
             && let Some(attempt) = &mut Arc::make_mut(&mut agent.rollout_history).attempt
@@ -179,7 +179,7 @@ impl Fleet {
     /// Forgets how often an agent that shuts down without an error has been unhealthy. The duration still counts.
     pub(in crate::state) fn excuse_restart(&self, agent: &mut AgentRecord) {
         let is_clean = agent.health.as_ref().is_none_or(|health| health.last_error.is_empty())
-            || self.has_controls() && agent.condition() == Condition::Starting;
+            || self.has_level_2() && agent.condition() == Condition::Starting;
         if is_clean
             && agent.attempt().is_some_and(|attempt| attempt.failure.is_none() && attempt.bad_health.episodes > 0)
             && let Some(attempt) = &mut Arc::make_mut(&mut agent.rollout_history).attempt
@@ -200,7 +200,7 @@ impl Fleet {
     /// Keeps the departure of an agent that is about to get a session, as the next pod of a DaemonSet does.
     pub(in crate::state) fn note_return(&self, now: FleetTime, agent: &mut AgentRecord) {
         if let Some(at) = self.departed_at(agent, now)
-            && self.has_controls()
+            && self.has_level_2()
             && agent.rollout_history.release.is_some()
         {
             let departures = &mut Arc::make_mut(&mut agent.rollout_history).departures;
@@ -220,7 +220,7 @@ impl Fleet {
         let reported = Some(&agent.config.error).filter(|_| gate == Gate::Failed);
         let health = agent.health.iter().filter(|health| !health.healthy);
         let mut texts = reported.into_iter().chain(health.flat_map(|health| [&health.last_error, &health.status]));
-        let explained = agent.health.as_ref().filter(|_| self.has_controls() && gate == Gate::Unhealthy);
+        let explained = agent.health.as_ref().filter(|_| self.has_level_2() && gate == Gate::Unhealthy);
         let message = (explained.and_then(|health| explain(health, attempt.bad_health)))
             .or_else(|| texts.find(|text| !text.is_empty()).cloned())
             .unwrap_or_else(|| gate.as_str().into());

@@ -186,7 +186,7 @@ impl Fleet {
         let may_offer = open.may_offer() || is_paused && mutants::is_active(Mutant::PauseIgnored);
         // Two kinds of agents do not wait for a group's first release: one without a configuration has nothing to lose,
         // and a new one may end before any stage reaches it.
-        let is_new = || self.has_controls() && agent.first_seen > open.started_at && agent.attempt().is_none();
+        let is_new = || self.has_level_2() && agent.first_seen > open.started_at && agent.attempt().is_none();
         let is_covered =
             || open.stage_of(agent).is_some() || group.settled.is_none() && (agent.is_unconfigured() || is_new());
         let is_reached = agent.attempt().is_some_and(|attempt| open.has_made(attempt));
@@ -207,7 +207,7 @@ impl Fleet {
         let from = open.from.as_ref().filter(|_| open.settled_at.is_some() && open.gate.is_some())?;
         let lacks_it = agent.rollout_history.release.map_or_else(|| !agent.stays_on(&open.to), |id| id == from.id);
         let has_tried = agent.attempt().is_some_and(|attempt| open.has_made(attempt));
-        let is_due = self.has_controls() && from.id != open.to.id && lacks_it && !has_tried;
+        let is_due = self.has_level_2() && from.id != open.to.id && lacks_it && !has_tried;
         (is_due && !is_restarted_bridge(agent) && self.check_may_give(agent, from).is_ok()).then_some(from)
     }
 
@@ -297,7 +297,7 @@ impl Fleet {
     /// Returns the rollout whose offer an agent must wait for while a restart would discard a stuck queue. Nothing waits
     /// that takes a release or a revoked secret away. Temporary parts come and go regardless.
     pub fn rollout_sparing_queues(&self, agent: &AgentRecord) -> Option<&Arc<Rollout>> {
-        let group = self.group_of(agent).filter(|_| self.has_controls())?;
+        let group = self.group_of(agent).filter(|_| self.has_level_2())?;
         let open = self.open_rollout(&group.name).filter(|open| open.is_active() && open.spares_queues())?;
         let current = &self.release(agent.rollout_history.release?)?.reference;
         let goes_back = group.previous.as_ref().is_some_and(|previous| previous.id == open.to.id);

@@ -38,7 +38,7 @@ impl Command for ForgetAgent {
         let agent = fleet.agents.get(&uid).ok_or(Rejection::UnknownAgent(uid))?;
         // Before feature level 2, the agent would return without the labels that operators have given it.
         let returned = AgentRecord { server_labels: fleet.token_labels(uid).to_vec(), ..AgentRecord::clone(agent) };
-        if !fleet.has_controls()
+        if !fleet.has_level_2()
             && let Some(objection) = fleet.objections_to_labels(agent, &returned).into_iter().next()
         {
             return Err(ApprovalRejection::LabelsProtected(objection.group).into());

@@ -15,7 +15,7 @@ use crate::state::limits::VACANT_ENROLLMENTS_MAX;
 impl Fleet {
     /// Returns the number of rows that [`Self::remember_agent`] may change: the agent's, and one that makes room.
     pub(super) fn rows_to_remember(&self) -> usize {
-        if self.has_controls() { 2 } else { 0 }
+        if self.has_level_2() { 2 } else { 0 }
     }
 
     /// Returns what a forgotten agent has left behind, unless its team has been deleted since.
@@ -28,7 +28,7 @@ impl Fleet {
     /// Stores what must outlast the record of an agent. Call this while the agent still has its enrollment.
     pub(super) fn remember_agent(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
         // A record without a description has not been labelled, so an earlier row still holds.
-        let Some(agent) = self.agent(uid).filter(|_| self.has_controls()) else { return };
+        let Some(agent) = self.agent(uid).filter(|_| self.has_level_2()) else { return };
         let row = ForgottenAgent {
             agent: uid,
             account: self.account_of(uid).cloned().unwrap_or_default(),

@@ -47,7 +47,7 @@ impl Command for StreamLogs {
             return Err(Rejection::LacksCapability);
         } else if !is_open && fleet.log_streams().filter(|it| now < it.until).count() >= LOG_STREAMS_MAX {
             return Err(limit_reached("log streams", LOG_STREAMS_MAX));
-        } else if !is_open && team.is_some() && fleet.has_controls() {
+        } else if !is_open && team.is_some() && fleet.has_level_2() {
             fleet.check_stream_share(uid, now)?;
         }
         let ended: Vec<_> = fleet.log_streams().filter(|it| it.until <= now).map(|it| it.agent).collect();

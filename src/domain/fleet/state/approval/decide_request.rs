@@ -68,7 +68,7 @@ impl Command for DecideRequest {
                 }
             }
         }
-        if matches!(answer, Answer::Approve(_)) && fleet.has_controls() {
+        if matches!(answer, Answer::Approve(_)) && fleet.has_level_2() {
             fleet.check_approver(&request, cx.team)?;
         }
         let (action, change) = match answer {

@@ -88,7 +88,7 @@ impl Fleet {
     pub fn has_other_files(&self, old: &Group, new: &Group) -> bool {
         // Before feature level 2, the end of a temporary part does not count.
         let is_known = |it: &TemporaryPart| {
-            old.has_granted(it) || !self.has_controls() && old.temporary.iter().any(|old| old.is_like(it))
+            old.has_granted(it) || !self.has_level_2() && old.temporary.iter().any(|old| old.is_like(it))
         };
         new.assigned.as_ref().is_some_and(|new| old.assigned.as_ref().is_none_or(|old| old.hash != new.hash))
             || !new.temporary.iter().all(|it| is_known(it))

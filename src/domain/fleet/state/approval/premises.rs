@@ -68,7 +68,7 @@ impl Fleet {
         let mut memberships = Vec::new();
         for name in self.changed_groups(before) {
             let forms = [before, self].map(|fleet| fleet.group(&name));
-            if self.has_controls() && forms[0].map(|it| it.membership()) != forms[1].map(|it| it.membership()) {
+            if self.has_level_2() && forms[0].map(|it| it.membership()) != forms[1].map(|it| it.membership()) {
                 memberships.extend(forms.into_iter().flatten().map(|group| Membership::of(group)));
             }
         }

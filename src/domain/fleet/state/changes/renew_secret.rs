@@ -34,7 +34,7 @@ impl Fleet {
         name: &Arc<str>,
         secret: &Arc<str>,
     ) -> Result<(), Rejection> {
-        let secrets = if self.has_controls() { session.renewals.remove(&**name) } else { Some(vec![secret]) };
+        let secrets = if self.has_level_2() { session.renewals.remove(&**name) } else { Some(vec![secret]) };
         secrets.map_or(Ok(()), |secrets| self.renew_secrets(cx, session, name, &secrets))
     }
 

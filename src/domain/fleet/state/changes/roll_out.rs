@@ -245,7 +245,7 @@ impl Fleet {
                 first.continued_by = Some(id);
             }
         }
-        if it.change.now.is_some() && self.has_controls() {
+        if it.change.now.is_some() && self.has_level_2() {
             rollout.loss_accepted_at.get_or_insert(FleetTime::ZERO);
         }
         if let Some(cluster) = &it.change.cluster {

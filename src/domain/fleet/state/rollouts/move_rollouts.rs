@@ -260,7 +260,7 @@ impl Fleet {
             Quarantined { release: rollout.to.clone(), twin, gate, message, failures, since: cx.wall_time };
         // A pause for an outage blames no agent, so its message is all of its reason.
         let reason =
-            if failures == 0 && self.has_controls() { quarantine.message.to_string() } else { quarantine.reason() };
+            if failures == 0 && self.has_level_2() { quarantine.message.to_string() } else { quarantine.reason() };
         rollout.gate = Some(gate);
         if !rolls_back {
             return self.pause_for(cx, rollout, &reason);

@@ -139,7 +139,7 @@ impl Fleet {
             return;
         }
         let unused = self.unused_values();
-        let dropped: Vec<_> = if self.has_controls() {
+        let dropped: Vec<_> = if self.has_level_2() {
             let added = self.secret_values.len().saturating_sub(before.secret_values.len());
             self.spare_values(&unused).into_iter().take(RELEASES_STEP + added).collect()
         } else {

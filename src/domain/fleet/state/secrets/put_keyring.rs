@@ -41,7 +41,7 @@ impl Command for PutKeyring {
             self.data_keys.iter().filter(|(id, _)| needed.contains(id)).cloned().collect()
         };
         let mut data_keys = keys_without(BTreeSet::new());
-        if data_keys.len() > DATA_KEYS_MAX && fleet.has_controls() {
+        if data_keys.len() > DATA_KEYS_MAX && fleet.has_level_2() {
             // Values that are only kept for the search in reports must not prevent a rotation.
             data_keys = keys_without(fleet.unused_values());
         }

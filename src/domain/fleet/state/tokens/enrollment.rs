@@ -342,7 +342,7 @@ impl Fleet {
             let team = self.enrollment_tokens.get(token).and_then(|token| token.team().cloned());
             (QuotaKey::account(Arc::clone(token)).in_team(team), *count, token)
         });
-        let token = if self.has_controls() { largest_holder(tokens)? } else { tokens.next()?.2 };
+        let token = if self.has_level_2() { largest_holder(tokens)? } else { tokens.next()?.2 };
         let from = Included((Arc::clone(token), InstanceUid::nil()));
         let mut bindings = keys_in(&self.derived.vacant, (from, Unbounded));
         bindings.next().map(|(_, agent)| *agent)

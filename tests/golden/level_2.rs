@@ -5,7 +5,8 @@ use std::fmt::Debug;
 use ampora_fleet::outcome::ApprovalRejection;
 use ampora_fleet::proposal::Step;
 use ampora_fleet::records::{
-    BadHealth, ForgottenAgent, Gate, Health, Illness, Membership, Obstacle, Premises, Rollout, RolloutHistory, StoppedTeam,
+    BadHealth, FileRules, ForgottenAgent, Gate, HashKey, Health, Illness, Membership, Obstacle, Premises, Rollout,
+    RolloutHistory, StoppedTeam,
 };
 use ampora_fleet::rows::Row;
 use ampora_flow::{Cause, Delivery, State, Verdict};
@@ -15,10 +16,10 @@ use ampora_time::{FleetTime, WallTime};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{check_round_trip, proposals};
+use super::{check_round_trip, proposals, rows};
 
 fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(name: &str, value: T) {
-    check_round_trip("controls.txt", name, EnvelopeKind::Row, &value);
+    check_round_trip("level_2.txt", name, EnvelopeKind::Row, &value);
 }
 
 pub(super) fn ill_health() -> Health {
@@ -52,6 +53,9 @@ fn the_values_of_level_2_are_unchanged() {
     check("verdicts", (Verdict::CannotBeJudged, [Cause::Fallen, Cause::Unmade]));
     check("standings", [Standing::CannotBeJudged, Standing::Stuck, Standing::Held]);
     check("reports", (State::CannotBeJudged, Delivery::Unconfirmed));
+    let mut rendered = rows::rollouts::rendered();
+    (rendered.base.rules, rendered.parts[0].source.rules) = (FileRules::Second, FileRules::Second);
+    check("file_rules", rows::rollouts::release(3).made_of(rendered.base, rendered.parts, HashKey([5; 32])));
 }
 
 #[test]
