@@ -123,8 +123,7 @@ pub(crate) fn request_hidden_labels(
         && hidden.any(|label| sessions.scrubbing.deciding_labels(fleet, record.team()).contains(&label.key));
     let is_due = !std::mem::replace(&mut state.was_asked_for_labels, is_needed) && is_needed;
     if is_due {
-        state.session.request_full_state();
-        sessions.deferred_full_states.lock().insert(record.uid);
+        sessions.request_full_state(record.uid, state);
     }
     is_due
 }
