@@ -358,7 +358,7 @@ fn a_saved_file_is_private_and_only_replaced_on_request() {
     let text = run(&node, &["backup", "save", name, "--force", "-o", "json"]).ok();
     let second: Value = serde_json::from_str(&text).expect("JSON");
     assert_ne!(first["id"], second["id"]);
-    let output = run(&node, &["backup", "inspect", name]).ok();
+    let output = AMPORA.run(node.home(), &["backup", "inspect", name]).ok();
     assert_contains(&output, &["1 tokens", second["sha256"].as_str().expect("text")]);
     assert!(!String::from_utf8_lossy(&fs::read(&file).expect("a file")).contains(&node.token));
     let token = ["--token", "amp_nobody"];

@@ -146,7 +146,8 @@ plan:
   gates: {failed_percent: 1}
   window: {days: [tue, mon], from: '22:00', to: '04:00', time_zone: Europe/Berlin}
 ";
-    let (source, copy) = (directory(&[(PROD.0, &(PROD.1.to_owned() + plan))]), TempDir::new().unwrap());
+    let (source, copy) =
+        (directory(&[(PROD.0, &(PROD.1.replace("pace: all-at-once\n", "") + plan))]), TempDir::new().unwrap());
     apply(&node, &source, "").ok();
     assert_eq!(node.group("prod").plan.unwrap().stages[0].soak_seconds, Some(600));
     assert_contains(&export(&node, &source, "").ok(), &["0 files written"]);

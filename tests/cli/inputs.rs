@@ -59,7 +59,7 @@ fn an_input_without_effect_is_named() {
         ("groups put dev --selector a=b --now why --expect-drop logs=5", &["--now", "--expect-drop"]),
         ("groups put dev --priority 2 --replaces 999", &["--replaces 999"]),
         ("rollouts start prod --config edge --plan plan.yaml --dry-run", &["`allow_missing` in plan.yaml"]),
-        ("status --ca-file ca.pem --data-dir other", &["--ca-file", "--data-dir"]),
+        ("status --ca-file ca.pem", &["--ca-file"]),
     ] {
         let printed = run_line(&node, line).printed();
         assert_eq!(printed.matches(" has no effect").count(), inputs.len(), "{line}: {printed}");

@@ -116,7 +116,8 @@ fn a_hostile_team_harms_neither_the_heartbeats_nor_the_flow_nor_the_rollouts_of_
 
     assert_eq!(quiet.send_heartbeat().error_response, None);
     let (_, hash) = node.create_version("quiet", "receivers: {nop/new: }\n");
-    node.call(&requests::put_group("quiet", &requests::assigning_at_once("quiet", "*")));
+    let group = PutGroup { team: Some("quiet".into()), ..requests::assigning_at_once("quiet", "*") };
+    node.call(&requests::put_group("quiet", &group));
     quiet.wait_for_offer_of(&hash);
     quiet.effective = Some("#".repeat(MIB));
     quiet.apply();

@@ -104,7 +104,8 @@ fn is_stand_in(value: &str) -> bool {
     let is_path = value.starts_with("./") || value.strip_prefix('/').is_some_and(|rest| rest.contains('/'));
     // The scanner of `key=value` ends a value at a space or a brace, and so within the action of a template.
     let starts_action =
-        lower.strip_prefix("{{").is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '$', '-']));
+        lower.strip_prefix("{{").is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '$', '-']))
+            || lower.trim_start_matches('{').starts_with(" .");
     let names_method = METHOD_ENDINGS.iter().any(|ending| value.ends_with(ending))
         && value.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
     has_reference

@@ -35,6 +35,8 @@ type CheckKey = (Vec<(ConfigHash, UsedSecrets, bool, FileRules)>, bool);
 enum Depth {
     /// Only the merge is judged, because other parts may be needed to complete the files.
     Merge,
+    /// The merged files are checked, apart from their settings, because the values of variables are disguised.
+    Structure,
     /// The merged files are checked.
     Files,
     /// Wrong settings are errors too.
@@ -256,7 +258,8 @@ impl Check<'_, '_> {
         let depth = match standing {
             Standing::Familiar => None,
             Standing::Incomplete => Some(Depth::Merge),
-            Standing::New if self.is_described && has_values => Some(Depth::Settings),
+            Standing::New if !has_values => Some(Depth::Structure),
+            Standing::New if self.is_described => Some(Depth::Settings),
             Standing::New => Some(Depth::Files),
         };
         let layers = self.renderer.read_layers(layers).await?;
@@ -322,7 +325,8 @@ fn judge(layers: &[(Layer, Files)], composition: &Composition, depth: Depth) -> 
     };
     let first_error = found.iter().find(is_error).map(by_rule);
     let [(base, files), _, ..] = layers else { return (first_error, Vec::new()) };
-    found.retain(|it| it.finding.severity == Severity::Warning);
+    let is_warning = |it: &Located| depth == Depth::Files || !SETTING_RULES.contains(&&*it.finding.rule);
+    found.retain(|it| it.finding.severity == Severity::Warning && is_warning(it));
     if found.iter().any(|it| *it.origin.source == base.name) {
         let own: Vec<_> = check(files).into_iter().filter(holds_for_part).map(|it| (it.rule, it.line)).collect();
         found.retain(|it| *it.origin.source != base.name || !own.contains(&(it.finding.rule.clone(), it.origin.line)));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ampora_proto::wire::AgentToServer;
+use ampora_proto::wire::{AgentToServer, RemoteConfigStatuses};
 use bytes::Bytes;
 use prost::Message;
 use uuid::Uuid;
@@ -102,8 +102,9 @@ fn c_064_messages_contain_the_agents_uid() {
         let uid = Bytes::copy_from_slice(agent.uid.as_bytes());
         let mut received = vec![agent.hello()];
         agent.wait_for_session();
-        server.assign_yaml(&agent.label, "a: 1\n");
+        let hash = server.assign_yaml(&agent.label, "a: 1\n");
         received.push(agent.next_matching("the offer", |message| message.remote_config.is_some()));
+        received.push(agent.report(&hash, RemoteConfigStatuses::Applied));
         assert_eq!(server.dispatch("restart", agent.uid).status, 202);
         received.push(agent.next_matching("the command", |message| message.command.is_some()));
         let mut broken = agent.message().encode_to_vec();

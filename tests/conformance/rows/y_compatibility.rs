@@ -1,6 +1,6 @@
 //! Y. Older and newer clients.
 
-use ampora_proto::wire::{AgentToServer, RemoteConfigStatus};
+use ampora_proto::wire::{AgentToServer, RemoteConfigStatus, RemoteConfigStatuses};
 use bytes::Bytes;
 use prost::Message;
 
@@ -121,8 +121,9 @@ fn c_315_no_private_fields() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        server.assign_yaml(&agent.label, "a: 1\n");
+        let hash = server.assign_yaml(&agent.label, "a: 1\n");
         agent.offer();
+        agent.report(&hash, RemoteConfigStatuses::Applied);
         server.dispatch("restart", agent.uid);
         agent.next_matching("the command", |message| message.command.is_some());
         agent.send_part(|message| message.flags = 1);

@@ -27,8 +27,9 @@ exporters:
       : "eu \u2013 1"
       started: 2026-01-02
       weight: !!float 1
-      "quoted \
-        key": it''s 'fine'
+      ? "quoted \
+        key"
+      : it''s 'fine'
     resource_to_telemetry_conversion: {enabled: true}
   debug: {}
 service:

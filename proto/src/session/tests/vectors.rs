@@ -248,21 +248,26 @@ fn a_failure_that_a_real_client_reported_is_remembered() {
 
 #[test]
 fn a_supervisor_gets_offers_and_commands_once_it_has_started_or_five_seconds_have_passed() {
-    for has_started in [true, false] {
+    for (has_started, restarts) in [(true, false), (true, true), (false, false), (false, true)] {
         let (mut test, hash) = (TestSession::with_unknown_agent(), [7; 32]);
         test.session.set_desired(Some(hash));
         send_and_check(&mut test, "supervisor-in-01.bin", COMPONENTS);
         let deadline = test.now + STARTUP_WAIT_MS;
-        test.session.restart(InstructionId(5)).unwrap();
+        if restarts {
+            test.session.restart(InstructionId(5)).unwrap();
+        }
         send_and_check(&mut test, "supervisor-in-02.bin", ACK);
         assert_eq!((test.next_unsolicited(), test.session.poll_timeout()), (None, Some(deadline)));
         if has_started {
-            send_and_check(&mut test, "supervisor-in-03.bin", offer(hash));
-            assert_eq!(test.session.poll_timeout(), Some(test.now));
+            send_and_check(&mut test, "supervisor-in-03.bin", if restarts { ACK } else { offer(hash) });
         }
         test.advance(if has_started { 0 } else { STARTUP_WAIT_MS });
-        assert_eq!(test.next_unsolicited(), Some(RESTART));
-        assert_eq!(test.next_unsolicited(), (!has_started).then(|| offer(hash)));
-        assert!(test.session.poll_timeout() > Some(test.now));
+        if restarts {
+            assert!(test.session.poll_timeout().is_some_and(|at| at <= test.now));
+            assert_eq!([test.next_unsolicited(), test.next_unsolicited()], [Some(RESTART), None]);
+            test.advance(crate::session::TURN_WAIT_MS);
+        }
+        assert_eq!(test.next_unsolicited(), (restarts || !has_started).then(|| offer(hash)));
+        assert!(test.session.poll_timeout().is_none_or(|at| at > test.now));
     }
 }

@@ -81,7 +81,8 @@ fn incomplete_pipelines_and_one_sided_connectors_are_errors() {
 #[test]
 fn memory_limiter_must_precede_batch() {
     let with_order = |order: &str| {
-        let text = COMPLETE.replace("  batch:\n", "  batch:\n  memory_limiter/a:\n");
+        let text =
+            COMPLETE.replace("  batch:\n", "  batch:\n  memory_limiter/a: {check_interval: 1s, limit_mib: 99}\n");
         violated_rules(&text.replace("[batch]", order))
     };
     assert_eq!(with_order("[batch, memory_limiter/a]"), ["processor_order"]);
@@ -270,7 +271,7 @@ fn extensions_that_settings_name_must_be_defined_and_enabled() {
         ("{otlp: ,", "{otlp: {protocols: {http: {middlewares: [{id: x}]}}},"),
         ("kafka/a: ", "kafka/a: {storage: x}"),
         ("kafka/a: ", "kafka/a: {watch_observers: [x]}"),
-        ("otlp/x: {}", "otlp/x: {sending_queue: {storage: x}}"),
+        ("otlp/x: {}", "otlp/x: {endpoint: 'a:1', sending_queue: {storage: x}}"),
     ] {
         // The real receiver has neither storage nor observers.
         let text = COMPLETE.replace(from, to).replace("kafka", "custom");
@@ -283,7 +284,8 @@ fn extensions_that_settings_name_must_be_defined_and_enabled() {
             assert!(violated_rules(&defined.replace("[health_check,", enabled)).is_empty(), "{to} {enabled}");
         }
     }
-    let without_queue = COMPLETE.replace("otlp/x: {}", "otlp/x: {sending_queue: {enabled: false, storage: x}}");
+    let without_queue =
+        COMPLETE.replace("otlp/x: {}", "otlp/x: {endpoint: 'a:1', sending_queue: {enabled: false, storage: x}}");
     assert!(violated_rules(&without_queue).is_empty());
     let never_started = COMPLETE.replace("debug: {}", "debug: {}, otlp: {auth: {authenticator: x}}");
     assert_eq!(violated_rules(&never_started), ["unused_component"]);

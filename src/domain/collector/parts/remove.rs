@@ -64,7 +64,8 @@ impl Remover<'_> {
         if kind.is_some_and(|kind| self.listed[kind as usize].contains(name)) {
             return false;
         }
-        let is_written = value.text() != Some("");
+        // The parser reports a missing value as `~`.
+        let is_written = !matches!(value.text(), Some("" | "~"));
         let removes = is_written && self.combiner.overrides && !self.path.is_empty();
         match old {
             Some(_) if removes => {

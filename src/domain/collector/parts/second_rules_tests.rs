@@ -76,7 +76,7 @@ fn a_stated_order_of_processors_holds_or_is_a_conflict() {
 fn a_part_with_override_removes_what_it_sets_to_null() {
     let part = "#!
 exporters: {otlphttp: null, new: null}
-connectors: {count: ~}
+connectors: {count: null}
 extensions: {headers_setter: null}
 receivers::otlp::protocols::grpc: null
 service::pipelines: {metrics: null, logs: {exporters: [otlp/b, new]}}
@@ -137,6 +137,7 @@ fn lines_without_effect_are_named() {
     for (part, expected) in [
         ("exporters:\n  otlphttp: null", vec![(RemarkKind::NoValue, 2)]),
         ("#!\nexporters:\n  otlphttp:", vec![(RemarkKind::NoValue, 3)]),
+        ("#!\nexporters: {otlphttp: ~, otlp/b: }", vec![(RemarkKind::NoValue, 2); 2]),
         ("exporters::otlphttp::timeout: null", vec![(RemarkKind::NoValue, 1)]),
         ("#!\nexporters: null", vec![(RemarkKind::NoValue, 2)]),
         ("#!\nexporters:\n  kafka: null", vec![(RemarkKind::NothingToRemove, 3)]),

@@ -46,6 +46,11 @@ fn credentials_and_random_values_are_likely_secrets() {
 }
 
 #[test]
+fn the_action_of_a_template_is_no_likely_secret() {
+    assert!(certainty_of("datasource: 'host=db password={{ .password }} port=1'") < Some(Certainty::Likely));
+}
+
+#[test]
 fn doubtful_values_are_only_hidden() {
     assert_certainty(
         Some(Certainty::Possible),
@@ -64,7 +69,6 @@ fn doubtful_values_are_only_hidden() {
             "credentials: managed_identity",
             "datasource: 'host=db password={{.password}}'",
             "datasource: 'host=db password={{.password}} port=1'",
-            "datasource: 'host=db password={{ .password }} port=1'",
             "api_key: 00000-00000",
             "authorization: Basic <credentials>",
             "htpasswd: {inline: 'ada:${env:HASH}'}",

@@ -78,7 +78,10 @@ impl Fleet {
             (ObjectionCause::Destination, old.approval == Approval::Destinations && may_reroute),
         ];
         let mut causes: Vec<_> = all.into_iter().filter(|(_, applies)| *applies).map(|(cause, _)| cause).collect();
-        if causes.is_empty() && old.approval == Approval::Always && (is_lifted || !at_most_ends_parts(old, new)) {
+        // Without a release, nothing could take an ended part from a host that was forgotten meanwhile.
+        let abandons = self.has_level_2() && old.assigned.is_some() && new.assigned.is_none();
+        let is_edited = old.approval == Approval::Always && (is_lifted || !at_most_ends_parts(old, new));
+        if causes.is_empty() && (abandons || is_edited) {
             causes.push(ObjectionCause::Edit);
         }
         causes

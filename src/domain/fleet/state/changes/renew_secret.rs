@@ -75,10 +75,12 @@ impl Fleet {
         }
 
         // A release that was stopped while it had the working value is at fault itself. `apply` must not bring it back
-        // with the new one.
+        // with the new one. If it only had another value of a further secret, the two values may belong together.
+        let has_level_2 = self.has_level_2();
         let is_at_fault = |it: &ReleaseRef| {
             let mut used = secrets.iter().filter(|secret| it.uses_secret(secret));
-            used.all(|secret| it.secret(secret) == kept.secret(secret)) && uses_any(&it) && it.hash != kept.hash
+            let differs = if has_level_2 { !it.has_inputs_of(&kept) } else { it.hash != kept.hash };
+            used.all(|secret| it.secret(secret) == kept.secret(secret)) && uses_any(&it) && differs
         };
         let quarantines = self.quarantines(name).iter().filter(|it| is_at_fault(&it.release)).cloned();
         for quarantine in quarantines.collect::<Vec<_>>() {

@@ -18,6 +18,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::http::backend::Backend;
+use crate::http::settings::Settings;
 use crate::testing::{TestApp, TestResponse};
 
 /// Returns a configuration that sends logs to a host.
@@ -46,7 +47,7 @@ impl Site {
     }
 
     async fn at_level(level: u16, approval: &str) -> Self {
-        let app = TestApp::new();
+        let app = TestApp::with(Settings { agents_enroll: true, ..Settings::default() });
         app.apply(SetFeatureLevel { level }.into());
         let agents = [1, 2].map(|n| app.add_agent(n, &[("env", "prod")]));
         let site = Self { app, agents };

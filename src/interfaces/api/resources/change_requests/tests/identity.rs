@@ -51,7 +51,10 @@ async fn a_stand_in_does_not_take_labels_for_a_protected_agent() {
         if forgets {
             site.make(&format!("DELETE /agents/{uid}"), Value::Null).await;
         }
-        site.make(&format!("DELETE /agents/{uid}/credential"), Value::Null).await;
+        // The first call ends the revocation, and the second the enrollment.
+        for _ in 0..2 {
+            site.call("mara", &format!("DELETE /agents/{uid}/credential"), Value::Null).await;
+        }
         assert_eq!(site.connect(uid, &other, &[reported]), OpOutcome::Done);
         let labels = format!("PUT /agents/{uid}/labels");
         assert_eq!(causes(&site.request(&labels, json!({"canary": "yes"})).await), ["members"]);

@@ -131,7 +131,7 @@ impl World {
         let token = site.enrollment_token(json!({})).await;
         site.connect(site.agents[1], &token, REPORTED[1]);
         site.make(&format!("PUT /agents/{}/labels", site.agents[1]), json!({"role": "prod"})).await;
-        site.make("PUT /groups/prod", json!({"selector": "env=prod || role=prod, zone=a"})).await;
+        site.make("PUT /groups/prod", json!({"selector": "env=prod || (role=prod, zone=a)"})).await;
         site.make("PUT /groups/prod", version(4)).await;
         site.settle();
         let trial_until = site.app.memory.now().wall_time + 1_800_000;

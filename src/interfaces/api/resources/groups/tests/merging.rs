@@ -117,7 +117,7 @@ async fn apply_does_not_bring_back_under_new_rules_what_was_withdrawn_under_the_
     let app = TestApp::new();
     let agent = app.add_agent(1, &[("env", "prod"), ("tenant", "4711")]);
     put_secret(&app, "first value").await.ok(201);
-    for part in ["# none\nexporters: {}", FIRST] {
+    for part in ["processors: {batch: {timeout: 1s}}", FIRST] {
         apply(&app, EDGE, part).await.ok(200);
         settle(&app, agent);
     }
@@ -231,7 +231,7 @@ async fn the_conflict_of_one_team_does_not_keep_a_shared_part_from_the_others() 
     let app = TestApp::new();
     app.upload_version("shared", "processors: {batch: }").await;
     for (team, timeout) in [("pay", "1s"), ("shop", "2s")] {
-        app.write(Method::PUT, &format!("/teams/{team}")).json(&json!({})).send().await.ok(201);
+        app.as_admin(Method::PUT, &format!("/teams/{team}")).json(&json!({})).send().await.ok(201);
         app.upload_version(team, &format!("processors::batch::timeout: {timeout}")).await;
         let group =
             json!({"team": team, "selector": "*", "configuration": {"name": team}, "parts": [{"name": "shared"}]});

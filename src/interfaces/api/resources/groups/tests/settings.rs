@@ -75,13 +75,14 @@ async fn a_wrong_setting_of_the_merged_file_is_named_by_its_part_and_line() {
         ("current", "1d", "operator", true),
         ("current", "1h", "operator", false),
         ("current", "1h", "viewer", false),
-        ("older", "1d", "operator", false),
+        ("older", "1d", "operator", true),
     ] {
         let change = json!({"variables": {"delay": delay}, "parts": [{"name": "slow", "override": true}]});
         let request = app.request(Method::PUT, &format!("/api/v1/groups/{group}?dry_run=true")).role(role);
         let notes = request.json(&change).send().await.ok(200)["effect"]["notes"].to_string();
         assert_eq!(notes.contains("invalid_setting"), is_noted, "{group} {delay} {role}: {notes}");
-        assert_eq!(notes.contains("on line 4 in slow@1"), is_noted, "{notes}");
+        assert_eq!(notes.matches("on line 4 in slow@1").count(), usize::from(is_noted), "{notes}");
+        assert_eq!(notes.contains("has the warning"), group == "older", "{notes}");
     }
 }
 
