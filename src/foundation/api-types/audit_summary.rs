@@ -22,10 +22,10 @@ fn version_in(assignment: &Value) -> Option<GroupVersion> {
 
 fn version_of(release: &Value) -> Option<GroupVersion> {
     Some(GroupVersion {
-        hash: String::new(),
         name: release["configuration"].as_str()?.into(),
         parts: release["parts"].as_array().into_iter().flatten().filter_map(text_of).collect(),
         version: release["version"].as_u64()?.try_into().ok()?,
+        ..GroupVersion::default()
     })
 }
 

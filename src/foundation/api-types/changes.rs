@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use crate::change_requests::Objection;
 use crate::groups::GroupVersion;
+use crate::revisions::VersionFailure;
 use crate::rollouts::{RolloutPlan, RolloutState};
 use crate::sentences::Sentence;
 
@@ -23,9 +24,12 @@ pub struct ChangeQuery {
     pub now: Option<String>,
     /// The ids of open rollouts that the change may end together with their plans, separated by commas.
     pub replaces: Option<String>,
-    /// The requester's reason, in case the change needs approval.
+    /// The reason for the change, for approvers and the timeline.
     #[param(max_length = 512)]
     pub comment: Option<String>,
+    /// The commit from which the change is made. The new revisions record it.
+    #[param(max_length = 128)]
+    pub commit: Option<String>,
     /// An administrator's reason to make the change without approval. It is audited and notified.
     #[param(max_length = 512)]
     pub emergency: Option<String>,
@@ -79,6 +83,9 @@ pub struct Effect {
     /// The collectors that the bridge of the Kubernetes operator will delete, each as `NAMESPACE/NAME`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deleted_collectors: Vec<Arc<str>>,
+    /// The failures in other groups of the versions that the change brings. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failures: Vec<VersionFailure>,
     /// Whatever else an operator should know, such as a check that could not be made. Each is one sentence.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,

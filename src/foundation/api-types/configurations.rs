@@ -129,6 +129,9 @@ page!(ConfigurationList of ConfigurationSummary: "A page of configurations, sort
 /// A configuration in a list.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct ConfigurationSummary {
+    /// The failures of its versions that still block them in a group. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failures: Vec<crate::revisions::VersionFailure>,
     /// The comment on the newest version.
     pub comment: Arc<str>,
     /// The hash of the newest version.
@@ -203,6 +206,9 @@ pub struct MovedGroups {
 /// A configuration with a page of its versions, newest first.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Configuration {
+    /// The failures of its versions that still block them in a group. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failures: Vec<crate::revisions::VersionFailure>,
     pub applied_index: u64,
     pub r#continue: Option<String>,
     /// The hash of the newest version.
@@ -261,6 +267,9 @@ pub struct File {
 /// A version with its files.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct VersionWithFiles {
+    /// The failures of this version that still block it in a group. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failures: Vec<crate::revisions::VersionFailure>,
     pub comment: Arc<str>,
     pub created_at: String,
     /// The name of the creator's token.

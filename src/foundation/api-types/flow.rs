@@ -243,6 +243,8 @@ pub struct FlowQuery {
     /// over the series. By default, rates are current and the series covers an hour.
     #[param(example = "24h")]
     pub since: Option<String>,
+    /// The end of the series, in the same form. It needs `since`, and defaults to now.
+    pub until: Option<String>,
 }
 
 /// The data of the fleet, or of the agents that match a filter.

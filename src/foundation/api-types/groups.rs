@@ -75,7 +75,10 @@ pub struct RevertQuery {
     /// The version to return to instead of the previous one, as `NUMBER` or `NAME@NUMBER`.
     #[param(pattern = "^([a-z0-9][a-z0-9._-]{0,62}@)?[1-9][0-9]{0,8}$", example = "edge@1")]
     pub to: Option<String>,
-    /// The requester's reason, in case the change needs approval.
+    /// The number of the revision to return to instead of the previous one.
+    #[param(minimum = 1)]
+    pub to_revision: Option<u32>,
+    /// The reason for the change, for approvers and the timeline.
     #[param(max_length = 512)]
     pub comment: Option<String>,
     /// An administrator's reason to make the change without approval. It is audited and notified.
@@ -135,6 +138,11 @@ pub struct PutGroup {
     /// Replaces the hosts by which other collectors reach this group, each as `HOST` or `HOST:PORT`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub addresses: Option<Vec<Arc<str>>>,
+    /// The time for which a steady source may stop before an incident opens: at most a day, or 0 for never. New groups
+    /// default to 300.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 86_400)]
+    pub silence_seconds: Option<u32>,
     /// Replaces all values for `${ampora:NAME}`: at most 64, with 8 KiB in total. A change is rolled
     /// out like a new version.
     #[schema(value_type = Option<BTreeMap<String, String>>)]
@@ -271,8 +279,12 @@ pub struct Group {
     pub quarantined: Option<Quarantine>,
     /// The hashes of all versions quarantined in this group.
     pub quarantined_hashes: Vec<String>,
-    /// The revision, which is also the `ETag`.
+    /// The `ETag`, which changes with every edit of the group.
     pub revision: u64,
+    /// The revision that the group runs or is rolling out. Null without one, and until an upgrade from 0.3.0 is finalized.
+    pub revision_number: Option<u32>,
+    /// The summary of that revision, such as `added part cut`.
+    pub revision_summary: Option<Arc<str>>,
     /// The id of the open rollout.
     pub rollout: Option<String>,
     /// The five most common versions among connected members.
@@ -280,6 +292,9 @@ pub struct Group {
     pub selector: Arc<str>,
     /// The version that members run until a rollout of `next` reaches them.
     pub settled: Option<GroupVersion>,
+    /// The time for which a steady source may stop before an incident opens; 0 for never.
+    #[serde(default = "default_silence_seconds")]
+    pub silence_seconds: u32,
     /// Other groups that contain agents matching the selector, largest overlap first. Omitted from
     /// list items.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -311,6 +326,11 @@ pub struct Group {
     /// The teams whose agents can be members of this group without a team. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub teams: Vec<Arc<str>>,
+}
+
+/// Returns the `silence_seconds` of a new group.
+pub const fn default_silence_seconds() -> u32 {
+    300
 }
 
 /// The combinations of a configuration and its parts that the members of a group run, or are about to run.
@@ -359,6 +379,10 @@ pub struct RunningVersion {
     /// The parts, each as `NAME@VERSION`. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<String>,
+    /// The group's revision with this version, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub revision_number: Option<u32>,
     pub version: u32,
 }
 
@@ -387,6 +411,10 @@ pub struct Quarantine {
     pub parts: Vec<String>,
     /// A summary with the number of failures and that error.
     pub reason: String,
+    /// The group's revision with this version, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub revision_number: Option<u32>,
     pub since: String,
     pub version: u32,
 }
@@ -401,13 +429,21 @@ pub struct DeleteDryRun {
 }
 
 /// A version by name, number and hash, with its parts.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct GroupVersion {
     pub hash: String,
     pub name: Arc<str>,
     /// The parts, each as `NAME@VERSION`. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<String>,
+    /// The number of the group's revision, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub revision_number: Option<u32>,
+    /// The summary of that revision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub revision_summary: Option<Arc<str>>,
     pub version: u32,
 }
 

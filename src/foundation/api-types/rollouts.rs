@@ -129,6 +129,10 @@ pub struct Rollout {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub applied_index: Option<u64>,
+    /// The comment on the change that made the revision. Omitted if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub comment: Option<Arc<str>>,
     pub counts: RolloutCounts,
     /// The verdict of the data gate. Null in a group without telemetry, and before the first offer.
     pub data: Option<RolloutData>,

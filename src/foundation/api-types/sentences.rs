@@ -27,6 +27,8 @@ named_enum! {
     SentenceKind {
         /// No connected agent gets another configuration.
         Unchanged = "unchanged",
+        /// A version has failed in another group.
+        FailedElsewhere = "failed_elsewhere",
         Changed = "changed",
         Unmanaged = "unmanaged",
         Offline = "offline",
@@ -70,7 +72,8 @@ impl Mood {
 type Facts = Vec<(SentenceKind, String)>;
 
 fn facts(effect: &Effect, mood: Mood) -> Facts {
-    let mut facts = agent_facts(effect, mood);
+    let mut facts: Facts = effect.failures.iter().map(|it| (SentenceKind::FailedElsewhere, it.to_string())).collect();
+    facts.extend(agent_facts(effect, mood));
     if abandoning_group(effect).is_none() {
         facts.extend(move_facts(&effect.moved, mood));
     }
@@ -163,6 +166,7 @@ fn end_text(EndedRollout { rollout, started_by, group, state }: &EndedRollout, m
 fn start_text(started: &StartedRollout, mood: Mood) -> String {
     let StartedRollout { group, plan, to, renewed_secrets, starts_at, plan_of } = started;
     let secrets = match &renewed_secrets[..] {
+        _ if to.revision_number.is_some() => String::new(),
         [] => String::new(),
         [secret] => format!(" with a new value of {secret}"),
         secrets => format!(" with new values of {}", enumerated(secrets)),
@@ -175,7 +179,9 @@ fn start_text(started: &StartedRollout, mood: Mood) -> String {
     };
     let origin = plan_of.as_ref().map(|id| format!(", with the plan of rollout {id} from its first stage"));
     let time = starts_at.as_ref().map_or("now".to_owned(), |time| format!("at {time}"));
-    format!("{group} {} out {to}{secrets} {manner}{}, starting {time}", mood.verb("roll"), origin.unwrap_or_default())
+    let (rolls, origin) = (mood.verb("roll"), origin.unwrap_or_default());
+    let summary = to.revision_summary.as_ref().map(|summary| format!(" ({summary})")).unwrap_or_default();
+    format!("{group} {rolls} out {}{summary}{secrets} {manner}{origin}, starting {time}", to.short_name())
 }
 
 /// Writes a number of agents with its noun.

@@ -41,6 +41,10 @@ named_enum! {
         Stranded = "stranded",
         EndedPart = "ended_part",
         DataLoss = "data_loss",
+        Silence = "silence",
+        AgentsLost = "agents_lost",
+        Refused = "refused",
+        NotListening = "not_listening",
         SecretsKeyMissing = "secrets_key_missing",
         SecretsKeyNotExported = "secrets_key_not_exported",
         SecretsLost = "secrets_lost",
@@ -56,11 +60,14 @@ pub struct FleetSummary {
     pub agents: AgentTotals,
     /// Numbers of agents by the values of the filter key `config`.
     pub config: BTreeMap<String, usize>,
+    /// Numbers of agents by the values of the filter key `config_state`.
+    #[serde(default)]
+    pub config_states: BTreeMap<String, usize>,
     pub rollouts: RolloutTotals,
     /// The number of open change requests.
     pub change_requests: usize,
     pub cluster: ClusterSummary,
-    /// At most 50 problems that an operator has to solve, the most severe first.
+    /// At most 50 open incidents, and other things that wait for an operator. The most severe come first.
     pub attention: Vec<Concern>,
     /// Data points for the last 24 hours, or since this node started if that is shorter. Empty in the event stream.
     pub trend: Vec<TrendPoint>,
@@ -117,6 +124,10 @@ pub struct Concern {
     pub since: String,
     /// A filter for the affected agents.
     pub filter: Option<String>,
+    /// The incident. Omitted for anything else, such as a change request or an overdue backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub incident: Option<crate::incidents::Incident>,
     /// The id of the change request that waits for approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -104,6 +104,14 @@ pub struct AgentHealth {
 /// The desired and reported configuration state of an agent.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct AgentConfig {
+    /// Version 0.3.0 omits it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub state: Option<super::ConfigState>,
+    /// The revision of its group that the agent should run.
+    pub revision_number: Option<u32>,
+    /// The summary of that revision.
+    pub revision_summary: Option<Arc<str>>,
     /// The `hash` of the version that the agent should run.
     pub desired_hash: Option<String>,
     pub desired: Option<DesiredVersion>,

@@ -148,6 +148,10 @@ pub struct RowHealth {
 /// The configuration that an agent should run.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RowConfig {
+    /// Version 0.3.0 omits it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub state: Option<super::ConfigState>,
     pub why: ConfigCondition,
     pub desired: Option<DesiredVersion>,
     /// The version that is assigned to the agent's group, if the agent is not offered it. `why` gives the reason. Null

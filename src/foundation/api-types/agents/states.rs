@@ -57,7 +57,36 @@ closed_enum! {
     }
 }
 
+closed_enum! {
+    /// The state of an agent's configuration. `why` gives the reason. These are the values of the filter key `config_state`.
+    ConfigState {
+        /// Look at the agent.
+        Failed = "failed",
+        /// Ampora withholds the revision until someone acts.
+        Blocked = "blocked",
+        /// Wait.
+        Updating = "updating",
+        /// The agent runs its revision.
+        UpToDate = "up_to_date",
+        /// Ampora does not configure the agent.
+        Unmanaged = "unmanaged",
+    }
+}
+
 impl ConfigCondition {
+    /// Returns the state for which this is the reason. An agent that keeps files which it should have given up has
+    /// failed, whatever its reason is.
+    pub fn state(self, keeps_withdrawn_files: bool) -> ConfigState {
+        match self {
+            _ if keeps_withdrawn_files => ConfigState::Failed,
+            Self::Failed | Self::Diverged => ConfigState::Failed,
+            Self::Quarantined | Self::CannotRender | Self::Held | Self::WrongKind => ConfigState::Blocked,
+            Self::Applying | Self::Waiting | Self::Offline => ConfigState::Updating,
+            Self::Unknown | Self::Current => ConfigState::UpToDate,
+            Self::NoCapability | Self::Unmanaged => ConfigState::Unmanaged,
+        }
+    }
+
     /// Returns `true` if the agent accepts configuration and has not confirmed the desired version, or has diverged
     /// from it.
     pub fn is_drifted(self) -> bool {

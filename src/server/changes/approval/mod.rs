@@ -160,7 +160,7 @@ pub(crate) fn objection_body(Objection { group, cause }: &Objection) -> rest::Ob
             (Name::Secret, format!("{group} gets another secret, or another value or host of one"))
         }
         ObjectionCause::Destination => (Name::Destination, format!("{group} may send data to a new place")),
-        ObjectionCause::Edit => (Name::Edit, format!("every change of {group} needs approval")),
+        ObjectionCause::Edit => (Name::Edit, format!("this change of {group} needs approval")),
     };
     rest::Objection { group: Arc::clone(group), cause, text }
 }

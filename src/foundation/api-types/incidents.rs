@@ -1,0 +1,91 @@
+//! `/incidents`: whatever needs a person, once for each cause.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::flow::Signal;
+use crate::summary::ConcernSeverity;
+
+endpoints! {
+    /// List incidents
+    LIST_INCIDENTS = GET "/api/v1/incidents" query(IncidentQuery) -> IncidentList;
+}
+
+named_enum! {
+    /// The kind of an incident.
+    IncidentKind {
+        /// This node cannot reach a majority. Only this node knows the incident.
+        NoQuorum = "no_quorum",
+        /// Agents refuse or give up data.
+        DataLoss = "data_loss",
+        /// A steady source of a group has stopped, or the group has lost all its agents.
+        Silence = "silence",
+        /// A gate has paused a rollout, or has blocked its revision.
+        RolloutStopped = "rollout_stopped",
+        /// Agents are unhealthy, or their configuration has failed.
+        AgentsFailing = "agents_failing",
+        /// Agents have vanished without a goodbye, and none have taken their place.
+        AgentsLost = "agents_lost",
+        /// Agents do not get their revision until someone acts.
+        AgentsBlocked = "agents_blocked",
+        /// Hosts or pods keep being refused, such as clones.
+        Refused = "refused",
+        /// A node of the cluster is down.
+        NodeDown = "node_down",
+        /// Ampora gets no figures, or was not running, and so cannot tell whether data arrives.
+        NotListening = "not_listening",
+    }
+}
+
+/// The query of `GET /incidents`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub struct IncidentQuery {
+    /// `open`, the default, or `all`. Closed incidents are kept for 30 days.
+    #[param(pattern = "^(open|all)$", example = "all")]
+    pub state: Option<String>,
+    /// Lists only the incidents of this group.
+    #[param(example = "prod")]
+    pub group: Option<String>,
+    pub limit: Option<String>,
+    pub r#continue: Option<String>,
+}
+
+page!(IncidentList of Incident: "A page of incidents: the open ones first, errors before warnings, and then the newest.");
+
+/// Something that needs a person.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Incident {
+    #[schema(example = "12")]
+    pub id: String,
+    pub kind: IncidentKind,
+    pub severity: ConcernSeverity,
+    /// The affected group. Null if there are several, or none.
+    pub group: Option<Arc<str>>,
+    /// At most 32 of the affected groups.
+    pub groups: Vec<Arc<str>>,
+    /// `title` and `detail` together, as notifications and the command line show them.
+    pub text: String,
+    /// The incident in a few words, such as `prod has fallen silent`.
+    pub title: Arc<str>,
+    /// Further sentences, which may quote an agent.
+    pub detail: Arc<str>,
+    /// The most important figure, such as `20 % lost`; may be empty.
+    pub figure: Arc<str>,
+    /// The figure to compare it with, such as `usually 41 k/s`; may be empty.
+    pub baseline: Arc<str>,
+    /// The number of affected agents.
+    pub agents: u32,
+    /// A filter for these agents.
+    pub filter: Option<Arc<str>>,
+    /// The id of the rollout that is involved.
+    pub rollout: Option<String>,
+    /// The signals that are lost or silent.
+    pub signals: Vec<Signal>,
+    /// The time at which the cause began, which is before it was noticed.
+    pub since: String,
+    /// The time at which the cause ended. Null while the incident is open.
+    pub until: Option<String>,
+}
