@@ -189,7 +189,7 @@ pub async fn run(
         keys: keys.clone(),
     });
     let api = Api::new(backend.clone(), api_settings(&config, dashboard), journal);
-    let admin = serve_operators(&config, operator_listeners, &certificates, api, &peering);
+    let admin = serve_operators(&config, operator_listeners, &certificates, api.clone(), &peering);
 
     let excluded = ampora_cluster::rendezvous::start(&peering, &log.consensus, bootstrap.identity, &config);
     let registering = async {
@@ -212,6 +212,7 @@ pub async fn run(
     let tasks = serve(&config, listeners, admin, &certificates, &server, &history, &log.raft_runtime)?;
     tasks.background.spawn(run_metrics_upkeep(metrics, tasks.background.stopping()));
     duties::start_backups(&config, &server, &store, &tasks.duties);
+    duties::start_watching(&config, &server, api);
     start_cluster_tasks(&config, &server, &peering, lag, keys, &tasks.background);
     let info = tasks.node_info(node, &config);
     // Signals and readiness probes may arrive as soon as `node.json` exists.

@@ -27,6 +27,7 @@ pub use crate::state::credentials::issue_credential::EnrollmentGrant;
 pub use crate::state::dispatches::mark_deliveries::{Mark, MarkTo};
 pub use crate::state::dispatches::move_dispatch::DispatchMove;
 pub use crate::state::groups::move_overlays::EndedPart;
+pub use crate::state::incidents::IncidentStep;
 pub use crate::state::regions::change_region::RegionStep;
 pub use crate::state::rollouts::move_rollouts::{RolloutMove, Step};
 use crate::state::{Context, Fleet};
@@ -252,6 +253,7 @@ proposals! {
     PutEnrollmentRule(Box<PutEnrollmentRule>) in credentials::put_enrollment_rule,
     DeleteEnrollmentRule(DeleteEnrollmentRule) in credentials::delete_enrollment_rule,
     PutAuthority(PutAuthority) in credentials::put_authority,
+    NoteIncidents(NoteIncidents) in incidents,
 }
 
 impl Proposal {

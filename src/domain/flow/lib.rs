@@ -2,7 +2,8 @@
 //!
 //! Any node decodes a request into a [`Sample`]. The agent's owner records it in the agent's [`Track`], which gives a
 //! [`Report`] for the agent's page, a [`Delta`] for the [`Sums`] of groups and destinations, and [`Evidence`] for the
-//! data gate, [`verdict`]. A [`Series`] keeps the rates of one group or destination for a week.
+//! data gate, [`verdict`]. A [`Series`] keeps the rates of one group or destination for a week, and a
+//! [`SourceWatch`] tells when a source has fallen silent.
 //!
 //! `docs/reference/data-gate.md` explains the gate.
 
@@ -16,6 +17,7 @@ mod report;
 mod sample;
 mod series;
 mod signal;
+mod silence;
 mod sums;
 #[cfg(test)]
 mod testing;
@@ -31,6 +33,7 @@ pub use self::{
     sample::{Kind, MAX_COMPONENTS, MAX_NAME_BYTES, Reading, Sample},
     series::{Point, Series},
     signal::{Counts, Outcomes, PerSignal, Rates, Signal},
+    silence::{Activity, SourceWatch},
     sums::{GroupSums, MAX_DESTINATIONS, OTHER_DESTINATIONS, Sum, Sums},
     track::Track,
     wiring::{TAIL_SAMPLER, Wiring},

@@ -183,6 +183,11 @@ impl Track {
         Window::current(&self.process, &self.wiring).filter(|_| self.stale_at().is_some_and(|stale_at| now < stale_at))
     }
 
+    /// Returns the current rates of the receivers; `None` if no rate is known yet, or the track is stale.
+    pub fn receivers(&self, now: WallTime) -> Option<Vec<crate::ReceiverRates>> {
+        self.fresh(now).map(Window::receivers)
+    }
+
     /// Returns the state; `None` if no rate is known yet, or the track is stale.
     pub fn state(&self, now: WallTime) -> Option<State> {
         self.fresh(now).map(Window::state)

@@ -31,6 +31,9 @@ fn version_of(release: &Value) -> Option<GroupVersion> {
 
 /// Summarizes the difference between the states before and after a change. Their fields depend on the action.
 pub fn summarize(old_state: &Value, new_state: &Value) -> String {
+    if let Some(name) = new_state["revision_name"].as_str() {
+        return text_of(&new_state["reason"]).map_or_else(|| name.to_owned(), |reason| format!("{name}; {reason}"));
+    }
     // In the record of a quarantine, `after` has two fields: `group` and `reason`.
     if let Some((_, version)) = format_field("assignment", &new_state["group"]["assignment"])
         && let Some(reason) = text_of(&new_state["reason"])

@@ -227,6 +227,7 @@ codes! {
     /// No secret has this name.
     SecretNotFound = "secret_not_found", NOT_FOUND, false, "no such secret";
     /// The earlier release has a value that was revoked. Name its version to get it with the current value.
+    RevisionNotFound = "revision_not_found", NOT_FOUND, false, "no such revision";
     SecretRevoked = "secret_revoked", CONFLICT, false, "a secret of the release was revoked";
     /// The node's key file cannot be used or has no new key, or the key is in `secrets.key_file` and is not exported.
     SecretsKeyFile = "secrets_key_file", CONFLICT, false, "the key file does not allow this";

@@ -28,6 +28,9 @@ use ampora_fleet::state::Fleet;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_ids::{BodyHash, ConfigHash, Epoch, InstanceUid, NodeId};
 use ampora_index::flow::Board;
+use ampora_index::incidents::Symptoms;
+use ampora_index::index::AgentIndex;
+use ampora_index::state::StateContext;
 use ampora_secrets::Vault;
 use ampora_storage_history::query::Query;
 use ampora_time::{BootTime, DeadlineTime, FleetTime, WallTime};
@@ -202,6 +205,15 @@ impl Backend for MemoryBackend {
 
     fn flow(&self) -> Arc<Board> {
         Arc::clone(&self.state.lock().board)
+    }
+
+    /// Finds the symptoms anew at each call, and so no silence.
+    fn symptoms(&self) -> Arc<Symptoms> {
+        let (View { fleet, applied_index }, board, Now { fleet_time, wall_time, .. }) =
+            (self.view(), self.flow(), self.now());
+        let context = StateContext { fleet_time, wall_time, ..StateContext::default() };
+        let index = AgentIndex::default().advance(&fleet, applied_index, context, &board.standings);
+        Arc::new(Symptoms::find(&index, &board, &mut Default::default(), context))
     }
 
     fn now(&self) -> Now {

@@ -98,6 +98,7 @@ impl AgentServer {
             tasks: Tasks::default(),
             liveness: parts.liveness,
             settings: parts.settings,
+            refusals: Default::default(),
             changes: parts.changes,
             remote_nodes: OnceLock::new(),
         });

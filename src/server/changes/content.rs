@@ -79,18 +79,7 @@ pub(crate) async fn describe(
     let mut counted: Vec<_> = switches.iter().map(|(switch, agents)| (switch, *agents)).collect();
     counted.sort_by_key(|&(switch, agents)| Reverse((switch.group.as_deref().is_some_and(is_protected), agents)));
     let switches: Vec<_> = counted.iter().map(|(switch, _)| *switch).collect();
-    let mut reader = Reader {
-        bodies,
-        fleets: [comparison.before, comparison.after],
-        new_files,
-        hides_values: values == Values::Unknown,
-        shows_values: values == Values::Shown,
-        templates: BTreeMap::new(),
-        contents: BTreeMap::new(),
-        bytes_left: EXAMINED_BYTES_MAX,
-        diff_limits: DIFF_LIMITS,
-        notes: BTreeSet::new(),
-    };
+    let mut reader = Reader::new(bodies, [comparison.before, comparison.after], new_files, values);
     let (additions, removed) = reader.compare_destinations(&counted).await;
     for switch in &switches {
         if let Some((old, new)) = reader.both_sides(switch).await {
@@ -118,6 +107,18 @@ pub(crate) async fn describe(
     additions
 }
 
+/// Returns the diff between two releases, and notes on whatever could not be compared.
+pub(crate) async fn compare_releases(
+    bodies: &dyn Bodies,
+    fleet: &Fleet,
+    (from, to): (Option<&Release>, &Release),
+    hides_values: bool,
+) -> (String, Vec<String>) {
+    let (new_files, values) = (BTreeMap::new(), if hides_values { Values::Unknown } else { Values::Named });
+    let mut reader = Reader::new(bodies, [fleet; 2], &new_files, values);
+    (reader.diff(from, to).await.unwrap_or_default(), reader.notes.into_iter().collect())
+}
+
 /// The facts about one combination of a release and its parts.
 #[derive(Default)]
 struct Content {
@@ -142,6 +143,26 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
+    fn new(
+        bodies: &'a dyn Bodies,
+        fleets: [&'a Fleet; 2],
+        new_files: &'a BTreeMap<ConfigHash, Files>,
+        values: Values,
+    ) -> Self {
+        Self {
+            bodies,
+            fleets,
+            new_files,
+            hides_values: values == Values::Unknown,
+            shows_values: values == Values::Shown,
+            templates: BTreeMap::new(),
+            contents: BTreeMap::new(),
+            bytes_left: EXAMINED_BYTES_MAX,
+            diff_limits: DIFF_LIMITS,
+            notes: BTreeSet::new(),
+        }
+    }
+
     fn release(&mut self, id: ReleaseId) -> Option<&'a Release> {
         let [before, after] = self.fleets;
         let release = after.release(id).or_else(|| before.release(id));
@@ -334,7 +355,12 @@ impl<'a> Reader<'a> {
             if groups.len() > DIFFS_MAX {
                 continue;
             }
-            let text = self.diff(switch).await.unwrap_or_default();
+            let (Some(to), from @ (None | Some(Some(_)))) =
+                (self.release(switch.to), switch.from.map(|it| self.release(it)))
+            else {
+                continue;
+            };
+            let text = self.diff(from.flatten(), to).await.unwrap_or_default();
             diffs.extend((!text.is_empty()).then(|| GroupDiff { group: Arc::clone(group), text }));
         }
         if groups.len() > DIFFS_MAX {
@@ -345,12 +371,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the diffs of the stored files, below a line for each variable and each part that changes.
-    async fn diff(&mut self, switch: &Switch) -> Option<String> {
-        let to = self.release(switch.to)?;
-        let from = match switch.from {
-            Some(from) => Some(self.release(from)?),
-            None => None,
-        };
+    async fn diff(&mut self, from: Option<&Release>, to: &Release) -> Option<String> {
         let values = to.variables.iter().filter(|_| !self.hides_values);
         let changed =
             values.filter(|(name, new)| from.and_then(|it| it.variables.get(*name)).is_some_and(|old| old != *new));
@@ -371,6 +392,9 @@ impl<'a> Reader<'a> {
             let earlier = position.map(|position| unpaired.remove(position));
             text += &match earlier {
                 None => format!("# part {name} added{}\n", scope(part)),
+                Some((old, _)) if old.overrides && !part.overrides && old.selector == part.selector => {
+                    format!("# part {name} no longer overrides\n")
+                }
                 Some((old, _)) if scope(old) != scope(part) => format!("# part {name} now applies{}\n", scope(part)),
                 Some(_) if passes_another => format!("# part {name} is merged earlier\n"),
                 Some(_) => String::new(),

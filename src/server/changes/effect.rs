@@ -4,8 +4,9 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use ampora_api_types::changes::{Effect, EndedRollout, MovedAgents, StartedRollout};
+use ampora_api_types::revisions::VersionFailure;
 use ampora_fleet::proposal::{Change, Edit, PutGroup};
-use ampora_fleet::records::{Group, Pace, Rollout, RolloutPlan, TemporaryPart};
+use ampora_fleet::records::{Group, Pace, ReleaseRef, Rollout, RolloutPlan, TemporaryPart};
 use ampora_fleet::state::Fleet;
 use ampora_rollouts::impact::Impact;
 use ampora_rollouts::phase;
@@ -14,7 +15,11 @@ use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
 
 use crate::ChangeContext;
-use crate::groups::{group_version, plan_name};
+use crate::groups::{group_revision, group_version, plan_name};
+use crate::revisions::version_failures;
+
+/// The maximum number of failures in other groups that an effect lists.
+const FAILURES_MAX: usize = 5;
 
 /// The fleet before and after a change.
 pub(crate) struct Comparison<'a> {
@@ -82,11 +87,23 @@ impl<'a> Comparison<'a> {
             offline: impact.offline,
             unmanaged: impact.unmanaged,
             moved,
-            starts: self.started.iter().map(|rollout| started(rollout, wall_time)).collect(),
+            starts: self.started.iter().map(|rollout| started(self.after, rollout, wall_time)).collect(),
+            failures: self.failures_elsewhere(),
             ends: self.ended.iter().map(|rollout| ended(rollout)).collect(),
             notes: notes.flatten().chain(self.unused_inputs(impact)).collect(),
             ..Effect::default()
         }
+    }
+
+    /// Returns the failures in other groups of the versions that the started rollouts bring.
+    fn failures_elsewhere(&self) -> Vec<VersionFailure> {
+        let brings = |it: &VersionFailure| {
+            self.started.iter().any(|rollout| {
+                let uses = |release: &ReleaseRef| release.uses(&it.configuration, it.version);
+                rollout.group != it.group && uses(&rollout.to) && !rollout.from.as_ref().is_some_and(uses)
+            })
+        };
+        version_failures(self.before, None).filter(brings).take(FAILURES_MAX).collect()
     }
 
     /// Names the parts of the request that have no effect.
@@ -115,8 +132,9 @@ impl<'a> Comparison<'a> {
     }
 
     fn quarantine_note(&self, group: &Group) -> Option<String> {
-        let version = group_version(&self.after.assigned_quarantine(group)?.release);
-        Some(format!("{version} is quarantined in group {}, so its agents do not get it", group.name))
+        let name =
+            group_revision(self.after, &group.name, &self.after.assigned_quarantine(group)?.release).short_name();
+        Some(format!("{name} is blocked in group {}, so its agents do not get it", group.name))
     }
 
     /// Names the changed variables that the settled release uses and the assigned one does not.
@@ -177,12 +195,12 @@ fn telemetry_note(rollout: &Rollout) -> Option<String> {
         .then(|| format!("telemetry is switched {switch} in {group}: its collectors restart, and {port}"))
 }
 
-fn started(rollout: &Rollout, wall_time: WallTime) -> StartedRollout {
+fn started(fleet: &Fleet, rollout: &Rollout, wall_time: WallTime) -> StartedRollout {
     let held_until = rollout.staged_plan().and_then(|plan| Schedule::of(plan, wall_time).held_until());
     StartedRollout {
         group: Arc::clone(&rollout.group),
         plan: plan_name(&rollout.plan),
-        to: group_version(&rollout.to),
+        to: group_revision(fleet, &rollout.group, &rollout.to),
         renewed_secrets: rollout.renewed_secrets().into_iter().cloned().collect(),
         starts_at: held_until.map(rfc3339),
         plan_of: rollout.plan_of.map(|id| id.to_string()),

@@ -9,8 +9,10 @@ use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups::{self as rest, GroupVersion};
 use ampora_api_types::rollouts;
 use ampora_collector::variables;
-use ampora_fleet::proposal::{Assign, PutGroup};
-use ampora_fleet::records::{Pace, ReleaseRef, RolloutPlan, Variables};
+use ampora_fleet::proposal::{Assign, Edit, PutGroup};
+use ampora_fleet::records::{Group, Pace, ReleaseRef, RolloutPlan, Variables};
+use ampora_fleet::state::Fleet;
+use ampora_fleet::state::limits::SILENCE_SECONDS_MAX;
 use ampora_redact::REPLACEMENT;
 
 use crate::ChangeError;
@@ -127,6 +129,30 @@ pub fn group_version(version: &ReleaseRef) -> GroupVersion {
         name: Arc::clone(&version.configuration),
         parts: version.parts().iter().map(|part| format!("{}@{}", part.configuration, part.version)).collect(),
         version: version.version,
+        ..GroupVersion::default()
+    }
+}
+
+/// Returns a release of a group as the API names it, with its revision.
+pub fn group_revision(fleet: &Fleet, group: &str, release: &ReleaseRef) -> GroupVersion {
+    let revision = fleet.revision_of(group, release.id);
+    let (revision_number, revision_summary) = revision.map(|it| (it.number, Arc::clone(&it.summary))).unzip();
+    GroupVersion { revision_number, revision_summary, ..group_version(release) }
+}
+
+/// Returns the edit that gives a group which is put these `silence_seconds`, unless it needs none.
+///
+/// # Errors
+/// Fails if the time is too long, or the cluster cannot store it yet.
+pub fn silence_edit(fleet: &Fleet, group: &Arc<str>, seconds: Option<u32>) -> Result<Option<Edit>, ChangeError> {
+    match seconds {
+        Some(seconds) if seconds > SILENCE_SECONDS_MAX => Err(ChangeError::invalid(
+            "/silence_seconds",
+            format!("the silence is at most {SILENCE_SECONDS_MAX} seconds"),
+        )),
+        Some(seconds) if fleet.has_level_2() => Ok(Some(Edit::SetSilence { group: Arc::clone(group), seconds })),
+        None | Some(Group::SILENCE_SECONDS) => Ok(None),
+        Some(_) => Err(ChangeError::NeedsUpgrade),
     }
 }
 

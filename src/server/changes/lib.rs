@@ -30,6 +30,7 @@ mod quarantines;
 mod render;
 mod request;
 mod restarts;
+pub mod revisions;
 pub mod rollouts;
 mod rules;
 pub mod scan;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ampora_api_types::changes::{Effect, WouldChange};
 use ampora_fleet::outcome::{Changed, Rejection};
 use ampora_fleet::proposal::{Change, Edit};
-use ampora_fleet::records::Group;
+use ampora_fleet::records::{Explanation, Group};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
@@ -72,6 +72,10 @@ impl ChangeContext<'_> {
             tokio::task::consume_budget().await;
         }
         let (after, outcome) = self.try_with_arrivals(&staged, &mut request.change).await?;
+        let is_explained = view.fleet.has_level_2() && request.explanation != Explanation::default();
+        if is_explained && !request.change.edits.is_empty() {
+            request.change.edits.push(Edit::Explain(request.explanation.clone()));
+        }
         // A dry run must also fail if the change is too large for the log.
         request.change.clone().split(0)?;
 
@@ -103,7 +107,7 @@ impl ChangeContext<'_> {
             content::describe(self.bodies, &comparison, &switches, &request.new_files, values, &mut effect).await;
         rules::describe(&mut renderer, &comparison, switches.keys(), hides_values, &mut effect).await;
         effect.approval = objections.iter().map(approval::objection_body).collect();
-        let comment = Arc::clone(&request.comment);
+        let comment = Arc::clone(&request.explanation.comment);
         let draft = if objections.is_empty() {
             None
         } else {

@@ -94,7 +94,7 @@ impl<'a> Renderer<'a> {
         let (name, rendered) = if let Edit::PutGroup(put) = edit {
             let declared = parts.get(&put.name);
             (Arc::clone(&put.name), self.render_put(put, declared).await)
-        } else if let Edit::Revert { name, to: Some(to), .. } = edit {
+        } else if let Edit::Revert { name, to: Some(to @ Assign::Version { .. }), .. } = edit {
             (Arc::clone(name), self.render_return(name, to).await)
         } else {
             return Ok(());

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::data_gate;
 use ampora_fleet::proposal::{Change, Edit};
-use ampora_fleet::records::ExpectedDrop;
-use ampora_fleet::state::limits::{DETAIL_BYTES_MAX, GROUPS_MAX};
+use ampora_fleet::records::{ExpectedDrop, Explanation};
+use ampora_fleet::state::limits::{DETAIL_BYTES_MAX, GROUPS_MAX, KEY_BYTES_MAX};
 use ampora_ids::{ConfigHash, RolloutId};
 use ampora_proto::config::Files;
 
@@ -26,8 +26,8 @@ pub struct RequestedChange {
     pub parts: BTreeMap<Arc<str>, DeclaredParts>,
     /// Whether it is refused if the check finds errors in merged files. Otherwise the effect has a note.
     pub refuses_errors: bool,
-    /// The requester's reason, in case the change needs approval.
-    pub comment: Arc<str>,
+    /// The requester's reason and commit.
+    pub explanation: Explanation,
     /// The checks of the whole change.
     pub safeguards: Safeguards,
     /// The checks of single groups. Their `on_missing` overrides that of the whole change.
@@ -66,7 +66,7 @@ impl RequestedChange {
     /// Creates a request for some edits, with the limit, the emergency and the replaced rollouts of `query`.
     ///
     /// # Errors
-    /// Fails if `now`, `replaces`, `emergency` or `comment` is not valid.
+    /// Fails if `now`, `replaces`, `emergency`, `comment` or `commit` is not valid.
     pub fn new(edits: Vec<Edit>, query: &ChangeQuery) -> Result<Self, ChangeError> {
         let (now, emergency) =
             (reason(query.now.as_deref(), "/now")?, reason(query.emergency.as_deref(), "/emergency")?);
@@ -78,9 +78,13 @@ impl RequestedChange {
         if replaces.len() > GROUPS_MAX {
             return Err(ChangeError::invalid("/replaces", format!("at most {GROUPS_MAX} rollouts can be replaced")));
         }
+        let commit = query.commit.as_deref().map(str::trim).filter(|commit| !commit.is_empty()).map(Arc::<str>::from);
+        if commit.as_ref().is_some_and(|commit| commit.len() > KEY_BYTES_MAX) {
+            return Err(ChangeError::invalid("/commit", format!("a commit can have {KEY_BYTES_MAX} bytes")));
+        }
         Ok(Self {
             change: Change { edits, now, replaces, emergency, ..Change::default() },
-            comment: parse_comment(query.comment.as_deref())?,
+            explanation: Explanation { comment: parse_comment(query.comment.as_deref())?, commit },
             safeguards: Safeguards { max_affected: query.max_affected, ..Safeguards::default() },
             ..Self::default()
         })

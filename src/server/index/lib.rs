@@ -5,6 +5,7 @@
 
 pub mod events;
 pub mod flow;
+pub mod incidents;
 pub mod index;
 pub mod query;
 pub mod row;

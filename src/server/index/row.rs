@@ -32,6 +32,7 @@ pub fn agent_row(agent: &IndexedAgent, role: Role, component: Option<Arc<str>>) 
             component,
         }),
         config: RowConfig {
+            state: Some(agent.config_state()),
             why: agent.config,
             desired: agent.assignment.desired.as_ref().map(|it| desired_version(&agent.record, it)),
             withheld: agent.assignment.withheld.as_ref().map(|it| desired_version(&agent.record, it)),

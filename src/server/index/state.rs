@@ -46,6 +46,16 @@ impl StateContext {
         }
     }
 
+    /// Returns the time since an agent that is not connected was last heard, unless it has said goodbye or was revoked.
+    pub(crate) fn ms_missing(self, fleet: &Fleet, record: &AgentRecord) -> Option<u64> {
+        if let Some(released) = record.released() {
+            let is_missed = !matches!(released.reason, ReleaseReason::Goodbye | ReleaseReason::Revoked);
+            return is_missed.then(|| self.wall_time.ms_since(released.wall_time));
+        }
+        let silence = fleet.silence(record).map(|silence| self.wall_time.ms_since(silence.since));
+        silence.or_else(|| self.ms_without_owner(fleet, record))
+    }
+
     /// Returns the time since the agent's node stopped or died, or `None` if the agent is not expected to reconnect.
     fn ms_without_owner(self, fleet: &Fleet, record: &AgentRecord) -> Option<u64> {
         let Some(session) = record.session else {

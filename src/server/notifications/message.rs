@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_fleet::records::{GroupLoss, MessageFormat, Notice, NoticeKind, Subject};
+use ampora_fleet::records::{GroupLoss, Incident, MessageFormat, Notice, NoticeKind, Subject, Symptom};
 use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
 use aws_lc_rs::digest::{SHA256, digest};
@@ -65,8 +65,12 @@ impl From<&Notice> for Message {
     fn from(notice: &Notice) -> Self {
         let (group, predicate) = (notice.group.as_deref(), predicate(notice.kind));
         let (subject, reason, page, mut data) = match &notice.subject {
+            Subject::Incident(incident) => about_incident(incident),
             Subject::Rollout { id, configuration, version, title, actor, reason, confirmed, stranded } => (
-                format!("The rollout of {title} to {}", group.unwrap_or_default()),
+                match group.unwrap_or_default() {
+                    group if title.starts_with(&format!("{group} revision ")) => format!("{title}. The rollout"),
+                    group => format!("The rollout of {title} to {group}"),
+                },
                 rollout_reason(notice.kind, actor, &ampora_redact::text(reason), *confirmed, *stranded),
                 format!("/rollouts/{id}"),
                 json!({"rollout": id.to_string(), "configuration": configuration, "version": version}),
@@ -99,9 +103,27 @@ impl From<&Notice> for Message {
             }
         };
         (data["group"], data["team"]) = (json!(group), json!(notice.team));
-        let (id, text) = (format!("msg_{:032x}_{}", notice.lineage, notice.seq), format!("{subject} {predicate}."));
+        let is_sentence = matches!(notice.subject, Subject::Incident(_));
+        let text = if is_sentence { format!("{subject}.") } else { format!("{subject} {predicate}.") };
+        let id = format!("msg_{:032x}_{}", notice.lineage, notice.seq);
         Self { id, kind: notice.kind.as_str(), at: notice.at, text, reason, page, data }
     }
+}
+
+/// Returns the sentence, the reason, the page and the facts of an incident.
+fn about_incident(Incident { id, symptom, until, .. }: &Incident) -> (String, String, String, Value) {
+    let Symptom { kind, title, groups, agents, signals, destination, since, .. } = symptom;
+    let group = symptom.only_group().map(|group| format!("group={group}&")).unwrap_or_default();
+    let (since, severity) = (rfc3339(*since), if symptom.is_error { "error" } else { "warning" });
+    let (text, reason) = match until {
+        None => (title.to_string(), symptom.detail.to_string()),
+        Some(until) => (format!("Over: {title}"), format!("It lasted from {since} to {}.", rfc3339(*until))),
+    };
+    let data = json!({
+        "incident": id.to_string(), "kind": kind, "severity": severity, "groups": groups, "since": since,
+        "until": until.map(rfc3339), "agents": agents, "signals": signals, "destinations": destination.as_slice(),
+    });
+    (text, reason, format!("/timeline?{group}since={since}"), data)
 }
 
 /// Returns the end of the sentence that begins with the subject of a notice.
@@ -128,6 +150,7 @@ fn predicate(kind: NoticeKind) -> &'static str {
         NoticeKind::RequestOutdated => "is outdated",
         NoticeKind::RequestExpired => "has expired",
         NoticeKind::Emergency => "was made without approval, as an emergency",
+        NoticeKind::IncidentOpened | NoticeKind::IncidentClosed => "",
     }
 }
 
@@ -139,7 +162,7 @@ fn rollout_reason(kind: NoticeKind, actor: &str, stored: &str, confirmed: u32, s
         NoticeKind::RolloutResumed => format!("resumed by {actor}"),
         NoticeKind::RolloutReplaced => format!("{actor} started another rollout"),
         NoticeKind::RolloutSucceeded => format!("confirmed by {}", agents(confirmed)),
-        NoticeKind::RolloutFailed => format!("{stored}; {} had no way back", agents(stranded)),
+        NoticeKind::RolloutFailed => format!("{stored}; {} could not go back", agents(stranded)),
         _ => stored.to_owned(),
     }
 }

@@ -56,6 +56,8 @@ impl CountTotals {
 pub struct SummaryTotals {
     agents: Counts,
     config: Counts,
+    #[serde(default)]
+    config_states: Counts,
     rollouts: Counts,
     #[serde(default)]
     change_requests: u64,
@@ -75,6 +77,7 @@ impl SummaryTotals {
         for (index, (region, part)) in parts.enumerate() {
             add_counts(&mut sum.agents, part.agents);
             add_counts(&mut sum.config, part.config);
+            add_counts(&mut sum.config_states, part.config_states);
             add_counts(&mut sum.rollouts, part.rollouts);
             sum.change_requests = sum.change_requests.saturating_add(part.change_requests);
             for mut problem in part.attention.into_iter().take(LISTED_MAX) {

@@ -45,6 +45,11 @@ struct Fingerprint {
 }
 
 impl Topology {
+    /// Returns the IDs of the receivers of a signal; `None` if they are not all known.
+    pub fn receivers(&self, signal: Signal) -> Option<impl Iterator<Item = &Arc<str>>> {
+        self.receivers[signal].as_ref().map(BTreeMap::keys)
+    }
+
     /// Reads merged files. Takes time in proportion to their size.
     pub(crate) fn of(root: &YamlNode) -> Self {
         let outline = Outline::of(root);

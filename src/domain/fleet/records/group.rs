@@ -6,6 +6,7 @@ use ampora_ids::{ReleaseId, RolloutId};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
+use super::grown::grown_layout;
 use super::{Approval, ReleaseRef, StagedPlan, TemporaryPart, Variables};
 use crate::selector::Selector;
 
@@ -13,7 +14,7 @@ use crate::selector::Selector;
 ///
 /// An agent belongs to at most one group: the matching one with the highest priority. In a tie, a selector with
 /// conditions takes precedence over `*`, and then the name that sorts first wins.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     /// The name, which matches `[a-z0-9][a-z0-9._-]{0,62}`.
     pub name: Arc<str>,
@@ -62,9 +63,26 @@ pub struct Group {
     pub changed_at: WallTime,
     /// The actor that made the change.
     pub changed_by: Arc<str>,
+    /// The time for which a steady source may stop, unless it is the default; see [`Self::silence_seconds`].
+    pub own_silence_seconds: Option<u32>,
 }
 
+grown_layout!(Group:
+    [name, team, teams, selector, priority, pace, plan, approval, variables] telemetry
+    [addresses, assigned, temporary, settled, previous, withdrawn, admission, rollout, created_at, revision, changed_at,
+        changed_by]
+    + [own_silence_seconds]
+);
+
 impl Group {
+    /// The `silence_seconds` of a new group.
+    pub const SILENCE_SECONDS: u32 = 300;
+
+    /// The time for which a steady source may stop before an incident opens; 0 for never.
+    pub fn silence_seconds(&self) -> u32 {
+        self.own_silence_seconds.unwrap_or(Self::SILENCE_SECONDS)
+    }
+
     /// The assigned release, unless it is the settled one.
     pub fn next(&self) -> Option<&ReleaseRef> {
         self.assigned.as_ref().filter(|assigned| self.settled.as_ref().is_none_or(|settled| settled.id != assigned.id))

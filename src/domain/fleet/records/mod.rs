@@ -25,6 +25,7 @@ mod grown;
 mod hash_key;
 mod health;
 mod idempotency;
+mod incident;
 mod interner;
 mod join_token;
 mod kind;
@@ -41,6 +42,7 @@ mod person;
 mod recipe;
 mod region;
 mod release;
+mod revision;
 mod role_binding;
 mod rollout;
 mod rollout_history;
@@ -78,6 +80,7 @@ pub use group::{Admission, Group, Pace};
 pub use hash_key::HashKey;
 pub use health::{Condition, Health, Illness, SHUTDOWN_ERROR, normalized_words, pods};
 pub use idempotency::IdempotencyRow;
+pub use incident::{Incident, Symptom};
 pub use interner::Interner;
 pub use join_token::JoinToken;
 pub use kind::{AgentKind, ConfigKind};
@@ -95,6 +98,7 @@ pub use recipe::{LabelUse, Overlay, Part, Recipe, Source, TemporaryPart, Unrende
 pub use region::{Grant, Invitation, Region, Regions, Roster};
 pub(crate) use release::LOST_MESSAGE;
 pub use release::{EXITED_MARKER, Quarantined, Quarantines, Release, ReleaseRef, Variables, release_id};
+pub use revision::{Explanation, Revision};
 pub use role_binding::{Claim, RoleBinding};
 pub use rollout::{
     Obstacle, OpenedStage, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan, RolloutRules, RolloutState,

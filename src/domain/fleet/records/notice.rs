@@ -10,6 +10,8 @@ use ampora_ids::{ChangeRequestId, NodeId, RolloutId};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
+use super::Incident;
+
 /// An event that some notification wanted when it happened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notice {
@@ -42,6 +44,13 @@ impl Notice {
     pub(super) fn concerns(&self, group: &Arc<str>) -> bool {
         self.group.as_ref() == Some(group)
             || matches!(&self.subject, Subject::Approval { groups, .. } if groups.contains(group))
+            || matches!(&self.subject, Subject::Incident(incident) if incident.symptom.groups.contains(group))
+    }
+
+    /// Returns the kind of another notice that tells of the same cause.
+    pub(super) fn twin(&self) -> Option<NoticeKind> {
+        let Subject::Incident(incident) = &self.subject else { return None };
+        incident.symptom.twin.filter(|_| matches!(self.kind, NoticeKind::IncidentOpened | NoticeKind::IncidentClosed))
     }
 }
 
@@ -111,6 +120,10 @@ kinds! {
     RequestExpired = "change_request.expired",
     /// An administrator has made a change without the approval that it needs.
     Emergency = "change_request.emergency",
+    /// An incident has opened, or has returned.
+    IncidentOpened = "incident.opened",
+    /// The cause of an incident has ended.
+    IncidentClosed = "incident.closed",
 }
 
 impl NoticeKind {
@@ -132,7 +145,7 @@ pub enum Subject {
         configuration: Arc<str>,
         /// The number of the version.
         version: u32,
-        /// The version with the first parts and secrets that the rollout changes, as in `edge@3+logs@2`.
+        /// The name of the revision. Without one, the version with the first parts that change, as in `edge@3+logs@2`.
         title: Arc<str>,
         /// The actor that caused the event.
         actor: Arc<str>,
@@ -168,6 +181,8 @@ pub enum Subject {
         /// Whether this is one team's share of a wider change. Notifications without a team get the whole instead.
         is_excerpt: bool,
     },
+    /// An incident.
+    Incident(Arc<Incident>),
 }
 
 /// The data that the agents of one group lose.

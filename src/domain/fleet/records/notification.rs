@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::{Notice, Sealed};
+use super::{Notice, NoticeKind, Sealed};
 
 /// A receiver of messages, and how far it has got.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,10 +32,12 @@ impl Notification {
     /// Returns `true` if the notice has yet to be delivered to this receiver.
     pub fn waits_for(&self, notice: &Notice) -> bool {
         let NotificationSettings { kinds, group, team, .. } = &self.settings;
+        let wants = |kind: NoticeKind| kinds.iter().any(|pattern| kind.matches(pattern));
         notice.seq > self.cursor
             && notice.is_for(team.as_ref())
             && group.as_ref().is_none_or(|group| notice.concerns(group))
-            && kinds.iter().any(|pattern| notice.kind.matches(pattern))
+            && wants(notice.kind)
+            && !notice.twin().is_some_and(wants)
     }
 }
 
@@ -48,7 +50,7 @@ pub struct NotificationSettings {
     pub signing_key: Sealed,
     /// The form of the messages.
     pub format: MessageFormat,
-    /// The patterns of the wanted kinds; see [`NoticeKind::matches`](super::NoticeKind::matches).
+    /// The patterns of the wanted kinds; see [`NoticeKind::matches`].
     pub kinds: Vec<Arc<str>>,
     /// If set, only the notices of this group are wanted.
     pub group: Option<Arc<str>>,

@@ -10,6 +10,8 @@ pub enum ReservedKey {
     State,
     /// Whether the agent runs its desired version, or why it does not.
     Config,
+    /// The state for which `Config` is the reason.
+    ConfigState,
     /// Whether the agent's data arrives.
     Flow,
     /// The name of the agent's group.

@@ -6,7 +6,7 @@
 /// The maximum number of rows that one log entry can change. The store writes them in one batch.
 ///
 /// Only a change of many groups may exceed this, because it must take effect at once; [`EDITS_MAX`] limits it. So may a
-/// step of its request, which tells the team of each group.
+/// step of its request, which tells the team of each group, and the entry that numbers the revisions of all groups.
 pub const ROWS_MAX: usize = 512;
 
 /// The number of rows, out of [`ROWS_MAX`], that every entry reserves for bookkeeping.
@@ -426,3 +426,24 @@ pub const REQUEST_KEPT_MS: u64 = 7_171_200_000;
 
 /// The number of groups that the notice of a change request names, apart from those that notifications ask for.
 pub const NOTICE_GROUPS_MAX: usize = 32;
+
+/// The number of revisions that a group keeps, apart from older ones that it runs or can return to.
+pub const REVISIONS_KEPT: usize = 50;
+
+/// The longest time for which a group can let its sources stop.
+pub const SILENCE_SECONDS_MAX: u32 = 86_400;
+
+/// The maximum number of incidents. Beyond it, the team with the most closed ones loses its oldest.
+pub const INCIDENTS_MAX: usize = 10_000;
+
+/// How long a closed incident is kept: 30 days.
+pub const INCIDENT_KEPT_MS: u64 = 2_592_000_000;
+
+/// The maximum number of incidents that one entry opens or closes. Each may cause two notices.
+pub const INCIDENTS_STEP: usize = 16;
+
+/// The maximum encoded size of a symptom.
+pub const SYMPTOM_BYTES_MAX: usize = 15 * 1024;
+
+/// The shortest time without a leader that is recorded as an incident.
+pub const DOWNTIME_NOTED_MS: u64 = 60_000;

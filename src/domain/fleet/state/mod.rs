@@ -28,6 +28,7 @@ mod diff;
 mod digest;
 pub(crate) mod dispatches;
 pub(crate) mod groups;
+pub(crate) mod incidents;
 pub(crate) mod leases;
 mod leftovers;
 mod levels;

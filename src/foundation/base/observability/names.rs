@@ -141,6 +141,8 @@ declare! {
         "Stored change requests, by state";
     CHANGE_REQUEST_AGE: Gauge = "ampora_change_request_age_seconds",
         "Age of the oldest open change request";
+    INCIDENTS: Gauge = "ampora_incidents",
+        "Open incidents, by kind";
     ROLLOUTS: Gauge = "ampora_rollouts",
         "Stored rollouts, by state";
     /// Labels: `from`, `to`.

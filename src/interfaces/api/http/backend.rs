@@ -15,6 +15,7 @@ use ampora_fleet::rows::{Row, RowKey};
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
 use ampora_index::flow::{Answer, Archive, Board, Question};
+use ampora_index::incidents::Symptoms;
 pub use ampora_raft::{Committed, MemberStep, Progress, ProposeError, RaftStatus, View};
 use ampora_secrets::Vault;
 use ampora_storage_history::query::Query;
@@ -54,6 +55,11 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Returns the flow of data through the whole cluster, in constant time.
     fn flow(&self) -> Arc<Board> {
+        Arc::default()
+    }
+
+    /// Returns what this node last found to be wrong, in constant time.
+    fn symptoms(&self) -> Arc<Symptoms> {
         Arc::default()
     }
 

@@ -70,6 +70,12 @@ impl Api {
         Ok(self.visible_part(self.whole().whole_index().await?))
     }
 
+    /// Returns the index of all agents and its context, unless this node is starting or may be behind the others.
+    pub async fn index_for_symptoms(self) -> Option<(Arc<AgentIndex>, StateContext)> {
+        let is_current = self.backend.health().started && self.backend.status().quorum;
+        Some((is_current.then(|| self.update_index())?.await.ok()?, self.state_context()))
+    }
+
     fn visible_part(&self, whole: Arc<AgentIndex>) -> Arc<AgentIndex> {
         match self.team() {
             Some(team) => Arc::new(whole.narrowed(team)),

@@ -26,7 +26,7 @@ use crate::http::backend::{SubsystemHealth, SubsystemState};
 use crate::http::blocking::blocking;
 use crate::resources::agents::response::AgentPresenter;
 use crate::resources::backup_age::BackupAge;
-use crate::resources::notifications;
+use crate::resources::{incidents, notifications};
 
 /// The time for which a scrape waits for the counts. Prometheus gives up after ten seconds by default.
 const WAIT_MAX: Duration = Duration::from_secs(3);
@@ -110,6 +110,7 @@ fn update_gauges(api: &Api) {
     {
         metrics::gauge!(names::HEALTH_STATE, "part" => part).set(severity(state));
     }
+    incidents::set_gauges(api);
     set_rollout_gauges(&api.backend.view().fleet);
     set_request_gauges(&api.backend.view().fleet, api.deadline_time());
     notifications::health::set_gauges(&api.backend.view().fleet, api.backend.now().fleet_time);

@@ -17,6 +17,7 @@ pub(crate) mod events;
 pub(crate) mod flow;
 pub(crate) mod gauges;
 pub(crate) mod groups;
+pub(crate) mod incidents;
 pub(crate) mod notifications;
 pub(crate) mod onboarding;
 pub(crate) mod people;
@@ -29,6 +30,7 @@ pub(crate) mod secrets;
 pub(crate) mod session;
 pub(crate) mod summary;
 pub(crate) mod teams;
+pub(crate) mod timeline;
 pub(crate) mod tokens;
 
 use crate::http::resource::Resource;
@@ -45,6 +47,8 @@ pub(crate) const ALL: &[Resource] = &[
     dispatches::RESOURCE,
     cluster::RESOURCE,
     regions::RESOURCE,
+    incidents::RESOURCE,
+    timeline::RESOURCE,
     activity::RESOURCE,
     audit::RESOURCE,
     teams::RESOURCE,

@@ -172,6 +172,7 @@ fn serve(
                 return Reply::without_session(source, &acknowledgement(sent_uid));
             }
             MessageRoute::Clone => {
+                enrollment::note_refusal(&server.node, source, sent_uid, CLONE_ERROR);
                 return Reply::without_session(source, &enrollment::denial_reply(source, sent_uid, CLONE_ERROR));
             }
             MessageRoute::Redirect(new_uid) => {
@@ -245,6 +246,7 @@ async fn prepare(
     let first_report = updates::first_report(&server.reports, source, agent, message, &mut arrival.parts);
     match claims::ensure_owned(&server.owner, agent, source, first_report).await {
         ClaimStatus::Refused => {
+            enrollment::note_refusal(&server.node, source, uid, EnrollmentRefusal::AgentLimit.text());
             let reply = enrollment::overload_reply(&server.node, source, uid, EnrollmentRefusal::AgentLimit.text());
             return Err(encode(transport, &reply));
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ampora_base::tasks::heavy;
 use ampora_fleet::state::Fleet;
 use ampora_ids::NodeId;
-use ampora_index::flow::{Board, Digest, Figures, Tiers};
+use ampora_index::flow::{Board, Figures, Sightings, Tiers};
 use ampora_time::BootTime;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -26,17 +26,17 @@ const PERIOD_MAX: Duration = Duration::from_secs(10);
 /// The age at which a digest no longer counts.
 const DIGEST_AGE_MAX_MS: u64 = 35_000;
 
-/// The latest digest of each node, with the time of its arrival.
+/// The latest digest, or the latest sightings, of each node, with the time of the arrival.
 #[derive(Debug, Default)]
-pub(super) struct Digests(Mutex<BTreeMap<NodeId, (BootTime, Arc<Digest>)>>);
+pub(super) struct Latest<T>(Mutex<BTreeMap<NodeId, (BootTime, Arc<T>)>>);
 
-impl Digests {
-    pub(super) fn insert(&self, node: NodeId, digest: Arc<Digest>, now: BootTime) {
+impl<T> Latest<T> {
+    pub(super) fn insert(&self, node: NodeId, digest: Arc<T>, now: BootTime) {
         self.0.lock().insert(node, (now, digest));
     }
 
     /// Returns the recent digests of live nodes, and drops the others.
-    fn current(&self, fleet: &Fleet, now: BootTime) -> BTreeMap<NodeId, Arc<Digest>> {
+    fn current(&self, fleet: &Fleet, now: BootTime) -> BTreeMap<NodeId, Arc<T>> {
         let mut digests = self.0.lock();
         digests.retain(|node, (at, _)| {
             now.ms_since(*at) < DIGEST_AGE_MAX_MS && fleet.node(*node).is_some_and(|it| it.live)
@@ -50,7 +50,7 @@ pub(super) fn other_nodes(node: &LocalNode, fleet: &Fleet) -> Vec<NodeId> {
     fleet.nodes().filter(|other| other.live && other.id != node.id).map(|other| other.id).collect()
 }
 
-/// Exchanges digests until `stop` is cancelled. A cluster that has never used telemetry exchanges none.
+/// Exchanges digests until `stop` is cancelled. A cluster without telemetry and refusals exchanges none.
 pub(super) async fn drive(flow: &Arc<Flow>, stop: &CancellationToken) {
     let mut was_in_use = false;
     loop {
@@ -63,7 +63,7 @@ pub(super) async fn drive(flow: &Arc<Flow>, stop: &CancellationToken) {
     }
 }
 
-/// Makes one digest and one board. Returns whether telemetry is in use.
+/// Makes one digest and one board. Returns whether there is anything to exchange.
 async fn exchange(flow: &Arc<Flow>, fleet: Fleet, was_in_use: bool) -> bool {
     let (fleet_time, own) = (flow.node.consensus.fleet_time(), Some(flow.node.id));
     flow.logs.retain(|uid| fleet.log_stream(uid, fleet_time).is_some() && intake::owner(&fleet, uid) == own);
@@ -72,17 +72,22 @@ async fn exchange(flow: &Arc<Flow>, fleet: Fleet, was_in_use: bool) -> bool {
     let summing = {
         let (flow, fleet) = (Arc::clone(flow), fleet.clone());
         heavy(move || {
-            let digest = Arc::new(tracks::sweep(&flow, &fleet, has_telemetry));
+            let (digest, mut sightings) = tracks::sweep(&flow, &fleet, has_telemetry);
+            sightings.refusals = flow.node.refusals.current(flow.node.clock.wall_time());
+            let (digest, sightings) = (Arc::new(digest), Arc::new(sightings));
+            flow.sightings.insert(flow.node.id, Arc::clone(&sightings), flow.node.clock.boot_time());
             flow.digests.insert(flow.node.id, Arc::clone(&digest), flow.node.clock.boot_time());
             publish(&flow, &fleet, has_telemetry);
-            digest
+            (digest, sightings)
         })
     };
-    let Ok(digest) = summing.await else { return was_in_use };
-    let is_in_use = has_telemetry || !digest.standings.is_empty();
+    let Ok((digest, sightings)) = summing.await else { return was_in_use };
+    let is_in_use = has_telemetry || !digest.standings.is_empty() || !sightings.refusals.is_empty();
     if is_in_use || was_in_use {
-        let message = Message::Digest(digest);
-        join_all(other_nodes(&flow.node, &fleet).into_iter().map(|node| messages::send(flow, node, &message))).await;
+        let sightings = fleet.has_level_2().then_some(Message::Sightings(sightings));
+        let (all, nodes) =
+            (Vec::from_iter(sightings.into_iter().chain([Message::Digest(digest)])), other_nodes(&flow.node, &fleet));
+        join_all(nodes.iter().flat_map(|node| all.iter().map(|message| messages::send(flow, *node, message)))).await;
     }
     outlets::load_requested(flow, &fleet).await;
     is_in_use
@@ -98,6 +103,10 @@ fn publish(flow: &Flow, fleet: &Fleet, has_telemetry: bool) {
     let standings = digests.values().flat_map(|digest| digest.standings.iter().copied()).collect();
     let mut missing = other_nodes(&flow.node, fleet);
     missing.retain(|node| has_telemetry && !digests.contains_key(node));
+    let (seen, mut sightings) = (flow.sightings.current(fleet, flow.node.clock.boot_time()), Sightings::default());
+    seen.values().for_each(|part| sightings.merge(part));
+    let is_complete = !has_telemetry || other_nodes(&flow.node, fleet).iter().all(|node| seen.contains_key(node));
+    let sightings = is_complete.then_some(sightings);
     let tiers = Tiers::of(fleet);
     let traffic = figures.traffic(&tiers, None);
     if !missing.is_empty() {
@@ -108,5 +117,5 @@ fn publish(flow: &Flow, fleet: &Fleet, has_telemetry: bool) {
         flow.is_unsaved.store(true, Ordering::Relaxed);
     }
     let (standings, archive) = (old.standings.replaced_by(standings), Arc::clone(&old.archive));
-    *flow.board.write() = Arc::new(Board { figures, standings, missing, archive });
+    *flow.board.write() = Arc::new(Board { figures, standings, missing, sightings, archive });
 }

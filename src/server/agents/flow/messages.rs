@@ -10,7 +10,7 @@ use ampora_base::tasks::heavy;
 use ampora_cluster::peer::{PeerAnswer, PeerCall};
 use ampora_flow::{Evidence, LogLine, Sample, Series};
 use ampora_ids::{InstanceUid, NodeId};
-use ampora_index::flow::{Answer, Digest, Question, Subject};
+use ampora_index::flow::{Answer, Digest, Question, Sightings, Subject};
 use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
 use ampora_time::FleetTime;
 use bytes::Bytes;
@@ -37,6 +37,8 @@ pub enum Message {
     Evidence(Vec<(InstanceUid, FleetTime)>),
     /// Asks for the [`Reply::Series`] after this one.
     Series(Option<Subject>),
+    /// The sightings of the sender. It needs feature level 2.
+    Sightings(Arc<Sightings>),
 }
 
 /// The reply to a [`Message`]. New variants belong at the end.
@@ -77,6 +79,7 @@ async fn handle(flow: &Arc<Flow>, from: NodeId, message: Message) -> Option<Repl
         Message::Samples(samples) => tracks::record(flow, samples).await,
         Message::Lines(uid, lines) => flow.logs.append(uid, lines, flow.node.clock.wall_time()),
         Message::Digest(digest) => flow.digests.insert(from, digest, flow.node.clock.boot_time()),
+        Message::Sightings(sightings) => flow.sightings.insert(from, sightings, flow.node.clock.boot_time()),
         Message::Question(question) => return answer(flow, question).await.map(Reply::Answer),
         Message::Evidence(agents) => {
             let of = |(uid, since)| (uid, tracks::evidence(flow, uid, since));

@@ -5,12 +5,13 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use ampora_cluster::peer::Peers;
-use ampora_index::flow::Board;
+use ampora_index::flow::{Board, Digest, Sightings};
+use ampora_index::incidents::Symptoms;
 use parking_lot::RwLock;
 use tokio_util::sync::CancellationToken;
 
 use super::archive;
-use super::digests::{self, Digests};
+use super::digests::{self, Latest};
 use super::intake::{self, Intake};
 use super::logs::Logs;
 use super::outlets::OutletCache;
@@ -30,7 +31,10 @@ pub struct Flow {
     pub(super) tracks: Tracks,
     pub(super) outlets: OutletCache,
     pub(super) logs: Logs,
-    pub(super) digests: Digests,
+    pub(super) digests: Latest<Digest>,
+    pub(super) sightings: Latest<Sightings>,
+    /// What this node last found to be wrong. The task that finds it needs the index, and so runs elsewhere.
+    pub symptoms: RwLock<Arc<Symptoms>>,
     pub(super) board: RwLock<Arc<Board>>,
     /// Whether other nodes may have recorded minutes that the archive lacks.
     pub(super) has_gap: AtomicBool,
@@ -48,7 +52,9 @@ impl Flow {
             tracks: Tracks::default(),
             outlets: OutletCache::default(),
             logs: Logs::default(),
-            digests: Digests::default(),
+            digests: Latest::default(),
+            sightings: Latest::default(),
+            symptoms: RwLock::default(),
             board: RwLock::default(),
             has_gap: AtomicBool::default(),
             is_unsaved: AtomicBool::default(),

@@ -12,7 +12,7 @@ use ampora_fleet::records::{AgentRecord, Offer, SessionRecord};
 use ampora_fleet::state::Fleet;
 use ampora_flow::{Counts, Evidence, Kind, PerSignal, Sample, Signal, State, TAIL_SAMPLER, Track};
 use ampora_ids::InstanceUid;
-use ampora_index::flow::{AgentFigures, Digest, Figures, HourSums, NO_GROUP, Standing};
+use ampora_index::flow::{AgentFigures, Digest, Figures, HourSums, NO_GROUP, Sightings, SourceRate, Standing};
 use ampora_time::{FleetTime, WallTime};
 use parking_lot::Mutex;
 
@@ -184,6 +184,26 @@ impl Watched {
         (!stuck.is_empty()).then(|| queues::judge(flow, fleet, agent, topology, &stuck))
     }
 
+    /// Adds the rates of the configured receivers. Those that a receiver creates come and go, and count only for their signal.
+    fn add_sources(&self, sightings: &mut Sightings, now: WallTime) {
+        let (Some(counted), Some(group), Some(process)) = (self.track.receivers(now), &self.group, &self.process)
+        else {
+            return;
+        };
+        let (age_ms, mut rates) = (now.ms_since(self.heard_at.unwrap_or(now)), Vec::new());
+        for signal in Signal::ALL {
+            let rate = |id: Option<&Arc<str>>| {
+                let counted = counted.iter().filter(|it| it.signal == signal && id.is_none_or(|id| it.id == *id));
+                ((signal, id.cloned()), SourceRate { rate: counted.map(|it| it.accepted + it.refused).sum(), age_ms })
+            };
+            let (configured, before) = (process.outlets.topology.receivers(signal), rates.len());
+            let is_unknown = configured.is_none();
+            rates.extend(configured.into_iter().flatten().map(|id| rate(Some(id))));
+            rates.extend((is_unknown || rates.len() > before).then(|| rate(None)));
+        }
+        sightings.add_sources(group, rates);
+    }
+
     fn add_to(&self, figures: &mut Figures, uid: InstanceUid, now: WallTime, names: Option<&ChosenNames>) {
         figures.at = figures.at.max(self.heard_at);
         if let (Some(mut delta), Some(group)) = (self.track.delta(now), &self.group) {
@@ -259,7 +279,7 @@ fn count_items(group: &Arc<str>, counts: &PerSignal<Counts>) {
 
 /// Begins the tracks of new agents, drops those of agents that have gone, and sums up the rest. Takes some microseconds
 /// for each agent.
-pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> Digest {
+pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> (Digest, Sightings) {
     let (tracks, now) = (&flow.tracks, flow.node.clock.wall_time());
     let is_due = |uid: &InstanceUid| {
         tracks.read(*uid, |_| ()).is_none()
@@ -268,7 +288,7 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> Digest {
     if has_telemetry {
         flow.sessions.registry.uids().into_iter().filter(is_due).for_each(|uid| tracks.update(uid, now, |_| ()));
     }
-    let (mut digest, mut queues) = (Digest::default(), BTreeMap::new());
+    let (mut digest, mut sightings, mut queues) = (Digest::default(), Sightings::default(), BTreeMap::new());
     for shard in &tracks.0 {
         shard.lock().retain(|uid, watched| {
             let Some(record) = owned(&flow.node, fleet, *uid).filter(|record| record.sent_telemetry()) else {
@@ -292,6 +312,7 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> Digest {
                 watched.group = Some(NO_GROUP.into());
             }
             watched.add_to(&mut digest.figures, *uid, now, None);
+            watched.add_sources(&mut sightings, now);
             true
         });
     }
@@ -300,7 +321,7 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> Digest {
         digest.figures = sum_with_shared_names(tracks, fleet, digest.standings.iter().map(|(uid, _)| *uid), now);
     }
     digest.figures.note_teams(fleet);
-    digest
+    (digest, sightings)
 }
 
 /// Sums the current rates of some agents, and their complete minutes of the last hour if `with_hour` is set.

@@ -154,10 +154,20 @@ pub fn error_reply(
             };
         }
     };
+    // An operator who revokes an agent wants it to be refused.
+    if why != EnrollmentRefusal::AgentRevoked {
+        note_refusal(node, source, uid, why.text());
+    }
     if matches!(why, EnrollmentRefusal::AgentLimit | EnrollmentRefusal::TokenLimit) {
         return overload_reply(node, source, uid, why.text());
     }
     denial_reply(source, uid, why.text())
+}
+
+/// Remembers a refusal for the sender's team, so that a lasting one becomes an incident.
+pub(crate) fn note_refusal(node: &LocalNode, source: &MessageSource, uid: InstanceUid, reason: &'static str) {
+    let team = source.quota_key(node, None).team().cloned();
+    node.refusals.note((team, reason), Some(uid), node.clock.wall_time());
 }
 
 /// Counts and logs a message that its token or credential does not permit, and builds the reply.

@@ -4,6 +4,7 @@
 
 pub mod changes;
 pub mod liveness;
+mod refusals;
 pub mod remote;
 pub mod settings;
 pub mod wall_time;
@@ -45,6 +46,8 @@ pub struct LocalNode {
     pub(crate) settings: AgentSettings,
     /// Changes to the fleet that this node's tasks have not processed yet.
     pub changes: Arc<Changes>,
+    /// The recent refusals of hosts, from which incidents follow.
+    pub(crate) refusals: refusals::Refusals,
     /// The client for other nodes, once it is available.
     pub remote_nodes: OnceLock<Arc<dyn RemoteNodes>>,
 }

@@ -14,7 +14,7 @@ use ampora_fleet::state::Fleet;
 
 use super::differences::{group_differences, planned_deletion, planned_put};
 use super::{Planner, locate_error};
-use crate::groups::{group_version, to_edit};
+use crate::groups::{group_revision, silence_edit, to_edit};
 use crate::names::validate_name;
 use crate::parts::DeclaredParts;
 use crate::render::Renderer;
@@ -25,6 +25,7 @@ pub(super) struct DeclaredGroup {
     put: PutGroup,
     parts: DeclaredParts,
     release: Option<ReleaseRef>,
+    silence: Option<Edit>,
 }
 
 impl Planner<'_> {
@@ -41,7 +42,10 @@ impl Planner<'_> {
             let safeguards =
                 Safeguards { max_affected: form.max_affected, on_missing: OnMissing::of(form.allow_missing) };
             let parts = declared_parts(form.parts.take().unwrap_or_default()).map_err(locate())?;
+            let seconds = form.silence_seconds.unwrap_or(Group::SILENCE_SECONDS);
             let mut put = declared_edit(fleet, &name, form).map_err(locate())?;
+            let keeps_silence = fleet.group(&name).map_or(Group::SILENCE_SECONDS, |it| it.silence_seconds()) == seconds;
+            let silence = silence_edit(fleet, &put.name, (!keeps_silence).then_some(seconds)).map_err(locate())?;
             self.has_hidden |= self.context.hides_secrets && put.variables.as_ref().is_some_and(|it| !it.is_empty());
             let release = renderer.render_put(&mut put, Some(&parts)).await.map_err(locate())?.map(|it| it.version);
             let group = Arc::clone(&put.name);
@@ -51,7 +55,10 @@ impl Planner<'_> {
             let is_replaced = under_way.is_some_and(|open| change.replaces.contains(&open.id));
             if let Some(reason) = stored.zip(release.as_ref()).and_then(|(it, release)| withheld(fleet, it, release)) {
                 self.result.skipped.push(SkippedGroup { group, reason });
-            } else if !is_replaced && stored.is_some_and(|stored| is_unchanged(stored, &put, release.as_ref())) {
+            } else if !is_replaced
+                && keeps_silence
+                && stored.is_some_and(|stored| is_unchanged(stored, &put, release.as_ref()))
+            {
                 // An emergency in one group must not hurry the scheduled rollouts of all others.
                 match under_way.filter(|open| change.now.is_some() && open.staged_plan().is_some()).map(|open| open.id)
                 {
@@ -66,7 +73,7 @@ impl Planner<'_> {
             } else if let Some(reason) = self.foreign_rollout(&name) {
                 self.result.skipped.push(SkippedGroup { group, reason });
             } else {
-                differing.push(DeclaredGroup { put, parts, release });
+                differing.push(DeclaredGroup { put, parts, release, silence });
             }
             tokio::task::consume_budget().await;
         }
@@ -123,7 +130,8 @@ impl Planner<'_> {
         renames: &BTreeMap<Arc<str>, Arc<Group>>,
     ) -> Result<Planned, ChangeError> {
         let mut request = self.request.clone();
-        for DeclaredGroup { put, parts, .. } in groups {
+        for DeclaredGroup { put, parts, silence, .. } in groups {
+            request.change.edits.extend(silence.clone());
             request.parts.extend((!renames.contains_key(&put.name)).then(|| (Arc::clone(&put.name), parts.clone())));
             request.change.edits.push(Edit::PutGroup(match renames.get(&put.name) {
                 Some(old) => PutGroup {
@@ -202,13 +210,17 @@ fn is_unchanged(group: &Group, put: &PutGroup, release: Option<&ReleaseRef>) -> 
 /// Returns the reason why a group must not get its declared release.
 fn withheld(fleet: &Fleet, group: &Group, release: &ReleaseRef) -> Option<String> {
     let fate = if fleet.quarantine(&group.name, release.id).is_some() {
-        "is quarantined"
+        "is blocked"
     } else if has_withdrawn(group, release) {
-        "was reverted, rolled back or cancelled"
+        "was rolled back"
     } else {
         return None;
     };
-    Some(format!("{} {fate}; change it, or run `ampora groups lift {}`", group_version(release), group.name))
+    Some(format!(
+        "{} {fate}; change it, or run `ampora rollouts retry {}`",
+        group_revision(fleet, &group.name, release).full_name(),
+        group.name
+    ))
 }
 
 /// Returns `true` if a release was withdrawn from a group. A switch of telemetry does not bring withdrawn files back.

@@ -10,7 +10,7 @@ use ampora_rollouts::census::is_unchanged;
 use ampora_rollouts::coverage::{Coverage, UncoveredAgent};
 use futures_util::future::BoxFuture;
 
-use crate::groups::group_version;
+use crate::groups::group_revision;
 use crate::members::visit_members;
 use crate::{ChangeError, Planned};
 
@@ -35,11 +35,11 @@ pub fn of(planned: Planned) -> BoxFuture<'static, Result<RolloutPreview, ChangeE
         let started = planned.effect.starts.iter().find(|started| started.group == record.group);
         Ok(RolloutPreview {
             dry_run: true,
-            from: record.from.as_ref().map(group_version),
+            from: record.from.as_ref().map(|from| group_revision(fleet, &record.group, from)),
             group: Arc::clone(&record.group),
             stages: stages.collect(),
             starts_at: started.and_then(|started| started.starts_at.clone()),
-            to: group_version(&record.to),
+            to: group_revision(fleet, &record.group, &record.to),
             would_change: planned.would_change(),
             effect: planned.effect,
             region: None,

@@ -1,5 +1,5 @@
 //! Compares the losses of data on the board with those that have been announced, and proposes the difference once it
-//! has lasted.
+//! has lasted. From feature level 2 on, incidents announce new losses, and this module only ends the earlier ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ impl Differences {
         // The agents of a missing node may still lose data.
         let ended = announced.keys().filter(|group| board.missing.is_empty() && !losses.contains_key(**group));
         let mut changes: Vec<_> = ended.map(|group| (Arc::clone(group), None)).collect();
-        for (group, loss) in losses {
+        for (group, loss) in losses.into_iter().filter(|_| !fleet.has_level_2()) {
             // Another team may have taken the name of the group.
             let known = announced.get(&group).filter(|known| known.team == loss.team);
             let news = known.map_or(Some(loss.clone()), |known| widened(known, loss));

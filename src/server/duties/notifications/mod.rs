@@ -1,4 +1,4 @@
-//! The `notifications` duty: delivers notices, removes the spent ones, and announces losses of data.
+//! The `notifications` duty: delivers notices, removes the spent ones, and records incidents.
 //!
 //! All progress is in the fleet, so the next holder of the lease continues with the first message whose delivery has
 //! not been recorded.
@@ -17,6 +17,7 @@ use ampora_notifications::Sender;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
+use crate::incidents;
 use crate::leases::LeaseGuard;
 
 /// The interval between two looks at the local copy of the fleet.
@@ -27,7 +28,12 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Performs the duty while the lease is held.
 pub async fn perform(lease: LeaseGuard, sender: Sender, flow: Arc<Flow>) {
-    tokio::join!(run_couriers(&lease, &sender), sweep(&lease), losses::watch(&lease, &flow));
+    tokio::join!(
+        run_couriers(&lease, &sender),
+        sweep(&lease),
+        incidents::record(&lease, &flow),
+        losses::watch(&lease, &flow)
+    );
 }
 
 /// Runs one courier for each notification, so that no receiver waits for another.

@@ -97,6 +97,11 @@ impl Figures {
         }
     }
 
+    /// Returns the sums of one group, if it has reporting agents.
+    pub(crate) fn of_group(&self, group: &str) -> Option<&PerSignal<Sum>> {
+        self.sums.groups().get(group).map(|sums| &sums.signals)
+    }
+
     /// Returns whether no further destination gets a name.
     pub fn is_out_of_names(&self) -> bool {
         self.sums.destinations().len() >= MAX_DESTINATIONS

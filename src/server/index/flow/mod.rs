@@ -6,6 +6,7 @@
 mod archive;
 mod figures;
 mod questions;
+mod sightings;
 mod standing;
 mod tiers;
 
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 pub use self::archive::{Archive, Subject};
 pub use self::figures::{Figures, FlowKey, NO_GROUP, SharedLoss, Traffic};
 pub use self::questions::{AgentFigures, Answer, HourSums, LogPage, Question};
+pub use self::sightings::{Refusal, Sightings, Source, SourceRate};
 pub use self::standing::{Standing, Standings};
 pub use self::tiers::Tiers;
 
@@ -39,6 +41,8 @@ pub struct Board {
     pub standings: Standings,
     /// The live nodes from which no recent digest has arrived.
     pub missing: Vec<NodeId>,
+    /// The sources and refusals that the nodes have seen; `None` while those of a live node are missing.
+    pub sightings: Option<Sightings>,
     /// The rates of the last week. All boards of a node share it.
     pub archive: Arc<RwLock<Archive>>,
 }

@@ -3,11 +3,10 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use ampora_api_types::agents::{AgentState, Condition, ConfigCondition};
+use ampora_api_types::agents::{AgentState, Condition, ConfigCondition, ConfigState};
 use ampora_fleet::records::{AgentRecord, Group, ReleaseRef, Role};
 use ampora_fleet::state::{Fleet, Reason};
 use ampora_ids::{InstanceUid, NodeId, RolloutId};
-use ampora_time::WallTime;
 
 use super::Trigrams;
 use crate::flow::{Standing, Standings};
@@ -43,11 +42,9 @@ pub struct IndexedAgent {
     pub config: ConfigCondition,
     /// Whether the agent's data arrives.
     pub flow: Standing,
-    /// Wall time of the last message, if the agent is silent.
-    pub(super) silent_since: Option<WallTime>,
 }
 
-// With its reference counts, an entry fills an allocation of 160 bytes. The allocator's next size is 192.
+// With its reference counts, an entry fits an allocation of 160 bytes. The allocator's next size is 192.
 const _: () = assert!(size_of::<IndexedAgent>() <= 144);
 
 /// An agent's group and the configuration that the agent should run. Most members of a group share one value.
@@ -150,13 +147,17 @@ impl IndexedAgent {
                     .and_then(|attempt| fleet.rollout_of(attempt).map(|it| it.id).or(attempt.rollout)),
             }),
             owner: context.session(fleet, record).map(|session| session.node),
-            silent_since: fleet.silence(record).map(|silence| silence.since),
         }
     }
 
     /// Reads from each cache line of the fields that scans use; see [`super::prefetched`].
     pub(super) fn touch(&self) -> usize {
         usize::from(self.uid.as_bytes()[0]) ^ self.name.len() ^ self.condition as usize
+    }
+
+    /// Returns the state of its configuration.
+    pub fn config_state(&self) -> ConfigState {
+        self.config.state(self.assignment.is_stranded || self.assignment.keeps_ended_part)
     }
 
     /// Returns the record as `role` may see it: redacted for viewers, and unchanged for other roles.

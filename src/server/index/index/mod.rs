@@ -5,8 +5,8 @@
 //! affect.
 
 mod entry;
+mod patterns;
 mod prefetch;
-mod problems;
 mod redaction;
 mod tally;
 mod trigrams;
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use ampora_api_types::agents::{Condition, ConfigCondition};
+use ampora_api_types::agents::{Condition, ConfigCondition, ConfigState};
 use ampora_fleet::records::{AgentRecord, Group};
 use ampora_fleet::state::{Fleet, changed_keys, pairs_in};
 use ampora_ids::{InstanceUid, NodeId, ReleaseId};
@@ -24,8 +24,9 @@ use immutable_chunkmap::map::Map;
 
 use self::entry::Assignments;
 pub use self::entry::{IndexedAgent, Shortfall};
+pub use self::patterns::error_filter;
+pub(crate) use self::patterns::message_pattern;
 pub(crate) use self::prefetch::prefetched;
-pub use self::problems::{ProblemKind, SharedProblem, error_filter};
 use self::redaction::Redactor;
 pub use self::redaction::redacted;
 use self::tally::Tally;
@@ -254,9 +255,9 @@ impl AgentIndex {
         self.shown.by_owner.get(&node).copied().unwrap_or(0)
     }
 
-    /// Returns the problems of agents: errors before warnings, then by descending number of agents.
-    pub fn problems(&self) -> impl Iterator<Item = SharedProblem> {
-        self.shown.problems.ranked(self)
+    /// Returns the number of agents whose configuration is in this state.
+    pub fn count_config_state(&self, state: ConfigState) -> usize {
+        self.shown.by_config_state[state as usize]
     }
 }
 

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_api_types::agents::{Condition, ConfigCondition};
+use ampora_api_types::agents::{Condition, ConfigCondition, ConfigState};
 use ampora_ids::{InstanceUid, NodeId};
 use immutable_chunkmap::map::Map;
 
-use super::problems::{Problems, adjust_count};
 use super::{IndexedAgent, LEAF_SIZE};
 use crate::flow::Standing;
 
@@ -16,12 +15,12 @@ pub(super) struct Tally {
     pub(super) agents: Map<InstanceUid, Arc<IndexedAgent>, LEAF_SIZE>,
     pub(super) by_condition: [usize; Condition::ALL.len()],
     pub(super) by_config: [usize; ConfigCondition::ALL.len()],
+    pub(super) by_config_state: [usize; ConfigState::ALL.len()],
     pub(super) by_owner: BTreeMap<NodeId, usize>,
     pub(super) by_group: Map<Arc<str>, usize, LEAF_SIZE>,
     pub(super) by_standing: Map<(Option<Arc<str>>, Standing), usize, LEAF_SIZE>,
     /// The number of agents that lost their node and are expected to reconnect.
     pub(super) awaiting_reconnect: usize,
-    pub(super) problems: Problems,
 }
 
 impl Tally {
@@ -36,6 +35,7 @@ impl Tally {
             let adjust = |count: &mut usize| *count = count.saturating_add_signed(delta);
             adjust(&mut self.by_condition[agent.condition as usize]);
             adjust(&mut self.by_config[agent.config as usize]);
+            adjust(&mut self.by_config_state[agent.config_state() as usize]);
             if let Some(owner) = agent.owner {
                 adjust(self.by_owner.entry(owner).or_default());
             }
@@ -46,8 +46,15 @@ impl Tally {
             if agent.is_awaiting_reconnect() {
                 adjust(&mut self.awaiting_reconnect);
             }
-            self.problems.update(agent, delta);
         }
         old
     }
+}
+
+/// Adds `delta` to a count. A count that reaches 0 is removed.
+fn adjust_count<K: Ord + Clone>(counts: &mut Map<K, usize, LEAF_SIZE>, key: K, delta: isize) {
+    match counts.get(&key).unwrap_or(&0).saturating_add_signed(delta) {
+        0 => counts.remove_cow(&key),
+        count => counts.insert_cow(key, count),
+    };
 }

@@ -4,7 +4,7 @@
 use std::slice;
 use std::sync::Arc;
 
-use ampora_api_types::agents::{AgentState, Condition, ConfigCondition};
+use ampora_api_types::agents::{AgentState, Condition, ConfigCondition, ConfigState};
 use ampora_api_types::flow::FlowState;
 use ampora_fleet::records::Role;
 use ampora_fleet::selector::{Expr, ReservedKey, Selector, Term, Test};
@@ -213,6 +213,7 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
         Some(ReservedKey::Config) => {
             ConfigCondition::ALL.iter().map(|config| config.as_str()).chain([DRIFTED, STRANDED, ENDED_PART]).collect()
         }
+        Some(ReservedKey::ConfigState) => ConfigState::ALL.iter().map(|state| state.as_str()).collect(),
         Some(ReservedKey::Flow) => FlowState::ALL.iter().map(|state| state.as_str()).collect(),
         _ => return Ok(()),
     };

@@ -44,6 +44,7 @@ impl Fleet {
                 }
                 // A version reaches a group only by an edit of that group. Steering adds no release.
                 Edit::CreateVersion(_) | Edit::DeleteSecret { .. } | Edit::Steer { .. } | Edit::PauseAll => {}
+                Edit::Explain(_) | Edit::SetSilence { .. } => {}
             }
         }
         for name in edited {

@@ -22,7 +22,7 @@ impl Change {
         for edit in &self.edits {
             match edit {
                 // Agents come and go, and a comment may name the commit from which `apply` runs.
-                Edit::Arrive(_) => {}
+                Edit::Arrive(_) | Edit::Explain(_) => {}
                 Edit::CreateVersion(it) => digest.add(&CreateVersion { comment: "".into(), ..it.clone() }),
                 Edit::PutSecret(it) => digest.add(&PutSecret { value: None, ..it.clone() }),
                 Edit::PutGroup(it) => digest.add(&PutGroup { revision: None, ..it.clone() }),
@@ -32,6 +32,7 @@ impl Change {
                 | Edit::SetLabels(_)
                 | Edit::Steer { .. }
                 | Edit::PauseAll
+                | Edit::SetSilence { .. }
                 | Edit::DeleteSecret { .. }
                 | Edit::RenewSecret { .. } => digest.add(edit),
             }

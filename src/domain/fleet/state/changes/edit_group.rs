@@ -66,6 +66,9 @@ impl Fleet {
         group.variables = put.variables.clone().unwrap_or(group.variables);
         group.telemetry = put.telemetry.unwrap_or(group.telemetry);
         group.addresses = put.addresses.clone().unwrap_or(group.addresses);
+        if let Some(&seconds) = session.silences.get(&*put.name) {
+            group.own_silence_seconds = (seconds != Group::SILENCE_SECONDS).then_some(seconds);
+        }
         intent.has_new_plan = stored.as_ref().is_some_and(|old| (old.pace, &old.plan) != (group.pace, &group.plan));
         let is_switched = group.assigned.as_ref().is_some_and(|assigned| assigned.telemetry != group.telemetry);
         if put.assign != Assign::Keep || is_switched {
@@ -109,6 +112,12 @@ impl Fleet {
                     return Ok(None);
                 };
                 (kept.clone(), stored.variables.clone())
+            }
+            Assign::Revision(number) => {
+                let revision = self.revision(&group.name, *number);
+                let revision = revision.ok_or_else(|| Rejection::NothingToRevert(Arc::clone(&group.name)))?;
+                self.check_available(revision)?;
+                (revision.release.reference.clone(), revision.release.variables.clone())
             }
             Assign::Version { configuration, version, rendered } => {
                 self.check_ingredients(group, configuration, rendered.as_deref())?;
@@ -186,6 +195,9 @@ impl Fleet {
 
     /// Returns the telemetry with which a group ran the version `to` before its latest change, or else the current one.
     fn earlier_telemetry(&self, group: &Group, to: &Assign) -> bool {
+        if let Assign::Revision(number) = to {
+            return self.revision(&group.name, *number).is_some_and(|it| it.release.reference.telemetry);
+        }
         let from = self.open_rollout(&group.name).and_then(|open| open.from.as_ref());
         let mut earlier = from.into_iter().chain(&group.previous);
         let Assign::Version { configuration, version, .. } = to else {
@@ -297,6 +309,7 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
         revision: cx.index,
         changed_at: cx.wall_time,
         changed_by: Arc::clone(cx.actor),
+        own_silence_seconds: None,
     }
 }
 

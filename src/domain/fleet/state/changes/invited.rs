@@ -90,6 +90,7 @@ fn starts_rollout(edit: &Edit) -> bool {
     matches!(
         edit,
         Edit::CreateVersion(_)
+            | Edit::Explain(_)
             | Edit::PutGroup(PutGroup {
                 start: Some(_),
                 teams: None,

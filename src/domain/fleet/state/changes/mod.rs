@@ -28,11 +28,11 @@ pub use steer::RolloutCommand;
 use self::roll_out::Intent;
 use super::audit::{AuditedChange, Json};
 use super::context::{Context, check_length};
-use super::limits::{DETAIL_BYTES_MAX, EDITS_MAX, GROUPS_MAX};
+use super::limits::{DETAIL_BYTES_MAX, EDITS_MAX, GROUPS_MAX, KEY_BYTES_MAX, SILENCE_SECONDS_MAX};
 use super::{Fleet, limit_reached};
 use crate::outcome::{Changed, Rejection};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{AuditAction, Group, Variables};
+use crate::records::{AuditAction, Explanation, Group, Variables};
 
 /// A change while it is applied.
 struct Session<'a> {
@@ -44,6 +44,29 @@ struct Session<'a> {
     arrivals: BTreeMap<&'a str, &'a Arrival>,
     /// The secrets that each group has yet to renew.
     renewals: BTreeMap<&'a str, Vec<&'a Arc<str>>>,
+    /// The `silence_seconds` of the groups that are put.
+    silences: BTreeMap<&'a str, u32>,
+    explanation: Explanation,
+}
+
+impl<'a> Session<'a> {
+    /// Gathers the edits that only add something to others.
+    fn new(change: &'a Change, before: &'a Fleet, edits: &[&'a Edit]) -> Result<Self, Rejection> {
+        let (mut arrivals, mut silences, mut explanation) = (BTreeMap::new(), BTreeMap::new(), Explanation::default());
+        for edit in edits {
+            if let Edit::Arrive(arrival) = edit {
+                arrivals.insert(&*arrival.group, arrival);
+            } else if let Edit::SetSilence { group, seconds } = edit {
+                silences.insert(&**group, SILENCE_SECONDS_MAX.min(*seconds));
+            } else if let Edit::Explain(given) = edit {
+                check_length(&given.comment, DETAIL_BYTES_MAX, "comment")?;
+                check_length(given.commit.as_deref().unwrap_or_default(), KEY_BYTES_MAX, "commit")?;
+                explanation = given.clone();
+            }
+        }
+        let renewals = renew_secret::by_group(edits);
+        Ok(Self { change, before, intents: BTreeMap::new(), arrivals, renewals, silences, explanation })
+    }
 }
 
 impl Command for Change {
@@ -85,11 +108,7 @@ impl Fleet {
         if edits.len() > EDITS_MAX {
             return Err(limit_reached("edits in one change", EDITS_MAX));
         }
-        let arrivals = edits
-            .iter()
-            .filter_map(|edit| if let Edit::Arrive(arrival) = edit { Some((&*arrival.group, arrival)) } else { None });
-        let (arrivals, renewals) = (arrivals.collect(), renew_secret::by_group(&edits));
-        let mut session = Session { change, before, intents: BTreeMap::new(), arrivals, renewals };
+        let mut session = Session::new(change, before, &edits)?;
         self.check_invited(change, &edits)?;
         self.note_renames(&mut session, &edits);
         let mut audited = Vec::new();
@@ -99,6 +118,11 @@ impl Fleet {
         }
         if self.groups.len() > GROUPS_MAX {
             return Err(limit_reached("groups", GROUPS_MAX));
+        }
+        let changed = self.changed_groups(before);
+        for name in changed.iter().filter(|_| before.has_level_2()) {
+            let renamed = session.intents.get(name).and_then(|intent| intent.renames.as_deref());
+            self.number_release(cx, before, (name, renamed), &session.explanation);
         }
         self.roll_out(cx, &mut session)?;
         for change in audited {
@@ -116,7 +140,28 @@ impl Fleet {
         if is_effective || change.staged.is_some() {
             self.staged_edits.clear(cx);
         }
+        self.audit_change(cx, &session, &changed, is_effective)?;
+        Ok(self.summarize(before, &edits))
+    }
+
+    /// Appends the audit records that concern the whole change. `changed` are the groups that it has edited.
+    fn audit_change(
+        &mut self,
+        cx: &mut Context<'_>,
+        session: &Session<'_>,
+        changed: &[Arc<str>],
+        is_effective: bool,
+    ) -> Result<(), Rejection> {
+        let Session { change, before, .. } = *session;
         let groups = || session.intents.keys().map(|name| &**name).collect::<Vec<_>>().join(", ");
+        if self.audit() != before.audit() && session.explanation != Explanation::default() {
+            let Explanation { comment, commit } = &session.explanation;
+            let after = Json::object([("comment", Json::from(comment)), ("commit", Json::or_null(commit.as_ref()))]);
+            let mut teams = changed.iter().map(|name| self.group(name).or(before.group(name))?.team.as_ref());
+            let team = teams.next().flatten().filter(|first| teams.all(|team| team == Some(first))).cloned();
+            cx.audit_in(team.as_ref(), AuditAction::ChangeComment, &changed.join(", "), Json::Null, after);
+            self.append_audit_record(cx);
+        }
         if let Some(drop) = change.expected_drop.filter(|_| is_effective) {
             let percentages = Signal::ALL.map(|signal| (signal.name(), Json::from(u32::from(drop[signal]))));
             cx.audit(AuditAction::ChangeExpectedDrop, &groups(), Json::Null, Json::object(percentages));
@@ -130,7 +175,7 @@ impl Fleet {
             let replaced = Json::List(change.replaces.iter().map(Json::text).collect());
             cx.audit(AuditAction::RolloutReplace, &groups(), Json::Null, Json::object([("replaces", replaced)]));
         }
-        Ok(self.summarize(before, &edits))
+        Ok(())
     }
 
     /// Appends the audit record of an edit. A group appears as the whole change leaves it, with the rollout that it got.
@@ -143,6 +188,10 @@ impl Fleet {
             fields.extend(current);
             let started = group.rollout.filter(|id| before.rollout(*id).is_none());
             fields.extend(started.map(|id| ("rollout", Json::text(id))));
+            let had = before.group(&target).and_then(|old| old.assigned.as_ref()).map(|it| it.id);
+            let assigned = group.assigned.as_ref().filter(|it| Some(it.id) != had || started.is_some());
+            let revision = assigned.and_then(|it| self.revision_of(&target, it.id));
+            fields.extend(revision.map(|it| ("revision_name", Json::text(it))));
         }
         cx.audit_in(team.as_ref(), action, &target, old, after);
         self.append_audit_record(cx);
@@ -168,6 +217,7 @@ impl Fleet {
                 session.intents.entry(Arc::clone(&arrival.group)).or_default();
                 Ok(())
             }
+            Edit::Explain(_) | Edit::SetSilence { .. } => Ok(()),
         }
     }
 
@@ -190,7 +240,9 @@ impl Fleet {
             | Edit::DeleteSecret { .. }
             | Edit::RenewSecret { .. }
             | Edit::PauseAll
-            | Edit::Arrive(_) => None,
+            | Edit::Arrive(_)
+            | Edit::Explain(_)
+            | Edit::SetSilence { .. } => None,
         });
         subject.unwrap_or(Changed { group: None, created: false, rollout: None })
     }

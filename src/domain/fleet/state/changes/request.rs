@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{PutSecret, RolloutCommand, SetLabels};
 use crate::proposal::{CreateVersion, Proposal};
-use crate::records::{Approval, ExpectedDrop, Pace, Part, Source, StagedPlan, TemporaryPart, Variables};
+use crate::records::{Approval, ExpectedDrop, Explanation, Pace, Part, Source, StagedPlan, TemporaryPart, Variables};
 use crate::selector::Selector;
 
 /// Edits that take effect together or not at all.
@@ -96,6 +96,15 @@ pub enum Edit {
         /// The secret.
         secret: Arc<str>,
     },
+    /// Says why the other edits are made. It needs feature level 2, like the next one.
+    Explain(Explanation),
+    /// Adds [`silence_seconds`](crate::records::Group::silence_seconds) to the [`PutGroup`] of the same change.
+    SetSilence {
+        /// The group.
+        group: Arc<str>,
+        /// The time, at most [`crate::state::limits::SILENCE_SECONDS_MAX`].
+        seconds: u32,
+    },
 }
 
 /// Creates or changes a group. Omitted fields keep their values. If nothing changes, the revision stays the same.
@@ -151,6 +160,8 @@ pub enum Assign {
         /// Its values and parts; `None` if it has neither.
         rendered: Option<Box<Rendered>>,
     },
+    /// Assigns the release of the group's revision with this number. It needs feature level 2.
+    Revision(u32),
 }
 
 impl Assign {

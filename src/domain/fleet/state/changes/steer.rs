@@ -54,7 +54,7 @@ impl Fleet {
             (Do::Pause, _) if rollout.settled_at.is_some() => return Err(Rejection::RolloutSettled(id)),
             (Do::Pause, _) => self.pause(cx, rollout),
             (Do::Resume, _) => {
-                audit_rollout(cx, AuditAction::RolloutResume, &rollout);
+                audit_rollout(self, cx, AuditAction::RolloutResume, &rollout);
                 let (counted_since, offering_since) = (cx.fleet_time, cx.fleet_time);
                 let is_losing = rollout.progress.data.as_ref().is_some_and(|it| it.judgment.verdict == Verdict::Losing);
                 let accepts_loss = is_losing && rollout.gate == Some(Gate::Data);
@@ -72,7 +72,7 @@ impl Fleet {
     }
 
     fn pause(&mut self, cx: &mut Context<'_>, rollout: Rollout) {
-        audit_rollout(cx, AuditAction::RolloutPause, &rollout);
+        audit_rollout(self, cx, AuditAction::RolloutPause, &rollout);
         let reason = format!("paused by {}", cx.actor);
         self.set_rollout_state(cx, rollout, RolloutState::Paused, &reason);
     }
@@ -110,7 +110,7 @@ impl Fleet {
             }
             self.store_edited_group(cx, AuditAction::RolloutCancel, group);
         }
-        audit_rollout(cx, AuditAction::RolloutCancel, &rollout);
+        audit_rollout(self, cx, AuditAction::RolloutCancel, &rollout);
         let reason = format!("cancelled by {}", cx.actor);
         self.set_rollout_state(cx, rollout, RolloutState::Cancelled, &reason);
     }
@@ -135,13 +135,15 @@ impl Fleet {
             }
             _ => return Ok(()),
         }
-        audit_rollout(cx, AuditAction::RolloutAdvance, &rollout);
+        audit_rollout(self, cx, AuditAction::RolloutAdvance, &rollout);
         self.put_rollout(cx, rollout);
         Ok(())
     }
 }
 
-fn audit_rollout(cx: &mut Context<'_>, action: AuditAction, rollout: &Rollout) {
-    let after = Json::object([("rollout", Json::text(rollout.id)), ("version", Json::from(&rollout.to))]);
+fn audit_rollout(fleet: &Fleet, cx: &mut Context<'_>, action: AuditAction, rollout: &Rollout) {
+    let revision = fleet.revision_of(&rollout.group, rollout.to.id).map(|it| ("revision_name", Json::text(it)));
+    let fields = [("rollout", Json::text(rollout.id)), ("version", Json::from(&rollout.to))];
+    let after = Json::Object(fields.into_iter().chain(revision).collect());
     cx.audit_in(rollout.to.team.as_ref(), action, &rollout.group, Json::Null, after);
 }

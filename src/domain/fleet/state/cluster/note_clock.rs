@@ -11,7 +11,7 @@ use crate::proposal::{Command, ProposerKind};
 use crate::records::Downtime;
 use crate::state::Fleet;
 use crate::state::context::Context;
-use crate::state::limits::DOWNTIME_MAX_MS;
+use crate::state::limits::{DOWNTIME_MAX_MS, DOWNTIME_NOTED_MS};
 
 /// Records how wall time relates to fleet time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +36,9 @@ impl Command for NoteClock {
             let wall_elapsed_ms = self.wall_time.ms_since(previous.wall_time);
             let fleet_elapsed_ms = cx.fleet_time.ms_since(previous.at);
             added_ms = wall_elapsed_ms.saturating_sub(fleet_elapsed_ms).min(DOWNTIME_MAX_MS);
+        }
+        if added_ms >= DOWNTIME_NOTED_MS && fleet.has_level_2() && fleet.groups(None).next().is_some() {
+            fleet.note_not_listening(cx, self.wall_time - added_ms, self.wall_time);
         }
         let downtime = Downtime {
             total_ms: previous.total_ms.saturating_add(added_ms),

@@ -36,7 +36,11 @@ impl Command for SetFeatureLevel {
         if level > current {
             let to_json = |level: u16| Json::from(u32::from(level));
             cx.audit(AuditAction::FeatureLevelSet, &level, to_json(current), to_json(level));
+            let had_revisions = fleet.has_level_2();
             fleet.meta_mut().feature_level = level;
+            if fleet.has_level_2() && !had_revisions {
+                fleet.number_all_releases(cx);
+            }
         }
         Ok(())
     }

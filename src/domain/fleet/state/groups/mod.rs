@@ -4,3 +4,4 @@ pub(super) mod group_index;
 pub(crate) mod move_overlays;
 mod quarantines;
 pub(super) mod releases;
+mod revisions;

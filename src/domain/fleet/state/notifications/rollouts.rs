@@ -12,11 +12,12 @@ impl Fleet {
         let Some(kind) = kind_of(self.rollout(rollout.id).map(|before| &**before), rollout) else {
             return;
         };
+        let revision = self.revision_of(&rollout.group, rollout.to.id);
         let subject = Subject::Rollout {
             id: rollout.id,
             configuration: Arc::clone(&rollout.to.configuration),
             version: rollout.to.version,
-            title: rollouts::subject(rollout).into(),
+            title: revision.map_or_else(|| rollouts::subject(rollout), ToString::to_string).into(),
             actor: Arc::clone(cx.actor),
             reason: Arc::clone(&rollout.reason),
             confirmed: rollout.progress.counts.confirmed,

@@ -146,7 +146,8 @@ impl Fleet {
         detail: (&'static str, Json),
     ) {
         let target = format!("{} to {}", subject(rollout), rollout.group);
-        let after = Json::object([detail, ("rollout", Json::text(rollout.id))]);
+        let revision = self.revision_of(&rollout.group, rollout.to.id).map(|it| ("revision_name", Json::text(it)));
+        let after = Json::Object([detail, ("rollout", Json::text(rollout.id))].into_iter().chain(revision).collect());
         self.record_event(cx, ROLLOUT_ACTOR, rollout.to.team.clone(), action, &target, after);
     }
 

@@ -266,10 +266,12 @@ impl Fleet {
             return self.pause_for(cx, rollout, &reason);
         }
         let before = Json::or_null(self.groups.get(&rollout.group).map(|group| &**group));
+        let revision = self.revision_of(&rollout.group, rollout.to.id).map(|it| ("revision_name", Json::text(it)));
         let Some(group) = self.roll_back(cx, rollout, &reason) else {
             return;
         };
-        let after = Json::object([("group", Json::from(&group)), ("reason", Json::Text(reason))]);
+        let fields = [("group", Json::from(&group)), ("reason", Json::Text(reason))];
+        let after = Json::Object(fields.into_iter().chain(revision).collect());
         let (team, target) = (group.team.clone(), Arc::clone(&group.name));
         let change = AuditedChange { team, action: AuditAction::GroupQuarantine, target, before, after };
         self.append_to_audit_chain(cx, ROLLOUT_ACTOR.into(), "".into(), change);

@@ -59,6 +59,7 @@ audiences! {
     GroupLoss: it => Audience::private(it.team.as_ref()),
     Notice: it => Audience::private(it.team.as_ref()),
     Notification: it => Audience::private(it.settings.team.as_ref()),
+    Revision: it => Audience::private(it.release.reference.team.as_ref()),
     RoleBinding: it => Audience::private(it.team.as_ref()),
     Rollout: it => Audience::private(it.to.team.as_ref()),
     Secret: it => Audience::private(it.team.as_ref()),
@@ -68,6 +69,11 @@ audiences! {
     Configuration: it => Audience::shared(it.team.as_ref()),
     Quarantines: it => Audience::shared(it.team()),
     Release: it => Audience::shared(it.reference.team.as_ref()),
+
+    Incident: it => match &it.symptom {
+        Symptom { is_for_all_teams: true, .. } => Audience::AllTeams,
+        Symptom { team, .. } => Audience::private(team.as_ref()),
+    },
 
     // Callers reach these only by a key that they have found in another record. A node decrypts all values together.
     BodyMeta: _ => Audience::AllTeams,

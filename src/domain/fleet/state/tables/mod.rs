@@ -115,6 +115,10 @@ declare::tables! {
     62 authorities: Table<Authority> as Authority(number: u64), parts: 5, user_data: "certificate authorities";
     /// The labels and the protection of a forgotten agent.
     63 forgotten: Table<ForgottenAgent> as Forgotten(agent: InstanceUid), parts: 2;
+    /// A revision of a group, under [`Revision::key`].
+    64 revisions: Keyless<Revision> as Revision(key: Arc<str>), parts: 8;
+    /// An incident.
+    65 incidents: Table<Incident> as Incident(id: u64), parts: 4;
 }
 
 /// Describes the rows of one table.

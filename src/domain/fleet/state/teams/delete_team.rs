@@ -35,6 +35,10 @@ impl Command for DeleteTeam {
         for group in quarantines.map(|row| Arc::clone(&row.group)).take(cx.rows_left()).collect::<Vec<_>>() {
             fleet.quarantines.remove(cx, &group);
         }
+        let incidents = fleet.incidents().filter(|it| it.symptom.team.as_ref() == Some(name));
+        for id in incidents.map(|it| it.id).take(cx.rows_left()).collect::<Vec<_>>() {
+            fleet.incidents.remove(cx, &id);
+        }
         Ok(())
     }
 }

@@ -99,6 +99,8 @@ impl Permit<'_> {
             Edit::Steer { rollout, .. } => self.rollout(*rollout),
             // These edits look only inside the proposer's team.
             Edit::PutSecret(_) | Edit::DeleteSecret { .. } | Edit::PauseAll | Edit::Arrive(_) => Ok(()),
+            // These only add to other edits.
+            Edit::Explain(_) | Edit::SetSilence { .. } => Ok(()),
         }
     }
 

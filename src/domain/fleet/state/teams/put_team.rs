@@ -59,4 +59,5 @@ fn has_remains(fleet: &Fleet, name: &Arc<str>) -> bool {
         || own.change_requests(None).next().is_some()
         || own.dispatches.values().next().is_some()
         || own.quarantines.values().any(|row| row.team().is_some())
+        || own.incidents().any(|it| it.symptom.team.is_some())
 }

@@ -26,7 +26,7 @@ use crate::resources::audit::{self, ScanStep};
 
 /// The assumed maximum clock skew between leaders. Records are in log order, not time order, so a
 /// scan stops only at a record that precedes `since` by more than this.
-const CLOCK_SKEW_MAX_MS: u64 = 3_600_000;
+pub(crate) const CLOCK_SKEW_MAX_MS: u64 = 3_600_000;
 
 pub(super) const RESOURCE: Resource = Resource {
     tag: "activity",
@@ -89,7 +89,7 @@ async fn list(
     Ok(Json(ActivityList { applied_index: view.applied_index, r#continue: next_token, items }))
 }
 
-fn describe(fleet: &Fleet, record: &AuditRecord, is_admin: bool) -> Activity {
+pub(crate) fn describe(fleet: &Fleet, record: &AuditRecord, is_admin: bool) -> Activity {
     let action = AuditAction::named(&record.action);
     let is_event = action.is_some_and(AuditAction::is_event);
     let redacted_state = |text: &str| {

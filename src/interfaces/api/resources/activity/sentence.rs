@@ -9,10 +9,11 @@ use ampora_fleet::records::AuditAction;
 use serde_json::Value;
 
 /// The settings of a group, in the order in which a change of them is worth telling.
-const GROUP_SETTINGS: [(&str, &str); 7] = [
+const GROUP_SETTINGS: [(&str, &str); 8] = [
     ("selector", "changed who belongs to"),
     ("temporary_parts", "changed the temporary parts of"),
-    ("telemetry", "switched the telemetry of"),
+    ("telemetry", "switched the flow of"),
+    ("silence_seconds", "changed the allowed silence of"),
     ("approval", "changed the approval setting of"),
     ("priority", "changed the priority of"),
     ("pace", "changed the rollout plan of"),
@@ -27,9 +28,9 @@ pub(super) fn of(action: Option<AuditAction>, entry: &Activity) -> String {
     let detailed = match action {
         None => Some(format!("{} {target}", entry.action.replace(['.', '_'], " "))),
         Some(AuditAction::GroupPut) if entry.before.is_some() => group_change(before, after, target),
-        Some(AuditAction::GroupRevert) => assigned_version(after).map(|to| format!("reverted {target} to {to}")),
+        Some(AuditAction::GroupRevert) => assigned_version(after).map(|to| format!("rolled {target} back to {to}")),
         Some(AuditAction::GroupQuarantine) => {
-            assigned_version(before).map(|it| format!("{it} was quarantined in {target}"))
+            assigned_version(before).map(|it| format!("{it} was blocked in {target}"))
         }
         Some(AuditAction::RolloutStart) => {
             assigned_version(after).map(|it| format!("started the rollout of {it} to {target}"))
@@ -90,7 +91,7 @@ mod tests {
     #[test]
     fn an_agent_is_named() {
         assert_eq!(text("agent.stream_logs", None, Some("web-1")), "switched the log stream of web-1");
-        assert_eq!(text("dispatch.create", None, Some("web-1")), "sent a dispatch to web-1");
+        assert_eq!(text("dispatch.create", None, Some("web-1")), "sent a message to web-1");
     }
 
     #[test]
@@ -104,7 +105,7 @@ mod tests {
             ("group.put", json!({}), json!({"plan": {}}), "changed the rollout plan of prod"),
             ("group.put", json!({}), json!({"temporary_parts": [{}]}), "changed the temporary parts of prod"),
             ("group.put", Value::Null, runs(2), "created group prod"),
-            ("group.quarantine", runs(2), Value::Null, "edge@2 was quarantined in prod"),
+            ("group.quarantine", runs(2), Value::Null, "edge@2 was blocked in prod"),
             ("token.delete", json!({"name": "ci"}), Value::Null, "revoked API token ci"),
             ("dispatch.create", Value::Null, restart, "sent a restart to 2 agents"),
         ] {

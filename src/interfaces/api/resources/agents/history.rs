@@ -30,10 +30,10 @@ const POSITION_BYTES: usize = 8 + 16 + 8;
 /// The releases that an agent may have been offered, by the hash of its offer, each with the start of its rollout.
 /// Versions with equal files share a hash, so the rollouts of the agent's group come first, and of those the newest.
 #[derive(Default)]
-struct Offers(BTreeMap<String, Vec<(WallTime, DesiredVersion)>>);
+pub(crate) struct Offers(BTreeMap<String, Vec<(WallTime, DesiredVersion)>>);
 
 impl Offers {
-    fn of(fleet: &Fleet, agent: &AgentRecord) -> Self {
+    pub(crate) fn of(fleet: &Fleet, agent: &AgentRecord) -> Self {
         let desired = fleet.desired(agent);
         let mut rollouts: Vec<_> = fleet.rollouts(None).collect();
         rollouts.sort_by_key(|rollout| desired.group.as_ref().is_none_or(|group| group.name != rollout.group));
@@ -68,7 +68,7 @@ pub(super) fn parse_body(item: &Item) -> Value {
     body
 }
 
-fn history_item(item: Item, offers: &Offers) -> HistoryItem {
+pub(crate) fn history_item(item: Item, offers: &Offers) -> HistoryItem {
     let body = parse_body(&item);
     let hash = body["hash"].as_str().filter(|_| item.kind == EventKind::ConfigStatus);
     let version = hash.and_then(|hash| offers.version(hash, item.position.at));
@@ -186,7 +186,7 @@ impl PageKey for Position {
 }
 
 /// Converts a history error to a problem.
-pub(super) fn history_error(error: HistoryError) -> Problem {
+pub(crate) fn history_error(error: HistoryError) -> Problem {
     match error {
         HistoryError::Unavailable(reason) => Problem::new(Code::HistoryUnavailable, reason),
         HistoryError::Unsupported(reason) => Problem::new(Code::HistoryUnsupported, reason),

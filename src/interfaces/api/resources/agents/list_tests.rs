@@ -337,7 +337,14 @@ async fn an_updated_index_equals_a_rebuilt_one() {
         );
         let [a, b] = [&*updated, &rebuilt].map(|index| {
             let counts = (index.count_members("g1"), index.count_owned(NodeId(1)));
-            (Vec::from_iter(index.agents(None)), Vec::from_iter(index.problems()), counts)
+            (
+                Vec::from_iter(index.agents(None)),
+                ampora_api_types::agents::ConfigState::ALL
+                    .iter()
+                    .map(|it| index.count_config_state(*it))
+                    .collect::<Vec<_>>(),
+                counts,
+            )
         });
         assert_eq!(a, b, "step {step}");
     }

@@ -12,7 +12,7 @@ pub(super) mod failure;
 pub(crate) mod faults;
 pub(crate) mod filter;
 mod forget;
-mod history;
+pub(crate) mod history;
 mod labels;
 mod list;
 #[cfg(test)]

@@ -10,7 +10,7 @@ use ampora_history::names::{status_name, transport_name};
 use ampora_ids::{InstanceUid, NodeId};
 use ampora_index::index::{error_filter, redacted};
 use ampora_index::row::desired_version;
-use ampora_index::state::{StateContext, config_condition, config_error, withheld};
+use ampora_index::state::{StateContext, config_condition, config_error, is_stranded, keeps_ended_part, withheld};
 use ampora_proto::capabilities;
 use ampora_time::timestamp::rfc3339;
 
@@ -162,7 +162,13 @@ impl<'a> AgentPresenter<'a> {
             record.secrets_of(release).next().is_some()
                 && self.api.backend.vault().missing_key(&self.view.fleet).is_some()
         };
+        let keeps_withdrawn = is_stranded(record, &desired, &self.view.fleet) || keeps_ended_part(record, &desired);
+        let revision =
+            desired.group.as_ref().zip(version).and_then(|(group, it)| self.view.fleet.revision_of(&group.name, it.id));
         AgentConfig {
+            state: Some(why.state(keeps_withdrawn)),
+            revision_number: revision.map(|it| it.number),
+            revision_summary: revision.map(|it| Arc::clone(&it.summary)),
             desired_hash: version.map(|version| record.hash_of(version).to_string()),
             desired: version.map(|it| desired_version(record, it)),
             withheld: withheld(record, &desired).map(|it| desired_version(record, it)),

@@ -23,10 +23,10 @@ use crate::http::resource::Resource;
 use crate::http::route::{ADMIN, Route};
 
 /// Number of records per read from the store. Each read blocks a thread for a few milliseconds.
-const RECORDS_PER_READ: u64 = 256;
+pub(crate) const RECORDS_PER_READ: u64 = 256;
 
 /// Maximum number of records scanned per page. The next page continues the scan.
-const SCANNED_MAX: u64 = 10_000;
+pub(crate) const SCANNED_MAX: u64 = 10_000;
 
 pub(super) const RESOURCE: Resource = Resource {
     tag: "audit",
@@ -91,7 +91,7 @@ impl AuditFilter {
 }
 
 /// Reads the records from `first` to `last` inclusive, with a separate result for each.
-async fn read_rows(api: &Api, first: u64, last: u64) -> Vec<AuditRow> {
+pub(crate) async fn read_rows(api: &Api, first: u64, last: u64) -> Vec<AuditRow> {
     let numbers = first..=last;
     let results = api.backend.read_audit(numbers.clone()).await;
     numbers.zip(results).map(|(seq, row)| AuditRow { seq, row }).collect()

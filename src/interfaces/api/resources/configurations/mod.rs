@@ -73,7 +73,7 @@ async fn list(
     let mut groups = groups_by_configuration(&index);
     let items = items.into_iter().map(|(item, matches)| {
         let used_by = groups.remove(&item.name).unwrap_or_default();
-        ConfigurationSummary { matches, ..configuration_summary(item, used_by) }
+        ConfigurationSummary { matches, ..configuration_summary(&view.fleet, item, used_by) }
     });
     Ok(Json(ConfigurationList { applied_index: index.applied_index, r#continue: next_token, items: items.collect() }))
 }
@@ -117,7 +117,7 @@ async fn show(
     let (versions, next_token) = page.take(older, |version| version.number.to_be_bytes());
     let role = reader.caller.role;
     let versions = versions.into_iter().map(|version| version_body(&configuration.name, version, role)).collect();
-    let body = configuration_body(configuration, versions, next_token, view.applied_index);
+    let body = configuration_body(&view.fleet, configuration, versions, next_token, view.applied_index);
     Ok(with_etag(StatusCode::OK, body, configuration.newest))
 }
 
@@ -146,6 +146,7 @@ async fn version(
     let mut files = read_files(&api, version.hash).await?;
     let mut metadata = version_body(&configuration.name, version, reader.caller.role);
     let release = find_release(&api, version, query.hash.as_deref())?;
+    let fleet = api.backend.view().fleet;
     let body = heavy(move || {
         if let Some(mut release) = release {
             if !is_raw {
@@ -156,7 +157,7 @@ async fn version(
                 metadata.hash = release.reference.hash.to_string();
             }
         }
-        with_files(metadata, &files, is_raw)
+        with_files(&fleet, metadata, &files, is_raw)
     })
     .await;
     body.map(Json).map_err(|error| read_error(&error))

@@ -6,6 +6,7 @@ use ampora_api_types::checks::Finding;
 use ampora_api_types::configurations::{
     self as rest, ConfigurationSummary, ConfigurationUser, CreatedVersion, FileWithBody, VersionWithFiles,
 };
+use ampora_changes::revisions::version_failures;
 use ampora_fleet::records::{Configuration, Role, Version};
 use ampora_fleet::state::Fleet;
 use ampora_proto::config;
@@ -13,8 +14,12 @@ use ampora_time::timestamp::rfc3339;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
+/// The maximum number of failures that a configuration or a version lists.
+const FAILURES_MAX: usize = 20;
+
 /// Returns a configuration as an item of a list.
 pub(crate) fn configuration_summary(
+    fleet: &Fleet,
     configuration: &Configuration,
     used_by: Vec<ConfigurationUser>,
 ) -> ConfigurationSummary {
@@ -25,6 +30,7 @@ pub(crate) fn configuration_summary(
         .or(configuration.versions.last());
     ConfigurationSummary {
         comment: newest.map_or_else(|| "".into(), |version| ampora_redact::shared(&version.comment)),
+        failures: version_failures(fleet, Some(&configuration.name)).take(FAILURES_MAX).collect(),
         hash: newest.map(|version| version.hash.to_string()),
         matches: Vec::new(),
         name: configuration.name.clone(),
@@ -39,16 +45,18 @@ pub(crate) fn configuration_summary(
 
 /// Returns a configuration with a page of its versions.
 pub(super) fn configuration_body(
+    fleet: &Fleet,
     configuration: &Configuration,
     versions: Vec<rest::Version>,
     r#continue: Option<String>,
     applied_index: u64,
 ) -> rest::Configuration {
-    let ConfigurationSummary { hash, name, newest, team, updated_at, updated_by, versions_count, .. } =
-        configuration_summary(configuration, Vec::new());
+    let ConfigurationSummary { failures, hash, name, newest, team, updated_at, updated_by, versions_count, .. } =
+        configuration_summary(fleet, configuration, Vec::new());
     rest::Configuration {
         applied_index,
         r#continue,
+        failures,
         hash,
         name,
         newest,
@@ -79,8 +87,15 @@ pub(super) fn version_body(name: &Arc<str>, version: &Version, role: Role) -> re
 }
 
 /// Adds the file contents.
-pub(super) fn with_files(version: rest::Version, files: &config::Files, is_raw: bool) -> VersionWithFiles {
+pub(super) fn with_files(
+    fleet: &Fleet,
+    version: rest::Version,
+    files: &config::Files,
+    is_raw: bool,
+) -> VersionWithFiles {
+    let failures = version_failures(fleet, Some(&version.name)).filter(|it| it.version == version.version);
     VersionWithFiles {
+        failures: failures.take(FAILURES_MAX).collect(),
         comment: version.comment,
         created_at: version.created_at,
         created_by: version.created_by,

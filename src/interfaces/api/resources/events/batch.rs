@@ -168,8 +168,11 @@ impl BatchBuilder<'_> {
                 Some(after) => {
                     let using_groups =
                         using_groups.get_or_insert_with(|| configurations::groups_by_configuration(&self.new.index));
-                    let item =
-                        configurations::configuration_summary(after, using_groups.remove(&name).unwrap_or_default());
+                    let item = configurations::configuration_summary(
+                        &self.new.view.fleet,
+                        after,
+                        using_groups.remove(&name).unwrap_or_default(),
+                    );
                     self.add(LiveKind::ConfigurationCreated, &item);
                 }
             }

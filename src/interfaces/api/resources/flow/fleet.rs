@@ -35,7 +35,11 @@ pub(super) async fn show(
 ) -> Result<Json<FleetFlow>, Problem> {
     let filter = query_filter(query.filter.as_deref(), reader.caller.role)?;
     let now = api.backend.now().wall_time;
-    let since = query.since.as_deref().map(|text| parse_since(text, now)).transpose()?;
+    let since = query.since.as_deref().map(|text| parse_time("since", text, now)).transpose()?;
+    let until = query.until.as_deref().map(|text| parse_time("until", text, now)).transpose()?;
+    if until.is_some_and(|until| since.is_none_or(|since| since >= until)) {
+        return Err(invalid_parameter("until", "needs an earlier since, within the last week"));
+    }
     let overview = Overview { signal: query.signal, since: since.unwrap_or(now - HOUR_MS), ..Overview::default() };
     let (index, group) = (api.index().await?, filter.only_group().cloned());
     // The board has sums by group, so it cannot tell a team's agents from the others in a group without a team.
@@ -46,21 +50,25 @@ pub(super) async fn show(
     if is_on_board {
         let (board, archive) = (api.backend.flow(), api.backend.flow_archive(group.as_deref()));
         let overview = Overview { group, ..overview };
-        blocking(move || of_board(overview, &index, &board, &archive, since.is_some(), now)).await.map(Json)
+        blocking(move || of_board(overview, &index, &board, &archive, since.is_some(), until.unwrap_or(now)))
+            .await
+            .map(Json)
+    } else if until.is_some() {
+        Err(invalid_parameter("until", "needs the whole fleet or the filter group=NAME"))
     } else {
         of_owners(overview, &api.for_counts(), filter).await.map(Json)
     }
 }
 
 /// Parses a time, or an age in minutes, hours or days. The result is within the last week.
-fn parse_since(text: &str, now: WallTime) -> Result<WallTime, Problem> {
+fn parse_time(name: &str, text: &str, now: WallTime) -> Result<WallTime, Problem> {
     let units = [('m', HOUR_MS / 60), ('h', HOUR_MS), ('d', 24 * HOUR_MS)];
     let age = units.into_iter().find_map(|(unit, ms)| Some((text.strip_suffix(unit)?, ms)));
     let since = match age {
-        None => parse_time_parameter(text, "/query/since")?,
+        None => parse_time_parameter(text, &format!("/query/{name}"))?,
         Some((number, unit_ms)) => {
             let number =
-                number.parse::<u32>().map_err(|_| invalid_parameter("since", "is a time, or an age such as 24h"))?;
+                number.parse::<u32>().map_err(|_| invalid_parameter(name, "is a time, or an age such as 24h"))?;
             now - u64::from(number) * unit_ms
         }
     };
@@ -139,7 +147,7 @@ mod tests {
     #[test]
     fn since_is_a_time_or_an_age_within_the_last_week() {
         let now = WallTime::from_ms(1000 * HOUR_MS);
-        let hours = |text| parse_since(text, now).ok().map(|since| now.ms_since(since) / HOUR_MS);
+        let hours = |text| parse_time("since", text, now).ok().map(|since| now.ms_since(since) / HOUR_MS);
         let texts = ["120m", "24h", "30d", "1970-02-11T13:00:00Z", "2999-01-01T00:00:00Z", "-1h", "h", "soon"];
         assert_eq!(texts.map(hours), [Some(2), Some(24), Some(168), Some(3), Some(0), None, None, None]);
     }

@@ -1,7 +1,6 @@
 //! `/flow`: the data that collectors receive, send and lose, and their own logs.
 
 mod agent;
-mod concerns;
 mod fleet;
 mod overview;
 pub(super) mod values;
@@ -10,7 +9,6 @@ use ampora_api_types::flow::{SHOW_AGENT_FLOW, SHOW_AGENT_LOGS, SHOW_FLOW};
 use ampora_ids::NodeId;
 use ampora_index::flow::{Answer, Question};
 
-pub(crate) use self::concerns::data_losses;
 use crate::Api;
 use crate::http::problem::{Code, Problem};
 use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::groups::{self as rest, DeleteDryRun, Lift, PutGroup, RevertQuery};
-use ampora_changes::groups::{parse_version, to_edit};
+use ampora_changes::groups::{parse_version, silence_edit, to_edit};
 use ampora_changes::names::validate_name;
 use ampora_changes::parts::DeclaredParts;
 use ampora_changes::{OnMissing, RequestedChange};
@@ -16,9 +16,9 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 
-use super::{detailed_body, with_etag};
+use super::{detailed_body, revisions, with_etag};
 use crate::Api;
-use crate::http::extract::{PathParams, QueryParams, WriteRequest};
+use crate::http::extract::{PathParams, QueryParams, WriteRequest, invalid_parameter};
 use crate::http::precondition;
 use crate::http::problem::{Code, Problem};
 use crate::http::run_change::{NotMade, Ran, run_change};
@@ -38,8 +38,10 @@ pub(super) async fn put(
     let query = query.with_emergency(body.emergency.take());
     let (on_missing, expected_drop) = (OnMissing::of(body.allow_missing), body.expected_drop);
     let parts = body.parts.take().map(DeclaredParts::of).transpose()?;
+    let silence = silence_edit(&api.backend.view().fleet, &name, body.silence_seconds)?;
     let put = to_edit(body, Arc::clone(&name), expected_revision(&api, &write, &name)?)?;
-    let mut request = RequestedChange::new(vec![Edit::PutGroup(put)], &query)?.expecting(expected_drop)?;
+    let mut request = RequestedChange::new(silence.into_iter().chain([Edit::PutGroup(put)]).collect(), &query)?
+        .expecting(expected_drop)?;
     request.safeguards.on_missing = on_missing;
     request.parts.extend(parts.map(|parts| (Arc::clone(&name), parts)));
     Ok(group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)
@@ -81,10 +83,20 @@ pub(super) async fn lift(
 pub(super) async fn revert(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
-    QueryParams(RevertQuery { dry_run, max_affected, to, comment, emergency }): QueryParams<RevertQuery>,
+    QueryParams(RevertQuery { dry_run, max_affected, to, to_revision, comment, emergency }): QueryParams<RevertQuery>,
     write: WriteRequest,
 ) -> Result<Response, NotMade> {
-    let to = to.map(|text| parse_target(&api, &name, &text)).transpose()?;
+    let to = match (to, to_revision) {
+        (Some(_), Some(_)) => return Err(invalid_parameter("to_revision", "cannot be combined with to").into()),
+        (None, Some(number)) => {
+            // The revision may have been made through another node a moment ago.
+            api.backend.read_barrier().await?;
+            Some(Assign::Revision(
+                revisions::find(&api.backend.view().fleet, &name, number, "/query/to_revision")?.number,
+            ))
+        }
+        (to, None) => to.map(|text| parse_target(&api, &name, &text)).transpose()?,
+    };
     let edit = Edit::Revert { name: name.as_str().into(), revision: expected_revision(&api, &write, &name)?, to };
     let query = ChangeQuery { dry_run, max_affected, comment, emergency, ..ChangeQuery::default() };
     let request = RequestedChange::new(vec![edit], &query)?;

@@ -5,6 +5,7 @@ mod kinds;
 mod named_files;
 mod preview;
 mod response;
+mod revisions;
 mod routes;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ use axum::{Extension, Json};
 use http::{StatusCode, header};
 
 pub(crate) use self::response::group_body;
+pub(crate) use self::revisions::require_known_group;
 pub(super) use self::routes::RESOURCE;
 use crate::Api;
 use crate::http::backend::View;

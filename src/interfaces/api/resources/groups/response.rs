@@ -2,7 +2,7 @@
 
 use ampora_api_types::groups::{self as rest, GroupVersion, GroupWindow, Quarantine, RunningVersion};
 use ampora_changes::approval::approval_name;
-use ampora_changes::groups::{group_version, pace_name, telemetry_name};
+use ampora_changes::groups::{group_revision, pace_name, telemetry_name};
 use ampora_changes::members::MemberCounts;
 use ampora_changes::parts::parts_body;
 use ampora_fleet::records::{Group, Quarantined, ReleaseRef, Role, Rollout, RolloutPlan, Variables};
@@ -16,6 +16,8 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
     let quarantined = fleet.quarantines(&group.name);
     let latest = group.rollout.and_then(|id| fleet.rollout(id));
     let of_assigned = latest.filter(|latest| group.assigned.as_ref().is_some_and(|it| it.id == latest.to.id));
+    let revision = |release: &ReleaseRef| group_revision(fleet, &group.name, release);
+    let target = fleet.target_release(group).map(revision).unwrap_or_default();
     let body = rest::Group {
         addresses: group.addresses.clone(),
         telemetry: telemetry_name(group.telemetry),
@@ -23,7 +25,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         applied_index: None,
         changed_at: rfc3339(group.changed_at),
         changed_by: group.changed_by.clone(),
-        configuration: group.assigned.as_ref().map(group_version),
+        configuration: group.assigned.as_ref().map(revision),
         confirmed: counts.confirmed,
         disconnected: counts.disconnected,
         dry_run: None,
@@ -32,24 +34,27 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         latest_rollout: latest.map(|latest| latest.id.to_string()),
         matched: counts.matched,
         name: group.name.clone(),
-        next: group.next().map(group_version),
+        next: group.next().map(revision),
         pace: pace_name(group.pace),
         approval: approval_name(group.approval),
         parts: parts_body(group),
         plan: group.plan.as_deref().map(plan_body),
-        previous: group.previous.as_ref().map(group_version),
+        previous: group.previous.as_ref().map(revision),
         priority: group.priority,
-        quarantined: quarantined.last().map(quarantine_body),
+        quarantined: quarantined.last().map(|it| quarantine_body(it, revision(&it.release))),
         quarantined_hashes: quarantined.iter().map(|quarantine| quarantine.release.hash.to_string()).collect(),
         revision: group.revision,
+        revision_number: target.revision_number,
+        revision_summary: target.revision_summary,
         rollout: fleet.open_rollout(&group.name).map(|open| open.id.to_string()),
         running: counts
             .most_common_versions(fleet, group)
             .into_iter()
-            .map(|(version, agents)| running_version(&version, agents))
+            .map(|(version, agents)| running_version(revision(&version), agents))
             .collect(),
         selector: group.selector.source.clone(),
-        settled: group.settled.as_ref().map(group_version),
+        settled: group.settled.as_ref().map(revision),
+        silence_seconds: group.silence_seconds(),
         taken_by: None,
         team: group.team.clone(),
         teams: group.teams.clone(),
@@ -82,9 +87,9 @@ pub(super) fn hide_values(variables: &mut Variables) {
     variables.values_mut().for_each(|value| *value = ampora_redact::REPLACEMENT.into());
 }
 
-fn running_version(version: &ReleaseRef, agents: usize) -> RunningVersion {
-    let GroupVersion { hash, name, parts, version } = group_version(version);
-    RunningVersion { agents, hash, name, parts, version }
+fn running_version(version: GroupVersion, agents: usize) -> RunningVersion {
+    let GroupVersion { hash, name, parts, revision_number, version, .. } = version;
+    RunningVersion { agents, hash, name, parts, revision_number, version }
 }
 
 /// Returns the current batch, if a slow start is in progress.
@@ -97,8 +102,7 @@ fn current_batch(rollout: &Rollout) -> Option<GroupWindow> {
     })
 }
 
-fn quarantine_body(quarantine: &Quarantined) -> Quarantine {
-    let version = group_version(&quarantine.release);
+fn quarantine_body(quarantine: &Quarantined, version: GroupVersion) -> Quarantine {
     Quarantine {
         agents: quarantine.failures,
         failures: quarantine.failures,
@@ -107,6 +111,7 @@ fn quarantine_body(quarantine: &Quarantined) -> Quarantine {
         name: version.name,
         parts: version.parts,
         reason: ampora_redact::text(&quarantine.reason()).into_owned(),
+        revision_number: version.revision_number,
         since: rfc3339(quarantine.since),
         version: version.version,
     }

@@ -6,7 +6,7 @@ use ampora_api_types::groups::{
 };
 use serde_json::json;
 
-use super::{change, combinations, list, preview, show};
+use super::{change, combinations, list, preview, revisions, show};
 use crate::http::problem::Code;
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{AcrossRegions, Route, VIEWER};
@@ -88,6 +88,7 @@ fn routes() -> Vec<Route> {
             ]),
     ];
     routes.push(combinations_route());
+    routes.extend(revisions::routes());
     routes.extend(rollback_routes());
     routes
 }
@@ -120,7 +121,7 @@ fn rollback_routes() -> Vec<Route> {
         describe_change(Route::change(REVERT_GROUP, change::revert))
             .description(
                 "Rolls the open rollout back, or returns all agents to the previous release at once. Plans and \
-                 windows are ignored. A second revert has nothing to return to, unless `to` names a version.",
+                 windows are ignored. A second revert has nothing to return to, unless `to_revision` or `to` names it.",
             )
             .returns(200, "The updated group, or a preview with `dry_run`")
             .optional_response_header("ETag", ETAG_DESCRIPTION)
@@ -128,6 +129,7 @@ fn rollback_routes() -> Vec<Route> {
             .errors(&[
                 Code::ConfigurationNotFound,
                 Code::NothingToRevert,
+                Code::RevisionNotFound,
                 Code::SecretRevoked,
                 Code::SecretMissing,
                 Code::VariablesMissing,

@@ -7,7 +7,7 @@ use ampora_api_types::rollout_plans::{
     GroupPlan, NewStage, OnGate, RolloutGates, RolloutWindow, StageAdvance, Weekday,
 };
 use ampora_api_types::rollouts as rest;
-use ampora_changes::groups::{group_version, plan_name};
+use ampora_changes::groups::{group_revision, plan_name};
 use ampora_fleet::records::{
     ChangeWindow, GateAction, Gates, Obstacle, Rollout, RolloutFailure, RolloutState, StageState, StagedPlan,
     StoppedTeam,
@@ -37,9 +37,10 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
     let left_out = record.teams_left_out().filter(|_| record.state != RolloutState::Succeeded);
     let left_out = left_out.map(|team| ampora_redact::text(&team.sentence()).into_owned());
     let reasons = Some(reason).filter(|reason| !reason.is_empty()).into_iter().chain(left_out);
-    let plan = record.staged_plan();
+    let (plan, revision) = (record.staged_plan(), fleet.revision_of(&record.group, record.to.id));
     rest::Rollout {
         applied_index: None,
+        comment: revision.map(|it| Arc::clone(&it.explanation.comment)).filter(|comment| !comment.is_empty()),
         data: record.progress.data.as_deref().map(|check| data_body(fleet, check)),
         expected_drop: expected_drop_body(record.expected_drop),
         counts: rest::RolloutCounts {
@@ -53,7 +54,7 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
         effect: None,
         ended_at: (!record.is_open()).then(|| rfc3339(record.changed_at)),
         failures: record.progress.failures.iter().map(|failure| failure_body(fleet, failure)).collect(),
-        from: record.from.as_ref().map(group_version),
+        from: record.from.as_ref().map(|from| group_revision(fleet, &record.group, from)),
         group: Arc::clone(&record.group),
         id: record.id.to_string(),
         plan: plan_name(&record.plan),
@@ -68,7 +69,7 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
         started_at: rfc3339(record.started_at),
         started_by: Arc::clone(&record.started_by),
         state: phase::state(record),
-        to: group_version(&record.to),
+        to: group_revision(fleet, &record.group, &record.to),
         renewed_secrets: record.renewed_secrets().into_iter().cloned().collect(),
         stopped_teams: record.teams_left_out().map(stopped_team_body).collect(),
         until: until.map(rfc3339),

@@ -6,7 +6,7 @@ mod secrets;
 
 use std::sync::Arc;
 
-use ampora_api_types::agents::{Condition, ConfigCondition};
+use ampora_api_types::agents::{Condition, ConfigCondition, ConfigState};
 use ampora_api_types::paging::NoQuery;
 use ampora_api_types::summary::{AgentTotals, ClusterSummary, FleetSummary, RolloutTotals, SHOW_SUMMARY};
 use ampora_fleet::records::RolloutState;
@@ -21,7 +21,7 @@ use crate::http::extract::QueryParams;
 use crate::http::problem::Problem;
 use crate::http::route::{AcrossRegions, Route, VIEWER};
 use crate::resources::backup_age::BackupAge;
-use crate::resources::{cluster, flow};
+use crate::resources::cluster;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -39,10 +39,7 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
     let unreachable = api.backend.unreachable();
     // Without a quorum, the log cannot record that a node is down, so also treat unreachable nodes as down.
     let is_down = |id: &_| fleet.node(*id).is_none_or(|node| !node.live) || !status.quorum && unreachable.contains(id);
-    let down_nodes: Vec<_> = nodes.iter().copied().filter(is_down).collect();
     let backup_overdue = BackupAge::of(api).and_then(BackupAge::overdue).filter(|_| api.team().is_none());
-    let mut others = secrets::concerns(fleet, api.backend.vault());
-    others.extend(flow::data_losses(&api.backend.flow().figures));
     let paused_count = fleet.open_rollouts().filter(|rollout| rollout.state == RolloutState::Paused).count();
     let leader = status.leader.filter(|_| status.quorum).and_then(|id| fleet.node(id));
     FleetSummary {
@@ -58,16 +55,17 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
             .iter()
             .map(|condition| (condition.to_string(), index.count_config(*condition)))
             .collect(),
+        config_states: ConfigState::ALL.iter().map(|it| (it.to_string(), index.count_config_state(*it))).collect(),
         rollouts: RolloutTotals { running: fleet.open_rollouts().count() - paused_count, paused: paused_count },
         change_requests: fleet.open_requests(fleet.deadline_time(api.backend.now().fleet_time)).count(),
         cluster: ClusterSummary {
             name: api.cluster_name(fleet),
             quorum: status.quorum,
             nodes: nodes.len(),
-            live: nodes.len() - down_nodes.len(),
+            live: nodes.iter().filter(|id| !is_down(id)).count(),
             leader: leader.map(|node| Arc::clone(&node.name)),
         },
-        attention: attention::concerns(index, status, &down_nodes, backup_overdue, others, api.backend.now()),
+        attention: attention::concerns(api, fleet, status, backup_overdue),
         trend: Vec::new(),
         applied_index: index.applied_index,
         incomplete: None,

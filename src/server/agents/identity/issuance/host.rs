@@ -102,7 +102,12 @@ async fn serve(identities: &Identities, from: &CredentialRequest<'_>, request: R
         None => fleet.quota_key(None, principal.as_ref(), Some(from.client)),
     };
     let presented = principal.as_ref().map(Principal::proof);
-    let certificate = issue(identities, Order { agent, material, grant, presented, quota_key }).await?;
+    let team = grant.is_some().then(|| quota_key.team().cloned());
+    let issued = issue(identities, Order { agent, material, grant, presented, quota_key }).await;
+    if let (Err(Failure::Refused(reason, _)), Some(team)) = (&issued, team) {
+        identities.node.refusals.note((team, *reason), Some(agent), identities.node.clock.wall_time());
+    }
+    let certificate = issued?;
     Ok(Issued {
         instance_uid: agent,
         expires_at: certificate.as_ref().map(|certificate| rfc3339(certificate.expires_at)),

@@ -16,6 +16,7 @@ pub(super) async fn attest(identities: &Identities, jwt: &Jwt<'_>) -> Result<(In
     let fleet = identities.node.consensus.view().fleet.clone();
     let now = Moment { boot_time: identities.node.clock.boot_time(), wall_time: identities.node.clock.wall_time() };
     let (mut reason, mut has_outage) = (Refusal::untrusted(jwt).to_string(), false);
+    let mut tried = None;
     for rule in fleet.enrollment_rules(None).cloned().collect::<Vec<_>>() {
         let Attestation::Jwt { issuer, audience, claims: wanted, identity, keys } = &rule.attestation else {
             continue;
@@ -44,9 +45,13 @@ pub(super) async fn attest(identities: &Identities, jwt: &Jwt<'_>) -> Result<(In
             },
         };
         reason = format!("rule {}: {fault}", rule.name);
+        tried = Some(rule.team().cloned());
     }
     if has_outage {
         return Err(Failure::Unavailable("the node cannot fetch the keys of the JWT's issuer".into()));
+    }
+    if let Some(team) = tried {
+        identities.node.refusals.note((team, NO_RULE), None, now.wall_time);
     }
     Err(Failure::Refused(NO_RULE, reason))
 }

@@ -1,0 +1,117 @@
+//! Numbers the releases of each group, from feature level 2 on.
+
+use std::ops::Bound::Included;
+use std::sync::Arc;
+
+use ampora_ids::ReleaseId;
+
+use crate::outcome::Rejection;
+use crate::records::{Explanation, Group, Release, ReleaseRef, Revision};
+use crate::state::Fleet;
+use crate::state::context::Context;
+use crate::state::limits::REVISIONS_KEPT;
+
+impl Fleet {
+    /// Iterates over the revisions of a group, oldest first.
+    pub fn revisions(&self, group: &str) -> impl Iterator<Item = &Arc<Revision>> + use<'_> {
+        self.revisions.range(Included(Revision::key(group, 0)), Included(Revision::key(group, u32::MAX)))
+    }
+
+    /// Returns the revision of a group with this number.
+    pub fn revision(&self, group: &str, number: u32) -> Option<&Arc<Revision>> {
+        self.revisions.get(&Revision::key(group, number))
+    }
+
+    /// Returns the revision under which a group has a release.
+    pub fn revision_of(&self, group: &str, release: ReleaseId) -> Option<&Arc<Revision>> {
+        self.revisions(group).find(|revision| revision.release.reference.id == release)
+    }
+
+    /// Checks that a group could return to a revision.
+    ///
+    /// # Errors
+    /// If one of its versions has been removed, or the value of one of its secrets is revoked or gone.
+    pub fn check_available(&self, revision: &Revision) -> Result<(), Rejection> {
+        let release = &revision.release.reference;
+        for (name, version, template) in release.versions() {
+            if !self.has_version(name, version, template) || self.check_usable(release.team.as_ref(), name).is_err() {
+                return Err(Rejection::UnknownVersion { configuration: Arc::clone(name), version });
+            }
+        }
+        if self.is_revoked(release) { Err(Rejection::SecretRevoked(Arc::clone(&revision.group))) } else { Ok(()) }
+    }
+
+    /// Gives the groups of version 0.3.0 numbers for the releases that they still have.
+    pub(in crate::state) fn number_all_releases(&mut self, cx: &mut Context<'_>) {
+        for group in self.groups.values().cloned().collect::<Vec<_>>() {
+            let mut earlier = None;
+            for release in group.previous.iter().chain(&group.settled).chain(&group.assigned) {
+                let of_release = self.rollouts(None).filter(|it| it.group == group.name && it.to.id == release.id);
+                let first = of_release.last().map(|it| (it.started_at, Arc::clone(&it.started_by)));
+                let (created_at, by) = first.unwrap_or((group.changed_at, Arc::default()));
+                if let Some(revision) = self.new_revision(cx, &group.name, release, earlier.as_deref()) {
+                    self.put_revision(cx, Revision { created_at, by, ..revision });
+                }
+                earlier = self.releases.get(&release.id).cloned();
+            }
+        }
+    }
+
+    /// Brings the revisions of a group in line with its record after a change. `renamed` is the group whose place it takes.
+    pub(in crate::state) fn number_release(
+        &mut self,
+        cx: &mut Context<'_>,
+        before: &Self,
+        (name, renamed): (&Arc<str>, Option<&Group>),
+        explanation: &Explanation,
+    ) {
+        for inherited in renamed.into_iter().flat_map(|old| before.revisions(&old.name)) {
+            self.put_revision(cx, Revision { group: Arc::clone(name), ..Revision::clone(inherited) });
+        }
+        let group = self.groups.get(name).cloned();
+        if let Some(assigned) = group.as_ref().and_then(|group| group.assigned.as_ref()) {
+            let old = before.group(name).map(Arc::as_ref).or(renamed);
+            let earlier = old.and_then(|old| before.releases.get(&before.target_release(old)?.id));
+            if let Some(revision) = self.new_revision(cx, name, assigned, earlier.map(Arc::as_ref)) {
+                self.put_revision(cx, Revision { explanation: explanation.clone(), ..revision });
+            } else if let Some(known) = self.revision_of(name, assigned.id)
+                && known.release.reference != *assigned
+            {
+                // Equal files have come under another name, which may outlast the old one.
+                let release = Release { reference: assigned.clone(), variables: known.release.variables.clone() };
+                self.put_revision(cx, Revision { release, ..Revision::clone(known) });
+            }
+        }
+        let kept = if group.is_some() { REVISIONS_KEPT } else { 0 };
+        let old = self.revisions(name).take(self.revisions(name).count().saturating_sub(kept));
+        let is_used = |id| group.iter().flat_map(|group| group.releases()).any(|release| release.id == id);
+        for number in old.filter(|it| !is_used(it.release.reference.id)).map(|it| it.number).collect::<Vec<_>>() {
+            self.revisions.remove(cx, &Revision::key(name, number));
+        }
+    }
+
+    /// Returns the next revision of a group, unless the group has this release under a number already.
+    fn new_revision(
+        &self,
+        cx: &Context<'_>,
+        group: &Arc<str>,
+        reference: &ReleaseRef,
+        earlier: Option<&Release>,
+    ) -> Option<Revision> {
+        let stored = self.releases.get(&reference.id).filter(|_| self.revision_of(group, reference.id).is_none())?;
+        let release = Release { reference: reference.clone(), variables: stored.variables.clone() };
+        Some(Revision {
+            group: Arc::clone(group),
+            number: self.revisions(group).last().map_or(1, |newest| newest.number.saturating_add(1)),
+            summary: release.summary(earlier).into(),
+            release,
+            created_at: cx.wall_time,
+            by: Arc::clone(cx.actor),
+            explanation: Explanation::default(),
+        })
+    }
+
+    fn put_revision(&mut self, cx: &mut Context<'_>, revision: Revision) {
+        self.revisions.put(cx, Revision::key(&revision.group, revision.number), revision);
+    }
+}

@@ -1,0 +1,35 @@
+//! Remembers for which reasons this node has lately refused hosts whose token, rule or credential it knows.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_ids::InstanceUid;
+use ampora_index::flow::Refusal;
+use ampora_time::WallTime;
+use parking_lot::Mutex;
+
+/// The time without a refusal after which a series has ended. A refused supervisor retries at least once a minute.
+const QUIET_MS: u64 = 180_000;
+
+/// A team and a reason.
+type Key = (Option<Arc<str>>, &'static str);
+
+/// The series of refusals. There are only a few reasons, so the number of teams bounds their number.
+#[derive(Debug, Default)]
+pub(crate) struct Refusals(Mutex<BTreeMap<Key, Refusal>>);
+
+impl Refusals {
+    pub(crate) fn note(&self, key: Key, agent: Option<InstanceUid>, now: WallTime) {
+        let mut all = self.0.lock();
+        let series = all.entry(key).or_insert(Refusal { since: now, lasted_ms: 0, count: 0, agent });
+        (series.lasted_ms, series.count, series.agent) =
+            (now.ms_since(series.since), series.count.saturating_add(1), agent);
+    }
+
+    /// Returns the series that go on, and forgets the others.
+    pub(crate) fn current(&self, now: WallTime) -> BTreeMap<(Option<Arc<str>>, Arc<str>), Refusal> {
+        let mut all = self.0.lock();
+        all.retain(|_, series| now.abs_diff(series.since + series.lasted_ms) < QUIET_MS);
+        all.iter().map(|((team, reason), series)| ((team.clone(), Arc::from(*reason)), series.clone())).collect()
+    }
+}

@@ -1,0 +1,59 @@
+//! Compares the revisions of a group, and finds the versions that have failed in some.
+
+use std::sync::Arc;
+
+use ampora_api_types::revisions::{RevisionDiff, VersionFailure};
+use ampora_fleet::records::{Group, Quarantined, Revision};
+use ampora_fleet::state::Fleet;
+use ampora_time::timestamp::rfc3339;
+use futures_util::future::BoxFuture;
+
+use crate::{Bodies, content};
+
+/// Returns the difference between two revisions. With `hides_values`, it does not depend on a secret in the files.
+pub fn compare<'a>(
+    bodies: &'a dyn Bodies,
+    fleet: &'a Fleet,
+    (from, to): (Option<&'a Revision>, &'a Revision),
+    hides_values: bool,
+) -> BoxFuture<'a, RevisionDiff> {
+    Box::pin(async move {
+        let releases = (from.map(|it| &it.release), &to.release);
+        let (mut text, notes) = content::compare_releases(bodies, fleet, releases, hides_values).await;
+        let has_flow = to.release.reference.telemetry;
+        if from.is_some_and(|from| from.release.reference.telemetry != has_flow) {
+            text.insert_str(0, if has_flow { "# flow switched on\n" } else { "# flow switched off\n" });
+        }
+        RevisionDiff { from: from.map(|it| it.number), to: to.number, text, notes }
+    })
+}
+
+/// Iterates over the failures of versions, or of those of one configuration, that still block them in a group.
+pub fn version_failures<'a>(fleet: &'a Fleet, only: Option<&'a str>) -> impl Iterator<Item = VersionFailure> + 'a {
+    let of_groups =
+        fleet.groups(None).flat_map(|group| fleet.quarantines(&group.name).iter().map(move |it| (group, it)));
+    of_groups.flat_map(move |(group, quarantine)| {
+        let suspects =
+            suspects(fleet, group, quarantine).filter(move |(name, _)| only.is_none_or(|only| only == &***name));
+        suspects.map(move |(name, version)| VersionFailure {
+            configuration: Arc::clone(name),
+            version,
+            group: Arc::clone(&group.name),
+            revision_number: fleet.revision_of(&group.name, quarantine.release.id).map(|it| it.number),
+            reason: ampora_redact::text(&quarantine.reason()).into_owned(),
+            since: rfc3339(quarantine.since),
+        })
+    })
+}
+
+/// Iterates over the versions that a blocked release has brought. One that works in the group is not to blame.
+fn suspects<'a>(
+    fleet: &'a Fleet,
+    group: &'a Group,
+    quarantine: &'a Quarantined,
+) -> impl Iterator<Item = (&'a Arc<str>, u32)> {
+    let stopped = fleet.rollouts(None).find(|it| it.to.id == quarantine.release.id && it.gate.is_some());
+    let working = [stopped.and_then(|rollout| rollout.from.as_ref()), group.settled.as_ref()];
+    let versions = quarantine.release.versions().map(|(name, version, _)| (name, version));
+    versions.filter(move |(name, version)| !working.iter().flatten().any(|it| it.uses(name, *version)))
+}

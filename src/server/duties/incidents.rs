@@ -1,0 +1,106 @@
+//! Looks for symptoms on every node, and records the incidents on the node that has the `notifications` duty.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_agents::flow::Flow;
+use ampora_base::tasks::heavy;
+use ampora_fleet::proposal::NoteIncidents;
+use ampora_fleet::state::limits::INCIDENTS_STEP;
+use ampora_index::incidents::{Recorder, Symptoms, Watches};
+use ampora_index::index::AgentIndex;
+use ampora_index::state::StateContext;
+use futures_util::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
+
+use crate::leases::LeaseGuard;
+
+/// The name of the file in the data directory that has the usual pauses of all sources.
+const FILE: &str = "flow.pauses";
+
+/// The time between two looks grows with the fleet, so that they take a small and constant share of a core.
+const PERIOD_PER_AGENT: Duration = Duration::from_micros(50);
+const PERIOD_MIN: Duration = Duration::from_millis(500);
+const PERIOD_MAX: Duration = Duration::from_secs(20);
+
+/// The time between two saves. Pauses are remembered in steps of a quarter of an hour.
+const SAVE_MS: u64 = 300_000;
+
+/// Returns the current index of all agents, unless the node is not ready or has no quorum.
+pub type IndexSource = Box<dyn Fn() -> BoxFuture<'static, Option<(Arc<AgentIndex>, StateContext)>> + Send + Sync>;
+
+/// Keeps [`Flow::symptoms`] current until `stop` is cancelled.
+pub async fn watch(flow: Arc<Flow>, index: IndexSource, data_dir: PathBuf, stop: CancellationToken) {
+    let (node, path) = (&flow.node, data_dir.join(FILE));
+    let loading = node.tasks.spawn_blocking({
+        let path = path.clone();
+        move || load(&path)
+    });
+    let (mut watches, mut saved_at) = (loading.await.unwrap_or_default(), node.clock.boot_time());
+    loop {
+        let agents = u32::try_from(node.consensus.view().fleet.agent_records_len()).unwrap_or(u32::MAX);
+        let pause = tokio::time::sleep(PERIOD_PER_AGENT.saturating_mul(agents).clamp(PERIOD_MIN, PERIOD_MAX));
+        let current = stop.run_until_cancelled(async { (pause.await, index().await).1 }).await;
+        if let Some(Some((index, context))) = current.clone() {
+            let board = flow.board();
+            let Ok(found) = heavy(move || (Symptoms::find(&index, &board, &mut watches, context), watches)).await
+            else {
+                return;
+            };
+            (*flow.symptoms.write(), watches) = (Arc::new(found.0), found.1);
+        }
+        if !watches.is_empty() && (current.is_none() || node.clock.boot_time() >= saved_at + SAVE_MS) {
+            let path = path.clone();
+            let Ok(kept) = node.tasks.spawn_blocking(move || save(&path, watches)).await else { return };
+            (watches, saved_at) = (kept, node.clock.boot_time());
+        }
+        if current.is_none() {
+            return;
+        }
+    }
+}
+
+fn load(path: &Path) -> Watches {
+    let read = std::fs::read(path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+    read.unwrap_or_else(|error| {
+        if error.kind() != std::io::ErrorKind::NotFound {
+            tracing::warn!(%error, path = %path.display(), "the usual pauses of sources cannot be read, and are learned anew");
+        }
+        Watches::default()
+    })
+}
+
+fn save(path: &Path, watches: Watches) -> Watches {
+    let bytes = serde_json::to_vec(&watches).map_err(std::io::Error::from);
+    if let Err(error) = bytes.and_then(|bytes| ampora_files::replace(path, &bytes)) {
+        tracing::warn!(%error, path = %path.display(), "the usual pauses of sources cannot be saved");
+    }
+    watches
+}
+
+/// Opens and closes incidents while the lease is held.
+pub(crate) async fn record(lease: &LeaseGuard, flow: &Flow) {
+    let (node, mut recorder) = (lease.node(), Recorder::default());
+    // Symptoms from before the lease may be those of a node that was cut off.
+    let mut seen = Arc::clone(&flow.symptoms.read());
+    loop {
+        tokio::time::sleep(PERIOD_MIN / 2).await;
+        let (symptoms, fleet) = (Arc::clone(&flow.symptoms.read()), node.consensus.view().fleet.clone());
+        if Arc::ptr_eq(&symptoms, &std::mem::replace(&mut seen, Arc::clone(&symptoms))) || !fleet.has_level_2() {
+            continue;
+        }
+        let steps = recorder.plan(&fleet, &symptoms, node.consensus.fleet_time(), node.clock.wall_time());
+        drop(fleet);
+        for steps in steps.chunks(INCIDENTS_STEP) {
+            match lease.propose(NoteIncidents { steps: steps.to_vec() }).await {
+                Ok(Ok(())) => {}
+                Ok(Err(rejection)) => tracing::error!(%rejection, "incidents were rejected"),
+                Err(error) => {
+                    tracing::debug!(%error, "cannot record incidents");
+                    break;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! What only single nodes see, and incidents need: the rates of sources, and the refusals of hosts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_flow::Signal;
+use ampora_ids::InstanceUid;
+use ampora_time::WallTime;
+use serde::{Deserialize, Serialize};
+
+/// The maximum number of receivers of one group that have a rate of their own.
+const RECEIVERS_MAX: usize = 32;
+
+/// A signal, and one of its receivers. Without a receiver, it stands for all of them.
+pub type Source = (Signal, Option<Arc<str>>);
+
+/// The sightings of one node, or of several. Nodes exchange them from feature level 2 on.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Sightings {
+    /// The sources of each group that has a reporting agent. A source that is configured has a rate, which may be 0.
+    pub sources: BTreeMap<Arc<str>, BTreeMap<Source, SourceRate>>,
+    /// The recent refusals, by team and reason.
+    pub refusals: BTreeMap<(Option<Arc<str>>, Arc<str>), Refusal>,
+}
+
+/// The current rate of a source.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct SourceRate {
+    /// The items per second that arrive, accepted or not.
+    pub rate: f64,
+    /// The age of the newest export that had some.
+    pub age_ms: u64,
+}
+
+/// An unbroken series of refusals for one reason.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal {
+    /// Wall time of the first.
+    pub since: WallTime,
+    /// The time from the first to the latest.
+    pub lasted_ms: u64,
+    /// Their number.
+    pub count: u32,
+    /// The uid of the latest, if it had one.
+    pub agent: Option<InstanceUid>,
+}
+
+impl Sightings {
+    /// Adds the rates of some sources of a group.
+    pub fn add_sources(&mut self, group: &Arc<str>, rates: impl IntoIterator<Item = (Source, SourceRate)>) {
+        let known = self.sources.entry(Arc::clone(group)).or_default();
+        for (source, new) in rates {
+            if source.1.is_none() || known.len() < RECEIVERS_MAX || known.contains_key(&source) {
+                let sum = known.entry(source).or_default();
+                if new.rate > 0.0 {
+                    sum.age_ms = if sum.rate > 0.0 { sum.age_ms.min(new.age_ms) } else { new.age_ms };
+                    sum.rate += new.rate;
+                }
+            }
+        }
+    }
+
+    /// Adds the sightings of another node.
+    pub fn merge(&mut self, other: &Self) {
+        other.sources.iter().for_each(|(group, rates)| self.add_sources(group, rates.clone()));
+        for (key, new) in &other.refusals {
+            let sum = self.refusals.entry(key.clone()).or_insert(Refusal { count: 0, ..new.clone() });
+            let end = (sum.since + sum.lasted_ms).max(new.since + new.lasted_ms);
+            (sum.since, sum.count) = (sum.since.min(new.since), sum.count.saturating_add(new.count));
+            sum.lasted_ms = end.ms_since(sum.since);
+        }
+    }
+}
