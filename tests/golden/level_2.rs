@@ -43,7 +43,8 @@ fn the_values_of_level_2_are_unchanged() {
         BadHealth { precedes_offer: true, episodes: 2, illness_before, was_lost: true, ..Default::default() },
     );
     let departures = [9, 7].map(FleetTime::from_ms).into();
-    check("rollout_history", RolloutHistory { is_native: true, departures, was_protected: true, ..Default::default() });
+    let protected = RolloutHistory { was_protected: true, has_strayed: true, ..Default::default() };
+    check("rollout_history", RolloutHistory { is_native: true, departures, ..protected });
     let membership = Membership { selector: proposals::selector(), team: None, teams: vec!["pay".into()] };
     check("premises", Premises { alters_membership: true, memberships: vec![membership], ..Default::default() });
     check("other_owner", ApprovalRejection::OtherOwner);
@@ -62,7 +63,8 @@ fn the_values_of_level_2_are_unchanged() {
 fn a_stopped_team_is_unchanged() {
     let rollout = super::rows::rollouts::rollouts().last().unwrap();
     let (team, gate, at) = (Some("pay".into()), Some(Gate::Data), FleetTime::from_ms(300));
-    let stop = StoppedTeam { team, release: rollout.to.id, gate, reason: "lost".into(), is_returned: true, at };
+    let (release, kept) = (rollout.to.id, Some(rows::rollouts::release(3).id));
+    let stop = StoppedTeam { team, release, gate, reason: "lost".into(), is_returned: true, at, kept };
     check("stop_team", Step::StopTeam(stop.clone()));
     check("stopped_teams", Rollout { stopped_teams: vec![stop], ..rollout });
 }

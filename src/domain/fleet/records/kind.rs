@@ -14,6 +14,9 @@ const BRIDGE_MODE_KEY: &str = "opentelemetry.io/opamp.bridge.mode";
 /// The attribute that every OpenTelemetry SDK adds to its resource.
 const SDK_LANGUAGE_KEY: &str = "telemetry.sdk.language";
 
+/// The keys of the labels that decide the kind of an agent.
+pub(crate) const KIND_KEYS: [&str; 3] = ["service.name", BRIDGE_MODE_KEY, SDK_LANGUAGE_KEY];
+
 /// The program for which the files of a version were written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ConfigKind {

@@ -83,6 +83,7 @@ pub use idempotency::IdempotencyRow;
 pub use incident::{Incident, Symptom};
 pub use interner::Interner;
 pub use join_token::JoinToken;
+pub(crate) use kind::KIND_KEYS;
 pub use kind::{AgentKind, ConfigKind};
 pub use last_backup::LastBackup;
 pub use lease::Lease;

@@ -110,6 +110,8 @@ pub struct StoppedTeam {
     pub is_returned: bool,
     /// Fleet time of the census that stopped it.
     pub at: FleetTime,
+    /// The last release that the team has got, and that its new members get. The fleet fills it in.
+    pub kept: Option<ReleaseId>,
 }
 
 impl StoppedTeam {

@@ -41,12 +41,14 @@ pub struct RolloutHistory {
     /// Whether the agent has changed its description, or was forgotten, in a group that demands approval. Its present
     /// description may then come from a stand-in, so its labels stay protected whatever it reports.
     pub was_protected: bool,
+    /// Whether it has then described itself into another group. The releases of that group may have gone to a stand-in.
+    pub has_strayed: bool,
 }
 
 grown_layout!(RolloutHistory:
     [group] is_native
     [is_unverified, has_unknown_files, has_foreign_files, release, attempt, telemetry, overlay, unrenderable, team_since]
-    + [departures, was_protected]
+    + [departures, was_protected, has_strayed]
 );
 
 impl RolloutHistory {

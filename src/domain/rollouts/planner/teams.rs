@@ -84,7 +84,7 @@ impl<'a> Team<'a> {
     fn stop(&self, gate: Option<Gate>, reason: &str, is_returned: bool) -> Step {
         let Planner { census, rollout, now: at, .. } = self.planner;
         let (team, release) = (census.team.clone(), rollout.to.id);
-        Step::StopTeam(StoppedTeam { team, release, gate, reason: reason.into(), is_returned, at })
+        Step::StopTeam(StoppedTeam { team, release, gate, reason: reason.into(), is_returned, at, kept: None })
     }
 }
 

@@ -262,6 +262,12 @@ fn a_returned_team_stays_without_the_version_until_it_is_lifted() {
     assert_eq!((later.running(3), reached(&later, new)), (51, 0));
     assert!(later.agents[HOSTILE].iter().all(|agent| agent.offers.len() == 4));
 
+    let mut twice = world.clone();
+    twice.spoil_on(10..51, 3, Flaw::Rejected);
+    twice.settle(put("prod").version(3).start(plan([percent(100, 30)])));
+    let newest = enroll(&mut twice, 1, "t1");
+    assert_eq!((running(&twice, 10..newest.end, 1), twice.running(3)), (42, 10));
+
     let mut protected = world.clone();
     protected.edit(Put(PutGroup { approval: Some(Approval::Always), ..put("prod").0 }));
     assert!(matches!(protected.try_edit(lift("prod")), Err(Rejection::Approval(_))));

@@ -169,7 +169,8 @@ fn fill(
 
 /// Returns the release that gives an agent the offer with this hash.
 fn find_release<'a>(fleet: &'a Fleet, agent: &AgentRecord, hash: ConfigHash) -> Option<&'a Arc<Release>> {
-    let of_group = fleet.group_of(agent).into_iter().flat_map(|group| group.assigned.iter().chain(&group.settled));
+    let of_teams = |group| fleet.teams_left_out(group).filter_map(|stop| fleet.release_kept_by(stop));
+    let of_group = fleet.group_of(agent).into_iter().flat_map(|group| group.releases().chain(of_teams(group)));
     let own = [agent.rollout_history.release, agent.attempt().and_then(|attempt| attempt.rollback_target)];
     let mut likely = of_group.map(|it| it.id).chain(own.into_iter().flatten()).filter_map(|id| fleet.release(id));
     let is_meant = |release: &&Arc<Release>| agent.hash_of(&release.reference) == hash;

@@ -50,9 +50,12 @@ impl Fleet {
         agent: &mut AgentRecord,
     ) {
         self.note_own_move(before, agent);
-        if before.description != agent.description && !agent.rollout_history.was_protected && self.is_protected(before)
-        {
-            Arc::make_mut(&mut agent.rollout_history).was_protected = true;
+        if before.description != agent.description && self.is_protected(before) {
+            let [left, entered] = [before, &*agent].map(|it| self.group_of(it).map(|group| Arc::clone(&group.name)));
+            let rollout_history = Arc::make_mut(&mut agent.rollout_history);
+            // The group of a forgotten agent is unknown.
+            rollout_history.has_strayed |= if before.is_described() { left != entered } else { rollout_history.was_protected };
+            rollout_history.was_protected = true;
         }
         if update.description.is_some() || update.config.is_some() {
             self.verify_after_restore(now, before, agent);

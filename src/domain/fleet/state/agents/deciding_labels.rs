@@ -1,17 +1,17 @@
-//! Lists the reported labels on which the group of an agent, its stage and its files depend.
+//! Lists the reported labels on which the group of an agent, its kind, its stage and its files depend.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::records::Stage;
+use crate::records::{KIND_KEYS, Stage};
 use crate::selector::{Field, Key};
 use crate::state::Fleet;
 
 impl Fleet {
-    /// Returns the keys of the reported labels that a selector or a file reads in the groups that admit a team. Visits
-    /// every group.
+    /// Returns the keys of the reported labels that decide an agent's kind, or that a selector or a file reads in the
+    /// groups that admit a team. Visits every group.
     pub fn deciding_labels(&self, team: Option<&Arc<str>>) -> BTreeSet<Arc<str>> {
-        let mut keys = BTreeSet::new();
+        let mut keys = BTreeSet::from(KIND_KEYS.map(Arc::from));
         for group in self.groups.values().filter(|group| group.admits(team)) {
             let releases = || group.assigned.iter().chain(&group.settled).chain(&group.previous);
             let parts = || releases().flat_map(|it| it.parts()).chain(group.temporary.iter().map(|it| &it.part));
@@ -26,9 +26,8 @@ impl Fleet {
                 match &term.key {
                     Key::Label(key) | Key::Reported(key) => keys.extend([Arc::clone(key)]),
                     Key::Field(Field::Name) => keys.extend(["host.name", "service.instance.id"].map(Arc::from)),
-                    Key::Field(Field::AgentType) => keys.extend(["service.name".into()]),
                     Key::Field(Field::AgentVersion) => keys.extend(["service.version".into()]),
-                    Key::Server(_) => {}
+                    Key::Field(Field::AgentType) | Key::Server(_) => {}
                 }
             }
         }

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 use ampora_ids::{BodyHash, ConfigHash, InstanceUid, RolloutId};
 
 use crate::mutants::{self, Mutant};
-use crate::records::{Admission, AgentKind, AgentRecord, Attempt, Failure, Group, ReleaseRef, Rollout, RolloutState};
+use crate::records::{Admission, AgentKind, AgentRecord, Approval, Attempt, Failure, Group, ReleaseRef, Rollout, RolloutState};
 use crate::state::Fleet;
 
 /// The hashes of effective configurations without files: an empty message, and a message with an empty map.
@@ -211,11 +211,12 @@ impl Fleet {
         (is_due && !is_restarted_bridge(agent) && self.check_may_give(agent, from).is_ok()).then_some(from)
     }
 
-    /// Returns the release for a member whose team does not get the settled one. A new member gets the one before.
+    /// Returns the release for a member whose team does not get the settled one. A new member gets the team's last one.
     fn release_for_stopped_team<'a>(&'a self, group: &'a Group, agent: &AgentRecord) -> Option<&'a ReleaseRef> {
         let is_allowed =
             |it: &&ReleaseRef| self.stop_for(group, agent, it.id).is_none() && self.check_may_give(agent, it).is_ok();
-        self.kept_release(agent).or(group.previous.as_ref().filter(is_allowed))
+        let of_team = || self.release_kept_by(self.stop_for(group, agent, group.settled.as_ref()?.id)?);
+        self.kept_release(agent).or_else(|| of_team().into_iter().chain(&group.previous).find(is_allowed))
     }
 
     /// Returns the settled release of a group for a member. `open` is the group's active rollout, which may watch it.
@@ -286,7 +287,14 @@ impl Fleet {
             .filter(|it| agent.rollout_history.release == Some(it.release) && self.is_given_up(agent, it));
         let release =
             self.release(given_up.map_or(agent.rollout_history.release, |attempt| attempt.rollback_target)?)?;
-        Some(&release.reference).filter(|release| self.check_may_give(agent, release).is_ok())
+        let may_give = |it: &&ReleaseRef| self.check_may_give(agent, it).is_ok() && self.is_vouched_for(agent, it);
+        Some(&release.reference).filter(may_give)
+    }
+
+    /// Returns `false` for a release that a stand-in may have fetched elsewhere, so that a protected agent goes back to it.
+    fn is_vouched_for(&self, agent: &AgentRecord, release: &ReleaseRef) -> bool {
+        let is_foreign = |it: &Arc<Group>| it.approval != Approval::None && self.revision_of(&it.name, release.id).is_none();
+        !(agent.rollout_history.has_strayed && self.group_of(agent).is_some_and(is_foreign))
     }
 
     fn check_may_give(&self, agent: &AgentRecord, release: &ReleaseRef) -> Result<(), Reason> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_ids::ReleaseId;
 
-use crate::records::{AgentRecord, AuditAction, Group, Rollout, StoppedTeam};
+use crate::records::{AgentRecord, AuditAction, Group, ReleaseRef, Rollout, StoppedTeam};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -20,6 +20,11 @@ impl Fleet {
     pub fn teams_left_out(&self, group: &Group) -> impl Iterator<Item = &StoppedTeam> + use<'_> {
         let assigned = group.assigned.as_ref().map(|assigned| assigned.id);
         self.stopped_teams(group).iter().filter(move |it| Some(it.release) == assigned)
+    }
+
+    /// Returns the release that a stopped team runs instead.
+    pub fn release_kept_by(&self, stop: &StoppedTeam) -> Option<&ReleaseRef> {
+        Some(&self.release(stop.kept?)?.reference)
     }
 
     pub(in crate::state) fn stopped_teams(&self, group: &Group) -> &[StoppedTeam] {
@@ -40,7 +45,9 @@ impl Fleet {
             return;
         }
         let reason = stop.reason[..stop.reason.floor_char_boundary(STOP_REASON_BYTES_MAX)].into();
-        let stop = StoppedTeam { release, reason, ..stop.clone() };
+        let from = rollout.from.as_ref().map(|from| from.id).filter(|from| *from != release);
+        let kept = from.and_then(|from| rollout.stop_of(stop.team.as_ref(), from).map_or(Some(from), |it| it.kept));
+        let stop = StoppedTeam { release, reason, kept, ..stop.clone() };
         let detail = ("reason", Json::Text(stop.sentence()));
         self.record_rollout_event(cx, AuditAction::RolloutTeamStopped, &rollout, detail);
         rollout.stopped_teams.push(stop);

@@ -122,6 +122,7 @@ pub(super) fn note_team(cx: &Context<'_>, before: &AgentRecord, agent: &mut Agen
             has_foreign_files: before.config.sent_hash.is_some() || before.config.reported().is_some(),
             telemetry: before.rollout_history.telemetry.clone(),
             was_protected: before.rollout_history.was_protected,
+            has_strayed: before.rollout_history.has_strayed,
             team_since: cx.wall_time,
             ..RolloutHistory::default()
         });

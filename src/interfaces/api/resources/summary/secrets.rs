@@ -36,7 +36,7 @@ pub(super) fn concerns(fleet: &Fleet, vault: &Vault) -> Vec<Concern> {
     lost.into_iter().chain(of_revoked_values(fleet)).chain(of_outdated_values(fleet)).chain(unexported).collect()
 }
 
-/// Returns a concern if groups have settled on a revoked value. It is an error unless rollouts are replacing them all.
+/// Returns a concern if groups or stopped teams keep a revoked value. It is an error unless rollouts replace them all.
 fn of_revoked_values(fleet: &Fleet) -> Option<Concern> {
     let revoked = |release: Option<&ReleaseRef>| -> Vec<_> {
         let values = release.into_iter().flat_map(ReleaseRef::secret_values).filter_map(|id| fleet.secret_value(id));
@@ -45,14 +45,16 @@ fn of_revoked_values(fleet: &Fleet) -> Option<Concern> {
     let (mut groups, mut secrets, mut is_stuck) = (Vec::new(), BTreeSet::new(), false);
     for group in fleet.groups(None) {
         let [settled, target] = [group.settled.as_ref(), fleet.target_release(group)].map(revoked);
-        is_stuck |= !target.is_empty();
-        groups.extend((!settled.is_empty() || !target.is_empty()).then_some(&group.name));
-        secrets.extend(settled.into_iter().chain(target));
+        let of_teams = fleet.teams_left_out(group).flat_map(|stop| revoked(fleet.release_kept_by(stop)));
+        let stuck: Vec<_> = target.into_iter().chain(of_teams).collect();
+        is_stuck |= !stuck.is_empty();
+        groups.extend((!settled.is_empty() || !stuck.is_empty()).then_some(&group.name));
+        secrets.extend(settled.into_iter().chain(stuck));
     }
     let stored = secrets.iter().filter_map(|(name, team)| fleet.secret(*team, name));
     let since = stored.map(|secret| secret.changed_at).min()?;
     let (severity, remedy) = if is_stuck {
-        (ConcernSeverity::Error, "you store a value that works")
+        (ConcernSeverity::Error, "their group has a revision that works with another value")
     } else {
         (ConcernSeverity::Warning, "a rollout reaches them")
     };

@@ -7,6 +7,7 @@ use ampora_collector::composition::{Composition, Layer};
 use ampora_fleet::outcome::OpOutcome;
 use ampora_fleet::proposal::{EnrollmentGrant, IssueCredential};
 use ampora_fleet::records::{AgentUpdate, Proof, ReleaseReason};
+use ampora_ids::InstanceUid;
 use ampora_rollouts::overlays::OverlayPlanner;
 use ampora_time::timestamp::rfc3339;
 use ampora_time::{DeadlineTime, WallTime};
@@ -71,6 +72,9 @@ enum Step {
     Label(usize, Pairs),
     /// Someone connects under a host's uid: with its token, or with a new one that has these labels.
     StandIn(usize, Option<Pairs>, Pairs),
+    /// Someone connects under a host's uid and confirms what it gets with these labels. It then reports the host's own
+    /// labels, and refuses what it gets with them.
+    Detour(usize, Pairs),
     /// Someone exchanges a host's token for a credential from a token with these labels.
     Exchange(usize, Pairs),
     /// Forty minutes pass, and retention removes the disconnected hosts.
@@ -88,6 +92,7 @@ fn step() -> impl Strategy<Value = Step> {
         4 => (host(), on_host).prop_map(|(host, (method, path))| Step::CallOnHost(host, method, path)),
         5 => (host(), labels()).prop_map(|(host, labels)| Step::Label(host, labels)),
         4 => (host(), prop::option::of(labels()), select(&PRETENDED[..])).prop_map(|(a, b, c)| Step::StandIn(a, b, c)),
+        2 => (host(), select(&PRETENDED[..])).prop_map(|(host, labels)| Step::Detour(host, labels)),
         1 => (host(), labels()).prop_map(|(host, labels)| Step::Exchange(host, labels)),
         1 => Just(Step::Wait),
         2 => host().prop_map(Step::Connect),
@@ -179,6 +184,14 @@ impl World {
                     site.app.release(uids[host], ReleaseReason::Goodbye);
                 }
             }
+            Step::Detour(host, pretended) => {
+                for (reported, status) in [(pretended, ConfigStatus::Applied), (REPORTED[host], ConfigStatus::Failed)] {
+                    if site.connect(uids[host], &self.token, reported) == OpOutcome::Done {
+                        self.answer_offer(uids[host], status);
+                        site.app.release(uids[host], ReleaseReason::Goodbye);
+                    }
+                }
+            }
             Step::Exchange(host, labels) => {
                 let grant = Some(EnrollmentGrant::Token(site.enrollment_token(object(labels)).await.into()));
                 let (proof, presented) = (Proof::Secret([1; 32]), Some(Proof::Token(self.token.as_str().into())));
@@ -195,6 +208,17 @@ impl World {
             Step::Approve => self.approve().await,
         }
         Ok(())
+    }
+
+    fn answer_offer(&self, uid: InstanceUid, status: ConfigStatus) {
+        let app = &self.site.app;
+        app.plan_rollouts();
+        let fleet = app.memory.view().fleet;
+        let agent = fleet.agent(uid).unwrap();
+        if let Some(hash) = fleet.desired(agent).version.map(|release| agent.hash_of(&release)) {
+            app.report(uid, AgentUpdate { sent_hash: Some(hash), ..AgentUpdate::default() });
+            app.report_config(uid, &hash.to_string(), status, "");
+        }
     }
 
     /// Approves each open request that looks harmless.
@@ -246,6 +270,14 @@ impl World {
         prop_assert!(!text.contains("tuned") || self.has_seen_tuned || !self.is_always, "{text}");
         prop_assert!(!text.contains("trial") || app.memory.now().wall_time < self.trial_until, "{text}");
         Ok(())
+    }
+}
+
+#[tokio::test]
+async fn a_protected_host_does_not_go_back_to_what_a_stand_in_has_confirmed_elsewhere() {
+    let mut world = World::new("always").await;
+    for step in [Step::Wait, Step::Connect(0), Step::Detour(0, PRETENDED[0]), Step::Connect(0)] {
+        world.take(&step).await.unwrap();
     }
 }
 
