@@ -134,7 +134,7 @@ fn loss_symptom(scene: &Scene<'_>, losses: &[(Option<Arc<str>>, Loss<'_>)]) -> O
             format!("of {}", number(connected + lost.len())).into()
         },
         agents: u32::try_from(lost.len()).unwrap_or(u32::MAX),
-        filter: words::filter("state!=connected", &groups),
+        filter: Some(words::filter("state!=connected", &groups)),
         since: first.since,
         ..symptom(&kind, &code)
     };
@@ -228,8 +228,8 @@ impl Ailment {
 
 /// Returns one symptom for each team, ailment and kind of error, apart from the agents that a stopped rollout explains.
 pub(super) fn ailing(scene: &Scene<'_>) -> Vec<Observed> {
-    let (fleet, mut teams) = (&scene.index.fleet, BTreeMap::<_, BTreeMap<_, Vec<&IndexedAgent>>>::new());
-    let mut patterns = BTreeMap::new();
+    let (fleet, mut teams) = (&scene.index.fleet, BTreeMap::<_, BTreeMap<(usize, _), Vec<&IndexedAgent>>>::new());
+    let mut patterns = BTreeMap::<_, Arc<str>>::new();
     for &agent in &scene.census.ailing {
         let Some(position) = AILMENTS.iter().position(|ailment| (ailment.applies)(agent)) else { continue };
         let (is_reported, team) = (AILMENTS[position].is_reported(), agent.record.team());
@@ -248,7 +248,7 @@ pub(super) fn ailing(scene: &Scene<'_>) -> Vec<Observed> {
     }
     let mut found = Vec::new();
     for (team, ailments) in teams {
-        let mut ailments: Vec<((usize, Option<Arc<str>>), _)> = ailments.into_iter().collect();
+        let mut ailments = Vec::from_iter(ailments);
         ailments.sort_by_key(|((position, _), agents)| Reverse((AILMENTS[*position].is_reported(), agents.len())));
         for ((position, pattern), agents) in ailments.into_iter().take(AILMENTS_MAX) {
             let symptom = ailment_symptom(scene, &AILMENTS[position], pattern.as_deref(), &agents);

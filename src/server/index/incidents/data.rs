@@ -96,7 +96,7 @@ fn loss(scene: &Scene<'_>, leak: Leak<'_>, losses: &Losses<'_>) -> Symptom {
         figure,
         baseline,
         agents: u32::try_from(losses.agents()).unwrap_or(u32::MAX),
-        filter: words::filter("flow=losing", groups),
+        filter: Some(words::filter("flow=losing", groups)),
         signals,
         destination: destination.map(Arc::from),
         since: losses.by_signal.values().map(|loss| loss.since).min().unwrap_or_default(),

@@ -41,10 +41,10 @@ pub(super) fn about(groups: &BTreeSet<&Arc<str>>, [singular, plural]: [&str; 2],
 }
 
 /// Returns a filter for the members of some groups that also meet `condition`.
-pub(super) fn filter(condition: &str, groups: &BTreeSet<&Arc<str>>) -> Option<Arc<str>> {
+pub(super) fn filter(condition: &str, groups: &BTreeSet<&Arc<str>>) -> Arc<str> {
     let named = listed(groups.iter().copied());
     let is_complete = named.len() == groups.len();
-    Some(if is_complete { format!("{condition}, group in ({})", named.join(",")) } else { condition.to_owned() }.into())
+    if is_complete { format!("{condition}, group in ({})", named.join(",")) } else { condition.to_owned() }.into()
 }
 
 pub(super) fn signals(signals: &BTreeSet<Signal>) -> String {
