@@ -10,12 +10,7 @@ use std::{
 use ampora::serve::LocalServer;
 use ampora_api::Dashboard;
 use ampora_base::observability::logs::StderrInfo;
-use ampora_cli::{
-    ProcessContext,
-    args::{self, Cli},
-    no_effect,
-};
-use clap::FromArgMatches;
+use ampora_cli::{ProcessContext, args};
 
 /// Replaces the glibc allocator, which retains the pages of large messages after they are freed.
 ///
@@ -26,21 +21,13 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     let server = LocalServer { dashboard: Dashboard(ampora_dashboard::FILES) };
-    let Err(error) = ampora_cli::run(parse_args(), &process_context(), &server) else {
+    let Err(error) = ampora_cli::run(args::parse(std::env::args_os().collect()), &process_context(), &server) else {
         return ExitCode::SUCCESS;
     };
     let code = error.exit_code();
     // A failure to write to standard error cannot be reported.
     let _ = writeln!(std::io::stderr(), "{:#}", anyhow::Error::from(error));
     code
-}
-
-/// Parses the arguments. Exits the process on a usage error.
-fn parse_args() -> Cli {
-    let mut command = args::command();
-    let matches = command.get_matches_mut();
-    no_effect::warn(&command, &matches);
-    Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
 
 fn process_context() -> ProcessContext {

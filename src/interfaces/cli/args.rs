@@ -1,15 +1,16 @@
 //! Top-level arguments and help texts.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::client::args::{ClientCommand, ResourceArgs};
-use super::client::{CollectorArgs, ContextCommand, DemoArgs, LoginArgs};
+use super::client::{ContextCommand, DemoArgs, LoginArgs, print_note};
 use super::enroll::EnrollArgs;
-use super::simulate::SimulateCommand;
+use super::{help, no_effect, renamed};
 
-/// Control plane for fleets of telemetry agents that speak OpAMP.
+/// Manage fleets of OpenTelemetry Collectors
 #[derive(Debug, Parser)]
 #[command(
     name = "ampora",
@@ -17,8 +18,7 @@ use super::simulate::SimulateCommand;
     propagate_version = true,
     max_term_width = 100,
     // The connection options may precede the subcommand, but not every subcommand accepts them.
-    mut_args(|arg| arg.global(false)),
-    after_help = "Start with `ampora serve`; in another terminal of the same machine: `ampora status`."
+    mut_args(|arg| arg.global(false))
 )]
 pub struct Cli {
     /// Connection options given before the subcommand.
@@ -29,82 +29,40 @@ pub struct Cli {
     pub command: Command,
 }
 
-/// The text that replaces the connection options in the help of each client command.
-const CONNECTION_HELP: &str = "See `ampora --help` for connection options such as --url, --token and --data-dir.";
-
-/// Builds the parser, with the connection options documented only in the top-level help.
-#[must_use]
-pub fn command() -> clap::Command {
-    let mut root = Cli::command();
-    let names: Vec<String> = subcommand_names(&root);
-    for name in names {
-        root = root.mut_subcommand(name, |command| {
-            let is_client_command = command.get_arguments().any(|arg| arg.get_id() == "url");
-            let accepts_region = REGION_COMMANDS.contains(&command.get_name());
-            let command = command.mut_args(|arg| match arg.get_id().as_str() {
-                "region" => arg.hide(!accepts_region),
-                _ => arg,
-            });
-            // `backup restore` needs the connection options to choose the data directory, so they stay visible.
-            if is_client_command && command.get_name() != "backup" { hide_connection_options(command) } else { command }
-        });
+/// Parses the words of a command line, which begin with the program's name.
+///
+/// It names old spellings and options without effect on standard error. After a usage error or a request for help, it
+/// exits the process.
+pub fn parse(mut words: Vec<OsString>) -> Cli {
+    for note in renamed::translate(&mut words) {
+        print_note(&note);
     }
-    root
+    let mut command = Cli::command();
+    // Arranging the help is much slower than parsing, so it is left until there is something to explain.
+    let matches = command
+        .try_get_matches_from_mut(&words)
+        .unwrap_or_else(|_| help::command(words.iter().any(|word| word == "--help-all")).get_matches_from(&words));
+    no_effect::warn(&command, &matches);
+    Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
-
-fn subcommand_names(command: &clap::Command) -> Vec<String> {
-    let commands = command.get_subcommands();
-    commands.map(|command| command.get_name().to_owned()).collect()
-}
-
-/// Hides the connection options in the help of `command` and its subcommands.
-fn hide_connection_options(command: clap::Command) -> clap::Command {
-    let help = match command.get_after_help() {
-        Some(help) => format!("{help}\n\n{CONNECTION_HELP}"),
-        None => CONNECTION_HELP.to_owned(),
-    };
-    let mut command = command.after_help(help).mut_args(|arg| {
-        let is_visible = !CONNECTION_OPTIONS.contains(&arg.get_id().as_str());
-        if is_visible { arg } else { arg.hide(true) }
-    });
-    for name in subcommand_names(&command) {
-        command = command.mut_subcommand(name, hide_connection_options);
-    }
-    command
-}
-
-/// The commands that take `--region`.
-const REGION_COMMANDS: [&str; 5] = ["status", "agents", "flow", "groups", "rollouts"];
-
-/// The clap ids of the options that select a node and authenticate to it.
-const CONNECTION_OPTIONS: [&str; 8] =
-    ["context", "url", "token", "ca_file", "client_cert", "config", "data_dir", "set"];
 
 /// The subcommands of `ampora`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run a temporary node with a simulated fleet and open its dashboard, until Ctrl-C
+    /// Try Ampora with a simulated fleet
     Demo(DemoArgs),
-    /// Run a node in the foreground, until SIGTERM or Ctrl-C
+    /// Run a node
     #[command(after_help = "\
+The node runs in the foreground, until SIGTERM or Ctrl-C.
+
 Examples:
   ampora serve
   ampora serve --config /etc/ampora/ampora.yaml
   ampora serve --data-dir ./n1 --set opamp.listen=127.0.0.1:0")]
-    Serve(SourceArgs),
-    /// Create or upgrade the tables in Postgres
+    Serve(ServeArgs),
+    /// Connect this host's collector
     #[command(after_help = "\
-Nodes migrate at startup, except through a transaction pooler. In that case, run this command with a direct connection.
-
-Examples:
-  ampora migrate
-  ampora migrate --set postgres.url=postgres://owner@db/ampora")]
-    Migrate(SourceArgs),
-    /// Check configuration files, or the capacity of a cluster
-    #[command(subcommand)]
-    Check(CheckCommand),
-    /// Give the supervisor on this host a credential of its own, and write its file
-    #[command(after_help = "\
+It gives the supervisor on this host a credential of its own, and writes its file.
 Running it again is harmless: it keeps the credential, and renews a certificate.
 
 Examples:
@@ -119,11 +77,9 @@ Examples:
     },
     /// Print the manual page
     Man,
-    /// Simulate agents, for trials and load tests
-    #[command(subcommand)]
-    Simulate(SimulateCommand),
-    /// Sign in through the browser, and make that cluster the current context
+    /// Sign in to a cluster
     #[command(after_help = "\
+You sign in through the browser, and that cluster becomes the current context.
 The context is named after the host, or by --context. It also keeps --ca-file and --client-cert.
 
 Examples:
@@ -131,32 +87,24 @@ Examples:
   ampora login
   ampora login https://ampora.example.com --paste")]
     Login(LoginArgs),
-    /// End the session of a context, and forget its token
+    /// Sign out
     Logout(ConnectionArgs),
-    /// List the clusters that `ampora login` has saved, and choose the current one
+    /// Switch between clusters
     Context(ResourceArgs<ContextCommand>),
     /// Commands for a running node
     #[command(flatten)]
     Client(ClientCommand),
 }
 
-/// The subcommands of `ampora check`.
-#[derive(Debug, Subcommand)]
-pub enum CheckCommand {
-    /// Check the configuration of a node and print all its values, without secrets
-    Config(SourceArgs),
-    /// Check a collector configuration and show its errors and pipelines
-    #[command(after_help = "\
-Works offline. With --group, it asks a node which components the agents of that group lack.
-With --with, it shows what breaks if the agents are upgraded to that collector.
-
-Examples:
-  ampora check collector collector.yaml
-  ampora check collector base.yaml site.yaml --group prod
-  ampora check collector --with ./otelcol-contrib --all-groups")]
-    Collector(CollectorArgs),
-    /// Show how far a running cluster is from each limit; fails above 80 %
-    Capacity(ConnectionArgs),
+/// Arguments of `serve`.
+#[derive(Debug, Args)]
+pub struct ServeArgs {
+    /// Only check the node's settings, and print all their values without secrets
+    #[arg(long)]
+    pub check: bool,
+    /// Where the settings come from.
+    #[command(flatten)]
+    pub source: SourceArgs,
 }
 
 /// Options that select the node configuration.
@@ -223,7 +171,7 @@ pub struct ClientArgs {
     /// Client certificate with its key, PEM, for nodes with `admin.tls.client_ca_file` [env: `AMPORA_CLIENT_CERT`]
     #[arg(long, value_name = "FILE", global = true)]
     pub client_cert: Option<PathBuf>,
-    /// Another cluster, or `all`; for status, agents, groups and rollouts
+    /// Another cluster, or `all`; for status, agents, flow, groups and rollouts
     #[arg(long, value_name = "NAME", global = true)]
     pub region: Option<String>,
     /// Output format: table, wide, name, or the REST response as json, yaml or csv

@@ -11,22 +11,22 @@ use std::{
 use ampora_base::config::{self, Config, ConfigError, Loaded, Sources};
 use ampora_base::observability::logs::{LogsError, StderrInfo};
 use ampora_simulate::PlanError;
-use clap::CommandFactory;
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::oneshot;
 
 use self::{
-    args::{CheckCommand, Cli, ClientArgs, Command, ConnectionArgs, SourceArgs},
+    args::{Cli, ClientArgs, Command, ConnectionArgs, ServeArgs, SourceArgs},
     client::ClientError,
     enroll::EnrollError,
-    simulate::SimulateCommand,
 };
 
 pub mod args;
 pub mod client;
 mod enroll;
+mod help;
 mod migrate;
-pub mod no_effect;
+mod no_effect;
+mod renamed;
 mod simulate;
 #[cfg(test)]
 mod tests;
@@ -145,42 +145,30 @@ pub fn run(cli: Cli, process: &ProcessContext, server: &dyn Server) -> Result<()
     // The options given before the subcommand.
     let leading_args = cli.connection;
     match cli.command {
-        Command::Serve(source_args) => {
-            let source_args = source_args.or(source_args_only(leading_args)?);
-            server.serve(sources(source_args, process), process.stderr)
+        Command::Serve(ServeArgs { check, source }) => {
+            let sources = sources(source.or(source_args_only(leading_args)?), process);
+            if check {
+                return print(&format_loaded_config(&config::load(&sources)?));
+            }
+            server.serve(sources, process.stderr)
         }
         Command::Demo(_) if leading_args != ConnectionArgs::default() => {
             Err(CliError::Usage("`ampora demo` runs a node of its own and reads no configuration"))
         }
         Command::Demo(args) => client::demo(args, process, server),
-        Command::Migrate(source_args) => {
-            let source_args = source_args.or(source_args_only(leading_args)?);
-            migrate::migrate(&sources(source_args, process))
-        }
-        Command::Check(CheckCommand::Config(source_args)) => {
-            let source_args = source_args.or(source_args_only(leading_args)?);
-            let loaded = config::load(&sources(source_args, process))?;
-            print(&format_loaded_config(&loaded))
-        }
-        Command::Check(CheckCommand::Collector(args)) => client::check_collector(args, leading_args, process),
-        Command::Check(CheckCommand::Capacity(args)) => client::check_capacity(args.or(leading_args), process),
         Command::Enroll(_) if leading_args != ConnectionArgs::default() => {
             Err(CliError::Usage("`ampora enroll` takes its options after its name"))
         }
         Command::Enroll(args) => enroll::run(&args, process),
         Command::Completions { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Cli::command(), "ampora", &mut script);
+            clap_complete::generate(shell, &mut help::current_spellings(), "ampora", &mut script);
             print_bytes(&script)
         }
         Command::Man => {
             let mut page = Vec::new();
-            clap_mangen::Man::new(Cli::command()).render(&mut page).map_err(CliError::Output)?;
+            clap_mangen::Man::new(help::current_spellings()).render(&mut page).map_err(CliError::Output)?;
             print_bytes(&page)
-        }
-        Command::Simulate(SimulateCommand::Agents(args)) => {
-            source_args_only(leading_args)?;
-            simulate::agents(args)
         }
         Command::Login(args) => client::login(args, leading_args, process),
         Command::Logout(args) => client::logout(args.or(leading_args), process),

@@ -1,4 +1,4 @@
-//! `ampora migrate`: upgrades the Postgres schema.
+//! `ampora cluster migrate`: upgrades the Postgres schema.
 //!
 //! Nodes normally do this themselves. The command is for setups in which the migration needs another database user, or
 //! a connection that bypasses a connection pooler.

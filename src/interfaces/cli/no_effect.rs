@@ -34,19 +34,24 @@ const NO_SETTINGS: &str = "the command reads no settings of a node";
 const ONE_FORMAT: &str = "the command has only one format";
 
 const RULES: &[Rule] = &[
+    ("admin audit export", &["output"], WithoutValue("output", "json"), ONE_FORMAT),
     ("agents logs", &["output"], With(&["stop"]), "--stop prints no result"),
-    ("audit export", &["output"], WithoutValue("output", "json"), ONE_FORMAT),
-    ("backup inspect", CALLING, Always, NO_CALL),
-    ("backup inspect", SETTINGS, Always, NO_SETTINGS),
-    ("backup restore", CALLING, Always, NO_CALL),
-    ("backup save", &["token", "ca_file", "client_cert", "region"], With(&["offline"]), NO_CALL),
-    ("backup save", &["output"], WithValue("file", "-"), "the backup goes to standard output"),
-    ("check collector", CALLING, Without(&["group", "all_groups"]), NO_CALL),
-    ("check collector", SETTINGS, Without(&["group", "all_groups"]), NO_SETTINGS),
+    ("agents simulate", SETTINGS, Always, NO_SETTINGS),
+    ("agents simulate", &["in_flight"], WithoutValue("profile", "flat-out"), "it needs --profile flat-out"),
+    ("agents simulate", &["effective_bytes"], WithValue("profile", "supervisor"), "a supervisor has its own size"),
+    ("agents simulate", &["ca_file"], WithoutValue("urls", "wss:"), "no address has TLS"),
+    ("cluster backup inspect", CALLING, Always, NO_CALL),
+    ("cluster backup inspect", SETTINGS, Always, NO_SETTINGS),
+    ("cluster backup restore", CALLING, Always, NO_CALL),
+    ("cluster backup save", &["token", "ca_file", "client_cert", "region"], With(&["offline"]), NO_CALL),
+    ("cluster backup save", &["output"], WithValue("file", "-"), "the backup goes to standard output"),
+    ("cluster migrate", &["data_dir"], Always, "the command changes only Postgres"),
     ("cluster recover", &["token", "ca_file", "client_cert"], Always, NO_CALL),
     ("completions", CALLING, Always, NO_CALL),
     ("completions", SETTINGS, Always, NO_SETTINGS),
     ("completions", &["output"], Always, ONE_FORMAT),
+    ("configs check", CALLING, Without(&["group", "all_groups"]), NO_CALL),
+    ("configs check", SETTINGS, Without(&["group", "all_groups"]), NO_SETTINGS),
     ("context", CALLING, Always, "the command works on the saved contexts"),
     ("context", SETTINGS, Always, NO_SETTINGS),
     ("enroll", &["unit_dir"], Without(&["install"]), "only --install writes units"),
@@ -62,15 +67,10 @@ const RULES: &[Rule] = &[
     ("man", CALLING, Always, NO_CALL),
     ("man", SETTINGS, Always, NO_SETTINGS),
     ("man", &["output"], Always, ONE_FORMAT),
-    ("migrate", &["data_dir"], Always, "the command changes only Postgres"),
-    ("simulate agents", SETTINGS, Always, NO_SETTINGS),
-    ("simulate agents", &["in_flight"], WithoutValue("profile", "flat-out"), "it needs --profile flat-out"),
-    ("simulate agents", &["effective_bytes"], WithValue("profile", "supervisor"), "a supervisor has its own size"),
-    ("simulate agents", &["ca_file"], WithoutValue("urls", "wss:"), "no address has TLS"),
 ];
 
 /// Prints a warning for each option without effect.
-pub fn warn(root: &Command, matches: &ArgMatches) {
+pub(crate) fn warn(root: &Command, matches: &ArgMatches) {
     for (option, reason) in find(root, matches) {
         warn_of_no_effect(&option, reason);
     }

@@ -1,23 +1,16 @@
-//! `ampora simulate`: generates load and prints a JSON summary.
+//! `ampora agents simulate`: generates load and prints a JSON summary.
 
 use std::io::IsTerminal;
 use std::time::Duration;
 
 use ampora_base::net::trust::ServerTrust;
 use ampora_simulate::{OwnMetrics, Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary};
-use clap::{Args, Subcommand};
+use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{CliError, print};
 
-/// The subcommands of `ampora simulate`.
-#[derive(Debug, Subcommand)]
-pub enum SimulateCommand {
-    /// Connect simulated agents until Ctrl-C or for a time, then print a summary as JSON
-    Agents(SimulateAgents),
-}
-
-/// The options of `ampora simulate agents`.
+/// The options of `ampora agents simulate`.
 #[derive(Debug, Args)]
 pub struct SimulateAgents {
     /// Address where agents connect; repeat it to spread them over the nodes of a cluster
@@ -130,7 +123,7 @@ fn failure(summary: &SimulationSummary, has_token: bool) -> Option<String> {
     };
     let cause = match status {
         401 | 429 if has_token => "the enrollment token is not valid",
-        401 | 429 => "pass a token from `ampora enrollment create` with --enrollment-token",
+        401 | 429 => "pass a token from `ampora admin enrollment create` with --enrollment-token",
         503 => "the node is overloaded or unavailable",
         _ => "check --opamp-url",
     };

@@ -37,50 +37,80 @@ fn argument_definitions_are_consistent() {
     Cli::command().debug_assert();
 }
 
+fn is_shown(command: &clap::Command) -> bool {
+    command.get_name() != "help" && !command.is_hide_set()
+}
+
+/// Returns what a command line with `--help` or `--help-all` prints.
+fn help_text(line: &str) -> String {
+    let words = ["ampora"].into_iter().chain(line.split(' '));
+    let help = help::command(line.ends_with("--help-all")).try_get_matches_from(words).unwrap_err();
+    assert_eq!(help.kind(), clap::error::ErrorKind::DisplayHelp, "{help}");
+    help.to_string()
+}
+
+#[test]
+fn the_help_is_short_and_help_all_has_every_command() {
+    let commands = |text: String| {
+        let lines = text.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        let mut names: Vec<_> = lines.filter(|it| it.starts_with(char::is_alphabetic)).map(str::to_owned).collect();
+        names.sort();
+        names
+    };
+    assert!((10..=20).contains(&commands(help_text("--help")).len()));
+    let root = Cli::command();
+    let mut all: Vec<_> = root.get_subcommands().filter(|it| is_shown(it)).map(clap::Command::get_name).collect();
+    all.sort_unstable();
+    assert_eq!(commands(help_text("--help-all")), all);
+    let put = help_text("groups put --help");
+    let options = put.lines().filter(|line| line.starts_with(' ') && line.trim_start().starts_with('-'));
+    assert!((10..=16).contains(&options.count()), "{put}");
+}
+
+#[test]
+fn completions_offer_no_old_spelling() {
+    let mut script = Vec::new();
+    clap_complete::generate(clap_complete::Shell::Bash, &mut help::current_spellings(), "ampora", &mut script);
+    let script = String::from_utf8(script).unwrap();
+    for word in ["timeline", "retry", "role-bindings", "--observe", "--silence", "--skip-plan"] {
+        assert!(script.contains(word), "{word}");
+    }
+    for word in ["dispatch", "revert", "preview", "--pace", "--telemetry", "--now", "--no-config"] {
+        assert!(!script.contains(word), "{word}");
+    }
+}
+
 /// Keeps one snapshot for each command, with the help texts of its subcommands.
 #[test]
 fn help_texts() {
     fn help_of(command: &mut clap::Command) -> String {
         let help = command.render_long_help();
         let own = format!("$ {} --help\n{help}\n", command.get_bin_name().unwrap());
-        own + &command
-            .get_subcommands_mut()
-            .filter(|command| command.get_name() != "help")
-            .map(help_of)
-            .collect::<String>()
+        own + &command.get_subcommands_mut().filter(|command| is_shown(command)).map(help_of).collect::<String>()
     }
-    let mut root = args::command().term_width(100);
-    root.build();
-    insta::assert_snapshot!("help", root.render_long_help());
-    for command in root.get_subcommands_mut().filter(|command| command.get_name() != "help") {
+    let mut root = help::command(false);
+    insta::assert_snapshot!("help", [help_text("--help"), help_text("groups put --help")].join("\n"));
+    insta::assert_snapshot!("help_all", [help_text("--help-all"), help_text("groups put --help-all")].join("\n"));
+    for command in root.get_subcommands_mut().filter(|command| is_shown(command)) {
         insta::assert_snapshot!(format!("help_{}", command.get_name()), help_of(command));
     }
 }
 
 #[test]
 fn connection_options_are_hidden_in_the_help_of_client_commands() {
-    let mut command = args::command();
-    command.build();
-    let mut help = |words: &[&str]| {
-        let mut current = &mut command;
-        for word in words {
-            current = current.find_subcommand_mut(word).unwrap();
-        }
-        current.render_long_help().to_string()
-    };
-    assert!(help(&[]).contains("--client-cert") && help(&["serve"]).contains("--data-dir <DIR>"));
-    for words in [&["status"][..], &["agents"], &["agents", "list"], &["groups", "put"]] {
-        let text = help(words);
-        assert!(!text.contains("--client-cert"), "{text}");
-        assert!(text.contains("--output") && text.contains("`ampora --help`"), "{text}");
+    assert!(help_text("serve --help").contains("--data-dir <DIR>"));
+    for command in ["", "status ", "agents ", "agents list ", "groups put ", "admin tokens list "] {
+        let text = help_text(&format!("{command}--help"));
+        assert!(!text.contains("--client-cert") && text.contains("--help-all"), "{text}");
+        assert!(help_text(&format!("{command}--help-all")).contains("--client-cert"));
     }
-    assert!(help(&["groups", "put"]).contains("--config <NAME[@V]>"));
+    assert!(help_text("groups put --help").contains("--config <NAME[@V]>"));
 }
 
 #[test]
 fn serve_takes_its_sources_from_flags() {
     let argv = ["ampora", "serve", "--config", "a.yaml", "--data-dir", "d", "--set", "node.id=1", "--set", "a=b"];
-    let Ok(Cli { command: Command::Serve(source_args), .. }) = Cli::try_parse_from(argv) else {
+    let Ok(Cli { command: Command::Serve(args), .. }) = Cli::try_parse_from(argv) else {
         panic!("expected `serve`");
     };
     let process = ProcessContext {
@@ -90,7 +120,7 @@ fn serve_takes_its_sources_from_flags() {
         is_input_terminal: false,
         is_output_terminal: false,
     };
-    let sources = sources(source_args, &process);
+    let sources = sources(args.source, &process);
     assert_eq!(sources.file.as_deref(), Some("a.yaml".as_ref()));
     assert_eq!(sources.data_dir.as_deref(), Some("d".as_ref()));
     assert_eq!(sources.set, ["node.id=1", "a=b"]);
@@ -147,11 +177,15 @@ fn connection_options_may_precede_or_follow_the_subcommand() {
 
 #[test]
 fn offline_commands_reject_connection_options() {
-    for argv in [&["--url", "x", "check", "config"][..], &["-o", "json", "check", "config"]] {
+    for argv in [
+        &["--url", "x", "serve", "--check"][..],
+        &["-o", "json", "cluster", "migrate"],
+        &["agents", "simulate", "--url", "x"],
+    ] {
         let text = exit_code_and_error(argv);
         assert!(text.starts_with(&format!("{:?} ", ExitCode::from(2))), "{text}");
     }
-    for argv in [&["ampora", "check", "config", "--url", "x"][..], &["ampora", "serve", "-o", "json"]] {
+    for argv in [&["ampora", "serve", "--check", "--url", "x"][..], &["ampora", "serve", "-o", "json"]] {
         assert_eq!(Cli::try_parse_from(argv).expect_err("the option should be rejected").exit_code(), 2);
     }
 }

@@ -5,86 +5,70 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 
 use super::{
-    agents::AgentsCommand, audit::AuditCommand, authority::AuthorityCommand, backup::BackupCommand,
-    change_requests::ChangeRequestsCommand, cluster::ClusterCommand, configs::ConfigsCommand, dashboard::DashboardArgs,
-    directory::apply::ApplyArgs, directory::export::ExportArgs, dispatch::DispatchCommand,
-    enrollment::EnrollmentCommand, flow::FlowArgs, groups::GroupsCommand, notifications::NotificationsCommand,
-    people::PeopleCommand, regions::RegionsCommand, role_bindings::RoleBindingsCommand, rollouts::RolloutsCommand,
-    secrets::SecretsCommand, teams::TeamsCommand, times::parse_time, tokens::TokensCommand,
+    admin::AdminCommand, agents::AgentsCommand, cluster::ClusterCommand, configs::ConfigsCommand,
+    dashboard::DashboardArgs, directory::apply::ApplyArgs, directory::export::ExportArgs, dispatch::DispatchCommand,
+    flow::FlowArgs, groups::GroupsCommand, rollouts::RolloutsCommand, secrets::SecretsCommand, timeline::TimelineArgs,
+    times::parse_time,
 };
 use crate::args::ConnectionArgs;
 
 /// A command for a running node.
 #[derive(Debug, Subcommand)]
 pub enum ClientCommand {
-    /// Show the state of the node, its cluster and the agents
+    /// Show incidents and groups
     Status(StatusArgs),
-    /// Open the dashboard with a login link that works once, within a minute
+    /// Open the dashboard
+    #[command(after_help = "The login link works once, within a minute.")]
     Dashboard(DashboardArgs),
-    /// List, show, restart and label agents
+    /// List, inspect, add and restart agents
     Agents(ResourceArgs<AgentsCommand>),
-    /// Show where the data of the collectors goes, and where it is lost
+    /// Show data's routes and losses
     #[command(after_help = "\
-Rates are spans, metric points or log records per second. Only groups with `--telemetry on` report them.
+Rates are spans, metric points or log records per second. Only groups with `--observe flow` report them.
 
 Examples:
   ampora flow --watch
-  ampora flow --filter group=edge --since 24h")]
+  ampora flow --filter group=edge --since 24h
+  ampora flow --since 03:00 --until 03:30")]
     Flow(FlowArgs),
-    /// Manage versioned agent configurations
+    /// Show what happened when
+    #[command(after_help = "\
+Times are in UTC. Sign-ins and reads are listed only with --kind access.
+
+Examples:
+  ampora timeline --since 03:00 --until 03:30
+  ampora timeline --group prod --kind change,incident
+  ampora timeline --agent web-1 --since 24h
+  ampora timeline --since 2026-12-01 --limit 10000 -o csv")]
+    Timeline(TimelineArgs),
+    /// Store and check configurations
     Configs(ResourceArgs<ConfigsCommand>),
-    /// Choose agents by their labels and assign configurations to them
+    /// Choose agents and what they run
     // After `groups put`, `--config` names the configuration to assign.
     #[command(mut_arg("config", |arg| arg.global(false)))]
     Groups(ResourceArgs<GroupsCommand>),
-    /// Store values that agents get and nobody reads back
+    /// Store passwords and keys
     Secrets(ResourceArgs<SecretsCommand>),
-    /// Send messages about rollouts, change requests, lost data and lost nodes to chats and programs
-    Notifications(ResourceArgs<NotificationsCommand>),
-    /// Make configurations and groups match the files in a directory
+    /// Follow, approve, pause and roll back
+    Rollouts(ResourceArgs<RolloutsCommand>),
+    /// Make the fleet match a directory
     #[command(after_help = "\
 DIR contains configurations/NAME.yaml or configurations/NAME/*, and groups/NAME.yaml.
 
 Examples:
   ampora apply -f fleet --dry-run
-  ampora apply -f fleet --prune --max-affected 500")]
+  ampora apply -f fleet --prune --max-affected 500 --commit $(git rev-parse HEAD)")]
     Apply(ApplyArgs),
-    /// Write all configurations and groups to a directory, for `ampora apply`
+    /// Write that directory
+    #[command(after_help = "It writes all configurations and groups as the files that `ampora apply` reads.")]
     Export(ExportArgs),
-    /// Start, watch, pause and roll back configuration rollouts
-    #[command(mut_arg("config", |arg| arg.global(false)))]
-    Rollouts(ResourceArgs<RolloutsCommand>),
-    /// Review, approve and reject the changes that wait for a second person
-    ChangeRequests(ResourceArgs<ChangeRequestsCommand>),
-    /// Show and cancel instructions to agents: restart, push, message
-    Dispatch(ResourceArgs<DispatchCommand>),
-    /// Show the nodes of the cluster, add and remove them
+    /// Manage nodes, backups and regions
     Cluster(ResourceArgs<ClusterCommand>),
-    /// Connect this cluster with others
-    Regions(ResourceArgs<RegionsCommand>),
-    /// Show who changed what, and verify the records
-    Audit(ResourceArgs<AuditCommand>),
-    /// Share the fleet among teams that see only their own part
-    Teams(ResourceArgs<TeamsCommand>),
-    /// Give roles to people who sign in at the identity provider, and to CI jobs
-    RoleBindings(ResourceArgs<RoleBindingsCommand>),
-    /// List the people who have signed in, and end their sessions
-    People(ResourceArgs<PeopleCommand>),
-    /// Manage the access tokens of people and programs
-    Tokens(ResourceArgs<TokensCommand>),
-    /// Manage the tokens and rules with which agents enroll
-    Enrollment(ResourceArgs<EnrollmentCommand>),
-    /// Show, rotate and import the authority that signs the certificates of agents
-    Authority(ResourceArgs<AuthorityCommand>),
-    /// Save a cluster to a file, inspect the file, restore it
-    Backup(ResourceArgs<BackupCommand>),
-}
-
-impl ConnectionArgs {
-    /// Overrides the node's configuration file with `file`, if it is `Some`.
-    fn override_config_file(&mut self, file: Option<std::path::PathBuf>) {
-        self.source.config = file.or(self.source.config.take());
-    }
+    /// Manage access and notifications
+    Admin(ResourceArgs<AdminCommand>),
+    /// The former list of restarts, pushes and messages
+    #[command(hide = true)]
+    Dispatch(ResourceArgs<DispatchCommand>),
 }
 
 impl ClientCommand {
@@ -95,12 +79,10 @@ impl ClientCommand {
 
     /// Takes the connection options out of the command.
     pub(super) fn take_connection(&mut self) -> ConnectionArgs {
-        // Each subcommand of `groups` and `rollouts` parses `--config` itself, because its meaning differs among them.
+        // Each subcommand of `groups` parses `--config` itself, because its meaning differs among them.
         if let Self::Groups(resource) = self {
-            resource.connection.override_config_file(resource.command.take_config_file());
-        }
-        if let Self::Rollouts(resource) = self {
-            resource.connection.override_config_file(resource.command.take_config_file());
+            let file = &mut resource.connection.source.config;
+            *file = resource.command.take_config_file().or(file.take());
         }
         std::mem::take(match self {
             Self::Status(args) => &mut args.connection,
@@ -110,22 +92,13 @@ impl ClientCommand {
             Self::Configs(resource) => &mut resource.connection,
             Self::Groups(resource) => &mut resource.connection,
             Self::Secrets(resource) => &mut resource.connection,
-            Self::Notifications(resource) => &mut resource.connection,
             Self::Apply(args) => &mut args.connection,
             Self::Export(args) => &mut args.connection,
             Self::Rollouts(resource) => &mut resource.connection,
-            Self::ChangeRequests(resource) => &mut resource.connection,
             Self::Dispatch(resource) => &mut resource.connection,
             Self::Cluster(resource) => &mut resource.connection,
-            Self::Regions(resource) => &mut resource.connection,
-            Self::Audit(resource) => &mut resource.connection,
-            Self::Teams(resource) => &mut resource.connection,
-            Self::RoleBindings(resource) => &mut resource.connection,
-            Self::People(resource) => &mut resource.connection,
-            Self::Tokens(resource) => &mut resource.connection,
-            Self::Authority(resource) => &mut resource.connection,
-            Self::Enrollment(resource) => &mut resource.connection,
-            Self::Backup(resource) => &mut resource.connection,
+            Self::Admin(resource) => &mut resource.connection,
+            Self::Timeline(args) => &mut args.connection,
         })
     }
 }
@@ -171,7 +144,7 @@ pub struct LimitArgs {
 /// The `--since` and `--until` options.
 #[derive(Debug, Default, clap::Args)]
 pub struct TimeRangeArgs {
-    /// Only from this time on: an age (24h), a date (2026-12-17) or RFC 3339
+    /// Only from this time on: an age (24h), a time (03:12) or date (2026-12-17) in UTC, or RFC 3339
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     pub(super) since: Option<String>,
     /// Only before this time

@@ -1,4 +1,4 @@
-//! `ampora authority`: shows, rotates and imports the authority that signs the certificates of agents.
+//! `ampora admin authority`: shows, rotates and imports the authority that signs the certificates of agents.
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ use super::text::escape_lines;
 use super::{CommandContext, read_token};
 use crate::CliError;
 
-/// The subcommands of `ampora authority`.
+/// The subcommands of `ampora admin authority`.
 #[derive(Debug, Subcommand)]
 pub enum AuthorityCommand {
     /// List the trusted authorities; the first one signs

@@ -1,15 +1,14 @@
-//! `ampora check capacity`: shows how far the cluster is from each limit.
+//! `ampora cluster capacity`: shows how far the cluster is from each limit.
 
 use ampora_api_types::capacity::{Capacity, CapacityItem, CapacityUnit, SHOW_CAPACITY};
 use indicatif::HumanBytes;
 
+use super::CommandContext;
 use super::cells::{cell, optional};
 use super::output::Renderers;
 use super::table::Table;
 use super::text::RenderOptions;
-use super::with_node;
-use crate::args::ConnectionArgs;
-use crate::{CliError, ProcessContext};
+use crate::CliError;
 
 /// The check fails if a resource uses more than this fraction of its limit.
 const SHARE_MAX: f64 = 0.8;
@@ -23,19 +22,17 @@ const VIEW: Renderers<Capacity> = Renderers {
 ///
 /// # Errors
 /// Fails if the request fails, a member's usage is missing, or a resource is close to its limit.
-pub(crate) fn check_capacity(connection: ConnectionArgs, process: &ProcessContext) -> Result<(), CliError> {
-    with_node(connection, process, async |context| {
-        let reply = context.client.call(SHOW_CAPACITY.call()).await?;
-        context.show(&reply, VIEW)?;
-        let names_near_limit = (VIEW.names)(&reply.body).join(", ");
-        if names_near_limit.is_empty() {
-            return match reply.body.incomplete[..] {
-                [] => Ok(()),
-                _ => Err(CliError::Failed("not every node was measured".to_owned())),
-            };
-        }
-        Err(CliError::Failed(format!("above {} of the limit: {names_near_limit}", format_percent(SHARE_MAX))))
-    })
+pub(super) async fn run(context: &CommandContext) -> Result<(), CliError> {
+    let reply = context.client.call(SHOW_CAPACITY.call()).await?;
+    context.show(&reply, VIEW)?;
+    let names_near_limit = (VIEW.names)(&reply.body).join(", ");
+    if names_near_limit.is_empty() {
+        return match reply.body.incomplete[..] {
+            [] => Ok(()),
+            _ => Err(CliError::Failed("not every node was measured".to_owned())),
+        };
+    }
+    Err(CliError::Failed(format!("above {} of the limit: {names_near_limit}", format_percent(SHARE_MAX))))
 }
 
 /// Returns the resources that are close to their limits.

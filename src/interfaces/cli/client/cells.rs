@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use ampora_time::WallTime;
-use ampora_time::timestamp::parse_rfc3339;
+use ampora_time::timestamp::{parse_rfc3339, rfc3339};
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -65,6 +65,12 @@ pub(super) fn age(timestamp: &str, now: WallTime) -> String {
         7_200..=172_799 => format!("{}h ago", seconds / 3600),
         _ => format!("{}d ago", seconds / 86_400),
     }
+}
+
+/// Formats a timestamp as its date and time in UTC, to the second.
+pub(super) fn clock_time(timestamp: &str) -> String {
+    let in_utc = parse_rfc3339(timestamp).and_then(|at| Some(rfc3339(at).get(..19)?.replacen('T', " ", 1)));
+    in_utc.unwrap_or_else(|| cell(timestamp))
 }
 
 /// Formats a text, or returns `None` if it is empty.

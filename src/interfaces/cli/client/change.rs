@@ -14,11 +14,12 @@ pub(super) struct EffectArgs {
     /// Fail if more agents than this would get another configuration or become unmanaged
     #[arg(long, value_name = "N")]
     pub(super) max_affected: Option<usize>,
-    /// Reason for the change, which the approver reads if it needs approval
+    /// Reason for the change, for approvers and the timeline
     #[arg(long, value_name = "TEXT")]
     pub(super) comment: Option<String>,
     /// As an administrator, make the change without approval; the reason is audited and notified
-    #[arg(long, value_name = "REASON", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long = "skip-approval", alias = "emergency", value_name = "REASON")]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
     emergency: Option<String>,
 }
 
@@ -60,8 +61,8 @@ fn parse_drop(text: &str) -> Result<(Signal, u32), &'static str> {
 /// The options that set a plan aside.
 #[derive(Debug, clap::Args)]
 pub(super) struct OverrideArgs {
-    /// In an emergency, roll out by slow start instead of any plan; the reason is audited
-    #[arg(long, value_name = "REASON", value_parser = NonEmptyStringValueParser::new())]
+    /// Roll out by slow start instead of any plan; the reason is audited
+    #[arg(long = "skip-plan", alias = "now", value_name = "REASON", value_parser = NonEmptyStringValueParser::new())]
     pub(super) now: Option<String>,
     /// End this open rollout together with its plan
     #[arg(long, value_name = "ID", value_delimiter = ',')]

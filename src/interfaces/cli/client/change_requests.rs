@@ -1,4 +1,4 @@
-//! `ampora change-requests`: reviews and decides the changes that wait for approval. It also reports the request that
+//! Reviews and decides the changes that wait for approval, for `ampora rollouts`. It also reports the request that
 //! another command has opened.
 
 use std::time::Duration;
@@ -8,10 +8,10 @@ use ampora_api_types::change_requests::{
     LIST_CHANGE_REQUESTS, REJECT_CHANGE_REQUEST, Remark, RequestDecision, SHOW_CHANGE_REQUEST, WITHDRAW_CHANGE_REQUEST,
 };
 use ampora_api_types::client::Reply;
+use ampora_api_types::endpoint::Call;
 use clap::Subcommand;
 
 use super::CommandContext;
-use super::args::{LimitArgs, parse_name};
 use super::cells::{age, cell, joined, unless_empty};
 use super::output::{Renderers, print_note};
 use super::table::Table;
@@ -22,39 +22,24 @@ use crate::{CliError, print};
 /// The interval at which a waiting command asks for the state of its request.
 const POLL_PERIOD: Duration = Duration::from_secs(1);
 
-/// The subcommands of `ampora change-requests`.
+/// The subcommands of `ampora rollouts` that concern a change request.
 #[derive(Debug, Subcommand)]
 pub enum ChangeRequestsCommand {
-    /// List the open change requests, newest first
-    List {
-        /// Also list those that have ended
+    /// Show what a change request would do, with the differences in the files
+    Review {
+        /// Change request
+        id: u64,
+        /// Wait until the request is decided; fail unless the change is made
         #[arg(long)]
-        all: bool,
-        /// Only those for which this group demands approval
-        #[arg(long, value_parser = parse_name)]
-        group: Option<String>,
-        /// The `--limit` option.
-        #[command(flatten)]
-        limit: LimitArgs,
+        watch: bool,
     },
-    /// Show what a request would do, with the differences in the files
-    Show(IdArgs),
-    /// Make the change of another person
+    /// Make the change that another person has requested
     Approve(AnswerArgs),
-    /// Refuse a change; repeating it opens no new request
+    /// Refuse a change request; repeating it opens no new request
     #[command(mut_arg("comment", |arg| arg.required(true)))]
     Reject(AnswerArgs),
-    /// Take your own request back, even if it was rejected
+    /// Take your own change request back, even if it was rejected
     Withdraw(AnswerArgs),
-    /// Wait until a request is decided; fail unless it is applied
-    Wait(IdArgs),
-}
-
-/// The argument that names a change request.
-#[derive(Debug, clap::Args)]
-pub struct IdArgs {
-    /// Change request
-    id: u64,
 }
 
 /// Arguments of the commands that end a change request.
@@ -67,10 +52,10 @@ pub struct AnswerArgs {
     comment: Option<String>,
 }
 
-const LIST: Renderers<ChangeRequestList> = Renderers {
+pub(super) const LIST: Renderers<ChangeRequestList> = Renderers {
     text: |list, options| {
         Table::new(&list.items, options)
-            .column("ID", |request| &request.id)
+            .column("REQUEST", |request| &request.id)
             .teams(|request| request.team.as_ref())
             .column("STATE", |request| &request.state)
             .column("REQUESTED", |request| age(&request.requested_at, options.now))
@@ -92,18 +77,19 @@ const ENDED: Renderers<ChangeRequest> =
 pub(super) async fn run(context: &CommandContext, command: ChangeRequestsCommand) -> Result<(), CliError> {
     let fetch = async |id: u64| context.client.call(SHOW_CHANGE_REQUEST.at([&id.to_string()])).await;
     let (endpoint, AnswerArgs { id, comment }) = match command {
-        ChangeRequestsCommand::List { all, group, limit } => {
-            let state = (!all).then_some(ChangeRequestState::Open);
-            let call = LIST_CHANGE_REQUESTS.call().query(&ChangeRequestQuery { state, group, ..Default::default() });
-            return context.list(call, limit.limit, LIST).await;
-        }
-        ChangeRequestsCommand::Show(IdArgs { id }) => return context.show(&fetch(id).await?, DETAILS),
-        ChangeRequestsCommand::Wait(IdArgs { id }) => return wait(context, fetch(id).await?).await,
+        ChangeRequestsCommand::Review { id, watch: false } => return context.show(&fetch(id).await?, DETAILS),
+        ChangeRequestsCommand::Review { id, watch: true } => return wait(context, fetch(id).await?).await,
         ChangeRequestsCommand::Approve(args) => (APPROVE_CHANGE_REQUEST, args),
         ChangeRequestsCommand::Reject(args) => (REJECT_CHANGE_REQUEST, args),
         ChangeRequestsCommand::Withdraw(args) => (WITHDRAW_CHANGE_REQUEST, args),
     };
     context.show(&context.client.call(endpoint.at([&id.to_string()]).body(&Remark { comment })).await?, ENDED)
+}
+
+/// Builds the call that lists the open requests or `all`, and only those that concern `group` if there is one.
+pub(super) fn list_call(all: bool, group: Option<String>) -> Call<ChangeRequestList, ChangeRequestQuery> {
+    let state = (!all).then_some(ChangeRequestState::Open);
+    LIST_CHANGE_REQUESTS.call().query(&ChangeRequestQuery { state, group, ..Default::default() })
 }
 
 /// Prints the request in which the change of a command is stored.
@@ -147,10 +133,10 @@ fn verdict(context: &CommandContext, request: &ChangeRequest) -> Result<(), CliE
     } else if request.state == ChangeRequestState::Open {
         Err(CliError::AwaitsApproval(format!(
             "nothing was changed yet: change request {id} waits for approval at {link}\n\
-             hint: another person can run `ampora change-requests approve {id}`"
+             hint: another person can run `ampora rollouts approve {id}`"
         )))
     } else {
-        let hint = format!("\nhint: after `ampora change-requests withdraw {id}` the change can be requested again");
+        let hint = format!("\nhint: after `ampora rollouts withdraw {id}` the change can be requested again");
         let hint = if request.can_withdraw { hint.as_str() } else { "" };
         Err(CliError::Failed(format!("nothing was changed: {}\nsee {link}{hint}", ending_text(request))))
     }

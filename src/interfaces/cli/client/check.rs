@@ -1,4 +1,4 @@
-//! `ampora check collector`: shows the errors and pipelines of a collector configuration. The command connects to a
+//! `ampora configs check`: shows the errors and pipelines of a collector configuration. The command connects to a
 //! node only if `--group` or `--all-groups` is given.
 
 mod in_use;
@@ -35,7 +35,7 @@ use super::{build_runtime, connect, output_settings};
 use crate::args::ConnectionArgs;
 use crate::{CliError, ProcessContext, print};
 
-/// Arguments of `check collector`.
+/// Arguments of `configs check`.
 #[derive(Debug, Args)]
 pub struct CollectorArgs {
     /// Files, or `-` for standard input; several are merged by name
@@ -56,9 +56,6 @@ pub struct CollectorArgs {
     /// With --with: a variable that the agents' hosts have; may be repeated
     #[arg(long = "env", value_name = "NAME=VALUE", requires = "with", value_parser = parse_variable)]
     environment: Vec<(String, String)>,
-    /// Connection options.
-    #[command(flatten)]
-    connection: ConnectionArgs,
 }
 
 /// A file to check.
@@ -88,19 +85,17 @@ impl InputFile {
 ///
 /// # Errors
 /// Fails if a file cannot be read, the request fails, or the files have errors.
-pub(crate) fn check_collector(
+pub(super) fn run(
     mut args: CollectorArgs,
-    leading_args: ConnectionArgs,
+    connection: ConnectionArgs,
     process: &ProcessContext,
 ) -> Result<(), CliError> {
-    args.connection = args.connection.or(leading_args);
     if let Some(path) = args.with.take() {
-        return trials::run(path, args, process);
+        return trials::run(path, args, connection, process);
     }
     let sources = (!args.parts.is_empty()).then(|| Source::local(&args.files, &args.parts)).transpose()?;
     let merged = sources.map(MergedSources::new);
     let mut files = merged.as_ref().map_or_else(|| read_files(&args.files), |merged| Ok(merged.to_check()))?;
-    let connection = args.connection;
     let output = output_settings(&connection, process);
     let mut report: Reply<CheckedConfiguration> = match &args.group {
         None => check_files(&to_files(&files)?).report.into(),

@@ -13,7 +13,7 @@ use super::cells::{age, cell, joined, optional, yes_no};
 use super::output::Renderers;
 use super::table::Table;
 use super::text::{RenderOptions, card};
-use super::{tokens, watch};
+use super::{backup, capacity, regions, tokens, watch};
 use crate::CliError;
 
 /// The subcommands of `ampora cluster`.
@@ -73,6 +73,22 @@ Examples:
   ampora cluster recover --data-dir /var/lib/ampora --dry-run
   ampora cluster recover --data-dir /var/lib/ampora --yes")]
     Recover(recover::RecoverArgs),
+    /// Show how far the cluster is from each limit; fails above 80 %
+    Capacity,
+    /// Save the cluster to a file, inspect the file, restore it
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
+    /// Connect this cluster with others
+    #[command(subcommand)]
+    Regions(regions::RegionsCommand),
+    /// Create or upgrade the tables in Postgres
+    #[command(after_help = "\
+Nodes migrate at startup, except through a transaction pooler. In that case, run this command with a direct connection.
+
+Examples:
+  ampora cluster migrate
+  ampora cluster migrate --set postgres.url=postgres://owner@db/ampora")]
+    Migrate,
 }
 
 pub(super) async fn run(context: &CommandContext, command: ClusterCommand) -> Result<(), CliError> {
@@ -95,8 +111,11 @@ pub(super) async fn run(context: &CommandContext, command: ClusterCommand) -> Re
             watch::show(context, args, LEASES, async || client.call(LIST_LEASES.call()).await).await
         }
         ClusterCommand::FinalizeUpgrade { dry_run } => change::finalize_upgrade(context, dry_run).await,
-        // Recovery needs no running node, so `client::run` handles it before it connects.
-        ClusterCommand::Recover(_) => Ok(()),
+        ClusterCommand::Capacity => capacity::run(context).await,
+        ClusterCommand::Backup(command) => Box::pin(backup::run(context, command)).await,
+        ClusterCommand::Regions(command) => Box::pin(regions::run(context, command)).await,
+        // These need no running node, so `client::run` handles them before it connects.
+        ClusterCommand::Recover(_) | ClusterCommand::Migrate => Ok(()),
     }
 }
 

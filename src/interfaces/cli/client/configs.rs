@@ -11,6 +11,7 @@ use ampora_api_types::configurations::{
     CREATE_VERSION, Configuration, ConfigurationList, ConfigurationListQuery, CreatedVersion, DELETE_CONFIGURATION,
     FileWithBody, LIST_CONFIGURATIONS, SHOW_CONFIGURATION, SHOW_VERSION, UploadQuery, VersionQuery, VersionWithFiles,
 };
+use ampora_api_types::revisions::VersionFailure;
 use ampora_collector::files::holds_for_part;
 use ampora_proto::config::{File, Files};
 use base64::Engine;
@@ -21,6 +22,7 @@ use http::StatusCode;
 use self::upload::Content;
 use super::args::{LimitArgs, VersionName, WatchArgs, parse_name, parse_version_name};
 use super::cells::{age, cell, joined, optional, short_hash, unless_empty};
+use super::check::CollectorArgs;
 use super::error::ClientError;
 use super::http::Client;
 use super::output::Renderers;
@@ -38,8 +40,18 @@ pub enum ConfigsCommand {
 Examples:
   ampora configs put edge collector.yaml
   ampora configs put edge collector.yaml --as collector.yaml
-  envsubst < collector.yaml | ampora configs put edge - --comment 'raise the batch size'")]
+  envsubst < collector.yaml | ampora configs put edge - --comment 'raise the memory limit'")]
     Put(PutArgs),
+    /// Check a collector configuration and show its errors and pipelines
+    #[command(after_help = "\
+Works offline. With --group, it asks a node which components the agents of that group lack.
+With --with, it shows what breaks if the agents are upgraded to that collector.
+
+Examples:
+  ampora configs check collector.yaml
+  ampora configs check base.yaml site.yaml --group prod
+  ampora configs check --with ./otelcol-contrib --all-groups")]
+    Check(CollectorArgs),
     /// List configurations
     List(ListArgs),
     /// Show a version with its files; the newest one when no version is named
@@ -162,6 +174,8 @@ pub(super) async fn run(context: &CommandContext, command: ConfigsCommand) -> Re
             let fetch = async || client.list(LIST_CONFIGURATIONS.call().query(&query), args.limit.limit).await;
             watch::show(context, args.watch, renderers, fetch).await
         }
+        // The check may need no node, so `client::run` handles it before it connects.
+        ConfigsCommand::Check(_) => Ok(()),
         ConfigsCommand::Show(args) => show(context, args).await,
         ConfigsCommand::Versions(args) => {
             let reply = client.pages(SHOW_CONFIGURATION.at([&args.name]), "versions", args.limit.limit).await?;
@@ -253,6 +267,7 @@ fn list_text(list: &ConfigurationList, options: &RenderOptions) -> String {
         .column("UPDATED", |item| age(item.updated_at.as_deref().unwrap_or_default(), options.now))
         .column("BY", |item| optional(item.updated_by.as_ref()))
         .render("there are no configurations: create one with `ampora configs put NAME FILE`")
+        + &failures_text(list.items.iter().flat_map(|item| &item.failures))
 }
 
 fn versions_text(configuration: &Configuration, options: &RenderOptions) -> String {
@@ -264,6 +279,12 @@ fn versions_text(configuration: &Configuration, options: &RenderOptions) -> Stri
         .column("BY", |item| &item.created_by)
         .column("COMMENT", |item| &item.comment)
         .render("there are no versions")
+        + &failures_text(&configuration.failures)
+}
+
+/// Formats one line for each group in which a version has failed.
+fn failures_text<'a>(failures: impl IntoIterator<Item = &'a VersionFailure>) -> String {
+    failures.into_iter().map(|failure| cell(format_args!("warning: {failure}")) + "\n").collect()
 }
 
 fn hash_cell(hash: &str, options: &RenderOptions) -> String {
@@ -293,10 +314,16 @@ fn put_text(created: &CreatedVersion, is_created: bool) -> String {
     )
 }
 
-/// Formats a finding as a warning with its location.
-fn finding_text(Finding { severity, file, line, column, message, .. }: &Finding) -> String {
+/// Formats a finding with its location. None is called an error, because the version has been stored.
+fn finding_text(finding: &Finding) -> String {
+    let Finding { severity, file, line, column, message, .. } = finding;
+    let label = match severity {
+        Severity::Error if holds_for_part(finding) => "warning".to_owned(),
+        Severity::Error => "unless other files complete it".to_owned(),
+        Severity::Warning | Severity::Info | Severity::Other(_) => cell(severity),
+    };
     let file = unless_empty(file).map_or_else(String::new, |file| format!("{file}, "));
-    format!("{}: {file}line {line}, column {column}: {}", cell(severity), cell(message))
+    format!("{label}: {file}line {line}, column {column}: {}", cell(message))
 }
 
 fn details_text(shown: &VersionWithFiles, options: &RenderOptions) -> String {
@@ -306,7 +333,7 @@ fn details_text(shown: &VersionWithFiles, options: &RenderOptions) -> String {
         ("created", format!("{} by {}", age(&shown.created_at, options.now), cell(&shown.created_by))),
     ];
     lines.extend(unless_empty(&shown.comment).map(|comment| ("comment", comment)));
-    let mut text = card(&lines);
+    let mut text = card(&lines) + &failures_text(&shown.failures);
     text.extend(shown.files.iter().map(|file| file_text(&file.name, &file.content_type, &file_bytes(file))));
     text
 }

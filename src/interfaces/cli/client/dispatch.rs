@@ -1,4 +1,4 @@
-//! `ampora dispatch`: shows and cancels dispatches.
+//! Shows and cancels dispatches, for `ampora timeline ID` and `ampora agents cancel`.
 //!
 //! A dispatch is one instruction, such as a restart, for a set of agents. It has one delivery for each agent.
 
@@ -17,34 +17,16 @@ use super::text::{RenderOptions, card, counted};
 use super::watch;
 use crate::CliError;
 
-/// The subcommands of `ampora dispatch`.
+/// The old spelling `ampora dispatch list`, whose output scripts may read.
 #[derive(Debug, Subcommand)]
 pub enum DispatchCommand {
-    /// List dispatches, newest first
+    /// List restarts, pushes and messages, newest first
     List(ListArgs),
-    /// Show one dispatch with its deliveries
-    Show(ShowArgs),
-    /// Cancel queued deliveries; those already sent continue
-    Cancel {
-        /// Dispatch
-        id: u64,
-    },
 }
 
 /// Arguments of `dispatch list`.
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
-    #[command(flatten)]
-    limit: LimitArgs,
-    #[command(flatten)]
-    watch: WatchArgs,
-}
-
-/// Arguments of `dispatch show`.
-#[derive(Debug, clap::Args)]
-pub struct ShowArgs {
-    /// Dispatch
-    id: u64,
     #[command(flatten)]
     limit: LimitArgs,
     #[command(flatten)]
@@ -59,20 +41,26 @@ pub(super) const DETAILS: Renderers<Dispatch> =
     Renderers { text: details_text, names: |dispatch| vec![cell(&dispatch.summary.id)] };
 
 pub(super) async fn run(context: &CommandContext, command: DispatchCommand) -> Result<(), CliError> {
-    match command {
-        DispatchCommand::List(args) => {
-            let fetch = async || context.client.list(LIST_DISPATCHES.call(), args.limit.limit).await;
-            watch::show(context, args.watch, LIST, fetch).await
-        }
-        DispatchCommand::Show(args) => {
-            let id = args.id.to_string();
-            let fetch = async || context.client.pages(SHOW_DISPATCH.at([&id]), "deliveries", args.limit.limit).await;
-            watch::show(context, args.watch, DETAILS, fetch).await
-        }
-        DispatchCommand::Cancel { id } => {
-            context.show(&context.client.call(CANCEL_DISPATCH.at([&id.to_string()])).await?, DETAILS)
-        }
-    }
+    let DispatchCommand::List(args) = command;
+    let fetch = async || context.client.list(LIST_DISPATCHES.call(), args.limit.limit).await;
+    watch::show(context, args.watch, LIST, fetch).await
+}
+
+/// Shows a dispatch with up to `limit` of its deliveries.
+pub(super) async fn show(
+    context: &CommandContext,
+    id: u64,
+    limit: Option<u32>,
+    watch: WatchArgs,
+) -> Result<(), CliError> {
+    let id = id.to_string();
+    let fetch = async || context.client.pages(SHOW_DISPATCH.at([&id]), "deliveries", limit).await;
+    watch::show(context, watch, DETAILS, fetch).await
+}
+
+/// Cancels the queued deliveries of a dispatch.
+pub(super) async fn cancel(context: &CommandContext, id: u64) -> Result<(), CliError> {
+    context.show(&context.client.call(CANCEL_DISPATCH.at([&id.to_string()])).await?, DETAILS)
 }
 
 fn list_text(list: &DispatchList, options: &RenderOptions) -> String {
@@ -81,26 +69,26 @@ fn list_text(list: &DispatchList, options: &RenderOptions) -> String {
         .column("ACTION", |item| action_text(&item.action))
         .column("TARGET", |item| target_text(&item.target))
         .column("STATE", |item| &item.state)
-        .column("DELIVERIES", deliveries_text)
+        .column("AGENTS", deliveries_text)
         .column("CREATED", |item| age(&item.created_at, options.now))
         .wide("BY", |item| &item.created_by)
         .wide("EXPIRES", |item| &item.expires_at)
         .wide("FINISHED", |item| age(item.finished_at.as_deref().unwrap_or_default(), options.now))
-        .render("no dispatches: `ampora agents restart` and `ampora agents push` create them")
+        .render("nothing was sent: `ampora agents restart` and `ampora agents push` do that")
 }
 
 fn details_text(Dispatch { summary, page }: &Dispatch, options: &RenderOptions) -> String {
     let age = |at: &str| age(at, options.now);
     let mut lines = vec![
-        ("dispatch", cell(&summary.id)),
+        ("id", cell(&summary.id)),
         ("action", cell(action_text(&summary.action))),
         ("target", target_text(&summary.target)),
         ("state", cell(&summary.state)),
-        ("deliveries", deliveries_text(summary)),
+        ("agents", deliveries_text(summary)),
         ("created", format!("{} by {}", age(&summary.created_at), cell(&summary.created_by))),
     ];
     lines.extend(summary.skipped.as_deref().and_then(skipped_text).map(|text| ("skipped", text)));
-    lines.extend(summary.progress.as_ref().and_then(|progress| progress.batch).map(|batch| ("batch", cell(batch))));
+    lines.extend(summary.progress.as_ref().and_then(|progress| progress.batch).map(|batch| ("stage", cell(batch))));
     lines.extend(stop_reason(summary, &page.deliveries).map(|text| ("stopped", text)));
     lines.push(match &summary.finished_at {
         Some(at) => ("finished", age(at)),
@@ -121,12 +109,17 @@ fn details_text(Dispatch { summary, page }: &Dispatch, options: &RenderOptions) 
     format!("{}\n{}", card(&lines), table.render(""))
 }
 
+/// Names a dispatch in a sentence, such as `restart 7`.
+pub(super) fn title(dispatch: &DispatchSummary) -> String {
+    format!("{} {}", action_text(&dispatch.action), cell(&dispatch.id))
+}
+
 /// Returns the name of an action, or an empty text if this version does not know it.
 fn action_text(action: &DispatchAction) -> &'static str {
     match action {
         DispatchAction { restart: Some(_), .. } => "restart",
-        DispatchAction { push_config: Some(_), .. } => "push config",
-        DispatchAction { custom_message: Some(_), .. } => "custom message",
+        DispatchAction { push_config: Some(_), .. } => "push",
+        DispatchAction { custom_message: Some(_), .. } => "message",
         DispatchAction { .. } => "",
     }
 }

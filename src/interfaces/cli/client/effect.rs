@@ -57,7 +57,7 @@ mod tests {
     }
 
     fn started(group: &str, plan: RolloutPlan) -> StartedRollout {
-        let to = GroupVersion { parts: Vec::new(), hash: String::new(), name: "edge".into(), version: 4 };
+        let to = GroupVersion { name: "edge".into(), version: 4, ..GroupVersion::default() };
         StartedRollout { group: group.into(), plan, to, renewed_secrets: Vec::new(), starts_at: None, plan_of: None }
     }
 
@@ -104,6 +104,7 @@ mod tests {
                 cause: ObjectionCause::Edit,
                 text: "every change of canary needs approval".to_owned(),
             }],
+            failures: Vec::new(),
             sentences: Vec::new(),
         }
     }

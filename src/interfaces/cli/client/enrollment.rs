@@ -1,4 +1,4 @@
-//! `ampora enrollment`: manages the tokens with which agents connect, or which hosts exchange for a credential.
+//! `ampora admin enrollment`: manages the tokens with which agents connect, or which hosts exchange for a credential.
 
 use ampora_api_types::enrollment_tokens::{
     CREATE_ENROLLMENT_TOKEN, DELETE_ENROLLMENT_TOKEN, EnrollmentToken, EnrollmentTokenList, LIST_ENROLLMENT_TOKENS,
@@ -19,7 +19,7 @@ use super::tokens::{expiry, revoke, secret};
 use super::{CommandContext, bulk};
 use crate::CliError;
 
-/// The subcommands of `ampora enrollment`.
+/// The subcommands of `ampora admin enrollment`.
 #[derive(Debug, Subcommand)]
 pub enum EnrollmentCommand {
     /// List enrollment tokens and how many agents used each
@@ -29,8 +29,8 @@ pub enum EnrollmentCommand {
 `ampora enroll` exchanges it for a credential. Agents can also send it in a header: `Authorization: Bearer amp_…`.
 
 Examples:
-  ampora enrollment create edge --label env=prod --label site=berlin
-  ampora enrollment create rollout --uses 200 --ttl 24h --exchange-only")]
+  ampora admin enrollment create edge --label env=prod --label site=berlin
+  ampora admin enrollment create rollout --uses 200 --ttl 24h --exchange-only")]
     Create(CreateArgs),
     /// Revoke an enrollment token; every agent that connects with it is disconnected at once
     Revoke {
@@ -91,7 +91,7 @@ const LIST: Renderers<EnrollmentTokenList> = Renderers {
             .column("CREATED", |token| age(&token.created_at, options.now))
             .column("EXPIRES", |token| expiry(token.expires_at.as_deref()))
             .wide("BY", |token| &token.created_by)
-            .render("there are no enrollment tokens: create one with `ampora enrollment create NAME`")
+            .render("there are no enrollment tokens: create one with `ampora admin enrollment create NAME`")
     },
     names: |list| list.items.iter().map(|token| cell(&token.id)).collect(),
 };

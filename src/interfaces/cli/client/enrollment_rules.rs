@@ -1,4 +1,4 @@
-//! `ampora enrollment rules`: admits agents by a JWT, or by a certificate of another authority.
+//! `ampora admin enrollment rules`: admits agents by a JWT, or by a certificate of another authority.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::text::card;
 use super::{CommandContext, parse_label, read_token};
 use crate::CliError;
 
-/// The subcommands of `ampora enrollment rules`.
+/// The subcommands of `ampora admin enrollment rules`.
 #[derive(Debug, Subcommand)]
 pub enum RulesCommand {
     /// List enrollment rules
@@ -33,9 +33,9 @@ pub enum RulesCommand {
     /// Create or replace an enrollment rule
     #[command(after_help = "\
 Examples:
-  ampora enrollment rules put spire --authorities bundle.pem \\
+  ampora admin enrollment rules put spire --authorities bundle.pem \\
     --pattern 'spiffe://example.org/node/{node}' --label 'node={node}'
-  ampora enrollment rules put pods --issuer https://oidc.example.com --audience ampora \\
+  ampora admin enrollment rules put pods --issuer https://oidc.example.com --audience ampora \\
     --claim sub=system:serviceaccount:collectors:collector --identity kubernetes.io.node.name")]
     Put(Box<PutArgs>),
     /// Delete an enrollment rule; its agents are disconnected at once
@@ -88,7 +88,7 @@ const LIST: Renderers<EnrollmentRuleList> = Renderers {
             .column("ACCEPTS", accepts_text)
             .column("LABELS", labels_text)
             .wide("TEAM", |rule| optional(rule.team.as_ref()))
-            .render("there are no enrollment rules: create one with `ampora enrollment rules put NAME`")
+            .render("there are no enrollment rules: create one with `ampora admin enrollment rules put NAME`")
     },
     names: |list| list.items.iter().map(|rule| cell(&rule.name)).collect(),
 };

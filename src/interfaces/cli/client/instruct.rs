@@ -52,7 +52,7 @@ pub struct InstructArgs {
     include_offline: bool,
     #[command(flatten)]
     bulk: BulkArgs,
-    /// Expire deliveries not sent within this time, such as 10m; at most 7d [default: 1h]
+    /// Skip the agents that are not reached within this time, such as 10m; at most 7d [default: 1h]
     #[arg(long, value_name = "DURATION", value_parser = parse_expiry)]
     expires_in: Option<u64>,
     /// Do not wait for the result
@@ -65,8 +65,9 @@ pub struct InstructArgs {
 pub struct RestartArgs {
     #[command(flatten)]
     pub(super) instruct: InstructArgs,
-    /// Restart more than ten agents in batches, or all at once [default: slow-start]
-    #[arg(long, value_parser = one_of(RestartPace::ALL, RestartPace::as_str))]
+    /// Restart more than ten agents in stages, or all at once [default: slow-start]
+    #[arg(long = "plan", alias = "pace", value_name = "PLAN")]
+    #[arg(value_parser = one_of(RestartPace::ALL, RestartPace::as_str))]
     pub(super) pace: Option<RestartPace>,
 }
 
@@ -171,7 +172,7 @@ pub(super) async fn run(context: &CommandContext, action: RequestedAction, args:
     let created = tokio::select! {
         created = context.client.call(call) => created?,
         _ = interrupt.recv() => {
-            let text = "; the dispatch may have been created: `ampora dispatch list`";
+            let text = "; the request may have been made: `ampora timeline --kind agent`";
             return Err(interrupt_error(text.to_owned()));
         }
     };
@@ -179,15 +180,16 @@ pub(super) async fn run(context: &CommandContext, action: RequestedAction, args:
         return context.show(&created, dispatch::DETAILS);
     }
     let id = cell(&created.body.summary.id);
+    let title = dispatch::title(&created.body.summary);
     let timeout_s = args.expires_in.unwrap_or(DEFAULT_EXPIRY_SECONDS) + OUTCOME_WAIT_S;
     let finished = tokio::select! {
         result = wait_until_done(context, &id, created.body.summary, Duration::from_secs(timeout_s)) => result?,
         _ = interrupt.recv() => {
-            return Err(interrupt_error(format!("; dispatch {id} continues: `ampora dispatch show {id}`")));
+            return Err(interrupt_error(format!("; {title} continues: `ampora timeline {id}`")));
         }
     };
     context.show(&finished, dispatch::DETAILS)?;
-    ensure_succeeded(&id, &finished.body.summary, &finished.body.page.deliveries).map_err(CliError::from)
+    ensure_succeeded(&finished.body.summary, &finished.body.page.deliveries).map_err(CliError::from)
 }
 
 async fn target(context: &CommandContext, args: &InstructArgs) -> Result<NewTarget, ClientError> {
@@ -240,10 +242,11 @@ async fn wait_until_done(
     while latest.state != DispatchState::Done {
         if SystemClock.elapsed(started) > timeout {
             return Err(ClientError::Undelivered(format!(
-                "dispatch {id} is still not done after its expiry: see `ampora dispatch show {id}`"
+                "{} is still not done after its expiry: see `ampora timeline {id}`",
+                dispatch::title(&latest)
             )));
         }
-        progress.update(&progress_text(id, &latest));
+        progress.update(&progress_text(&latest));
         tokio::time::sleep(wait).await;
         wait = (wait * 2).min(POLL_INTERVAL_MAX);
         let call = SHOW_DISPATCH.at([id]).query(&PageQuery { limit: Some("1".to_owned()), r#continue: None });
@@ -256,10 +259,11 @@ async fn wait_until_done(
     context.client.pages(SHOW_DISPATCH.at([id]), "deliveries", None).await
 }
 
-fn progress_text(id: &str, dispatch: &DispatchSummary) -> String {
+fn progress_text(dispatch: &DispatchSummary) -> String {
     let counts = &dispatch.counts;
     format!(
-        "dispatch {id}: {} of {} done, {} queued, {} sent",
+        "{}: {} of {} done, {} queued, {} sent",
+        dispatch::title(dispatch),
         counts.ended(),
         counts.total(),
         counts.queued,
@@ -269,22 +273,23 @@ fn progress_text(id: &str, dispatch: &DispatchSummary) -> String {
 
 /// Fails if the dispatch was stopped, skipped all matching agents, or has a delivery that did not succeed. A dispatch
 /// that matched no agent succeeds.
-fn ensure_succeeded(id: &str, dispatch: &DispatchSummary, deliveries: &[Delivery]) -> Result<(), ClientError> {
+fn ensure_succeeded(dispatch: &DispatchSummary, deliveries: &[Delivery]) -> Result<(), ClientError> {
     let counts = &dispatch.counts;
+    let title = dispatch::title(dispatch);
     if let Some(reason) = dispatch::stop_reason(dispatch, deliveries) {
-        return Err(ClientError::Undelivered(format!("dispatch {id} was stopped: {reason}")));
+        return Err(ClientError::Undelivered(format!("{title} was stopped: {reason}")));
     }
     if let Some(skipped) = dispatch.skipped.as_deref().and_then(dispatch::skipped_text).filter(|_| counts.total() == 0)
     {
-        return Err(ClientError::Undelivered(format!("dispatch {id} reached no agent: {skipped}")));
+        return Err(ClientError::Undelivered(format!("{title} reached no agent: {skipped}")));
     }
     let unsuccessful = counts.total() - u64::from(counts.succeeded);
     if unsuccessful == 0 {
         return Ok(());
     }
     Err(ClientError::Undelivered(format!(
-        "dispatch {id}: {unsuccessful} of {} did not succeed",
-        counted(counts.total(), "delivery", "deliveries")
+        "{title}: {unsuccessful} of {} did not succeed",
+        counted(counts.total(), "agent", "agents")
     )))
 }
 
@@ -350,16 +355,16 @@ mod tests {
 
     #[test]
     fn dispatch_succeeds_if_it_is_empty_or_all_deliveries_succeed() {
-        assert!(ensure_succeeded("7", &restart(2, 0), &[]).is_ok());
-        assert!(ensure_succeeded("7", &restart(0, 0), &[]).is_ok());
-        let error = ensure_succeeded("7", &restart(2, 1), &[]).unwrap_err();
-        assert_eq!(error.to_string(), "dispatch 7: 1 of 3 deliveries did not succeed");
-        let error = ensure_succeeded("7", &restart(0, 1), &[]).unwrap_err();
-        assert_eq!(error.to_string(), "dispatch 7: 1 of 1 delivery did not succeed");
+        assert!(ensure_succeeded(&restart(2, 0), &[]).is_ok());
+        assert!(ensure_succeeded(&restart(0, 0), &[]).is_ok());
+        let error = ensure_succeeded(&restart(2, 1), &[]).unwrap_err();
+        assert_eq!(error.to_string(), "restart 7: 1 of 3 agents did not succeed");
+        let error = ensure_succeeded(&restart(0, 1), &[]).unwrap_err();
+        assert_eq!(error.to_string(), "restart 7: 1 of 1 agent did not succeed");
         let none = DeliveryCounts::default();
         for counts in [DeliveryCounts { expired: 1, ..none }, DeliveryCounts { cancelled: 1, ..none }] {
-            let error = ensure_succeeded("7", &DispatchSummary { counts, ..restart(0, 0) }, &[]).unwrap_err();
-            assert_eq!(error.to_string(), "dispatch 7: 1 of 1 delivery did not succeed");
+            let error = ensure_succeeded(&DispatchSummary { counts, ..restart(0, 0) }, &[]).unwrap_err();
+            assert_eq!(error.to_string(), "restart 7: 1 of 1 agent did not succeed");
         }
     }
 }

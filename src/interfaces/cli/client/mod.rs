@@ -13,8 +13,11 @@ use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 
 use self::{
-    args::ClientCommand,
+    agents::AgentsCommand,
+    args::{ClientCommand, ResourceArgs},
     cells::cell,
+    cluster::ClusterCommand,
+    configs::ConfigsCommand,
     connect::ClientSettings,
     http::Client,
     output::{Output, Renderers},
@@ -22,9 +25,10 @@ use self::{
 use super::{
     CliError, ProcessContext,
     args::{ConnectionArgs, Format},
-    print,
+    migrate, print, simulate, source_args_only, sources,
 };
 
+mod admin;
 mod agents;
 pub mod args;
 mod audit;
@@ -71,14 +75,12 @@ mod teams;
 #[cfg(test)]
 mod testing;
 mod text;
+mod timeline;
 mod times;
 mod token_file;
 mod tokens;
 mod watch;
 
-pub(super) use capacity::check_capacity;
-pub use check::CollectorArgs;
-pub(super) use check::check_collector;
 pub use contexts::ContextCommand;
 pub(super) use contexts::run as context;
 pub use demo::DemoArgs;
@@ -160,23 +162,32 @@ pub(super) fn run(
     process: &ProcessContext,
 ) -> Result<(), CliError> {
     let mut connection = command.take_connection().or(leading_args);
-    let region = connection.client.region.take_if(|_| command.accepts_region());
     let output = output_settings(&connection, process);
-    if (connection.client.url.is_some() || connection.client.context.is_some())
-        && matches!(&command, ClientCommand::Backup(resource) if resource.command.reads_data_dir())
-    {
-        return Err(CliError::Usage("--offline excludes --url and --context"));
+    // These commands need no running node, or not always.
+    if let ClientCommand::Agents(ResourceArgs { command: AgentsCommand::Simulate(args), .. }) = command {
+        // The parser copies the simulation's own `--ca-file` to this place.
+        connection.client.ca_file = None;
+        source_args_only(connection)?;
+        return simulate::agents(args);
     }
-    if let ClientCommand::Backup(resource) = &command
-        && let Some(result) = backup::run_offline(&resource.command, &connection.source, output, process)
-    {
-        return result;
+    if let ClientCommand::Configs(ResourceArgs { command: ConfigsCommand::Check(args), .. }) = command {
+        return check::run(args, connection, process);
     }
-    if let ClientCommand::Cluster(resource) = &command
-        && let cluster::ClusterCommand::Recover(args) = resource.command
-    {
+    if let ClientCommand::Cluster(ResourceArgs { command: ClusterCommand::Migrate, .. }) = command {
+        return migrate::migrate(&sources(source_args_only(connection)?, process));
+    }
+    if let ClientCommand::Cluster(ResourceArgs { command: ClusterCommand::Recover(args), .. }) = command {
         return cluster::recover::run(args, connection, process);
     }
+    if let ClientCommand::Cluster(ResourceArgs { command: ClusterCommand::Backup(backup), .. }) = &command {
+        if backup.reads_data_dir() && (connection.client.url.is_some() || connection.client.context.is_some()) {
+            return Err(CliError::Usage("--offline excludes --url and --context"));
+        }
+        if let Some(result) = backup::run_offline(backup, &connection.source, output, process) {
+            return result;
+        }
+    }
+    let region = connection.client.region.take_if(|_| command.accepts_region());
     with_node(connection, process, async |context| {
         if let Some(region) = region {
             context.enter_region(region).await?;
@@ -185,6 +196,7 @@ pub(super) fn run(
             Err(CliError::Client(ClientError::Call(CallError::NeedsApproval(request)))) => {
                 change_requests::report(context, &request)
             }
+            Err(CliError::Client(error)) => Err(naming::with_nearest_group(context, error).await.into()),
             result => result,
         }
     })
@@ -239,21 +251,12 @@ fn execute(command: ClientCommand, context: &CommandContext) -> LocalBoxFuture<'
         ClientCommand::Configs(resource) => Box::pin(configs::run(context, resource.command)),
         ClientCommand::Groups(resource) => Box::pin(groups::run(context, resource.command)),
         ClientCommand::Secrets(resource) => Box::pin(secrets::run(context, resource.command)),
-        ClientCommand::Notifications(resource) => Box::pin(notifications::run(context, resource.command)),
         ClientCommand::Apply(args) => Box::pin(directory::apply::run(context, args)),
         ClientCommand::Export(args) => Box::pin(directory::export::run(context, args)),
         ClientCommand::Rollouts(resource) => Box::pin(rollouts::run(context, resource.command)),
-        ClientCommand::ChangeRequests(resource) => Box::pin(change_requests::run(context, resource.command)),
         ClientCommand::Dispatch(resource) => Box::pin(dispatch::run(context, resource.command)),
         ClientCommand::Cluster(resource) => Box::pin(cluster::run(context, resource.command)),
-        ClientCommand::Regions(resource) => Box::pin(regions::run(context, resource.command)),
-        ClientCommand::Audit(resource) => Box::pin(audit::run(context, resource.command)),
-        ClientCommand::Teams(resource) => Box::pin(teams::run(context, resource.command)),
-        ClientCommand::RoleBindings(resource) => Box::pin(role_bindings::run(context, resource.command)),
-        ClientCommand::People(resource) => Box::pin(people::run(context, resource.command)),
-        ClientCommand::Tokens(resource) => Box::pin(tokens::run(context, resource.command)),
-        ClientCommand::Enrollment(resource) => Box::pin(enrollment::run(context, resource.command)),
-        ClientCommand::Authority(resource) => Box::pin(authority::run(context, resource.command)),
-        ClientCommand::Backup(resource) => Box::pin(backup::run(context, resource.command)),
+        ClientCommand::Timeline(args) => Box::pin(timeline::run(context, args)),
+        ClientCommand::Admin(resource) => admin::run(context, resource.command),
     }
 }

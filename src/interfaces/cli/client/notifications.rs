@@ -1,4 +1,4 @@
-//! `ampora notifications`: manages the receivers of messages about rollouts, lost data and lost nodes.
+//! `ampora admin notifications`: manages the receivers of messages about rollouts, lost data and lost nodes.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::teams::{self, TeamArgs};
 use super::text::{RenderOptions, card};
 use crate::CliError;
 
-/// The subcommands of `ampora notifications`.
+/// The subcommands of `ampora admin notifications`.
 #[derive(Debug, Subcommand)]
 pub enum NotificationsCommand {
     /// List notifications, and the messages that wait for them
@@ -35,8 +35,8 @@ pub enum NotificationsCommand {
 The URL is a credential, so it is read from a file or from standard input.
 
 Examples:
-  printenv SLACK_URL | ampora notifications put chat --url-file - --format slack --kind 'rollout.*,data_loss'
-  ampora notifications put pager --url-file url.txt --signing-secret-file secret.txt --group prod")]
+  printenv SLACK_URL | ampora admin notifications put chat --url-file - --format slack --kind 'rollout.*,data_loss'
+  ampora admin notifications put pager --url-file url.txt --signing-secret-file secret.txt --group prod")]
     Put(PutArgs),
     /// Send a test message, and fail unless the receiver accepts it
     Test {
@@ -94,7 +94,7 @@ const LIST: Renderers<NotificationList> = Renderers {
             .column("WAITING", |it| it.waiting)
             .wide("DROPPED", |it| it.dropped)
             .column("STATE", |it| state_text(it, options))
-            .render("there are no notifications: create one with `ampora notifications put NAME --url-file FILE`")
+            .render("there are no notifications: create one with `ampora admin notifications put NAME --url-file FILE`")
     },
     names: |list| list.items.iter().map(|it| cell(&it.name)).collect(),
 };

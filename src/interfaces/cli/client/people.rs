@@ -1,4 +1,4 @@
-//! `ampora people`: lists the people who have signed in at the identity provider, and removes them.
+//! `ampora admin people`: lists the people who have signed in at the identity provider, and removes them.
 
 use ampora_api_types::people::{DELETE_PERSON, LIST_PEOPLE, PersonList};
 use ampora_api_types::tokens::LIST_TOKENS;
@@ -12,7 +12,7 @@ use super::output::{Renderers, print_note};
 use super::table::Table;
 use crate::CliError;
 
-/// The subcommands of `ampora people`.
+/// The subcommands of `ampora admin people`.
 #[derive(Debug, Subcommand)]
 pub enum PeopleCommand {
     /// List people with their current role and sessions

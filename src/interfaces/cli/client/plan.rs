@@ -1,44 +1,70 @@
-//! The options that state a plan, and the text of a group's standing plan.
+//! The options that state a plan, and the text of a group's plan.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use ampora_api_types::groups::Pace;
 use ampora_api_types::rollout_plans::{GroupPlan, NewStage, OnGate, RolloutGates, RolloutWindow, StageAdvance};
 
 use super::cells::{cell, joined};
-use super::directory::read_yaml;
 use super::error::ClientError;
 use super::text::agents_text;
 use super::times::{duration_text, parse_seconds_or_zero};
 
-/// A plan, as percentages or in a file.
+/// The options that state a plan.
 #[derive(Debug, clap::Args)]
 pub(super) struct PlanArgs {
-    /// Percentages of the group that the stages cover, ending with 100
-    #[arg(long, value_name = "PERCENT,...", value_delimiter = ',')]
-    stages: Vec<u32>,
-    /// How long each stage is watched after its agents have answered, such as 1800 or 30m
-    #[arg(long, value_name = "DURATION", value_parser = parse_seconds_or_zero, requires = "stages")]
+    /// Stages of every rollout: slow-start (a few agents first, then more as they work), all-at-once, percentages such
+    /// as 10,50,100, or a YAML file with `stages` and optionally `gates`, `on_gate` and `window`
+    #[arg(long, value_parser = parse_plan)]
+    plan: Option<Plan>,
+    /// With percentages: how long each stage is watched after its agents have answered, such as 30m
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds_or_zero)]
     soak: Option<u64>,
-    /// YAML or JSON file with `stages`, and optionally `gates`, `on_gate` and `window`
-    #[arg(long = "plan", id = "plan", value_name = "FILE", conflicts_with_all = ["stages", "soak"])]
-    pub(super) file: Option<PathBuf>,
+    #[arg(long, hide = true, value_delimiter = ',', conflicts_with = "plan")]
+    stages: Vec<u32>,
+}
+
+/// The value of `--plan`.
+#[derive(Clone, Debug)]
+pub(super) enum Plan {
+    Preset(Pace),
+    Stages(Vec<NewStage>),
+    File(PathBuf),
+}
+
+fn parse_plan(text: &str) -> Result<Plan, &'static str> {
+    if let Some(pace) = Pace::ALL.iter().find(|pace| pace.as_str() == text) {
+        Ok(Plan::Preset(pace.clone()))
+    } else if let Ok(percentages) = text.split(',').map(str::parse).collect::<Result<Vec<_>, _>>() {
+        Ok(Plan::of(&percentages))
+    } else if text == "-" || text.contains(['.', '/']) || Path::new(text).try_exists().unwrap_or(true) {
+        Ok(Plan::File(text.into()))
+    } else {
+        Err("expected slow-start, all-at-once, percentages such as 10,50,100, or a file")
+    }
+}
+
+impl Plan {
+    /// Returns the plan whose stages cover these percentages.
+    fn of(percentages: &[u32]) -> Self {
+        Self::Stages(percentages.iter().map(|&it| NewStage { percent: Some(it), ..NewStage::default() }).collect())
+    }
 }
 
 impl PlanArgs {
-    /// Returns the stages of `--stages`, if that option was given.
-    pub(super) fn stages(&self) -> Option<Vec<NewStage>> {
-        // The node rejects a soak time that is too long, and names the limit.
-        let soak_seconds = self.soak.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX));
-        let stage = |&percent| NewStage { percent: Some(percent), soak_seconds, ..NewStage::default() };
-        (!self.stages.is_empty()).then(|| self.stages.iter().map(stage).collect())
-    }
-
-    /// Returns the standing plan that the options state, if any.
-    pub(super) fn group_plan(&self) -> Result<Option<GroupPlan>, ClientError> {
-        match &self.file {
-            Some(path) => read_yaml(path, "a plan").map(Some),
-            None => Ok(self.stages().map(|stages| GroupPlan { stages, ..GroupPlan::default() })),
+    /// Returns the plan that the options state, if any.
+    pub(super) fn plan(&self) -> Result<Option<Plan>, ClientError> {
+        let mut plan = self.plan.clone().or_else(|| (!self.stages.is_empty()).then(|| Plan::of(&self.stages)));
+        if let Some(seconds) = self.soak {
+            let Some(Plan::Stages(stages)) = &mut plan else {
+                return Err(ClientError::Usage("--soak needs percentages, such as --plan 10,50,100".to_owned()));
+            };
+            for stage in stages {
+                // The node rejects a soak time that is too long, and names the limit.
+                stage.soak_seconds = Some(u32::try_from(seconds).unwrap_or(u32::MAX));
+            }
         }
+        Ok(plan)
     }
 }
 
@@ -58,7 +84,7 @@ pub(super) fn without_defaults(mut plan: GroupPlan) -> GroupPlan {
     plan
 }
 
-/// Returns the lines of a group's detail view that describe its standing plan.
+/// Returns the lines of a group's detail view that describe its plan.
 pub(super) fn lines(plan: &GroupPlan) -> Vec<(&'static str, String)> {
     let stages: Vec<_> = (1..).zip(&plan.stages).map(|(position, stage)| stage_text(position, stage)).collect();
     let RolloutGates { disconnected_percent, failed_percent, min_agents, require_data, unhealthy_percent } =

@@ -69,28 +69,30 @@ impl Refusal {
             Some(Code::VersionNotFound) => "`ampora configs versions NAME` shows all versions",
             Some(Code::PartsConflict) => "a part overrides with `ampora groups put GROUP --part NAME+override`",
             Some(Code::VariablesMissing) => "set them with `ampora groups put GROUP --var NAME=VALUE`",
-            Some(Code::NotificationNotFound) => "`ampora notifications list` shows all notifications",
+            Some(Code::NotificationNotFound) => "`ampora admin notifications list` shows all notifications",
             Some(Code::SecretMissing) => "`ampora secrets put NAME` stores a secret",
             Some(Code::SecretNotFound) => "`ampora secrets list` shows all secrets",
             Some(Code::SecretHost) => "`ampora secrets show NAME` shows the hosts of a secret",
-            Some(Code::SecretRevoked) => "use `ampora groups revert GROUP --to VERSION`",
+            Some(Code::SecretRevoked) => "use `ampora rollouts rollback GROUP --to VERSION`",
             Some(Code::SecretsKeyMissing) => "write the key to the node's key file; it reads the file every second",
             Some(Code::ComponentsMissing) => "use --allow-missing to assign it anyway",
             Some(Code::ConfigurationInUse) => "assign something else first: `ampora groups put GROUP --config NAME`",
             Some(Code::RolloutOpen) => "wait for it, roll it back, or end it with --replaces ID",
-            Some(Code::NothingToRevert) => "`ampora groups revert GROUP --to VERSION` returns to an earlier version",
+            Some(Code::NothingToRevert) => "`ampora rollouts history GROUP` lists the revisions for --to-revision N",
             Some(Code::VersionQuarantined) => {
-                "`ampora groups lift GROUP` ends the quarantine, and offers the version again if it is still assigned"
+                "`ampora rollouts retry GROUP` unblocks the revision, and offers it again if it is still assigned"
             }
-            Some(Code::RegionNotFound | Code::RegionUnreachable) => "`ampora regions list` shows all regions",
+            Some(Code::RegionNotFound | Code::RegionUnreachable) => "`ampora cluster regions list` shows all regions",
             Some(Code::RegionReadOnly) => "the other cluster must invite this one with `--grant rollouts`",
-            Some(Code::ChangeRequestNotFound) => "`ampora change-requests list --all` shows all change requests",
+            Some(Code::ChangeRequestNotFound) => "`ampora rollouts list --requests --all` shows all change requests",
             Some(Code::ApprovalRequired) => "`ampora agents label AGENT KEY-` requests the removal of a label",
             Some(Code::RolloutNotFound) => "`ampora rollouts list` shows all rollouts",
             Some(Code::GroupNotFound) => "`ampora groups list` shows all groups",
-            Some(Code::DispatchNotFound) => "`ampora dispatch list` shows the dispatches of the last days",
-            Some(Code::TokenNotFound) => "`ampora tokens list` and `ampora enrollment list` show all tokens",
-            Some(Code::LastAdminToken) => "`ampora tokens create NAME --role admin` creates another one",
+            Some(Code::DispatchNotFound) => "`ampora timeline --kind agent` shows restarts, pushes and messages",
+            Some(Code::TokenNotFound) => {
+                "`ampora admin tokens list` and `ampora admin enrollment list` show all tokens"
+            }
+            Some(Code::LastAdminToken) => "`ampora admin tokens create NAME --role admin` creates another one",
             Some(Code::EmptyConfiguration) => "use --allow-empty to run collectors without pipelines",
             Some(Code::InvalidSelector) => {
                 "a selector looks like 'env in (prod,staging), !legacy', or '*' for every agent"

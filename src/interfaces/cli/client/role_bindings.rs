@@ -1,4 +1,4 @@
-//! `ampora role-bindings`: gives roles to people who sign in at the identity provider, and to bearers of JWTs.
+//! `ampora admin role-bindings`: gives roles to people who sign in at the identity provider, and to bearers of JWTs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::text::card;
 use super::tokens::role_parser;
 use crate::CliError;
 
-/// The subcommands of `ampora role-bindings`.
+/// The subcommands of `ampora admin role-bindings`.
 #[derive(Debug, Subcommand)]
 pub enum RoleBindingsCommand {
     /// List role bindings
@@ -34,9 +34,9 @@ pub enum RoleBindingsCommand {
     /// Create or replace a role binding; a caller gets the highest role of all that match
     #[command(after_help = "\
 Examples:
-  ampora role-bindings put ops --role operator --claim groups=ops
-  ampora role-bindings put pay --role operator --claim groups=pay-ops --team pay
-  ampora role-bindings put review --role viewer --claim project_id=4711 \\
+  ampora admin role-bindings put ops --role operator --claim groups=ops
+  ampora admin role-bindings put pay --role operator --claim groups=pay-ops --team pay
+  ampora admin role-bindings put review --role viewer --claim project_id=4711 \\
     --issuer https://gitlab.com --audience https://ampora.example.com")]
     Put(PutArgs),
     /// Delete a role binding; callers lose its role at once
@@ -82,7 +82,7 @@ const LIST: Renderers<RoleBindingList> = Renderers {
             .column("CLAIMS", claims_text)
             .column("ISSUER", |binding| &binding.issuer)
             .column("AUDIENCE", |binding| optional(binding.audience.as_ref()))
-            .render("there are no role bindings: create one with `ampora role-bindings put NAME`")
+            .render("there are no role bindings: create one with `ampora admin role-bindings put NAME`")
     },
     names: |list| list.items.iter().map(|binding| cell(&binding.name)).collect(),
 };

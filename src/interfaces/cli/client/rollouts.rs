@@ -1,89 +1,91 @@
-//! `ampora rollouts`: starts, shows and controls rollouts, which move a group of agents to another configuration
-//! version.
+//! `ampora rollouts`: shows and controls rollouts, which move a group to another revision.
 
 mod advance;
+pub(super) mod back;
 mod data;
+mod history;
 mod stages;
-mod start;
+pub(super) mod start;
 
-use std::path::PathBuf;
-
+use ampora_api_types::change_requests::ChangeRequestList;
+use ampora_api_types::client::Reply;
 use ampora_api_types::endpoint::Endpoint;
+use ampora_api_types::groups::{GroupVersion, LIFT_QUARANTINE, Lift, SHOW_GROUP};
 use ampora_api_types::rollouts::{
-    CANCEL_ROLLOUT, LIST_ROLLOUTS, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, ROLL_BACK_ROLLOUT, RollbackQuery,
-    Rollout, RolloutCounts, RolloutList, RolloutListQuery, RolloutState, SHOW_ROLLOUT,
+    CANCEL_ROLLOUT, LIST_ROLLOUTS, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutCounts,
+    RolloutList, RolloutListQuery, RolloutState, SHOW_ROLLOUT,
 };
 use clap::Subcommand;
+use serde::Deserialize;
 
 use super::args::{LimitArgs, WatchArgs, described, parse_name};
 use super::cells::{age, cell, optional, spaced};
+use super::change::{DropArgs, EffectArgs, OverrideArgs};
+use super::change_requests::{self, ChangeRequestsCommand};
 use super::effect::{self, DRY_RUN_NOTICE, Run};
-use super::groups::FileArgs;
-use super::output::Renderers;
+use super::error::ClientError;
+use super::output::{Renderers, print_note};
 use super::table::Table;
 use super::text::{RenderOptions, agents_text, card};
-use super::{CommandContext, watch};
+use super::{CommandContext, groups, watch};
 use crate::CliError;
 
 /// The subcommands of `ampora rollouts`.
 #[derive(Debug, Subcommand)]
 pub enum RolloutsCommand {
-    /// Roll out a version to a group in stages
-    #[command(after_help = "\
-Without --stages and --plan, the rollout follows the group's standing plan or pace. A plan file may also set `start_at`.
---watch ends with the rollout, and exits with 1 unless it has succeeded.
-
-Examples:
-  ampora rollouts start prod --config edge@7 --stages 10,50,100 --soak 30m --watch
-  ampora rollouts start prod --config edge@7 --plan nightly.yaml --dry-run")]
-    Start(start::StartArgs),
-    /// List rollouts, newest first
+    /// List the open change requests, and then rollouts, newest first
     List(ListArgs),
-    /// Show the progress of a rollout and the errors of failed agents
+    /// Show the progress of a group's latest rollout, and the errors of failed agents
     #[command(after_help = "--watch ends with the rollout, and exits with 1 unless it has succeeded.")]
     Show(ShowArgs),
-    /// Make no further offers; agents that were sent the version keep it
+    /// List the revisions of a group, or show the difference between two
+    #[command(after_help = "\
+Examples:
+  ampora rollouts history prod
+  ampora rollouts history prod 7
+  ampora rollouts history prod 3 7")]
+    History(history::HistoryArgs),
+    /// Make no further offers; agents that were sent the revision keep it
     Pause(PauseArgs),
     /// Resume a paused rollout; its gates count from zero
-    Resume(IdArgs),
-    /// Return every agent that was sent the version to what it ran before
-    Rollback(RollbackArgs),
-    /// End the current stage or batch and open the next one, or start a scheduled rollout now
+    Resume(TargetArgs),
+    /// End the current stage and open the next one, or start a scheduled rollout now
     Advance(advance::AdvanceArgs),
-    /// Withdraw a rollout that has made no offer yet
-    Cancel(IdArgs),
-}
+    /// Return all agents of a group to the previous revision at once, whatever its plan
+    #[command(after_help = "\
+Without an open rollout it asks first, because a gate may just have gone back.
 
-impl RolloutsCommand {
-    /// Takes the path of the node's configuration file from `--config`. Returns `None` for `start`, where that option
-    /// names the configuration to roll out instead.
-    pub(super) fn take_config_file(&mut self) -> Option<PathBuf> {
-        match self {
-            Self::Start(_) => None,
-            Self::List(args) => args.file.config.take(),
-            Self::Pause(args) => args.file.config.take(),
-            Self::Show(ShowArgs { rollout: args, .. })
-            | Self::Resume(args)
-            | Self::Rollback(RollbackArgs { rollout: args, .. })
-            | Self::Advance(advance::AdvanceArgs { rollout: args, .. })
-            | Self::Cancel(args) => args.file.config.take(),
-        }
-    }
+Examples:
+  ampora rollouts rollback prod
+  ampora rollouts rollback prod --to-revision 5 --comment 'the new filter drops too much'
+  ampora rollouts rollback prod --to edge@3 --dry-run")]
+    Rollback(back::RollbackArgs),
+    /// Roll out a blocked revision again
+    Retry(RetryArgs),
+    #[command(flatten)]
+    Request(ChangeRequestsCommand),
+    /// The former way to withdraw a rollout that has made no offer yet
+    #[command(hide = true)]
+    Cancel(TargetArgs),
 }
 
 /// Arguments of `rollouts list`.
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
-    /// Only rollouts of this group
+    /// Only those of this group
     #[arg(long, value_parser = parse_name)]
     group: Option<String>,
     /// Only rollouts in this state
     #[arg(long, value_parser = described(RolloutState::ALL.iter().map(|state| (state.as_str(), state.description()))))]
     state: Option<String>,
+    /// Only change requests
+    #[arg(long, conflicts_with = "state")]
+    requests: bool,
+    /// With --requests: also list those that have ended
+    #[arg(long, requires = "requests")]
+    all: bool,
     #[command(flatten)]
     limit: LimitArgs,
-    #[command(flatten)]
-    file: FileArgs,
     #[command(flatten)]
     watch: WatchArgs,
 }
@@ -92,7 +94,7 @@ pub struct ListArgs {
 #[derive(Debug, clap::Args)]
 pub struct ShowArgs {
     #[command(flatten)]
-    rollout: IdArgs,
+    rollout: TargetArgs,
     #[command(flatten)]
     watch: WatchArgs,
 }
@@ -100,45 +102,95 @@ pub struct ShowArgs {
 /// Arguments of `rollouts pause`.
 #[derive(Debug, clap::Args)]
 pub struct PauseArgs {
-    /// Rollout
-    #[arg(required_unless_present = "all")]
-    id: Option<u64>,
+    /// Group, or the id of a rollout
+    #[arg(value_name = "GROUP", required_unless_present = "all", value_parser = parse_target)]
+    target: Option<Target>,
     /// Pause every open rollout
-    #[arg(long, conflicts_with = "id")]
+    #[arg(long, conflicts_with = "target")]
     all: bool,
-    #[command(flatten)]
-    file: FileArgs,
 }
 
-/// Arguments of `rollouts rollback`.
+/// Arguments of `rollouts retry`.
 #[derive(Debug, clap::Args)]
-pub struct RollbackArgs {
+pub struct RetryArgs {
+    /// Group
+    #[arg(value_parser = parse_name)]
+    group: String,
     #[command(flatten)]
-    rollout: IdArgs,
-    /// Only show the effect, with the differences in the files
-    #[arg(long)]
-    dry_run: bool,
+    drop: DropArgs,
+    #[command(flatten)]
+    effect: EffectArgs,
+    #[command(flatten)]
+    overrides: OverrideArgs,
 }
 
-/// The id of a rollout.
+/// The argument that names a rollout.
 #[derive(Debug, clap::Args)]
-pub struct IdArgs {
-    /// Rollout
-    id: u64,
-    #[command(flatten)]
-    file: FileArgs,
+pub struct TargetArgs {
+    /// Group, or the id of a rollout
+    #[arg(value_name = "GROUP", value_parser = parse_target)]
+    target: Target,
 }
 
-const LIST: Renderers<RolloutList> = Renderers {
-    text: |list, options| {
-        table(list, options).render("no rollouts: `ampora groups put GROUP --config NAME` starts one")
+/// A rollout, named by its id or by its group.
+#[derive(Clone, Debug)]
+enum Target {
+    Id(u64),
+    Group(String),
+}
+
+fn parse_target(text: &str) -> Result<Target, String> {
+    text.parse().map(Target::Id).or_else(|_| parse_name(text).map(Target::Group))
+}
+
+impl Target {
+    /// Returns the id, or that of the group's open rollout.
+    async fn open_id(&self, context: &CommandContext) -> Result<String, ClientError> {
+        let name = match self {
+            Self::Id(id) => return Ok(id.to_string()),
+            Self::Group(name) => name,
+        };
+        context.client.call(SHOW_GROUP.at([name])).await?.body.rollout.ok_or_else(|| {
+            ClientError::UnresolvedName(format!(
+                "{name} has no open rollout\nhint: `ampora rollouts history {name}` lists its revisions"
+            ))
+        })
+    }
+
+    /// Returns the id, or that of the group's newest rollout.
+    async fn latest_id(&self, context: &CommandContext) -> Result<String, ClientError> {
+        if let Self::Group(name) = self {
+            let query = RolloutListQuery { group: Some(name.clone()), ..RolloutListQuery::default() };
+            if let Some(newest) =
+                context.client.list(LIST_ROLLOUTS.call().query(&query), Some(1)).await?.body.items.pop()
+            {
+                return Ok(newest.id);
+            }
+        }
+        self.open_id(context).await
+    }
+}
+
+/// A list of rollouts, to which the command may add the open change requests.
+#[derive(Deserialize)]
+struct Listing {
+    #[serde(flatten)]
+    rollouts: RolloutList,
+    requests: Option<ChangeRequestList>,
+}
+
+const LIST: Renderers<Listing> = Renderers {
+    text: |Listing { rollouts, requests }, options| {
+        let requests = requests.as_ref().map(|list| (change_requests::LIST.text)(list, options) + "\n");
+        let empty = "no rollouts: `ampora groups put GROUP --config NAME` starts one";
+        requests.unwrap_or_default() + &table(rollouts, options).render(empty)
     },
-    names: |list| list.items.iter().map(|rollout| rollout.id.clone()).collect(),
+    names: |listing| (PAUSED.names)(&listing.rollouts),
 };
 
 const PAUSED: Renderers<RolloutList> = Renderers {
     text: |list, options| table(list, options).render("no rollout needed to be paused"),
-    names: LIST.names,
+    names: |list| list.items.iter().map(|rollout| rollout.id.clone()).collect(),
 };
 
 const DETAILS: Renderers<Rollout> = Renderers { text: details_text, names: |rollout| vec![rollout.id.clone()] };
@@ -150,30 +202,57 @@ const DRY_RUN: Renderers<Rollout> = Renderers {
 
 pub(super) async fn run(context: &CommandContext, command: RolloutsCommand) -> Result<(), CliError> {
     match command {
-        RolloutsCommand::List(args) => {
-            let query = RolloutListQuery { group: args.group, state: args.state, ..RolloutListQuery::default() };
-            let fetch = async || context.client.list(LIST_ROLLOUTS.call().query(&query), args.limit.limit).await;
-            watch::show(context, args.watch, LIST, fetch).await
-        }
-        RolloutsCommand::Start(args) => start::run(context, args).await,
-        RolloutsCommand::Show(args) => show(context, &args.rollout.id.to_string(), args.watch).await,
+        RolloutsCommand::List(args) => list(context, args).await,
+        RolloutsCommand::Show(args) => show(context, &args.rollout.target.latest_id(context).await?, args.watch).await,
+        RolloutsCommand::History(args) => history::run(context, args).await,
         RolloutsCommand::Advance(args) => advance::run(context, args).await,
-        RolloutsCommand::Cancel(args) => steer(context, args.id, CANCEL_ROLLOUT).await,
-        RolloutsCommand::Pause(args) => match args.id {
-            Some(id) => steer(context, id, PAUSE_ROLLOUT).await,
+        RolloutsCommand::Cancel(args) => steer(context, args.target, CANCEL_ROLLOUT).await,
+        RolloutsCommand::Pause(args) => match args.target {
+            Some(target) => steer(context, target, PAUSE_ROLLOUT).await,
             None => context.show(&context.client.call(PAUSE_ALL_ROLLOUTS.call()).await?, PAUSED),
         },
-        RolloutsCommand::Resume(args) => steer(context, args.id, RESUME_ROLLOUT).await,
-        RolloutsCommand::Rollback(RollbackArgs { rollout, dry_run }) => {
-            let query = RollbackQuery { dry_run: dry_run.then_some(true) };
-            let reply = context.client.call(ROLL_BACK_ROLLOUT.at([&rollout.id.to_string()]).query(&query)).await?;
-            context.show(&reply, if dry_run { DRY_RUN } else { DETAILS })
+        RolloutsCommand::Resume(args) => steer(context, args.target, RESUME_ROLLOUT).await,
+        RolloutsCommand::Rollback(args) => back::run(context, args).await,
+        RolloutsCommand::Retry(args) => {
+            let call = LIFT_QUARANTINE.at([&args.group]).query(&args.overrides.query(&args.effect));
+            let reply = context.client.call(call.body(&Lift { expected_drop: args.drop.expected_drop() })).await?;
+            groups::show_change(context, &reply, &args.effect)
         }
+        RolloutsCommand::Request(command) => change_requests::run(context, command).await,
     }
 }
 
+async fn list(context: &CommandContext, args: ListArgs) -> Result<(), CliError> {
+    let (client, limit) = (&context.client, args.limit.limit);
+    let fetch_requests = async || client.list(change_requests::list_call(args.all, args.group.clone()), limit).await;
+    if args.requests {
+        return watch::show(context, args.watch, change_requests::LIST, fetch_requests).await;
+    }
+    let is_local_table = context.output.is_human_readable() && client.region.is_none();
+    // This is no error, because the rollouts of a deleted group can still be listed.
+    if let Some(group) = args.group.as_ref().filter(|_| is_local_table)
+        && let Err(error) = client.call(SHOW_GROUP.at([group])).await
+        && let ClientError::Refused(refusal) = super::naming::with_nearest_group(context, error).await
+    {
+        print_note(&format!("warning: {}", cell(&refusal.problem.detail)));
+    }
+    let query = RolloutListQuery { group: args.group.clone(), state: args.state, ..RolloutListQuery::default() };
+    let fetch = async || {
+        let mut reply: Reply<Listing> = client.list(LIST_ROLLOUTS.call().query(&query).returning(), limit).await?;
+        if is_local_table
+            && query.state.is_none()
+            && let Some(requests) = fetch_requests().await.ok().filter(|reply| !reply.body.items.is_empty())
+        {
+            // A watch rebuilds the body from the JSON.
+            (reply.body.requests, reply.json["requests"]) = (Some(requests.body), requests.json);
+        }
+        Ok(reply)
+    };
+    watch::show(context, args.watch, LIST, fetch).await
+}
+
 /// Shows a rollout. With `--watch`, follows it to its end, and fails unless it has succeeded.
-async fn show(context: &CommandContext, id: &str, watch: WatchArgs) -> Result<(), CliError> {
+pub(super) async fn show(context: &CommandContext, id: &str, watch: WatchArgs) -> Result<(), CliError> {
     let fetch = async || context.client.call(SHOW_ROLLOUT.at([id])).await;
     if !watch.watch {
         return context.show_list(&fetch().await?, DETAILS);
@@ -182,21 +261,35 @@ async fn show(context: &CommandContext, id: &str, watch: WatchArgs) -> Result<()
     ended.as_ref().and_then(failure_text).map_or(Ok(()), |text| Err(CliError::Failed(text)))
 }
 
+/// Names the revision of a rollout, such as `prod revision 7`.
+fn title(rollout: &Rollout) -> String {
+    cell(format_args!("{} {}", rollout.group, rollout.to.short_name()))
+}
+
+/// Returns the argument by which a command finds an open rollout. A number would be read as an id.
+fn argument(group: &str, id: &str) -> String {
+    cell(if group.parse::<u64>().is_ok() { id } else { group })
+}
+
 /// Says how an ended rollout fell short, or returns `None` if it has succeeded.
 fn failure_text(rollout: &Rollout) -> Option<String> {
     let stranded = stranded_text(&rollout.counts).map(|text| format!(": {text}")).unwrap_or_default();
-    let text = format!("rollout {} ended as {}{stranded}", cell(&rollout.id), spaced(&rollout.state));
+    let text = format!("the rollout of {} ended as {}{stranded}", title(rollout), spaced(&rollout.state));
     (rollout.state != RolloutState::Succeeded).then_some(text)
 }
 
-async fn steer(context: &CommandContext, id: u64, endpoint: Endpoint<1, Rollout, (), ()>) -> Result<(), CliError> {
-    context.show(&context.client.call(endpoint.at([&id.to_string()])).await?, DETAILS)
+async fn steer(
+    context: &CommandContext,
+    target: Target,
+    endpoint: Endpoint<1, Rollout, (), ()>,
+) -> Result<(), CliError> {
+    context.show(&context.client.call(endpoint.at([&target.open_id(context).await?])).await?, DETAILS)
 }
 
 /// Returns the line that names the command which follows a rollout. `region` is its cluster, if that is another one.
-pub(super) fn follow_hint(id: &str, region: Option<&str>) -> String {
+pub(super) fn follow_hint(group: &str, id: &str, region: Option<&str>) -> String {
     let region = region.map(|region| format!(" --region {}", cell(region))).unwrap_or_default();
-    format!("follow it with: ampora rollouts show {}{region} --watch\n", cell(id))
+    format!("follow it with: ampora rollouts show {}{region} --watch\n", argument(group, id))
 }
 
 /// Names the command that lists the agents on which a rollout failed.
@@ -214,10 +307,10 @@ fn stranded_text(counts: &RolloutCounts) -> Option<String> {
     (counts.stranded > 0).then(|| format!("{agents} could not return to an earlier configuration"))
 }
 
-/// Returns the lines that count the agents. Only `confirmed` is shown if it is zero.
+/// Returns the lines that count the agents. Only the first is shown if it is zero.
 fn count_lines(counts: &RolloutCounts) -> Vec<(&'static str, String)> {
     let agents = |count: u32| agents_text(count as usize);
-    let mut lines = vec![("confirmed", format!("{} of {}", counts.confirmed, agents(counts.agents)))];
+    let mut lines = vec![("up to date", format!("{} of {}", counts.confirmed, agents(counts.agents)))];
     match (failed_count(counts), counts.unhealthy) {
         (0, _) => {}
         (failed, 0) => lines.push(("failed", agents(failed))),
@@ -233,26 +326,26 @@ fn table<'a>(list: &'a RolloutList, options: &RenderOptions) -> Table<'a, Rollou
         .regions(list.incomplete.as_deref(), |rollout| rollout.region.as_ref())
         .column("ID", |rollout| &rollout.id)
         .column("GROUP", |rollout| &rollout.group)
-        .column("VERSION", |rollout| &rollout.to)
+        .column("REVISION", |rollout| groups::revision_cell(&rollout.to))
         .column("STATE", |rollout| spaced(&rollout.state))
-        .column("CONFIRMED", |rollout| format!("{} of {}", rollout.counts.confirmed, rollout.counts.agents))
+        .column("UP TO DATE", |rollout| format!("{} of {}", rollout.counts.confirmed, rollout.counts.agents))
         .column("FAILED", |rollout| failed_count(&rollout.counts))
         .column("STARTED", |rollout| age(&rollout.started_at, options.now))
         .wide("BY", |rollout| &rollout.started_by)
-        .wide("FROM", |rollout| optional(rollout.from.as_ref()))
+        .wide("FROM", |rollout| optional(rollout.from.as_ref().map(GroupVersion::short_name)))
         .wide("PLAN", |rollout| &rollout.plan)
         .wide("ENDED", |rollout| optional(rollout.ended_at.as_ref().map(|at| age(at, options.now))))
 }
 
 fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
     let mut lines = vec![
-        ("rollout", cell(&rollout.id)),
-        ("group", cell(&rollout.group)),
-        ("version", cell(&rollout.to)),
-        ("before", optional(rollout.from.as_ref())),
+        ("rollout", cell(format_args!("{} {}", rollout.group, rollout.to.full_name()))),
+        ("id", cell(&rollout.id)),
+        ("before", optional(rollout.from.as_ref().map(GroupVersion::full_name))),
         ("plan", cell(&rollout.plan)),
         ("state", spaced(&rollout.state)),
     ];
+    lines.extend(rollout.comment.as_ref().map(|comment| ("comment", cell(comment))));
     lines.extend(rollout.renewed_secrets.iter().map(|secret| ("new value of", cell(secret))));
     lines.extend(rollout.region.as_ref().map(|region| ("cluster", cell(region))));
     lines.extend(rollout.reason.as_ref().map(|reason| ("reason", cell(reason))));
@@ -265,8 +358,9 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
     // The ids of another cluster mean nothing to this cluster.
     if rollout.region.is_none() {
         let failed = (failed_count(&rollout.counts) > 0).then(|| failed_agents_hint(&rollout.id));
-        let again = (!rollout.stopped_teams.is_empty())
-            .then(|| format!("`ampora groups lift {}` offers the version to all teams again", cell(&rollout.group)));
+        let again = (!rollout.stopped_teams.is_empty()).then(|| {
+            format!("`ampora rollouts retry {}` offers the revision to all teams again", cell(&rollout.group))
+        });
         lines.extend(failed.into_iter().chain(again).chain(data::hints(rollout)).map(|hint| ("hint", hint)));
     }
     let failures = Table::new(&rollout.failures, options)

@@ -1,7 +1,9 @@
-//! `ampora status`: an overview of a node's readiness, its cluster and the agents.
+//! `ampora status`: the incidents, a node's readiness, its cluster and the groups.
 
 use ampora_api_types::client::Reply;
 use ampora_api_types::cluster::{AgentCounts, Cluster, SHOW_CLUSTER};
+use ampora_api_types::groups::{Group, LIST_GROUPS};
+use ampora_api_types::incidents::{Incident, IncidentKind};
 use ampora_api_types::probes::{HealthReport, HealthStatus, READY, Subsystems};
 use ampora_api_types::problem::Code;
 use ampora_api_types::summary::{Concern, ConcernCode, SHOW_SUMMARY};
@@ -13,14 +15,17 @@ use super::error::ClientError;
 use super::output::Renderers;
 use super::regions::scope::SUMMARY;
 use super::text::{RenderOptions, card, counted};
-use super::{CommandContext, cluster, watch};
+use super::{CommandContext, cluster, groups, watch};
 use crate::CliError;
 
 /// Maximum number of unreachable nodes listed.
 const UNREACHABLE_LISTED_MAX: usize = 7;
 
-/// The answers of `/health/ready` and `/cluster`, and the losses of data and stopped changes in `/summary`.
-#[derive(Clone, Serialize, Deserialize)]
+/// Maximum number of groups listed.
+const GROUPS_LISTED_MAX: u32 = 30;
+
+/// The answers of `/health/ready` and `/cluster`, the problems in `/summary`, and the first groups.
+#[derive(Clone, Default, Serialize, Deserialize)]
 struct Status {
     url: String,
     ready: Option<HealthReport>,
@@ -29,13 +34,13 @@ struct Status {
     cluster_error: Option<String>,
     /// One sentence for each place where data is lost.
     data_loss: Vec<String>,
-    /// One sentence for each other problem that `cluster` does not show.
+    /// One sentence for each other problem.
     concerns: Vec<String>,
+    /// The open incidents. Their sentences are also in one of the two fields above.
+    incidents: Vec<Incident>,
+    groups: Vec<Group>,
+    has_more_groups: bool,
 }
-
-/// The problems that [`attention_lines`] derives from the cluster's counts.
-const SHOWN_BY_CLUSTER: [ConcernCode; 4] =
-    [ConcernCode::NodeDown, ConcernCode::Unhealthy, ConcernCode::Silent, ConcernCode::ConfigFailed];
 
 const STATUS: Renderers<Status> = Renderers { text: status_text, names: |status| vec![cell(&status.url)] };
 
@@ -72,17 +77,33 @@ async fn fetch_status(context: &CommandContext) -> Result<(Reply<Status>, bool),
         Err(error) => return Err(error),
     };
     let concerns = if may_read { fetch_concerns(context).await } else { Vec::new() };
-    let concerns =
-        concerns.into_iter().filter(|concern| cluster.is_none() || !SHOWN_BY_CLUSTER.contains(&concern.code));
-    let (data_loss, concerns): (Vec<_>, _) = concerns.partition(|concern| concern.code == ConcernCode::DataLoss);
-    let [data_loss, concerns] = [data_loss, concerns].map(|all| all.into_iter().map(|concern| concern.text).collect());
+    let incidents = concerns.iter().filter_map(|concern| concern.incident.clone()).collect();
+    let list = if may_read { client.list(LIST_GROUPS.call(), Some(GROUPS_LISTED_MAX)).await.ok() } else { None };
+    let (groups, has_more_groups) =
+        list.map(|list| (list.body.items, list.body.r#continue.is_some())).unwrap_or_default();
+    let (data_loss, concerns): (Vec<_>, _) =
+        concerns.into_iter().partition(|concern| concern.code == ConcernCode::DataLoss);
+    let [data_loss, concerns] = [data_loss, concerns].map(|all| all.into_iter().map(text_of).collect());
     let (ready, ready_json) = health.map(|reply| (reply.body, reply.json)).unzip();
     let (cluster, cluster_json) = cluster.map(|reply| (reply.body, reply.json)).unzip();
-    let mut status =
-        Reply::from(Status { url: client.base_url().to_owned(), ready, cluster, cluster_error, data_loss, concerns });
+    let mut status = Reply::from(Status {
+        url: client.base_url().to_owned(),
+        ready,
+        cluster,
+        cluster_error,
+        data_loss,
+        concerns,
+        incidents,
+        groups,
+        has_more_groups,
+    });
     // The JSON output also has the fields that this version does not know.
     (status.json["ready"], status.json["cluster"]) = (ready_json.into(), cluster_json.into());
     Ok((status, is_ready))
+}
+
+fn text_of(concern: Concern) -> String {
+    concern.incident.map_or(concern.text, |incident| incident.text)
 }
 
 /// Returns the problems of the fleet. A failure is not an error, because the status is needed most when calls fail.
@@ -90,18 +111,34 @@ async fn fetch_concerns(context: &CommandContext) -> Vec<Concern> {
     context.client.call(SHOW_SUMMARY.call()).await.map(|reply| reply.body.attention).unwrap_or_default()
 }
 
-fn status_text(status: &Status, _: &RenderOptions) -> String {
+fn status_text(status: &Status, options: &RenderOptions) -> String {
+    let more = if status.has_more_groups { "there are more: `ampora groups list` shows all groups\n" } else { "" };
+    let lines = [problem_lines(status), node_lines(status)].concat();
+    card(&lines) + &groups::overview(&status.groups, options) + more
+}
+
+/// Returns one line for each incident, and then for everything else that needs an operator.
+fn problem_lines(status: &Status) -> Vec<(&'static str, String)> {
+    let incidents = || status.incidents.iter();
+    let mut lines: Vec<_> = incidents().map(|incident| ("incident", cell(&incident.text))).collect();
+    // A node that does not answer is no incident at first, and cannot become one without a quorum.
+    let nodes = status.cluster.iter().filter(|_| incidents().all(|incident| incident.kind != IncidentKind::NodeDown));
+    let unreachable = nodes.flat_map(|it| &it.nodes).filter(|node| !node.live).take(UNREACHABLE_LISTED_MAX);
+    lines.extend(
+        unreachable.map(|node| ("attention", format!("node {} ({}) does not answer", node.id, cell(&node.name)))),
+    );
+    let others = status.data_loss.iter().chain(&status.concerns).filter(|text| incidents().all(|it| it.text != **text));
+    lines.extend(others.map(|text| ("attention", cell(text))));
+    lines
+}
+
+fn node_lines(status: &Status) -> Vec<(&'static str, String)> {
     let no_report = || "unknown: `/health/ready` returned no report".to_owned();
     let mut lines =
         vec![("node", cell(&status.url)), ("status", status.ready.as_ref().map_or_else(no_report, health_text))];
     lines.extend(status.cluster_error.as_ref().map(|error| ("cluster", format!("not known: {error}"))));
-    let mut attention = status.cluster.as_ref().map(attention_lines).unwrap_or_default();
-    attention.extend(status.data_loss.iter().chain(&status.concerns).map(cell));
-    if !attention.is_empty() {
-        lines.push(("attention", attention.join("\n")));
-    }
     let Some(cluster) = &status.cluster else {
-        return card(&lines);
+        return lines;
     };
     let live_count = cluster.nodes.iter().filter(|node| node.live).count();
     let own_node = cluster.nodes.iter().find(|node| node.id == cluster.node_id);
@@ -112,7 +149,7 @@ fn status_text(status: &Status, _: &RenderOptions) -> String {
         ("nodes", format!("{live_count} of {} live", cluster.nodes.len())),
         ("agents", agents_text(cluster)),
     ]);
-    card(&lines)
+    lines
 }
 
 /// Formats the number of agents in total and by state.
@@ -129,25 +166,6 @@ fn agents_text(cluster: &Cluster) -> String {
     let states = states.iter().filter(|(count, _)| *count > 0).map(|(count, label)| format!("{count} {label}"));
     let states: Vec<String> = states.collect();
     if states.is_empty() { total } else { format!("{total}: {}", states.join(", ")) }
-}
-
-/// Returns one line for each problem that needs an operator's attention.
-fn attention_lines(cluster: &Cluster) -> Vec<String> {
-    let unreachable = cluster.nodes.iter().filter(|node| !node.live).take(UNREACHABLE_LISTED_MAX);
-    let mut lines: Vec<String> =
-        unreachable.map(|node| format!("node {} ({}) does not answer", node.id, cell(&node.name))).collect();
-    let AgentCounts { healthy, unhealthy, unknown, stale, config_failed, .. } = cluster.agents_by_state;
-    if cluster.agents > 0 && [healthy, unhealthy, unknown] == [0; 3] {
-        lines.push("no agent is connected".to_owned());
-    }
-    for (count, singular, plural) in [
-        (unhealthy, "agent is unhealthy", "agents are unhealthy"),
-        (stale, "agent is silent", "agents are silent"),
-        (config_failed, "agent failed to apply its configuration", "agents failed to apply their configuration"),
-    ] {
-        lines.extend((count > 0).then(|| counted(count as u64, singular, plural)));
-    }
-    lines
 }
 
 /// Formats the overall status, followed by each part of the node that is not `ok` or reports a reason.
@@ -183,14 +201,7 @@ mod tests {
         let cluster_error = cluster.as_ref().err().map(ToString::to_string);
         rendered(
             STATUS,
-            &Status {
-                url: "http://h".to_owned(),
-                ready,
-                cluster: cluster.ok(),
-                cluster_error,
-                data_loss: Vec::new(),
-                concerns: Vec::new(),
-            },
+            &Status { url: "http://h".to_owned(), ready, cluster: cluster.ok(), cluster_error, ..Status::default() },
         )
     }
 
@@ -203,20 +214,22 @@ mod tests {
     }
 
     #[test]
-    fn healthy_fleet_needs_no_attention() {
-        let lines = |agents_by_state| attention_lines(&Cluster { agents: 1, agents_by_state, ..cluster_of(&[true]) });
-        assert!(lines(AgentCounts { healthy: 1, ..AgentCounts::default() }).is_empty());
-        assert_eq!(lines(AgentCounts { disconnected: 1, ..AgentCounts::default() }), ["no agent is connected"]);
-    }
-
-    #[test]
-    fn lost_data_needs_attention() {
-        let (cluster, data_loss) = (Some(cluster_of(&[true])), vec!["2 agents lose logs.".to_owned()]);
-        let text = rendered(
-            STATUS,
-            &Status { url: String::new(), ready: None, cluster, cluster_error: None, data_loss, concerns: Vec::new() },
-        );
-        assert!(text.contains("attention  2 agents lose logs.\n"), "{text}");
+    fn each_incident_is_shown_once_and_before_the_groups() {
+        let incident = |kind: &str, text: &str| {
+            let incident = serde_json::json!({"id": "1", "kind": kind, "severity": "error", "groups": [], "text": text,
+                "title": "", "detail": "", "figure": "", "baseline": "", "agents": 2, "signals": [], "since": ""});
+            serde_json::from_value(incident).unwrap()
+        };
+        let status = Status {
+            cluster: Some(cluster_of(&[true, false])),
+            incidents: vec![incident("data_loss", "prod loses logs."), incident("node_down", "Node 2 is down.")],
+            data_loss: vec!["prod loses logs.".to_owned()],
+            concerns: vec!["Node 2 is down.".to_owned(), "A backup is overdue.".to_owned()],
+            groups: vec![groups::tests::rolling_out()],
+            has_more_groups: true,
+            ..Status::default()
+        };
+        insta::assert_snapshot!(rendered(STATUS, &status));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `ampora teams`: manages the teams that share a fleet.
+//! `ampora admin teams`: manages the teams that share a fleet.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::table::Table;
 use super::text::card;
 use crate::CliError;
 
-/// The subcommands of `ampora teams`.
+/// The subcommands of `ampora admin teams`.
 #[derive(Debug, Subcommand)]
 pub enum TeamsCommand {
     /// List teams and their numbers of agents
@@ -21,9 +21,9 @@ pub enum TeamsCommand {
     /// Create a team, or change its description
     #[command(after_help = "\
 Examples:
-  ampora teams put pay --description Payments
-  ampora tokens create pay-admin --role admin --team pay
-  ampora enrollment create pay-hosts --team pay")]
+  ampora admin teams put pay --description Payments
+  ampora admin tokens create pay-admin --role admin --team pay
+  ampora admin enrollment create pay-hosts --team pay")]
     Put {
         /// Team; created if it does not exist
         #[arg(value_parser = parse_name)]
@@ -65,7 +65,7 @@ const LIST: Renderers<TeamList> = Renderers {
             .column("CREATED", |team| age(&team.created_at, options.now))
             .wide("BY", |team| &team.created_by)
             .column("DESCRIPTION", |team| &team.description)
-            .render("there are no teams: create one with `ampora teams put NAME`")
+            .render("there are no teams: create one with `ampora admin teams put NAME`")
     },
     names: |list| list.items.iter().map(|team| cell(&team.name)).collect(),
 };

@@ -42,6 +42,9 @@ pub(super) fn agent(uid: u128, name: &str) -> Agent {
         custom_capabilities_truncated: false,
         health: None,
         config: AgentConfig {
+            state: None,
+            revision_number: None,
+            revision_summary: None,
             desired_hash: None,
             desired: None,
             withheld: None,

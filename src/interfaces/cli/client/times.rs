@@ -47,20 +47,51 @@ pub(super) fn parse_time(text: &str) -> Result<String, String> {
     time_relative_to(text, SystemClock.wall_time())
 }
 
-/// Converts an age, a UTC date with an optional time, or an RFC 3339 timestamp to RFC 3339.
+/// Like [`resolve_time`], with an error that names the nearest valid time.
 fn time_relative_to(text: &str, now: WallTime) -> Result<String, String> {
-    let invalid = || {
-        "expected an age (15m, 24h, 7d), a date in UTC (2026-12-17, 2026-12-17T10:00), or RFC \
-         3339 (2026-12-17T10:00:00+01:00)"
-            .to_owned()
-    };
+    resolve_time(text, now).ok_or_else(|| {
+        let nearest = nearest_time(text).map(|time| format!("; the nearest valid time is {time}")).unwrap_or_default();
+        format!(
+            "expected an age (15m, 24h, 7d), a time or date in UTC (03:12, 2026-12-17, 2026-12-17T10:00), or RFC \
+             3339 (2026-12-17T10:00:00+01:00){nearest}"
+        )
+    })
+}
+
+/// Makes a valid time of the numbers in a text, by moving each into its range.
+fn nearest_time(text: &str) -> Option<String> {
+    let numbers: Vec<u32> = text.split(|c: char| !c.is_ascii_digit()).filter_map(|it| it.parse().ok()).collect();
+    let clock = |hour: u32, minute: u32| format!("{:02}:{:02}", hour.min(23), minute.min(59));
+    match numbers[..] {
+        [year @ 1970..=9999, month, day, ref time @ ..] | [day, month, year @ 1970..=9999, ref time @ ..] => {
+            let time = time.first().map(|&hour| format!("T{}", clock(hour, time.get(1).copied().unwrap_or(0))));
+            let mut dates =
+                (1..=day.clamp(1, 31)).rev().map(|day| format!("{year}-{:02}-{day:02}", month.clamp(1, 12)));
+            Some(dates.find(|date| resolve_time(date, WallTime::ZERO).is_some())? + &time.unwrap_or_default())
+        }
+        [hour, minute, ..] if text.contains(':') => Some(clock(hour, minute)),
+        [count @ 1..=999] => {
+            let unit = text.to_lowercase().chars().find(|c| UNITS.iter().any(|(unit, _)| unit == c));
+            Some(format!("{count}{}", unit.unwrap_or('h')))
+        }
+        _ => None,
+    }
+}
+
+/// Converts an age, a UTC date or time or both, or an RFC 3339 timestamp to RFC 3339. A time without a date is the
+/// latest one that is not in the future.
+fn resolve_time(text: &str, now: WallTime) -> Option<String> {
     if parse_rfc3339(text).is_some() {
-        return Ok(text.to_owned());
+        return Some(text.to_owned());
     }
     // A bare number is ambiguous: it could be seconds or a year.
     let age_seconds = parse_duration(text).filter(|_| text.parse::<u64>().is_err());
     if let Some(seconds) = age_seconds {
-        return Ok(rfc3339(now - seconds.saturating_mul(1000)));
+        return Some(rfc3339(now - seconds.saturating_mul(1000)));
+    }
+    if text.len() <= "03:12:00".len() && text.contains(':') {
+        let today = parse_rfc3339(&resolve_time(&format!("{}T{text}", rfc3339(now).get(..10)?), now)?)?;
+        return Some(rfc3339(if today > now { today - 86_400_000 } else { today }));
     }
     let text = text.replacen(' ', "T", 1);
     // The length shows whether the text ends after the date, the minutes or the seconds.
@@ -68,9 +99,9 @@ fn time_relative_to(text: &str, now: WallTime) -> Result<String, String> {
         10 => format!("{text}T00:00:00Z"),
         16 => format!("{text}:00Z"),
         19 => format!("{text}Z"),
-        _ => return Err(invalid()),
+        _ => return None,
     };
-    parse_rfc3339(&timestamp).map(|_| timestamp).ok_or_else(invalid)
+    parse_rfc3339(&timestamp).map(|_| timestamp)
 }
 
 #[cfg(test)]
@@ -115,10 +146,27 @@ mod tests {
     }
 
     #[test]
+    fn an_invalid_time_names_the_nearest_valid_one() {
+        for (text, nearest) in [
+            ("2026-02-30", "2026-02-28"),
+            ("2026-13-01T25:00", "2026-12-01T23:00"),
+            ("17.12.2026", "2026-12-17"),
+            ("3:12", "03:12"),
+            ("24", "24h"),
+            ("3 days", "3d"),
+        ] {
+            let error = time_relative_to(text, WallTime::ZERO).unwrap_err();
+            assert!(error.ends_with(&format!("the nearest valid time is {nearest}")), "{text}: {error}");
+        }
+    }
+
+    #[test]
     fn times_are_ages_dates_or_rfc_3339() {
         let now = parse_rfc3339("2026-12-18T10:00:00Z").unwrap();
         for (text, expected) in [
             ("24h", "2026-12-17T10:00:00.000Z"),
+            ("03:12", "2026-12-18T03:12:00.000Z"),
+            ("23:59:30", "2026-12-17T23:59:30.000Z"),
             ("1d12h", "2026-12-16T22:00:00.000Z"),
             ("2026-12-17", "2026-12-17T00:00:00Z"),
             ("2026-12-17T10:00", "2026-12-17T10:00:00Z"),

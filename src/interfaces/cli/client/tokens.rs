@@ -1,4 +1,4 @@
-//! `ampora tokens`: manages API tokens. A secret is printed only when its token is created.
+//! `ampora admin tokens`: manages API tokens. A secret is printed only when its token is created.
 
 use ampora_api_types::endpoint::Request;
 use ampora_api_types::tokens::{CREATE_TOKEN, DELETE_TOKEN, LIST_TOKENS, NewToken, Role, Token, TokenList};
@@ -16,7 +16,7 @@ use super::text::card;
 use super::times::parse_seconds;
 use crate::CliError;
 
-/// The subcommands of `ampora tokens`.
+/// The subcommands of `ampora admin tokens`.
 #[derive(Debug, Subcommand)]
 pub enum TokensCommand {
     /// List tokens; the secrets are not kept and cannot be shown
@@ -24,8 +24,8 @@ pub enum TokensCommand {
     /// Create a token; its secret is shown only once
     #[command(after_help = "\
 Examples:
-  ampora tokens create grafana --role viewer --no-owner
-  ampora tokens create laptop --role operator --owner ada@example.com --ttl 24h -o json")]
+  ampora admin tokens create grafana --role viewer --no-owner
+  ampora admin tokens create laptop --role operator --owner ada@example.com --ttl 24h -o json")]
     Create(CreateArgs),
     /// Revoke a token: the next request with it is refused
     Revoke {

@@ -1,9 +1,9 @@
 //! Tests that every command uses, refuses or warns of the options that it accepts.
 
-use clap::FromArgMatches;
+use clap::{CommandFactory, FromArgMatches};
 
 use super::*;
-use crate::args::{self, Cli};
+use crate::args::Cli;
 use crate::tests::process_with;
 use crate::{CliError, Server, Sources, StderrInfo};
 
@@ -44,10 +44,10 @@ fn required(words: &[String], command: &Command) -> Vec<String> {
     };
     // The parser does not tell what these need, because they have a choice.
     let chosen = match words.join(" ").as_str() {
-        "agents restart" | "agents push" | "agents message" | "check collector" | "rollouts pause" => "1",
+        "agents restart" | "agents push" | "agents message" | "configs check" | "rollouts pause" => "1",
         "secrets put" => "1",
         "cluster recover" => "--dry-run",
-        "enrollment rules put" => "--authorities=a --pattern=a",
+        "admin enrollment rules put" => "--authorities=a --pattern=a",
         _ => "",
     };
     let arguments = command.get_arguments().filter(|arg| arg.is_required_set()).map(word);
@@ -55,7 +55,7 @@ fn required(words: &[String], command: &Command) -> Vec<String> {
 }
 
 fn warned(line: &str) -> Vec<String> {
-    let mut root = args::command();
+    let mut root = Cli::command();
     let matches = root.try_get_matches_from_mut(line.split_whitespace()).unwrap_or_else(|it| panic!("{line}: {it}"));
     find(&root, &matches).into_iter().map(|(option, _)| option).collect()
 }
@@ -63,7 +63,7 @@ fn warned(line: &str) -> Vec<String> {
 /// A command that looks at one of these values must fail, so one that goes on has ignored it.
 #[test]
 fn no_command_ignores_an_option_that_all_commands_accept() {
-    let mut root = args::command();
+    let mut root = Cli::command();
     root.build();
     let leaves = leaves(&root, &[]);
     assert!(leaves.len() > 100);
@@ -75,7 +75,7 @@ fn no_command_ignores_an_option_that_all_commands_accept() {
             root.try_get_matches_from_mut(line.split_whitespace()).unwrap_or_else(|it| panic!("{line}: {it}"));
         // These take any name for a new directory or context, or need a context first.
         let is_exempt = match words.join(" ").as_str() {
-            "serve" | "check config" | "backup restore" | "cluster recover" => name == "--data-dir",
+            "serve" | "cluster backup restore" | "cluster recover" => name == "--data-dir",
             "login" => name == "--token",
             _ => false,
         };
@@ -91,7 +91,7 @@ fn no_command_ignores_an_option_that_all_commands_accept() {
 
 #[test]
 fn every_rule_names_a_command_and_its_options() {
-    let mut root = args::command();
+    let mut root = Cli::command();
     root.build();
     for (words, ids, when, _) in RULES {
         let command = words.split(' ').fold(&root, |command, word| command.find_subcommand(word).expect(words));
@@ -109,17 +109,17 @@ fn every_rule_names_a_command_and_its_options() {
 #[test]
 fn an_option_is_named_only_where_it_has_no_effect() {
     for (line, expected) in [
-        ("backup restore a --url=b --data-dir=c", "--url"),
-        ("backup save a --token=b -o json", ""),
-        ("backup save - --offline --token=b -o json", "--token, --output"),
+        ("cluster backup restore a --url=b --data-dir=c", "--url"),
+        ("cluster backup save a --token=b -o json", ""),
+        ("cluster backup save - --offline --token=b -o json", "--token, --output"),
         ("enroll --unit-dir=a", "--unit-dir"),
         ("enroll --unit-dir=a --install", ""),
-        ("enrollment list", ""),
-        ("simulate agents --in-flight=2", "--in-flight"),
-        ("simulate agents --in-flight=2 --profile=flat-out", ""),
+        ("admin enrollment list", ""),
+        ("agents simulate --in-flight=2", "--in-flight"),
+        ("agents simulate --in-flight=2 --profile=flat-out", ""),
         ("groups put a --var=a=1 --var=b=1 --var=a=2 --var=b=1", "--var a"),
         ("groups put a --expect-drop=logs=1,logs=2 --set=a=1 --set=a=2", "--expect-drop logs"),
-        ("enrollment rules put a --issuer=b --audience=c --identity=d --claim=e=1 --claim=e=2", "--claim e"),
+        ("admin enrollment rules put a --issuer=b --audience=c --identity=d --claim=e=1 --claim=e=2", "--claim e"),
         ("agents label a b=1 b- c=1", "the argument b"),
     ] {
         assert_eq!(warned(&format!("ampora {line}")).join(", "), expected, "{line}");

@@ -47,7 +47,7 @@ const CREATED: Renderers<CreatedVersion> = Renderers {
         format!(
             "adopted as {version}\n\
              review it with: ampora configs show {version}\n\
-             assign it with: ampora groups put GROUP --config {version} --telemetry on\n"
+             assign it with: ampora groups put GROUP --config {version} --observe flow\n"
         )
     },
     names: |created| vec![version_text(created)],

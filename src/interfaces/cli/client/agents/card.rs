@@ -1,6 +1,6 @@
 //! The detail view of one agent: identity, health, configuration, data and troubleshooting hints.
 
-use ampora_api_types::agents::{Agent, AgentConfig, AgentHealth, AgentPackages, ConfigCondition};
+use ampora_api_types::agents::{Agent, AgentConfig, AgentHealth, AgentPackages, ConfigCondition, DesiredVersion};
 use serde::Deserialize;
 
 use super::{credential, list, manage};
@@ -72,20 +72,27 @@ fn health_lines(health: Option<&AgentHealth>, options: &RenderOptions) -> CardLi
 fn config_lines(config: &AgentConfig, options: &RenderOptions) -> CardLines {
     let [desired_hash, reported, effective] = [&config.desired_hash, &config.reported_hash, &config.effective_hash]
         .map(|hash| optional(hash.as_deref().map(|hash| if options.is_wide { cell(hash) } else { short_hash(hash) })));
-    let desired = match list::desired_text(config) {
+    let desired = match config.desired.as_ref().map(files_text) {
         None if config.why == ConfigCondition::Unmanaged.into() => "nothing is assigned".to_owned(),
         None => "none yet: the agent keeps what it runs".to_owned(),
         Some(version) => format!("{version}, hash {desired_hash}"),
     };
     let drift_suffix = if config.drifted { ", drifted" } else { "" };
-    let mut lines = vec![
-        ("desired config", desired),
-        ("config status", format!("{}{drift_suffix}", list::config_status_text(config))),
-        ("reported", format!("hash {reported}, effective {effective}")),
-    ];
+    let mut lines = vec![("config", format!("{}{drift_suffix}", list::config_state_text(config)))];
+    let revision = config.revision_number.zip(config.revision_summary.as_ref());
+    lines.extend(revision.map(|(number, summary)| ("revision", format!("{number}: {}", cell(summary)))));
+    lines.push(("desired config", desired));
+    lines.extend(config.withheld.as_ref().map(|withheld| ("withheld", files_text(withheld))));
+    lines.push(("reported", format!("hash {reported}, effective {effective}")));
     lines.extend(multiline_text(&config.error).map(|error| ("config error", error)));
     lines.extend(unless_empty(&config.hint).map(|hint| ("what to do", hint)));
     lines
+}
+
+/// Formats a version and its parts.
+fn files_text(DesiredVersion { name, version, parts }: &DesiredVersion) -> String {
+    let parts = if parts.is_empty() { String::new() } else { format!(" with {}", parts.join(", ")) };
+    cell(format_args!("{name}@{version}{parts}"))
 }
 
 /// Lists the keys of the labels that did not fit into the agent's record.
@@ -120,6 +127,8 @@ mod tests {
             status: ConfigStatus::Failed.into(),
             error: "no such receiver".into(),
             drifted: true,
+            revision_number: Some(7),
+            revision_summary: Some("added part cut".into()),
             why: ConfigCondition::Failed.into(),
             hint: "assign a corrected version".into(),
             ..agent.config

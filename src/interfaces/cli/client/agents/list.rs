@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ampora_api_types::OrOther;
-use ampora_api_types::agents::{Agent, AgentConfig, ConfigCondition, DesiredVersion, FullAgentList};
+use ampora_api_types::agents::{Agent, AgentConfig, ConfigCondition, ConfigState, FullAgentList};
 use ampora_api_types::flow::FlowState;
 use serde::Deserialize;
 use uuid::Uuid;
@@ -39,7 +39,7 @@ fn table_text(Listing { agents, flow, hint }: &Listing, options: &RenderOptions)
         .column("VERSION", |agent| &agent.agent_version)
         .column("STATE", |agent| &agent.state)
         .column("HEALTH", |agent| optional(agent.health.as_ref().map(|health| health_text(health.healthy))))
-        .column("CONFIG", |agent| config_status_text(&agent.config))
+        .column("CONFIG", |agent| config_state_text(&agent.config))
         .column("FLOW", |agent| optional(flow.get(&agent.instance_uid).map(spaced)))
         .column("GROUP", |agent| optional(agent.group.as_ref()))
         .column("LAST SEEN", |agent| last_seen_text(agent, options))
@@ -56,51 +56,37 @@ pub(super) fn health_text(is_healthy: bool) -> &'static str {
     if is_healthy { "healthy" } else { "unhealthy" }
 }
 
-/// Formats the version that an agent should run as `NAME@V`.
-pub(super) fn desired_text(config: &AgentConfig) -> Option<String> {
-    config.desired.as_ref().map(cell)
+/// Formats the revision that an agent should run, or its version if the node does not number revisions.
+fn desired_text(config: &AgentConfig) -> Option<String> {
+    config.revision_number.map(|number| format!("revision {number}")).or_else(|| config.desired.as_ref().map(cell))
 }
 
-/// Formats the configuration status, followed by the reason why the agent is not up to date, if that adds information.
-pub(super) fn config_status_text(config: &AgentConfig) -> String {
-    let status = cell(&config.status);
-    if let Some(withheld) = &config.withheld {
-        return format!("{status} ({})", withheld_text(config, withheld));
-    }
-    match &config.why {
-        OrOther::Known(ConfigCondition::Current | ConfigCondition::Unmanaged) => status,
-        // The quarantined version is not withheld, because the agent has it.
-        OrOther::Known(ConfigCondition::Quarantined) => format!("{status} (stranded on a quarantined version)"),
-        why @ (OrOther::Known(_) | OrOther::Other(_)) => {
-            if cell(why) == status {
-                status
-            } else {
-                format!("{status} ({})", spaced(why))
-            }
-        }
-    }
-}
-
-/// Formats the version that an agent keeps and the update that it is not offered, such as `edge@3, update to 4 blocked`.
-/// The word "quarantined" is avoided, because it would seem to describe the agent or its good version.
-fn withheld_text(config: &AgentConfig, withheld: &DesiredVersion) -> String {
-    if let OrOther::Known(why @ (ConfigCondition::Applying | ConfigCondition::Offline | ConfigCondition::Diverged)) =
-        &config.why
-        && let Some(desired) = desired_text(config)
-    {
-        // These conditions concern the desired version, and do not tell why the update is withheld.
-        let why = if cell(why) == cell(&config.status) { String::new() } else { format!("{why}, ") };
-        return format!("{why}{desired} instead of {}", cell(withheld));
-    }
-    let update = match config.desired.as_ref().filter(|it| it.name == withheld.name && it.parts == withheld.parts) {
-        Some(desired) if desired.version == withheld.version => "update of its settings".to_owned(),
-        Some(_) => format!("update to {}", withheld.version),
-        None => format!("update to {}", cell(withheld)),
+/// Formats the state of an agent's configuration, followed by its reason.
+pub(super) fn config_state_text(config: &AgentConfig) -> String {
+    let OrOther::Known(why) = config.why else {
+        return format!("{}: {}", optional(config.state.as_ref().map(spaced)), spaced(&config.why));
     };
-    let is_blocked = config.why == ConfigCondition::Quarantined.into();
-    let obstacle = if is_blocked { "blocked".to_owned() } else { spaced(&config.why) };
-    let kept = desired_text(config).map(|desired| format!("{desired}, ")).unwrap_or_default();
-    format!("{kept}{update} {obstacle}")
+    // A blocked revision that is not withheld is one that the agent has.
+    let is_stranded = why == ConfigCondition::Quarantined && config.withheld.is_none();
+    // A node of version 0.3.0 sends no state.
+    let state = config.state.unwrap_or_else(|| why.state(is_stranded));
+    let reason = match why {
+        _ if is_stranded => "cannot leave a blocked revision",
+        ConfigCondition::Failed => "the revision failed on this agent",
+        ConfigCondition::Diverged => "runs something else",
+        _ if state == ConfigState::Failed => "keeps files that were withdrawn",
+        ConfigCondition::Current | ConfigCondition::Unmanaged => return spaced(state),
+        ConfigCondition::Unknown => "cannot confirm",
+        ConfigCondition::Waiting => "waits for its stage",
+        ConfigCondition::Applying => "has not answered yet",
+        ConfigCondition::Offline => "offline",
+        ConfigCondition::Quarantined => "a gate has stopped the new revision",
+        ConfigCondition::Held => "waits for a rollout",
+        ConfigCondition::CannotRender => "lacks a value that its files use",
+        ConfigCondition::WrongKind => "the files are for another kind of agent",
+        ConfigCondition::NoCapability => "accepts no configuration",
+    };
+    format!("{}: {reason}", spaced(state))
 }
 
 /// Formats when the agent was last seen. Only the node that serves the agent knows the exact time, so a time from
@@ -112,7 +98,7 @@ pub(super) fn last_seen_text(agent: &Agent, options: &RenderOptions) -> String {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use ampora_api_types::agents::{AgentHealth, AgentState, ConfigStatus, Transport};
+    use ampora_api_types::agents::{AgentHealth, AgentState, ConfigStatus, DesiredVersion, Transport};
     use insta::assert_snapshot;
 
     use super::*;
@@ -161,36 +147,20 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn reason_is_omitted_if_it_repeats_the_status() {
-        let text_for = |status: ConfigStatus, why: ConfigCondition| {
-            config_status_text(&AgentConfig { status: status.into(), why: why.into(), ..unhealthy_agent().config })
-        };
-        assert_eq!(text_for(ConfigStatus::Unset, ConfigCondition::NoCapability), "unset (no capability)");
-        assert_eq!(text_for(ConfigStatus::Applied, ConfigCondition::Current), "applied");
-        assert_eq!(text_for(ConfigStatus::Applying, ConfigCondition::Applying), "applying");
-    }
-
-    #[test]
-    fn a_withheld_update_is_told_apart_from_the_version_that_runs() {
-        let config = |why: ConfigCondition, name: &str, version| AgentConfig {
-            why: why.into(),
-            withheld: Some(DesiredVersion { name: name.into(), version, parts: Vec::new() }),
-            ..unhealthy_agent().config
-        };
-        for (config, expected) in [
-            (config(ConfigCondition::Quarantined, "edge", 4), "edge@2, update to 4 blocked"),
-            (config(ConfigCondition::Quarantined, "edge", 2), "edge@2, update of its settings blocked"),
-            (config(ConfigCondition::Failed, "core", 1), "edge@2, update to core@1 failed"),
-            (config(ConfigCondition::Waiting, "edge", 3), "edge@2, update to 3 waiting"),
-            (config(ConfigCondition::Applying, "edge", 3), "applying, edge@2 instead of edge@3"),
-            (config(ConfigCondition::Offline, "edge", 3), "offline, edge@2 instead of edge@3"),
-            (
-                AgentConfig { desired: None, withheld: None, ..config(ConfigCondition::Quarantined, "edge", 3) },
-                "stranded on a quarantined version",
-            ),
-            (AgentConfig { desired: None, ..config(ConfigCondition::Held, "edge", 1) }, "update to edge@1 held"),
+    fn the_state_comes_before_its_reason() {
+        let withheld = Some(DesiredVersion { name: "edge".into(), version: 4, parts: Vec::new() });
+        for (state, why, is_withheld, expected) in [
+            (None, ConfigCondition::Current, false, "up to date"),
+            (None, ConfigCondition::Unknown, false, "up to date: cannot confirm"),
+            (None, ConfigCondition::NoCapability, false, "unmanaged: accepts no configuration"),
+            (None, ConfigCondition::Waiting, true, "updating: waits for its stage"),
+            (None, ConfigCondition::Quarantined, true, "blocked: a gate has stopped the new revision"),
+            (None, ConfigCondition::Quarantined, false, "failed: cannot leave a blocked revision"),
+            (Some(ConfigState::Failed), ConfigCondition::Held, true, "failed: keeps files that were withdrawn"),
         ] {
-            assert_eq!(config_status_text(&config), format!("applied ({expected})"));
+            let withheld = withheld.clone().filter(|_| is_withheld);
+            let config = AgentConfig { state, why: why.into(), withheld, ..unhealthy_agent().config };
+            assert_eq!(config_state_text(&config), expected);
         }
     }
 }

@@ -22,8 +22,9 @@ use super::instruct::{self, InstructArgs, RequestedAction, RestartArgs};
 use super::naming::{AgentName, list_agents, parse_agent_name};
 use super::output::Renderers;
 use super::times::parse_time;
-use super::watch;
+use super::{dispatch, watch};
 use crate::CliError;
+use crate::simulate::SimulateAgents;
 
 mod adopt;
 mod bodies;
@@ -45,7 +46,7 @@ pub enum AgentsCommand {
     #[command(after_help = "\
 Examples:
   ampora agents list
-  ampora agents list --filter 'state=unhealthy || config=failed' --sort -last_change
+  ampora agents list --filter 'state=unhealthy || config_state=failed' --sort -last_change
   ampora agents list --selector 'env in (prod,staging), !legacy' --state connected
   ampora agents list -q collector -o wide
   ampora agents list --at 2h")]
@@ -73,20 +74,15 @@ Examples:
   ampora agents debug web-1 --for 2h --part debug-exporter
   ampora agents debug web-1 --end")]
     Debug(debug::DebugArgs),
-    /// Show what happened to an agent, newest first
-    #[command(after_help = "\
-Examples:
-  ampora agents history web-1 --since 24h
-  ampora agents history web-1 --kind health,config_status -o wide")]
+    /// The former list of an agent's events
+    #[command(hide = true)]
     History(history::HistoryArgs),
-    /// Show the list of agents again whenever it changes, until Ctrl-C
-    Watch(FilterArgs),
     /// Restart agents, and wait until they are back
     #[command(after_help = "\
 Examples:
   ampora agents restart web-1
   ampora agents restart --selector 'env=prod' --except web-1
-  ampora agents restart --filter 'state=unhealthy' --pace all-at-once")]
+  ampora agents restart --filter 'state=unhealthy' --plan all-at-once")]
     Restart(RestartArgs),
     /// Send agents their configuration again, even if it failed before, and wait for the result
     #[command(after_help = "\
@@ -100,6 +96,11 @@ Examples:
   ampora agents message web-1 --capability org.example.cache --type flush
   ampora agents message --selector '*' --capability org.example.cache --type set --data 'size=1'")]
     Message(MessageArgs),
+    /// Cancel a restart, push or message for the agents that it has not reached yet
+    Cancel {
+        /// The id that the command has printed
+        id: u64,
+    },
     /// Set or remove labels of an agent; they override those that it reports
     #[command(after_help = "\
 Examples:
@@ -124,6 +125,8 @@ Examples:
   ampora agents onboard --label env=prod
   ampora agents onboard --kind kubernetes --no-wait")]
     Onboard(onboard::OnboardArgs),
+    /// Connect simulated agents until Ctrl-C or for a time, then print a summary as JSON
+    Simulate(SimulateAgents),
 }
 
 /// Arguments of `agents message`.
@@ -161,7 +164,7 @@ pub struct ListArgs {
 
 /// Filters for the list of agents.
 #[derive(Debug, Args)]
-pub struct FilterArgs {
+struct FilterArgs {
     /// Only agents that match a filter, such as `state=unhealthy, env=prod`
     #[arg(long = "filter", value_name = "FILTER")]
     expression: Option<String>,
@@ -228,7 +231,6 @@ pub(super) async fn run(context: &CommandContext, command: AgentsCommand) -> Res
     match command {
         AgentsCommand::List(ListArgs { filter, at: Some(at), .. }) => past::run(context, &at, filter.limit.limit).await,
         AgentsCommand::List(args) => list(context, args.filter, args.watch).await,
-        AgentsCommand::Watch(filter) => list(context, filter, WatchArgs { watch: true }).await,
         AgentsCommand::Show(args) => show(context, args).await,
         AgentsCommand::Flow(args) => {
             let uid = args.agent.uid(context).await?;
@@ -249,6 +251,9 @@ pub(super) async fn run(context: &CommandContext, command: AgentsCommand) -> Res
             };
             instruct::run(context, action, args.instruct).await
         }
+        AgentsCommand::Cancel { id } => dispatch::cancel(context, id).await,
+        // A simulation does not use the REST API, so `client::run` handles it before it connects.
+        AgentsCommand::Simulate(_) => Ok(()),
         AgentsCommand::Adopt(args) => adopt::run(context, args).await,
         AgentsCommand::Label(args) => manage::label(context, args).await,
         AgentsCommand::Onboard(args) => onboard::run(context, args).await,
@@ -317,7 +322,7 @@ async fn empty_list_hint(context: &CommandContext, selector: Option<&str>, is_fi
     let nodes = cluster.map(|cluster| cluster.body.nodes).unwrap_or_default();
     let address = nodes.iter().find_map(|node| unless_empty(&node.opamp_address));
     let address = address.unwrap_or_else(|| "`opamp.listen`".to_owned());
-    format!("agents connect to {address}; see docs/guides/clients.md, or try `ampora simulate agents`")
+    format!("agents connect to {address}; see docs/guides/clients.md, or try `ampora agents simulate`")
 }
 
 async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> {

@@ -1,4 +1,4 @@
-//! `ampora audit export`: prints records as JSON lines and verifies their hashes locally.
+//! `ampora admin audit export`: prints records as JSON lines and verifies their hashes locally.
 //!
 //! Audit records form a hash chain: each record contains the hash of the record before it.
 

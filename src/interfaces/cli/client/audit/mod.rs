@@ -1,4 +1,4 @@
-//! `ampora audit`: lists, verifies and exports audit records.
+//! `ampora admin audit`: lists, verifies and exports audit records.
 
 mod export;
 
@@ -17,22 +17,22 @@ use super::table::Table;
 use super::text::{RenderOptions, card, truncate};
 use crate::CliError;
 
-/// The subcommands of `ampora audit`.
+/// The subcommands of `ampora admin audit`.
 #[derive(Debug, Subcommand)]
 pub enum AuditCommand {
     /// List records, newest first
     #[command(after_help = "\
 Examples:
-  ampora audit list --actor ann --since 24h
-  ampora audit list --action group.put --target prod -o wide")]
+  ampora admin audit list --actor ann --since 24h
+  ampora admin audit list --action group.put --target prod -o wide")]
     List(ListArgs),
     /// Verify the hash chain; if it is broken, name the record and exit with 1
     Verify,
     /// Print records as JSON lines, newest first, and verify their hashes locally
     #[command(after_help = "\
 Examples:
-  ampora audit export > audit.jsonl
-  ampora audit export --since 2026-11-01 --until 2026-12-01")]
+  ampora admin audit export > audit.jsonl
+  ampora admin audit export --since 2026-11-01 --until 2026-12-01")]
     Export(TimeRangeArgs),
 }
 

@@ -1,4 +1,4 @@
-//! `ampora backup inspect`: verifies and summarizes a backup file.
+//! `ampora cluster backup inspect`: verifies and summarizes a backup file.
 
 use std::io::BufReader;
 

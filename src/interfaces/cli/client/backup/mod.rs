@@ -1,4 +1,4 @@
-//! `ampora backup`: saves, inspects and restores backups. Only `save` connects to a node.
+//! `ampora cluster backup`: saves, inspects and restores backups. Only `save` connects to a node.
 
 mod inspect;
 mod restore;
@@ -20,7 +20,7 @@ use super::text::card;
 use crate::args::SourceArgs;
 use crate::{CliError, ProcessContext};
 
-/// The subcommands of `ampora backup`.
+/// The subcommands of `ampora cluster backup`.
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
     /// Save a running cluster to a file
@@ -28,15 +28,15 @@ pub enum BackupCommand {
     /// The file contains every configuration and the hashes of tokens. Only its owner can read it.
     #[command(after_help = "\
 Examples:
-  ampora backup save fleet.backup
-  ampora backup save /backups/$(date +%F).backup --url http://10.0.0.5:4321
-  kubectl exec ampora-0 -- ampora backup save - > fleet.backup")]
+  ampora cluster backup save fleet.backup
+  ampora cluster backup save /backups/$(date +%F).backup --url http://10.0.0.5:4321
+  kubectl exec ampora-0 -- ampora cluster backup save - > fleet.backup")]
     Save(SaveArgs),
     /// Create a new cluster of one node from a file, in an empty data directory
     #[command(after_help = "\
 Examples:
-  ampora backup restore fleet.backup --data-dir ./ampora-data
-  ampora backup restore fleet.backup --config /etc/ampora/ampora.yaml")]
+  ampora cluster backup restore fleet.backup --data-dir ./ampora-data
+  ampora cluster backup restore fleet.backup --config /etc/ampora/ampora.yaml")]
     Restore(BackupFileArgs),
     /// Verify a backup file and summarize its contents
     Inspect(BackupFileArgs),

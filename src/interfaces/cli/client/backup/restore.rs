@@ -1,4 +1,4 @@
-//! `ampora backup restore`: creates a single-node cluster in the data directory that `serve` would
+//! `ampora cluster backup restore`: creates a single-node cluster in the data directory that `serve` would
 //! use with the same options.
 
 use std::fs::File;
@@ -64,10 +64,10 @@ const RESTORED: Renderers<Restored> = Renderers {
              2. To keep the previous admin token, write it to {dir}/admin.token;\n   \
                 without that file the next start creates a new one and revokes the old one.\n\
              3. Start the node with the same options: ampora serve --data-dir {dir}\n\
-             4. Check: ampora audit verify, ampora agents list. Restarts and messages that were queued have\n   \
+             4. Check: ampora admin audit verify, ampora agents list. Restarts and messages that were queued have\n   \
                 failed (outcome_unknown): send them again if they are still needed.\n\
              5. Tokens and agents that were revoked after the backup work again, and agents are back in their teams of\n   \
-                that time. Repeat such changes first, and check the approval of groups: ampora tokens list\n\
+                that time. Repeat such changes first, and check the approval of groups: ampora admin tokens list\n\
              6. Open rollouts are paused. Resume or roll back each one: ampora rollouts list --state paused\n\
              7. Agents that run a version which the backup does not know are held: they keep it until you start a\n   \
                 rollout in their group: ampora rollouts start GROUP --config NAME@V\n\

@@ -1,4 +1,4 @@
-//! `ampora backup save`: downloads a snapshot to a temporary file, verifies the file, and then
+//! `ampora cluster backup save`: downloads a snapshot to a temporary file, verifies the file, and then
 //! renames it. For `-`, it writes the snapshot to standard output as it arrives, which needs no disk.
 
 use std::fs::File;
@@ -78,7 +78,9 @@ pub(super) fn run_offline(
 /// Completes a backup on standard output. Unlike for other output, a closed pipe is an error.
 fn finish_stream(path: &Path) -> Result<(), CliError> {
     io::stdout().flush().map_err(to_write_error(path))?;
-    print_note("The backup was written to standard output. Verify your copy with `ampora backup inspect FILE`.");
+    print_note(
+        "The backup was written to standard output. Verify your copy with `ampora cluster backup inspect FILE`.",
+    );
     Ok(())
 }
 

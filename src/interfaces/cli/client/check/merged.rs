@@ -1,4 +1,4 @@
-//! `ampora check collector --part`: checks the file into which a group would merge a configuration and its parts.
+//! `ampora configs check --part`: checks the file into which a group would merge a configuration and its parts.
 
 use ampora_api_types::checks::{CheckedConfiguration, Finding};
 use ampora_collector::parts::{Located, MergeError, Merged};

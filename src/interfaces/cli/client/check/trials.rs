@@ -1,4 +1,4 @@
-//! `ampora check collector --with`: shows which groups and lines a collector refuses.
+//! `ampora configs check --with`: shows which groups and lines a collector refuses.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -17,6 +17,7 @@ use serde::Serialize;
 use super::in_use::{Source, merge};
 use super::program::Program;
 use super::{CollectorArgs, InputFile, finding_text};
+use crate::args::ConnectionArgs;
 use crate::client::cells::cell;
 use crate::client::http::Client;
 use crate::client::output::{Output, ProgressLine, Renderers};
@@ -92,10 +93,15 @@ const REPORT: Renderers<Report> = Renderers {
 ///
 /// # Errors
 /// Fails if the collector cannot be run, a request fails, or the collector refuses a configuration.
-pub(super) fn run(path: PathBuf, args: CollectorArgs, process: &ProcessContext) -> Result<(), CliError> {
+pub(super) fn run(
+    path: PathBuf,
+    args: CollectorArgs,
+    connection: ConnectionArgs,
+    process: &ProcessContext,
+) -> Result<(), CliError> {
     let environment = args.environment.iter().map(|(name, _)| name.clone()).collect();
     let program = Program::new(path, args.environment, process);
-    let output = output_settings(&args.connection, process);
+    let output = output_settings(&connection, process);
     if args.files.is_empty() == (args.group.is_none() && !args.all_groups) {
         return Err(CliError::Usage("--with needs one of FILE, --group and --all-groups"));
     }
@@ -109,7 +115,7 @@ pub(super) fn run(path: PathBuf, args: CollectorArgs, process: &ProcessContext) 
             trials.finish(output)
         });
     }
-    with_node(args.connection, process, async |context| {
+    with_node(connection, process, async |context| {
         let mut trials = Trials::start(program, environment).await?;
         let groups = match &args.group {
             Some(name) => vec![context.client.call(SHOW_GROUP.at([name])).await?.body],

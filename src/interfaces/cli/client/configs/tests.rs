@@ -20,6 +20,18 @@ fn version() -> Version {
     }
 }
 
+fn failures() -> Vec<VersionFailure> {
+    let (reason, since) = ("3 agents failed.".to_owned(), A_MINUTE_AGO.to_owned());
+    vec![VersionFailure {
+        configuration: "edge".into(),
+        version: 3,
+        group: "prod".into(),
+        revision_number: Some(7),
+        reason,
+        since,
+    }]
+}
+
 fn file(name: &str, content_type: &str, body: Option<&str>, body_base64: Option<&str>) -> FileWithBody {
     FileWithBody {
         body: body.map(Into::into),
@@ -49,6 +61,8 @@ fn put_reports_whether_the_version_is_new() {
     let dangling = Finding { rule: "undefined_component".into(), severity: Severity::Error, ..finding.clone() };
     let incomplete = CreatedVersion { findings: vec![dangling], ..created.clone() };
     assert!(rendered(CREATED, &incomplete).contains("it can be a part: ampora groups put GROUP --part edge@3"));
+    let in_use = rendered(CREATED, &CreatedVersion { groups_behind: 1, ..incomplete });
+    assert!(in_use.contains("\nunless other files complete it: b, line 1") && !in_use.contains("error"), "{in_use}");
     let findings = vec![Finding { file: String::new(), ..finding.clone() }, finding];
     let repeated = CreatedVersion { same_bytes_as: Some(1), findings, ..created.clone() };
     assert_snapshot!(
@@ -60,8 +74,17 @@ fn put_reports_whether_the_version_is_new() {
 fn version_details_are_followed_by_the_files() {
     let Version { created_at, created_by, hash, name, version, .. } = version();
     let files = vec![file("", "text/yaml", Some("a: 1"), None), file("b.bin", "", None, Some("//4="))];
-    let shown =
-        VersionWithFiles { comment: "".into(), created_at, created_by, files, hash, name, redacted: false, version };
+    let shown = VersionWithFiles {
+        failures: failures(),
+        comment: "".into(),
+        created_at,
+        created_by,
+        files,
+        hash,
+        name,
+        redacted: false,
+        version,
+    };
     assert_snapshot!(rendered(DETAILS, &shown));
 }
 
@@ -74,6 +97,7 @@ fn file_bytes_decodes_text_and_base64() {
 #[test]
 fn versions_are_listed_with_their_size_and_comment() {
     let configuration = Configuration {
+        failures: failures(),
         applied_index: 1,
         r#continue: None,
         hash: None,
@@ -92,6 +116,7 @@ fn versions_are_listed_with_their_size_and_comment() {
 fn configurations_are_listed_with_their_newest_version() {
     let Version { comment, created_at, created_by, hash, name, version, .. } = version();
     let item = ConfigurationSummary {
+        failures: failures(),
         comment,
         hash: Some(hash),
         matches: Vec::new(),

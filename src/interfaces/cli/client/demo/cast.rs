@@ -26,7 +26,7 @@ pub(super) struct Group {
     pub(super) configuration: Configuration,
     pub(super) parts: &'static [Configuration],
     pub(super) addresses: &'static [&'static str],
-    /// The spans, metric points and log records that each agent receives per second. `None` leaves telemetry off.
+    /// The spans, metric points and log records that each agent receives per second. `None` leaves flow off.
     pub(super) traffic: Option<[u32; 3]>,
     /// The agents, as their label `region`, their number, their collector's version and their behavior.
     pub(super) agents: &'static [(&'static str, usize, &'static str, Profile)],
@@ -85,7 +85,20 @@ const STAGING: Group = Group {
     ],
 };
 
-pub(super) const GROUPS: [Group; 4] = [PROD_NODES, PAYMENTS, PROD_GATEWAYS, STAGING];
+/// Its agents stop after a while, so that it falls silent.
+pub(super) const WAREHOUSE: Group = Group {
+    name: "warehouse",
+    env: "prod",
+    role: "warehouse",
+    configuration: NODE_AGENT,
+    parts: &[],
+    addresses: &[],
+    traffic: Some([5, 20, 30]),
+    agents: &[("us-east", 4, OLDER, Profile::Idle)],
+};
+
+/// The last group has the last set of agents, which is the one that stops.
+pub(super) const GROUPS: [Group; 5] = [PROD_NODES, PAYMENTS, PROD_GATEWAYS, STAGING, WAREHOUSE];
 
 impl Group {
     pub(super) fn size(&self) -> usize {

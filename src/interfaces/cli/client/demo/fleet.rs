@@ -1,5 +1,6 @@
 //! Creates the fleet of the demo, and starts its three rollouts. The first waits for an operator halfway, the
-//! second is rejected by its agents, and the third loses data until the data gate pauses it.
+//! second is rejected by its agents, and the third loses data until the data gate pauses it. Later, a group
+//! falls silent.
 //!
 //! Like a real fleet, the demo fleet is created through OpAMP and the REST API.
 
@@ -7,6 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use ampora_api_types::agents::{Agent, AgentListQuery, ConfigStatus};
+use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::configurations::{CREATE_VERSION, UploadQuery};
 use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups::{Assignment, PUT_GROUP, Pace, Part, PutGroup, SHOW_GROUP};
@@ -14,7 +16,7 @@ use ampora_api_types::rollout_plans::{NewRollout, NewStage, OnGate, StageAdvance
 use ampora_api_types::rollouts::{LIST_ROLLOUTS, RolloutListQuery, RolloutState, START_ROLLOUT};
 use ampora_simulate::{OwnMetrics, SimulatedFleet, SimulationPlan};
 
-use super::cast::{CONFIGURATIONS, GROUPS, Group, PAYMENTS, PROD_GATEWAYS, PROD_NODES};
+use super::cast::{CONFIGURATIONS, GROUPS, Group, PAYMENTS, PROD_GATEWAYS, PROD_NODES, WAREHOUSE};
 use crate::CliError;
 use crate::client::http::Client;
 use crate::client::naming::list_agents;
@@ -24,6 +26,9 @@ const EXPORT_INTERVAL: Duration = Duration::from_secs(8);
 
 /// The share by which the traffic rises and falls.
 const SWING: f64 = 0.08;
+
+/// The `silence_seconds` of the group that falls silent. Its sources count as steady after six times as long.
+const SILENCE_SECONDS: u32 = 15;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const POLLS_MAX: u32 = 600;
@@ -38,7 +43,7 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
     let total = GROUPS.iter().map(Group::size).sum();
     wait_for_agents(client, total, None, |_| true).await?;
     for group in &GROUPS {
-        assign(client, group, Pace::AllAtOnce).await?;
+        assign(client, group, Pace::AllAtOnce, "Manage these collectors with Ampora").await?;
     }
     wait_for_agents(client, total, None, |agent| agent.config.status == ConfigStatus::Applied.into()).await?;
     for group in [&PROD_NODES, &PROD_GATEWAYS] {
@@ -50,10 +55,10 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
         NewStage { selector: Some("host.name =~ prod-node-eu-west-*1".to_owned()), ..stage("canary") },
         NewStage { percent: Some(50), soak_seconds: Some(600), advance: Some(StageAdvance::Manual), ..stage("half") },
     ];
-    start_rollout(client, &PROD_NODES, stages, OnGate::Rollback).await?;
+    start_rollout(client, &PROD_NODES, stages, OnGate::Rollback, "The on-call team wants finer CPU charts").await?;
 
     edit(client, &PROD_GATEWAYS, "Lower the memory limit", "512", "64").await?;
-    assign(client, &PROD_GATEWAYS, Pace::SlowStart).await?;
+    assign(client, &PROD_GATEWAYS, Pace::SlowStart, "Fit the gateways on smaller machines").await?;
     Ok(agents)
 }
 
@@ -66,7 +71,19 @@ pub(super) async fn lose_data(client: &Client, delay: Duration) -> Result<(), Cl
     wait_for_agents(client, PAYMENTS.size(), Some(filter), |_| true).await?;
     edit(client, &PAYMENTS, "Keep audit logs in the EU", "audit.example.com", "audit.eu.invalid").await?;
     let canary = NewStage { percent: Some(20), soak_seconds: Some(600), ..stage("canary") };
-    start_rollout(client, &PAYMENTS, vec![canary], OnGate::Pause).await
+    start_rollout(client, &PAYMENTS, vec![canary], OnGate::Pause, "SEC-1182: audit logs must stay in the EU").await
+}
+
+/// Stops the last set of `agents` once their data counts as steady.
+pub(super) async fn fall_silent(agents: &mut Vec<SimulatedFleet>) {
+    tokio::time::sleep(Duration::from_secs(SILENCE_SECONDS.into()) * 6 + EXPORT_INTERVAL).await;
+    if let Some(warehouse) = agents.pop() {
+        warehouse.stop().await;
+    }
+}
+
+fn commented(comment: &str) -> ChangeQuery {
+    ChangeQuery { comment: Some(comment.to_owned()), ..ChangeQuery::default() }
 }
 
 fn stage(name: &str) -> NewStage {
@@ -79,6 +96,7 @@ async fn start_rollout(
     group: &Group,
     mut stages: Vec<NewStage>,
     on_gate: OnGate,
+    comment: &str,
 ) -> Result<(), CliError> {
     stages.push(NewStage { percent: Some(100), ..stage("everywhere") });
     let replaces = client.call(SHOW_GROUP.at([group.name])).await?.body.rollout;
@@ -88,7 +106,7 @@ async fn start_rollout(
         replaces,
         ..NewRollout::new(group.name.to_owned(), newest(group))
     };
-    client.call(START_ROLLOUT.call().body(&request)).await?;
+    client.call(START_ROLLOUT.call().query(&commented(comment)).body(&request)).await?;
     Ok(())
 }
 
@@ -147,7 +165,7 @@ async fn create_version(client: &Client, name: &str, comment: &str, yaml: String
 }
 
 /// Creates or updates a group, and assigns it the newest versions of its configuration and parts.
-async fn assign(client: &Client, group: &Group, pace: Pace) -> Result<(), CliError> {
+async fn assign(client: &Client, group: &Group, pace: Pace, comment: &str) -> Result<(), CliError> {
     let request = PutGroup {
         selector: Some(format!("env={}, role={}", group.env, group.role)),
         configuration: Some(Some(newest(group))),
@@ -155,9 +173,10 @@ async fn assign(client: &Client, group: &Group, pace: Pace) -> Result<(), CliErr
         pace: Some(pace),
         telemetry: Some(if group.traffic.is_some() { Telemetry::On } else { Telemetry::Off }),
         addresses: Some(group.addresses.iter().map(|&address| address.into()).collect()),
+        silence_seconds: (group.name == WAREHOUSE.name).then_some(SILENCE_SECONDS),
         ..PutGroup::default()
     };
-    client.call(PUT_GROUP.at([group.name]).body(&request)).await?;
+    client.call(PUT_GROUP.at([group.name]).query(&commented(comment)).body(&request)).await?;
     Ok(())
 }
 

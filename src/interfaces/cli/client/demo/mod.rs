@@ -91,20 +91,24 @@ async fn run_fleet(
         client: Client::new(connect::find(connection, process)?)?,
     };
     let endpoint = format!("ws://{opamp}{}", Config::default().opamp.path);
-    let _agents = fleet::create(&context.client, &endpoint).await?;
+    let mut agents = fleet::create(&context.client, &endpoint).await?;
     print_note(&format!(
         "\n\
          agents connect to  {endpoint}\n\
          command line       ampora status --data-dir {directory}\n\
+         what happened      ampora timeline --data-dir {directory}\n\
+         revisions          ampora rollouts history payments --data-dir {directory}\n\
          another link       ampora dashboard --data-dir {directory}\n\
          \n\
-         A version for the group `payments` will lose logs, and the data gate will pause its rollout.\n\
+         A revision of the group `payments` will lose logs, and the data gate will pause its rollout.\n\
+         In about two minutes, the group `warehouse` will fall silent.\n\
          Ctrl-C stops the demo and removes its data. The dashboard:\n",
         directory = directory.display()
     ));
     dashboard::run(&context, args.open).await?;
     // By now the user may have changed the fleet, which is no reason to stop the demo.
-    if let Err(error) = fleet::lose_data(&context.client, Duration::from_secs(args.calm_seconds.into())).await {
+    let loss = fleet::lose_data(&context.client, Duration::from_secs(args.calm_seconds.into()));
+    if let (Err(error), ()) = tokio::join!(loss, fleet::fall_silent(&mut agents)) {
         print_note(&format!("The rollout for `payments` did not start: {error}"));
     }
     std::future::pending().await

@@ -11,6 +11,7 @@ use ampora_api_types::client::CallError;
 use ampora_api_types::configurations::NewVersion;
 use ampora_api_types::problem::ProblemDetail;
 use ampora_proto::config::BODY_BYTES_MAX;
+use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 
 use super::group_file::{self, GroupFile};
@@ -34,7 +35,7 @@ const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Arguments of `apply`.
 #[derive(Debug, clap::Args)]
-#[command(mut_arg("comment", |arg| arg.help("Comment on new versions and for an approver, such as the commit")))]
+#[command(mut_arg("comment", |arg| arg.help("Comment on new versions, for approvers and the timeline")))]
 pub struct ApplyArgs {
     /// Directory with the folders `configurations` and `groups`
     #[arg(short = 'f', long = "from", value_name = "DIR", value_parser = parse_directory)]
@@ -42,6 +43,9 @@ pub struct ApplyArgs {
     /// Delete the configurations and groups that have no file
     #[arg(long)]
     prune: bool,
+    /// Commit that the directory comes from; the new revisions record it
+    #[arg(long, value_name = "SHA", value_parser = NonEmptyStringValueParser::new())]
+    commit: Option<String>,
     #[command(flatten)]
     effect: EffectArgs,
     #[command(flatten)]
@@ -98,7 +102,8 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) ->
     }
     // With these ids, the node rejects the request if it needs any change that was not printed.
     body.planned = Some(plan.body.changes.iter().map(|change| change.id.clone()).collect());
-    let response = match context.client.call(APPLY.call().query(&args.effect.query()).body(&body)).await {
+    let query = ChangeQuery { commit: args.commit, ..args.effect.query() };
+    let response = match context.client.call(APPLY.call().query(&query).body(&body)).await {
         Err(ClientError::Call(CallError::NeedsApproval(request))) if args.wait => {
             return change_requests::wait(context, *request).await;
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ampora_api_types::change_requests::Approval;
 use ampora_api_types::flow::Telemetry;
-use ampora_api_types::groups::{Assignment, Group, Pace, Part, PutGroup};
+use ampora_api_types::groups::{Assignment, Group, Pace, Part, PutGroup, default_silence_seconds};
 use ampora_api_types::rollout_plans::GroupPlan;
 use ampora_collector::yaml::{self, SyntaxError};
 use serde::de::DeserializeOwned;
@@ -46,6 +46,8 @@ pub(super) struct GroupFile {
     telemetry: Telemetry,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     addresses: Vec<Arc<str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    silence_seconds: Option<u32>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     // A value is optional only so that `read` can report a missing one with a helpful message.
     variables: BTreeMap<String, Option<String>>,
@@ -102,7 +104,8 @@ impl GroupFile {
             return Err(ClientError::InvalidFiles(error_at(path, Some(position(path, name)), message)));
         }
         let approval = file.approval.filter(|approval| *approval != Approval::None);
-        Ok(GroupFile { plan: file.plan.map(without_defaults), approval, ..file })
+        let silence_seconds = file.silence_seconds.filter(|seconds| *seconds != default_silence_seconds());
+        Ok(GroupFile { plan: file.plan.map(without_defaults), approval, silence_seconds, ..file })
     }
 
     /// Describes a group. `old` is its previous file. A version stays pinned, and becomes so unless it `is_newest`.
@@ -128,6 +131,7 @@ impl GroupFile {
             approval: Some(group.approval.clone()).filter(|approval| *approval != Approval::None),
             telemetry: group.telemetry,
             addresses: group.addresses.clone(),
+            silence_seconds: Some(group.silence_seconds).filter(|seconds| *seconds != default_silence_seconds()),
             variables: group
                 .variables
                 .iter()
@@ -166,6 +170,7 @@ impl GroupFile {
             approval: self.approval,
             telemetry: Some(self.telemetry),
             addresses: Some(self.addresses),
+            silence_seconds: self.silence_seconds,
             teams: Some(self.teams),
             variables: Some(variables.collect()),
             max_affected: self.max_affected,

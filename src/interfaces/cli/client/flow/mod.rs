@@ -28,9 +28,12 @@ pub struct FlowArgs {
     /// Only the destinations of this signal
     #[arg(long, value_parser = one_of(Signal::ALL, Signal::as_str))]
     signal: Option<Signal>,
-    /// Show the mean rates since this time, at most 7 days ago: an age (24h), a date (2026-12-17) or RFC 3339
+    /// Show the mean rates since this time, at most 7 days ago: an age (24h), a time or date in UTC, or RFC 3339
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     since: Option<String>,
+    /// With --since: only before this time
+    #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "since")]
+    until: Option<String>,
     #[command(flatten)]
     watch: WatchArgs,
     /// Connection options.
@@ -39,14 +42,15 @@ pub struct FlowArgs {
 }
 
 /// Explains how a group begins to report, and at which price.
-pub(super) const SWITCH_HINT: &str = "`ampora groups put GROUP --telemetry on` asks the collectors for their own metrics;\n\
-                                      this restarts them, and closes their port 8888";
+pub(super) const SWITCH_HINT: &str = "\
+    `ampora groups put GROUP --observe flow` asks the collectors for their own metrics;\n\
+    this restarts them, and closes their port 8888";
 
 const VIEW: Renderers<FleetFlow> =
     Renderers { text, names: |flow| flow.destinations.iter().map(|destination| cell(&destination.name)).collect() };
 
 pub(super) async fn run(context: &CommandContext, args: FlowArgs) -> Result<(), CliError> {
-    let query = FlowQuery { filter: args.filter, signal: args.signal, since: args.since };
+    let query = FlowQuery { filter: args.filter, signal: args.signal, since: args.since, until: args.until };
     watch::show(context, args.watch, VIEW, async || context.client.call(SHOW_FLOW.call().query(&query)).await).await
 }
 
@@ -65,7 +69,7 @@ fn text(flow: &FleetFlow, options: &RenderOptions) -> String {
 
 fn summary_lines(flow: &FleetFlow, options: &RenderOptions) -> Vec<(&'static str, String)> {
     let FlowAgents { total, reporting, losing, cannot_be_judged, off } = flow.agents;
-    let off_text = if off > 0 { format!("; telemetry is off for {off}") } else { String::new() };
+    let off_text = if off > 0 { format!("; flow is off for {off}") } else { String::new() };
     let mut lines = vec![("reporting", format!("{reporting} of {}{off_text}", agents_text(total)))];
     if reporting > 0 {
         let filtered: f64 = active(&flow.signals).map(|(_, rates)| rates.filtered).sum();
@@ -86,7 +90,7 @@ fn summary_lines(flow: &FleetFlow, options: &RenderOptions) -> Vec<(&'static str
     lines.extend(flow.at.as_ref().map(|at| ("last report", age(at, options.now))));
     lines.extend(flow.silent.iter().map(|SilentAgents { agents, groups, text, .. }| {
         let groups = if groups.is_empty() { String::new() } else { format!(" in {}", joined(groups, ", ")) };
-        ("no telemetry", format!("{}{groups}: {}", agents_text(*agents), cell(text)))
+        ("no figures", format!("{}{groups}: {}", agents_text(*agents), cell(text)))
     }));
     if !flow.missing_nodes.is_empty() {
         let nodes = cell(enumerated(&flow.missing_nodes));

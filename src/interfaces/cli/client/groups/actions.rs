@@ -1,18 +1,16 @@
-//! Implements `ampora groups preview`, `lift`, `revert` and `delete`.
+//! Implements `ampora groups delete`, and the old spellings `preview` and `revert`.
 
 use ampora_api_types::changes::{ChangeQuery, Effect};
-use ampora_api_types::groups::{
-    DELETE_GROUP, DeleteDryRun, GroupPreview, LIFT_QUARANTINE, Lift, PREVIEW_GROUP, PreviewQuery, REVERT_GROUP,
-    RevertQuery,
-};
+use ampora_api_types::groups::{DELETE_GROUP, DeleteDryRun, GroupPreview, PREVIEW_GROUP, PreviewQuery};
 use ampora_api_types::rollouts::RolloutState;
 
-use super::{CHANGED, DRY_RUN, FileArgs, empty, warnings_text};
+use super::{FileArgs, empty, warnings_text};
 use crate::client::args::{LimitArgs, VersionName, parse_name, parse_version_name};
 use crate::client::cells::{cell, optional, yes_no};
-use crate::client::change::{DropArgs, EffectArgs, OverrideArgs};
+use crate::client::change::{EffectArgs, OverrideArgs};
 use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
 use crate::client::output::{Renderers, print_note};
+use crate::client::rollouts::back::BackArgs;
 use crate::client::table::Table;
 use crate::client::text::{RenderOptions, agents_text};
 use crate::client::{CommandContext, bulk};
@@ -37,36 +35,14 @@ pub struct PreviewArgs {
     limit: LimitArgs,
 }
 
-/// Arguments of `groups lift`.
-#[derive(Debug, clap::Args)]
-pub struct LiftArgs {
-    /// Group
-    #[arg(value_parser = parse_name)]
-    name: String,
-    #[command(flatten)]
-    drop: DropArgs,
-    #[command(flatten)]
-    effect: EffectArgs,
-    #[command(flatten)]
-    overrides: OverrideArgs,
-    #[command(flatten)]
-    pub(super) file: FileArgs,
-}
-
 /// Arguments of `groups revert`.
 #[derive(Debug, clap::Args)]
 pub struct RevertArgs {
     /// Group
     #[arg(value_parser = parse_name)]
-    name: String,
-    /// Version to return to, as a number or NAME@V [default: the previous one]
-    #[arg(long, value_name = "VERSION")]
-    to: Option<String>,
+    pub(super) name: String,
     #[command(flatten)]
-    effect: EffectArgs,
-    /// Do not ask for confirmation if there is no previous version, so that agents would become unmanaged
-    #[arg(short, long)]
-    yes: bool,
+    pub(super) back: BackArgs,
     #[command(flatten)]
     pub(super) file: FileArgs,
 }
@@ -122,36 +98,6 @@ pub(super) async fn preview(context: &CommandContext, args: PreviewArgs) -> Resu
         PreviewQuery { selector: args.selector, priority: args.priority, configuration, ..PreviewQuery::default() };
     let reply = context.client.list(PREVIEW_GROUP.at([&args.name]).query(&query), args.limit.limit).await?;
     context.show(&reply, PREVIEW)
-}
-
-/// Lifts a quarantine.
-pub(super) async fn lift(context: &CommandContext, args: LiftArgs) -> Result<(), CliError> {
-    let call = LIFT_QUARANTINE.at([&args.name]).query(&args.overrides.query(&args.effect));
-    let call = call.body(&Lift { expected_drop: args.drop.expected_drop() });
-    context.show(&context.client.call(call).await?, if args.effect.dry_run { DRY_RUN } else { CHANGED })
-}
-
-/// Returns a group to an earlier version.
-pub(super) async fn revert(context: &CommandContext, args: RevertArgs) -> Result<(), CliError> {
-    let ChangeQuery { dry_run, max_affected, comment, emergency, .. } = args.effect.query();
-    if !args.effect.dry_run && !args.yes && args.to.is_none() && max_affected.is_none() {
-        confirm_if_unassigned(context, &args.name).await?;
-    }
-    let call =
-        REVERT_GROUP.at([&args.name]).query(&RevertQuery { dry_run, max_affected, to: args.to, comment, emergency });
-    context.show(&context.client.call(call).await?, if args.effect.dry_run { DRY_RUN } else { CHANGED })
-}
-
-/// Asks before a revert takes the assignment away from a group that has agents.
-async fn confirm_if_unassigned(context: &CommandContext, name: &str) -> Result<(), CliError> {
-    let query = RevertQuery { dry_run: Some(true), ..RevertQuery::default() };
-    let group = context.client.call(REVERT_GROUP.at([name]).query(&query)).await?.body;
-    if group.configuration.is_none() && group.matched > 0 {
-        print_note(effect::optional_text(group.effect.as_ref(), Run::Dry).trim_end());
-        print_note(&format!("hint: `ampora groups revert {name} --to VERSION` assigns an earlier version instead"));
-        bulk::ask(context, format!("{name} has no previous version, so nothing would be assigned to it"), "--yes")?;
-    }
-    Ok(())
 }
 
 /// Deletes a group. A dry run comes first, because the answer to the deletion has no body.

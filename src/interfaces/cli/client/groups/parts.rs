@@ -5,7 +5,7 @@ use ampora_base::clock::SystemClock;
 use ampora_time::Clock;
 use ampora_time::timestamp::rfc3339;
 
-use crate::client::args::{VersionName, parse_name, parse_version_name};
+use crate::client::args::{VersionName, parse_version_name};
 use crate::client::error::ClientError;
 use crate::client::text::escape;
 use crate::client::times::parse_seconds;
@@ -20,9 +20,9 @@ pub(super) struct PartArgs {
     /// Make the parts of this command temporary, such as for 30m; they come and go by slow start
     #[arg(long = "for", value_name = "DURATION", value_parser = parse_seconds, requires = "part")]
     seconds: Option<u64>,
-    /// Remove the parts of this name, also temporary ones
-    #[arg(long, value_name = "NAME", value_parser = parse_name)]
-    unset_part: Vec<String>,
+    /// The names of the parts to remove, also temporary ones.
+    #[arg(skip)]
+    pub(super) unset: Vec<String>,
 }
 
 fn parse_part(text: &str) -> Result<Part, String> {
@@ -61,7 +61,7 @@ pub(in crate::client) fn with_parts(parts: Vec<Part>, mut added: Vec<Part>) -> V
 
 impl PartArgs {
     pub(super) fn is_empty(&self) -> bool {
-        self.part.is_empty() && self.unset_part.is_empty()
+        self.part.is_empty() && self.unset.is_empty()
     }
 
     /// Applies the options to the parts of `group`, and stores the resulting list in `body`. Returns the revision that
@@ -71,10 +71,10 @@ impl PartArgs {
             return Ok(None);
         }
         let mut parts = group.map(|group| group.parts.clone()).unwrap_or_default();
-        if let Some(unknown) = self.unset_part.iter().find(|name| parts.iter().all(|part| part.name != **name)) {
+        if let Some(unknown) = self.unset.iter().find(|name| parts.iter().all(|part| part.name != **name)) {
             return Err(ClientError::Usage(format!("the group has no part {unknown}")));
         }
-        parts.retain(|part| !self.unset_part.contains(&part.name));
+        parts.retain(|part| !self.unset.contains(&part.name));
         let until = self.seconds.map(end_in);
         let added = self.part.iter().map(|part| Part { until: until.clone(), ..part.clone() });
         body.parts = Some(with_parts(parts, added.collect()));

@@ -1,13 +1,15 @@
 //! Tests of the requests and output of `ampora groups`.
 
 use ampora_api_types::changes::{Effect, EndedRollout};
-use ampora_api_types::groups::{GroupVersion, GroupWindow, Quarantine};
+use ampora_api_types::flow::Telemetry;
+use ampora_api_types::groups::{GroupWindow, Pace};
 use ampora_api_types::rollouts::RolloutState;
 use ampora_time::WallTime;
 use clap::Parser;
 use insta::assert_snapshot;
 use serde_json::{Value, json};
 
+use super::put::is_unchanged;
 use super::*;
 use crate::client::testing::{A_MINUTE_AGO, rendered};
 
@@ -21,10 +23,10 @@ struct TestCli {
 fn parse(options: &[&str]) -> Result<Value, String> {
     let options = [&["groups", "put", "g"], options].concat();
     let cli = TestCli::try_parse_from(options).map_err(|error| error.to_string())?;
-    let GroupsCommand::Put(args) = cli.command else {
+    let GroupsCommand::Put(mut args) = cli.command else {
         panic!("expected `groups put`");
     };
-    request_body(&args).map(|body| json!(body)).map_err(|error| error.to_string())
+    args.request_body().map(|body| json!(body)).map_err(|error| error.to_string())
 }
 
 const OPTIONS: RenderOptions = RenderOptions { is_wide: false, now: WallTime::ZERO };
@@ -33,32 +35,59 @@ const OPTIONS: RenderOptions = RenderOptions { is_wide: false, now: WallTime::ZE
 fn body_contains_only_the_given_options() {
     assert_eq!(parse(&["--selector", "*"]), Ok(json!({"selector": "*"})));
     assert_eq!(
-        parse(&["--priority", "-3", "--config", "edge@2", "--pace", "all-at-once"]),
+        parse(&["--priority", "-3", "--config", "edge@2", "--plan", "all-at-once"]),
         Ok(json!({
-            "priority": -3, "configuration": {"name": "edge", "version": 2}, "pace": "all-at-once",
+            "priority": -3, "configuration": {"name": "edge", "version": 2}, "pace": "all-at-once", "plan": null,
         }))
     );
     assert_eq!(parse(&["--config", "edge"]), Ok(json!({"configuration": {"name": "edge"}})));
-    assert_eq!(parse(&["--no-config"]), Ok(json!({"configuration": null})));
-    assert_eq!(parse(&["--no-plan"]), Ok(json!({"plan": null})));
+    assert_eq!(parse(&["--unset", "config"]), Ok(json!({"configuration": null})));
+    assert_eq!(parse(&["--unset", "plan"]), Ok(json!({"plan": null})));
     assert_eq!(
-        parse(&["--telemetry", "on", "--address", "a", "--address", "b:4317", "--expect-drop", "logs=90,traces=100"]),
+        parse(&["--observe", "flow", "--address", "a", "--address", "b:4317", "--expect-drop", "logs=90,traces=100"]),
         Ok(json!({"telemetry": "on", "addresses": ["a", "b:4317"], "expected_drop": {"traces": 100, "logs": 90}}))
     );
     assert_eq!(parse(&["--expect-drop", "logs=90"]), Ok(json!({"expected_drop": {"logs": 90}})));
-    assert_eq!(parse(&["--now", "outage"]), Ok(json!({})));
-    assert_eq!(parse(&["--no-address"]), Ok(json!({"addresses": []})));
+    assert_eq!(parse(&["--skip-plan", "outage"]), Ok(json!({})));
+    assert_eq!(parse(&["--unset", "address"]), Ok(json!({"addresses": []})));
     let stages = json!([{"percent": 10, "soak_seconds": 60}, {"percent": 100, "soak_seconds": 60}]);
-    assert_eq!(parse(&["--stages", "10,100", "--soak", "1m"]), Ok(json!({"plan": {"stages": stages}})));
+    assert_eq!(parse(&["--plan", "10,100", "--soak", "1m"]), Ok(json!({"plan": {"stages": stages}})));
+}
+
+#[test]
+fn old_options_send_what_their_replacements_send() {
+    let body = |line: &str| parse(&line.split(' ').collect::<Vec<_>>()).unwrap();
+    for (old, new) in [
+        ("--no-config --no-plan --no-address --no-admit", "--unset config,plan --unset address,admit"),
+        ("--telemetry on", "--observe flow"),
+        ("--telemetry off", "--unset observe.flow"),
+        ("--stages 10,100 --soak 1m", "--plan 10,100 --soak 1m"),
+        ("--pace all-at-once --no-plan", "--plan all-at-once"),
+    ] {
+        assert_eq!(body(old), body(new), "{old}");
+    }
+    assert_eq!(body("--pace all-at-once"), json!({"pace": "all-at-once"}));
+    assert_eq!(body("--unset observe.flow --silence 10m"), json!({"telemetry": "off", "silence_seconds": 600}));
+}
+
+#[test]
+fn a_revision_without_a_number_is_named_by_its_version() {
+    let plain = |it: GroupVersion| GroupVersion { revision_number: None, revision_summary: None, ..it };
+    let group = rolling_out();
+    let group = Group { settled: group.settled.map(plain), next: group.next.map(plain), ..group };
+    assert_eq!(assigned_text(&group), "edge@2 (edge@3, rolling out)");
 }
 
 #[test]
 fn options_of_the_change_are_sent_in_the_query() {
-    let words = "groups put g --dry-run --max-affected 0 --now outage --replaces 7,8 --replaces 9";
+    let words = "groups put g --dry-run --max-affected 0 --skip-plan outage --replaces 7,8 --replaces 9";
     let GroupsCommand::Put(args) = TestCli::parse_from(words.split(' ')).command else {
         panic!("expected `groups put`");
     };
-    let query = json!({"dry_run": true, "max_affected": 0, "now": "outage", "replaces": "7,8,9", "comment": null, "emergency": null});
+    let query = json!({
+        "dry_run": true, "max_affected": 0, "now": "outage", "replaces": "7,8,9",
+        "comment": null, "commit": null, "emergency": null,
+    });
     assert_eq!(json!(args.overrides.query(&args.effect)), query);
 }
 
@@ -92,13 +121,19 @@ fn invalid_options_are_rejected() {
         (&[][..], "nothing to change"),
         (&["--dry-run"], "nothing to change"),
         (&["--max-affected", "1"], "nothing to change"),
-        (&["--priority", "1", "--now", ""], "a value is required for '--now"),
-        (&["--stages", "100", "--no-plan"], "cannot be used with '--no-plan'"),
+        (&["--priority", "1", "--skip-plan", ""], "a value is required for '--skip-plan"),
+        (&["--plan", "100", "--unset", "plan"], "cannot be used with --unset plan"),
+        (&["--observe", "flow", "--unset", "observe.flow"], "cannot be used with --unset observe"),
+        (&["--unset", "selector"], "expected config, part.NAME"),
+        (&["--plan", "100", "--once"], "--config"),
+        (&["--config", "edge", "--once", "--priority", "1"], "cannot be used with"),
+        (&["--config", "edge", "--once", "--no-plan"], "cannot be used with"),
+        (&["--plan", "slow-start", "--soak", "1m"], "--soak needs percentages"),
         (&["--config", "edge", "--expect-drop", "logs=101"], "0 to 100 percent"),
         (&["--config", "edge", "--expect-drop", "spans=5"], "traces, metrics or logs"),
-        (&["--soak", "1m"], "--stages"),
-        (&["--pace", "fast"], "invalid value 'fast' for '--pace"),
-        (&["--config", "edge", "--no-config"], "cannot be used with '--no-config'"),
+        (&["--soak", "1m"], "--plan 10,50,100"),
+        (&["--plan", "fast"], "invalid value 'fast' for '--plan"),
+        (&["--config", "edge", "--no-config"], "cannot be used with --unset config"),
         (&["--config", "edge@0"], "invalid value 'edge@0' for '--config"),
         (&["--priority", "high"], "invalid value 'high' for '--priority"),
         (&["--priority", "1", "--max-affected=-1"], "invalid value '-1' for '--max-affected"),
@@ -108,8 +143,15 @@ fn invalid_options_are_rejected() {
     }
 }
 
-fn version(name: &str, version: u32) -> GroupVersion {
-    GroupVersion { parts: Vec::new(), hash: format!("hash{version}"), name: name.into(), version }
+pub(in crate::client) fn version(name: &str, version: u32) -> GroupVersion {
+    GroupVersion {
+        parts: Vec::new(),
+        hash: format!("hash{version}"),
+        name: name.into(),
+        version,
+        revision_number: Some(version + 4),
+        revision_summary: Some(format!("changed to {name}@{version}").into()),
+    }
 }
 
 fn group() -> Group {
@@ -138,6 +180,9 @@ fn group() -> Group {
         quarantined: None,
         quarantined_hashes: Vec::new(),
         revision: 1,
+        revision_number: Some(6),
+        revision_summary: None,
+        silence_seconds: 300,
         rollout: None,
         running: Vec::new(),
         selector: "env=prod".into(),
@@ -154,7 +199,7 @@ fn group() -> Group {
     }
 }
 
-fn rolling_out() -> Group {
+pub(in crate::client) fn rolling_out() -> Group {
     let window = Some(GroupWindow { agents: 10, failed: 1, opened_at: A_MINUTE_AGO.to_owned() });
     let next = Some(version("edge", 3));
     Group { configuration: next.clone(), next, rollout: Some("42".to_owned()), window, ..group() }
@@ -206,6 +251,7 @@ fn quarantined_versions_and_offline_agents_are_marked() {
         parts: vec!["export@2".to_owned()],
         reason: "1 agent failed: invalid keys: timeuot".to_owned(),
         since: A_MINUTE_AGO.to_owned(),
+        revision_number: Some(7),
         version: 3,
     };
     let group = Group {

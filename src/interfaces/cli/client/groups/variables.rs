@@ -11,9 +11,9 @@ pub(super) struct VariableArgs {
     /// Set a value for `${ampora:NAME}`, keeping the others; it is rolled out like a new version
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_variable)]
     var: Vec<(String, String)>,
-    /// Remove a variable
-    #[arg(long, value_name = "NAME")]
-    unset_var: Vec<String>,
+    /// The names of the variables to remove.
+    #[arg(skip)]
+    pub(super) unset: Vec<String>,
 }
 
 /// Parses a `NAME=VALUE` argument.
@@ -24,10 +24,10 @@ pub(in crate::client) fn parse_variable(text: &str) -> Result<(String, String), 
 
 impl VariableArgs {
     pub(super) fn is_empty(&self) -> bool {
-        self.var.is_empty() && self.unset_var.is_empty()
+        self.var.is_empty() && self.unset.is_empty()
     }
 
-    /// Applies `--var` and `--unset-var` to the variables of `group`, and stores the resulting set in `body`.
+    /// Applies `--var` and `--unset` to the variables of `group`, and stores the resulting set in `body`.
     ///
     /// Returns the revision of `group`, which is 0 for a new group, or `None` if neither option was given. The request
     /// replaces all variables, so it must require this revision to avoid overwriting a concurrent change.
@@ -36,14 +36,14 @@ impl VariableArgs {
             return None;
         }
         let mut values = group.map(|group| group.variables.clone()).unwrap_or_default();
-        for name in &self.unset_var {
+        for name in &self.unset {
             if self.var.iter().any(|(set, _)| set == name) {
-                warn_of_no_effect(&format!("--unset-var {name}"), "--var sets it");
+                warn_of_no_effect(&format!("--unset var.{name}"), "--var sets it");
             } else if !values.contains_key(name.as_str()) {
-                warn_of_no_effect(&format!("--unset-var {name}"), "the group has no such variable");
+                warn_of_no_effect(&format!("--unset var.{name}"), "the group has no such variable");
             }
         }
-        values.retain(|name, _| !self.unset_var.iter().any(|unset| **unset == **name));
+        values.retain(|name, _| !self.unset.iter().any(|unset| **unset == **name));
         values.extend(self.var.iter().map(|(name, value)| (name.as_str().into(), value.as_str().into())));
         body.variables = Some(values);
         Some(group.map_or(0, |group| group.revision))

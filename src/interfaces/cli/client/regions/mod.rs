@@ -1,4 +1,4 @@
-//! `ampora regions`: connects this cluster with other clusters.
+//! `ampora cluster regions`: connects this cluster with other clusters.
 //!
 //! A region is another cluster that this one may call. An invitation allows another cluster to call this one.
 
@@ -27,14 +27,14 @@ use super::token_file::read_token;
 use super::{CommandContext, watch};
 use crate::CliError;
 
-/// The subcommands of `ampora regions`.
+/// The subcommands of `ampora cluster regions`.
 #[derive(Debug, Subcommand)]
 pub enum RegionsCommand {
     /// Allow another cluster to read this one, or also to run rollouts here
     #[command(after_help = "\
 Examples:
-  ampora regions invite us-1
-  ampora regions invite us-1 --grant rollouts --selector env=staging -o name > us-1.token")]
+  ampora cluster regions invite us-1
+  ampora cluster regions invite us-1 --grant rollouts --selector env=staging -o name > us-1.token")]
     Invite(InviteArgs),
     /// Accept the invitation of another cluster
     Add {
@@ -196,7 +196,7 @@ fn list_text(list: &RegionList, options: &RenderOptions) -> String {
         .column("AGENTS", |region| agents(region, "total"))
         .column("UNHEALTHY", |region| agents(region, "unhealthy"))
         .wide("ADDRESSES", |region| joined(&region.addresses, ","))
-        .render("no regions: run `ampora regions invite NAME` in the other cluster");
+        .render("no regions: run `ampora cluster regions invite NAME` in the other cluster");
     for region in &list.items {
         text.extend(region.reason.as_ref().map(|reason| format!("{}: {}\n", cell(&region.name), cell(reason))));
     }

@@ -22,7 +22,9 @@ pub(in crate::client) const SUMMARY: Renderers<FleetSummary> = Renderers {
         let rollouts = format!("{} running, {} paused", summary.rollouts.running, summary.rollouts.paused);
         let mut lines = vec![("agents", agents), ("rollouts", rollouts)];
         for concern in &summary.attention {
-            lines.push(("attention", format!("{}: {}", optional(concern.region.as_ref()), cell(&concern.text))));
+            let (title, text) =
+                concern.incident.as_ref().map_or(("attention", &concern.text), |it| ("incident", &it.text));
+            lines.push((title, format!("{}: {}", optional(concern.region.as_ref()), cell(text))));
         }
         card(&lines) + &missing_regions_lines(summary.incomplete.as_deref().unwrap_or_default())
     },

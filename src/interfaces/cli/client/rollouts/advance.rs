@@ -7,7 +7,7 @@ use ampora_api_types::rollouts::{
     ADVANCE_ROLLOUT, AdvanceQuery, Rollout, RolloutPlan, RolloutState, SHOW_ROLLOUT, StageState,
 };
 
-use super::{DETAILS, IdArgs};
+use super::{DETAILS, TargetArgs, title};
 use crate::CliError;
 use crate::client::cells::cell;
 use crate::client::output::print_note;
@@ -17,7 +17,7 @@ use crate::client::{CommandContext, bulk};
 #[derive(Debug, clap::Args)]
 pub struct AdvanceArgs {
     #[command(flatten)]
-    pub(super) rollout: IdArgs,
+    rollout: TargetArgs,
     /// End only the stage with this number, without confirmation; 0 starts a scheduled rollout
     #[arg(long, value_name = "N")]
     stage: Option<usize>,
@@ -27,15 +27,15 @@ pub struct AdvanceArgs {
 }
 
 pub(super) async fn run(context: &CommandContext, args: AdvanceArgs) -> Result<(), CliError> {
-    let id = args.rollout.id.to_string();
+    let id = args.rollout.target.open_id(context).await?;
     let seen = context.client.call(SHOW_ROLLOUT.at([&id])).await?;
-    let current = stage_number(&seen.body);
+    let (current, title) = (stage_number(&seen.body), title(&seen.body));
     match args.stage {
         Some(named) if named > current => {
-            return Err(CliError::Failed(format!("nothing was changed: stage {named} of rollout {id} has not opened")));
+            return Err(CliError::Failed(format!("nothing was changed: stage {named} of {title} has not opened")));
         }
         Some(named) if named < current => {
-            print_note(&format!("nothing was changed: rollout {id} has already reached stage {current}"));
+            print_note(&format!("nothing was changed: {title} has already reached stage {current}"));
             return context.show(&seen, DETAILS);
         }
         None if !args.yes => {
@@ -68,12 +68,12 @@ pub(super) fn watch_cut_short(rollout: &Rollout) -> Option<String> {
     if ![RolloutState::Running, RolloutState::Soaking, RolloutState::Waiting].contains(&rollout.state) {
         return None;
     }
-    let id = cell(&rollout.id);
+    let title = title(rollout);
     let Some(stage) = rollout.stage.and_then(|index| rollout.stages.get(index)) else {
         let has_batch = rollout.plan == RolloutPlan::SlowStart && rollout.state == RolloutState::Running;
-        return has_batch.then(|| format!("the current batch of rollout {id} would end before it has passed"));
+        return has_batch.then(|| format!("the current stage of {title} would end before it has passed"));
     };
-    let subject = format!("stage {} of rollout {id}", stage_number(rollout));
+    let subject = format!("stage {} of {title}", stage_number(rollout));
     match (&stage.state, &stage.until) {
         (StageState::Running, _) => {
             Some(format!("{subject} would end before its agents have answered, without a soak"))

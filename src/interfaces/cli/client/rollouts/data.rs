@@ -22,7 +22,7 @@ pub(super) fn lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
         let is_reason = rollout.reason.as_ref().is_some_and(|reason| reason.ends_with(text));
         let explanation = if is_reason { String::new() } else { format!(": {}", cell(text)) };
         lines.push(("data", format!("{}{explanation}", spaced(verdict))));
-        let sides = [("new version", new), ("old version", old)].into_iter().filter(|(_, side)| side.agents > 0);
+        let sides = [("new revision", new), ("old revision", old)].into_iter().filter(|(_, side)| side.agents > 0);
         lines.extend(sides.map(|(title, side)| (title, side_text(side))));
     }
     lines
@@ -30,16 +30,16 @@ pub(super) fn lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
 
 /// Returns the commands that can follow a stop by a gate.
 pub(super) fn hints(rollout: &Rollout) -> Vec<String> {
-    let (id, group) = (cell(&rollout.id), cell(&rollout.group));
+    let (id, group) = (super::argument(&rollout.group, &rollout.id), cell(&rollout.group));
     let Some(data) = rollout.data.as_ref().filter(|_| rollout.gate == Some(Gate::Data)) else {
         let hint = format!(
-            "if the version is the cause: `ampora rollouts rollback {id}`; if not: `ampora rollouts resume {id}`"
+            "if the revision is the cause: `ampora rollouts rollback {id}`; if not: `ampora rollouts resume {id}`"
         );
         return Vec::from_iter((rollout.state == RolloutState::Paused && rollout.gate.is_some()).then_some(hint));
     };
     let declare = |command| {
         let signal = data.signal.filter(|_| data.may_be_intended)?;
-        Some(format!("if the drop is intended: `ampora groups {command} {group} --expect-drop {signal}=PERCENT`"))
+        Some(format!("if the drop is intended: `ampora {command} {group} --expect-drop {signal}=PERCENT`"))
     };
     match (&rollout.state, &data.verdict) {
         (RolloutState::Paused, DataVerdict::Losing) if data.old.active == 0 && !data.may_be_intended => {
@@ -47,13 +47,13 @@ pub(super) fn hints(rollout: &Rollout) -> Vec<String> {
         }
         (RolloutState::Paused, DataVerdict::Losing) => {
             let back = format!("the loss goes on: `ampora rollouts rollback {id}` ends it");
-            [back].into_iter().chain(declare("put")).collect()
+            [back].into_iter().chain(declare("groups put")).collect()
         }
         (RolloutState::Paused, DataVerdict::Ok) => {
             vec![format!("data arrives again: `ampora rollouts resume {id}` continues the rollout")]
         }
         (RolloutState::Paused, _) => vec![format!("once data arrives: `ampora rollouts resume {id}`")],
-        (RolloutState::RolledBack, DataVerdict::Losing) => Vec::from_iter(declare("lift")),
+        (RolloutState::RolledBack, DataVerdict::Losing) => Vec::from_iter(declare("rollouts retry")),
         _ => Vec::new(),
     }
 }
@@ -93,6 +93,6 @@ pub(super) fn table(rollout: &Rollout, options: &RenderOptions) -> String {
     let rows: Vec<_> =
         rows.flat_map(|&signal| sides.iter().map(move |(title, all)| (signal, title, *all.of(signal)))).collect();
     let table =
-        Table::new(&rows, options).column("SIGNAL", |(signal, ..)| signal).column("VERSION", |(_, title, _)| title);
+        Table::new(&rows, options).column("SIGNAL", |(signal, ..)| signal).column("REVISION", |(_, title, _)| title);
     with_rates(table, |(.., rates)| *rates).render_as_section()
 }

@@ -46,7 +46,7 @@ pub(super) fn progress_table(rollout: &Rollout, options: &RenderOptions) -> Stri
             let is_open = matches!(stage.state, StageState::Running | StageState::Soaking);
             if is_open && rollout.state == RolloutState::Paused { cell(&rollout.state) } else { cell(&stage.state) }
         })
-        .column("CONFIRMED", |(_, stage)| once_opened(stage, progress_bar(stage)))
+        .column("UP TO DATE", |(_, stage)| once_opened(stage, progress_bar(stage)))
         .column("FAILED", |(_, stage)| once_opened(stage, cell(stage.failed.saturating_add(stage.unhealthy))))
         .column("SILENT", |(_, stage)| once_opened(stage, cell(stage.silent)))
         .render_as_section()
@@ -74,8 +74,8 @@ pub(super) fn preview_text(preview: &RolloutPreview, options: &RenderOptions) ->
     format!(
         "{} would change from {} to {}\n{}\n{}{DRY_RUN_NOTICE}",
         cell(&preview.group),
-        preview.from.as_ref().map_or_else(|| "no configuration".to_owned(), cell),
-        cell(&preview.to),
+        preview.from.as_ref().map_or_else(|| "no configuration".to_owned(), |from| cell(from.short_name())),
+        cell(preview.to.full_name()),
         table.render_as_section(),
         effect::text(&preview.effect, Run::Dry),
     )

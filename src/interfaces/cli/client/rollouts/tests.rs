@@ -2,7 +2,6 @@
 
 use ampora_api_types::data_gate::{DataSide, DataVerdict, ExpectedDrop, RolloutData};
 use ampora_api_types::flow::Signal;
-use ampora_api_types::groups::GroupVersion;
 use ampora_api_types::rollout_plans::{OnGate, RolloutWindow, StageAdvance, Weekday};
 use ampora_api_types::rollouts::{GateValue, RolloutFailure, RolloutPlan, RolloutStage, StageGates, StageState};
 use insta::assert_snapshot;
@@ -13,10 +12,11 @@ use crate::client::flow::tests::signals;
 use crate::client::testing::{A_MINUTE_AGO, rendered};
 
 fn rollout() -> Rollout {
-    let version = |version| GroupVersion { parts: Vec::new(), hash: String::new(), name: "edge".into(), version };
+    let version = |version| groups::tests::version("edge", version);
     let examples = [1, 2].map(Uuid::from_u128).into();
     Rollout {
         applied_index: None,
+        comment: Some("less noise".into()),
         data: None,
         expected_drop: None,
         renewed_secrets: Vec::new(),
@@ -85,7 +85,7 @@ fn details_compare_the_data_of_both_versions() {
     let hints =
         |state| data::hints(&Rollout { state, gate: Some(ampora_api_types::rollouts::Gate::Data), ..rollout.clone() });
     assert!(hints(RolloutState::Paused)[1].contains("groups put prod --expect-drop logs="));
-    assert!(hints(RolloutState::RolledBack)[0].contains("groups lift prod --expect-drop logs="));
+    assert!(hints(RolloutState::RolledBack)[0].contains("rollouts retry prod --expect-drop logs="));
 }
 
 /// Returns a rollout whose first stage is running.
@@ -144,12 +144,12 @@ fn details_include_the_window_the_gates_and_the_stages() {
 fn only_a_rollout_that_has_succeeded_is_no_failure() {
     let text = |state| failure_text(&Rollout { state, ..rollout() });
     assert_eq!(text(RolloutState::Succeeded), None);
-    assert_eq!(text(RolloutState::RolledBack).unwrap(), "rollout 42 ended as rolled back");
+    assert_eq!(text(RolloutState::RolledBack).unwrap(), "the rollout of prod revision 6 ended as rolled back");
     let mut failed = Rollout { state: RolloutState::Failed, ..rollout() };
     failed.counts.stranded = 1;
     let stranded = "1 agent could not return to an earlier configuration";
-    assert_eq!(failure_text(&failed).unwrap(), format!("rollout 42 ended as failed: {stranded}"));
-    assert!(rendered(DETAILS, &failed).contains(&format!("stranded   {stranded}\n")));
+    assert_eq!(failure_text(&failed).unwrap(), format!("the rollout of prod revision 6 ended as failed: {stranded}"));
+    assert!(rendered(DETAILS, &failed).contains(&format!("stranded    {stranded}\n")));
 }
 
 #[test]
@@ -176,7 +176,15 @@ fn advance_names_the_stage_that_it_saw() {
 
 #[test]
 fn list_has_one_line_per_rollout() {
-    let list = |items| rendered(LIST, &RolloutList { applied_index: 1, r#continue: None, items, incomplete: None });
+    let list = |items| {
+        rendered(
+            LIST,
+            &Listing {
+                rollouts: RolloutList { applied_index: 1, r#continue: None, items, incomplete: None },
+                requests: None,
+            },
+        )
+    };
     assert_snapshot!(list(vec![rollout()]));
     assert!(list(Vec::new()).contains("ampora groups put"));
 }

@@ -1,0 +1,259 @@
+//! `ampora groups put`: creates or changes a group.
+
+use std::sync::Arc;
+
+use ampora_api_types::change_requests::Approval;
+use ampora_api_types::flow::Telemetry;
+use ampora_api_types::groups::{Group, PUT_GROUP, Pace, PutGroup, SHOW_GROUP};
+use ampora_api_types::rollout_plans::{GroupPlan, NewRollout};
+use http::StatusCode;
+
+use super::{CHANGED, CREATED, DRY_RUN, UNCHANGED, parts, variables};
+use crate::CliError;
+use crate::client::args::{VersionName, WatchArgs, described, one_of, parse_name, parse_version_name};
+use crate::client::change::{DropArgs, EffectArgs, OverrideArgs};
+use crate::client::directory::read_yaml;
+use crate::client::error::ClientError;
+use crate::client::plan::{Plan, PlanArgs};
+use crate::client::teams::TeamArgs;
+use crate::client::times::parse_seconds_or_zero;
+use crate::client::{CommandContext, rollouts, warn_of_no_effect};
+
+/// The ids of the options that change the group's settings, which `--once` does not do.
+const SETTINGS: [&str; 12] = [
+    "selector",
+    "priority",
+    "part",
+    "seconds",
+    "var",
+    "observe",
+    "unset",
+    "approval",
+    "silence",
+    "addresses",
+    "team",
+    "teams",
+];
+
+/// Arguments of `groups put`.
+#[derive(Debug, clap::Args)]
+pub struct PutArgs {
+    /// Group
+    #[arg(value_parser = parse_name)]
+    name: String,
+    /// Selector for the members, such as `env=prod`, or `*` for all agents; required for a new group
+    #[arg(long, value_name = "SELECTOR")]
+    selector: Option<String>,
+    /// If several groups match an agent, the highest priority wins [default: 0]
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    priority: Option<i32>,
+    /// Configuration to assign; its newest version unless one is given
+    #[arg(long = "config", id = "assign", value_name = "NAME[@V]", value_parser = parse_version_name)]
+    assign: Option<VersionName>,
+    #[command(flatten)]
+    parts: parts::PartArgs,
+    #[command(flatten)]
+    variables: variables::VariableArgs,
+    /// Switch on flow, which `ampora flow` and the data gate need. This is rolled out like a version; it restarts the
+    /// collectors, and closes their port 8888
+    #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = ["flow"], hide_possible_values = true)]
+    observe: Vec<String>,
+    /// Remove config, part.NAME, var.NAME, observe.flow, plan, address or admit; may be repeated
+    #[arg(long, value_name = "WHAT", value_delimiter = ',', value_parser = parse_unset)]
+    unset: Vec<Unset>,
+    #[command(flatten)]
+    plan: PlanArgs,
+    /// Use --plan only for this rollout of --config, and keep the group's plan; a file may then set `start_at`
+    #[arg(long, requires = "assign", conflicts_with_all = SETTINGS)]
+    once: bool,
+    /// Changes that need the approval of a second person: none, destinations or always [default: none]
+    #[arg(long, value_name = "WHEN", hide_possible_values = true)]
+    #[arg(value_parser = described(Approval::ALL.iter().map(|it| (it.as_str(), it.description()))))]
+    approval: Option<String>,
+    /// How long a steady source may stop before that is an incident; 0 is never [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds_or_zero)]
+    silence: Option<u64>,
+    /// Host by which other collectors reach this group; may be repeated, and replaces the group's list
+    #[arg(long = "address", value_name = "HOST[:PORT]", value_delimiter = ',')]
+    addresses: Vec<Arc<str>>,
+    #[command(flatten)]
+    team: TeamArgs,
+    /// For a group without a team: admit the agents of this team, or of all with '*'; replaces the group's list
+    #[arg(long = "admit", value_name = "TEAM", value_delimiter = ',')]
+    teams: Vec<Arc<str>>,
+    /// Assign the version even if agents lack components that it uses
+    #[arg(long)]
+    allow_missing: bool,
+    /// Follow the rollout to its end, and exit with 1 unless it has succeeded
+    #[arg(long, conflicts_with = "dry_run")]
+    watch: bool,
+    #[command(flatten)]
+    pub(super) effect: EffectArgs,
+    #[command(flatten)]
+    pub(super) overrides: OverrideArgs,
+    #[command(flatten)]
+    drop: DropArgs,
+    #[command(flatten)]
+    former: FormerArgs,
+}
+
+/// The options of version 0.3.0 that `--plan`, `--observe` and `--unset` have replaced.
+#[derive(Debug, clap::Args)]
+#[group(conflicts_with = "once")]
+struct FormerArgs {
+    #[arg(long, hide = true, value_parser = described(Pace::ALL.iter().map(|pace| (pace.as_str(), ""))))]
+    pace: Option<String>,
+    #[arg(long, hide = true, value_parser = one_of(Telemetry::ALL, Telemetry::as_str))]
+    telemetry: Option<Telemetry>,
+    #[arg(long, hide = true)]
+    no_config: bool,
+    #[arg(long, hide = true)]
+    no_plan: bool,
+    #[arg(long, hide = true)]
+    no_address: bool,
+    #[arg(long, hide = true)]
+    no_admit: bool,
+    #[arg(long, hide = true)]
+    unset_var: Vec<String>,
+    #[arg(long, hide = true, value_parser = parse_name)]
+    unset_part: Vec<String>,
+}
+
+/// A value of `--unset`.
+#[derive(Clone, Debug, PartialEq)]
+enum Unset {
+    Config,
+    Plan,
+    Flow,
+    Address,
+    Admit,
+    Part(String),
+    Variable(String),
+}
+
+fn parse_unset(text: &str) -> Result<Unset, String> {
+    Ok(match (text, text.split_once('.')) {
+        ("config", _) => Unset::Config,
+        ("plan", _) => Unset::Plan,
+        ("observe" | "observe.flow", _) => Unset::Flow,
+        ("address", _) => Unset::Address,
+        ("admit", _) => Unset::Admit,
+        (_, Some(("part", name))) => Unset::Part(parse_name(name)?),
+        (_, Some(("var", name))) if !name.is_empty() => Unset::Variable(name.to_owned()),
+        _ => return Err("expected config, part.NAME, var.NAME, observe.flow, plan, address or admit".to_owned()),
+    })
+}
+
+/// Returns the new value of a setting: the one of its `option`, or the `empty` one if it `is_unset`.
+fn setting<T>(option: &str, value: Option<T>, is_unset: bool, empty: T) -> Result<Option<T>, ClientError> {
+    match value {
+        Some(_) if is_unset => Err(ClientError::Usage(format!("--{option} cannot be used with --unset {option}"))),
+        value => Ok(value.or(is_unset.then_some(empty))),
+    }
+}
+
+impl PutArgs {
+    /// Builds the request body from the options that were given, apart from the variables and the parts, which depend
+    /// on those that the group has.
+    pub(super) fn request_body(&mut self) -> Result<PutGroup, ClientError> {
+        let former = &mut self.former;
+        self.parts.unset = std::mem::take(&mut former.unset_part);
+        self.variables.unset = std::mem::take(&mut former.unset_var);
+        for unset in &self.unset {
+            match unset {
+                Unset::Config => former.no_config = true,
+                Unset::Plan => former.no_plan = true,
+                Unset::Flow => former.telemetry = Some(Telemetry::Off),
+                Unset::Address => former.no_address = true,
+                Unset::Admit => former.no_admit = true,
+                Unset::Part(name) => self.parts.unset.push(name.clone()),
+                Unset::Variable(name) => self.variables.unset.push(name.clone()),
+            }
+        }
+        let (pace, plan) = match self.plan.plan()? {
+            Some(Plan::Preset(pace)) => (Some(pace), Some(None)),
+            Some(Plan::Stages(stages)) => (None, Some(Some(GroupPlan { stages, ..GroupPlan::default() }))),
+            Some(Plan::File(path)) => (None, Some(Some(read_yaml(&path, "a plan")?))),
+            None => (None, None),
+        };
+        let flow = (!self.observe.is_empty() || former.telemetry == Some(Telemetry::On)).then_some(Telemetry::On);
+        let list = |items: &[Arc<str>]| (!items.is_empty()).then(|| items.to_vec());
+        let body = PutGroup {
+            selector: self.selector.clone(),
+            priority: self.priority,
+            configuration: setting("config", self.assign.clone().map(|it| Some(it.into())), former.no_config, None)?,
+            pace: pace.or(former.pace.as_deref().map(Pace::from)),
+            approval: self.approval.as_deref().map(Approval::from),
+            plan: setting("plan", plan, former.no_plan, None)?,
+            telemetry: setting("observe", flow, former.telemetry == Some(Telemetry::Off), Telemetry::Off)?,
+            addresses: setting("address", list(&self.addresses), former.no_address, Vec::new())?,
+            teams: setting("admit", list(&self.teams), former.no_admit, Vec::new())?,
+            // The node rejects a time that is too long, and names the limit.
+            silence_seconds: self.silence.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX)),
+            expected_drop: self.drop.expected_drop(),
+            ..PutGroup::default()
+        };
+        // These options alone change the group's open rollout.
+        let steers = self.overrides.now.is_some() || self.overrides.replaces().is_some();
+        let has_setting = serde_json::json!(body) != serde_json::json!(PutGroup::default());
+        if !has_setting && !steers && self.variables.is_empty() && self.parts.is_empty() {
+            let text = "nothing to change: name an option such as --selector, --config, --part, --plan or --unset";
+            return Err(ClientError::Usage(text.to_owned()));
+        }
+        Ok(PutGroup { team: self.team.team.clone(), allow_missing: self.allow_missing, ..body })
+    }
+}
+
+pub(super) async fn run(context: &CommandContext, mut args: PutArgs) -> Result<(), CliError> {
+    let watch = WatchArgs { watch: args.watch };
+    if let Some(assign) = args.assign.take_if(|_| args.once) {
+        let request = NewRollout {
+            replaces: args.overrides.replaces(),
+            expected_drop: args.drop.expected_drop(),
+            now: args.overrides.now,
+            allow_missing: args.allow_missing,
+            ..NewRollout::new(args.name, assign.into())
+        };
+        return rollouts::start::run(context, request, args.plan.plan()?, &args.effect, watch).await;
+    }
+    let mut body = args.request_body()?;
+    // Ignore errors: this request fails if the group does not exist yet.
+    let before = context.client.call(SHOW_GROUP.at([&args.name])).await.ok().map(|reply| reply.body);
+    let etag = args.variables.merge_into(&mut body, before.as_ref());
+    let etag = args.parts.merge_into(&mut body, before.as_ref())?.or(etag);
+    let query = args.overrides.query(&args.effect);
+    let reply = context.client.call(PUT_GROUP.at([&args.name]).query(&query).at_revision(etag).body(&body)).await?;
+    if args.former.pace.is_some() && reply.body.plan.is_some() {
+        warn_of_no_effect("--pace", "the group follows its stages until --plan replaces them");
+    }
+    let renderers = match reply.status {
+        _ if args.effect.dry_run => DRY_RUN,
+        StatusCode::CREATED => CREATED,
+        _ if before.is_some_and(|before| is_unchanged(&before, &reply.body)) => UNCHANGED,
+        _ => CHANGED,
+    };
+    let Some(id) = reply.body.rollout.as_ref().filter(|_| args.watch) else {
+        return context.show(&reply, renderers);
+    };
+    if context.output.is_human_readable() {
+        context.show(&reply, renderers)?;
+    }
+    rollouts::show(context, id, watch).await
+}
+
+/// Returns whether the group has the same settings, and no rollout has started or ended.
+pub(super) fn is_unchanged(before: &Group, after: &Group) -> bool {
+    after.effect.as_ref().is_none_or(|effect| effect.starts.is_empty() && effect.ends.is_empty())
+        && before.selector == after.selector
+        && before.priority == after.priority
+        && before.configuration == after.configuration
+        && before.parts == after.parts
+        && before.pace == after.pace
+        && before.plan == after.plan
+        && before.approval == after.approval
+        && before.telemetry == after.telemetry
+        && before.silence_seconds == after.silence_seconds
+        && before.addresses == after.addresses
+        && before.teams == after.teams
+        && before.variables == after.variables
+}

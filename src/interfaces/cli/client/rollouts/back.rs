@@ -1,0 +1,111 @@
+//! `ampora rollouts rollback`: returns a group to an earlier revision.
+
+use ampora_api_types::changes::ChangeQuery;
+use ampora_api_types::groups::{Group, REVERT_GROUP, RevertQuery, SHOW_GROUP};
+use ampora_api_types::rollouts::{ROLL_BACK_ROLLOUT, RollbackQuery, RolloutState, SHOW_ROLLOUT};
+
+use super::{DETAILS, DRY_RUN, Target, TargetArgs};
+use crate::CliError;
+use crate::client::cells::cell;
+use crate::client::change::EffectArgs;
+use crate::client::effect::{self, Run};
+use crate::client::output::print_note;
+use crate::client::{CommandContext, bulk, groups};
+
+/// Arguments of `rollouts rollback`.
+#[derive(Debug, clap::Args)]
+pub struct RollbackArgs {
+    #[command(flatten)]
+    rollout: TargetArgs,
+    #[command(flatten)]
+    back: BackArgs,
+}
+
+/// The options that say where a group returns to.
+#[derive(Debug, clap::Args)]
+pub(in crate::client) struct BackArgs {
+    /// Revision to return to [default: the previous one]
+    #[arg(long, value_name = "N", conflicts_with = "to", value_parser = clap::value_parser!(u32).range(1..))]
+    to_revision: Option<u32>,
+    /// Version of the configuration to return to, as NAME@V or a number
+    #[arg(long, value_name = "VERSION")]
+    to: Option<String>,
+    #[command(flatten)]
+    effect: EffectArgs,
+    /// Do not ask for confirmation if no rollout is open, or if agents would become unmanaged
+    #[arg(short, long)]
+    yes: bool,
+}
+
+impl BackArgs {
+    fn query(&self) -> RevertQuery {
+        let ChangeQuery { dry_run, max_affected, comment, emergency, .. } = self.effect.query();
+        RevertQuery { dry_run, max_affected, to: self.to.clone(), to_revision: self.to_revision, comment, emergency }
+    }
+
+    fn may_ask(&self) -> bool {
+        !self.effect.dry_run && !self.yes && self.to.is_none() && self.to_revision.is_none()
+    }
+}
+
+pub(super) async fn run(
+    context: &CommandContext,
+    RollbackArgs { rollout, back }: RollbackArgs,
+) -> Result<(), CliError> {
+    // Of another cluster, only rollouts can be changed.
+    if let (Target::Group(name), None) = (&rollout.target, &context.client.region) {
+        let seen = context.client.call(SHOW_GROUP.at([name])).await?.body;
+        let is_open = match seen.rollout.as_ref().filter(|_| back.may_ask()) {
+            Some(id) => context.client.call(SHOW_ROLLOUT.at([id])).await?.body.state != RolloutState::RollingBack,
+            None => false,
+        };
+        // If someone else goes back meanwhile, this request must not go back a second time.
+        return revert(context, name, &back, !is_open, back.may_ask().then_some(seen.revision)).await;
+    }
+    let RevertQuery { dry_run, max_affected: None, to: None, to_revision: None, comment: None, emergency: None } =
+        back.query()
+    else {
+        return Err(CliError::Usage(
+            "with an id or --region, only --dry-run is possible: name a group of this cluster",
+        ));
+    };
+    let call = ROLL_BACK_ROLLOUT.at([&rollout.target.open_id(context).await?]).query(&RollbackQuery { dry_run });
+    context.show(&context.client.call(call).await?, if back.effect.dry_run { DRY_RUN } else { DETAILS })
+}
+
+/// Returns a group to an earlier revision. Unless an option says otherwise, it asks if that leaves agents unmanaged, or
+/// if the step `is_doubtful`. The request fails if the group's `etag` has changed.
+pub(in crate::client) async fn revert(
+    context: &CommandContext,
+    name: &str,
+    args: &BackArgs,
+    is_doubtful: bool,
+    etag: Option<u64>,
+) -> Result<(), CliError> {
+    let may_unassign = args.effect.max_affected.is_some();
+    if args.may_ask() && (is_doubtful || !may_unassign) {
+        let query = RevertQuery { dry_run: Some(true), ..RevertQuery::default() };
+        let after = context.client.call(REVERT_GROUP.at([name]).query(&query)).await?.body;
+        if let Some(question) = question(&after, is_doubtful) {
+            print_note(effect::optional_text(after.effect.as_ref(), Run::Dry).trim_end());
+            bulk::ask(context, question, "--to-revision N, --to VERSION or --yes")?;
+        }
+    }
+    let reply = context.client.call(REVERT_GROUP.at([name]).query(&args.query()).at_revision(etag)).await?;
+    groups::show_change(context, &reply, &args.effect)
+}
+
+/// Returns what has to be confirmed before a group becomes as `after` describes it.
+fn question(after: &Group, is_doubtful: bool) -> Option<String> {
+    let name = cell(&after.name);
+    match &after.configuration {
+        Some(to) if is_doubtful => {
+            let to = cell(after.next.as_ref().or(after.settled.as_ref()).unwrap_or(to).short_name());
+            Some(format!("{name} has no open rollout, and a gate may just have gone back: {name} would return to {to}"))
+        }
+        None if is_doubtful || after.matched > 0 => {
+            Some(format!("{name} has no previous revision, so nothing would be assigned to it"))
+        }
+        Some(_) | None => None,
+    }
+}
