@@ -157,7 +157,7 @@ nightly: setup-nightly test-all-build simulator $(FUZZER) $(DENY) $(if $(COLLECT
 	$(SIMULATOR) sweep --seeds $(NIGHTLY_SEEDS) --first 1 --mutants
 	FUZZER=$(FUZZER) tests/fuzz/run.sh $(NIGHTLY_FUZZ_SECONDS)
 
-# Compares `ampora check collector` with `otelcol validate` on the YAML files below COLLECTOR_FILES.
+# Compares `ampora configs check` with `otelcol validate` on the YAML files below COLLECTOR_FILES.
 collector-files:
 	AMPORA_COLLECTOR_FILES="$(or $(COLLECTOR_FILES),$(error set COLLECTOR_FILES to a folder))" \
 		cargo test --workspace --locked --test system -- interop::collector_files::errors --nocapture

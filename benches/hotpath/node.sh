@@ -23,11 +23,11 @@ die() { echo "hotpath: $*" >&2 && tail -n 5 node.log >&2 && exit 1; }
 
 # supervisors GROUP COUNT SEED
 supervisors() {
-	"$ampora" simulate agents --opamp-url "ws://$address/v1/opamp" --profile supervisor --heartbeat-seconds 3600 \
+	"$ampora" agents simulate --opamp-url "ws://$address/v1/opamp" --profile supervisor --heartbeat-seconds 3600 \
 		--label "set=$1" --count "$2" --seed "$3" --rate "$STARTS_PER_SECOND" >/dev/null &
 }
 
-assign() { "$ampora" groups put "$1" --selector "set=$1" --config edge --pace all-at-once >/dev/null; }
+assign() { "$ampora" groups put "$1" --selector "set=$1" --config edge --plan all-at-once >/dev/null; }
 
 # phase NAME COMMAND…: runs the command, and writes the profile of the phase that it begins
 phase() {

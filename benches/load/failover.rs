@@ -106,7 +106,7 @@ impl Failover {
     async fn restore(&self, program: &Path, backup: &Path) -> anyhow::Result<Value> {
         let (home, began_us) = (tempfile::tempdir()?, SystemClock.micros());
         let mut restore = Command::from(Program::new(program).command(home.path()));
-        finish(restore.args(["backup", "restore", "--data-dir", "data"]).arg(backup)).await?;
+        finish(restore.args(["cluster", "backup", "restore", "--data-dir", "data"]).arg(backup)).await?;
         let restored_after = SystemClock.elapsed(began_us);
         let settings = self.fleet.settings();
         let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
@@ -148,7 +148,10 @@ impl Run<'_> {
 
         let node = self.cluster.first()?.node()?;
         let mut save = Command::from(node.command());
-        finish(save.args(["backup", "save", "--url", &node.admin_url(), "--token", &node.token]).arg(backup)).await?;
+        finish(
+            save.args(["cluster", "backup", "save", "--url", &node.admin_url(), "--token", &node.token]).arg(backup),
+        )
+        .await?;
         self.end_phase("backup").await?;
 
         for node in self.cluster.nodes.values() {

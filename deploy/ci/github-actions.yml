@@ -2,9 +2,9 @@
 # It needs a runner that has `ampora` and reaches the admin listener, and the variable AMPORA_URL. It needs no secret: each job
 # presents its own JWT. An administrator gives the jobs their roles, with the ID of your repository (`gh api repos/OWNER/NAME --jq .id`):
 #
-#   ampora role-bindings put review --role viewer --issuer https://token.actions.githubusercontent.com --audience "$AMPORA_URL" \
+#   ampora admin role-bindings put review --role viewer --issuer https://token.actions.githubusercontent.com --audience "$AMPORA_URL" \
 #     --claim repository_id=4711
-#   ampora role-bindings put deploy --role operator --issuer https://token.actions.githubusercontent.com --audience "$AMPORA_URL" \
+#   ampora admin role-bindings put deploy --role operator --issuer https://token.actions.githubusercontent.com --audience "$AMPORA_URL" \
 #     --claim repository_id=4711 --claim ref=refs/heads/main --claim environment=production
 name: ampora
 

@@ -2,9 +2,9 @@
 # They need a runner with the tag `ampora` that has the program and reaches the admin listener, and the variable AMPORA_URL. They need
 # no secret: each job presents its own JWT. An administrator gives the jobs their roles, with your GitLab and the ID of your project:
 #
-#   ampora role-bindings put review --role viewer --issuer https://gitlab.com --audience "$AMPORA_URL" \
+#   ampora admin role-bindings put review --role viewer --issuer https://gitlab.com --audience "$AMPORA_URL" \
 #     --claim project_id=4711
-#   ampora role-bindings put deploy --role operator --issuer https://gitlab.com --audience "$AMPORA_URL" \
+#   ampora admin role-bindings put deploy --role operator --issuer https://gitlab.com --audience "$AMPORA_URL" \
 #     --claim project_id=4711 --claim ref_path=refs/heads/main --claim ref_protected=true --claim pipeline_source=push
 preview:
   stage: test

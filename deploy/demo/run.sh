@@ -184,7 +184,7 @@ show ampora agents show "$uid" --effective-config
 
 step "Restart the agent"
 show ampora agents restart "$uid"
-prints '"succeeded":1' ampora dispatch show "$(ampora dispatch list --output name)"
+prints '"succeeded":1' ampora timeline 1
 until_true "the agent is healthy" prints '"healthy":true' ampora agents show "$uid"
 
 if [ -t 0 ] && [ -t 1 ]; then

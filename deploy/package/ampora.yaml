@@ -1,4 +1,4 @@
-# `ampora check config` validates this file and prints every key. Apply changes with `systemctl restart ampora`.
+# `ampora serve --check` validates this file and prints every key. Apply changes with `systemctl restart ampora`.
 # For traces, set OTEL_EXPORTER_OTLP_ENDPOINT with `systemctl edit ampora`.
 node:
   data_dir: /var/lib/ampora

@@ -20,36 +20,36 @@ fn exit_code_with(node: &Node, token: &str) -> Option<i32> {
 #[test]
 fn a_token_can_be_created_used_and_revoked() {
     let node = AMPORA.start(&[]);
-    let created = json(&node, "tokens create ci --role viewer");
+    let created = json(&node, "admin tokens create ci --role viewer");
     let token = text(&created, "token");
     assert_eq!(exit_code_with(&node, token), Some(0));
     let denied = run(&node, &["groups", "put", "g", "--selector", "*", "--token", token]).failed(1);
     assert_contains(&denied, &["code: forbidden", "use a token of a higher role"]);
-    let denied = run(&node, &["tokens", "list", "--token", token]).failed(1);
+    let denied = run(&node, &["admin", "tokens", "list", "--token", token]).failed(1);
     assert_contains(&denied, &["code: forbidden"]);
-    let list = run_line(&node, "tokens list -o wide").ok();
+    let list = run_line(&node, "admin tokens list -o wide").ok();
     assert_contains(&list, &["ci", "viewer", "never", "admin"]);
     assert!(!list.contains("amp_"), "{list}");
     let id = text(&created, "id");
-    let revoked = run_line(&node, "tokens revoke ci").ok();
+    let revoked = run_line(&node, "admin tokens revoke ci").ok();
     assert_eq!(revoked, format!("{id} (ci) revoked\n"));
     assert_eq!(exit_code_with(&node, token), Some(1));
-    let again = run_line(&node, &format!("tokens revoke {id}")).failed(1);
+    let again = run_line(&node, &format!("admin tokens revoke {id}")).failed(1);
     assert_contains(&again, &["code: token_not_found"]);
-    let bad = run_line(&node, "tokens create ci --role root").failed(2);
+    let bad = run_line(&node, "admin tokens create ci --role root").failed(2);
     assert_contains(&bad, &["viewer"]);
 }
 
 #[test]
 fn an_expired_token_is_rejected_and_removed() {
     let node = AMPORA.start(&[]);
-    let created = json(&node, "tokens create short --role operator --ttl 1");
+    let created = json(&node, "admin tokens create short --role operator --ttl 1");
     let token = text(&created, "token");
     eventually("the token is rejected", || exit_code_with(&node, token) == Some(1));
     // creating a token triggers the removal of expired tokens
     eventually("the token is removed", || {
-        json(&node, "tokens create other --role viewer --ttl 1");
-        let list = run_line(&node, "tokens list -o name").ok();
+        json(&node, "admin tokens create other --role viewer --ttl 1");
+        let list = run_line(&node, "admin tokens list -o name").ok();
         !list.contains(text(&created, "id"))
     });
 }
@@ -57,18 +57,18 @@ fn an_expired_token_is_rejected_and_removed() {
 #[test]
 fn enrollment_tokens_can_be_created_listed_and_revoked() {
     let node = AMPORA.start(&["opamp.auth=token"]);
-    let words = "enrollment create edge --uses 3 --ttl 24h --label env=prod --label site=b";
+    let words = "admin enrollment create edge --uses 3 --ttl 24h --label env=prod --label site=b";
     let created = run_line(&node, words).ok();
     assert_contains(&created, &["uses     0 of 3\n", "labels   env=prod,site=b\n", "token    amp_"]);
-    let list = run_line(&node, "enrollment list").ok();
+    let list = run_line(&node, "admin enrollment list").ok();
     assert_contains(&list, &["edge", "active", "0 of 3", "env=prod,site=b"]);
     assert!(!list.contains("amp_"), "{list}");
-    let id = run_line(&node, "enrollment list -o name").ok();
-    let revoke = format!("enrollment revoke {id}");
+    let id = run_line(&node, "admin enrollment list -o name").ok();
+    let revoke = format!("admin enrollment revoke {id}");
     assert_contains(&run_line(&node, &revoke).ok(), &["revoked"]);
-    assert_eq!(run_line(&node, "enrollment list -o name").ok(), "");
+    assert_eq!(run_line(&node, "admin enrollment list -o name").ok(), "");
     assert_contains(&run_line(&node, &revoke).failed(1), &["code: token_not_found"]);
-    assert_contains(&run_line(&node, "enrollment create a --label x").failed(2), &["KEY=VALUE"]);
+    assert_contains(&run_line(&node, "admin enrollment create a --label x").failed(2), &["KEY=VALUE"]);
 }
 
 #[test]
@@ -76,8 +76,8 @@ fn a_missing_or_revoked_admin_token_is_replaced_at_startup() {
     let mut node = AMPORA.start(&[]);
     let file = node.data_dir().join("admin.token");
     let first = node.token.clone();
-    let admins = run_line(&node, "tokens list -o name").ok();
-    let last = run_line(&node, &format!("tokens revoke {admins}")).failed(1);
+    let admins = run_line(&node, "admin tokens list -o name").ok();
+    let last = run_line(&node, &format!("admin tokens revoke {admins}")).failed(1);
     assert_contains(&last, &["code: last_admin_token"]);
     // if the file is missing at startup, the node creates a new token and revokes the old one
     fs::remove_file(&file).unwrap();
@@ -88,9 +88,9 @@ fn a_missing_or_revoked_admin_token_is_replaced_at_startup() {
     assert_eq!(exit_code_with(&node, &first), Some(1));
     assert_eq!(exit_code_with(&node, &second), Some(0));
     // if the token was revoked, the node writes a new one to the file at startup, and the old one stays invalid
-    let other = json(&node, "tokens create boss --role admin");
+    let other = json(&node, "admin tokens create boss --role admin");
     let boss_token = text(&other, "token").to_owned();
-    let revoked = run_line(&node, &format!("tokens revoke {admins}"));
+    let revoked = run_line(&node, &format!("admin tokens revoke {admins}"));
     assert_eq!(revoked.code, Some(0), "{}", revoked.err);
     assert_contains(&revoked.err, &["tokens that admin created still work", "(boss)"]);
     assert_eq!(exit_code_with(&node, &second), Some(1));

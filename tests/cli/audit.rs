@@ -26,30 +26,30 @@ fn make_changes(node: &Node) {
 #[test]
 fn changes_can_be_listed_verified_and_exported() {
     let node = AMPORA.start(&[]);
-    assert_contains(&run_line(&node, "audit list").ok(), &["no records: "]);
-    assert_contains(&run_line(&node, "audit verify").ok(), &["chain    intact\nrecords  0\n"]);
-    assert_eq!(run_line(&node, "audit export").ok(), "");
+    assert_contains(&run_line(&node, "admin audit list").ok(), &["no records: "]);
+    assert_contains(&run_line(&node, "admin audit verify").ok(), &["chain    intact\nrecords  0\n"]);
+    assert_eq!(run_line(&node, "admin audit export").ok(), "");
     make_changes(&node);
-    let list = run_line(&node, "audit list").ok();
+    let list = run_line(&node, "admin audit list").ok();
     assert_eq!(list.lines().count(), 5, "{list}");
     assert_contains(
         &list,
         &["admin  group.put       prod    priority 2 -> 3\n", "admin  version.create  edge@1  bytes 5, "],
     );
-    let wide = run_line(&node, "audit list --target prod --limit 1 -o wide").out;
+    let wide = run_line(&node, "admin audit list --target prod --limit 1 -o wide").out;
     assert_contains(&wide, &["127.0.0.1", "priority 2 -> 3\n"]);
-    let names = |words: &str| run_line(&node, &format!("audit list {words} -o name")).ok();
+    let names = |words: &str| run_line(&node, &format!("admin audit list {words} -o name")).ok();
     assert_eq!(names("--action version.create"), "1\n");
     assert_eq!(names("--actor nobody"), "");
     assert_eq!(names("--until 2020-01-01T00:00:00Z"), "");
     assert_eq!(names("--since 2020-01-01T00:00:00Z --target prod"), "4\n3\n2\n");
-    assert_contains(&run_line(&node, "audit list --since today").failed(2), &["RFC 3339"]);
-    let exported = run_line(&node, "audit export").ok();
+    assert_contains(&run_line(&node, "admin audit list --since today").failed(2), &["RFC 3339"]);
+    let exported = run_line(&node, "admin audit export").ok();
     let lines: Vec<Value> = exported.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let numbers: Vec<_> = lines.iter().map(|line| line["seq"].as_u64()).collect();
     assert_eq!(numbers, [Some(4), Some(3), Some(2), Some(1)]);
     assert!(!exported.contains(&node.token));
-    let verified = json(&node, "audit verify");
+    let verified = json(&node, "admin audit verify");
     assert_eq!((&verified["records"], &verified["hash"]), (&4.into(), &lines[0]["hash"]));
 }
 
@@ -57,16 +57,16 @@ fn changes_can_be_listed_verified_and_exported() {
 fn the_chain_continues_after_a_shutdown_and_a_kill() {
     let mut node = AMPORA.start(&[]);
     make_changes(&node);
-    let before = run_line(&node, "audit export").ok();
+    let before = run_line(&node, "admin audit export").ok();
     node.kill();
     node.start_again();
-    assert_eq!(run_line(&node, "audit export").ok(), before);
+    assert_eq!(run_line(&node, "admin audit export").ok(), before);
     run_line(&node, "groups delete prod").ok();
-    let before = run_line(&node, "audit export").ok();
+    let before = run_line(&node, "admin audit export").ok();
     node.stop();
     node.start_again();
-    assert_eq!(run_line(&node, "audit export").ok(), before);
-    assert_contains(&run_line(&node, "audit verify").ok(), &["intact\nrecords  5\n"]);
+    assert_eq!(run_line(&node, "admin audit export").ok(), before);
+    assert_contains(&run_line(&node, "admin audit verify").ok(), &["intact\nrecords  5\n"]);
 }
 
 /// Returns the key of an audit record in the store, without the part number. The four zero bytes select the first
@@ -108,9 +108,9 @@ fn errors_after_tampering(tamper: impl FnOnce(&Path)) -> (String, String) {
     eventually("the lock of the store", || store.try_lock().ok());
     drop(store);
     node.start_again();
-    let verified = run_line(&node, "audit verify");
+    let verified = run_line(&node, "admin audit verify");
     assert_contains(&verified.out, &["chain    broken\n"]);
-    let exported = run_line(&node, "audit export");
+    let exported = run_line(&node, "admin audit export");
     assert_eq!(exported.out.lines().count(), 4, "{exported:?}");
     (verified.failed(1), exported.failed(1))
 }

@@ -22,12 +22,12 @@ const REPORT_FULL_STATE: u64 = 1;
 
 fn save(node: &Node, file: &Path) -> Value {
     let file = file.to_str().unwrap();
-    let text = run(node, &["backup", "save", file, "-o", "json"]).ok();
+    let text = run(node, &["cluster", "backup", "save", file, "-o", "json"]).ok();
     serde_json::from_str(&text).unwrap()
 }
 
 fn run_backup(home: &Path, words: &[&str], file: &Path) -> Output {
-    Output::of(AMPORA.command(home).arg("backup").args(words).arg(file))
+    Output::of(AMPORA.command(home).args(["cluster", "backup"]).args(words).arg(file))
 }
 
 /// Restores a backup into the data directory of a node that is later started with `AMPORA.start_in(home)`.
@@ -68,7 +68,7 @@ fn stable_agent_fields(node: &Node) -> Vec<Value> {
 }
 
 fn assert_audit_chain_intact(node: &Node) {
-    let output = run_line(node, "audit verify").ok();
+    let output = run_line(node, "admin audit verify").ok();
     assert_contains(&output, &["chain    intact\n"]);
 }
 
@@ -165,7 +165,7 @@ fn a_restore_keeps_acknowledged_writes_and_raises_fences() {
     assert_eq!(group["settled"], groups_before["settled"]);
     assert_audit_chain_intact(&node);
     assert_contains(
-        &run_line(&node, "audit list --action cluster.restore -o wide").ok(),
+        &run_line(&node, "admin audit list --action cluster.restore -o wide").ok(),
         &[&lineages[0], cluster["cluster_id"].as_str().expect("text")],
     );
 
@@ -192,7 +192,7 @@ fn a_restore_without_the_token_file_revokes_the_admin_token() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
     let source = AMPORA.start(&[]);
-    let created = json(&source, "tokens create watcher --role viewer");
+    let created = json(&source, "admin tokens create watcher --role viewer");
     let viewer = created["token"].as_str().expect("text");
     save(&source, &file);
     let token = source.token.clone();
@@ -243,7 +243,7 @@ fn a_queued_restart_reaches_its_agent_at_most_once() {
     }
     assert_eq!(agent.restarts, 1, "the restored cluster does not deliver it again");
     let id = accepted["id"].to_string();
-    let dispatch = json(&node, &format!("dispatch show {}", id.trim_matches('"')));
+    let dispatch = json(&node, &format!("timeline {}", id.trim_matches('"')));
     assert_eq!(dispatch["state"], "done");
     assert_eq!(dispatch["deliveries"][0]["state"], "failed");
     assert_contains(&dispatch["deliveries"][0]["error"].to_string(), &["outcome_unknown"]);
@@ -353,19 +353,19 @@ fn a_saved_file_is_private_and_only_replaced_on_request() {
     let mode = fs::metadata(&file).expect("a file").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     let name = file.to_str().unwrap();
-    let refused = run(&node, &["backup", "save", name]).failed(1);
+    let refused = run(&node, &["cluster", "backup", "save", name]).failed(1);
     assert_contains(&refused, &["fleet.backup exists: --force replaces it"]);
-    let text = run(&node, &["backup", "save", name, "--force", "-o", "json"]).ok();
+    let text = run(&node, &["cluster", "backup", "save", name, "--force", "-o", "json"]).ok();
     let second: Value = serde_json::from_str(&text).expect("JSON");
     assert_ne!(first["id"], second["id"]);
-    let output = AMPORA.run(node.home(), &["backup", "inspect", name]).ok();
+    let output = AMPORA.run(node.home(), &["cluster", "backup", "inspect", name]).ok();
     assert_contains(&output, &["1 tokens", second["sha256"].as_str().expect("text")]);
     assert!(!String::from_utf8_lossy(&fs::read(&file).expect("a file")).contains(&node.token));
     let token = ["--token", "amp_nobody"];
-    let refused = [&["backup", "save", "other.backup"][..], &token].concat();
+    let refused = [&["cluster", "backup", "save", "other.backup"][..], &token].concat();
     assert_contains(&run(&node, &refused).failed(1), &["unauthenticated"]);
     let missing = home.path().join("gone/fleet.backup");
-    let refused = run(&node, &["backup", "save", missing.to_str().expect("text")]).failed(1);
+    let refused = run(&node, &["cluster", "backup", "save", missing.to_str().expect("text")]).failed(1);
     assert_contains(&refused, &["cannot write ", "gone/fleet.backup"]);
     let files = read_all_files(home.path());
     assert_eq!(files.keys().collect::<Vec<_>>(), [&file], "no partial file");
@@ -382,14 +382,17 @@ fn a_backup_passes_through_the_standard_streams() {
         assert!(saving.wait().unwrap().success());
         output.ok()
     };
-    pipe(command_for(&node, &["backup", "save", "-"]), &["backup", "restore", "-", "--data-dir", "data"]);
+    pipe(
+        command_for(&node, &["cluster", "backup", "save", "-"]),
+        &["cluster", "backup", "restore", "-", "--data-dir", "data"],
+    );
     assert_eq!(fs::read_dir(home.path()).unwrap().count(), 1, "only the data directory is left");
     let restored = AMPORA.start_in(home.path(), &[]);
     assert_eq!(restored.create_version("edge", "a: 1"), (1, hash), "a restore keeps the key of hashes");
     restored.stop();
 
     let mut offline = AMPORA.command(home.path());
-    offline.args(["backup", "save", "-", "--offline", "--data-dir", "data"]);
-    assert_contains(&pipe(offline, &["backup", "inspect", "-"]), &["1 configurations"]);
+    offline.args(["cluster", "backup", "save", "-", "--offline", "--data-dir", "data"]);
+    assert_contains(&pipe(offline, &["cluster", "backup", "inspect", "-"]), &["1 configurations"]);
     assert!(!home.path().join("-").exists() && !node.home().join("-").exists());
 }

@@ -8,13 +8,13 @@ use super::{CAPABLE, assert_contains, command_for, connect_agent, json, run_line
 use crate::AMPORA;
 
 /// Returns a node whose group `prod` runs `edge@1` on one agent. The versions 2 and 3 exist too.
-fn fleet_on_first_version() -> (Node, Agent) {
+pub(super) fn fleet_on_first_version() -> (Node, Agent) {
     let node = AMPORA.start(&[]);
     let mut agent = connect_agent(&node, 1, CAPABLE);
     for text in ["a: 1\n", "a: 2\n", "a: 3\n"] {
         run_with_input(&node, &["configs", "put", "edge", "-"], text).ok();
     }
-    run_line(&node, "groups put prod --selector env=prod --config edge@1 --pace all-at-once").ok();
+    run_line(&node, "groups put prod --selector env=prod --config edge@1 --plan all-at-once").ok();
     agent.wait_for_offers(1);
     agent.apply();
     eventually("the confirmation", || json(&node, "groups show prod")["confirmed"] == 1);
@@ -28,8 +28,11 @@ fn open_rollout(node: &Node) -> String {
 
 /// Gives `prod` a standing plan with long soaks, and assigns `edge@2`. Returns the id of the rollout.
 fn start_by_standing_plan(node: &Node) -> String {
-    run_line(node, "groups put prod --stages 50,100 --soak 1h").ok();
-    assert_contains(&run_line(node, "groups put prod --config edge@2").ok(), &["prod rolls out edge@2 in stages"]);
+    run_line(node, "groups put prod --plan 50,100 --soak 1h").ok();
+    assert_contains(
+        &run_line(node, "groups put prod --config edge@2").ok(),
+        &["prod rolls out revision 2 (", ") in stages"],
+    );
     open_rollout(node)
 }
 
@@ -50,11 +53,11 @@ fn deleting_a_group_that_manages_agents_needs_confirmation() {
 }
 
 #[test]
-fn a_revert_that_leaves_nothing_assigned_needs_confirmation() {
+fn a_rollback_that_leaves_nothing_assigned_needs_confirmation() {
     let (node, _agent) = fleet_on_first_version();
-    run_line(&node, "groups put new --selector * --priority 10 --config edge@2 --stages 100 --soak 1h").ok();
-    assert_contains(&run_line(&node, "groups revert new").failed(1), &["--to VERSION", "--yes"]);
-    assert_contains(&run_line(&node, "groups revert new --yes").ok(), &["nothing is assigned"]);
+    run_line(&node, "groups put new --selector * --priority 10 --config edge@2 --plan 100 --soak 1h").ok();
+    assert_contains(&run_line(&node, "rollouts rollback new").failed(1), &["--to VERSION", "--yes"]);
+    assert_contains(&run_line(&node, "rollouts rollback new --yes").ok(), &["nothing is assigned"]);
 }
 
 #[test]
@@ -64,15 +67,15 @@ fn a_standing_plan_holds_until_an_option_sets_it_aside() {
     assert_contains(&run_line(&node, "groups show prod").ok(), &["stage 1: 50%; soaks for 1h\n"]);
     let dry_run = run_line(&node, "groups put prod --config edge@3 --dry-run").ok();
     let ends = format!("rollout {id} of prod, started by admin, would end as replaced\n");
-    assert_contains(&dry_run, &["+a: 3\n", &ends, "prod would roll out edge@3 in stages"]);
+    assert_contains(&dry_run, &["+a: 3\n", &ends, "prod would roll out revision 3 (", ") in stages"]);
 
-    let start = "rollouts start prod --config edge@3 --stages 100 --dry-run";
+    let start = "groups put prod --once --config edge@3 --plan 100 --dry-run";
     assert_contains(&run_line(&node, start).failed(1), &["code: rollout_open", "--replaces"]);
     assert_contains(&run_line(&node, &format!("{start} --replaces {id}")).ok(), &[&ends]);
 
-    let emergency = run_line(&node, "groups put prod --config edge@3 --now outage").ok();
-    assert_contains(&emergency, &["prod rolls out edge@3 by slow start"]);
-    run_line(&node, "groups put prod --no-plan").ok();
+    let emergency = run_line(&node, "groups put prod --config edge@3 --skip-plan outage").ok();
+    assert_contains(&emergency, &["prod rolls out revision 3 (", ") by slow start"]);
+    run_line(&node, "groups put prod --unset plan").ok();
     assert!(node.group("prod").plan.is_none());
 }
 
@@ -104,5 +107,5 @@ fn watching_a_rollout_fails_when_it_is_rolled_back() {
         agent.send_heartbeat();
         watch.exit_status()
     });
-    assert_contains(&watch.wait_for_output().failed(1), &[&format!("rollout {id} ended as rolled back")]);
+    assert_contains(&watch.wait_for_output().failed(1), &["the rollout of prod revision 2 ended as rolled back"]);
 }

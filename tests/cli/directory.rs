@@ -77,9 +77,12 @@ fn applying_a_directory_is_idempotent_and_reversible() {
 #[test]
 fn telemetry_and_addresses_are_applied_exported_and_reset() {
     let node = AMPORA.start(&[]);
-    let prod = format!("{}telemetry: on\naddresses: [gateway.example.com]\n", PROD.1);
+    let prod = format!("{}telemetry: on\naddresses: [gateway.example.com]\nsilence_seconds: 600\n", PROD.1);
     apply(&node, directory(&[(PROD.0, &prod)]), "").ok();
-    assert_contains(&run_line(&node, "groups show prod").ok(), &["telemetry      on\n", "gateway.example.com\n"]);
+    assert_contains(
+        &run_line(&node, "groups show prod").ok(),
+        &["flow           on\n", "gateway.example.com\n", "after 10m\n"],
+    );
     let exported = TempDir::new().unwrap();
     export(&node, &exported, "").ok();
     assert_eq!(apply(&node, &exported, "").ok(), "nothing to change: 2 unchanged\n");
@@ -87,11 +90,12 @@ fn telemetry_and_addresses_are_applied_exported_and_reset() {
     apply(&node, directory(&[]), "").ok();
     let group = node.group("prod");
     assert_eq!((group.telemetry.as_str(), group.addresses.len()), ("off", 0));
+    assert_eq!(group.silence_seconds, 300);
 }
 
 /// Creates a token of the role `viewer`, and returns the option that uses it.
 fn viewer_option(node: &Node) -> String {
-    format!("--token {}", json(node, "tokens create review --role viewer")["token"].as_str().unwrap())
+    format!("--token {}", json(node, "admin tokens create review --role viewer")["token"].as_str().unwrap())
 }
 
 #[test]
@@ -130,7 +134,7 @@ fn a_reverted_group_is_skipped_and_the_rest_is_applied() {
     apply(&node, directory(&[]), "").ok();
     let second = (EDGE.0, "a: 2\n");
     apply(&node, directory(&[second]), "").ok();
-    run_line(&node, "groups revert prod").ok();
+    run_line(&node, "rollouts rollback prod --yes").ok();
     let output = apply(&node, directory(&[second, ("groups/lab.yaml", "selector: env=lab")]), "").ok();
     assert_contains(&output, &["skip group prod: ", "1 skipped", "applied 1 change\n"]);
     assert!(!output.contains("would"), "{output}");

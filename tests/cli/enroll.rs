@@ -259,7 +259,7 @@ fn a_running_collector_is_taken_over_only_if_asked() {
 fn a_jwt_gives_each_identity_one_uid_and_the_labels_of_its_rule() {
     let (provider, (node, _, url)) = (TestProvider::start(), start());
     let rule = format!(
-        "enrollment rules put pods --issuer {} --audience ampora --claim sub=1 --identity k8s.node \
+        "admin enrollment rules put pods --issuer {} --audience ampora --claim sub=1 --identity k8s.node \
          --label at={{k8s.node}}",
         provider.url
     );
@@ -278,7 +278,7 @@ fn a_jwt_gives_each_identity_one_uid_and_the_labels_of_its_rule() {
         assert_contains(&other.try_enroll(&url, &provider.jwt(&claims)).failed(1), &["no enrollment rule accepts"]);
     }
     assert_ne!(other.enroll(&url, &jwt("b")), uid);
-    node.run(&["enrollment", "rules", "delete", "pods"]);
+    node.run(&["admin", "enrollment", "rules", "delete", "pods"]);
     assert!(!is_served(&node, uid, &new.read(SECRET)));
 }
 

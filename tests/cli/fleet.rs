@@ -2,6 +2,7 @@
 
 use std::process::Stdio;
 
+use ampora_api_types::dispatches::LIST_DISPATCHES;
 use ampora_proto::capabilities::agent::REPORTS_STATUS;
 use ampora_proto::wire;
 use ampora_test_kit::{Process, Signal, eventually};
@@ -65,7 +66,7 @@ fn restarting_many_agents_requires_confirmation() {
     assert_contains(&dry_run, &["nothing was done: 11 agents would be restarted\n"]);
     let over_limit = run_line(&node, &format!("{restart} --max-affected 10")).failed(1);
     assert_contains(&over_limit, &["code: too_many_affected"]);
-    assert_eq!(run_line(&node, "dispatch list -o name").ok(), "");
+    assert!(node.call(&LIST_DISPATCHES.call()).items.is_empty());
     run_line(&node, &format!("{restart} --max-affected 11")).ok();
     run_line(&node, &format!("{restart} --yes")).ok();
     drop(agents);
@@ -81,7 +82,7 @@ fn an_empty_group_gets_a_hint_about_the_group_that_takes_precedence() {
     let late = run_line(&node, "groups put late --selector env=prod").ok();
     let hint = "hint: 1 agent matches, but group first has it: a higher --priority makes it a member of late\n";
     assert_contains(&late, &[hint]);
-    assert_contains(&run_line(&node, "groups preview late").ok(), &[hint]);
+    assert_contains(&run_line(&node, "groups preview late").succeeded(), &[hint]);
     let higher = run_line(&node, "groups put late --priority 1").ok();
     assert_contains(&higher, &["1 agent, "]);
 }
@@ -107,7 +108,8 @@ fn a_watched_list_is_printed_again_when_it_changes() {
     let output_file = node.data_dir().join("shown");
     let read = || std::fs::read_to_string(&output_file).unwrap_or_default();
     let output = std::fs::File::create(&output_file).unwrap();
-    let mut command = command_for(&node, &["agents", "watch", "--filter", "state=connected", "--sort", "-name"]);
+    let mut command =
+        command_for(&node, &["agents", "list", "--watch", "--filter", "state=connected", "--sort", "-name"]);
     let watch = Process::spawn(command.stdout(output));
     eventually("the empty list", || read().starts_with("no agents\n"));
     let mut agent = connect_agent(&node, 1, REPORTS_STATUS);
@@ -133,27 +135,28 @@ fn a_configuration_reaches_the_agents_of_a_group() {
     assert_contains(&over_limit, &["code: too_many_affected"]);
     let preview = "groups preview all --selector * --config edge";
     assert_contains(
-        &run_line(&node, preview).ok(),
+        &run_line(&node, preview).succeeded(),
         &["all would have 1 agent\n", "1 agent would get another configuration", &agent.uid.to_string()],
     );
-    let changing = run_line(&node, &format!("{preview} -o name")).ok();
+    let changing = run_line(&node, &format!("{preview} -o name")).succeeded();
     assert_eq!(changing.trim(), agent.uid.to_string());
     let created = run_line(&node, put).ok();
-    assert_contains(&created, &["1 agent, 0 confirmed, 1 to change"]);
+    assert_contains(&created, &["1 agent, 0 up to date, 1 to change"]);
 
     agent.wait_for_offers(1);
     agent.apply();
     eventually("a confirmation", || json(&node, "groups show all")["confirmed"] == 1);
     let list = run_line(&node, "agents list -o wide").ok();
-    assert_contains(&list, &["applied", "edge@1"]);
+    assert_contains(&list, &["up to date", "revision 1"]);
     eventually("a settled version", || json(&node, "groups show all")["settled"]["version"] == 1);
 
     run_with_input(&node, &["configs", "put", "edge", "-"], "a: 2\n").ok();
     run_line(&node, "groups put all --config edge").ok();
-    let reverted = run_line(&node, "groups revert all --dry-run").ok();
+    let reverted = run_line(&node, "rollouts rollback all --dry-run").ok();
     assert_contains(&reverted, &["nothing was changed"]);
-    let reverted = run_line(&node, "groups revert all").ok();
-    assert_contains(&reverted, &["all changed: *\nconfiguration  edge@1\n"]);
+    let reverted = run_line(&node, "rollouts rollback all").ok();
+    assert_contains(&reverted, &["all changed: *\nruns    revision 1: "]);
+    assert_eq!(node.group("all").configuration.unwrap().version, 1);
 }
 
 #[test]
@@ -172,7 +175,7 @@ fn the_restart_command_waits_until_the_agent_has_restarted() {
     agent.report_unhealthy("");
     agent.report_healthy();
     let printed = restart.wait_for_output().ok();
-    assert_contains(&printed, &["deliveries  1 succeeded\n", "target      host-1", "\nhost-1"]);
+    assert_contains(&printed, &["agents    1 succeeded\n", "target    host-1", "\nhost-1"]);
 }
 
 #[test]
@@ -185,7 +188,7 @@ fn an_interrupted_command_reports_that_the_dispatch_continues() {
     node.wait_for_log("/api/v1/dispatches/1");
     restart.signal(Signal::INT);
     let printed = restart.wait_for_output().failed(1);
-    assert_contains(&printed, &["`ampora dispatch show 1`"]);
+    assert_contains(&printed, &["`ampora timeline 1`"]);
 }
 
 #[test]
@@ -198,7 +201,7 @@ fn a_command_fails_if_an_instruction_does_not_succeed_everywhere() {
     assert_contains(&skipped, &["reached no agent: 1 without the capability"]);
     let selected = run_line(&node, "agents restart -l env=prod --include-offline");
     assert_contains(&selected.out, &["lacks_capability"]);
-    assert_contains(&selected.failed(1), &["1 of 1 delivery did not succeed"]);
+    assert_contains(&selected.failed(1), &["1 of 1 agent did not succeed"]);
 }
 
 #[test]
@@ -207,11 +210,11 @@ fn a_queued_delivery_can_be_cancelled_or_expire() {
     let agent = connect_agent(&node, 1, CAPABLE);
     let restart = format!("agents restart {}", agent.uid);
     let id = run_line(&node, &format!("{restart} --no-wait -o name")).ok();
-    let output = json(&node, &format!("dispatch show {id}"));
+    let output = json(&node, &format!("timeline {id}"));
     assert_eq!(output["counts"]["queued"], 1, "{output}");
-    let cancelled = run_line(&node, &format!("dispatch cancel {id}")).ok();
-    assert_contains(&cancelled, &["deliveries  1 cancelled\n"]);
+    let cancelled = run_line(&node, &format!("agents cancel {id}")).ok();
+    assert_contains(&cancelled, &["agents    1 cancelled\n"]);
     let expired = run_line(&node, &format!("{restart} --expires-in 1"));
-    assert_contains(&expired.out, &["deliveries  1 expired\n"]);
+    assert_contains(&expired.out, &["agents    1 expired\n"]);
     assert_contains(&expired.failed(1), &["did not succeed"]);
 }

@@ -18,7 +18,7 @@ fn flowing_fleet(count: usize) -> (Node, Process) {
     for text in [CONFIG.to_owned(), format!("{CONFIG}# simulate-loss\n")] {
         run_with_input(&node, &["configs", "put", "edge", "-"], &text).ok();
     }
-    run_line(&node, "groups put prod --selector * --config edge@1 --pace all-at-once --telemetry on").ok();
+    run_line(&node, "groups put prod --selector * --config edge@1 --plan all-at-once --observe flow").ok();
     let agents = node.simulate_agents(&format!("--count {count} --own-metrics --export-seconds 0.5 --traffic 200"));
     let flowing = || run_line(&node, "agents list --filter flow=flowing -o name").ok().lines().count();
     eventually("the first reports", || flowing() == count);
@@ -53,11 +53,12 @@ mod nightly {
     fn a_rollout_that_loses_data_is_stopped_and_explained() {
         let (node, _agents) = flowing_fleet(4);
         let replaces = node.group("prod").rollout.map(|id| format!("--replaces {id}")).unwrap_or_default();
-        let started = json(&node, &format!("rollouts start prod --config edge@2 --stages 50,100 --soak 1h {replaces}"));
+        let started =
+            json(&node, &format!("groups put prod --once --config edge@2 --plan 50,100 --soak 1h {replaces}"));
         let id = started["id"].as_str().unwrap();
         node.until_rollout(id, "the rollback", |rollout| rollout.ended_at.is_some());
         let details = run_line(&node, &format!("rollouts show {id}")).ok();
-        assert_contains(&details, &["rolled back", "data         losing", "logs.example.com:443"]);
+        assert_contains(&details, &["rolled back", "data          losing", "logs.example.com:443"]);
         assert_eq!(details.matches("The new version loses logs").count(), 1, "{details}");
     }
 }

@@ -1,6 +1,7 @@
 //! Tests labeling and forgetting agents, comparing versions, the limit on the number of agents, and idempotency keys
 //! across restarts.
 
+use ampora_api_types::dispatches::LIST_DISPATCHES;
 use ampora_test_kit::{Node, eventually};
 use reqwest::Method;
 use serde_json::json;
@@ -47,12 +48,12 @@ fn an_agent_can_be_removed_once_it_is_disconnected() {
     let id = run_line(&node, &format!("agents restart {} --no-wait -o name", agent.uid));
     let id = id.ok();
     // cancel the restart, because it would otherwise be delivered in the response to the agent's disconnect message
-    run_line(&node, &format!("dispatch cancel {id}")).ok();
+    run_line(&node, &format!("agents cancel {id}")).ok();
     disconnect(&node, &mut agent);
     let dispatch_request = format!("agents push {} --no-wait -o name", agent.uid);
     let id = run_line(&node, &dispatch_request).ok();
     assert_contains(&run_line(&node, &forget).ok(), &[&agent.uid.to_string(), "forgotten"]);
-    let dispatch = json(&node, &format!("dispatch show {id}"));
+    let dispatch = json(&node, &format!("timeline {id}"));
     assert_eq!(dispatch["deliveries"][0]["error"], "agent_forgotten");
     assert_contains(&run_line(&node, &forget).failed(1), &["code: agent_not_found"]);
     let reconnected = connect_agent(&node, 1, CAPABLE);
@@ -92,7 +93,7 @@ fn a_repeated_key_returns_the_same_response_after_restarts() {
         let again = node.keyed(Method::PUT, "/groups/g", &group, "group").expect_status(201);
         assert_eq!(again["revision"], created["revision"]);
         node.keyed(Method::PUT, "/groups/g", &other, "group").expect_problem(409, "idempotency_key_reused");
-        let dispatches = json(&node, "dispatch list");
+        let dispatches = json!(node.call(&LIST_DISPATCHES.call()));
         assert_eq!(dispatches["items"].as_array().map(Vec::len), Some(1), "{dispatches}");
     }
 }

@@ -19,7 +19,7 @@ fn write(node: &Node, name: &str, bytes: impl AsRef<[u8]>) {
 #[test]
 fn every_kind_of_file_may_have_a_byte_order_mark() {
     let node = AMPORA.start(&[]);
-    let token = json(&node, "tokens create reader --role viewer")["token"].clone();
+    let token = json(&node, "admin tokens create reader --role viewer")["token"].clone();
     let encodings: [fn(&str) -> Vec<u8>; 2] =
         [|text| text.into(), |text| text.encode_utf16().flat_map(u16::to_le_bytes).collect()];
     for encode in encodings {
@@ -36,7 +36,7 @@ fn every_kind_of_file_may_have_a_byte_order_mark() {
         run_line(&node, "apply -f fleet").ok();
         run_line(&node, "groups put prod --plan plan.yaml").ok();
         let run = |words: &[&str]| AMPORA.run(node.home(), words).ok();
-        assert_contains(&run(&["check", "config", "--config=node.yaml"]), &["debug"]);
+        assert_contains(&run(&["serve", "--check", "--config=node.yaml"]), &["debug"]);
         assert_contains(&run(&["login", &node.admin_url(), "--token-file=token"]), &["reader (viewer)"]);
     }
 }
@@ -54,11 +54,11 @@ fn an_input_without_effect_is_named() {
     for (line, inputs) in [
         ("apply -f fleet", &["fleet/group", "`pace` in fleet/groups/prod.yaml"][..]),
         ("groups put prod --priority 1", &[]),
-        ("groups put prod --pace all-at-once --unset-var a", &["--pace", "--unset-var a"]),
+        ("groups put prod --pace all-at-once --unset var.a", &["--pace", "--unset var.a"]),
         ("groups put prod --var a=1 --var a=2", &["--var a", "the variable a"]),
-        ("groups put dev --selector a=b --now why --expect-drop logs=5", &["--now", "--expect-drop"]),
+        ("groups put dev --selector a=b --skip-plan why --expect-drop logs=5", &["--skip-plan", "--expect-drop"]),
         ("groups put dev --priority 2 --replaces 999", &["--replaces 999"]),
-        ("rollouts start prod --config edge --plan plan.yaml --dry-run", &["`allow_missing` in plan.yaml"]),
+        ("groups put prod --once --config edge --plan plan.yaml --dry-run", &["`allow_missing` in plan.yaml"]),
         ("status --ca-file ca.pem", &["--ca-file"]),
     ] {
         let printed = run_line(&node, line).printed();

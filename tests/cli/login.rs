@@ -65,13 +65,13 @@ fn a_code_can_be_pasted_and_an_api_token_can_be_saved() {
     writeln!(keyboard, "{}", confirm(&node, &log)).unwrap();
     assert!(login.wait_for_exit().success());
 
-    let viewer = super::json(&node, "tokens create reader --role viewer --owner Ada");
+    let viewer = super::json(&node, "admin tokens create reader --role viewer --owner Ada");
     fs::write(home.join("token"), viewer["token"].as_str().unwrap()).unwrap();
     assert_contains(&run(home, &format!("login {url} --token-file token --context reader")).ok(), &["ada (viewer)"]);
-    assert_contains(&run(home, "tokens list").failed(1), &["forbidden"]);
-    run(home, "tokens list --context pasted").ok();
+    assert_contains(&run(home, "admin tokens list").failed(1), &["forbidden"]);
+    run(home, "admin tokens list --context pasted").ok();
     run(home, "context use pasted").ok();
-    run(home, "tokens list").ok();
+    run(home, "admin tokens list").ok();
     assert_eq!(run(home, "context remove pasted -o name").ok(), "reader\n");
     assert_contains(&run(home, "context use pasted").failed(2), &["there is no context `pasted`"]);
 }
@@ -86,8 +86,8 @@ fn a_person_switches_between_teams() {
         &format!("oidc.client_secret={}", TestProvider::CLIENT_SECRET),
     ]);
     for team in ["pay", "shop"] {
-        node.run(&["teams", "put", team]);
-        node.run(&["role-bindings", "put", team, "--role=operator", "--claim=groups=ops", "--team", team]);
+        node.run(&["admin", "teams", "put", team]);
+        node.run(&["admin", "role-bindings", "put", team, "--role=operator", "--claim=groups=ops", "--team", team]);
     }
     let attempt = node.post("/session/provider", &json!({"return_to": "/"})).expect_success();
     let (state, code) = provider.authorize(attempt["url"].as_str().unwrap(), &json!({"groups": "ops"}));

@@ -18,7 +18,9 @@ mod inputs;
 mod login;
 mod node_discovery;
 mod parts;
+mod renamed;
 mod resources;
+mod revisions;
 mod secrets;
 mod simulate;
 

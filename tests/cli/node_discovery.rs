@@ -15,15 +15,15 @@ fn invalid_arguments_exit_with_code_two() {
         (&["agents", "list", "--state", "asleep"], "value 'asleep'"),
         (&["agents", "list", "--limit", "0"], "value '0'"),
         (&["agents", "show", ""], "value ''"),
-        (&["agents", "history", "web-1", "--since", "tomorrow"], "value 'tomorrow'"),
-        (&["tokens", "create", "ci", "--role", "viewer", "--ttl", "soon"], "value 'soon'"),
+        (&["timeline", "--since", "tomorrow"], "value 'tomorrow'"),
+        (&["admin", "tokens", "create", "ci", "--role", "viewer", "--ttl", "soon"], "value 'soon'"),
         (&["agents", "restart"], "required arguments"),
         (&["agents", "list", "-o", "xml"], "value 'xml'"),
         (&["configs", "put", "Upper", "-"], "value 'Upper'"),
         (&["configs", "show", "edge@x"], "value 'edge@x'"),
         (&["groups", "put", "g"], "nothing to change"),
         (&["groups", "delete", ".."], "value '..'"),
-        (&["dispatch", "show", "x"], "value 'x'"),
+        (&["timeline", "x"], "value 'x'"),
         (&["status", "--url", "ftp://127.0.0.1:4321"], "--url: expected an address"),
         (&["status", "--url", "127.0.0.1:4321"], "--url: expected an address"),
         (&["agents", "list", "--token", "two words"], "--token: a token must be"),
@@ -45,7 +45,7 @@ fn an_unreachable_node_is_reported_with_a_hint() {
     let words: &[&[&str]] = &[
         &["status", "--url", "http://127.0.0.1:1"],
         &["agents", "list", "--url", "http://127.0.0.1:1"],
-        &["agents", "watch", "--set", "admin.listen=127.0.0.1:1"],
+        &["agents", "list", "--watch", "--set", "admin.listen=127.0.0.1:1"],
         &["cluster", "status", "--set", "admin.listen=127.0.0.1:0"],
     ];
     for words in words {

@@ -23,7 +23,10 @@ fn parts_are_put_exported_and_moved_to_their_newest_version() {
     node.assign_to("prod", "*", "a: 1\n");
     node.create_version("shared", "a: 2\n");
     assert_contains(&run_line(&node, "groups put prod --part shared").failed(1), &["parts_conflict", "+override"]);
-    assert_contains(&run_line(&node, "groups put prod --part shared+override:*").ok(), &["prod@1+shared@1"]);
+    assert_contains(
+        &run_line(&node, "groups put prod --part shared+override:*").ok(),
+        &["revision 2: added part shared"],
+    );
     apply_offer(&mut agent, "a: 2", true);
     assert_contains(
         &run_line(&node, &format!("agents show {} --desired-config", agent.uid)).ok(),
@@ -41,7 +44,7 @@ fn parts_are_put_exported_and_moved_to_their_newest_version() {
 
     assert_contains(&run_line(&node, "configs rollout shared").ok(), &["shared@2 goes to prod"]);
     assert_contains(&run_line(&node, "groups show prod").ok(), &["shared@2 with override for *", " until "]);
-    assert!(!run_line(&node, "groups put prod --unset-part shared").ok().contains("unchanged"));
+    assert!(!run_line(&node, "groups put prod --unset part.shared").ok().contains("unchanged"));
     apply_offer(&mut agent, "a: 1", true);
 }
 

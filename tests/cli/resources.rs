@@ -64,22 +64,22 @@ fn groups_can_be_created_listed_shown_and_deleted() {
     assert_contains(&dry_run, &["nothing was changed", "no connected agent would get another configuration"]);
     assert_eq!(run_line(&node, "groups list -o name").ok(), "");
     let created = run_line(&node, put).ok();
-    assert_contains(&created, &["prod created: env=prod\nconfiguration  edge@1, rolling out\n"]);
-    assert_contains(&created, &["0 agents, 0 confirmed, 0 to change"]);
+    assert_contains(&created, &["prod created: env=prod\nruns    revision 1: ", ", rolling out\n"]);
+    assert_contains(&created, &["0 agents, 0 up to date, 0 to change"]);
     let unchanged = run_line(&node, "groups put prod --priority 10").ok();
     assert_contains(&unchanged, &["prod unchanged: env=prod\n"]);
-    let changed = run_line(&node, "groups put prod --no-config").ok();
+    let changed = run_line(&node, "groups put prod --unset config").ok();
     assert_contains(&changed, &["prod changed: env=prod", "nothing is assigned"]);
 
     let list = run_line(&node, "groups list").ok();
-    assert_contains(&list, &["\nprod  10        env=prod  nothing is assigned"]);
+    assert_contains(&list, &["\nprod  10        env=prod  -  ", "nothing is assigned\n"]);
     let group = json(&node, "groups show prod");
     assert_eq!(group["priority"], 10);
     assert!(group["configuration"].is_null(), "{group}");
     let yaml = run_line(&node, "groups show prod -o yaml").ok();
     assert_contains(&yaml, &["\npriority: 10\n", "\nselector: env=prod\n"]);
     let output = run_line(&node, "groups show prod").ok();
-    assert_contains(&output, &["pace           slow-start\n"]);
+    assert_contains(&output, &["plan           slow-start\n"]);
 
     eventually("the end of the rollout", || node.group("prod").rollout.is_none());
     let dry_run = run_line(&node, "groups delete prod --dry-run").ok();
@@ -100,8 +100,8 @@ fn group_errors_contain_the_location_and_the_reason() {
     let refused = run(&node, &selector).failed(1);
     assert_contains(&refused, &["code: invalid_selector", "at /selector, line 1"]);
     for (words, code) in [
-        ("groups lift prod", "nothing_quarantined"),
-        ("groups revert prod", "nothing_to_revert"),
+        ("rollouts retry prod", "nothing_quarantined"),
+        ("rollouts rollback prod", "nothing_to_revert"),
         ("groups put prod --config other", "configuration_not_found"),
         ("groups put x --priority 1", "validation_failed"),
     ] {
@@ -136,13 +136,13 @@ fn dispatches_can_be_rejected_listed_and_cancelled() {
         let unknown = run_line(&node, &format!("{words} {UNKNOWN_UID}")).failed(1);
         assert_contains(&unknown, &["code: agent_not_found", "`ampora agents list`"]);
     }
-    let none = run_line(&node, "dispatch list").ok();
-    assert_contains(&none, &["no dispatches: ", "`ampora agents restart`"]);
+    let none = run_line(&node, "dispatch list").succeeded();
+    assert_contains(&none, &["nothing was sent: ", "`ampora agents restart`"]);
     let output = run_line(&node, "agents restart --selector *").ok();
     assert_contains(&output, &["no agent matched"]);
-    assert_eq!(run_line(&node, "dispatch list -o name").ok(), "1\n");
-    assert_contains(&run_line(&node, "dispatch show 1").ok(), &["state       done\n"]);
-    assert_eq!(json(&node, "dispatch cancel 1")["state"], "done");
-    let absent = run_line(&node, "dispatch show 9").failed(1);
+    assert_eq!(run_line(&node, "dispatch list -o name").succeeded(), "1\n");
+    assert_contains(&run_line(&node, "timeline 1").ok(), &["state     done\n"]);
+    assert_eq!(json(&node, "agents cancel 1")["state"], "done");
+    let absent = run_line(&node, "timeline 9").failed(1);
     assert_contains(&absent, &["code: dispatch_not_found"]);
 }

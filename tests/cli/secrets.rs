@@ -30,12 +30,15 @@ fn a_directory_has_the_reference_and_applies_without_a_change_after_a_new_value(
 fn a_backup_names_the_key_that_it_needs() {
     let node = AMPORA.start(&[]);
     std::fs::write(node.home().join("url"), "https://chat.example/hook").unwrap();
-    run_line(&node, "notifications put chat --url-file url").succeeded();
+    run_line(&node, "admin notifications put chat --url-file url").succeeded();
     let old = run_line(&node, "secrets key show -o name").ok();
     run_line(&node, "secrets key export").ok();
-    run_line(&node, "backup save fleet.backup").ok();
+    run_line(&node, "cluster backup save fleet.backup").ok();
     assert_contains(&run_line(&node, "secrets key rotate").printed(), &[old.trim(), "do not overwrite"]);
-    for line in [&["backup", "inspect", "fleet.backup"][..], &["backup", "restore", "fleet.backup", "--data-dir=new"]] {
+    for line in [
+        &["cluster", "backup", "inspect", "fleet.backup"][..],
+        &["cluster", "backup", "restore", "fleet.backup", "--data-dir=new"],
+    ] {
         assert_contains(&AMPORA.run(node.home(), line).ok(), &[old.trim()]);
     }
 }

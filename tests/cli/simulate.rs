@@ -1,4 +1,4 @@
-//! `ampora simulate agents` against nodes that admit or refuse its agents.
+//! `ampora agents simulate` against nodes that admit or refuse its agents.
 
 use ampora_api_types::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
 use ampora_test_kit::Signal;

@@ -220,7 +220,7 @@ fn the_url_and_the_credential_outlast_a_move_a_restart_and_a_restore() {
     }
     let home = TempDir::new().unwrap();
     let backup = home.path().join("fleet.backup");
-    cluster[1].run(&["backup", "save", backup.to_str().unwrap()]);
+    cluster[1].run(&["cluster", "backup", "save", backup.to_str().unwrap()]);
 
     // The start and the end of a log stream each make a node build the offer anew.
     let mut move_to = |node: &Node, seconds: u32| {
@@ -241,7 +241,7 @@ fn the_url_and_the_credential_outlast_a_move_a_restart_and_a_restore() {
     cluster.start_again(3);
     move_to(&cluster[3], 0);
     drop(cluster);
-    AMPORA.run(home.path(), &["backup", "restore", "fleet.backup", "--data-dir", "data"]).succeeded();
+    AMPORA.run(home.path(), &["cluster", "backup", "restore", "fleet.backup", "--data-dir", "data"]).succeeded();
     move_to(&AMPORA.start_in(home.path(), &[]), 600);
 }
 

@@ -106,7 +106,7 @@ fn membership_requests_are_audited_once_and_all_nodes_report_lag() {
     }
     // the level was raised when the cluster was founded, so nothing changes
     assert_eq!(cluster[leader].audit_of("feature_level.set").len(), 0);
-    let verified = cluster[leader].run(&["audit", "verify"]);
+    let verified = cluster[leader].run(&["admin", "audit", "verify"]);
     assert!(verified.contains("chain    intact"), "{verified}");
 }
 

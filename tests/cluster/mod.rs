@@ -123,7 +123,7 @@ fn without_a_quorum_a_node_serves_stale_reads_and_rejects_changes() {
     let quorum_message = "1 of 3 voters is in reach, 2 are needed";
     within(DEAD_WITHIN).until("an error with the number of voters", || refusal().detail == quorum_message);
     let view = cluster[1].run(&["status"]);
-    assert!(view.contains("nodes      1 of 3 live"), "{view}");
+    assert!(view.contains("  1 of 3 live\n"), "{view}");
     assert!(view.contains("none: 1 of 3 voters answers"), "{view}");
     within(DEAD_WITHIN).until("a log line for each outage", || {
         let log = cluster[1].log();

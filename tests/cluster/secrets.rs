@@ -114,9 +114,9 @@ fn a_restore_needs_the_key_or_new_values() {
     put(&node, "first value");
     node.assign_to("edge", "*", CONFIG);
     let backup = node.home().join("fleet.backup");
-    node.try_run(&["backup", "save", backup.to_str().unwrap()]).succeeded();
+    node.try_run(&["cluster", "backup", "save", backup.to_str().unwrap()]).succeeded();
     let [with_key, without_key] = homes.each_ref().map(|home| {
-        let restore = ["backup", "restore", backup.to_str().unwrap(), "--data-dir", "data"];
+        let restore = ["cluster", "backup", "restore", backup.to_str().unwrap(), "--data-dir", "data"];
         let printed = AMPORA.run(home.path(), &restore).succeeded();
         assert!(printed.contains("set these secrets again: note"), "{printed}");
         AMPORA.start_in(home.path(), &[])

@@ -41,7 +41,9 @@ fn a_directory_or_backup_of_the_retired_format_is_refused() {
         assert!(stderr.contains("`ampora export`") && stderr.contains("`ampora apply`"), "{stderr}");
     };
     fs::write(&backup, b"ampora backup\r\n\x1a\0\0\0\x01H").unwrap();
-    assert_refused(AMPORA.run(home.path(), &["backup", "restore", "old.backup", "--data-dir", "data"]).failed(1));
+    assert_refused(
+        AMPORA.run(home.path(), &["cluster", "backup", "restore", "old.backup", "--data-dir", "data"]).failed(1),
+    );
     assert!(!data.exists());
 
     // The marker of a rebuild would make a node set the store aside.

@@ -52,7 +52,7 @@ booted dpkg --install /{program,server}-2.deb
 booted ampora groups show kept
 fails booted runuser -u nobody -- cat /etc/ampora/ampora.yaml
 booted runuser -u nobody -- ampora groups show kept --token "$(cat "$root/var/lib/ampora/admin.token")"
-contains "$(booted ampora check config)" 'level: "?warn'
+contains "$(booted ampora serve --check)" 'level: "?warn'
 
 echo "== remove, install again, purge"
 booted dpkg --remove ampora-server ampora

@@ -21,7 +21,7 @@ fn wait_for_cluster(pods: &Pods, count: usize) {
             nodes.len() == count && nodes.iter().all(|node| node["role"] == "voter" && node["live"] == true)
         });
     }
-    wait_for("a write", || pods.exec(0, "enrollment create probe").is_ok());
+    wait_for("a write", || pods.exec(0, "admin enrollment create probe").is_ok());
 }
 
 /// Waits until a pod logs that it is waiting for its seeds because of `reason`, then checks that it is not ready.
@@ -47,7 +47,7 @@ fn three_pods_keep_their_cluster_when_disks_are_lost() {
         wait_for_cluster(&pods, 3);
         pods.exec(pod, "groups show kept").unwrap();
     }
-    let audit = pods.exec(1, "audit list --limit 1000").unwrap();
+    let audit = pods.exec(1, "admin audit list --limit 1000").unwrap();
     assert_eq!(audit.matches("node.remove").count(), 2, "{audit}");
 
     // The first pod must not create a second cluster while the other pods are down.
@@ -62,7 +62,7 @@ fn three_pods_keep_their_cluster_when_disks_are_lost() {
     wait_for_cluster(&pods, 3);
     pods.exec(0, "groups show kept").unwrap();
 
-    pods.exec(0, "backup save /var/lib/ampora/backup").unwrap();
+    pods.exec(0, "cluster backup save /var/lib/ampora/backup").unwrap();
     let backup = std::fs::read(pods.path(0, "volume/backup")).unwrap();
 
     // Two pods with empty disks must not outvote the only pod that still has the data.
@@ -72,7 +72,7 @@ fn three_pods_keep_their_cluster_when_disks_are_lost() {
     pods.start(1);
     assert_waiting_for_seeds(&pods, 0, "no quorum");
     pods.exec(2, "groups show kept").unwrap();
-    pods.exec(2, "audit list").unwrap();
+    pods.exec(2, "admin audit list").unwrap();
 
     for pod in 0..3 {
         pods.lose_disk(pod);
@@ -80,7 +80,7 @@ fn three_pods_keep_their_cluster_when_disks_are_lost() {
     // Restore the backup on the first pod. The backup records that node 1 was removed.
     pods.write_volumes(0);
     std::fs::write(pods.path(0, "root/backup"), backup).unwrap();
-    pods.exec(0, "backup restore /backup --data-dir /var/lib/ampora/data").unwrap();
+    pods.exec(0, "cluster backup restore /backup --data-dir /var/lib/ampora/data").unwrap();
     for pod in 0..3 {
         pods.start(pod);
     }
@@ -107,7 +107,7 @@ fn one_pod_with_tls_scales_to_three_and_rejects_a_wrong_cluster_secret() {
     assert!(link.contains("https://ampora.example.com/"), "{link}");
     let file = pods.exec(0, "agents onboard --no-wait").unwrap();
     assert!(file.contains("wss://opamp.example.com"), "{file}");
-    let settings = pods.exec(0, "check config").unwrap();
+    let settings = pods.exec(0, "serve --check").unwrap();
     for path in ["/run/ampora/secrets-key/key", "/run/ampora/oidc/clientSecret"] {
         assert!(settings.contains(path), "{settings}");
     }

@@ -20,7 +20,7 @@ const AGENTS: usize = 20;
 /// Runs `ampora migrate` and returns its output.
 fn migrate(url: &str) -> String {
     let home = tempfile::tempdir().unwrap();
-    AMPORA.run(home.path(), &["migrate", "--set", &postgres_setting(url)]).succeeded()
+    AMPORA.run(home.path(), &["cluster", "migrate", "--set", &postgres_setting(url)]).succeeded()
 }
 
 /// Checks that connects and disconnects of agents are written exactly once.

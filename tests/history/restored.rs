@@ -27,7 +27,7 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
     let file = cluster.home_of(1).join("fleet.backup");
     let file = file.to_str().unwrap().to_owned();
     let seq_before_save = cluster[1].audit_seq();
-    cluster[1].run(&["backup", "save", &file]);
+    cluster[1].run(&["cluster", "backup", "save", &file]);
     assert_operational(&cluster[1], &uids[2]);
     assert_operational(&cluster[1], &uids[3]);
     let audit_seq = cluster[1].audit_seq();
@@ -39,7 +39,8 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
     fleet.stop();
     cluster.stop(1);
 
-    let restored = AMPORA.run(&cluster.home_of(2), &["backup", "restore", &file, "--data-dir", "data", "-o", "json"]);
+    let restored =
+        AMPORA.run(&cluster.home_of(2), &["cluster", "backup", "restore", &file, "--data-dir", "data", "-o", "json"]);
     let restored: Value = serde_json::from_str(&restored.succeeded()).unwrap();
     let lineage = restored["lineage"].as_str().unwrap().to_owned();
     cluster.start(2, &[]);

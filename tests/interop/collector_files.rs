@@ -33,7 +33,7 @@ enum Verdict {
     MissedMistake,
 }
 
-/// Checks a file as `ampora check collector` does.
+/// Checks a file as `ampora configs check` does.
 pub(super) fn findings(body: &[u8]) -> Vec<Finding> {
     let file = File { name: String::new(), content_type: "text/yaml".to_owned(), body: body.to_vec().into() };
     check_files(&Files::new(vec![file]).unwrap()).report.findings

@@ -160,7 +160,7 @@ mod nightly {
     fn restore(testbed: &mut Testbed) {
         testbed.node.stop();
         fs::remove_dir_all(testbed.node.data_dir()).unwrap();
-        AMPORA.run(testbed.node.home(), &["backup", "restore", "--data-dir", "data", "backup"]).succeeded();
+        AMPORA.run(testbed.node.home(), &["cluster", "backup", "restore", "--data-dir", "data", "backup"]).succeeded();
         testbed.node.start_again();
     }
 
@@ -180,20 +180,20 @@ mod nightly {
         assert!(has_credential(&testbed, uid, kind, "valid"));
 
         // Each restart of the node makes the supervisor authenticate again.
-        testbed.node.run(&["authority", "rotate"]);
+        testbed.node.run(&["admin", "authority", "rotate"]);
         for _ in ["the certificate of the retired authority", "the renewed certificate"] {
             restart_node(&mut testbed);
             wait_served(&testbed, || {});
             assert_eq!(host.enroll("", ""), uid);
         }
-        testbed.node.run(&["backup", "save", "backup"]);
+        testbed.node.run(&["cluster", "backup", "save", "backup"]);
         let late_host = real_host(&testbed.client_dir("late"), version);
         let late = late_host.enroll(&options, &token);
         restore(&mut testbed);
         wait_served(&testbed, || {});
         assert_eq!(testbed.node.get("/authorities")["items"][0]["state"], "key_missing");
         testbed.node.run(&["secrets", "key", "rotate", "--discard-values"]);
-        testbed.node.run(&["authority", "rotate"]);
+        testbed.node.run(&["admin", "authority", "rotate"]);
         assert_eq!(host.enroll("", ""), uid);
         assert!(late_host.try_enroll("", "").failed(1).contains("--token-file"));
         assert_eq!(late_host.enroll("", &token), late);

@@ -119,7 +119,7 @@ fn a_secret_reaches_the_collector_and_nothing_else() {
     });
     places.push(("Postgres", exported));
     let [backup, export] = ["fleet.backup", "export"].map(|name| node.home().join(name));
-    node.try_run(&["backup", "save", backup.to_str().unwrap()]).succeeded();
+    node.try_run(&["cluster", "backup", "save", backup.to_str().unwrap()]).succeeded();
     node.try_run(&["export", export.to_str().unwrap()]).succeeded();
     node.stop();
     let key = fs::read_to_string(node.data_dir().join("secrets.key")).unwrap();

@@ -73,7 +73,7 @@ fn simulated_agents_can_connect_by_wss() {
     let home = Home::new();
     let node = home.start(&["opamp"], &[]);
     let url = format!("wss://localhost:{}/v1/opamp", node.opamp_addr.port());
-    let args = ["simulate", "agents", "--count", "20", "--seconds", "3"];
+    let args = ["agents", "simulate", "--count", "20", "--seconds", "3"];
     let args = [&args[..], &["--opamp-url", &url, "--ca-file", "ca.pem"]].concat();
     let summary = run(home.dir(), &args).unwrap();
     let summary: serde_json::Value = serde_json::from_str(&summary).unwrap();

@@ -48,10 +48,10 @@ fn a_message_is_signed_and_its_credentials_are_nowhere_on_the_node() {
         "slack",
     ]);
     receiver.set(Behavior::Fail);
-    assert!(node.try_run(&["notifications", "test", "chat"]).failed(1).contains("503"));
+    assert!(node.try_run(&["admin", "notifications", "test", "chat"]).failed(1).contains("503"));
     receiver.set(Behavior::Accept);
     node.run(&["secrets", "key", "rotate"]);
-    node.run(&["notifications", "test", "chat"]);
+    node.run(&["admin", "notifications", "test", "chat"]);
     start_rollouts(&node, &["prod"]);
 
     let messages = receiver.until_messages(2);

@@ -45,7 +45,7 @@ fn a_failing_schedule_is_reported_and_a_working_one_keeps_the_newest_backups() {
     assert!(remaining.contains(&foreign) && remaining.len() >= 3, "{remaining:?}");
     assert!(!remaining.contains(seen.iter().nth(1).unwrap()), "{remaining:?}");
     let (code, printed) =
-        run_local(&cluster.home_of(2), &format!("backup restore ../1/mount/{}", remaining.last().unwrap()));
+        run_local(&cluster.home_of(2), &format!("cluster backup restore ../1/mount/{}", remaining.last().unwrap()));
     assert!(code == Some(0) && printed.contains("1 groups"), "{printed}");
     for slot in [1, 2] {
         let format = fs::read_to_string(cluster.home_of(slot).join("data/format")).unwrap();

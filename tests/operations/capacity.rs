@@ -19,8 +19,8 @@ fn assert_reaches<T>(cluster: &mut Cluster, names: &[&str], share: f64, cause: i
     let result = cause(cluster);
     wait_for(&cluster[1], &SHOW_CAPACITY.call(), |body| names.iter().all(|name| share_of(body, name) >= Some(share)));
     // Retry, because an overloaded node may not respond before the command times out.
-    within(2 * TIMEOUT).until("`check capacity` names each resource", || {
-        let (code, printed) = run_local(&cluster.home_of(1), "check capacity");
+    within(2 * TIMEOUT).until("`cluster capacity` names each resource", || {
+        let (code, printed) = run_local(&cluster.home_of(1), "cluster capacity");
         assert_eq!(code, Some(1), "{printed}");
         names.iter().all(|name| printed.contains(&format!("\n{name} (")))
     });

@@ -103,7 +103,7 @@ mod nightly {
         ["new", "lost", "kept"].into_iter().for_each(wait_for_export);
         cluster.kill(3);
         assert!(cluster.start_failing(1, &[]).contains(SUPERSEDED));
-        let (_, printed) = run_local(&cluster.home_of(1), "backup save --offline old.backup");
+        let (_, printed) = run_local(&cluster.home_of(1), "cluster backup save --offline old.backup");
         assert!(printed.contains("2 groups"), "{printed}");
 
         for slot in [1, 2] {

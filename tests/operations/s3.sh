@@ -55,5 +55,5 @@ kill $!
 wait $!
 rm ampora.yaml
 test -f "store/backups/eu 1/a.backup"
-"$ampora" backup restore "$(find store -name 'ampora-*' | sort | head -1)" --data-dir restored | grep '1 configurations'
+"$ampora" cluster backup restore "$(find store -name 'ampora-*' | sort | head -1)" --data-dir restored | grep '1 configurations'
 echo "s3: passed"

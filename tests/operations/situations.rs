@@ -51,7 +51,7 @@ mod nightly {
             cluster[new].wait_for_three_voters();
         }
         assert_eq!(cluster[6].run(&["groups", "list", "-o", "name"]), "by-1\nby-2\nby-3\n");
-        cluster[6].run(&["audit", "verify"]);
+        cluster[6].run(&["admin", "audit", "verify"]);
         let last_events = "SELECT count(DISTINCT instance_uid) FROM agent_status_history WHERE kind = 'disconnected'";
         assert_eq!(sql_at(&url, last_events).trim(), "60");
         let gaps = "SELECT stream FROM agent_status_history GROUP BY stream HAVING count(*) <> max(seq)";
@@ -64,7 +64,7 @@ mod nightly {
         let (home, mut runbook) = (home.path(), Runbook::open("disk-full.md", &[("DATA_DIR", "data")]));
         std::os::unix::fs::symlink(disk.path_from_outside(), home.join("data")).unwrap();
         let _node = AMPORA.start_in(home, &[]);
-        assert_eq!(run_local(home, "check capacity").0, Some(0));
+        assert_eq!(run_local(home, "cluster capacity").0, Some(0));
         disk.fill(8 << 20);
         fs::rename(disk.filler(), home.join("data/set-aside-1")).unwrap();
         let change = || run_local(home, "groups put a --selector a=b");

@@ -170,7 +170,7 @@ fn check_refusals_store_nothing(eu: &Cluster, us: &Cluster, local_rollout: &str)
         assert_refused(us[1].outcome(&start(&plan)), code, reason);
     }
     assert_refused(eu[1].outcome(&PAUSE_ROLLOUT.at(["1"]).in_region("us")), Code::RegionReadOnly, "eu");
-    assert_prints(us, "rollouts start dev --config edge --region eu --dry-run", "us.edge@1");
+    assert_prints(us, "groups put dev --once --config edge --region eu --dry-run", "us.edge@1");
     assert_refused(try_read(eu, &SHOW_CONFIGURATION.at(["us.edge"])), Code::ConfigurationNotFound, "");
 }
 
@@ -192,7 +192,7 @@ fn check_removal_cancels_scheduled_rollouts(eu: &Cluster, us: &Cluster) {
     let tomorrow = rfc3339(SystemClock.wall_time() + 86_400_000);
     let scheduled = us[1].call(&start(&NewRollout { start_at: Some(tomorrow), ..staged("later") }));
     assert_eq!(scheduled.state, RolloutState::Scheduled);
-    eu[1].run(&["regions", "remove", "us"]);
+    eu[1].run(&["cluster", "regions", "remove", "us"]);
     assert_eq!(
         Vec::from_iter(rollouts_of(eu, "later").into_iter().map(|rollout| rollout.state)),
         [RolloutState::Cancelled]

@@ -54,10 +54,10 @@ fn an_agent_that_fails_returns_without_waiting_for_a_gate() {
 fn restore(original: Node, home: &Path, meanwhile: impl FnOnce(&Node)) -> Node {
     let file = home.join("fleet.backup");
     let file = file.to_str().unwrap();
-    original.run(&["backup", "save", file]);
+    original.run(&["cluster", "backup", "save", file]);
     meanwhile(&original);
     original.kill();
-    AMPORA.run(home, &["backup", "restore", file, "--data-dir", "data"]).succeeded();
+    AMPORA.run(home, &["cluster", "backup", "restore", file, "--data-dir", "data"]).succeeded();
     AMPORA.start_in(home, &[LONG_WATCH])
 }
 

@@ -128,9 +128,10 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     std::fs::write(&file, format!("start_at: {soon}\nstages: {stages}")).unwrap();
     let (file, first) = (file.to_str().unwrap(), rings.newest_rollout_id());
     let run = |args: &[&str]| rings.cluster[1].run(&[&["rollouts"], args].concat());
-    let start = ["start", "edge", "--config=edge@2", "--plan", file, "--replaces", &first, "--output=name"];
-    let preview = run(&[&start[..], &["--dry-run"]].concat());
-    let id = run(&start).trim().to_owned();
+    let put = |args: &[&str]| rings.cluster[1].run(&[&["groups", "put", "edge", "--once"], args].concat());
+    let start = ["--config=edge@2", "--plan", file, "--replaces", &first, "--output=name"];
+    let preview = put(&[&start[..], &["--dry-run"]].concat());
+    let id = put(&start).trim().to_owned();
     let rollout = rings.node(1).until_rollout(&id, "the first stage waits", |rollout| {
         rollout.state == RolloutState::Waiting && rollout.stages[0].confirmed == 25
     });
@@ -149,7 +150,7 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
 
     // A confirmed rollout does not block the next one while it watches for late failures.
     rings.node(1).until_rollout(&id, "all agents are counted", |rollout| rollout.counts.confirmed == 100);
-    run(&["start", "edge", "--config=edge@1", "--stages=100"]);
+    put(&["--config=edge@1", "--plan=100"]);
     assert_eq!(rings.cluster[1].rollout(&id).state, RolloutState::Succeeded);
 }
 

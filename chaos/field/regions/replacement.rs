@@ -50,9 +50,12 @@ pub(super) async fn restore(world: &mut World<'_>) -> anyhow::Result<()> {
     std::fs::create_dir_all(home.join(AP.to_string()))?;
     let [program, file, data] =
         [program, home.join("ap.backup"), home.join(format!("{AP}/data"))].map(|path| path.display().to_string());
-    lab::run(&program, &["backup", "save", &file, "--url", &admin_url(AP), "--token", &ap.nodes[&AP].token.clone()])?;
+    lab::run(
+        &program,
+        &["cluster", "backup", "save", &file, "--url", &admin_url(AP), "--token", &ap.nodes[&AP].token.clone()],
+    )?;
     ap.nodes.clear();
-    lab::run(&program, &["backup", "restore", &file, "--data-dir", &data])?;
+    lab::run(&program, &["cluster", "backup", "restore", &file, "--data-dir", &data])?;
     *ap = Region::start(&home, "ap", AP).await?;
     // Creating a join token opens the peer listener.
     ap.join_token().await?;

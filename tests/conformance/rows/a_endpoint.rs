@@ -66,7 +66,7 @@ fn c_002_path() {
 
 fn c_003_default_port() {
     let directory = tempfile::TempDir::new().unwrap();
-    let output = AMPORA.command(directory.path()).args(["check", "config"]).output().unwrap();
+    let output = AMPORA.command(directory.path()).args(["serve", "--check"]).output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(text.contains("127.0.0.1:4320"), "{text}");
 }

@@ -78,7 +78,7 @@ fn c_205_silence_without_heartbeats() {
 
 fn c_210_generous_window() {
     let directory = tempfile::TempDir::new().unwrap();
-    let output = AMPORA.command(directory.path()).args(["check", "config"]).output().expect("the binary runs");
+    let output = AMPORA.command(directory.path()).args(["serve", "--check"]).output().expect("the binary runs");
     let text = String::from_utf8(output.stdout).expect("valid UTF-8");
     assert!(text.contains("heartbeat_window_seconds: 90"), "{text}");
 }

@@ -197,10 +197,10 @@ impl Node {
         self.try_run(args).succeeded()
     }
 
-    /// Runs `ampora simulate agents` against this node, with options that are separated by spaces.
+    /// Runs `ampora agents simulate` against this node, with options that are separated by spaces.
     pub fn simulate_agents(&self, options: &str) -> Process {
         let mut command = self.command();
-        command.args(["simulate", "agents", "--opamp-url", &self.opamp_url()]).args(options.split(' '));
+        command.args(["agents", "simulate", "--opamp-url", &self.opamp_url()]).args(options.split(' '));
         Process::with_log(&mut command, &self.home.join("simulate.log"))
     }
 

@@ -24,13 +24,13 @@ fn an_invitation_is_single_use_and_either_cluster_can_disconnect() {
     );
     let expiring = invite(&eu, &NewInvitation { ttl_seconds: Some(1), ..invitation("ap") });
     let replaced = invite(&eu, &invitation("us"));
-    let token = eu[1].run(&["regions", "invite", "us", "-o", "name"]);
+    let token = eu[1].run(&["cluster", "regions", "invite", "us", "-o", "name"]);
     check_mistakes_are_refused([&eu, &us, &ap], &token, &replaced);
 
     // None of these attempts has spent the token.
     std::fs::write(us.home_of(1).join("eu.token"), &token).unwrap();
-    assert_prints(&us, "regions add eu --token-file eu.token", "region eu added");
-    assert_prints(&us, "regions list", "eu    reachable");
+    assert_prints(&us, "cluster regions add eu --token-file eu.token", "region eu added");
+    assert_prints(&us, "cluster regions list", "eu    reachable");
     assert_eq!(us[1].read(&SHOW_SUMMARY.call()).cluster.name.as_deref(), Some("us"));
     assert_refused(add(&ap, "eu", &token), Code::InvitationRefused, "already been used");
     assert_refused(add(&us, "again", &token), Code::RegionNameClash, "eu is already connected");
@@ -45,10 +45,10 @@ fn an_invitation_is_single_use_and_either_cluster_can_disconnect() {
     });
     assert_refused(add(&ap, "eu", &expiring), Code::InvitationRefused, "expired");
 
-    assert_eq!(eu[1].run(&["regions", "remove", "us"]), "invitation us removed\n");
+    assert_eq!(eu[1].run(&["cluster", "regions", "remove", "us"]), "invitation us removed\n");
     assert_eq!(Vec::from_iter(eu[1].read(&LIST_INVITATIONS.call()).items.iter().map(|item| &*item.name)), ["ap"]);
     assert_eq!(&*us[1].read(&list_agents().in_region("eu")).incomplete.unwrap()[0].region, "eu");
-    assert_eq!(us[1].run(&["regions", "remove", "eu"]), "region eu removed\n");
+    assert_eq!(us[1].run(&["cluster", "regions", "remove", "eu"]), "region eu removed\n");
     assert_refused(try_read(&us, &list_agents().in_region("eu")), Code::RegionNotFound, "eu");
 }
 

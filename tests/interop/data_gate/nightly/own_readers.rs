@@ -21,7 +21,7 @@ fn the_proposed_reader_works_beside_one_for_prometheus() {
     node.call_until(&SHOW_AGENT_FLOW.at([&uid]), "the silence is explained", |flow| flow.cause == is_explained);
 
     fs::write(node.home().join("scraped.yaml"), &scraped).unwrap();
-    let printed = AMPORA.run(node.home(), &["check", "collector", "scraped.yaml"]).printed();
+    let printed = AMPORA.run(node.home(), &["configs", "check", "scraped.yaml"]).printed();
     let proposed = printed.split('`').find(|quoted| quoted.starts_with("- ")).unwrap();
     site.until_running(&site.deploy(&format!("{scraped}      {proposed}\n")));
     site.until_flowing();

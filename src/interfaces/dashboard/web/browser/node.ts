@@ -143,8 +143,8 @@ export class AmporaNode {
   async simulate(name: string, count: number, ...options: string[]) {
     const url = `ws://${this.opampAddress}/v1/opamp`
     const program = new Program([
-      'simulate',
       'agents',
+      'simulate',
       `--opamp-url=${url}`,
       `--count=${count}`,
       `--seed=${seed++}`,

@@ -27,7 +27,7 @@ const CRASHING = 'env=staging, region=us-east'
 
 export const VIEWS: Record<string, View> = {
   overview: { path: '/', text: 'gateway@2' },
-  agents: { path: '/agents?filter=env%3Dstaging', text: '24 of 168 agents match' },
+  agents: { path: '/agents?filter=env%3Dstaging', text: '24 of 172 agents match' },
   'agents-restart': {
     path: '/agents?filter=region%3Dap-south',
     act: async (page) => {
