@@ -101,7 +101,7 @@ mod nightly {
     #[test]
     fn a_bad_configuration_is_rolled_back() {
         let cluster = AMPORA.cluster_of_one(&[]);
-        let variables = [("GROUP", "edge"), ("CONFIGURATION", "edge"), ("GOOD_VERSION", "1")];
+        let variables = [("GROUP", "edge"), ("CONFIGURATION", "edge"), ("GOOD_VERSION", "1"), ("GOOD_REVISION", "1")];
         let (home, mut runbook) = (cluster.home_of(1), Runbook::open("bad-configuration.md", &variables));
         let _agents = cluster[1].simulate_agents("--count 30 --label conf=edge");
         wait_for(&cluster[1], &SHOW_CLUSTER.call(), |view| view.agents == 30);

@@ -1,4 +1,4 @@
-# docs/guides/kubernetes.md explains installation, lost disks and scaling.
+# docs/guides/installation.md explains installation, lost disks and scaling.
 
 # 1, 3 or 5 nodes. Three survive the loss of one, five of two.
 replicas: 3
@@ -30,8 +30,8 @@ agents:
     annotations: {}
     # With the type LoadBalancer: the networks that may connect. An empty list allows all.
     loadBalancerSourceRanges: []
-  # Routes OpAMP, enrollment and collectors' own telemetry. docs/guides/listeners.md says which answers the controller
-  # must not give. Agents with client certificates need `tlsSecret` and a LoadBalancer instead.
+  # Routes OpAMP, enrollment and collectors' own telemetry. docs/guides/installation.md says which answers the
+  # controller must not give. Agents with client certificates need `tlsSecret` and a LoadBalancer instead.
   ingress:
     enabled: false
     className: ""

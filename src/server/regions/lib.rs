@@ -1,4 +1,4 @@
-//! Connects to other Ampora clusters, called regions, and merges their responses. See `docs/guides/regions.md`.
+//! Connects to other Ampora clusters, called regions, and merges their responses. See `docs/guides/scaling.md`.
 //!
 //! A region is authenticated, but may still send faulty data: every answer is limited in size and time, and parsed
 //! before it is used.

@@ -1,4 +1,4 @@
-//! Merges a configuration and its parts into one file. `docs/guides/parts.md` has the rules.
+//! Merges a configuration and its parts into one file. `docs/guides/configurations.md` has the rules.
 //!
 //! References are ordinary text here. Nodes merge the files themselves, so the result for given inputs and
 //! [rules](FileRules) must never change.

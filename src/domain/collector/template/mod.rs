@@ -1,5 +1,5 @@
 //! Fills the references in a configuration's files: first the variables of a group, then the labels of an agent and the
-//! secrets. `docs/guides/parts.md` has the rules.
+//! secrets. `docs/guides/configurations.md` has the rules.
 //!
 //! Each value arrives as given, inside one YAML scalar, and every line keeps its number. Nodes fill the files themselves,
 //! so the result for given inputs and [rules](FileRules) must never change.

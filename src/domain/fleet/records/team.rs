@@ -1,4 +1,4 @@
-//! Teams: the owners of agents, groups, configurations, secrets and tokens. See `docs/guides/teams.md`.
+//! Teams: the owners of agents, groups, configurations, secrets and tokens. See `docs/guides/access.md`.
 
 use std::sync::Arc;
 

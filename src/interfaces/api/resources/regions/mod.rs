@@ -1,7 +1,7 @@
 //! Connects this cluster to other Ampora clusters, called *regions*.
 //!
 //! This module implements `/regions`, the query parameter `region`, and the API that other clusters call. See
-//! `docs/guides/regions.md`.
+//! `docs/guides/scaling.md`.
 
 mod contact;
 mod events;

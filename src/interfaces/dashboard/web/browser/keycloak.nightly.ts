@@ -1,4 +1,4 @@
-/** Follows the recipe for Keycloak in docs/guides/sign-in.md, with a real Keycloak. `npm run nightly` runs it. */
+/** Follows the recipe for Keycloak in docs/guides/access.md, with a real Keycloak. `npm run nightly` runs it. */
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
