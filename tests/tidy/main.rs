@@ -42,6 +42,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("links between documents work", documents::dead_links),
     ("the index lists every page", pages::unlisted),
     ("the pages for users stay short", pages::over_budget),
+    ("the pages for users have the users' words", pages::with_words_of_the_code),
     ("alerts use existing metrics", alerts::on_unknown_metrics),
 ];
 
