@@ -1,6 +1,6 @@
 //! Agents that send a heartbeat whenever they receive a reply.
 //!
-//! The agents of `ampora simulate` need as much processor time for a message as the fastest servers do, so they would
+//! The agents of `ampora agents simulate` need as much processor time for a message as the fastest servers do, so they would
 //! limit the measurement. These agents decode only their first reply.
 
 use std::io::Cursor;

@@ -136,7 +136,7 @@ tests:
           - exp_labels: {job: ampora, severity: warning}
             exp_annotations:
               summary: Instructions keep targeting agents that are offline.
-              action: ampora dispatch list; ampora agents list --state disconnected
+              action: ampora timeline --kind agent; ampora agents list --state disconnected
 
   - name: AmporaReportsDelayed
     interval: 1m
@@ -281,7 +281,7 @@ tests:
           - exp_labels: {job: ampora, severity: warning}
             exp_annotations:
               summary: The messages of a notification are not being delivered.
-              action: ampora notifications list shows the error
+              action: ampora admin notifications list shows the error
 
   - name: AmporaAgentsUnhealthy
     interval: 1m
@@ -312,6 +312,30 @@ tests:
               summary: The collectors of edge refuse or fail to deliver over 5 % of their logs.
               action: ampora flow names the destination; ampora agents list --filter flow=losing lists the agents
 
+  - name: AmporaSilence and AmporaIncident
+    interval: 1m
+    input_series:
+      - {series: 'ampora_incidents{job="ampora",instance="a",kind="silence"}', values: '0x60 1x60'}
+      - {series: 'ampora_incidents{job="ampora",instance="a",kind="refused"}', values: '0x60 2x60'}
+      - {series: 'ampora_incidents{job="ampora",instance="a",kind="data_loss"}', values: '1x120'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaSilence, exp_alerts: []}
+      - {eval_time: 1h, alertname: AmporaIncident, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaSilence
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: critical}
+            exp_annotations:
+              summary: A steady source has stopped, or a group has lost all its agents.
+              action: ampora status names the group; ampora timeline --group GROUP shows what changed
+      - eval_time: 2h
+        alertname: AmporaIncident
+        exp_alerts:
+          - exp_labels: {job: ampora, kind: refused, severity: warning}
+            exp_annotations:
+              summary: An incident of the kind refused is open.
+              action: ampora status describes it
+
   - name: AmporaVersionQuarantined
     interval: 1m
     input_series:
@@ -323,8 +347,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: ampora, severity: warning}
             exp_annotations:
-              summary: A configuration version failed on too many agents of a group and is quarantined.
-              action: ampora groups list; ampora groups show GROUP; then ampora groups revert GROUP or a corrected version
+              summary: A gate has blocked the revision of a group.
+              action: ampora status; then ampora rollouts rollback GROUP or a corrected version
 
   - name: AmporaRolloutPaused
     interval: 1m
@@ -339,7 +363,7 @@ tests:
           - exp_labels: {job: ampora, severity: warning}
             exp_annotations:
               summary: A rollout is paused, and its canaries keep a version that may lose data.
-              action: ampora rollouts list; ampora rollouts show ID gives the reason; then resume it or roll it back
+              action: ampora rollouts list; ampora rollouts show GROUP gives the reason; then resume it or roll it back
 
   - name: AmporaNodeDown
     interval: 1m
@@ -412,7 +436,7 @@ tests:
           - exp_labels: {job: ampora, severity: warning, instance: a, region: eu}
             exp_annotations:
               summary: a cannot reach the region eu. Its own agents are not affected.
-              action: ampora regions list
+              action: ampora cluster regions list
 
   - name: a leader without a quorum
     interval: 1m

@@ -51,12 +51,27 @@ groups:
           summary: "The collectors of {{ $labels.group }} refuse or fail to deliver over 5 % of their {{ $labels.signal }}."
           action: ampora flow names the destination; ampora agents list --filter flow=losing lists the agents
 
+      - alert: AmporaSilence
+        expr: max by (job, namespace) (ampora_incidents{job="ampora",kind="silence"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: A steady source has stopped, or a group has lost all its agents.
+          action: ampora status names the group; ampora timeline --group GROUP shows what changed
+
+      # The other kinds of incident have alerts of their own.
+      - alert: AmporaIncident
+        expr: max by (job, namespace, kind) (ampora_incidents{job="ampora",kind=~"refused|not_listening"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "An incident of the kind {{ $labels.kind }} is open."
+          action: ampora status describes it
+
       - alert: AmporaVersionQuarantined
         expr: max by (job, namespace) (ampora_config_quarantined{job="ampora"}) > 0
         labels: {severity: warning}
         annotations:
-          summary: A configuration version failed on too many agents of a group and is quarantined.
-          action: ampora groups list; ampora groups show GROUP; then ampora groups revert GROUP or a corrected version
+          summary: A gate has blocked the revision of a group.
+          action: ampora status; then ampora rollouts rollback GROUP or a corrected version
 
       - alert: AmporaRolloutPaused
         expr: max by (job, namespace) (ampora_rollouts{job="ampora",state="paused"}) > 0
@@ -64,7 +79,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A rollout is paused, and its canaries keep a version that may lose data.
-          action: ampora rollouts list; ampora rollouts show ID gives the reason; then resume it or roll it back
+          action: ampora rollouts list; ampora rollouts show GROUP gives the reason; then resume it or roll it back
 
   - name: ampora-nodes
     rules:
@@ -148,7 +163,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Instructions keep targeting agents that are offline.
-          action: ampora dispatch list; ampora agents list --state disconnected
+          action: ampora timeline --kind agent; ampora agents list --state disconnected
 
       - alert: AmporaReportsDelayed
         expr: ampora_opamp_report_lag_seconds{job="ampora"} > 30
@@ -212,7 +227,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot reach the region {{ $labels.region }}. Its own agents are not affected."
-          action: ampora regions list
+          action: ampora cluster regions list
 
       - alert: AmporaPostgresSlow
         expr: |
@@ -247,7 +262,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The messages of a notification are not being delivered.
-          action: ampora notifications list shows the error
+          action: ampora admin notifications list shows the error
 
       # One failure counts, because people sign in rarely.
       - alert: AmporaIssuerUnreachable

@@ -82,6 +82,28 @@ fn a_host_gets_one_secret_however_often_it_enrolls() {
 }
 
 #[test]
+fn a_cloned_host_that_keeps_being_refused_is_an_incident() {
+    let node = AMPORA.start(&["opamp.auth=token", "rollout.confirm_timeout_seconds=1"]);
+    let host = new_host(&node, "host");
+    let uid = host.enroll(&format!("--url=ws://{}", node.opamp_addr), &exchange_token(&node));
+    let mut clones = ["original", "clone"].map(|name| {
+        let mut agent = ampora_test_kit::Agent::polling(name, node.opamp_addr);
+        agent.headers.push(("authorization", format!("Bearer {}", host.read(SECRET).trim())));
+        agent.labels.push(("host.name".to_owned(), name.to_owned()));
+        agent.uid = uid;
+        agent
+    });
+    let incident = eventually("the incident", || {
+        for agent in &mut clones {
+            agent.try_hello();
+        }
+        node.get("/incidents")["items"].get(0).cloned()
+    });
+    assert_eq!(incident["kind"], "refused", "{incident}");
+    assert!(incident["text"].as_str().unwrap().contains("another live agent has the same credential"), "{incident}");
+}
+
+#[test]
 fn an_interrupted_run_is_completed_by_the_next() {
     let (node, token, url) = start();
     let host = new_host(&node, "host");

@@ -3,13 +3,14 @@
 use std::fmt::Debug;
 
 use ampora_fleet::outcome::ApprovalRejection;
-use ampora_fleet::proposal::Step;
+use ampora_fleet::proposal::{Assign, Edit, IncidentStep, NoteIncidents, Proposal, Step};
 use ampora_fleet::records::{
-    BadHealth, FileRules, ForgottenAgent, Gate, HashKey, Health, Illness, Membership, Obstacle, Premises, Rollout,
-    RolloutHistory, StoppedTeam,
+    Admission, BadHealth, Explanation, FileRules, ForgottenAgent, Gate, Group, HashKey, Health, Illness, Incident,
+    Membership, NoticeKind, Obstacle, Pace, Premises, Release, Revision, Rollout, RolloutHistory, StoppedTeam, Subject,
+    Symptom,
 };
 use ampora_fleet::rows::Row;
-use ampora_flow::{Cause, Delivery, State, Verdict};
+use ampora_flow::{Cause, Delivery, Signal, State, Verdict};
 use ampora_index::flow::Standing;
 use ampora_storage::codec::EnvelopeKind;
 use ampora_time::{FleetTime, WallTime};
@@ -26,7 +27,50 @@ pub(super) fn ill_health() -> Health {
     Health { healthy: false, components: Illness::default().with_component("exporter:kafka"), ..proposals::health() }
 }
 
-pub(super) fn forgotten() -> Row {
+pub(super) fn rows() -> [Row; 3] {
+    let release = Release { reference: rows::rollouts::release(3), variables: rows::rollouts::variables() };
+    let (group, summary, by, created_at) =
+        ("edge".into(), "added part cut".into(), "admin".into(), WallTime::from_ms(4));
+    let revision = Revision { group, number: 7, release, summary, created_at, by, explanation: explanation() };
+    [forgotten(), Row::Revision(revision.into()), Row::Incident(incident().into())]
+}
+
+fn explanation() -> Explanation {
+    Explanation { comment: "why".into(), commit: Some("4f2a91c".into()) }
+}
+
+fn incident() -> Incident {
+    let symptom = Symptom {
+        kind: "data_loss".into(),
+        code: "code".into(),
+        is_error: true,
+        team: Some("pay".into()),
+        is_for_all_teams: false,
+        causes: vec!["loss".into()],
+        groups: vec!["edge".into()],
+        title: "title".into(),
+        detail: "detail".into(),
+        message: Some("message".into()),
+        figure: "figure".into(),
+        baseline: "baseline".into(),
+        agents: 3,
+        filter: Some("flow=losing".into()),
+        rollout: Some(rows::rollouts::ROLLOUT),
+        signals: [Signal::Logs].into(),
+        destination: Some("logs.example:443".into()),
+        since: WallTime::from_ms(5),
+        twin: Some(NoticeKind::DataLoss),
+    };
+    Incident { id: 268, symptom, until: Some(WallTime::from_ms(6)), changed_at: FleetTime::from_ms(7), relapses: 2 }
+}
+
+pub(super) fn note_incidents() -> Proposal {
+    let symptom = || Box::new(incident().symptom);
+    let (open, close) = (IncidentStep::Open(symptom()), IncidentStep::Close(2, WallTime::from_ms(6)));
+    NoteIncidents { steps: vec![open, IncidentStep::Continue(1, symptom()), close] }.into()
+}
+
+fn forgotten() -> Row {
     let labels = vec![("env".into(), "prod".into()), ("rack".into(), "7".into())];
     let (agent, granted, team_since) = (proposals::uid(9), labels[..1].to_vec(), WallTime::from_ms(3));
     let row =
@@ -47,6 +91,13 @@ fn the_values_of_level_2_are_unchanged() {
     check("rollout_history", RolloutHistory { is_native: true, departures, ..protected });
     let membership = Membership { selector: proposals::selector(), team: None, teams: vec!["pay".into()] };
     check("premises", Premises { alters_membership: true, memberships: vec![membership], ..Default::default() });
+    check("edits", [Edit::Explain(explanation()), Edit::SetSilence { group: "edge".into(), seconds: 600 }]);
+    check("assign", Assign::Revision(7));
+    check(
+        "silence",
+        Group { own_silence_seconds: Some(600), ..(*rows::group(Pace::SlowStart, Admission::All)).clone() },
+    );
+    check("subject", Subject::Incident(incident().into()));
     check("other_owner", ApprovalRejection::OtherOwner);
     let halt = Step::Halt { gate: Gate::Disconnected, agents: 300, reason: "evicted".into(), may_roll_back: true };
     check("steps", [halt, Step::AskToRestart("stuck".into())]);

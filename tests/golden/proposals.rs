@@ -243,6 +243,7 @@ fn proposals() -> Vec<Proposal> {
     samples.extend(access::tokens());
     samples.extend(super::people::proposals());
     samples.extend(super::credentials::proposals());
+    samples.push(super::level_2::note_incidents());
     samples.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
         let id = "5eb1".into();
         Proposal::NoteSnapshot(NoteSnapshot { id, step })

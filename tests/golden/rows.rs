@@ -82,7 +82,7 @@ pub(crate) fn telemetry_offer() -> Arc<TelemetryOffer> {
     Arc::new(TelemetryOffer { url: "https://opamp.example".into(), credential_tag: [7; 4], has_logs: true })
 }
 
-fn group(pace: Pace, admission: Admission) -> Arc<Group> {
+pub(crate) fn group(pace: Pace, admission: Admission) -> Arc<Group> {
     let release = |version| (pace == Pace::SlowStart).then(|| rollouts::release(version));
     Arc::new(Group {
         name: "edge".into(),
@@ -107,6 +107,7 @@ fn group(pace: Pace, admission: Admission) -> Arc<Group> {
         team: None,
         teams: Vec::new(),
         approval: Approval::Destinations,
+        own_silence_seconds: None,
     })
 }
 
@@ -256,7 +257,7 @@ fn rows() -> Vec<Row> {
     rows.extend([cluster::member_notes(), cluster::progress()].concat());
     rows.extend(super::approval::rows());
     rows.extend(super::credentials::rows());
-    rows.push(super::level_2::forgotten());
+    rows.extend(super::level_2::rows());
     [rows, super::regions::rows(), super::secrets::rows(), super::teams::rows(), super::notifications::rows()].concat()
 }
 
@@ -348,6 +349,8 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::EnrollmentRule("pods".into()),
         RowKey::Authority(300),
         RowKey::Forgotten(uid(9)),
+        RowKey::Revision("edge/0000000007".into()),
+        RowKey::Incident(268),
     ];
     let mut names = Vec::new();
     for key in keys {

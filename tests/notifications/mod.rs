@@ -5,9 +5,10 @@ pub(crate) mod receiver;
 use std::fs;
 use std::process::Command;
 
-use ampora_api_types::cluster::LIST_LEASES;
+use ampora_api_types::cluster::{LIST_LEASES, Lease};
+use ampora_api_types::incidents::LIST_INCIDENTS;
 use ampora_api_types::notifications::SHOW_NOTIFICATION;
-use ampora_test_kit::{Node, Output, eventually};
+use ampora_test_kit::{Agent, Node, Output, eventually};
 use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -37,6 +38,7 @@ fn a_message_is_signed_and_its_credentials_are_nowhere_on_the_node() {
         path.display().to_string()
     });
     node.run(&[
+        "admin",
         "notifications",
         "put",
         "chat",
@@ -57,7 +59,7 @@ fn a_message_is_signed_and_its_credentials_are_nowhere_on_the_node() {
     let messages = receiver.until_messages(2);
     let texts = field(&messages, "/text");
     assert!(texts[0].starts_with("This is a test of the notification chat."), "{texts:?}");
-    assert!(texts[1].starts_with("The rollout of prod@1 to prod has started. <http://"), "{texts:?}");
+    assert!(texts[1].starts_with("prod revision 1: prod@1. The rollout has started. <http://"), "{texts:?}");
     for request in receiver.requests() {
         let [id, at, signature] =
             ["id", "timestamp", "signature"].map(|name| &request.headers[format!("webhook-{name}")]);
@@ -109,7 +111,7 @@ fn another_node_delivers_the_backlog_and_reports_the_loss_of_the_sender() {
     start_rollouts(&cluster[1], &["a", "b"]);
     let first_attempt = eventually("an attempt", || receiver.requests().into_iter().next());
     let leases = cluster[1].read(&LIST_LEASES.call().consistent()).items;
-    let sender = leases.iter().find(|lease| &*lease.name == "notifications").unwrap().node_id;
+    let sender = leases.iter().find(|lease| is_sender(lease)).unwrap().node_id;
     cluster.kill(sender);
     receiver.set(Behavior::Accept);
 
@@ -124,4 +126,37 @@ fn another_node_delivers_the_backlog_and_reports_the_loss_of_the_sender() {
     assert_eq!(groups, ["a", "b"]);
     cluster.start_again(sender);
     until_sender("node.up");
+}
+
+#[test]
+fn an_incident_outlasts_the_node_that_announced_it() {
+    let settings = [ALLOW_RECEIVERS, "dispatch.ownership_ttl_seconds=3", "rollout.confirm_timeout_seconds=1"];
+    let (mut cluster, receiver) = (AMPORA.cluster_of_three(&settings), Receiver::start());
+    receiver.subscribe(&cluster[1], "pager", &["incident.*"]);
+    let leases = cluster[1].call_until(&LIST_LEASES.call(), "the duty", |it| it.items.iter().any(is_sender)).items;
+    let sender = leases.into_iter().find(is_sender).unwrap().node_id;
+    let other = cluster.other_node(sender);
+    let mut agent = Agent::connected("edge", cluster[other].opamp_addr);
+    agent.hello();
+    agent.report_unhealthy("the disk is full");
+    let mut until = |what: &str, count: usize| {
+        eventually(what, || {
+            agent.send_heartbeat();
+            agent.listen();
+            let mut messages = receiver.messages();
+            messages.retain(|message| message["data"]["kind"] == "agents_failing");
+            messages.dedup_by(|a, b| a["id"] == b["id"]);
+            Some(messages).filter(|messages| messages.len() >= count)
+        })
+    };
+    let opened = until("the start", 1);
+    cluster.kill(sender);
+    cluster[other].call_until(&LIST_INCIDENTS.call(), "both incidents", |list| list.items.len() == 2);
+    assert_eq!(until("no second start", 1), opened);
+    let ids: Vec<_> = cluster[other].read(&LIST_INCIDENTS.call()).items.into_iter().map(|it| it.id).collect();
+    assert!(ids.iter().any(|id| opened[0]["data"]["incident"] == *id), "{ids:?}");
+}
+
+fn is_sender(lease: &Lease) -> bool {
+    &*lease.name == "notifications"
 }

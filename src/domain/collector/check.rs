@@ -238,7 +238,7 @@ fn check_merged(root: &YamlNode, findings: &mut Findings) -> CheckReport {
     listeners::check(root, &outline, findings);
     delivery::check(&outline, findings);
     if let Some((location, text)) = own_metrics::find_conflict(root) {
-        findings.info("own_metrics", location, &own_metrics::PATH, format!("in a group with telemetry, {text}"));
+        findings.info("own_metrics", location, &own_metrics::PATH, format!("in a group with flow, {text}"));
     }
     let pipelines = outline.pipelines.iter().map(|pipeline| Pipeline {
         name: pipeline.id.text.clone(),

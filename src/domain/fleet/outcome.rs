@@ -279,7 +279,7 @@ pub enum Rejection {
     #[error("the agent does not have the required capability")]
     LacksCapability,
     /// The dispatch does not exist.
-    #[error("there is no dispatch {0}")]
+    #[error("there is no restart, push or message {0}")]
     UnknownDispatch(DispatchId),
     /// The step does not match the state of the dispatch, usually because another proposal advanced it first.
     #[error("another proposal expanded the dispatch first")]
@@ -302,7 +302,7 @@ pub enum Rejection {
     #[error("agent {0} is connected")]
     AgentConnected(InstanceUid),
     /// The group has no quarantined version.
-    #[error("nothing is quarantined in group {0}")]
+    #[error("nothing is blocked in group {0}")]
     NothingQuarantined(Arc<str>),
     /// The group has no earlier version to revert to.
     #[error("group {0} has nothing to go back to")]
@@ -407,7 +407,7 @@ pub enum Rejection {
     #[error("no agent would change: group {0} already runs this version")]
     NoChange(Arc<str>),
     /// The version is quarantined in the group.
-    #[error("this version is quarantined in group {0}")]
+    #[error("this revision is blocked in group {0}")]
     VersionQuarantined(Arc<str>),
     /// The rollout cannot be cancelled, because it may already have offered the version to agents.
     #[error("rollout {0} has started: it can be rolled back, not cancelled")]
@@ -419,7 +419,7 @@ pub enum Rejection {
     #[error("a gate has stopped rollout {0}: resume it or roll it back")]
     GateExceeded(RolloutId),
     /// The change would deliver the files that the data gate has stopped, only without telemetry.
-    #[error("the data gate has stopped rollout {0}, and would not see its loss without telemetry: roll it back first")]
+    #[error("the data gate has stopped rollout {0}, and would not see its loss without flow: roll it back first")]
     BlindsDataGate(RolloutId),
     /// The link to another cluster cannot be changed in this way.
     #[error(transparent)]
@@ -436,7 +436,9 @@ pub enum Rejection {
         group: Arc<str>,
     },
     /// The release to which a group would return has a value that was revoked or lost.
-    #[error("the earlier release of group {0} has a revoked secret: name its version to get it with the current value")]
+    #[error(
+        "the earlier revision of group {0} has a revoked secret: name its version to get it with the current value"
+    )]
     SecretRevoked(Arc<str>),
     /// The team does not exist, or is not that of the proposer.
     #[error("there is no team {0}")]
@@ -469,7 +471,7 @@ pub enum Rejection {
     #[error("there is no notification {0}")]
     UnknownNotification(Arc<str>),
     /// A new team would inherit the records of a deleted one.
-    #[error("the cluster still keeps rollouts or dispatches of a deleted team {0}: choose another name")]
+    #[error("the cluster still keeps rollouts or restarts of a deleted team {0}: choose another name")]
     TeamRemains(Arc<str>),
     /// The proposal breaks a rule of approval.
     #[error(transparent)]

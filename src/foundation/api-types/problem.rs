@@ -161,7 +161,7 @@ codes! {
     /// No version is quarantined in the group.
     NothingQuarantined = "nothing_quarantined", CONFLICT, false, "nothing is quarantined";
     /// The group has no previous version.
-    NothingToRevert = "nothing_to_revert", CONFLICT, false, "there is no version to revert to";
+    NothingToRevert = "nothing_to_revert", CONFLICT, false, "there is no revision to roll back to";
     /// No notification has this name.
     NotificationNotFound = "notification_not_found", NOT_FOUND, false, "no such notification";
     /// The change timed out after it was submitted, and may have taken effect.
@@ -228,7 +228,7 @@ codes! {
     SecretNotFound = "secret_not_found", NOT_FOUND, false, "no such secret";
     /// The earlier release has a value that was revoked. Name its version to get it with the current value.
     RevisionNotFound = "revision_not_found", NOT_FOUND, false, "no such revision";
-    SecretRevoked = "secret_revoked", CONFLICT, false, "a secret of the release was revoked";
+    SecretRevoked = "secret_revoked", CONFLICT, false, "a secret of the revision was revoked";
     /// The node's key file cannot be used or has no new key, or the key is in `secrets.key_file` and is not exported.
     SecretsKeyFile = "secrets_key_file", CONFLICT, false, "the key file does not allow this";
     /// A node does not have the secrets key.

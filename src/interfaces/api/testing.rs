@@ -3,6 +3,7 @@
 mod cluster;
 mod enroll;
 mod history;
+pub(crate) mod incidents;
 pub(crate) mod live;
 mod provider;
 mod request;

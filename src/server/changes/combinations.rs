@@ -318,8 +318,7 @@ fn judge(layers: &[(Layer, Files)], composition: &Composition, depth: Depth) -> 
     let check = |files| check_files(files).report.findings;
     let findings = if depth == Depth::Merge { Vec::new() } else { check(composition.template().files()) };
     let mut found = composition.merged().locate(findings);
-    let by_rule =
-        |it: &Located| format!("{} on {}, which `ampora check collector` explains", it.finding.rule, it.origin);
+    let by_rule = |it: &Located| format!("{} on {}, which `ampora configs check` explains", it.finding.rule, it.origin);
     let is_error = |it: &&Located| {
         it.finding.severity == Severity::Error || depth == Depth::Settings && SETTING_RULES.contains(&&*it.finding.rule)
     };

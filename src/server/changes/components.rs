@@ -200,9 +200,9 @@ pub(crate) async fn require(
             survey(bodies, fleet, &group.selector, gets_them, &required).await;
         if !missing.is_empty() {
             let missing = without_values(missing, templates).await?;
-            return Err(ChangeError::ComponentsMissing { group: name, version, missing });
+            return Err(ChangeError::ComponentsMissing { group: name, version: version.into(), missing });
         } else if unread > 0 {
-            return Err(ChangeError::ComponentsUnknown { group: name, version, agents: unread });
+            return Err(ChangeError::ComponentsUnknown { group: name, version: version.into(), agents: unread });
         }
         unchecked = unreported.max(unchecked);
     }

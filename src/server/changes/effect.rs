@@ -111,7 +111,7 @@ impl<'a> Comparison<'a> {
         let Self { before, after, change, .. } = *self;
         let is_idle =
             impact.changed + impact.offline + impact.unmanaged == 0 && after.changed_rollouts(before).is_empty();
-        let options = [("--now", change.now.is_some()), ("--expect-drop", change.expected_drop.is_some())];
+        let options = [("--skip-plan", change.now.is_some()), ("--expect-drop", change.expected_drop.is_some())];
         let options = options.into_iter().filter(|(_, is_given)| *is_given && is_idle);
         let mut notes: Vec<_> =
             options.map(|(name, _)| format!("{name} has no effect, because no rollout starts or changes")).collect();
@@ -171,9 +171,11 @@ impl<'a> Comparison<'a> {
 
 /// Warns that agents would be stranded by a rollback.
 fn rollback_target_note(agents: usize) -> Option<String> {
-    let (subject, they_stay) = if agents == 1 { ("agent has", "it stays") } else { ("agents have", "they stay") };
+    let (subject, they_stay) = if agents == 1 { ("agent", "it stays") } else { ("agents", "they stay") };
     (agents > 0).then(|| {
-        format!("{agents} {subject} no way back: if the new version fails, {they_stay} on it until you assign another")
+        format!(
+            "{agents} {subject} cannot go back: if the new version fails, {they_stay} on it until you assign another"
+        )
     })
 }
 
@@ -192,7 +194,7 @@ fn telemetry_note(rollout: &Rollout) -> Option<String> {
         ("off", "port 8888 opens again")
     };
     (rollout.from.as_ref().is_some_and(|from| from.telemetry) != is_on)
-        .then(|| format!("telemetry is switched {switch} in {group}: its collectors restart, and {port}"))
+        .then(|| format!("flow is switched {switch} in {group}: its collectors restart, and {port}"))
 }
 
 fn started(fleet: &Fleet, rollout: &Rollout, wall_time: WallTime) -> StartedRollout {

@@ -127,7 +127,7 @@ pub fn move_to_newest(
             let (group, version) = (&group.name, group_version(release));
             notes.push(format!(
                 "{group} is skipped, because {version} is quarantined there and {name} may not be the cause; \
-                 correct it, or give it up with `ampora groups revert {group}`"
+                 correct it, or run `ampora rollouts rollback {group}`"
             ));
             continue;
         }

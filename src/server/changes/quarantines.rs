@@ -38,7 +38,8 @@ pub(crate) async fn check(comparison: &Comparison<'_>) -> Result<(), ChangeError
         }
         if let Some(quarantine) = repeated {
             let version = group_version(&quarantine.release);
-            return Err(ChangeError::RepeatsQuarantine { group: group.name.clone(), version }.in_group(&group.name));
+            return Err(ChangeError::RepeatsQuarantine { group: group.name.clone(), version: version.into() }
+                .in_group(&group.name));
         }
     }
     Ok(())

@@ -398,7 +398,7 @@ fn variable_error(group: &Arc<str>, version: &ReleaseRef, files: &Files, error: 
     };
     ChangeError::VariablesMissing {
         group: Arc::clone(group),
-        version,
+        version: version.into(),
         names: names.into_iter().map(with_place).collect(),
     }
 }

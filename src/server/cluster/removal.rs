@@ -38,7 +38,7 @@ pub enum Exclusion {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the cluster was recovered without this node (see {MARKER_FILE}): join with an empty data directory; \
-     `ampora backup save --offline` can still read this one"
+     `ampora cluster backup save --offline` can still read this one"
 )]
 pub struct Superseded;
 

@@ -124,7 +124,8 @@ impl DecodedJoinToken {
     /// Returns the reason if the text is not a valid invitation.
     pub fn decode_invitation(text: &str) -> Result<Self, &'static str> {
         let encoded = text.trim().strip_prefix(INVITATION_PREFIX);
-        let encoded = encoded.ok_or("an invitation begins with `ampr_`: create one with `ampora regions invite`")?;
+        let encoded =
+            encoded.ok_or("an invitation begins with `ampr_`: create one with `ampora cluster regions invite`")?;
         Self::decode(&format!("{PREFIX}{encoded}")).map_err(|error| match error {
             JoinTokenError::MissingPrefix | JoinTokenError::Damaged => "the invitation is damaged: copy it whole",
             JoinTokenError::OtherFormat(_) => "the invitation has the format of another version",

@@ -161,7 +161,7 @@ fn rollout_reason(kind: NoticeKind, actor: &str, stored: &str, confirmed: u32, s
         NoticeKind::RolloutWaiting => "a manual stage has passed".to_owned(),
         NoticeKind::RolloutResumed => format!("resumed by {actor}"),
         NoticeKind::RolloutReplaced => format!("{actor} started another rollout"),
-        NoticeKind::RolloutSucceeded => format!("confirmed by {}", agents(confirmed)),
+        NoticeKind::RolloutSucceeded => format!("up to date on {}", agents(confirmed)),
         NoticeKind::RolloutFailed => format!("{stored}; {} could not go back", agents(stranded)),
         _ => stored.to_owned(),
     }

@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use ampora_api_types::data_gate::DataVerdict;
 use ampora_api_types::flow::{NewLogStream, SHOW_AGENT_LOGS, STREAM_AGENT_LOGS, Signal};
+use ampora_api_types::groups::PutGroup;
 use ampora_api_types::rollouts::{Gate, RolloutState};
-use ampora_test_kit::{eventually, sum_of_samples};
+use ampora_test_kit::requests::put_group;
+use ampora_test_kit::{TIMEOUT, eventually, sum_of_samples};
 
 use super::site::{GROUP, Layout, Route, Site};
 use super::traffic::Pattern;
 use crate::interop::clients::CollectorVersion;
+use crate::notifications::receiver::{ALLOW_RECEIVERS, Receiver};
 
 /// A configuration for the small collector, which has no exporter that uses the network.
 const WORKING: &str = r#"
@@ -56,4 +59,30 @@ fn a_collector_reports_true_figures_and_its_log_and_a_loss_pauses_its_rollout() 
     node.call_until(&SHOW_AGENT_LOGS.at([&uid]), "the receiver's line arrives", |log| {
         log.items.iter().any(|line| &*line.message == "[otlp] Starting HTTP server")
     });
+}
+
+#[test]
+fn silence_is_announced_once_and_ends_when_the_data_returns() {
+    const SILENCE_SECONDS: u32 = 3;
+    let (site, receiver) = (Site::start(LAYOUT, &[ALLOW_RECEIVERS]), Receiver::start());
+    let (node, hash) = (site.node(), site.deploy(WORKING));
+    node.call(&put_group(GROUP, &PutGroup { silence_seconds: Some(SILENCE_SECONDS), ..PutGroup::default() }));
+    site.until_running(&hash);
+    site.until_flowing();
+    // The source is steady after six spans, and the applications send 200 items a second.
+    let steady = site.traffic.accepted() + 7 * SILENCE_SECONDS * 200;
+    node.within(2 * TIMEOUT).until_agents("the source is steady", |_| site.traffic.accepted() >= steady);
+    receiver.subscribe(node, "pager", &["incident.*"]);
+    site.traffic.set_pattern(Pattern::Nothing);
+    let opened = receiver.until_messages(1).remove(0);
+    assert_eq!((&opened["type"], &opened["data"]["kind"]), (&"incident.opened".into(), &"silence".into()), "{opened}");
+    eventually("the gauge", || node.metric(r#"ampora_incidents{kind="silence"}"#) > 0.0);
+    assert!(node.run(&["status"]).contains("everyone receives no traces and logs"));
+
+    site.traffic.set_pattern(Pattern::Steady);
+    let closed = receiver.until_messages(2).remove(1);
+    assert_eq!(
+        (&closed["type"], &closed["data"]["incident"]),
+        (&"incident.closed".into(), &opened["data"]["incident"])
+    );
 }

@@ -41,6 +41,6 @@ pub enum RegionRejection {
     #[error("rollout {0} was not started by the calling cluster, or a local operator has stopped it")]
     ForeignRollout(RolloutId),
     /// The calling cluster wants to cut a stage of the local standing plan short, or to overrule one of its gates.
-    #[error("rollout {0} follows its group's standing plan, so only a local operator can skip a stage or a gate")]
+    #[error("rollout {0} follows its group's plan, so only a local operator can skip a stage or a gate")]
     StandingStage(RolloutId),
 }

@@ -55,7 +55,7 @@ pub struct Change {
     pub expected_drop: PerSignal<u8>,
     /// The difference between the files.
     pub difference: Difference,
-    /// Whether the change switches telemetry off.
+    /// Whether the change switches flow off.
     pub telemetry_off: bool,
 }
 

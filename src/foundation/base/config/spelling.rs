@@ -56,7 +56,7 @@ const OBSOLETE_PATHS: &[(&[&str], &str)] = &[
     (&["redis*"], NO_BACKPLANE),
     (&["livebus*"], NO_BACKPLANE),
     (&["allowedhosts"], LEGACY_RUNTIME),
-    (&["authentication"], "sign-in is set by `oidc.*`, and roles by `ampora role-bindings`"),
+    (&["authentication"], "sign-in is set by `oidc.*`, and roles by `ampora admin role-bindings`"),
     (&["detailederrors"], LEGACY_RUNTIME),
     (&["kestrel"], LEGACY_RUNTIME),
     (&["logging"], "logs are set by `log.level` and `log.format`"),

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_time::WallTime;
 use http::Extensions;
 use parking_lot::Mutex;
 
@@ -48,6 +49,11 @@ impl Api {
     /// Returns the team to which the API is narrowed.
     pub(crate) fn team(&self) -> Option<&Arc<str>> {
         self.scope.as_ref().map(|scope| &scope.team)
+    }
+
+    /// Returns the time of an audit record, whichever team it belongs to, so that a team can search by time.
+    pub(crate) async fn audit_time(&self, seq: u64) -> Option<WallTime> {
+        Some(self.whole().backend.read_audit(seq..=seq).await.pop()?.ok()??.at)
     }
 
     /// Returns the API that is not narrowed.

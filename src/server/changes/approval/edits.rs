@@ -94,14 +94,14 @@ fn group_details(comparison: &Comparison<'_>, old: Option<&Group>, new: &Group) 
     lines.extend(ended.map(|it| format!("{} ended", part(it))));
     let quarantines = comparison.before.quarantines(&new.name).iter();
     let lifted = quarantines.filter(|it| comparison.after.quarantine(&new.name, it.release.id).is_none());
-    lines.extend(lifted.map(|it| format!("quarantine of {} lifted", group_version(&it.release))));
+    lines.extend(lifted.map(|it| format!("{} is no longer blocked", group_version(&it.release))));
     let is_lift = |edit: &Edit| matches!(edit, Edit::Lift { name, .. } if *name == new.name);
     if old.is_some_and(|old| old.withdrawn.is_some()) && comparison.change.edits.iter().any(is_lift) {
-        lines.push("withdrawn release allowed again".to_owned());
+        lines.push("withdrawn revision allowed again".to_owned());
     }
     if let Some(old) = old.filter(|_| comparison.change.edits.iter().any(is_lift)) {
         let teams = comparison.before.teams_left_out(old).map(|it| it.team.as_deref().unwrap_or("none"));
-        lines.extend(teams.map(|team| format!("release offered again to team: {team}")));
+        lines.extend(teams.map(|team| format!("revision offered again to team: {team}")));
     }
     if let Some(started) = comparison.started.iter().find(|it| it.group == new.name) {
         let own_plan = started.staged_plan().filter(|_| comparison.has_own_plan(started));

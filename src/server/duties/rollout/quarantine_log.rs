@@ -53,7 +53,7 @@ impl QuarantineTracker {
                 group = &*group,
                 version = %format_args!("{}@{}", quarantine.release.configuration, quarantine.release.version),
                 reason = &*ampora_redact::text(&quarantine.reason()),
-                "a configuration is quarantined: too many agents of the group failed with it"
+                "a revision is blocked: too many agents of the group failed with it"
             );
         }
     }

@@ -99,7 +99,7 @@ pub enum Error {
         known: u32,
     },
     /// The schema must be migrated first.
-    #[error("the schema in Postgres has version {found}, this binary needs {known}: run `ampora migrate`")]
+    #[error("the schema in Postgres has version {found}, this binary needs {known}: run `ampora cluster migrate`")]
     SchemaOlder {
         /// The version of the schema. 0 means that there is none.
         found: u32,
@@ -109,7 +109,7 @@ pub enum Error {
     /// The connection goes through a pooler that assigns another backend to each transaction.
     #[error(
         "Postgres at {server} is behind a pooler in transaction mode, through which a migration cannot hold its lock: \
-         run `ampora migrate` with a `postgres.url` that leads to the server itself"
+         run `ampora cluster migrate` with a `postgres.url` that leads to the server itself"
     )]
     BehindPooler {
         /// The server.

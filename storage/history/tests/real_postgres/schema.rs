@@ -107,7 +107,7 @@ async fn migrating_through_a_pooler_in_transaction_mode_is_an_error() {
         }
         let error = migrated.unwrap_err();
         assert!(matches!(error, Error::BehindPooler { .. }), "{}", error.reason());
-        assert!(error.to_string().contains("`ampora migrate`"));
+        assert!(error.to_string().contains("`ampora cluster migrate`"));
         assert_eq!(server.sql(&database.name, COUNT_LOCKS), "0");
         open(&database.url).migrate().await.unwrap();
         assert_eq!(proxied.check().await.unwrap(), known_version());

@@ -54,7 +54,8 @@ impl Fleet {
             let [left, entered] = [before, &*agent].map(|it| self.group_of(it).map(|group| Arc::clone(&group.name)));
             let rollout_history = Arc::make_mut(&mut agent.rollout_history);
             // The group of a forgotten agent is unknown.
-            rollout_history.has_strayed |= if before.is_described() { left != entered } else { rollout_history.was_protected };
+            rollout_history.has_strayed |=
+                if before.is_described() { left != entered } else { rollout_history.was_protected };
             rollout_history.was_protected = true;
         }
         if update.description.is_some() || update.config.is_some() {

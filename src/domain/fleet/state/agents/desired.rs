@@ -7,7 +7,9 @@ use std::sync::{Arc, LazyLock};
 use ampora_ids::{BodyHash, ConfigHash, InstanceUid, RolloutId};
 
 use crate::mutants::{self, Mutant};
-use crate::records::{Admission, AgentKind, AgentRecord, Approval, Attempt, Failure, Group, ReleaseRef, Rollout, RolloutState};
+use crate::records::{
+    Admission, AgentKind, AgentRecord, Approval, Attempt, Failure, Group, ReleaseRef, Rollout, RolloutState,
+};
 use crate::state::Fleet;
 
 /// The hashes of effective configurations without files: an empty message, and a message with an empty map.
@@ -293,7 +295,8 @@ impl Fleet {
 
     /// Returns `false` for a release that a stand-in may have fetched elsewhere, so that a protected agent goes back to it.
     fn is_vouched_for(&self, agent: &AgentRecord, release: &ReleaseRef) -> bool {
-        let is_foreign = |it: &Arc<Group>| it.approval != Approval::None && self.revision_of(&it.name, release.id).is_none();
+        let is_foreign =
+            |it: &Arc<Group>| it.approval != Approval::None && self.revision_of(&it.name, release.id).is_none();
         !(agent.rollout_history.has_strayed && self.group_of(agent).is_some_and(is_foreign))
     }
 

@@ -337,7 +337,7 @@ fn check_limits(put: &PutGroup) -> Result<(), Rejection> {
     addresses.iter().try_for_each(|address| check_length(address, ADDRESS_BYTES_MAX, "address"))?;
     let standing = put.plan.as_ref().and_then(Option::as_deref);
     if standing.is_some_and(|plan| plan.start_at.is_some()) {
-        let detail = "a standing plan has no start time".into();
+        let detail = "a group's plan has no start time".into();
         return Err(Rejection::InvalidPlan { pointer: "/start_at".into(), detail });
     }
     standing.into_iter().chain(put.start.as_ref().and_then(|it| it.plan.as_deref())).try_for_each(StagedPlan::check)

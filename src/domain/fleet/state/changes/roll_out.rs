@@ -118,7 +118,7 @@ impl Fleet {
             self.check_can_start(cx, it, &group)?;
         }
         let Some(target) = target else {
-            return self.abandon(cx, it, "the group has no release to roll out any more");
+            return self.abandon(cx, it, "the group has no revision to roll out any more");
         };
         let is_open = it.open.as_ref().is_some_and(|open| open.is_active() && open.to.id == target.id);
         let is_settled = group.settled.as_ref().is_some_and(|settled| settled.id == target.id);
@@ -136,7 +136,7 @@ impl Fleet {
         } else if is_open {
             Ok(())
         } else {
-            self.abandon(cx, it, &format!("{} assigned the settled version again", cx.actor))
+            self.abandon(cx, it, &format!("{} assigned the previous revision again", cx.actor))
         }
     }
 

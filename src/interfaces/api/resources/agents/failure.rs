@@ -46,7 +46,7 @@ fn failure_hint(record: &AgentRecord, desired: &Desired, error: &str) -> String 
         Some(_) | None => config_hint(uid, error),
     };
     let rollback_target = match attempt.zip(desired.version.as_ref()) {
-        Some((attempt, release)) if release.id == attempt.release => "; the agent has no way back".to_owned(),
+        Some((attempt, release)) if release.id == attempt.release => "; the agent cannot go back".to_owned(),
         Some((_, release)) => {
             let progress = if record.runs(release) { "has returned to" } else { "is sent back to" };
             format!("; the agent {progress} {}@{}", release.configuration, release.version)
@@ -61,7 +61,7 @@ fn config_hint(uid: InstanceUid, error: &str) -> String {
     if error.is_empty() {
         "the agent reports that this configuration failed, without a reason: read its log".to_owned()
     } else if error.contains(CUT) {
-        format!("this configuration failed; `ampora agents history {uid} --kind config_status` shows more of the error")
+        format!("this configuration failed; `ampora timeline --agent {uid}` shows more of the error")
     } else if error.contains(LOG_TAIL_MARKER) {
         "the collector exited when it started with this configuration; the end of its log is in the error".to_owned()
     } else if error.contains(EXITED_MARKER) {
@@ -150,23 +150,21 @@ fn condition_hint(
             let version =
                 desired.assigned().map(|it| format!("{}@{}", it.configuration, it.version)).unwrap_or_default();
             return Cow::Owned(format!(
-                "the agent keeps what it runs, because it was moved into the group, has no way back, or runs something \
+                "the agent keeps what it runs, because it was moved into the group, cannot go back, or runs something \
                  that a restored backup does not know: resume the group's rollout if one is paused, or run \
-                 `ampora rollouts start {group} --config {version}`"
+                 `ampora groups put {group} --config {version} --once`"
             ));
         }
         ConfigCondition::Failed => return Cow::Owned(failure_hint(record, desired, error)),
         ConfigCondition::Quarantined if withheld(record, desired).is_none() => {
             return Cow::Owned(format!(
-                "the agent is stranded on the quarantined version of group {group}, because it has no way back: \
-                 assign a working version"
+                "the agent keeps the blocked revision of {group}, because it has no earlier one: assign a working version"
             ));
         }
         ConfigCondition::Quarantined => {
             return Cow::Owned(format!(
-                "the assigned version was stopped in group {group}, for all agents or for this agent's team: \
-                 assign a corrected version, give it up with `ampora groups revert {group}`, or offer it \
-                 again with `ampora groups lift {group}`"
+                "a gate has blocked the revision of {group}, for all agents or for this agent's team: assign a \
+                 corrected version, or run `ampora rollouts rollback {group}` or `ampora rollouts retry {group}`"
             ));
         }
     };

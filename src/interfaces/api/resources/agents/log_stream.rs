@@ -16,7 +16,7 @@ use crate::http::route::{OPERATOR, Route};
 
 pub(super) fn route() -> Route {
     Route::write(STREAM_AGENT_LOGS, OPERATOR, stream)
-        .description("The start and the end of a stream each restart the collector. The agent's telemetry must be on.")
+        .description("The start and the end of a stream each restart the collector. Flow must be on for the agent.")
         .returns(200, "The stream")
         .errors(&[Code::AgentNotFound, Code::InvalidParameter, Code::LacksCapability])
 }
@@ -52,7 +52,7 @@ fn obstacle(record: &AgentRecord) -> Option<&'static str> {
     if !record.reports_own_logs() {
         Some("the agent cannot send its log: set `capabilities.reports_own_logs: true` in its supervisor's file")
     } else if !record.sent_telemetry() {
-        Some("the agent's telemetry is off: switch it on with `ampora groups put GROUP --telemetry on`")
+        Some("flow is off for this agent: switch it on with `ampora groups put GROUP --observe flow`")
     } else {
         None
     }

@@ -102,6 +102,6 @@ fn consequences(level: u16) -> Vec<String> {
     vec![
         format!("Versions before {version} can neither open the data directories nor join."),
         format!("Later backups can only be restored with {version} or later."),
-        "The only way back is an earlier backup, which loses all changes since.".to_owned(),
+        "Only an earlier backup undoes this, and it loses all changes since.".to_owned(),
     ]
 }

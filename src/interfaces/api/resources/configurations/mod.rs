@@ -73,7 +73,7 @@ async fn list(
     let mut groups = groups_by_configuration(&index);
     let items = items.into_iter().map(|(item, matches)| {
         let used_by = groups.remove(&item.name).unwrap_or_default();
-        ConfigurationSummary { matches, ..configuration_summary(&view.fleet, item, used_by) }
+        ConfigurationSummary { matches, ..configuration_summary(&index.fleet, item, used_by) }
     });
     Ok(Json(ConfigurationList { applied_index: index.applied_index, r#continue: next_token, items: items.collect() }))
 }

@@ -230,11 +230,9 @@ async fn show(
 ) -> Result<Json<rest::Dispatch>, Problem> {
     let id = parse_id(&id)?;
     let view = api.backend.view();
-    let dispatch = view
-        .fleet
-        .dispatch(id)
-        .cloned()
-        .ok_or_else(|| Problem::new(Code::DispatchNotFound, format_args!("there is no dispatch {id}")))?;
+    let dispatch = view.fleet.dispatch(id).cloned().ok_or_else(|| {
+        Problem::new(Code::DispatchNotFound, format_args!("there is no restart, push or message {id}"))
+    })?;
     let limit = query.limit.as_deref();
     let page = PageRequest::new(SHOW_DISPATCH.signature.path, limit, &[Some(&id.to_string())])?;
     let after = page.after(query.r#continue.as_deref())?;
@@ -258,11 +256,9 @@ async fn cancel(
         cancelled = write.propose_step(&api, proposal()).await??;
     }
     let view = api.backend.view();
-    let dispatch = view
-        .fleet
-        .dispatch(id)
-        .cloned()
-        .ok_or_else(|| Problem::new(Code::DispatchNotFound, format_args!("there is no dispatch {id}")))?;
+    let dispatch = view.fleet.dispatch(id).cloned().ok_or_else(|| {
+        Problem::new(Code::DispatchNotFound, format_args!("there is no restart, push or message {id}"))
+    })?;
     let page = first_delivery_page(&dispatch)?;
     Ok(Json(describe_dispatch(&view, &dispatch, &page, None)))
 }

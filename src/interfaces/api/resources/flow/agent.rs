@@ -102,7 +102,7 @@ fn reason(standing: Standing, report: Option<&Report>) -> Option<String> {
             let exporter = report?.exporters.iter().find(|it| it.delivery == Delivery::Unconfirmed && it.sent > 0.0)?;
             format!(
                 "The delivery cannot be judged, because exporter `{}` counts items as sent without confirming it. The \
-                 command `ampora check collector` names the setting that changes that.",
+                 command `ampora configs check` names the setting that changes that.",
                 ampora_redact::text(&exporter.id)
             )
         }
@@ -111,7 +111,7 @@ fn reason(standing: Standing, report: Option<&Report>) -> Option<String> {
         }
         Standing::Idle => "No item arrived between the last two reports.".to_owned(),
         Standing::Silent(cause) => values::silence_text(cause).to_owned(),
-        Standing::Off => "The agent is not asked for its metrics. Switch telemetry on for its group.".to_owned(),
+        Standing::Off => "The agent is not asked for its metrics. Switch flow on for its group.".to_owned(),
     })
 }
 

@@ -15,6 +15,7 @@ mod merging;
 mod parts;
 mod plans;
 mod quarantined_parts;
+mod revisions;
 mod settings;
 mod temporary_parts;
 mod untried_parts;

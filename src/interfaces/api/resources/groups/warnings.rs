@@ -33,7 +33,7 @@ async fn telemetry_warning(api: &Api, group: &Group) -> Option<String> {
         return None;
     }
     let Some(release) = &group.assigned else {
-        return Some("telemetry takes effect only once the group has a configuration".to_owned());
+        return Some("flow takes effect only once the group has a configuration".to_owned());
     };
     let mut versions = Vec::new();
     for (.., template) in release.versions() {

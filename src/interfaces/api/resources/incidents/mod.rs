@@ -23,7 +23,7 @@ use crate::http::paging::PageRequest;
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::Resource;
 use crate::http::route::{Route, VIEWER};
-use crate::resources::flow::signal_name;
+use crate::resources::flow::values::signal_name;
 use crate::resources::groups::require_known_group;
 
 pub(super) const RESOURCE: Resource = Resource {

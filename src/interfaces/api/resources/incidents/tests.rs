@@ -1,1 +1,190 @@
-//! Tests.
+//! Tests incidents from their causes to the lists that show them.
+
+use ampora_fleet::proposal::{PutTeam, PutToken};
+use ampora_fleet::records::{ConfigStatus, ReleaseReason, Role, TEAM_LABEL, Token};
+use ampora_flow::Signal;
+use ampora_index::flow::{Board, FlowKey, SharedLoss, Sightings, SourceRate};
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::http::backend::Backend;
+use crate::testing::incidents::Watched;
+
+impl Watched {
+    async fn texts(&self) -> Vec<Value> {
+        self.column("/incidents", "text").await
+    }
+
+    /// Sets the rates of logs that the receivers of `prod` get.
+    fn receive(&self, rates: &[(&str, f64)]) {
+        let receivers = rates.iter().map(|(id, rate)| (Some((*id).into()), *rate));
+        let all = receivers.chain([(None, rates.iter().map(|(_, rate)| rate).sum())]);
+        let mut sightings = Sightings::default();
+        if !rates.is_empty() {
+            let sources = all.map(|(id, rate)| ((Signal::Logs, id), SourceRate { rate, age_ms: 0 }));
+            sightings.add_sources(&"prod".into(), sources);
+        }
+        self.app.set_flow(Board { sightings: Some(sightings), ..Board::default() });
+    }
+
+    /// Returns a node whose two sources have been steady for long enough.
+    async fn steady() -> Self {
+        let mut node = Self::new().await;
+        node.receive(&[("otlp", 90.0), ("file_log", 10.0)]);
+        node.run(1_900);
+        assert_eq!(node.steps, 0, "a quiet fleet adds nothing to the log");
+        node
+    }
+}
+
+#[tokio::test]
+async fn agents_with_one_error_are_one_incident_that_names_their_label() {
+    let mut node = Watched::new().await;
+    for (port, uid) in (4317..).zip(&node.agents[..3]) {
+        node.app.report_health(*uid, &format!("cannot bind port {port}"));
+    }
+    node.run(20);
+    assert_eq!(node.steps, 0, "a collector that is starting is no incident");
+    node.run(600);
+    let text = "3 agents of prod are unhealthy. All have rack=a. The error is: cannot bind port 4317.";
+    assert_eq!((node.texts().await, node.steps), (vec![json!(text)], 1));
+    assert_eq!(node.app.get("/summary").await.ok(200)["attention"][0]["incident"]["text"], text);
+    let filter = node.column("/incidents", "filter").await.remove(0);
+    assert_eq!(node.app.filter_agents(filter.as_str().unwrap()).await, [1, 2, 3]);
+
+    node.agents.iter().for_each(|uid| node.app.report_health(*uid, ""));
+    node.run(20);
+    assert!(node.texts().await.is_empty() && node.column("/incidents?state=all", "until").await[0].is_string());
+}
+
+#[tokio::test]
+async fn a_flapping_cause_stays_one_incident_and_is_announced_seldom() {
+    let mut node = Watched::new().await;
+    for error in ["queue is full", ""].into_iter().cycle().take(120) {
+        node.app.report_health(node.agents[0], error);
+        node.run(60);
+    }
+    assert_eq!((node.column("/incidents?state=all", "id").await.len(), node.steps), (1, 3));
+    node.run(3_600);
+    node.app.report_health(node.agents[0], "queue is full");
+    node.run(60);
+    assert_eq!(node.column("/incidents?state=all", "id").await, ["2", "1"]);
+}
+
+#[tokio::test]
+async fn a_revision_that_fails_is_one_incident_from_its_first_failure_to_its_end() {
+    let mut node = Watched::new().await;
+    node.app.upload_version("edge", "a: 2\n").await;
+    node.app.set_group("prod", json!({"configuration": {"name": "edge"}})).await;
+    node.app.answer_offers(&node.agents[..1], ConfigStatus::Failed, "unknown setting a");
+    node.run(10);
+    assert_eq!(node.column("/incidents", "kind").await, ["agents_failing"]);
+    node.app.answer_offers(&node.agents[1..], ConfigStatus::Failed, "unknown setting a");
+    node.app.plan_rollouts();
+    node.run(60);
+    assert_eq!(node.column("/incidents?state=all", "title").await, ["prod could not roll out revision 2"]);
+    assert_eq!(node.column("/incidents", "id").await, ["1"]);
+    let failure = &node.app.get("/configurations/edge").await.ok(200)["failures"][0];
+    assert_eq!((&failure["version"], &failure["revision_number"]), (&json!(2), &json!(2)));
+
+    node.app.answer_offers(&node.agents, ConfigStatus::Applied, "");
+    node.app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
+    node.run(10);
+    assert!(node.texts().await.is_empty());
+}
+
+#[tokio::test]
+async fn groups_that_lose_data_to_one_destination_are_one_incident() {
+    let mut node = Watched::new().await;
+    node.app.set_group("lab", json!({"selector": "env=lab"})).await;
+    let mut board = Board::default();
+    for (group, signal) in [("prod", Signal::Logs), ("prod", Signal::Traces), ("lab", Signal::Logs)] {
+        let place = FlowKey { destination: Some("gw.example:443".into()), signal, group: group.into() };
+        board.figures.losses.insert(place, SharedLoss { agents: 2, since: node.app.memory.now().wall_time });
+    }
+    node.app.set_flow(board);
+    node.run(60);
+    assert_eq!(node.column("/incidents", "groups").await, [json!(["lab", "prod"])]);
+
+    // The figures of a node are missing, so their absence proves nothing.
+    node.app.set_flow(Board { missing: vec![ampora_ids::NodeId(2)], ..Board::default() });
+    node.run(600);
+    assert_eq!(node.column("/incidents?group=lab", "kind").await, ["data_loss"]);
+    node.app.set_flow(Board::default());
+    node.run(130);
+    assert_eq!((node.texts().await.len(), node.steps), (0, 2));
+}
+
+#[tokio::test]
+async fn a_source_that_stops_beside_others_is_a_silence_until_it_returns() {
+    let mut node = Watched::steady().await;
+    node.receive(&[("otlp", 90.0), ("file_log", 0.0)]);
+    node.run(290);
+    assert_eq!(node.steps, 0);
+    node.run(10);
+    assert!(node.texts().await[0].as_str().unwrap().contains("The logs of file_log have stopped"));
+    node.receive(&[("otlp", 0.0), ("file_log", 0.0)]);
+    node.run(3_000);
+    assert_eq!(node.column("/incidents?state=all", "kind").await, ["silence"]);
+
+    // Another node takes over, and has never seen the sources.
+    (node.watches, node.recorder) = Default::default();
+    node.run(3_000);
+    assert_eq!(node.column("/incidents", "id").await, ["1"]);
+    node.receive(&[("otlp", 90.0), ("file_log", 10.0)]);
+    node.run(20);
+    assert!(node.texts().await.is_empty());
+}
+
+#[tokio::test]
+async fn a_removed_receiver_and_a_group_without_the_alarm_are_no_silence() {
+    let mut node = Watched::steady().await;
+    node.receive(&[("otlp", 90.0)]);
+    node.run(900);
+    node.app.set_group("prod", json!({"silence_seconds": 0})).await;
+    node.receive(&[("otlp", 0.0)]);
+    node.run(900);
+    assert_eq!(node.steps, 0);
+}
+
+#[tokio::test]
+async fn missing_figures_are_not_called_silence() {
+    let mut node = Watched::steady().await;
+    node.receive(&[]);
+    node.run(900);
+    assert_eq!(node.column("/incidents?state=all", "kind").await, ["not_listening"]);
+}
+
+#[tokio::test]
+async fn the_loss_of_all_agents_takes_one_step_for_their_group() {
+    for reason in [ReleaseReason::Goodbye, ReleaseReason::Closed] {
+        let mut node = Watched::steady().await;
+        node.agents.iter().for_each(|uid| node.app.release(*uid, reason));
+        node.receive(&[]);
+        node.run(3_000);
+        assert_eq!(
+            (node.column("/incidents", "title").await, node.steps),
+            (vec![json!("prod has no connected agent")], 1)
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_team_sees_only_the_incidents_and_events_of_its_agents() {
+    let mut node = Watched::new().await;
+    node.app.apply(PutTeam { name: "pay".into(), description: None }.into());
+    node.app.add_token("pay", Role::Viewer, None);
+    let token = Token::clone(node.app.memory.view().fleet.token_with_id("pay").unwrap());
+    node.app.apply(PutToken { token: Token { team: Some("pay".into()), ..token } }.into());
+    let own = node.app.add_agent(20, &[]);
+    node.app.enroll(own, &[(TEAM_LABEL, "pay")]);
+    node.app.report_health(own, "ours");
+    node.app.report_health(node.agents[0], "theirs");
+    node.run(60);
+    assert_eq!(node.texts().await.len(), 2);
+    for path in ["/incidents", "/timeline", "/summary"] {
+        let seen =
+            node.app.request(Method::GET, &format!("/api/v1{path}")).role("pay").send().await.ok(200).to_string();
+        assert!(seen.contains("ours") && !seen.contains("theirs") && !seen.contains("prod"), "{path}: {seen}");
+    }
+}

@@ -12,7 +12,7 @@ const ENROLL_WITHOUT_TOKEN: &str = "sudo ampora enroll --url {{endpoint}}{{label
 const RULE_COMMAND: &str = "\
 cluster=$(kubectl get namespace kube-system -o 'jsonpath={.metadata.uid}')
 issuer=$(kubectl get --raw /.well-known/openid-configuration | jq -r .issuer)
-kubectl get --raw /openid/v1/jwks | ampora enrollment rules put \"k8s-$cluster\" --keys - \\
+kubectl get --raw /openid/v1/jwks | ampora admin enrollment rules put \"k8s-$cluster\" --keys - \\
   --issuer \"$issuer\" --audience ampora --identity kubernetes.io.node.name \\
   --claim sub=system:serviceaccount:collectors:collector{{team_option}}{{label_options}}";
 
@@ -28,7 +28,7 @@ const ADOPT_TITLE: &str =
 const ADOPT_COMMANDS: &str = "\
 # To keep each ${env:NAME}, first add to the collector's file: extensions: {opamp: {reports_raw_config: true}}
 ampora agents adopt AGENT edge
-ampora groups put edge --selector host.name=AGENT --config edge --telemetry on";
+ampora groups put edge --selector host.name=AGENT --config edge --observe flow";
 
 const DOCKERFILE: &str = "\
 FROM otel/opentelemetry-collector-contrib AS collector
@@ -62,7 +62,7 @@ pub(super) fn about(kind: AgentKind) -> &'static str {
         }
         AgentKind::Client => {
             "Any OpAMP client library can connect. The agent must send a description and keep its instance UID. \
-             A library that cannot keep it, such as that for Python, needs a token from `ampora enrollment create`."
+             A library that cannot keep it, such as that for Python, needs a token from `ampora admin enrollment create`."
         }
     }
 }

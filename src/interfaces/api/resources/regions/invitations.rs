@@ -83,7 +83,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCo
         // `printf` is a shell builtin, so the token appears in no process's arguments.
         command: token_text
             .as_ref()
-            .map(|text| format!("printf %s {text} | ampora regions add {own_name} --token-file -")),
+            .map(|text| format!("printf %s {text} | ampora cluster regions add {own_name} --token-file -")),
         token: token_text,
         addresses: token.addresses,
         expires_at: rfc3339(now.wall_time + remaining_ms),

@@ -225,7 +225,7 @@ async fn check_group(
     let group = &start.name;
     let stored = fleet.group(group).ok_or_else(|| Rejection::UnknownGroup(group.clone()))?;
     if stored.plan.is_some() && own_plan(start).is_some() {
-        let detail = format!("group {group} has a standing plan, which another cluster must follow: omit the stages");
+        let detail = format!("group {group} has a plan, which another cluster must follow: omit the stages");
         return Err(Problem::at(Code::RegionForbidden, "/stages", detail));
     }
     let selector = invitation.selector.as_deref().map(|text| parse_selector(text, "/selector")).transpose()?;

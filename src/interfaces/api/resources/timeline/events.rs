@@ -103,6 +103,8 @@ pub(super) fn of_record(
             first.make_ascii_uppercase();
         }
         sentence.extend(reason.or(after["title"].as_str()).filter(|it| !it.is_empty()).map(|it| format!(": {it}")));
+        // `ampora timeline ID` shows the result for each agent.
+        sentence.extend((action == Some(AuditAction::DispatchCreate)).then(|| format!(" (id {})", record.target)));
         sentence
     });
     let said = comment.map(|it| audit::parse_state(&it.after)).unwrap_or_default();

@@ -215,8 +215,8 @@ async fn last_before(api: &Api, fleet: &Fleet, time: WallTime) -> u64 {
     let (mut low, mut high) = (fleet.audit().first.saturating_sub(1), fleet.audit().last);
     while low < high && time < api.backend.now().wall_time {
         let middle = high - (high - low) / 2;
-        let row = read_rows(&api.whole(), middle, middle).await.pop().and_then(|it| it.row.ok().flatten());
-        (low, high) = if row.is_some_and(|record| record.at >= time) { (low, middle - 1) } else { (middle, high) };
+        (low, high) =
+            if api.audit_time(middle).await.is_some_and(|at| at >= time) { (low, middle - 1) } else { (middle, high) };
     }
     high
 }

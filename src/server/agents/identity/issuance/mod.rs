@@ -153,7 +153,9 @@ async fn sign(
     let authority = authority::current(identities).await?;
     let (fleet, now) = (identities.node.consensus.view().fleet.clone(), identities.node.clock.wall_time());
     if authority.expires_at <= now {
-        return Err(Failure::Unavailable("the cluster's authority has expired: run `ampora authority rotate`".into()));
+        return Err(Failure::Unavailable(
+            "the cluster's authority has expired: run `ampora admin authority rotate`".into(),
+        ));
     }
     let lifetime_ms = identities.node.settings.certificate_lifetime_ms;
     // A certificate counts in whole seconds.
@@ -167,7 +169,7 @@ async fn sign(
     match signed {
         Ok(Ok(der)) => Ok(Certificate { der, expires_at, authority }),
         Ok(Err(AuthorityError::Sealed(_))) => Err(Failure::Unavailable(
-            "the node cannot read the key of the authority: see `ampora authority list`".into(),
+            "the node cannot read the key of the authority: see `ampora admin authority list`".into(),
         )),
         Ok(Err(error)) => Err(Failure::Unavailable(error.to_string().into())),
         Err(error) => Err(Failure::Unavailable(error.to_string().into())),

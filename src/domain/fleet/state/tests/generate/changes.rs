@@ -58,6 +58,7 @@ fn assign() -> impl Strategy<Value = Assign> {
     prop_oneof![
         2 => Just(Assign::Keep),
         1 => Just(Assign::Nothing),
+        1 => (0..4_u32).prop_map(Assign::Revision),
         5 => (name(), option::of(1..4_u32), option::weighted(0.4, rendered))
             .prop_map(|(configuration, version, rendered)| Assign::Version { configuration, version, rendered }),
     ]
@@ -118,6 +119,8 @@ fn edit() -> impl Strategy<Value = Edit> {
         2 => (name(), revision()).prop_map(|(name, revision)| Edit::Lift { name, revision }),
         3 => (number(), command).prop_map(|(id, command)| Edit::Steer { rollout: RolloutId(id), command }),
         1 => Just(Edit::PauseAll),
+        1 => (name(), any::<u32>()).prop_map(|(group, seconds)| Edit::SetSilence { group, seconds }),
+        1 => text().prop_map(|comment| Edit::Explain(crate::records::Explanation { comment, commit: None })),
         2 => arrival.prop_map(Edit::Arrive),
     ].boxed()
 }

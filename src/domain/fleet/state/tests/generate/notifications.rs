@@ -1,8 +1,10 @@
 //! Generates edits of notifications, and the proposals of their duty.
 
 use super::*;
-use crate::proposal::{DeleteNotification, DropNotices, NoteAttempt, NoteLosses, PutNotification};
-use crate::records::GroupLoss;
+use crate::proposal::{
+    DeleteNotification, DropNotices, IncidentStep, NoteAttempt, NoteIncidents, NoteLosses, PutNotification,
+};
+use crate::records::{GroupLoss, Symptom};
 use crate::state::tests::notifications::settings;
 
 pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
@@ -22,5 +24,18 @@ pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
         }),
         vec(number(), 0..4).prop_map(|notices| DropNotices { notices }.into()),
         vec((text(), option::of(loss)), 0..3).prop_map(|groups| NoteLosses { groups }.into()),
+        vec(incident_step(), 0..4).prop_map(|steps| NoteIncidents { steps }.into()),
+    ]
+}
+
+fn incident_step() -> impl Strategy<Value = IncidentStep> {
+    let symptom = || {
+        (vec(text(), 0..2), vec(text(), 0..2))
+            .prop_map(|(causes, groups)| Box::new(Symptom { causes, groups, ..Symptom::default() }))
+    };
+    prop_oneof![
+        symptom().prop_map(IncidentStep::Open),
+        (number(), symptom()).prop_map(|(id, symptom)| IncidentStep::Continue(id, symptom)),
+        (number(), number()).prop_map(|(id, until)| IncidentStep::Close(id, ampora_time::WallTime::from_ms(until))),
     ]
 }

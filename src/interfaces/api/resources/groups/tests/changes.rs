@@ -89,7 +89,7 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
     assert_eq!(group["affected"], 3, "the failed agents must revert");
     let (why, config) = config_reason(&app, agents[5]).await;
     assert_eq!(why, "quarantined");
-    assert!(config["hint"].as_str().unwrap().contains("ampora groups lift prod"));
+    assert!(config["hint"].as_str().unwrap().contains("ampora rollouts retry prod"));
     app.answer_offers(&agents, ConfigStatus::Applied, "");
     app.take_step("prod", Step::End);
     let group = app.get("/groups/prod").await.ok(200);

@@ -1,0 +1,100 @@
+//! Tests how revisions are numbered, compared and returned to.
+
+use ampora_fleet::proposal::{SetFeatureLevel, Step};
+use ampora_fleet::state::FEATURE_LEVEL;
+use ampora_fleet::state::limits::REVISIONS_KEPT;
+
+use super::*;
+use crate::testing::incidents::Watched;
+
+const REVISIONS: &str = "/groups/prod/revisions";
+
+impl Watched {
+    /// Changes `prod`, lets its rollout end, and returns the number of its revision.
+    async fn change(&self, body: Value) -> Value {
+        let group = self.app.set_group("prod", body).await;
+        if group["rollout"].is_string() {
+            self.settle();
+        }
+        group["revision_number"].clone()
+    }
+
+    async fn go_back(&self, query: &str) -> TestResponse {
+        self.app.write(Method::POST, &format!("/groups/prod/revert{query}")).send().await
+    }
+}
+
+#[tokio::test]
+async fn only_what_a_group_has_never_run_takes_a_number() {
+    let node = Watched::new().await;
+    node.app.upload_version("edge", "a: ${ampora:size}\n").await;
+    node.app.upload_version("cut", "b: 1\n").await;
+    for (body, number) in [
+        (json!({"configuration": {"name": "edge"}, "variables": {"size": "1"}}), 2),
+        (json!({"priority": 5}), 2),
+        (json!({"variables": {"size": "2"}}), 3),
+        (json!({"parts": [{"name": "cut"}]}), 4),
+        (json!({"parts": []}), 3),
+        (json!({"telemetry": "off"}), 5),
+    ] {
+        assert_eq!(node.change(body.clone()).await, number, "{body}");
+    }
+    let summaries = ["switched flow off", "added part cut", "changed variable size", "edge@1 → edge@2", "edge@1"];
+    assert_eq!(node.column(REVISIONS, "summary").await, summaries);
+    let diff = node.app.get(&format!("{REVISIONS}/diff?from=1&to=4")).await.ok(200);
+    assert!(["-a: 1\n", "+b: 1\n"].iter().all(|line| diff["text"].as_str().unwrap().contains(line)), "{diff}");
+
+    let group = node.go_back("?to_revision=2").await.ok(200);
+    assert_eq!((&group["revision_number"], &group["telemetry"]), (&json!(2), &json!("on")));
+    assert_eq!(node.column(REVISIONS, "current").await, [false, false, false, true, false]);
+}
+
+#[tokio::test]
+async fn going_back_to_what_is_gone_is_refused_and_changes_nothing() {
+    let node = Watched::new().await;
+    let store = async |query: &str, value: &str| {
+        let put = node.app.as_admin(Method::PUT, &format!("/secrets/key{query}")).json(&json!({"value": value}));
+        assert!(put.send().await.status.is_success());
+    };
+    store("", "the first value").await;
+    node.app.upload_version("keyed", "a: ${ampora:secret.key}\n").await;
+    node.change(json!({"configuration": {"name": "keyed"}})).await;
+    store("?revoke=true", "the second value").await;
+    node.settle();
+    assert!(node.app.write(Method::DELETE, "/configurations/edge").send().await.status.is_success());
+    assert_eq!(node.column(REVISIONS, "summary").await[0], "changed secret key");
+    assert_eq!(node.column(REVISIONS, "unavailable").await.iter().filter(|it| it.is_string()).count(), 2);
+
+    let before = node.app.get("/groups/prod").await.ok(200)["revision"].take();
+    node.go_back("?to_revision=2").await.problem(409, "secret_revoked");
+    assert!(node.go_back("?to_revision=1").await.status.is_client_error());
+    let unknown = node.go_back("?to_revision=9").await.problem(404, "revision_not_found");
+    assert!(unknown.to_string().contains("the nearest is 3"), "{unknown}");
+    assert_eq!(node.app.get("/groups/prod").await.ok(200)["revision"], before);
+}
+
+#[tokio::test]
+async fn the_oldest_revisions_go_and_their_numbers_are_not_used_again() {
+    let node = Watched::new().await;
+    node.app.upload_version("edge", "a: ${ampora:size}\n").await;
+    for size in 0..=REVISIONS_KEPT {
+        node.change(json!({"configuration": {"name": "edge"}, "variables": {"size": size.to_string()}})).await;
+    }
+    assert_eq!(node.column(REVISIONS, "number").await, Vec::from_iter((3..=REVISIONS_KEPT + 2).rev()));
+}
+
+#[tokio::test]
+async fn a_group_of_the_first_level_gets_numbers_with_the_upgrade() {
+    let app = TestApp::new();
+    let agent = app.add_agent(1, &[]);
+    for text in ["a: 1\n", "a: 2\n"] {
+        app.upload_version("edge", text).await;
+        app.set_group("prod", json!({"selector": "*", "pace": "all-at-once", "configuration": {"name": "edge"}})).await;
+        app.answer_offers(&[agent], ConfigStatus::Applied, "");
+        app.take_step("prod", Step::End);
+    }
+    assert_eq!(app.get("/groups/prod").await.ok(200)["revision_number"], Value::Null);
+    app.apply(SetFeatureLevel { level: FEATURE_LEVEL }.into());
+    let group = app.get("/groups/prod").await.ok(200);
+    assert_eq!((&group["revision_number"], &group["revision_summary"]), (&json!(2), &json!("edge@1 → edge@2")));
+}
