@@ -9,7 +9,7 @@ use crate::template::Place;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 pub(super) enum RemarkKind {
     /// A key without a value meets an earlier one.
-    #[strum(to_string = "this line has no effect: only `null` in a part with override removes a component or setting")]
+    #[strum(to_string = "this line has no effect: only `null` or `~` in a part with override removes something")]
     NoValue,
     /// A part removes what is not there.
     #[strum(to_string = "this line has no effect: the earlier files do not have what it removes")]

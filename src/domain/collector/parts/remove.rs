@@ -1,4 +1,4 @@
-//! Removes from a tree what a part with `override` sets to `null`, and notes the empty keys that do nothing.
+//! Removes from a tree what a part with `override` sets to `null` or `~`, and notes the empty keys that do nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,8 +64,8 @@ impl Remover<'_> {
         if kind.is_some_and(|kind| self.listed[kind as usize].contains(name)) {
             return false;
         }
-        // The parser reports a missing value as `~`.
-        let is_written = !matches!(value.text(), Some("" | "~"));
+        // The parser reports a missing value as `~` too, but with an empty range.
+        let is_written = value.text() != Some("") && value.location.end_column > value.location.column;
         let removes = is_written && self.combiner.overrides && !self.path.is_empty();
         match old {
             Some(_) if removes => {
@@ -75,7 +75,9 @@ impl Remover<'_> {
                 }
             }
             None if removes => self.combiner.remark(RemarkKind::NothingToRemove, key.location),
-            Some(old) if kind.is_some() || is_written && !old.is_null() => {
+            Some(old)
+                if kind.is_some() || !old.is_null() && (is_written || !matches!(old.value, YamlValue::Map(_))) =>
+            {
                 self.combiner.remark(RemarkKind::NoValue, key.location);
             }
             Some(_) | None => {}

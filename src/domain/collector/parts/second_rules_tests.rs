@@ -99,6 +99,24 @@ service::pipelines: {metrics: null, logs: {exporters: [otlp/b, new]}}
 }
 
 #[test]
+fn a_tilde_removes_like_null_and_a_missing_value_does_not() {
+    let settings = |rules, value: &str| {
+        let part = format!("#!\nexporters:\n  otlphttp:{value}");
+        names(&merged_by(rules, BASE, &[&part]).unwrap(), "exporters::otlphttp")
+    };
+    for value in [" {endpoint: b, timeout: ~}", "\n    timeout: ~ # a\n    endpoint: b", "\n    timeout:\n      ~"] {
+        assert_eq!(settings(FileRules::Second, value), "endpoint", "{value}");
+        assert_eq!(settings(FileRules::First, value), "endpoint, timeout", "{value}");
+    }
+    let in_flow = ["timeout", "timeout: ", "timeout: , endpoint: b", "timeout, endpoint: b", "timeout: &a "];
+    let in_block =
+        ["timeout:", "timeout: # ~\n", "timeout:  \n    endpoint: b", "? timeout\nservice:", "timeout: &a\n"];
+    for value in in_flow.map(|it| format!(" {{{it}}}")).into_iter().chain(in_block.map(|it| format!("\n    {it}"))) {
+        assert_eq!(settings(FileRules::Second, &value), "endpoint, timeout", "{value}");
+    }
+}
+
+#[test]
 fn a_lenient_merge_removes_nothing_without_override() {
     let part = files(&[("", "exporters: {otlp/b: null, otlphttp: {endpoint: b}}")]);
     let part = Part { name: "", files: &part, overrides: false, rules: FileRules::Second };
@@ -137,7 +155,9 @@ fn lines_without_effect_are_named() {
     for (part, expected) in [
         ("exporters:\n  otlphttp: null", vec![(RemarkKind::NoValue, 2)]),
         ("#!\nexporters:\n  otlphttp:", vec![(RemarkKind::NoValue, 3)]),
-        ("#!\nexporters: {otlphttp: ~, otlp/b: }", vec![(RemarkKind::NoValue, 2); 2]),
+        ("#!\nexporters: {otlphttp: , otlp/b: }", vec![(RemarkKind::NoValue, 2); 2]),
+        ("#!\nexporters::otlphttp:\n  endpoint: b\n  timeout:", vec![(RemarkKind::NoValue, 4)]),
+        ("exporters::otlphttp:\n  encoding: json\n  timeout: ~", vec![(RemarkKind::NoValue, 3)]),
         ("exporters::otlphttp::timeout: null", vec![(RemarkKind::NoValue, 1)]),
         ("#!\nexporters: null", vec![(RemarkKind::NoValue, 2)]),
         ("#!\nexporters:\n  kafka: null", vec![(RemarkKind::NothingToRemove, 3)]),

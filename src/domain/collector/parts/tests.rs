@@ -190,7 +190,10 @@ proptest! {
     fn a_repeated_part_changes_nothing(base in source("a"), part in source("a")) {
         let part = format!("#!\n{part}service: {{pipelines: {{logs: {{processors: [x, batch]}}}}}}");
         let once = text(&merged(BASE, &[&base, &part]).unwrap());
-        prop_assert_eq!(&once, &text(&merged(BASE, &[&base, &part, &part[2..]]).unwrap()));
+        prop_assert_eq!(&once, &text(&merged(BASE, &[&base, &part, &part]).unwrap()));
+        // Without override, a removal would declare the component again.
+        let plain: String = part[2..].split_inclusive('\n').filter(|line| !line.ends_with(": ~\n")).collect();
+        prop_assert_eq!(&once, &text(&merged(BASE, &[&base, &part, &plain]).unwrap()));
         prop_assert_eq!(&once, &text(&merged(&once, &[&once]).unwrap()));
     }
 
