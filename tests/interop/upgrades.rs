@@ -73,11 +73,15 @@ fn the_groups_and_lines_that_a_collector_refuses_are_named() {
 
     let old = check(node, "--group old").printed();
     assert!(old.contains("--> old@1:6:5") && old.contains("${ampora:size}") && !old.contains("0815"), "{old}");
+    let (of_collector, own) = old.split_once("Ampora's own check finds:").unwrap();
+    assert!(of_collector.contains("timout") && own.contains("did you mean \"timeout\"?"), "{old}");
     let host = check(node, "--group host --env TO_LOG=true").succeeded();
     assert!(host.contains("accepted") && host.contains("stand-in"), "{host}");
     let draft = testbed.client_dir("draft").join("broken.yaml");
     std::fs::write(&draft, "receivers:\n  nop: [\n").unwrap();
     assert!(check(node, draft.to_str().unwrap()).failed(1).contains("refuses 1 configuration"));
+    std::fs::write(&draft, HOST_BOUND.replace("${env:POD_IP}", "http://a")).unwrap();
+    assert!(check(node, draft.to_str().unwrap()).failed(1).contains("own check finds errors in 1 configuration"));
     let other = node.try_run(&["configs", "check", "--with", "true", "--all-groups"]).failed(1);
     assert!(other.contains("is not a collector"), "{other}");
 }

@@ -1,4 +1,4 @@
-//! `ampora configs check --with`: shows which groups and lines a collector refuses.
+//! `ampora configs check --with`: shows which groups and lines a collector refuses, and what Ampora's own check finds.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use ampora_api_types::checks::{Finding, Severity};
 use ampora_api_types::groups::{Group, LIST_COMBINATIONS, LIST_GROUPS, SHOW_GROUP};
 use ampora_collector::check::Unchecked;
 use ampora_collector::files::check_files;
-use ampora_collector::parts::Merged;
+use ampora_collector::parts::{Merged, Origin};
 use ampora_collector::template::Place;
 use ampora_collector::trial::Trial;
 use ampora_time::WallTime;
@@ -28,8 +28,8 @@ use crate::{CliError, ProcessContext};
 /// The rule of the check for a file that a collector's parser refuses.
 const INVALID_YAML: &str = "invalid_yaml";
 
-/// The rule for a misspelt setting, which some components ignore.
-const UNKNOWN_SETTING: &str = "unknown_setting";
+/// The rule for a secret that is written out. A variable that has been filled in looks the same.
+const PLAIN_SECRET: &str = "plain_secret";
 
 /// The answer of a collector to a set of files, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -58,6 +58,8 @@ struct Item {
     configuration: String,
     verdict: RunOutcome,
     findings: Vec<SourceFinding>,
+    /// The errors and warnings of Ampora's own check. They do not change the verdict.
+    own_findings: Vec<SourceFinding>,
 }
 
 /// A finding at the line that the operator wrote.
@@ -92,7 +94,7 @@ const REPORT: Renderers<Report> = Renderers {
 /// Tries the files or groups of `args` with the collector at `path`, and prints the result.
 ///
 /// # Errors
-/// Fails if the collector cannot be run, a request fails, or the collector refuses a configuration.
+/// Fails if the collector cannot be run, a request fails, or a configuration is refused or has errors.
 pub(super) fn run(
     path: PathBuf,
     args: CollectorArgs,
@@ -132,9 +134,8 @@ pub(super) fn run(
 }
 
 impl SourceFinding {
-    /// Follows a finding in the merged files back to its source.
-    fn new(mut finding: Finding, merged: &Merged, sources: &[&Source]) -> Self {
-        let origin = merged.origin(&Place { file: finding.file.clone(), line: finding.line });
+    /// Moves a finding in the merged files to its origin. The line is quoted only if it `is_located`.
+    fn new(mut finding: Finding, origin: Origin, is_located: bool, sources: &[&Source]) -> Self {
         let mut files =
             sources.iter().filter(|source| *source.name == *origin.source).flat_map(|source| &source.written);
         let quoted = files.find(|file| *file.name == *origin.file).map(InputFile::masked);
@@ -146,7 +147,7 @@ impl SourceFinding {
             finding.end_column = line.chars().count() + 1;
             (finding.file, finding.line, finding.end_line) = (origin.file.to_string(), origin.line, origin.line);
         }
-        let quoted = quoted.filter(|_| !finding.path.is_empty() || finding.rule == INVALID_YAML);
+        let quoted = quoted.filter(|_| is_located);
         Self { source: origin.source, text: finding_text(&finding, quoted.as_slice()), finding }
     }
 }
@@ -186,13 +187,8 @@ impl Trials {
             }
         };
         // A trial needs a parsed document, and the check knows which files a collector's parser refuses.
-        let mut findings = check_files(&merged.files).report.findings;
-        if findings.iter().any(|finding| finding.rule == UNKNOWN_SETTING) {
-            let limit =
-                format!("unknown settings in {configuration}, which a collector may ignore; check without --with");
-            self.report.not_checked.insert(limit);
-        }
-        findings.retain(|finding| finding.rule == INVALID_YAML);
+        let (mut findings, own): (Vec<_>, _) =
+            check_files(&merged.files).report.findings.into_iter().partition(|it| it.rule == INVALID_YAML);
         let mut verdict = RunOutcome::Accepted;
         for trial in Trial::all(&merged.files, &self.environment) {
             let Some(mut trial) = trial else {
@@ -214,24 +210,52 @@ impl Trials {
         let verdict = findings.iter().fold(verdict, |worst, finding| {
             worst.max(if finding.severity == Severity::Error { RunOutcome::Refused } else { RunOutcome::Undecided })
         });
-        let findings = findings.into_iter().map(|finding| SourceFinding::new(finding, &merged, sources)).collect();
-        self.report.items.push(Item { group: group.map(str::to_owned), configuration, verdict, findings });
+        let findings = findings.into_iter().map(|finding| {
+            let (origin, is_located) =
+                (origin(&merged, &finding), !finding.path.is_empty() || finding.rule == INVALID_YAML);
+            SourceFinding::new(finding, origin, is_located, sources)
+        });
+        let (findings, own_findings) = (findings.collect(), own_findings(own, &merged, sources));
+        let group = group.map(str::to_owned);
+        self.report.items.push(Item { group, configuration, verdict, findings, own_findings });
         Ok(())
     }
 
     fn finish(self, output: Output) -> Result<(), CliError> {
         let refused = self.report.items.iter().filter(|item| item.verdict == RunOutcome::Refused).count();
+        let has_errors = |item: &&Item| item.own_findings.iter().any(|it| it.finding.severity == Severity::Error);
+        let faulty = self.report.items.iter().filter(has_errors).count();
         output.show(&self.report.into(), REPORT, WallTime::ZERO)?;
-        let count = counted(refused as u64, "configuration", "configurations");
-        if refused == 0 { Ok(()) } else { Err(CliError::Failed(format!("the collector refuses {count}"))) }
+        let count = |count: usize| counted(count as u64, "configuration", "configurations");
+        match (refused, faulty) {
+            (0, 0) => Ok(()),
+            (0, _) => Err(CliError::Failed(format!("Ampora's own check finds errors in {}", count(faulty)))),
+            (_, _) => Err(CliError::Failed(format!("the collector refuses {}", count(refused)))),
+        }
     }
+}
+
+fn origin(merged: &Merged, finding: &Finding) -> Origin {
+    merged.origin(&Place { file: finding.file.clone(), line: finding.line })
+}
+
+/// Returns the errors and warnings of the check, followed by those of the merge.
+fn own_findings(checked: Vec<Finding>, merged: &Merged, sources: &[&Source]) -> Vec<SourceFinding> {
+    let checked = checked.into_iter().filter(|it| it.severity != Severity::Info).map(|it| (origin(merged, &it), it));
+    let all = checked.chain(merged.locate(Vec::new()).into_iter().map(|it| (it.origin, it.finding)));
+    let all = all.map(|(origin, finding)| SourceFinding::new(finding, origin, true, sources));
+    all.filter(|it| it.finding.rule != PLAIN_SECRET || !it.text.contains("${ampora:")).collect()
 }
 
 fn report_text(report: &Report) -> String {
     let mut text = format!("{}\n\n", cell(&report.collector));
-    for item in report.items.iter().filter(|item| !item.findings.is_empty()) {
+    for item in report.items.iter().filter(|item| !item.findings.is_empty() || !item.own_findings.is_empty()) {
         text.extend(item.group.iter().map(|group| format!("group {}, {}:\n", cell(group), cell(&item.configuration))));
         text.extend(item.findings.iter().map(|finding| &*finding.text));
+        if !item.own_findings.is_empty() {
+            text.push_str("Ampora's own check finds:\n");
+            text.extend(item.own_findings.iter().map(|finding| &*finding.text));
+        }
     }
     let rows = report.items.iter().map(|item| {
         let result = match item.verdict {
