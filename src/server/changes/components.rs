@@ -9,13 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_api_types::checks::MissingComponent;
+use ampora_base::tasks::heavy;
 use ampora_collector::components::{Component, ComponentKind};
 use ampora_collector::composition::Layer;
+use ampora_collector::files::check_files;
+use ampora_collector::parts;
 use ampora_fleet::records::{AgentRecord, Group, Release};
 use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
 use ampora_ids::{BodyHash, InstanceUid, NodeId};
 use ampora_proto::config::Files;
+use ampora_rollouts::impact::PartSet;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use serde_json::Value;
@@ -23,6 +27,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::files::run_collector_checks;
 use crate::groups::group_version;
+use crate::in_use::{Combination, Members};
 use crate::render::Renderer;
 use crate::scan::AgentScan;
 use crate::{Bodies, ChangeError};
@@ -168,8 +173,8 @@ fn add_missing(
     }
 }
 
-/// Rejects a release whose configuration or parts require components which the members that get them lack, or may lack
-/// because their lists cannot be read. Returns notes for the effect.
+/// Rejects a release whose merged files require components which the members that get them lack, or may lack because
+/// their lists cannot be read. Returns notes for the effect.
 pub(crate) async fn require(
     bodies: &dyn Bodies,
     renderer: &mut Renderer<'_>,
@@ -177,24 +182,19 @@ pub(crate) async fn require(
     group: &Group,
     release: &Release,
 ) -> Result<Vec<String>, ChangeError> {
-    let selectors = release.reference.parts().iter().map(|part| part.selector.as_ref());
-    let mut by_selector: Vec<(Option<&Selector>, Vec<Component>, Vec<Files>)> = Vec::new();
-    for (layer, selector) in Layer::of_release(release, |_, _| true).iter().zip([None].into_iter().chain(selectors)) {
-        let [stored, files] = renderer.files_of(layer).await?;
-        let mut required = run_collector_checks(files).await?.required;
-        match by_selector.iter_mut().find(|(known, ..)| *known == selector) {
-            Some((_, known, templates)) => {
-                required.retain(|component| !known.contains(component));
-                known.extend(required);
-                templates.push(stored);
-            }
-            None => by_selector.push((selector, required, vec![stored])),
-        }
+    let (mut templates, mut layers) = (Vec::new(), Vec::new());
+    for layer in Layer::of_release(release, |_, _| true) {
+        let [stored, files] = renderer.files_of(&layer).await?;
+        templates.push(stored);
+        layers.push((layer, files));
     }
+    let in_use = Members::of(fleet, &group.name, &release.reference, &[]).await.combinations;
+    let by_users = heavy(move || requirements(&layers, in_use)).await.map_err(ChangeError::unchecked)?;
     let (name, version, mut unchecked) = (Arc::clone(&group.name), group_version(&release.reference), 0);
-    for (selector, required, templates) in by_selector.into_iter().filter(|(_, required, _)| !required.is_empty()) {
+    for (users, required) in by_users {
         let gets_them = |record: &AgentRecord| {
-            fleet.group_of(record).is_some_and(|own| own.name == name) && selector.is_none_or(|it| it.matches(record))
+            fleet.group_of(record).is_some_and(|own| own.name == name)
+                && users.contains(&PartSet::of(release.reference.parts(), record))
         };
         let ComponentSurvey { missing, unread, unreported, .. } =
             survey(bodies, fleet, &group.selector, gets_them, &required).await;
@@ -210,6 +210,31 @@ pub(crate) async fn require(
     let note =
         format!("the components of {version} are not checked for {unchecked} {agents} of {name} that {report} none");
     Ok(Vec::from_iter((unchecked > 0).then_some(note)))
+}
+
+/// Returns the components that the merged files require, by the sets of parts with which they do. `layers` has the
+/// configuration and all its parts.
+fn requirements(layers: &[(Layer, Files)], in_use: BTreeSet<Combination>) -> BTreeMap<Vec<PartSet>, Vec<Component>> {
+    let [(base, files), all_parts @ ..] = layers else { return BTreeMap::new() };
+    let mut users: Vec<(Component, Vec<PartSet>)> = Vec::new();
+    for (own, _) in in_use {
+        let included = all_parts.iter().enumerate().filter(|(index, _)| own.contains(*index));
+        let included: Vec<_> = included.map(|(_, (layer, files))| layer.as_part(files)).collect();
+        // No agent gets files that cannot be merged.
+        let Ok(merged) = parts::merge_leniently(&base.name, files, &included) else { continue };
+        for component in check_files(&merged.files).required.into_iter().take(REQUIRED_TYPES_MAX) {
+            match users.iter_mut().find(|(known, _)| *known == component) {
+                Some((_, sets)) => sets.push(own),
+                None => users.push((component, vec![own])),
+            }
+        }
+        users.truncate(REQUIRED_TYPES_MAX);
+    }
+    let mut by_users = BTreeMap::<_, Vec<_>>::new();
+    for (component, sets) in users {
+        by_users.entry(sets).or_default().push(component);
+    }
+    by_users
 }
 
 /// Hides the types that are not written in the stored files. The error reaches invited clusters and the logs of CI jobs,

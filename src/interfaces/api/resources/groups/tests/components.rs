@@ -1,6 +1,8 @@
 //! Tests that missing components are reported and prevent an assignment.
 
+use ampora_fleet::proposal::SetFeatureLevel;
 use ampora_fleet::records::AgentUpdate;
+use ampora_fleet::state::FEATURE_LEVEL;
 use ampora_ids::{BodyHash, InstanceUid};
 use http::Method;
 use serde_json::{Value, json};
@@ -9,7 +11,7 @@ use super::put_group;
 use crate::testing::{TestApp, TestResponse};
 
 const KAFKA: &str = "\
-receivers: {otlp: }
+receivers: {otlp: {protocols: {grpc: }}}
 exporters: {kafka/a: }
 service: {pipelines: {logs: {receivers: [otlp], exporters: [kafka/a]}}}
 ";
@@ -92,6 +94,21 @@ async fn assignment_with_missing_components_requires_allow_missing() {
 }
 
 #[tokio::test]
+async fn only_the_components_of_the_merged_file_are_required() {
+    let app = app();
+    app.apply(SetFeatureLevel { level: FEATURE_LEVEL }.into());
+    app.upload_version("edge", KAFKA).await;
+    let part = "exporters: {kafka/a: null, debug: }\nservice::pipelines::logs::exporters: [debug]";
+    app.upload_version("local", part).await;
+    let group = |selector: &str| {
+        let parts = json!([{"name": "local", "override": true, "selector": selector}]);
+        json!({"selector": "env=prod", "configuration": {"name": "edge"}, "parts": parts})
+    };
+    put_group(&app, "prod", group("env=lab")).await.problem(409, "components_missing");
+    put_group(&app, "prod", group("env=prod")).await.ok(201);
+}
+
+#[tokio::test]
 async fn a_list_that_cannot_be_read_fails_the_check_and_an_absent_one_is_noted() {
     let app = app();
     app.upload_version("edge", &KAFKA.replace("kafka/a", "debug")).await;
@@ -127,8 +144,9 @@ async fn more_distinct_lists_than_the_limit_fail_the_check() {
 #[tokio::test]
 async fn components_can_come_from_json_files_and_aliases() {
     let (_, without_receivers) = KAFKA.split_once('\n').unwrap();
+    let without_receivers = without_receivers.replace("[otlp]", "[nop]");
     for (name, body) in
-        [("a.json", r#"{"receivers": {"otlp": {}}}"#), ("a.yaml", "exporters: &a {otlp: }\nreceivers: *a")]
+        [("a.json", r#"{"receivers": {"nop": {}}}"#), ("a.yaml", "exporters: &a {nop: }\nreceivers: *a")]
     {
         let files = json!([{"name": name, "body": body}, {"body": format!("{without_receivers}receivers: {{}}")}]);
         let checked = check(&app(), "", json!({ "files": files })).await.ok(200);
