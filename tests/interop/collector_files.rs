@@ -18,7 +18,14 @@ use serde_json::{Value, json};
 use super::clients::build;
 
 /// The errors that stand-ins hide, because they concern settings or connectors.
-const HIDDEN_ERRORS: [&str; 4] = ["missing_extension", "one_sided_connector", "connector_cycle", "ambiguous_id"];
+const HIDDEN_ERRORS: [&str; 6] = [
+    "invalid_address",
+    "missing_setting",
+    "missing_extension",
+    "one_sided_connector",
+    "connector_cycle",
+    "ambiguous_id",
+];
 /// The warnings that report a file which `otelcol validate` rejects.
 const REJECTED_WARNINGS: [&str; 2] = ["no_pipelines", "foreign_file"];
 
@@ -175,7 +182,7 @@ fn errors_are_confirmed_by_the_collector() {
 #[test]
 fn the_comparison_detects_wrong_findings_although_the_collector_lacks_the_components() {
     let collector = build("collector").join("otelcol");
-    let valid = "{receivers: {kafka: }, exporters: {file: }, service: {pipelines: {logs: {receivers: [kafka], exporters: [file]}}}}";
+    let valid = "{receivers: {kafka: }, exporters: {file: {path: a}}, service: {pipelines: {logs: {receivers: [kafka], exporters: [file]}}}}";
     let invalid = valid.replace("[file]", "[fiel]");
     assert_eq!(compare(&collector, valid.as_bytes(), &findings(invalid.as_bytes())), Verdict::FalseError);
     assert_eq!(compare(&collector, invalid.as_bytes(), &findings(valid.as_bytes())), Verdict::MissedMistake);

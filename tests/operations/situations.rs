@@ -107,7 +107,7 @@ mod nightly {
         wait_for(&cluster[1], &SHOW_CLUSTER.call(), |view| view.agents == 30);
         let file = |exporter| {
             format!(
-                "receivers: {{otlp: }}\nexporters: {{{exporter}: }}\n\
+                "receivers: {{otlp: {{protocols: {{grpc: }}}}}}\nexporters: {{{exporter}: }}\n\
              service: {{pipelines: {{logs: {{receivers: [otlp], exporters: [{exporter}]}}}}}}\n"
             )
         };

@@ -33,6 +33,7 @@ use ampora_fleet::records::{FileRules, Variables};
 use ampora_proto::config::Files;
 
 use self::findings::Findings;
+pub use self::listeners::INVALID_ADDRESS;
 pub(crate) use self::merge::{expand_paths, merge_order, merge_trees};
 use self::outline::Outline;
 pub(crate) use self::purpose::{FOREIGN_FILE, foreign_file};

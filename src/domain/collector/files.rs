@@ -12,9 +12,10 @@ use crate::tree::{self, YamlNode};
 use crate::yaml::{self, SyntaxError};
 
 /// The rules that only a complete configuration has to meet.
-const RULES_OF_THE_WHOLE: [&str; 6] = [
+const RULES_OF_THE_WHOLE: [&str; 7] = [
     "incomplete_pipeline",
     "missing_extension",
+    "missing_setting",
     "no_pipelines",
     "one_sided_connector",
     "undefined_component",
@@ -240,6 +241,7 @@ service: {pipelines: {logs: {receivers: [a], exporters: [b, ${ampora:more:-b}]}}
         };
         for part in [
             "exporters: {a: }",
+            "exporters: {otlp: {timeout: 1s}}\nservice: {pipelines: {logs: {exporters: [otlp]}}}",
             "exporters: {a: {auth: {authenticator: b}}, c: }\nservice: {pipelines: {logs: {exporters: [a, d]}}}",
             "connectors: {count: }\nservice: {pipelines: {logs: {exporters: [count]}}}",
         ] {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_api_types::checks::Severity;
 use ampora_base::tasks::heavy;
-use ampora_collector::check::SETTING_RULES;
+use ampora_collector::check::{INVALID_ADDRESS, SETTING_RULES};
 use ampora_collector::composition::{Composition, CompositionError, Layer};
 use ampora_collector::files::{check_files, holds_for_part};
 use ampora_collector::parts::{Located, MergeError, Origin};
@@ -35,7 +35,7 @@ type CheckKey = (Vec<(ConfigHash, UsedSecrets, bool, FileRules)>, bool);
 enum Depth {
     /// Only the merge is judged, because other parts may be needed to complete the files.
     Merge,
-    /// The merged files are checked, apart from their settings, because the values of variables are disguised.
+    /// The merged files are checked, apart from settings and addresses, because the values of variables are disguised.
     Structure,
     /// The merged files are checked.
     Files,
@@ -318,6 +318,7 @@ fn judge(layers: &[(Layer, Files)], composition: &Composition, depth: Depth) -> 
     let check = |files| check_files(files).report.findings;
     let findings = if depth == Depth::Merge { Vec::new() } else { check(composition.template().files()) };
     let mut found = composition.merged().locate(findings);
+    found.retain(|it| depth != Depth::Structure || it.finding.rule != INVALID_ADDRESS);
     let by_rule =
         |it: &Located| format!("{} on {}, which `ampora check collector` explains", it.finding.rule, it.origin);
     let is_error = |it: &&Located| {

@@ -1,11 +1,17 @@
-//! Finds two listeners on one address. The collector then exits at its start, and `otelcol validate` does not notice.
+//! Finds addresses on which nothing can listen, and two listeners on one address. The collector then exits at its
+//! start, and `otelcol validate` does not notice.
 
 use std::collections::BTreeMap;
+
+use ampora_redact::REPLACEMENT;
 
 use super::findings::{Findings, shorten};
 use super::outline::{Id, Outline};
 use crate::components::ComponentKind::{self, Exporter, Extension, Receiver};
 use crate::tree::{SourceRange, YamlNode};
+
+/// The rule for an address that has the wrong form.
+pub const INVALID_ADDRESS: &str = "invalid_address";
 
 const TCP: &str = "tcp";
 const UDP: &str = "udp";
@@ -65,10 +71,42 @@ pub(super) fn check(root: &YamlNode, outline: &Outline<'_>, findings: &mut Findi
                     None => (Some(("localhost", *default)), key.location),
                 };
                 let path = [&[kind.section(), id.shown()], parents].concat();
+                if let Some(written) = map.get(address_key).filter(|it| !it.is_null()) {
+                    check_form(written, transport, &[&path[..], &[address_key]].concat(), ports.findings);
+                }
                 address.into_iter().for_each(|address| ports.add(transport, address, at, &path));
             }
         }
     }
+}
+
+/// Checks that an address is `HOST:PORT`, as far as references allow. The message never repeats the address.
+fn check_form(address: &YamlNode, transport: &str, path: &[&str], findings: &mut Findings) {
+    let text = address.text().unwrap_or_default();
+    // The receiver `fluent_forward` takes the path of a socket in this form.
+    let is_socket = text.starts_with("unix://") && path.get(1).is_some_and(|id| id.starts_with("fluent"));
+    if text.is_empty() || is_socket || text.contains(REPLACEMENT) || !matches!(transport.get(..3), Some(TCP | UDP)) {
+        return;
+    }
+    // A reference may hold any number of colons, so only the text before the first and after the last is known.
+    let (start, end) = (text.split('$').next().unwrap_or(text), text.rsplit('}').next().unwrap_or(text));
+    let is_literal = !text.contains('$');
+    let is_name = |port: &str| port.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it));
+    let (is_certain, requirement) = match end.rsplit_once(':').filter(|(_, port)| !port.contains(['$', ']'])) {
+        _ if start.contains("://") => (true, "be HOST:PORT, without a scheme"),
+        // Another part may make this the path of a socket.
+        None if is_literal => (!text.starts_with(['/', '.', '@']), "end with a port, such as :4317"),
+        Some((host, _)) if is_literal && host.contains(':') && !host.starts_with('[') => {
+            (true, "have an IPv6 address in brackets, such as [::1]:4317")
+        }
+        // A host may know the name of a service, and chooses a port if there is none.
+        Some((_, port)) if port.parse::<u16>().is_err() => {
+            (!is_name(port) || port.parse::<i128>().is_ok(), "end with a port from 0 to 65535")
+        }
+        Some(_) | None => return,
+    };
+    let report = if is_certain { Findings::error } else { Findings::warning };
+    report(findings, INVALID_ADDRESS, address.location, path, format!("{} must {requirement}", path.join("::")));
 }
 
 /// Returns whether settings are known, and not switched off.
@@ -124,7 +162,7 @@ impl<'a> Ports<'a> {
 
 #[cfg(test)]
 mod tests {
-    use crate::check::{SourceFile, check};
+    use crate::check::{Severity, SourceFile, check};
 
     /// Returns the clashes in a file whose receivers `otlp` and `otlp/b` have these protocols.
     fn clashes([first, second]: [&str; 2], more: &str) -> Vec<String> {
@@ -140,6 +178,37 @@ mod tests {
     fn on(addresses: [&str; 2]) -> usize {
         let [first, second] = addresses.map(|address| format!("grpc: {{endpoint: '{address}'}}"));
         clashes([&first, &second], "").len()
+    }
+
+    /// Returns the severity of the finding about an address of the receiver with this ID. `@` stands for the address.
+    fn fault(id: &str, settings: &str, address: &str) -> Option<Severity> {
+        let settings = settings.replace('@', &format!("endpoint: '{address}'"));
+        let text = format!("receivers::{id}: {settings}\nservice::pipelines::logs::receivers: [otlp, fluent_forward]");
+        let findings = check(&[SourceFile { name: "", body: text.as_bytes() }]).findings;
+        findings.into_iter().find(|it| it.rule == "invalid_address").map(|it| it.severity)
+    }
+
+    #[test]
+    fn an_address_is_an_error_only_if_no_host_can_listen_on_it() {
+        let refused = "http://a:1 http://${env:A}:1 unix:///a a 4317 [::1] ::1:1 a:65536 a:-1 a:1/v1 ${env:A}:99999";
+        let accepted = ":1 a:0 [::]:65535 ${env:A} ${env:A:-http://a} a:${ampora:label.a:-b} $A a:$B [REDACTED] ";
+        for (addresses, expected) in
+            [(refused, Some(Severity::Error)), ("a:http a: /run/a", Some(Severity::Warning)), (accepted, None)]
+        {
+            for address in addresses.split(' ') {
+                assert_eq!(fault("otlp", "{protocols: {grpc: {@}}}", address), expected, "{address}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_address_of_a_socket_or_of_an_idle_listener_has_any_form() {
+        for more in ["transport: unix", "transport: '${env:A}'", "enabled: false"] {
+            assert_eq!(fault("otlp", &format!("{{protocols: {{grpc: {{@, {more}}}}}}}"), "a"), None, "{more}");
+        }
+        assert_eq!(fault("otlp/unused", "{protocols: {grpc: {@}}}", "a"), None);
+        assert_eq!(fault("fluent_forward", "{@}", "unix:///a"), None);
+        assert_eq!(fault("fluent_forward", "{@}", "tcp://a:1"), Some(Severity::Error));
     }
 
     #[test]

@@ -125,6 +125,8 @@ pub(crate) struct Outline<'a> {
     defined: [Ids; 5],
     /// The IDs that pipelines or `service::extensions` name, in the same order.
     used: [BTreeSet<String>; 5],
+    /// The ID of each exporter with the signal of each pipeline that has it.
+    exported: BTreeSet<(String, String)>,
     pub(crate) pipelines: Vec<PipelineIds>,
     /// Whether there is certainly no pipeline.
     pub(crate) has_no_pipelines: bool,
@@ -151,11 +153,16 @@ impl<'a> Outline<'a> {
             let lists = lists().chain([(ComponentKind::Extension, &enabled_extensions)]);
             lists.filter(|(role, _)| kind.can_act_as(*role)).flat_map(|(_, ids)| ids.to_strings()).collect()
         });
+        let exported = pipelines.iter().flat_map(|pipeline| {
+            let signal = shorten(pipeline.id.type_name());
+            pipeline.exporters.ids.iter().map(move |id| (id.text.clone(), signal.to_owned()))
+        });
         let pipeline_ids = Ids::from_keys(root, &path);
         Self {
             root,
             defined: ComponentKind::ALL.map(|kind| Ids::from_keys(root, &[kind.section()])),
             used,
+            exported: exported.collect(),
             has_no_pipelines: pipeline_ids.is_empty(),
             has_complete_pipelines: pipeline_ids.is_complete && lists().all(|(_, ids)| ids.is_complete),
             pipelines,
@@ -171,6 +178,11 @@ impl<'a> Outline<'a> {
     /// Returns whether a pipeline or `service::extensions` names a component, or the supervisor enables it.
     pub(crate) fn is_used(&self, kind: ComponentKind, id: &str) -> bool {
         self.used[kind as usize].contains(id) || (kind == ComponentKind::Extension && id == SUPERVISOR_EXTENSION)
+    }
+
+    /// Returns whether a pipeline of this signal has an exporter.
+    pub(crate) fn exports(&self, id: &str, signal: &str) -> bool {
+        self.exported.contains(&(id.to_owned(), signal.to_owned()))
     }
 
     /// Returns the ID and the settings of each component of a kind that is known to be started.

@@ -3,10 +3,10 @@
 use super::{CheckReport, Severity, SourceFile, Unchecked, check};
 
 const COMPLETE: &str = "\
-receivers: {otlp: , kafka/a: }
+receivers: {otlp: {protocols: {grpc: }}, kafka/a: }
 processors:
   batch:
-exporters: {debug: {}, otlp/x: {}}
+exporters: {debug: {}, otlp/x: {endpoint: 'a:1'}}
 connectors: {forward: }
 extensions: {health_check: }
 service:
@@ -105,8 +105,8 @@ fn configurations_without_pipelines_are_reported() {
         assert_eq!(violated_rules(text), ["no_pipelines"], "{text}");
     }
     for text in [
-        "receivers: {otlp: }\nservice: ${file:service.yaml}",
-        "receivers: {otlp: }\nservice: {pipelines: \"${file:pipelines.yaml}\"}",
+        "receivers: {nop: }\nservice: ${file:service.yaml}",
+        "receivers: {nop: }\nservice: {pipelines: \"${file:pipelines.yaml}\"}",
     ] {
         assert!(violated_rules(text).is_empty(), "{text}");
     }
@@ -115,8 +115,11 @@ fn configurations_without_pipelines_are_reported() {
 #[test]
 fn components_can_come_from_references_and_merge_keys() {
     for (from, to) in [
-        ("receivers: {otlp: , kafka/a: }", "receivers: ${file:receivers.yaml}"),
-        ("receivers: {otlp: , kafka/a: }", "<<: {receivers: {otlp: , kafka/a: }}"),
+        ("receivers: {otlp: {protocols: {grpc: }}, kafka/a: }", "receivers: ${file:receivers.yaml}"),
+        (
+            "receivers: {otlp: {protocols: {grpc: }}, kafka/a: }",
+            "<<: {receivers: {otlp: {protocols: {grpc: }}, kafka/a: }}",
+        ),
         ("{forward: }", "{<<: {forward: }}"),
         ("[otlp, ", "[\"${env:RECEIVER}\", "),
         ("[batch]", "'${file:processors.yaml}'"),
@@ -162,7 +165,7 @@ service:
 
 #[test]
 fn files_are_merged_by_name_and_the_one_without_a_name_comes_last() {
-    let parts = "receivers: {otlp: }\nexporters: {debug: , file: }\n";
+    let parts = "receivers: {otlp: {protocols: {grpc: }}}\nexporters: {debug: , file: }\n";
     let last = "exporters: {file: {path: x}}\nservice: {extensions: [a]}\nextensions: {a: , b: }\n";
     let report =
         check_files(&[("", last), ("b.yaml", PIPELINES), ("a.yaml", parts), ("c.yaml", "service: {extensions: [b]}")]);
@@ -215,8 +218,8 @@ fn messages_say_how_to_mend_the_mistake() {
             r#""traces_2" is not a valid ID: a pipeline is named after its signal; did you mean "traces/2"?"#,
         ),
         (
-            "otlp/x: {}",
-            "otlp/x: {}, nop:",
+            "otlp/x: {endpoint: 'a:1'}",
+            "otlp/x: {endpoint: 'a:1'}, nop:",
             r#""nop:" is not a valid ID: within brackets, a colon needs a space after it"#,
         ),
         ("[batch]", "batch", "service::pipelines::traces::processors must be a list of IDs, such as [a, b]"),
@@ -237,7 +240,7 @@ fn messages_say_how_to_mend_the_mistake() {
 fn connectors_need_their_own_id_fitting_signals_and_no_way_back() {
     for (from, to, rule) in [
         ("debug: {}", "debug: {}, forward: ", "ambiguous_id"),
-        ("{otlp: ,", "{otlp: , forward: ,", "ambiguous_id"),
+        ("{otlp: ", "{forward: , otlp: ", "ambiguous_id"),
         ("traces/2", "metrics", "unsupported_signal"),
         ("    traces/2", "    logs: {receivers: [forward], exporters: [debug]}\n    traces/2", "unsupported_signal"),
         ("kafka", "syslog", "unsupported_signal"),
@@ -267,11 +270,11 @@ fn a_cycle_through_an_unknown_connector_is_reported_only_if_it_is_certain() {
 #[test]
 fn extensions_that_settings_name_must_be_defined_and_enabled() {
     for (from, to) in [
-        ("{otlp: ,", "{otlp: {protocols: {grpc: {auth: {authenticator: x}}}},"),
-        ("{otlp: ,", "{otlp: {protocols: {http: {middlewares: [{id: x}]}}},"),
+        ("{grpc: }", "{grpc: {auth: {authenticator: x}}}"),
+        ("{grpc: }", "{http: {middlewares: [{id: x}]}}"),
         ("kafka/a: ", "kafka/a: {storage: x}"),
         ("kafka/a: ", "kafka/a: {watch_observers: [x]}"),
-        ("otlp/x: {}", "otlp/x: {endpoint: 'a:1', sending_queue: {storage: x}}"),
+        ("otlp/x: {endpoint: 'a:1'}", "otlp/x: {endpoint: 'a:1', sending_queue: {storage: x}}"),
     ] {
         // The real receiver has neither storage nor observers.
         let text = COMPLETE.replace(from, to).replace("kafka", "custom");
@@ -284,10 +287,10 @@ fn extensions_that_settings_name_must_be_defined_and_enabled() {
             assert!(violated_rules(&defined.replace("[health_check,", enabled)).is_empty(), "{to} {enabled}");
         }
     }
-    let without_queue =
-        COMPLETE.replace("otlp/x: {}", "otlp/x: {endpoint: 'a:1', sending_queue: {enabled: false, storage: x}}");
+    let without_queue = COMPLETE
+        .replace("otlp/x: {endpoint: 'a:1'}", "otlp/x: {endpoint: 'a:1', sending_queue: {enabled: false, storage: x}}");
     assert!(violated_rules(&without_queue).is_empty());
-    let never_started = COMPLETE.replace("debug: {}", "debug: {}, otlp: {auth: {authenticator: x}}");
+    let never_started = COMPLETE.replace("debug: {}", "debug: {}, otlp: {endpoint: 'a:1', auth: {authenticator: x}}");
     assert_eq!(violated_rules(&never_started), ["unused_component"]);
 }
 

@@ -277,7 +277,7 @@ mod tests {
     #[test]
     fn errors_are_underlined_and_precede_the_pipelines() {
         let source = "\
-receivers: {otlp: }
+receivers: {otlp: {protocols: {grpc: }}}
 exporters: {debug: }
 service:
   pipelines:
@@ -313,7 +313,7 @@ not checked: local files that a supervisor adds
             std::fs::write(directory.path().join(name), text).unwrap();
             directory.path().join(name)
         };
-        let base = "receivers: {otlp: }\nexporters: {debug: }\n\
+        let base = "receivers: {otlp: {protocols: {grpc: }}}\nexporters: {debug: }\n\
                     service::pipelines::logs: {receivers: [otlp], exporters: [debug]}";
         let part = "exporters:\n  debug: null\n  nop:\nservice::pipelines::logs::exporters: [nop]";
         let paths = [write("edge.yaml", base), write("edge-archive.yaml", part)];

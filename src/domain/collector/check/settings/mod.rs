@@ -17,14 +17,28 @@ use super::advice::advice;
 use super::findings::{Findings, shorten};
 use super::outline::{Id, Outline};
 use super::{FINDINGS_MAX, Unchecked};
-use crate::components::ComponentKind;
+use crate::components::ComponentKind::{self, Exporter, Extension, Processor, Receiver};
 use crate::settings::TABLE;
 use crate::tree::{YamlNode, YamlValue};
 
 const UNKNOWN_SETTING: &str = "unknown_setting";
 const INVALID_SETTING: &str = "invalid_setting";
+const REMOVED_COMPONENT: &str = "removed_component";
 /// The rules whose findings hold for the release of the table, and perhaps not for other collectors.
-pub const SETTING_RULES: [&str; 2] = [UNKNOWN_SETTING, INVALID_SETTING];
+pub const SETTING_RULES: [&str; 3] = [UNKNOWN_SETTING, INVALID_SETTING, REMOVED_COMPONENT];
+
+/// The types that earlier collectors had, and what replaces them.
+const REMOVED: [(ComponentKind, &str, &str); 9] = [
+    (Exporter, "jaeger", "the exporter otlp_grpc"),
+    (Exporter, "jaeger_thrift", "the exporter otlp_http"),
+    (Exporter, "logging", "the exporter debug, with verbosity in the place of loglevel"),
+    (Exporter, "loki", "the exporter otlp_http"),
+    (Exporter, "opencensus", "the exporter otlp_grpc"),
+    (Extension, "memory_ballast", "the environment variable GOMEMLIMIT"),
+    (Processor, "servicegraph", "the connector service_graph"),
+    (Processor, "spanmetrics", "the connector span_metrics"),
+    (Receiver, "opencensus", "the receiver otlp"),
+];
 
 /// The types that a collector decodes by hand, so that the table lacks them.
 static BY_HAND: LazyLock<BTreeMap<String, SettingType>> =
@@ -46,19 +60,22 @@ pub(super) fn check(
         let section = kind.section();
         for (key, settings) in root.get(section).map(YamlNode::entries).unwrap_or_default() {
             let id = Id::of(key);
+            checker.path = vec![section, shorten(key.text().unwrap_or_default())];
+            if let Some((.., successor)) = REMOVED.iter().find(|it| (it.0, it.1) == (kind, id.type_name())) {
+                let message = format!("{} no longer exists: use {successor}", checker.place());
+                checker.findings.warning(REMOVED_COMPONENT, key.location, &checker.path, message);
+            }
             let Some(type_name) = TABLE.components.get(section).and_then(|known| known.get(id.type_name())) else {
                 unchecked.extend((!settings.entries().is_empty()).then_some(Unchecked::OtherComponents));
                 continue;
             };
-            checker.path = vec![section, shorten(key.text().unwrap_or_default())];
             // `wrong_type` reports settings that are not a map.
             if !settings.entries().is_empty() {
                 checker.check(settings, type_name);
             }
-            // A part names a receiver or an exporter without settings in order to use it in a pipeline.
-            let is_stated = !settings.entries().is_empty() || settings.is_null() && kind == ComponentKind::Processor;
-            if is_stated && outline.is_used(kind, &id.text) {
-                checker.check_required(key, settings, type_name);
+            // Files without pipelines only add to others.
+            if !outline.has_no_pipelines {
+                checker.check_required(outline, (kind, &id), settings, type_name);
             }
         }
     }

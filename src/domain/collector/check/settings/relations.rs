@@ -1,7 +1,12 @@
 //! The rules between the settings of one component, which a collector checks after it has decoded them.
 
 use super::{Checker, INVALID_SETTING, is_known, is_literal_key, scalar};
-use crate::tree::YamlNode;
+use crate::check::INVALID_ADDRESS;
+use crate::check::findings::Findings;
+use crate::check::outline::{Id, Outline};
+use crate::check::signals::SIGNALS;
+use crate::components::ComponentKind;
+use crate::tree::{YamlNode, YamlValue};
 
 /// A rule for settings that are all written. Each name is a path within the settings, such as `batch::min_size`.
 #[derive(Clone, Copy)]
@@ -42,18 +47,34 @@ const RELATIONS: [(&str, &[Relation]); 5] = [
     ("otlpexporter.Config", &[HasPort("endpoint")]),
 ];
 
-/// The settings of which a component needs at least one, by the name of its type in the table.
-const REQUIRED: [(&str, &[&str]); 6] = [
+const MISSING_SETTING: &str = "missing_setting";
+const OTLP_HTTP: &str = "otlphttpexporter.Config";
+
+/// The settings of which a component needs at least one, by the name of its type in the table. A collector demands
+/// them even if no pipeline has the component.
+const REQUIRED: [(&str, &[&str]); 10] = [
+    ("attributesprocessor.Config", &["actions"]),
     ("fileexporter.Config", &["path"]),
+    ("jaegerreceiver.Config", &["protocols"]),
     ("memorylimiterprocessor.Config", &["check_interval"]),
     ("memorylimiterprocessor.Config", &["limit_mib", "limit_percentage"]),
     ("otlpexporter.Config", &["endpoint"]),
-    (
-        "otlphttpexporter.Config",
-        &["endpoint", "logs_endpoint", "metrics_endpoint", "profiles_endpoint", "traces_endpoint"],
-    ),
+    (OTLP_HTTP, &["endpoint", "logs_endpoint", "metrics_endpoint", "profiles_endpoint", "traces_endpoint"]),
     ("otlpreceiver.Config", &["protocols::grpc", "protocols::http"]),
+    ("resourceprocessor.Config", &["attributes"]),
+    ("zipkinexporter.Config", &["endpoint"]),
 ];
+
+/// Like [`REQUIRED`], for settings that a collector demands only of a component in a pipeline.
+const REQUIRED_IN_USE: [(&str, &[&str]); 3] = [
+    ("filelogreceiver.FileLogConfig", &["include"]),
+    ("loadbalancingexporter.Config", &["resolver"]),
+    ("prometheusexporter.Config", &["endpoint"]),
+];
+
+/// The rows of [`REQUIRED`] that are only warnings, because they were not confirmed with a collector.
+const UNCERTAIN: [&str; 4] =
+    ["attributesprocessor.Config", "jaegerreceiver.Config", "resourceprocessor.Config", "zipkinexporter.Config"];
 
 /// The default of `send_batch_size` in the processor `batch`.
 const BATCH_SIZE: f64 = 8192.0;
@@ -71,19 +92,45 @@ impl Checker<'_> {
         }
     }
 
-    /// Finds the settings that a component lacks. Another part or a supervisor's local file may have them, so that is
-    /// never an error.
-    pub(super) fn check_required(&mut self, key: &YamlNode, settings: &YamlNode, type_name: &str) {
+    /// Finds the settings that a component lacks.
+    pub(super) fn check_required(
+        &mut self,
+        outline: &Outline<'_>,
+        (kind, id): (ComponentKind, &Id),
+        settings: &YamlNode,
+        type_name: &str,
+    ) {
+        let is_used = outline.is_used(kind, &id.text);
         let lacks = |name: &&str| is_absent(settings, name);
-        let missing = REQUIRED.iter().filter(|(of, names)| *of == type_name && names.iter().all(lacks));
+        let required = REQUIRED.iter().chain(REQUIRED_IN_USE.iter().filter(|_| is_used));
+        let missing = required.filter(|(of, names)| *of == type_name && names.iter().all(lacks));
         let mut needs: Vec<_> = missing.map(|(_, names)| names.join(" or ")).collect();
         let max_size = number(settings, "send_batch_max_size").filter(|_| type_name == "batchprocessor.Config");
         if max_size.is_some_and(|max| max > 0.0 && max < BATCH_SIZE) && lacks(&"send_batch_size") {
             needs.push(format!("send_batch_size, whose default of {BATCH_SIZE} exceeds send_batch_max_size"));
         }
+        if type_name == OTLP_HTTP && needs.is_empty() {
+            for signal in SIGNALS.into_iter().filter(|signal| outline.exports(&id.text, signal)) {
+                let name = format!("{signal}_endpoint");
+                match [&*name, "endpoint"].into_iter().find(|name| !lacks(name)) {
+                    Some(name) => self.check_url(settings, name),
+                    None => needs.push(format!("endpoint or {name}")),
+                }
+            }
+        }
+        let report = if UNCERTAIN.contains(&type_name) { Findings::warning } else { Findings::error };
         for need in needs {
-            let message = format!("{} needs {need}", self.place());
-            self.findings.warning("missing_setting", key.location, &self.path, message);
+            let message = format!("{} needs {need}", self.path.join("::"));
+            report(self.findings, MISSING_SETTING, id.location, &self.path, message);
+        }
+    }
+
+    /// Reports a URL without a scheme. A collector refuses some of these, and starts with others but cannot send.
+    fn check_url(&mut self, settings: &YamlNode, name: &str) {
+        if let Some(url) = value(settings, name).filter(|url| url.text().is_some_and(|it| !it.contains("://"))) {
+            let path = [&self.path[..], &[name]].concat();
+            let message = format!("{} must start with http:// or https://", path.join("::"));
+            self.findings.warning(INVALID_ADDRESS, url.location, &path, message);
         }
     }
 }
@@ -99,7 +146,7 @@ impl Relation {
             Below(name, of) => (number(name)? >= limit(of)?).then(|| (name, format!("be less than {of}"))),
             AtMost(name, of) => (number(name)? > limit(of)?).then(|| (name, format!("not exceed {of}"))),
             HasPort(name) => {
-                let target = value(settings, name)?.text()?.trim();
+                let target = value(settings, name)?.text().filter(|it| !it.is_empty())?.trim();
                 let has_port = target.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
                 let is_socket =
                     ["unix", "npipe"].iter().any(|scheme| target.contains(':') && target.starts_with(scheme));
@@ -119,16 +166,22 @@ fn number(settings: &YamlNode, name: &str) -> Option<f64> {
     scalar::quantity(value(settings, name)?)
 }
 
-/// Returns whether a setting is not written, and no reference can supply it.
+/// Returns whether a setting is not written, is empty or is switched off, and no reference can supply it.
 fn is_absent(settings: &YamlNode, name: &str) -> bool {
-    let mut map = settings;
+    let mut node = settings;
     for key in name.split("::") {
-        let has_open_key = map.entries().iter().any(|(key, _)| !is_literal_key(key.text().unwrap_or_default()));
-        match map.get(key) {
-            _ if has_open_key || !map.is_null() && !is_known(map) => return false,
-            Some(inner) => map = inner,
+        let has_open_key = node.entries().iter().any(|(key, _)| !is_literal_key(key.text().unwrap_or_default()));
+        match node.get(key) {
+            _ if has_open_key || !node.is_null() && !matches!(node.value, YamlValue::Map(_)) => return false,
+            Some(inner) => node = inner,
             None => return true,
         }
     }
-    false
+    match &node.value {
+        // A key without a value switches a protocol on.
+        YamlValue::Text(_) if node.is_null() => !name.starts_with("protocols::"),
+        YamlValue::Text(text) => text.is_empty(),
+        YamlValue::List(items) => items.is_empty(),
+        YamlValue::Map(_) => node.get("enabled").and_then(YamlNode::text) == Some("false"),
+    }
 }

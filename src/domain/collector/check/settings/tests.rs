@@ -105,19 +105,67 @@ fn rules_between_settings_are_checked() {
     }
 }
 
+/// Returns what a component lacks, each after its severity. The pipeline `logs` has the components in `used`.
+fn needs(component: &str, settings: &str, used: &str) -> Vec<String> {
+    let (section, _) = component.split_once("::").unwrap();
+    let text = format!("{component}: {settings}\nservice::pipelines::logs::{section}: [{used}]");
+    let all = check(&[SourceFile { name: "", body: text.as_bytes() }]).findings.into_iter();
+    let missing = all.filter(|it| it.rule == "missing_setting");
+    missing.map(|it| format!("{} {}", it.severity, it.message.split_once(" needs ").unwrap().1)).collect()
+}
+
 #[test]
-fn a_missing_setting_of_a_component_in_use_stays_a_warning() {
-    let missing = |processor: &str, settings: &str, used: &str| {
-        let text = format!("processors::{processor}: {settings}\nservice::pipelines::logs::processors: [{used}]");
-        assert_eq!(findings(&text), []);
+fn a_missing_or_empty_setting_is_found() {
+    let limiter = |settings| needs("processors::memory_limiter", settings, "memory_limiter");
+    assert_eq!(limiter("{limit_mib: 5}"), ["error check_interval"]);
+    assert_eq!(limiter(""), ["error check_interval", "error limit_mib or limit_percentage"]);
+    for (component, variants, expected) in [
+        ("receivers::otlp", "|{}|{protocols: }|{protocols: {grpc: {enabled: false}}}", "error protocols::grpc or"),
+        ("receivers::filelog", "|{include: []}", "error include"),
+        ("receivers::jaeger", "", "warning protocols"),
+        ("processors::batch", "{send_batch_max_size: 100}", "error send_batch_size, whose default"),
+        ("exporters::otlp", "|{endpoint: }|{endpoint: ''}|{timeout: 1s}", "error endpoint"),
+        ("exporters::otlphttp", "|{}", "error endpoint or logs_endpoint or metrics_endpoint"),
+        ("exporters::otlp_http", "{traces_endpoint: 'http://a'}", "error endpoint or logs_endpoint"),
+    ] {
+        for settings in variants.split('|') {
+            let found = needs(component, settings, component.split_once("::").unwrap().1);
+            assert!(matches!(&found[..], [only] if only.starts_with(expected)), "{component} {settings}: {found:?}");
+        }
+    }
+    assert_eq!(needs("exporters::file", "", "debug"), ["error path"]);
+}
+
+#[test]
+fn a_setting_that_may_be_supplied_or_is_not_needed_is_not_missing() {
+    for (component, variants, used) in [
+        ("processors::memory_limiter", "'${file:a}'|{'${ampora:key}': 1}", "memory_limiter"),
+        ("receivers::otlp", "{protocols: {http: }}|{protocols: '${file:a}'}|{protocols: {grpc: {}}}", "otlp"),
+        ("exporters::otlp", "{endpoint: '${env:A}'}|{endpoint: ${ampora:secret.a}}|{endpoint: [REDACTED]}", "otlp"),
+        ("exporters::otlp_http", "{logs_endpoint: 'http://a'}", "otlp_http"),
+        ("receivers::file_log", "", "otlp"),
+    ] {
+        for settings in variants.split('|') {
+            assert_eq!(needs(component, settings, used), [""; 0], "{component} {settings}");
+        }
+    }
+    let fragment = check(&[SourceFile { name: "", body: b"exporters: {otlp: {timeout: 1s}}" }]);
+    assert!(fragment.findings.iter().all(|it| it.rule != "missing_setting"));
+}
+
+#[test]
+fn a_url_without_a_scheme_is_a_warning() {
+    for (url, expected) in [("a:4318", vec![Severity::Warning]), ("https://a", vec![]), ("${env:A}/v1", vec![])] {
+        let text = format!("exporters::otlp_http::endpoint: {url}\nservice::pipelines::logs::exporters: [otlp_http]");
         let all = check(&[SourceFile { name: "", body: text.as_bytes() }]).findings.into_iter();
-        let needs = all.filter(|it| it.rule == "missing_setting");
-        needs.map(|it| it.message.split_once(" needs ").unwrap().1.to_owned()).collect::<Vec<_>>()
-    };
-    let limiter = |settings| missing("memory_limiter", settings, "memory_limiter");
-    assert_eq!(limiter("{limit_mib: 5}"), ["check_interval"]);
-    assert_eq!(limiter(""), ["check_interval", "limit_mib or limit_percentage"]);
-    assert!(missing("batch", "{send_batch_max_size: 100}", "batch")[0].starts_with("send_batch_size, whose default"));
-    let unknown = [limiter("'${file:a}'"), limiter("{'${ampora:key}': 1}"), missing("memory_limiter", "", "")];
-    assert_eq!(unknown.concat(), [""; 0]);
+        let found: Vec<_> = all.filter(|it| it.rule == "invalid_address").map(|it| it.severity).collect();
+        assert_eq!(found, expected, "{url}");
+    }
+}
+
+#[test]
+fn a_removed_component_is_named_with_its_successor() {
+    let expected = "exporters::logging/a no longer exists: use the exporter debug";
+    assert!(matches!(&messages("exporters: {logging/a: }")[..], [only] if only.starts_with(expected)));
+    assert_eq!(findings("receivers: {jaeger: , loki: }\nconnectors: {spanmetrics: }"), []);
 }

@@ -6,12 +6,12 @@ import { AmporaNode, until } from './node'
 import { defects } from './pages'
 
 const LOSING = `
-receivers: {otlp: {}}
+receivers: {otlp: {protocols: {grpc: }}}
 exporters: {otlphttp: {endpoint: 'https://logs.example.com'}} # simulate-loss
 service: {pipelines: {logs: {receivers: [otlp], exporters: [otlphttp]}}}`
 
 const sampling = (percent: number) => `
-receivers: {otlp: {}}
+receivers: {otlp: {protocols: {grpc: }}}
 processors: {probabilistic_sampler: {sampling_percentage: ${percent}}}
 exporters: {otlphttp: {endpoint: 'https://logs.example.com'}}
 service: {pipelines: {logs: {receivers: [otlp], processors: [probabilistic_sampler], exporters: [otlphttp]}}}`

@@ -107,7 +107,7 @@ async fn file_name_determines_the_content_type_and_the_syntax_check() {
 #[tokio::test]
 async fn findings_do_not_prevent_an_upload() {
     let app = TestApp::new();
-    let text = "receivers: {otlp: }\nexporters: {debug: }\nservice:\n  pipelines:\n    logs: {receivers: [otlp], exporters: [dbug]}\n";
+    let text = "receivers: {nop: }\nexporters: {debug: }\nservice:\n  pipelines:\n    logs: {receivers: [nop], exporters: [dbug]}\n";
     let response = upload_request(&app, "edge").raw("text/yaml", text).send().await.ok(201);
     let warning = &response["findings"][0];
     assert_eq!((&warning["rule"], &warning["line"]), (&json!("undefined_component"), &json!(5)));

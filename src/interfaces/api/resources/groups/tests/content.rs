@@ -3,7 +3,7 @@
 use super::*;
 
 const TEMPLATE: &str = "\
-receivers: {otlp: }
+receivers: {otlp: {protocols: {grpc: }}}
 exporters:
   otlphttp:
     endpoint: https://${ampora:gateway}/v1

@@ -13,7 +13,7 @@ use crate::http::backend::Backend;
 use crate::testing::{TestApp, TestResponse};
 
 const EDGE: &str = "\
-receivers: {otlp: }
+receivers: {otlp: {protocols: {grpc: }}}
 processors: {filter: , batch: }
 exporters:
   otlphttp:

@@ -11,7 +11,7 @@ use crate::http::backend::Backend;
 use crate::testing::{TestApp, TestResponse};
 
 pub(super) const BASE: &str = "\
-receivers: {otlp: }
+receivers: {otlp: {protocols: {grpc: }}}
 exporters: {debug: {verbosity: basic}}
 service: {pipelines: {logs: {receivers: [otlp], exporters: [debug]}}}
 ";

@@ -8,7 +8,7 @@ use super::put_group;
 use crate::testing::TestApp;
 
 const VALID: &str = "\
-receivers: {otlp: }
+receivers: {otlp: {protocols: {grpc: }}}
 processors: {batch: {timeout: 5s}}
 exporters: {debug: }
 service: {pipelines: {logs: {receivers: [otlp], processors: [batch], exporters: [debug]}}}
