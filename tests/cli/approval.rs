@@ -35,7 +35,7 @@ fn apply_prints_the_link_of_its_request_and_can_wait_for_the_decision() {
     assert_contains(&run_line(&node, &format!("{apply} --dry-run")).ok(), &["needs approval: prod may send data"]);
     let held = run_line(&node, &apply).failed(3);
     let id = open().unwrap();
-    assert_contains(&held, &[&format!("/change-requests/{id}")]);
+    assert_contains(&held, &[&format!("/rollouts/requests/{id}")]);
     assert_contains(&run_line(&node, &format!("rollouts review {id}")).ok(), &["send logs to b.example:443"]);
     assert_contains(&run_line(&node, &format!("rollouts approve {id} {mara}")).failed(1), &["own_change"]);
     run_line(&node, &format!("rollouts reject {id} --comment no {jonas}")).ok();

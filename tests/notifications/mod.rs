@@ -5,7 +5,7 @@ pub(crate) mod receiver;
 use std::fs;
 use std::process::Command;
 
-use ampora_api_types::cluster::{LIST_LEASES, Lease};
+use ampora_api_types::cluster::{LIST_LEASES, NamedLease};
 use ampora_api_types::incidents::LIST_INCIDENTS;
 use ampora_api_types::notifications::SHOW_NOTIFICATION;
 use ampora_test_kit::{Agent, Node, Output, eventually};
@@ -157,6 +157,6 @@ fn an_incident_outlasts_the_node_that_announced_it() {
     assert!(ids.iter().any(|id| opened[0]["data"]["incident"] == *id), "{ids:?}");
 }
 
-fn is_sender(lease: &Lease) -> bool {
+fn is_sender(lease: &NamedLease) -> bool {
     &*lease.name == "notifications"
 }

@@ -92,7 +92,7 @@ codes! {
     ConfigurationNotFound = "configuration_not_found", NOT_FOUND, false, "no such configuration";
     /// The `continue` token is malformed or belongs to another query.
     ContinueInvalid = "continue_invalid", BAD_REQUEST, false, "the continue token is not valid here";
-    /// No dispatch has this ID.
+    /// No restart, push or message has this ID.
     DispatchNotFound = "dispatch_not_found", NOT_FOUND, false, "no such dispatch";
     /// An empty configuration leaves collectors without pipelines, so it must be allowed
     /// with `allow_empty`.
@@ -158,7 +158,7 @@ codes! {
     NotLeader = "not_leader", SERVICE_UNAVAILABLE, true, "no leader accepts changes";
     /// The agent has never reported the requested data.
     NotReported = "not_reported", NOT_FOUND, false, "the agent has not reported this data";
-    /// No version is quarantined in the group.
+    /// No revision is blocked in the group.
     NothingQuarantined = "nothing_quarantined", CONFLICT, false, "nothing is quarantined";
     /// The group has no previous version.
     NothingToRevert = "nothing_to_revert", CONFLICT, false, "there is no revision to roll back to";
@@ -203,6 +203,8 @@ codes! {
     /// The selector of a group uses a key that is reserved for filters, such as `state`. Write `reported.KEY` or
     /// `server.KEY` for a label of that name.
     ReservedKey = "reserved_key", UNPROCESSABLE_ENTITY, false, "the key is reserved for filters";
+    /// The group has no revision with this number. The detail names the nearest.
+    RevisionNotFound = "revision_not_found", NOT_FOUND, false, "no such revision";
     /// No role binding has this name.
     RoleBindingNotFound = "role_binding_not_found", NOT_FOUND, false, "no such role binding";
     /// No rollout has this ID, or it is no longer retained.
@@ -226,8 +228,7 @@ codes! {
     SecretMissing = "secret_missing", UNPROCESSABLE_ENTITY, false, "a secret is missing";
     /// No secret has this name.
     SecretNotFound = "secret_not_found", NOT_FOUND, false, "no such secret";
-    /// The earlier release has a value that was revoked. Name its version to get it with the current value.
-    RevisionNotFound = "revision_not_found", NOT_FOUND, false, "no such revision";
+    /// The earlier revision has a value that was revoked. Name its version to get it with the current value.
     SecretRevoked = "secret_revoked", CONFLICT, false, "a secret of the revision was revoked";
     /// The node's key file cannot be used or has no new key, or the key is in `secrets.key_file` and is not exported.
     SecretsKeyFile = "secrets_key_file", CONFLICT, false, "the key file does not allow this";
@@ -261,7 +262,7 @@ codes! {
     VariablesMissing = "variables_missing", CONFLICT, false, "the group lacks variables of the configuration";
     /// The configuration has no such version.
     VersionNotFound = "version_not_found", NOT_FOUND, false, "no such version";
-    /// The version is quarantined in the group. Revert the group, then lift the quarantine.
+    /// The revision is blocked in the group. `ampora rollouts retry` unblocks it.
     VersionQuarantined = "version_quarantined", CONFLICT, false, "the version is quarantined";
     /// The number of voters would exceed the limit or be even.
     VotersLimit = "voters_limit", CONFLICT, false, "the number of voters is not allowed";

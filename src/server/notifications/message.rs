@@ -98,7 +98,7 @@ impl From<&Notice> for Message {
                     id.map_or(format!("A change of {groups}"), |id| format!("Change request {id} for {groups}"));
                 // The team of an excerpt cannot open the request.
                 let page =
-                    id.filter(|_| !is_excerpt).map_or("/activity".to_owned(), |id| format!("/change-requests/{id}"));
+                    id.filter(|_| !is_excerpt).map_or("/timeline".to_owned(), |id| format!("/rollouts/requests/{id}"));
                 (subject, reason, page, data)
             }
         };
@@ -256,7 +256,7 @@ mod tests {
         let message = body(MessageFormat::Json, NoticeKind::RequestOpened, subject);
         assert_eq!(message["text"], "Change request 214 for prod waits for approval.");
         assert_eq!(message["reason"], "2 agents will send logs to a new host\nby mara: SEC-1182");
-        assert_eq!(message["link"], "https://ampora.example/change-requests/214");
+        assert_eq!(message["link"], "https://ampora.example/rollouts/requests/214");
     }
 
     #[test]
@@ -266,7 +266,7 @@ mod tests {
             Subject::Approval { request, groups, omitted: 2, actor: None, comment: "".into(), is_excerpt: true };
         let message = body(MessageFormat::Json, NoticeKind::RequestExpired, subject);
         assert_eq!(message["text"], "Change request 214 for prod and 2 more has expired.");
-        assert_eq!(message["link"], "https://ampora.example/activity");
+        assert_eq!(message["link"], "https://ampora.example/timeline");
     }
 
     #[test]

@@ -47,10 +47,17 @@ impl Notice {
             || matches!(&self.subject, Subject::Incident(incident) if incident.symptom.groups.contains(group))
     }
 
-    /// Returns the kind of another notice that tells of the same cause.
+    /// Returns the kind of another notice that tells of the same start or end.
     pub(super) fn twin(&self) -> Option<NoticeKind> {
         let Subject::Incident(incident) = &self.subject else { return None };
-        incident.symptom.twin.filter(|_| matches!(self.kind, NoticeKind::IncidentOpened | NoticeKind::IncidentClosed))
+        match (self.kind, incident.symptom.twin?) {
+            (NoticeKind::IncidentOpened, twin) => Some(twin),
+            (NoticeKind::IncidentClosed, NoticeKind::DataLoss) => Some(NoticeKind::DataLossEnded),
+            (NoticeKind::IncidentClosed, NoticeKind::NodeDown) => Some(NoticeKind::NodeUp),
+            (NoticeKind::IncidentClosed, NoticeKind::RolloutPaused) => Some(NoticeKind::RolloutResumed),
+            (NoticeKind::IncidentClosed, _) => Some(NoticeKind::RolloutRolledBack),
+            _ => None,
+        }
     }
 }
 

@@ -143,7 +143,7 @@ fn verdict(context: &CommandContext, request: &ChangeRequest) -> Result<(), CliE
 }
 
 fn link(context: &CommandContext, request: &ChangeRequest) -> String {
-    format!("{}/change-requests/{}", context.client.base_url(), cell(&request.id))
+    format!("{}/rollouts/requests/{}", context.client.base_url(), cell(&request.id))
 }
 
 /// Formats the title of a request and the reasons why it needs approval.

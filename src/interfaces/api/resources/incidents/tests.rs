@@ -157,7 +157,7 @@ async fn missing_figures_are_not_called_silence() {
 
 #[tokio::test]
 async fn the_loss_of_all_agents_takes_one_step_for_their_group() {
-    for reason in [ReleaseReason::Goodbye, ReleaseReason::Closed] {
+    for reason in [ReleaseReason::Goodbye, ReleaseReason::Lost] {
         let mut node = Watched::steady().await;
         node.agents.iter().for_each(|uid| node.app.release(*uid, reason));
         node.receive(&[]);

@@ -70,7 +70,7 @@ const RESTORED: Renderers<Restored> = Renderers {
                 that time. Repeat such changes first, and check the approval of groups: ampora admin tokens list\n\
              6. Open rollouts are paused. Resume or roll back each one: ampora rollouts list --state paused\n\
              7. Agents that run a version which the backup does not know are held: they keep it until you start a\n   \
-                rollout in their group: ampora rollouts start GROUP --config NAME@V\n\
+                rollout in their group: ampora groups put GROUP --config NAME@V --once\n\
              8. Secrets have the values of the backup, and agents get them even if they were revoked since. Store the\n   \
                 current values again before you resume or start a rollout: ampora secrets put NAME --revoke-old\n   \
                 That is a rollout too, so held agents return to the versions of the backup.\n{}",
