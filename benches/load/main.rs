@@ -12,6 +12,7 @@ mod flood;
 mod flow;
 mod heartbeats;
 mod idle;
+mod incidents;
 mod nodes;
 mod operator;
 mod parts;
@@ -65,6 +66,8 @@ enum Benchmark {
     Teams(teams::Teams),
     /// Measures the heartbeats of quiet teams and the memory of the node, while one team floods every intake.
     Shares(shares::Shares),
+    /// Counts the incidents of a quiet fleet and of an outage, and measures `/incidents` and `/timeline`.
+    Incidents(incidents::Incidents),
     /// Compares the cost of agents with a secret or certificate of their own with that of agents that share a token.
     Credentials(credentials::Credentials),
     /// Measures the cost of agents that export their own metrics, and the time that `GET /flow` takes.
@@ -95,6 +98,7 @@ async fn main() -> anyhow::Result<()> {
         Benchmark::Events(events) => events.run().await?,
         Benchmark::Teams(teams) => teams.run().await?,
         Benchmark::Shares(shares) => shares.run().await?,
+        Benchmark::Incidents(incidents) => incidents.run().await?,
         Benchmark::Credentials(credentials) => credentials.run().await?,
         Benchmark::Flow(flow) => flow.run().await?,
         Benchmark::Nodes(sizes) => sizes.run().await?,

@@ -34,6 +34,9 @@ use super::teams::team_name;
 
 const AGENTS_PER_SOCKET: usize = 1000;
 
+/// The number of values of the label `slot`, by which groups can divide the agents of a team.
+pub(super) const SLOTS: u128 = 10;
+
 /// The number of the hostile team's tokens.
 const HOSTILE_TOKENS: usize = 10;
 
@@ -135,7 +138,7 @@ impl Shares {
 }
 
 /// Creates a team with some tokens, and returns their values for the header `Authorization`.
-async fn add_team(server: &Server, name: &str, tokens: usize) -> anyhow::Result<Vec<String>> {
+pub(super) async fn add_team(server: &Server, name: &str, tokens: usize) -> anyhow::Result<Vec<String>> {
     server.call(PUT_TEAM.at([name]).body(&PutTeam::default())).await?;
     let token = NewEnrollmentToken { name: name.to_owned(), team: Some(name.into()), ..NewEnrollmentToken::default() };
     let create = async |_| {
@@ -162,8 +165,11 @@ fn message(uid: u128, sequence_num: u64, fields: wire::AgentToServer) -> Message
     Message::binary([vec![0], message.encode_to_vec()].concat())
 }
 
-fn description() -> wire::AgentToServer {
-    wire::AgentToServer { agent_description: Some(wire::AgentDescription::default()), ..Default::default() }
+fn description(uid: u128) -> wire::AgentToServer {
+    let value = Some(wire::AnyValue { value: Some(wire::any_value::Value::StringValue((uid % SLOTS).to_string())) });
+    let non_identifying_attributes = vec![wire::KeyValue { key: "slot".to_owned(), value }];
+    let description = wire::AgentDescription { non_identifying_attributes, ..Default::default() };
+    wire::AgentToServer { agent_description: Some(description), ..Default::default() }
 }
 
 async fn receive(socket: &mut Socket) -> anyhow::Result<wire::ServerToAgent> {
@@ -189,7 +195,7 @@ async fn exchange(socket: &mut Socket, uid: u128, message: Message) -> anyhow::R
 /// Repeats the first message of an agent until the server has taken it.
 async fn describe(socket: &mut Socket, uid: u128) -> anyhow::Result<wire::ServerToAgent> {
     loop {
-        let reply = exchange(socket, uid, message(uid, 0, description())).await?;
+        let reply = exchange(socket, uid, message(uid, 0, description(uid))).await?;
         if reply.flags & wire::ServerToAgentFlags::ReportFullState as u64 == 0 {
             return Ok(reply);
         }
@@ -197,14 +203,14 @@ async fn describe(socket: &mut Socket, uid: u128) -> anyhow::Result<wire::Server
 }
 
 /// A socket with agents of a quiet team.
-struct Quiet {
+pub(super) struct Quiet {
     socket: Socket,
     uids: Vec<u128>,
     heartbeats: usize,
 }
 
 impl Quiet {
-    async fn join(address: SocketAddr, token: String, uids: Vec<u128>) -> anyhow::Result<Self> {
+    pub(super) async fn join(address: SocketAddr, token: String, uids: Vec<u128>) -> anyhow::Result<Self> {
         let mut socket = connect(address, &token).await?;
         for uid in &uids {
             describe(&mut socket, *uid).await?;
@@ -214,7 +220,12 @@ impl Quiet {
 
     /// Sends the heartbeats of its agents in turn, and returns their latencies. It begins after the fraction `phase` of
     /// the time between two of them.
-    async fn beat(&mut self, interval: Duration, phase: f64, duration: Duration) -> anyhow::Result<Vec<u64>> {
+    pub(super) async fn beat(
+        &mut self,
+        interval: Duration,
+        phase: f64,
+        duration: Duration,
+    ) -> anyhow::Result<Vec<u64>> {
         let period = interval.div_f64(self.uids.len() as f64);
         tokio::time::sleep(period.mul_f64(phase)).await;
         let (mut ticks, began, mut latencies_us) = (tokio::time::interval(period), SystemClock.micros(), Vec::new());
@@ -284,11 +295,13 @@ impl Attacker {
     async fn attack(&self, attack: Attack) -> anyhow::Result<()> {
         match attack {
             Attack::Heartbeats => {
-                let fields = |number| if number == 0 { description() } else { wire::AgentToServer::default() };
+                let fields = |number| if number == 0 { description(self.uid) } else { wire::AgentToServer::default() };
                 self.pour(|number| message(self.uid + 1, number + number / 100, fields(number))).await
             }
             Attack::Reports => self.pour(|number| message(self.uid + 2, number, report(number))).await,
-            Attack::NewAgents => self.pour(|number| message(self.uid + 3 + u128::from(number), 0, description())).await,
+            Attack::NewAgents => {
+                self.pour(|number| message(self.uid + 3 + u128::from(number), 0, description(self.uid))).await
+            }
             Attack::Reconnects => describe(&mut connect(self.address, &self.token).await?, self.uid).await.map(drop),
             Attack::StalledPolls => self.stall("/v1/opamp", &self.token, 8_000).await,
             Attack::StalledExports => self.stall("/v1/metrics", &self.credential, 1_000).await,
@@ -342,6 +355,6 @@ fn report(number: u64) -> wire::AgentToServer {
     wire::AgentToServer {
         health: Some(wire::ComponentHealth { last_error: number.to_string(), ..Default::default() }),
         effective_config: Some(wire::EffectiveConfig { config_map }),
-        ..description()
+        ..description(0)
     }
 }
