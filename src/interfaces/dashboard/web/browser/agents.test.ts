@@ -58,13 +58,13 @@ it('j enters the list, and the selected agents get a label', async () => {
   expect(await defects(page)).toEqual([])
 })
 
-it('a version on the overview links to its agents, and a comparison of versions is completed', async () => {
+it('the version of a collector filters the list, and a comparison of versions is completed', async () => {
   const page = await openAgents('')
   await page.getByRole('combobox', { name: 'Filter agents' }).fill('agent_version>=')
   await page.getByRole('option').first().filter({ hasText: '>=' }).click()
   await page.getByRole('button', { name: /^Remove agent_version>=/ }).waitFor()
-  await open(page, '/')
-  await page.locator('section', { hasText: 'Collector versions' }).getByRole('link').first().click()
+  await open(page, '/agents')
+  await page.getByRole('group', { name: 'Collector' }).getByRole('button').first().click()
   await page.getByRole('button', { name: /^Remove agent_version=/ }).waitFor()
 })
 
@@ -136,7 +136,7 @@ it('the cluster page explains what a proxy hides', async () => {
   const page = await newTab(node)
   await page.route('/metrics', (route) => route.fulfill({ status: 404 }))
   await page.route('/health/ready', (route) => route.fulfill({ status: 503, body: 'No server is available' }))
-  await open(page, '/cluster')
+  await open(page, '/admin/cluster')
   await sees(page, 'Metrics are hidden')
   await sees(page, 'The node answered 503')
 })

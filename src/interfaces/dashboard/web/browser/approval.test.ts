@@ -1,7 +1,7 @@
 /** Change requests: one person asks, and another decides. */
 import type { Page } from 'playwright-core'
 import { beforeAll, expect, it } from 'vitest'
-import { button, open, press, sees } from './chromium'
+import { button, open, press, sees, showOptions } from './chromium'
 import { newTab } from './fixture'
 import { watchErrors } from './inspect'
 import { AmporaNode } from './node'
@@ -36,9 +36,9 @@ beforeAll(async () => {
 const tabOf = (person: string) => newTab({ url: node.url, token: tokens[person] })
 
 async function request(page: Page, reason: string) {
-  await page.getByLabel('Reason for the change').fill(reason)
+  await page.getByLabel('Comment').fill(reason)
   await press(page, 'Request approval')
-  await page.waitForURL('/change-requests/*')
+  await page.waitForURL('/rollouts/requests/*')
   await sees(page, reason)
 }
 
@@ -64,7 +64,7 @@ it('a change waits until a second person approves it', async () => {
   expect((await node.get('/groups/prod')).configuration.version).toBe(1)
 
   await open(jonas, '/')
-  await jonas.getByRole('link', { name: 'Change requests 1 open' }).click()
+  await jonas.getByRole('link', { name: 'Rollouts 1 change request' }).click()
   await sees(jonas, 'We try the new log search.')
   expect(await defects(jonas)).toEqual([])
   await jonas.getByRole('link', { name: 'logs.example.net' }).click()
@@ -82,7 +82,9 @@ it('a planned rollout is rejected with a comment, and then withdrawn', async () 
   const [mara, jonas] = [await tabOf('mara'), await tabOf('jonas')]
   await open(mara, '/rollouts/new?group=lab&configuration=edge')
   await request(mara, 'Another host.')
-  await open(jonas, mara.url())
+  // Notifications of version 0.3.0 have this address.
+  await open(jonas, mara.url().replace('/rollouts/requests/', '/change-requests/'))
+  await jonas.getByText('Show the groups and their stages').click()
   await sees(jonas, '1, then 0, then 0')
   expect(await button(jonas, 'Reject…').isDisabled()).toBe(true)
   await jonas.getByLabel('Comment').fill('Not this host.')
@@ -97,6 +99,7 @@ it('an administrator skips the approval, which makes an open request outdated', 
   await editPriority(mara, '5')
   await request(mara, 'Above the others.')
   await editPriority(admin, '7')
+  await showOptions(admin)
   await admin.getByLabel('Skip the approval').check()
   await admin.getByLabel('Reason for skipping it').fill('outage')
   await press(admin, 'Save')

@@ -41,6 +41,9 @@ export async function open(page: Page, path: string) {
 
 export const button = (page: Page, name: string | RegExp) => page.getByRole('button', { name }).first()
 
+/** Unfolds the options of a change. */
+export const showOptions = (page: Page) => page.getByRole('button', { name: 'Options', expanded: false }).click()
+
 export async function press(page: Page, ...names: (string | RegExp)[]) {
   for (const name of names) await button(page, name).click()
 }

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import type { Page } from 'playwright-core'
 import { beforeAll, expect, it } from 'vitest'
 import { parse, stringify } from 'yaml'
-import { button, open, sees, write } from './chromium'
+import { button, open, sees, write, showOptions } from './chromium'
 import { newTab } from './fixture'
 import { AmporaNode, Program, TARGET, temporaryDirectory, until } from './node'
 
@@ -62,18 +62,20 @@ async function rollOut(page: Page, version: number, port: number) {
   await write(page, JSON.stringify(listeningOn(port)))
   await button(page, `Save version ${version}`).click()
   await button(page, `Roll out version ${version}`).click()
-  await page.getByRole('radio', { name: 'everyone' }).check()
-  await page.getByRole('radio', { name: 'All at once' }).check()
-  await button(page, 'Roll out to 1 agent').click()
-  await sees(page, `edge@${version} to everyone`)
+  await page.getByRole('dialog').getByLabel('Group', { exact: true }).selectOption('everyone')
+  await showOptions(page)
+  await page.getByLabel('Plan', { exact: true }).selectOption('All at once')
+  await sees(page, '1 agent will get another configuration at once')
+  await button(page, /^Roll out$/).click()
+  await sees(page, `everyone revision ${version}`)
 }
 
-it('an operator adds an agent, sees a version applied, and lifts the quarantine of the next', async () => {
+it('an operator adds an agent, sees it take a revision, and retries the next after a gate has blocked it', async () => {
   const { token } = await node.call('POST', '/tokens', { name: 'ada', role: 'operator' })
   const agent = await newTab({ url: node.url, token })
   await open(agent, '/')
   await addSupervisor(agent)
-  await sees(agent, 'In no group')
+  await sees(agent, 'Unmanaged: in no group')
   await sees(agent, 'Own secret')
   const agentUrl = agent.url()
 
@@ -83,7 +85,7 @@ it('an operator adds an agent, sees a version applied, and lifts the quarantine 
   await page.getByLabel('Name').fill('everyone')
   await page.getByLabel('Selector').fill('*')
   await button(page, 'Create group').click()
-  await sees(agent, 'Group everyone assigns no configuration')
+  await sees(agent, 'everyone assigns no configuration')
 
   await rollOut(page, 1, 0)
   await sees(agent, 'Up to date')
@@ -94,14 +96,14 @@ it('an operator adds an agent, sees a version applied, and lifts the quarantine 
   await once(occupant, 'listening')
   const { port } = occupant.address() as AddressInfo
   await rollOut(page, 2, port)
-  await open(page, '/groups')
-  await sees(page, 'edge@2 is quarantined')
-  await sees(agent, 'edge@2 is quarantined in everyone')
-  await sees(page, '1 of 1 agent')
+  await open(page, '/groups/everyone')
+  await sees(page, 'Revision 2 is blocked')
+  await sees(agent, 'Blocked: a gate has stopped the new revision of everyone')
+  await page.getByRole('row', { name: /^Revision 1 .* In use 1 / }).waitFor()
 
   occupant.close()
-  await button(page, 'Lift…').click()
-  await button(page, 'Lift quarantine').click()
+  await button(page, 'Retry…').click()
+  await button(page, /^Retry$/).click()
   await sees(agent, 'Up to date')
   await until(
     'the receiver',

@@ -65,14 +65,14 @@ it('every view names a filter that the data gate has stopped, until the drop is 
   })
   const page = await newTab(node)
   await until('the data gate', async () => (await node.get('/rollouts?state=paused')).items.length)
-  const finding = /^The new version loses logs/
-  for (const path of ['/', '/flow']) {
-    await open(page, path)
-    await sees(page, finding)
-    await sees(page, 'rollout of edge@2 to prod loses log records')
-  }
+  const finding = /^The new (version|revision) loses logs/
+  await open(page, '/')
+  await page.getByRole('list', { name: 'Incidents' }).getByRole('button', { name: 'Roll back…' }).waitFor()
+  await open(page, '/flow')
+  await sees(page, finding)
+  await sees(page, 'rollout of prod revision 2 loses log records')
   await page.getByRole('link', { name: 'Show rollout' }).click()
-  await page.getByRole('link', { name: 'Show the agents on edge@2' }).click()
+  await page.getByRole('link', { name: 'Show the agents on revision 2' }).click()
   await sees(page, '2 of 4 agents match')
   await page.getByRole('link', { name: /^web-/ }).first().click()
   await sees(page, finding)

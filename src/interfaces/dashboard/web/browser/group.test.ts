@@ -1,6 +1,6 @@
 /** The page of a group, and the effect that its dialogs show. */
 import { expect, it } from 'vitest'
-import { open, press, sees } from './chromium'
+import { open, press, sees, showOptions } from './chromium'
 import { newTab } from './fixture'
 import { AmporaNode, until } from './node'
 import { defects } from './pages'
@@ -25,20 +25,21 @@ it('a plan is saved and then skipped in an emergency, and a new group says whose
   expect((await node.get('/groups/prod')).variables).toEqual({ api_key: 'hunter2', site: 'rome' })
 
   await press(page, 'Edit rollout plan')
-  await page.getByRole('radio', { name: 'In stages' }).check()
+  await page.getByLabel('Plan', { exact: true }).selectOption('In stages')
   await page.getByLabel('Name of stage 1').fill('canary')
   await press(page, 'Save plan')
   await page.getByRole('heading', { name: 'canary' }).waitFor()
 
   await press(page, 'Roll out…')
   await page.getByRole('dialog').getByLabel('Configuration', { exact: true }).selectOption('edge')
-  await sees(page, 'prod rolls out edge@1 in stages, starting now.')
-  await page.getByLabel('This is an emergency').check()
+  await sees(page, /prod rolls out revision 1 .* in stages, starting now/)
+  await showOptions(page)
+  await page.getByLabel('Skip the plan').check()
   await page.getByLabel('Reason').fill('outage')
-  await sees(page, 'prod rolls out edge@1 by slow start, starting now.')
+  await sees(page, /prod rolls out revision 1 .* by slow start, starting now/)
   expect(await defects(page)).toEqual([])
-  await press(page, 'Roll out edge@1')
-  await sees(page, 'started the rollout of edge@1')
+  await press(page, /^Roll out$/)
+  await page.getByRole('row', { name: /^Revision 1 / }).waitFor()
   await until('both agents', async () => (await node.get('/groups/prod')).confirmed === 2)
 
   await open(page, '/groups')

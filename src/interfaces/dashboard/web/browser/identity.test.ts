@@ -10,7 +10,7 @@ it('an agent that enrolls with the token of Add agents is revoked and allowed ag
   const node = await AmporaNode.serve(['opamp.auth=token'])
   const page = await newTab(node)
   const errors = watchErrors(page, node.url)
-  await open(page, '/settings')
+  await open(page, '/')
   await press(page, 'Add agents')
   await page.getByText('Client library').click()
   await page.getByText('Each host exchanges it').waitFor({ state: 'detached' })

@@ -101,7 +101,7 @@ beforeAll(async () => {
 
 async function signIn(username: string) {
   const page = await newTab(dashboard)
-  await open(page, '/settings')
+  await open(page, '/admin')
   await page.getByRole('link', { name: 'Sign in at localhost' }).click()
   await page.locator('#username').fill(username)
   await page.locator('#password').fill(SECRET)

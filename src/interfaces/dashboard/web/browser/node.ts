@@ -105,7 +105,7 @@ export class AmporaNode {
     return new AmporaNode(program, directory)
   }
 
-  /** Runs `ampora demo` until its failing version is quarantined. */
+  /** Runs `ampora demo` until its failing version is rolled back. */
   static async demo(...options: string[]) {
     const program = new Program(['demo', ...options])
     await program.prints(/http:\S+#/)

@@ -15,7 +15,7 @@ it('a notification is created, tested, changed without its URL, and deleted', as
   onTestFinished(() => void receiver.close())
   const node = await AmporaNode.serve(['notifications.allowed_networks=127.0.0.1'])
   const page = await newTab(node)
-  await open(page, '/settings')
+  await open(page, '/admin/notifications')
   await press(page, 'New notification')
   await page.getByRole('dialog').getByLabel('Name').fill('chat')
   await page.getByText('JSON').click()

@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from 'node:fs'
 import type { Page } from 'playwright-core'
 import { beforeAll, expect, it } from 'vitest'
-import { open, press, sees } from './chromium'
+import { button, open, press, sees, showOptions } from './chromium'
 import { newTab, sharedTab } from './fixture'
 import { watchErrors } from './inspect'
 import { AmporaNode } from './node'
@@ -29,7 +29,7 @@ it('every route has a view', () => {
   const routes = readFileSync('src/router.tsx', 'utf8').match(/(?<=path: ').+(?=')/g) ?? []
   const hasView = (route: string) => inspected.some((path) => RegExp(`^${route.replace(/\$\w+/, '[^/]+')}$`).test(path))
   // The demo has no change request, so approval.test.ts inspects that page.
-  expect(routes.filter((route) => !hasView(route))).toEqual(['/change-requests/$id'])
+  expect(routes.filter((route) => !hasView(route))).toEqual(['/rollouts/requests/$id'])
 })
 
 it('the sign-in form is accessible', async () => {
@@ -60,7 +60,7 @@ it('a group has the figures of `ampora flow` under the same names, and each dest
   expect((await destination.boundingBox())!.height).toBeLessThan(30)
   const headings = await tab.locator('table', { has: destination }).locator('th').allTextContents()
   const printed = await node.run('flow')
-  expect(headings.filter((heading) => !printed.includes(`${heading.toUpperCase()} `))).toEqual(['Outcome', 'To'])
+  expect(headings.filter((heading) => !printed.includes(`${heading.toUpperCase()} `))).toEqual(['To'])
 })
 
 it('a stopped rollout leads to its path in the flow, which the keyboard follows to a destination', async () => {
@@ -75,14 +75,82 @@ it('a stopped rollout leads to its path in the flow, which the keyboard follows 
   expect(errors.splice(0)).toEqual([])
 })
 
-it('a rollout is paused, resumed and rolled back, and a quarantined version is reverted, on a phone', async () => {
+it('a loss is one incident on the overview, and has one state on the pages of its group', async () => {
+  await show(tab, node, VIEWS['rollout-data']!)
+  await open(tab, '/')
+  const incidents = tab.getByRole('list', { name: 'Incidents' }).getByRole('listitem').filter({ hasText: 'payments' })
+  await incidents.getByRole('button', { name: 'Roll back…' }).waitFor()
+  expect(await incidents.count()).toBe(1)
+  for (const path of ['/', '/groups']) {
+    await open(tab, path)
+    await tab.getByRole('row', { name: /^Error payments .* Revision 2 Paused/ }).waitFor()
+    // A group without an incident has no mark before its name.
+    await tab.getByRole('row', { name: /^prod-nodes / }).waitFor()
+  }
+  await open(tab, '/groups/payments')
+  await tab.getByRole('row', { name: /^Revision 2 .* Paused 4 / }).waitFor()
+  await tab.getByRole('row', { name: /^Revision 1 .* In use 16 / }).waitFor()
+})
+
+it('a failure appears wherever its version does, and the dialog keeps its buttons in view', async () => {
+  const failure = 'gateway@2 failed in prod-gateways'
+  for (const path of ['/configurations', '/configurations/gateway', '/configurations/gateway/edit']) {
+    await open(tab, path)
+    await sees(tab, failure)
+  }
+  await show(tab, node, VIEWS['roll-out-failed']!)
+  const dialog = tab.getByRole('dialog')
+  await dialog.getByText(failure).waitFor()
+  expect(await dialog.getByRole('checkbox').count()).toBe(0)
+  await showOptions(tab)
+  await dialog.getByRole('checkbox').first().waitFor()
+  const { y, height } = (await button(tab, 'Roll out anyway').boundingBox())!
+  expect(y + height).toBeLessThan(tab.viewportSize()!.height)
+})
+
+it('the focus of the flow changes its totals and its chart, whose click opens the timeline of that group', async () => {
+  await show(tab, node, VIEWS.flow!)
+  const figures = () =>
+    Promise.all(
+      [/^Accepted/, /^accepted/].map((text) =>
+        tab.locator(':is(p > span, li)', { hasText: text }).locator('strong').first().innerText(),
+      ),
+    )
+  const whole = await figures()
+  await tab.getByLabel('Focus on a group').fill('payments')
+  await sees(tab, 'payments:')
+  const perSecond = (text: string) => parseFloat(text) * (text.includes('k') ? 1_000 : 1)
+  for (const [index, figure] of (await figures()).entries())
+    expect(perSecond(figure)).toBeLessThan(0.8 * perSecond(whole[index]!))
+  await tab.locator('[role=slider] .u-over').click()
+  await tab.waitForURL(
+    ({ pathname, searchParams }) => pathname === '/timeline' && searchParams.get('group') === 'payments',
+  )
+  await sees(tab, /events in these 20 min/)
+})
+
+it.each([
+  ['/activity?actor=admin', '/timeline?text=admin'],
+  ['/settings', '/admin'],
+  ['/cluster', '/admin/cluster'],
+  ['/secrets?text=key', '/configurations?tab=secrets&text=key'],
+  ['/change-requests', '/rollouts?tab=requests'],
+])('the old address %s leads to %s', async (old, moved) => {
+  await open(tab, old)
+  expect(tab.url()).toBe(node.url + moved)
+})
+
+it('a rollout is paused, resumed and rolled back, and so is a blocked revision, on a phone', async () => {
   const page = await newTab(node)
   await page.setViewportSize({ width: 390, height: 800 })
   await show(page, node, VIEWS.rollout!)
   await press(page, 'Pause', 'Resume…', /^Resume$/, 'Roll back…', /^Roll back$/)
   await node.hasAgents(0, 'configuration=node-agent@2')
-  await open(page, '/groups')
-  await press(page, 'Give up gateway@2…', /^Revert to gateway@1$/)
+  await press(page, 'Menu')
+  await page.getByRole('link', { name: 'Groups' }).click()
+  await page.getByRole('link', { name: 'Revision 2 Blocked' }).click()
+  expect(await page.getByRole('navigation', { name: 'Pages' }).count()).toBe(0)
+  await press(page, 'Roll back…', /^Roll back to revision 1$/)
   await node.hasAgents(24, 'role=gateway, config=current')
 })
 
@@ -103,7 +171,7 @@ it('labels, groups, configurations and tokens are changed and deleted', async ()
   await press(page, 'Delete…', 'Delete configuration')
   await page.waitForURL('/configurations')
 
-  await open(page, '/settings')
+  await open(page, '/admin/tokens')
   await press(page, 'New token')
   await page.getByLabel('Name').fill('deploy')
   await press(page, 'Create token')
@@ -112,11 +180,11 @@ it('labels, groups, configurations and tokens are changed and deleted', async ()
   await page.getByRole('link', { name: 'Cluster', exact: true }).click()
   await press(page, 'Add a node', 'Create join token')
   await sees(page, 'ampora serve')
-  await open(page, '/activity')
-  await sees(page, 'changed the priority of prod-gateways')
-  await sees(page, 'revoked API token deploy')
-  await open(page, '/activity?text=staging-node')
-  await sees(page, 'changed the labels of staging-node-us-east-0')
+  await open(page, '/timeline')
+  await sees(page, /changed the priority of prod-gateways/i)
+  await sees(page, /revoked API token deploy/i)
+  await open(page, '/timeline?text=staging-node')
+  await sees(page, /changed the labels of staging-node-us-east-0/i)
 })
 
 it('Ctrl-C stops the demo and removes its data', async () => {

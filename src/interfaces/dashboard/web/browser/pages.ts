@@ -26,7 +26,7 @@ const clicks = (name: string | RegExp) => (page: Page) => button(page, name).cli
 const CRASHING = 'env=staging, region=us-east'
 
 export const VIEWS: Record<string, View> = {
-  overview: { path: '/', text: 'gateway@2' },
+  overview: { path: afterLoss(() => '/'), text: /^\d incidents$/ },
   agents: { path: '/agents?filter=env%3Dstaging', text: '24 of 168 agents match' },
   'agents-restart': {
     path: '/agents?filter=region%3Dap-south',
@@ -38,11 +38,11 @@ export const VIEWS: Record<string, View> = {
   },
   agent: { path: agent(CRASHING), text: '1 more agent reports the same' },
   'agent-degraded': { path: agent('region=us-west'), text: 'connection refused' },
-  'agent-configuration': { path: agent('role=gateway', '?tab=configuration'), text: 'It runs gateway@1 as assigned' },
-  'agent-timeline': { path: agent('role=gateway', '?tab=timeline'), text: 'Applied gateway@1' },
+  'agent-configuration': { path: agent('role=gateway', '?tab=configuration'), text: 'It runs revision 1 as assigned' },
+  'agent-timeline': { path: agent('role=gateway', '?tab=timeline'), text: /^Connected/ },
   'agent-logs': { path: agent('role=gateway', '?tab=logs'), text: 'Streaming restarts the collector twice' },
   'agent-missing': { path: `/agents/${UNKNOWN_UID}`, text: 'Agent not found' },
-  configurations: { path: '/configurations', text: 'Lower the memory limit' },
+  configurations: { path: '/configurations', text: 'gateway@2 failed in prod-gateways' },
   configuration: { path: '/configurations/gateway', text: 'limit_mib' },
   'configuration-missing': { path: `/configurations/${UNKNOWN_UID}`, text: 'Configuration not found' },
   'configuration-users': { path: '/configurations/long-retry?tab=users', text: 'All members' },
@@ -54,34 +54,53 @@ export const VIEWS: Record<string, View> = {
     },
     text: 'collectors will refuse this version',
   },
-  'roll-out': { path: '/configurations/node-agent', act: clicks(/^Roll out version/), text: /^Roll out to \d+/ },
-  groups: { path: '/groups', text: 'gateway@2 is quarantined' },
-  group: { path: '/groups/prod-nodes', text: 'The rollout of node-agent@2 is' },
+  'roll-out': {
+    path: '/configurations/node-agent',
+    act: clicks(/^Roll out version/),
+    text: /agents will get another configuration/,
+  },
+  'roll-out-failed': {
+    path: '/configurations/gateway',
+    act: async (page) => {
+      await button(page, /^Roll out version/).click()
+      await page.getByRole('dialog').getByLabel('Group', { exact: true }).selectOption('prod-nodes')
+    },
+    text: /agents will get another configuration/,
+  },
+  groups: { path: '/groups', text: /^Blocked$/ },
+  'group-blocked': { path: '/groups/prod-gateways', text: 'Revision 2 is blocked' },
+  'group-compare': { path: '/groups/prod-gateways', act: clicks('Compare revision 2'), text: 'limit_mib: 512' },
+  group: { path: '/groups/prod-nodes', text: 'The rollout of revision 2 is' },
   'group-file': {
     path: '/groups/staging',
     act: clicks('Show the merged file'),
     text: 'Merged from node-agent@1 and long-retry@1',
   },
-  'change-requests': { path: '/change-requests', text: 'No change requests yet' },
-  secrets: { path: '/secrets', text: 'No secrets yet' },
+  'change-requests': { path: '/rollouts?tab=requests', text: 'No change requests yet' },
+  secrets: { path: '/configurations?tab=secrets', text: 'No secrets yet' },
   rollouts: { path: '/rollouts', text: 'Rolled back' },
   plan: { path: '/rollouts/new?group=staging&configuration=node-agent', text: 'in 3 stages' },
   rollout: { path: rollout('prod-nodes'), text: 'Pause' },
   'rollout-failed': { path: rollout('prod-gateways'), text: 'must be smaller than' },
   'rollout-data': { path: losingRollout, text: 'Paused by the data gate' },
-  'agent-losing': { path: afterLoss(agent('flow=losing')), text: 'after the change to payments@2' },
+  'agent-losing': { path: afterLoss(agent('flow=losing')), text: 'after the change to revision 2' },
   flow: { path: afterLoss(() => '/flow'), text: 'between payments and audit.eu.invalid:443' },
-  activity: { path: '/activity', text: 'gateway@2 was quarantined' },
-  'activity-entry': {
-    path: '/activity?kind=version&text=gateway&from=2026-01-01',
-    act: (page) => page.getByText('saved gateway@2').click(),
+  timeline: { path: afterLoss(() => '/timeline'), text: 'ongoing' },
+  'timeline-entry': {
+    path: '/timeline?kind=change&text=gateway',
+    act: (page) =>
+      page
+        .getByText(/saved gateway@2/i)
+        .last()
+        .click(),
     text: 'limit_mib: 512',
   },
   missing: { path: '/nowhere', text: 'Page not found' },
-  cluster: { path: '/cluster', text: 'Consensus' },
-  settings: { path: '/settings', text: 'Signed in as' },
-  'role-binding': { path: '/settings', act: clicks('New binding'), text: 'A caller must have them all' },
-  'add-agents': { path: '/rollouts', act: clicks('Add agents'), text: 'Waiting for the first agent' },
+  cluster: { path: '/admin/cluster', text: 'Consensus' },
+  admin: { path: '/admin', text: 'Signed in as' },
+  enrollment: { path: '/admin/enrollment', text: 'Enrollment rules' },
+  'role-binding': { path: '/admin/role-bindings', act: clicks('New binding'), text: 'A caller must have them all' },
+  'add-agents': { path: '/', act: clicks('Add agents'), text: 'Waiting for the first agent' },
   search: {
     path: '/configurations',
     act: async (page) => {

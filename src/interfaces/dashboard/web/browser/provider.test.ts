@@ -44,7 +44,7 @@ async function signedIn(account: string, path: string) {
 
 it('a person returns to the shared address, the audit names the person, and a replay is refused', async () => {
   const page = await newTab(balancer)
-  await open(page, '/settings?from=a%20link')
+  await open(page, '/admin?from=a%20link')
   expect(await inspect(page)).toEqual([])
   // Keeps the provider's answer and the secret of the attempt, for a replay.
   await page.addInitScript(() => {
@@ -53,7 +53,7 @@ it('a person returns to the shared address, the audit names the person, and a re
   })
   await signIn(page, 'ada')
   await sees(page, 'Signed in as ada@example.com, operator')
-  expect(page.url()).toMatch(/\/settings\?from=a(%20|\+)link$/)
+  expect(page.url()).toMatch(/\/admin\?from=a(%20|\+)link$/)
   await until('the record', async () => (await node.get('/audit?actor=ada@example.com')).items.length)
 
   await page.context().clearCookies()
@@ -65,7 +65,7 @@ it('a person returns to the shared address, the audit names the person, and a re
 
 it('a binding on a nested claim gives access, and its removal ends the open session', async () => {
   const admin = await newTab(node)
-  await open(admin, '/settings')
+  await open(admin, '/admin/role-bindings')
   await press(admin, 'New binding')
   await admin.getByLabel('Name').fill('readers')
   await admin.getByLabel('Claims').fill('email_verified=true')
@@ -78,9 +78,10 @@ it('a binding on a nested claim gives access, and its removal ends the open sess
 
   const page = await signedIn('grace', '/groups')
   await sees(page, 'No groups yet')
-  await open(admin, '/settings')
+  await open(admin, '/admin/people')
   await admin.getByRole('row', { name: /grace@example.com Viewer/ }).waitFor()
   expect(await inspect(admin)).toEqual([])
+  await open(admin, '/admin/role-bindings')
   await press(admin, 'Delete readers', 'Delete binding')
   await sees(page, 'Your session has ended')
 })
@@ -103,9 +104,9 @@ it('a forged answer and a foreign redirect are refused, and the page repeats nei
 })
 
 it('a sign-in works after the provider has changed its keys', async () => {
-  await sees(await signedIn('ada', '/settings'), 'Signed in as ada@example.com')
+  await sees(await signedIn('ada', '/admin'), 'Signed in as ada@example.com')
   provider.rotateKeys()
-  await sees(await signedIn('ada', '/settings'), 'Signed in as ada@example.com')
+  await sees(await signedIn('ada', '/admin'), 'Signed in as ada@example.com')
 })
 
 it('an API token signs in while the provider is down', async () => {
@@ -115,7 +116,7 @@ it('an API token signs in while the provider is down', async () => {
     provider.isDown ||= route.request().method() === 'POST'
     return route.continue()
   })
-  await open(page, '/settings')
+  await open(page, '/admin')
   await signIn(page, 'ada')
   await sees(page, 'The issuer does not answer')
   await page.getByLabel('API token').fill(node.token)

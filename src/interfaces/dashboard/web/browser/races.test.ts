@@ -82,7 +82,7 @@ it('a dialog takes a click although a preview moves its button, but not if the m
 it('a list shows a new item although its first response is older than the item', async () => {
   const page = await quietTab()
   const list = await holdBack(page, /\/api\/v1\/tokens\?/)
-  await page.goto('/settings')
+  await page.goto('/admin/tokens')
   await list.answered()
   await press(page, 'New token')
   await page.getByLabel('Name').fill('late')

@@ -26,7 +26,7 @@ it('shows all clusters, steers a rollout in another one, and names one that is a
   expect(await defects(page)).toEqual([])
 
   await page.getByRole('link', { name: 'Rollouts' }).click()
-  await page.getByRole('link', { name: 'us-1.edge@1 to prod' }).click()
+  await page.getByRole('link', { name: /^prod revision 1: .*us-1.edge@1/ }).click()
   await page.waitForURL(`/clusters/eu-1/rollouts/${id}`)
   await press(page, 'Pause')
   await until('the pause', async () => (await eu.get(`/rollouts/${id}`)).state === 'paused')

@@ -47,8 +47,8 @@ async function planSchedule(page: Page) {
   await page.getByLabel('Start time').fill(NEXT_WEEK.slice(0, 16))
   await page.getByLabel('Only during a change window').check()
   await page.getByLabel('Time zone').fill('Europe/Berlin')
-  await page.getByLabel('End the open rollout of edge@2').check()
-  await sees(page, 'edge@2 replaces edge@1 on 7 agents in 3 stages')
+  await page.getByLabel('End the open rollout of prod revision 2').check()
+  await sees(page, 'Revision 2 replaces revision 1 on 7 agents in 3 stages')
 }
 
 it('a rollout is scheduled and cancelled; the next is advanced, stopped by a gate and rolled back', async () => {

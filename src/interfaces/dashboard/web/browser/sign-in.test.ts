@@ -57,7 +57,7 @@ it('a draft survives the end of the session', async () => {
 it('a trusted proxy names the user', async () => {
   const page = await newTab({ url: node.url })
   await page.setExtraHTTPHeaders({ 'X-Forwarded-User': 'ada', 'X-Forwarded-Role': 'operator' })
-  await open(page, '/settings')
+  await open(page, '/admin')
   await sees(page, 'Signed in as ada, operator')
 })
 
@@ -91,10 +91,10 @@ it('a session works and ends on every node, changes roles, and can only read wit
   const headers = { Cookie: `${cookie!.name}=${cookie!.value}` }
   const status = async ({ url }: AmporaNode) => (await fetch(`${url}/api/v1/session`, { headers })).status
   for (const other of [second, third]) await until('the session', async () => (await status(other)) === 200)
-  await open(page, `${second.url}/cluster`)
+  await open(page, `${second.url}/admin/cluster`)
   await changeRole(page, 'third', 'Demote', /^Learner \(demoted/)
   await changeRole(page, 'third', 'Promote', /^(Voter|Leader)$/)
-  await page.getByRole('link', { name: 'Settings' }).click()
+  await page.getByRole('link', { name: 'General' }).click()
   await button(page, 'Sign out').click()
   await until('its end on the third node', async () => (await status(third)) === 401)
   await sees(page, 'Sign in to Ampora')
@@ -103,7 +103,7 @@ it('a session works and ends on every node, changes roles, and can only read wit
   await until('the loss of the quorum', async () => !(await third.get('/summary')).cluster.quorum)
   await open(page, await third.run('dashboard'))
   await sees(page, 'The cluster has no leader')
-  await open(page, `${third.url}/cluster`)
+  await open(page, `${third.url}/admin/cluster`)
   await button(page, 'Add a node').focus()
   await sees(page, 'This session began without a quorum')
 })

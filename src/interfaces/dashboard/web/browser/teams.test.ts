@@ -27,7 +27,7 @@ let token: string
 it('an administrator creates a team with an agent, a group and a token, and deletes an empty team', async () => {
   const page = await newTab(node)
   const dialog = page.getByRole('dialog')
-  await open(page, '/settings')
+  await open(page, '/admin/teams')
   for (const name of ['pay', 'empty']) {
     await press(page, 'New team')
     await dialog.getByLabel('Name').fill(name)
@@ -37,6 +37,7 @@ it('an administrator creates a team with an agent, a group and a token, and dele
   await press(page, 'Delete empty', 'Delete team')
   await page.getByRole('row', { name: 'empty' }).waitFor({ state: 'detached' })
 
+  await page.getByRole('link', { name: 'API tokens' }).click()
   await press(page, 'New token')
   await dialog.getByLabel('Name').fill('mara')
   await dialog.getByLabel('Owner').fill('mara')
@@ -69,7 +70,7 @@ it('a member finds no other team and no refused call on any page that a link lea
   await node.call('PUT', '/groups/platform', { configuration: { name: 'base' } })
   const page = await newTab({ url: node.url, token })
   const errors = watchErrors(page, node.url)
-  await open(page, '/secrets')
+  await open(page, '/configurations?tab=secrets')
   await sees(page, 'Team pay')
   await press(page, 'New secret')
   await page.getByLabel('Name').fill('vendor')
@@ -77,7 +78,7 @@ it('a member finds no other team and no refused call on any page that a link lea
   await press(page, 'Create secret')
   await page.getByRole('row', { name: 'vendor' }).waitFor()
 
-  const paths = new Set(['/'])
+  const paths = new Set(['/', '/configurations?tab=secrets', '/rollouts?tab=requests', '/timeline?kind=access'])
   for (const path of paths) {
     await open(page, path)
     expect(await page.innerText('body'), path).not.toMatch(/rival|till-02|not found|could not be loaded/)
@@ -89,5 +90,5 @@ it('a member finds no other team and no refused call on any page that a link lea
   expect(paths).toContain(`/agents/${await uidOf('till-01')}`)
   expect(paths).toContain('/configurations/base')
   expect(paths).not.toContain('/configurations/base/edit')
-  expect(paths).not.toContain('/cluster')
+  expect(paths).not.toContain('/admin/cluster')
 })

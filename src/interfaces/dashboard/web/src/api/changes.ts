@@ -3,7 +3,7 @@ import { keepPreviousData, queryOptions } from '@tanstack/react-query'
 import type { ChangeRequest, Effect, ExpectedDrop } from './types'
 
 export interface ApprovalOptions {
-  /** The reason for the change, which its approver reads. */
+  /** The reason for the change, for its approver and the timeline. */
   comment?: string
   /** The reason why an administrator skips the approval. */
   emergency?: string
@@ -23,6 +23,8 @@ export interface ChangeOptions extends ApprovalOptions {
 export interface Change<T extends { effect?: Effect } = { effect?: Effect }> {
   /** Everything that the request depends on. The dry run is repeated when it differs. */
   key: unknown[]
+  /** Whether the request has no place for a comment. */
+  lacksComment?: boolean
   /** Sends the request. A real deletion has no answer. A change that needs approval answers with a change request. */
   send: (options: ChangeOptions) => Promise<T | ChangeRequest | undefined>
 }

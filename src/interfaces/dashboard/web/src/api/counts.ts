@@ -4,14 +4,14 @@ import { unwrap, api } from './client'
 import { BY_EVENTS } from './refresh'
 
 /**
- * How many agents match, by state, configuration state and flow. Each of the three is counted without the filter's own term
+ * How many agents match, by state, configuration, flow and version. Each is counted without the filter's own term
  * for it, so that the other values stay visible.
  */
 export const agentCountsQuery = (filter = '') =>
   queryOptions({
     queryKey: ['agents', 'counts', filter],
     queryFn: ({ signal }) => {
-      const query = { filter: filter || undefined, by: 'state,config,flow', facets: true }
+      const query = { filter: filter || undefined, by: 'state,config_state,flow,agent_version', facets: true }
       return unwrap(api.GET('/api/v1/agents/counts', { params: { query }, signal }))
     },
     placeholderData: keepPreviousData,
@@ -23,7 +23,7 @@ export const memberCountsQuery = (group: string) =>
   queryOptions({
     queryKey: ['agents', 'counts', { group }],
     queryFn: ({ signal }) => {
-      const query = { filter: printFilter([is('group', group)]), by: 'state,config,agent_version' }
+      const query = { filter: printFilter([is('group', group)]), by: 'state,config,config_state,agent_version' }
       return unwrap(api.GET('/api/v1/agents/counts', { params: { query }, signal }))
     },
     ...BY_EVENTS,
@@ -40,11 +40,13 @@ export const matchingMembersQuery = (group: string, selector: string) =>
     ...BY_EVENTS,
   })
 
-/** All agents by the version of their software. */
-export const versionCountsQuery = queryOptions({
-  queryKey: ['agents', 'counts', { by: 'agent_version' }],
-  queryFn: ({ signal }) =>
-    unwrap(api.GET('/api/v1/agents/counts', { params: { query: { by: 'agent_version' } }, signal })),
+/** The numbers of disconnected agents in the groups that have the most. */
+export const disconnectedQuery = queryOptions({
+  queryKey: ['agents', 'counts', 'disconnected'],
+  queryFn: async ({ signal }) => {
+    const query = { filter: 'state=disconnected', by: 'group' }
+    return (await unwrap(api.GET('/api/v1/agents/counts', { params: { query }, signal }))).by.group ?? {}
+  },
   ...BY_EVENTS,
 })
 

@@ -13,7 +13,7 @@ const awaitsReports = ({ agents, silent }: FleetFlow) =>
   agents.reporting === 0 && silent.some(({ cause }) => cause === 'starting')
 
 /** The flow of the agents that match a filter. With `since`, the rates are means. */
-export const flowQuery = (query: { filter?: string; since?: string } = {}) =>
+export const flowQuery = (query: { filter?: string; since?: string; until?: string } = {}) =>
   queryOptions({
     queryKey: ['flow', 'fleet', query],
     queryFn: ({ signal }) => unwrap(api.GET('/api/v1/flow', { params: { query }, signal })),

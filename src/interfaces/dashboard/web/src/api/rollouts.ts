@@ -66,6 +66,7 @@ export const startRollout = (rollout: NewRollout): Change<Rollout | RolloutPrevi
 
 export const rollBack = (id: string): Change => ({
   key: ['rollback', id],
+  lacksComment: true,
   send: ({ dry_run }) =>
     unwrapWrite(api.POST('/api/v1/rollouts/{id}/rollback', { params: { path: { id }, query: { dry_run } } })),
 })

@@ -1,4 +1,4 @@
-import { Checkbox, Textarea, TextInput } from '@mantine/core'
+import { Checkbox, TextInput } from '@mantine/core'
 import type { ApprovalOptions } from '~/api/changes'
 import type { Effect } from '~/api/types'
 import { sentence } from '~/domain/format'
@@ -14,33 +14,18 @@ interface Props {
   onChange: (options: ApprovalOptions) => void
 }
 
-/** Says that a change needs approval, and asks for its reason. An administrator can skip the approval. */
-export function ApprovalFields({ effect, options, onChange }: Props) {
+/** Lets an administrator skip the approval that a change needs. */
+export function SkipApproval({ effect, options, onChange }: Props) {
   const isAdmin = useIsAtLeast('admin')
-  if (!effect?.approval?.length) return null
+  if (!effect?.approval?.length || !isAdmin) return null
   const skips = options.emergency !== undefined
   return (
     <>
-      <Note tone="busy" title="A second person has to approve this change">
-        {effect.approval.map(({ text }) => sentence(text)).join(' ')}
-      </Note>
-      {!skips && (
-        <Textarea
-          label="Reason for the change"
-          description="The approver reads it beside the effect."
-          rows={2}
-          maxLength={COMMENT_MAX}
-          value={options.comment ?? ''}
-          onChange={(event) => onChange({ comment: event.currentTarget.value })}
-        />
-      )}
-      {isAdmin && (
-        <Checkbox
-          label="Skip the approval in an emergency"
-          checked={skips}
-          onChange={(event) => onChange({ ...options, emergency: event.currentTarget.checked ? '' : undefined })}
-        />
-      )}
+      <Checkbox
+        label="Skip the approval in an emergency"
+        checked={skips}
+        onChange={(event) => onChange({ ...options, emergency: event.currentTarget.checked ? '' : undefined })}
+      />
       {skips && (
         <TextInput
           label="Reason for skipping it"
@@ -52,3 +37,21 @@ export function ApprovalFields({ effect, options, onChange }: Props) {
     </>
   )
 }
+
+/** Says why a change needs approval, if it does. */
+export const ApprovalNote = ({ effect }: { effect?: Effect }) =>
+  Boolean(effect?.approval?.length) && (
+    <Note tone="busy" title="A second person has to approve this change">
+      {effect?.approval?.map(({ text }) => sentence(text)).join(' ')}
+    </Note>
+  )
+
+export const CommentField = ({ effect, options, onChange }: Props) => (
+  <TextInput
+    aria-label="Comment"
+    placeholder={`Why? Your comment appears in the timeline${effect?.approval?.length ? ', and the approver reads it' : ''}.`}
+    maxLength={COMMENT_MAX}
+    value={options.comment ?? ''}
+    onChange={(event) => onChange({ ...options, comment: event.currentTarget.value })}
+  />
+)

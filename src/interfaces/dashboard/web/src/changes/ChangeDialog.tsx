@@ -1,30 +1,34 @@
 import { Button } from '@mantine/core'
-import { useState, type FormEvent, type ReactNode } from 'react'
+import { IconChevronRight } from '@tabler/icons-react'
+import { useEffect, useRef, useState, type FormEvent, type ReactNode } from 'react'
 import type { Change, ChangeOptions } from '~/api/changes'
 import type { ApiError } from '~/api/client'
 import { useRefresh } from '~/api/refresh'
-import type { Effect, ExpectedDrop } from '~/api/types'
+import type { Effect, ExpectedDrop, VersionFailure } from '~/api/types'
 import { exposedBy } from '~/domain/effect'
+import { FailureNote } from '~/parts/Failures'
 import { ActionButton } from '~/ui/ActionButton'
 import { ConfirmNumber, isConfirmed } from '~/ui/ConfirmNumber'
 import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 import { Note } from '~/ui/Note'
+import { ApprovalNote } from './ApprovalFields'
 import { EffectView } from './EffectView'
 import { ExpectedDropFields } from './ExpectedDropFields'
-import { PlanOptions } from './PlanOptions'
+import { optionsText, PlanOptions } from './PlanOptions'
 import { useChange } from './use-change'
 import classes from './ChangeDialog.module.css'
 
 interface Props<T extends { effect?: Effect }> {
-  title: string
+  /** Names the target. A function receives the answer to the dry run. */
+  title: ReactNode | ((preview?: T) => ReactNode)
   /** The label of the button. A function receives the answer to the dry run. */
   verb: string | ((preview?: T) => string)
   /** The request, or a sentence that says what the form still needs. */
   change: Change<T> | string
-  /** A revert or a rollback follows no plan, and is possible even if the node cannot compute its effect in time. */
-  isWayBack?: boolean
+  /** Going back follows no plan, and is possible even if the node cannot compute its effect in time. */
+  goesBack?: boolean
   isDangerous?: boolean
   /** The id of the open rollout that the request may have to replace. */
   openRollout?: string | null
@@ -35,8 +39,10 @@ interface Props<T extends { effect?: Effect }> {
   size?: number
   /** The fields. A function receives the answer to the dry run, or the reason why the node refused it. */
   children?: ReactNode | ((dryRun: { preview?: T; problem?: ApiError }) => ReactNode)
-  /** A control to the left of the buttons. */
-  aside?: ReactNode
+  /** Further fields, which are folded under *Options*. */
+  options?: (preview?: T) => ReactNode
+  /** The failures of the version, for as long as no dry run names any. */
+  failures?: VersionFailure[]
   /** Runs after the change was made, but not after a request for approval. */
   onDone?: (answer: T | undefined) => unknown
   onClose: () => void
@@ -70,51 +76,99 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
     lacks ??
     sending.lacks ??
     (isChecking ? 'The effect is being computed.' : undefined) ??
-    (preview || (props.isWayBack && problem?.isTemporary) ? undefined : 'The change was not accepted.') ??
+    (preview || (props.goesBack && problem?.isTemporary) ? undefined : 'The change was not accepted.') ??
     (isConfirmed(typed, exposed) ? undefined : 'Type the number of agents.')
   const submit = (event: FormEvent) => {
     event.preventDefault()
     if (!disabledReason && !mutation.isPending) send()
   }
+  const failures = effect?.failures ?? props.failures
+  const hasFailed = Boolean(failures?.length) && !props.goesBack
+  const label = typeof verb === 'string' ? verb : verb(preview)
   return (
-    <Dialog onClose={onClose} title={title} size={props.size ?? 560}>
+    <Dialog onClose={onClose} title={typeof title === 'function' ? title(preview) : title} size={props.size ?? 680}>
       <form className={dialog.dialog} onSubmit={submit}>
         {typeof children === 'function' ? children({ preview, problem }) : children}
         {problem && <Refusal problem={problem} onAllowMissing={() => allowMissingFor(key)} onRetry={checkAgain} />}
+        <FailureNote failures={failures} />
+        <ApprovalNote effect={effect} />
         {!problem && <Preview effect={effect} isChecking={isChecking} lacks={lacks} />}
-        {!props.isWayBack && (
-          <PlanOptions effect={effect} blockedBy={blockedBy} options={options} onChange={setOptions} />
-        )}
-        {props.hasDataGate && (Boolean(effect?.starts.length) || options.expected_drop || props.expectedDrop) && (
-          <ExpectedDropFields
-            value={options.expected_drop}
-            onChange={(expected_drop) => setOptions({ ...options, expected_drop })}
-          />
-        )}
-        {sending.fields}
+        {!request?.lacksComment && sending.commentField}
         <ConfirmNumber size={exposed} typed={typed} onType={setTyped} />
         {mutation.error && <Failure title="Nothing was changed" error={mutation.error} />}
-        <div className={dialog.buttons}>
-          {props.aside}
+        <Footer
+          isNeeded={Boolean(blockedBy || props.expectedDrop)}
+          chosen={optionsText(effect, all, sending.isRequest)}
+          options={
+            <>
+              {props.options?.(preview)}
+              {!props.goesBack && (
+                <PlanOptions effect={effect} blockedBy={blockedBy} options={options} onChange={setOptions} />
+              )}
+              {props.hasDataGate && (Boolean(effect?.starts.length) || options.expected_drop || props.expectedDrop) && (
+                <ExpectedDropFields
+                  value={options.expected_drop}
+                  onChange={(expected_drop) => setOptions({ ...options, expected_drop })}
+                />
+              )}
+              {sending.skipFields}
+            </>
+          }
+        >
           <Button onClick={onClose}>Cancel</Button>
           <ActionButton
             type="submit"
             variant="filled"
-            color={props.isDangerous ? 'danger' : undefined}
+            color={props.isDangerous || hasFailed ? 'danger' : undefined}
             why={disabledReason}
             loading={mutation.isPending}
           >
-            {sending.verbOr(typeof verb === 'string' ? verb : verb(preview))}
+            {sending.verbOr(hasFailed ? `${label} anyway` : label)}
           </ActionButton>
-        </div>
+        </Footer>
       </form>
     </Dialog>
   )
 }
 
+interface FooterProps {
+  options: ReactNode
+  /** The options in words. */
+  chosen: string
+  /** Whether the change cannot go on without an option. */
+  isNeeded: boolean
+  /** The buttons. */
+  children: ReactNode
+}
+
+/** The folded options, and the buttons. The button that unfolds them appears only if there are some. */
+function Footer({ options, chosen, isNeeded, children }: FooterProps) {
+  const [isOpen, setOpen] = useState(false)
+  const fields = useRef<HTMLDivElement>(null)
+  useEffect(() => setOpen((before) => before || isNeeded), [isNeeded])
+  useEffect(() => void (isOpen && fields.current?.scrollIntoView({ block: 'nearest' })), [isOpen])
+  return (
+    <>
+      <div ref={fields} className={classes.options} hidden={!isOpen}>
+        {options}
+      </div>
+      <div className={dialog.buttons}>
+        <p className={classes.chosen}>
+          <button type="button" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
+            <IconChevronRight size={14} aria-hidden />
+            Options
+          </button>
+          <span className="quiet">{chosen}</span>
+        </p>
+        {children}
+      </div>
+    </>
+  )
+}
+
 const Preview = ({ effect, isChecking, lacks }: { effect?: Effect; isChecking: boolean; lacks?: string }) => (
-  <div className={classes.preview} aria-live="polite" aria-busy={isChecking}>
-    {effect ? <EffectView effect={effect} /> : (lacks ?? 'Computing the effect…')}
+  <div className={classes.preview} aria-busy={isChecking}>
+    {effect ? <EffectView effect={effect} /> : <p role="status">{lacks ?? 'Computing the effect…'}</p>}
   </div>
 )
 

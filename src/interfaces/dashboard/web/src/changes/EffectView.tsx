@@ -6,22 +6,29 @@ import { Coded } from '~/ui/Coded'
 import { ToneIcon } from '~/ui/ToneIcon'
 import classes from './EffectView.module.css'
 
-/** The effect of a change in words, followed by the diff of each group. */
+/** The effect of a change in words, followed by its diff. Those of several groups are folded. */
 export const EffectView = ({ effect }: { effect: Effect }) => (
   <div className={classes.effect}>
-    <ul aria-label="Effect">
-      {effectLines(effect).map(({ tone, text }) => (
-        <li key={text}>
-          <ToneIcon tone={tone} size={14} />
-          <span>
-            <Coded text={text} />
-          </span>
-        </li>
-      ))}
-    </ul>
-    {effect.diffs.map((diff, index) => (
-      <GroupDiff key={index} {...diff} />
-    ))}
+    <div className={classes.lines}>
+      <span aria-hidden>Effect</span>
+      <ul aria-label="Effect" aria-live="polite">
+        {effectLines(effect).map(({ tone, text }) => (
+          <li key={text}>
+            <ToneIcon tone={tone} size={14} />
+            <span>
+              <Coded text={text} />
+            </span>
+          </li>
+        ))}
+      </ul>
+    </div>
+    {effect.diffs.map((diff, index) =>
+      effect.diffs.length === 1 ? (
+        <UnifiedDiff key={index} text={diff.text} place={diff.group} />
+      ) : (
+        <GroupDiff key={index} {...diff} />
+      ),
+    )}
   </div>
 )
 

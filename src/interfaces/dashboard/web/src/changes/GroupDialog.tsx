@@ -4,8 +4,8 @@ import { useRef, useState } from 'react'
 import { putGroup } from '~/api/groups'
 import type { Group, PutGroup } from '~/api/types'
 import { APPROVALS } from '~/domain/approval'
-import { TELEMETRY_COST } from '~/domain/flow'
-import { agents, capitalize } from '~/domain/format'
+import { FLOW_COST } from '~/domain/flow'
+import { agents, capitalize, exactDuration } from '~/domain/format'
 import { redactVariables, takenText } from '~/domain/group'
 import { parsePairs, printPairs } from '~/domain/pairs'
 import dialog from '~/ui/Dialog.module.css'
@@ -15,9 +15,12 @@ import { ChangeDialog } from './ChangeDialog'
 import { GroupTeamFields } from './GroupTeamFields'
 import classes from './GroupDialog.module.css'
 
+/** The default of a node. */
+const SILENCE_SECONDS = 300
+
 const wordsOf = (text: string) => text.split(/[\s,]+/).filter(Boolean)
 
-/** Creates a group, or changes its members, variables, approval and telemetry. */
+/** Creates a group, or changes its members, variables, approval and flow. */
 export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => void }) {
   // The request must fail if somebody else changes the group while the dialog is open.
   const [original] = useState(group)
@@ -32,6 +35,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
   const [telemetry, setTelemetry] = useState(original?.telemetry ?? 'on')
   const [addresses, setAddresses] = useState(original?.addresses.join(', ') ?? '')
   const [approval, setApproval] = useState(original?.approval ?? 'none')
+  const [silence, setSilence] = useState(original?.silence_seconds)
   const [team, setTeam] = useState(original?.team ?? '')
   const [teams, setTeams] = useState<string>()
   const navigate = useNavigate()
@@ -40,6 +44,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
     priority,
     telemetry,
     approval,
+    silence_seconds: silence === original?.silence_seconds ? undefined : silence,
     addresses: wordsOf(addresses),
     team: team || undefined,
     teams: team || teams === undefined ? undefined : wordsOf(teams),
@@ -122,13 +127,12 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
             onChange={(event) => setApproval(event.currentTarget.value as Group['approval'])}
           />
           <Checkbox
-            label="Telemetry: see its data, and stop rollouts that lose data"
-            description={
-              original?.telemetry === 'on' ? 'Turning this off restarts each collector once.' : TELEMETRY_COST
-            }
+            label="Flow: see its data, and stop rollouts that lose data"
+            description={original?.telemetry === 'on' ? 'Turning this off restarts each collector once.' : FLOW_COST}
             checked={telemetry === 'on'}
             onChange={(event) => setTelemetry(event.currentTarget.checked ? 'on' : 'off')}
           />
+          <SilenceField seconds={silence ?? SILENCE_SECONDS} onChange={setSilence} />
           {preview && <Membership group={preview} />}
         </>
       )}
@@ -146,4 +150,17 @@ const Membership = ({ group }: { group: Group }) => (
       <Note key={warning} tone="warn" title={capitalize(warning)} />
     ))}
   </>
+)
+
+const SilenceField = ({ seconds, onChange }: { seconds: number; onChange: (seconds: number) => void }) => (
+  <NativeSelect
+    label="Silence is an incident"
+    description="A steady source has stopped, or the group has lost all its agents."
+    data={[...new Set([60, SILENCE_SECONDS, 900, 3_600, 86_400, seconds, 0])].map((one) => ({
+      value: String(one),
+      label: one ? `After ${exactDuration(one)}` : 'Never',
+    }))}
+    value={seconds}
+    onChange={(event) => onChange(Number(event.currentTarget.value))}
+  />
 )

@@ -2,6 +2,8 @@ import { Checkbox, TextInput } from '@mantine/core'
 import type { ChangeOptions } from '~/api/changes'
 import type { Effect } from '~/api/types'
 import { isDelayed } from '~/domain/effect'
+import { capitalize } from '~/domain/format'
+import { PRESETS } from '~/domain/group'
 
 interface Props {
   effect?: Effect
@@ -20,7 +22,9 @@ export function PlanOptions({ effect, blockedBy, options, onChange }: Props) {
     <>
       {replaceable && (
         <Checkbox
-          label={`End rollout ${replaceable.replaceAll(',', ' and ')} together with its plan`}
+          label={
+            replaceable.includes(',') ? 'End the open rollouts and their plans' : 'End the open rollout and its plan'
+          }
           checked={options.replaces !== undefined}
           onChange={(event) =>
             onChange({ ...options, replaces: event.currentTarget.checked ? replaceable : undefined })
@@ -29,7 +33,7 @@ export function PlanOptions({ effect, blockedBy, options, onChange }: Props) {
       )}
       {(isUrgent || (effect && isDelayed(effect))) && (
         <Checkbox
-          label="This is an emergency: skip the plan and start now"
+          label="Skip the plan in an emergency"
           description="The change follows slow start, and its gates still apply."
           checked={isUrgent}
           onChange={(event) => onChange({ ...options, now: event.currentTarget.checked ? '' : undefined })}
@@ -45,4 +49,24 @@ export function PlanOptions({ effect, blockedBy, options, onChange }: Props) {
       )}
     </>
   )
+}
+
+/** Names the options of a change in one line, which stands in for their folded fields. */
+export function optionsText(effect: Effect | undefined, options: ChangeOptions, isRequest: boolean) {
+  if (!effect) return ''
+  const plans = effect.starts.map(({ plan, plan_of }) =>
+    plan_of
+      ? 'the plan of the open rollout'
+      : plan === 'staged'
+        ? 'in stages'
+        : (PRESETS[plan]?.label.toLowerCase() ?? plan),
+  )
+  const approval = isRequest ? 'needs approval' : effect.approval?.length ? 'skips the approval' : 'no approval needed'
+  const words = [
+    ...new Set(plans),
+    options.now !== undefined && 'skips the plan',
+    options.expected_drop && 'drops data',
+    approval,
+  ]
+  return capitalize(words.filter(Boolean).join(', '))
 }

@@ -1,6 +1,7 @@
 import { NativeSelect } from '@mantine/core'
 import { useQuery } from '@tanstack/react-query'
 import { configurationQuery, configurationsQuery } from '~/api/configurations'
+import { versionLabel } from '~/parts/Failures'
 import { selectOf } from '~/ui/select'
 
 /** A version as the fields hold it. An empty text means that nothing is chosen. */
@@ -18,9 +19,17 @@ interface Props extends VersionChoice {
 /** Chooses a configuration and one of its versions. */
 export function VersionFields({ configuration, version, noVersion, onChange }: Props) {
   const { data, error } = useQuery(configurationsQuery())
-  const saved = useQuery({ ...configurationQuery(configuration), enabled: configuration !== '' }).data?.versions
+  const stored = useQuery({ ...configurationQuery(configuration), enabled: configuration !== '' }).data
   const names = data?.map(({ name }) => name)
-  const numbers = saved?.map((one) => String(one.version))
+  const select = selectOf(
+    version,
+    noVersion,
+    stored?.versions.map((one) => String(one.version)),
+  )
+  const labelled = select.data.map(({ value, label }) => ({
+    value,
+    label: versionLabel(label, stored?.failures, Number(value)),
+  }))
   return (
     <>
       <NativeSelect
@@ -31,7 +40,8 @@ export function VersionFields({ configuration, version, noVersion, onChange }: P
       />
       <NativeSelect
         label="Version"
-        {...selectOf(version, noVersion, numbers)}
+        {...select}
+        data={labelled}
         onChange={(event) => onChange({ configuration, version: event.currentTarget.value })}
       />
     </>

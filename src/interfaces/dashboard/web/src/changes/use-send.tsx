@@ -5,7 +5,7 @@ import { useState } from 'react'
 import { changeRequestQuery } from '~/api/change-requests'
 import { isChangeRequest, type ApprovalOptions, type Change, type ChangeOptions } from '~/api/changes'
 import type { Effect } from '~/api/types'
-import { ApprovalFields } from './ApprovalFields'
+import { CommentField, SkipApproval } from './ApprovalFields'
 
 /**
  * `effect` is that of the dry run. `onMade` runs only if the change was made. If the node answers with a change request,
@@ -22,14 +22,14 @@ export function useSend<T extends { effect?: Effect }>(
   const needsApproval = Boolean(effect?.approval?.length)
   const emergency = needsApproval ? chosen.emergency?.trim() : undefined
   const isRequest = needsApproval && emergency === undefined
-  const approval = isRequest ? { comment: chosen.comment?.trim() || undefined } : { emergency }
+  const approval = { comment: chosen.comment?.trim() || undefined, emergency }
   const mutation = useMutation({
     mutationFn: ({ change, options }: { change: Change<T>; options: ChangeOptions }) =>
       change.send({ ...options, ...approval }),
     onSuccess: (answer) => {
       if (!isChangeRequest(answer)) return onMade(answer)
       client.setQueryData(changeRequestQuery(answer.id).queryKey, answer)
-      return navigate({ to: '/change-requests/$id', params: { id: answer.id } })
+      return navigate({ to: '/rollouts/requests/$id', params: { id: answer.id } })
     },
     onError,
   })
@@ -41,6 +41,7 @@ export function useSend<T extends { effect?: Effect }>(
     verbOr: (verb: string) => (isRequest ? 'Request approval' : verb),
     /** A sentence that says what the fields still need. */
     lacks: emergency === '' ? 'Give a reason for skipping the approval.' : undefined,
-    fields: <ApprovalFields effect={effect} options={chosen} onChange={choose} />,
+    commentField: <CommentField effect={effect} options={chosen} onChange={choose} />,
+    skipFields: <SkipApproval effect={effect} options={chosen} onChange={choose} />,
   }
 }

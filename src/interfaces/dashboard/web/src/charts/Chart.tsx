@@ -1,4 +1,6 @@
+import { useNavigate } from '@tanstack/react-router'
 import { lazy, Suspense, type KeyboardEvent, type ReactNode } from 'react'
+import { SCOPE } from '~/api/scope'
 import { clock } from '~/domain/figures'
 import { setCursor, useCursor } from './cursor'
 import type { Marker } from './markers'
@@ -6,6 +8,9 @@ import { untilNow, type Values } from './series'
 import classes from './Chart.module.css'
 
 const Plot = lazy(() => import('./Plot'))
+
+/** A click shows the events of this time before and after it. */
+const AROUND_SECONDS = 600
 
 export type Look = 'main' | 'reference' | 'lost' | 'plain'
 
@@ -32,6 +37,8 @@ export interface PlotProps {
 }
 
 interface Props extends PlotProps {
+  /** The group whose timeline a click opens. */
+  group?: string
   title: string
   aside?: ReactNode
   /** Replaces the plot while there are too few points for a line. */
@@ -43,17 +50,25 @@ interface Props extends PlotProps {
 /** A sample of a line, for a legend. */
 export const LineKey = ({ look }: { look: Look }) => <i className={classes.key} data-look={look} />
 
-/** Lines over time. The figures above them are text, and follow the cursor. */
-export function Chart({ title, aside, fallback, isMinor, ...plot }: Props) {
+/** Lines over time. The figures above them are text, and follow the cursor. A click opens the timeline. */
+export function Chart({ title, aside, fallback, isMinor, group, ...plot }: Props) {
   const { times, lines, format, height } = plot
   const cursor = useCursor()
   const index = cursor === undefined ? -1 : times.indexOf(cursor)
   const time = times.length ? clock(untilNow(times, Date.now()).at(index)! * 1_000) : ''
   const figureOf = ({ values, figure }: Line) =>
     (index >= 0 ? values[index] : figure === undefined ? values.at(-1) : figure) ?? null
+  const navigate = useNavigate()
+  // The timeline does not leave its cluster.
+  const openTimeline = (at: number) => {
+    const reach = Math.max(AROUND_SECONDS, times[1]! - times[0]!)
+    const [since, until] = [at - reach, at + reach].map((seconds) => new Date(seconds * 1_000).toISOString())
+    if (!SCOPE) void navigate({ to: '/timeline', search: { group, since, until } })
+  }
   const onKeyDown = (event: KeyboardEvent) => {
     const step = { ArrowLeft: -1, ArrowRight: 1 }[event.key]
     if (event.key === 'Escape') setCursor(undefined)
+    if (event.key === 'Enter') openTimeline(times.at(index)!)
     if (!step || event.altKey) return
     event.preventDefault()
     setCursor(index < 0 ? times.at(-1) : (times[index + step] ?? cursor))
@@ -96,7 +111,7 @@ export function Chart({ title, aside, fallback, isMinor, ...plot }: Props) {
           onBlur={() => setCursor(undefined)}
         >
           <Suspense fallback={<div aria-busy="true" />}>
-            <Plot {...plot} cursor={times[index]} />
+            <Plot {...plot} cursor={times[index]} onPick={openTimeline} />
           </Suspense>
         </div>
       ) : (

@@ -1,10 +1,11 @@
 /** Draws a chart with uPlot, which is loaded with the first chart. */
 import { useComputedColorScheme } from '@mantine/core'
-import { useElementSize, useMergedRef } from '@mantine/hooks'
+import { useCallbackRef, useElementSize, useMergedRef } from '@mantine/hooks'
 import { useEffect, useRef } from 'react'
 import uPlot from 'uplot'
 import 'uplot/dist/uPlot.min.css'
 import { clock } from '~/domain/figures'
+import { dayOf } from '~/domain/format'
 import type { Look, PlotProps } from './Chart'
 import { setCursor } from './cursor'
 import { labelsOf, markersWithin } from './markers'
@@ -70,10 +71,7 @@ function optionsOf(props: PlotProps, width: number): uPlot.Options {
   const ticks = ticksOf(most, base)
   const labels = ticks.map((tick) => (tick ? format(tick) : '0'))
   const span = times.at(-1)! - times[0]!
-  const timeLabel = (time: number) =>
-    span > 2 * DAY_SECONDS
-      ? new Date(time * 1_000).toLocaleDateString('en-GB', { day: 'numeric', month: 'short' })
-      : clock(time * 1_000)
+  const timeLabel = (time: number) => (span > 2 * DAY_SECONDS ? dayOf(time * 1_000) : clock(time * 1_000))
   const steps =
     span > 2 * DAY_SECONDS
       ? [1, 2, 7].map((days) => days * DAY_SECONDS)
@@ -120,7 +118,12 @@ function optionsOf(props: PlotProps, width: number): uPlot.Options {
 const columnsOf = ({ lines }: PlotProps) =>
   lines.map(({ look, values }) => (look === 'lost' ? values.map((value) => value || null) : values))
 
-export default function Plot({ cursor, ...given }: PlotProps & { cursor?: number }) {
+export default function Plot({
+  cursor,
+  onPick,
+  ...given
+}: PlotProps & { cursor?: number; onPick: (time: number) => void }) {
+  const pick = useCallbackRef(onPick)
   // The area of a loss must not cover a line.
   const lines = given.lines.toSorted((a, b) => Number(b.look === 'lost') - Number(a.look === 'lost'))
   const props = { ...given, lines }
@@ -137,6 +140,7 @@ export default function Plot({ cursor, ...given }: PlotProps & { cursor?: number
       const drawn = new uPlot(optionsOf(props, width), data, frame.current!)
       drawn.over.addEventListener('pointermove', ({ offsetX }) => setCursor(props.times[drawn.posToIdx(offsetX)]))
       drawn.over.addEventListener('pointerleave', () => setCursor(undefined))
+      drawn.over.addEventListener('click', ({ offsetX }) => pick(props.times[drawn.posToIdx(offsetX)]!))
       plot.current?.destroy()
       plot.current = drawn
     })

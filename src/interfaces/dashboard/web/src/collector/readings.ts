@@ -28,7 +28,7 @@ function exporterReading(exporter: ExporterFlow, isOld: boolean): Reading['expor
   return {
     ...exporter,
     tone,
-    text: problem + (unconfirmed ? `${rate(unconfirmed)} unconfirmed` : `${rate(sent)} sent`),
+    text: problem + (unconfirmed ? `${rate(unconfirmed)} not judged` : `${rate(sent)} sent`),
   }
 }
 

@@ -14,7 +14,7 @@ interface Props {
   onClose: () => void
 }
 
-/** The progress of a dispatch. It counts only agents that have confirmed. */
+/** The progress of a restart or a push. It counts only agents that have confirmed. */
 export function Progress({ action, id, size, onClose }: Props) {
   const { data, error } = useQuery(dispatchQuery(id))
   const { succeeded = 0, failed = 0, expired = 0, cancelled = 0 } = data?.counts ?? {}
@@ -26,7 +26,7 @@ export function Progress({ action, id, size, onClose }: Props) {
         size="l"
         whole={size}
         shares={[
-          { label: 'Confirmed', tone: 'ok', count: succeeded },
+          { label: 'Done', tone: 'ok', count: succeeded },
           { label: 'Failed', tone: 'bad', count: lost },
         ]}
       />

@@ -3,13 +3,17 @@ import { configStatus, errorSummary } from './agent-state'
 
 const edge = (version: number) => ({ name: 'edge', version })
 
-it('names the version that an agent does not get, instead of blaming the one that it runs', () => {
-  const desired = edge(3)
-  expect(configStatus({ why: 'quarantined', desired, withheld: edge(4) }).label).toBe('Update to 4 blocked')
-  expect(configStatus({ why: 'waiting', desired: null, withheld: edge(4) }).label).toBe('Update to edge@4 waiting')
-  expect(configStatus({ why: 'failed', desired, withheld: edge(3) }).label).toBe('Update failed')
-  expect(configStatus({ why: 'failed', desired, withheld: null }).label).toBe('Failed')
-  expect(configStatus({ why: 'quarantined', desired: null, withheld: null }).label).toBe('Stranded')
+it('shows the state of a configuration, and then its reason', () => {
+  expect(configStatus({ state: 'up_to_date', why: 'current', withheld: null }).label).toBe('Up to date')
+  expect(configStatus({ state: 'up_to_date', why: 'unknown', withheld: null }).label).toBe('Up to date: cannot confirm')
+  expect(configStatus({ state: 'failed', why: 'waiting', withheld: edge(4) }).label).toBe(
+    'Failed: keeps withdrawn files',
+  )
+})
+
+it('derives the state for a node that sends none', () => {
+  expect(configStatus({ why: 'quarantined', withheld: edge(4) }).label).toBe('Blocked: by a gate')
+  expect(configStatus({ why: 'quarantined', withheld: null }).label).toBe('Failed: stranded')
 })
 
 describe('the summary of an error', () => {

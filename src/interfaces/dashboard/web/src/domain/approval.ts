@@ -18,7 +18,7 @@ export const APPROVALS: Record<Group['approval'], { label: string; description: 
   },
   always: {
     label: 'Every change needs approval',
-    description: 'A second person approves every change, except a pause and going back one release.',
+    description: 'A second person approves every change, except a pause and going back one revision.',
   },
 }
 
@@ -26,7 +26,7 @@ type RequestView = Omit<StateView, 'about'>
 
 export const REQUEST_STATES: Record<ChangeRequest['state'], RequestView> = {
   open: { label: 'Waits for approval', tone: 'busy', icon: IconGitPullRequest },
-  applied: { label: 'Applied', tone: 'ok', icon: IconCircleCheckFilled },
+  applied: { label: 'Approved', tone: 'ok', icon: IconCircleCheckFilled },
   rejected: { label: 'Rejected', tone: 'bad', icon: IconCircleXFilled },
   withdrawn: { label: 'Withdrawn', tone: 'off', icon: IconArrowBackUp },
   outdated: { label: 'Outdated', tone: 'warn', icon: IconRefreshAlert },

@@ -30,6 +30,8 @@ export function effectLines({ sentences, notes = [], starts, changed, offline, u
   const lines = sentences
     // The first line stands out, and must not reassure while other agents are affected.
     ?.filter(({ kind }) => kind !== 'unchanged' || !affected)
+    // A banner shows these.
+    .filter(({ kind }) => kind !== 'failed_elsewhere')
     .map(({ kind, text }) => ({
       tone: TONES[kind] ?? 'warn',
       text: ABOUT_GROUP.includes(kind) ? `${inLocalTime(text)}.` : sentence(text),

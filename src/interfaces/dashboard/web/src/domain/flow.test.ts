@@ -16,7 +16,7 @@ it('reports an exporter that still retries, although nothing has failed', () => 
 
 it('calls unconfirmed items neither delivered nor lost', () => {
   const flow = fleet({}, rates({ accepted: 100, unconfirmed: 100 }))
-  expect(flowText(flow, [])).toBe('The delivery of log records cannot be judged.')
+  expect(flowText(flow, [])).toBe('Whether log records arrive cannot be judged.')
   expect([signalTone(flow, [], 'logs'), balanceOf(flow.signals.logs).undelivered]).toEqual(['off', 0])
 })
 
@@ -54,8 +54,8 @@ it('does not say that a signal arrives while the data gate blames a rollout for 
     const held = [paused(evidence(verdict))]
     return [signalTone(flow, held, 'logs'), flowText(flow, held)]
   }
-  expect(view('losing')).toEqual(['bad', 'The rollout of edge@2 to dev loses log records.'])
-  expect(view('suspect')).toEqual(['warn', 'The rollout of edge@2 to dev may lose log records.'])
+  expect(view('losing')).toEqual(['bad', 'The rollout of dev edge@2 loses log records.'])
+  expect(view('suspect')).toEqual(['warn', 'The rollout of dev edge@2 may lose log records.'])
   expect(view('backend')).toEqual(['ok', 'Logs arrive.'])
 })
 

@@ -10,15 +10,15 @@ import type { FleetFlow, FlowAgents, FlowState, Rates, Signal } from '~/api/type
 import type { StateView } from './agent-state'
 import { blamedFor, verdictView, type HeldRollout } from './data-gate'
 import { ratio, share, sum } from './figures'
-import { agents, capitalize, count, listed, versionName } from './format'
+import { agents, capitalize, count, listed, revisionName } from './format'
 import type { Tone } from './tones'
 
 export const SIGNALS: Signal[] = ['traces', 'metrics', 'logs']
 
 export const ITEMS: Record<Signal, string> = { traces: 'spans', metrics: 'metric points', logs: 'log records' }
 
-/** The side effects of switching telemetry on. */
-export const TELEMETRY_COST =
+/** The side effects of switching flow on. */
+export const FLOW_COST =
   'Turning this on restarts each collector once and closes its port 8888. It follows the plan of the group.'
 
 /** A queue is worth a warning from this fill level. */
@@ -42,7 +42,7 @@ export const FLOW_STATES = {
     label: 'Cannot be judged',
     tone: 'off',
     icon: IconHelpCircle,
-    about: 'An exporter counts items as sent without confirming their delivery.',
+    about: 'An exporter counts items as sent without knowing whether they arrive.',
   },
   idle: { label: 'Idle', tone: 'off', icon: IconZzz, about: 'Reports its metrics, but receives no data.' },
   no_telemetry: {
@@ -94,7 +94,7 @@ export function lossClause(flow: FleetFlow, held: HeldRollout[], signal: Signal)
   if (!losesAnywhere(flow, signal)) {
     const blamed = blamedFor(held, signal)
     const verb = blamed?.data.verdict === 'losing' ? 'loses' : 'may lose'
-    return blamed && `the rollout of ${versionName(blamed.to)} to ${blamed.group} ${verb} ${items}`
+    return blamed && `the rollout of ${blamed.group} ${revisionName(blamed.to)} ${verb} ${items}`
   }
   if (!rates.sent && !rates.unconfirmed) return `no ${items} arrive`
   const lost = ratio(rates.failed, Math.max(rates.accepted, rates.sent + rates.failed))
@@ -109,7 +109,7 @@ function problemOf(flow: FleetFlow, held: HeldRollout[], signal: Signal) {
     edge && `${sent ? ',' : '; they stop'} ${others.length ? 'mostly ' : ''}between ${edge.from} and ${edge.to}`
   if (clause) return `${capitalize(clause)}${place ?? ''}.`
   if (refused > 0) return `Some ${ITEMS[signal]} are refused.`
-  if (unconfirmed > 0) return `The delivery of ${sent ? 'some ' : ''}${ITEMS[signal]} cannot be judged.`
+  if (unconfirmed > 0) return `Whether ${sent ? 'some ' : ''}${ITEMS[signal]} arrive cannot be judged.`
   return !sent && filtered > 0 && !balanceOf(flow.signals[signal]).undelivered
     ? `All ${ITEMS[signal]} are filtered.`
     : undefined

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest'
-import { progressText, sharesOf, stageSizes } from './rollout'
+import { progressText, rolloutName, sharesOf, stageSizes } from './rollout'
 
 it('counts unhealthy agents as failed, in the text and in the bar', () => {
   const counts = { agents: 24, confirmed: 20, failed: 1, unhealthy: 2, silent: 0 }
-  expect(progressText(counts)).toBe('20 of 24 agents confirmed, 3 failed (2 unhealthy)')
+  expect(progressText(counts)).toBe('20 of 24 agents up to date, 3 failed (2 unhealthy)')
   expect(sharesOf({ counts, state: 'running' }).map(({ count }) => count)).toEqual([20, 3, 0, 1])
 })
 
@@ -17,4 +17,11 @@ it('estimates the sizes of stages as far as the matches of their selectors are k
 it('takes the agents that lose data out of the confirmed ones', () => {
   const counts = { agents: 8, confirmed: 3, failed: 0, unhealthy: 0, silent: 0 }
   expect(sharesOf({ counts, state: 'paused' }, 2).map(({ count }) => count)).toEqual([1, 2, 0, 0, 5])
+})
+
+it('names a rollout by its revision, or by its version if that has no number', () => {
+  const to = { name: 'edge', version: 1, parts: ['cut@1'], hash: '' }
+  const numbered = { ...to, revision_number: 7, revision_summary: 'added part cut' }
+  expect(rolloutName({ group: 'prod', to: numbered, renewed_secrets: ['key'] })).toBe('prod revision 7: added part cut')
+  expect(rolloutName({ group: 'prod', to, renewed_secrets: ['key'] })).toBe('prod edge@1+cut@1 with a new value of key')
 })

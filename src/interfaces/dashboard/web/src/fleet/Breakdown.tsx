@@ -3,7 +3,6 @@ import type { ReactNode } from 'react'
 import type { StateView } from '~/domain/agent-state'
 import { count } from '~/domain/format'
 import { is, printFilter, type Term } from '~/filter/terms'
-import { FleetBar } from '~/ui/FleetBar'
 import { Status } from '~/ui/Status'
 import classes from './Breakdown.module.css'
 
@@ -23,9 +22,9 @@ export function Breakdown({ title, filterKey, views, counts, within = [], aside 
     .map(([key, view]) => ({ key, ...view, count: counts[key] ?? 0 }))
     .filter((share) => share.count > 0)
   return (
-    <section className={classes.breakdown} aria-label={title}>
+    <div className={classes.breakdown}>
       <header>
-        <h2>{title}</h2>
+        <h3>{title}</h3>
         <ul>
           {shares.map((share) => (
             <li key={share.key}>
@@ -41,7 +40,6 @@ export function Breakdown({ title, filterKey, views, counts, within = [], aside 
         </ul>
         {aside && <div className={classes.aside}>{aside}</div>}
       </header>
-      <FleetBar size="l" shares={shares} />
-    </section>
+    </div>
   )
 }

@@ -4,7 +4,6 @@ import { rate } from '~/domain/figures'
 import { ratesTone } from '~/domain/flow'
 import table from '~/ui/Table.module.css'
 import { Toned } from '~/ui/Toned'
-import { RatesBar } from './RatesBar'
 import classes from './FlowTable.module.css'
 
 interface FlowRow {
@@ -16,11 +15,8 @@ interface FlowRow {
 }
 
 /** A rate of failed items, which stands out unless it is zero. */
-export const Failed = ({ value, children }: { value: number; children?: string }) => (
-  <span className={value ? classes.failed : 'quiet'}>
-    {rate(value)}
-    {children}
-  </span>
+export const Failed = ({ value }: { value: number }) => (
+  <span className={value ? classes.failed : 'quiet'}>{rate(value)}</span>
 )
 
 /** The outcomes of the data, with one row for each signal or group. */
@@ -31,7 +27,7 @@ export const FlowTable = ({ heading, rows, isOld }: { heading: string; rows: Flo
         <tr>
           <th>{heading}</th>
           <th className={table.number}>Accepted</th>
-          <th className={classes.bar}>Outcome</th>
+
           <th className={table.number}>Filtered</th>
           <th className={table.number}>Failed</th>
           <th className={table.number}>Sent</th>
@@ -56,9 +52,7 @@ export const FlowTable = ({ heading, rows, isOld }: { heading: string; rows: Flo
             <td className={table.number} data-label="accepted">
               {rate(rates.accepted)}
             </td>
-            <td className={classes.bar}>
-              <RatesBar rates={rates} />
-            </td>
+
             <td className={table.number} data-label="filtered">
               {rate(rates.filtered)}
             </td>
@@ -67,7 +61,7 @@ export const FlowTable = ({ heading, rows, isOld }: { heading: string; rows: Flo
             </td>
             <td className={table.number} data-label="sent">
               {rate(rates.sent)}
-              {rates.unconfirmed > 0 && <p className="quiet">{rate(rates.unconfirmed)} unconfirmed</p>}
+              {rates.unconfirmed > 0 && <p className="quiet">{rate(rates.unconfirmed)} not judged</p>}
             </td>
             <td className={classes.targets}>
               {edges.map(({ to }) => (

@@ -7,13 +7,14 @@ import { capitalize } from '~/domain/format'
 import { markersOf } from './markers'
 
 /** The accepted, sent and failed items of one signal over time. */
-export function RatesChart({ series, signal }: { series: FlowSeries; signal: Signal }) {
+export function RatesChart({ series, signal, group }: { series: FlowSeries; signal: Signal; group?: string }) {
   const times = timesOf(series)
   const of = (key: keyof Rates) => valuesOf(series, times, ({ signals }) => signals[signal][key])
   return (
     <Chart
       title={`${capitalize(ITEMS[signal])} per second`}
       height={180}
+      group={group}
       times={times}
       format={rate}
       markers={markersOf(series)}

@@ -1,14 +1,14 @@
-/** The changes of version that a chart marks. */
+/** The changes of revision that a chart marks. */
 import type { FlowSeries, VersionMarker } from '~/api/types'
 import type { Marker } from '~/charts/markers'
-import { versionName } from '~/domain/format'
+import { revisionName } from '~/domain/format'
 
-const changeOf = ({ from, to }: VersionMarker) =>
-  from?.name === to.name && from.version !== to.version ? `${versionName(from)} → ${to.version}` : versionName(to)!
+const changeOf = ({ group, from, to }: VersionMarker) =>
+  `${group} ${(from?.revision_number ?? 0) > (to.revision_number ?? Infinity) ? 'back to ' : ''}${revisionName(to)}`
 
 /**
  * Labels the markers that change the files of a group. A first assignment changes no version, and neither does a
- * rollout that only switches telemetry, or that continues the one before it.
+ * rollout that only switches flow, or that continues the one before it.
  */
 export function markersOf({ markers }: FlowSeries, isShort = false): Marker[] {
   const changes = markers.filter(({ from, to }) => from && from.hash !== to.hash)
@@ -16,5 +16,5 @@ export function markersOf({ markers }: FlowSeries, isShort = false): Marker[] {
     changes.slice(0, index).findLast((earlier) => earlier.group === group)?.to.hash === to.hash
   return changes
     .filter((marker, index) => !isRepeated(marker, index))
-    .map((marker) => ({ at: marker.at, label: isShort ? versionName(marker.to)! : changeOf(marker) }))
+    .map((marker) => ({ at: marker.at, label: isShort ? revisionName(marker.to) : changeOf(marker) }))
 }

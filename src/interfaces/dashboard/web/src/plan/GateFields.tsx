@@ -32,7 +32,7 @@ export const GateFields = ({ draft: { gates, requiresData, onGate }, errors, onC
       </p>
       <Checkbox
         label="Require evidence that data arrives"
-        description="Without telemetry or with too little traffic, a stage waits for an operator."
+        description="Without flow or with too little traffic, a stage waits for an operator."
         checked={requiresData}
         onChange={(event) => onChange({ requiresData: event.currentTarget.checked })}
       />
@@ -42,7 +42,7 @@ export const GateFields = ({ draft: { gates, requiresData, onGate }, errors, onC
         onChange={(next) => onChange({ onGate: next as typeof onGate })}
       >
         <div className={classes.choices}>
-          <Radio value="rollback" label="Roll back and quarantine" />
+          <Radio value="rollback" label="Roll back and block the revision" />
           <Radio value="pause" label="Pause" />
         </div>
       </Radio.Group>

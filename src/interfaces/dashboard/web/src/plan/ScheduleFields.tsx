@@ -13,11 +13,11 @@ const ZONES = (
 )
 
 export function ScheduleFields(props: FieldsProps) {
-  const { draft, errors, isStanding, onChange } = props
+  const { draft, errors, isOfGroup, onChange } = props
   return (
     <Section title="Schedule">
       <div className={classes.stack}>
-        {!isStanding && (
+        {!isOfGroup && (
           <Checkbox
             label="Start later"
             checked={draft.startAt !== null}

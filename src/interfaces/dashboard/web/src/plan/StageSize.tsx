@@ -8,7 +8,7 @@ import { Toned } from '~/ui/Toned'
 
 const COUNT_AFTER_MS = 300
 
-/** The size of a stage of a standing plan, which has no rollout that the node could preview. */
+/** The size of a stage of a group's plan, which has no rollout that the node could preview. */
 export function StageSize({ group, stages, index }: { group: Group; stages: NewStage[]; index: number }) {
   const selectors = stages.map(({ selector }) => selector ?? '')
   const text = JSON.stringify(selectors)

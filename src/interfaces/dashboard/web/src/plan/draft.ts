@@ -33,7 +33,7 @@ export interface FieldsProps {
   draft: PlanDraft
   errors: FieldErrors
   /** Whether this is the plan of a group, which has no start time. */
-  isStanding?: boolean
+  isOfGroup?: boolean
   onChange: (change: Partial<PlanDraft>) => void
 }
 

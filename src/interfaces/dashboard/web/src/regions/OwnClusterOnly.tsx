@@ -10,8 +10,8 @@ export const OwnClusterOnly = () => (
       title={`Open the dashboard of ${IS_ALL ? 'the cluster' : SCOPE} for this page`}
       action={<Button onClick={() => history.back()}>Go back</Button>}
     >
-      Clusters share their flow, agents, groups and rollouts. Configurations, nodes, activity and tokens stay where they
-      are.
+      Clusters share their flow, agents, groups and rollouts. Configurations, nodes, tokens and the timeline stay where
+      they are.
     </Empty>
   </Page>
 )

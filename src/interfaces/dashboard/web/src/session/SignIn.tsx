@@ -81,7 +81,7 @@ export default function SignIn({ problem, isFinished, onEnter }: Props) {
         </Button>
         <p className="quiet">
           On the machine of a node, <code>ampora dashboard</code> opens this page signed in. An administrator creates
-          tokens with <code>ampora tokens create</code> or under Settings.
+          tokens with <code>ampora admin tokens create</code> or under Admin.
         </p>
       </form>
     </main>

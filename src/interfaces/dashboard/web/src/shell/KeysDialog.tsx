@@ -9,6 +9,7 @@ const KEYS: [string[], string][] = [
   [['x'], 'Select the agent; with Shift and a click a whole range'],
   [['Backspace'], 'In an empty filter field: remove the last condition'],
   [['←', '↑', '↓', '→'], 'Move through the flow diagram, or along a chart'],
+  [['Enter'], 'In a chart: open the timeline at the cursor'],
   [['Esc', 'Tab'], 'Leave the editor; Tab alone indents'],
 ]
 

@@ -8,21 +8,28 @@ interface Props {
   label: string
   text: string
   placeholder?: string
+  /** Whether it stands in a row of controls. */
+  isInline?: boolean
 }
 
 /** A search field for the parameter `text` of the URL. */
-export function NameSearch({ label, text, placeholder = 'Find by name' }: Props) {
+export function NameSearch({ label, text, placeholder = 'Find by name', isInline }: Props) {
   const navigate = useNavigate()
   const input = useFieldOfUrl(text)
   const find = useDebouncedCallback(
-    (next: string) => void navigate({ to: '.', search: (old) => ({ ...old, text: next || undefined }), replace: true }),
+    (next: string) =>
+      void navigate({
+        to: '.',
+        search: (old) => ({ ...old, text: next || undefined }),
+        replace: true,
+        resetScroll: false,
+      }),
     150,
   )
   return (
     <TextInput
       ref={input}
-      maw={320}
-      mb={14}
+      {...(isInline ? { size: 'xs', w: 184 } : { maw: 320, mb: 14 })}
       aria-label={label}
       placeholder={placeholder}
       leftSection={<IconSearch size={15} />}

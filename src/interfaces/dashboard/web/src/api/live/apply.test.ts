@@ -40,5 +40,12 @@ it('refetches once for many events, and not while a request is pending', async (
   fetching.mockReturnValue(0)
   await vi.advanceTimersByTimeAsync(20_000)
   const keys = invalidate.mock.calls.map(([filters]) => filters?.queryKey?.join(' '))
-  expect(keys.toSorted()).toEqual(['activity', 'agents', 'configurations list', 'groups', 'secrets'])
+  expect(keys.toSorted()).toEqual([
+    'agents',
+    'configurations list',
+    'configurations one',
+    'groups',
+    'secrets',
+    'timeline',
+  ])
 })

@@ -7,23 +7,25 @@ import type { LiveEvent } from './protocol'
 
 /** The queries that an event invalidates, by the prefix of its kind. */
 const INVALIDATED_BY: Record<string, QueryKey[]> = {
-  configuration: [['configurations'], ['activity']],
-  group: [['groups'], ['agents'], ['configurations', 'list'], ['secrets'], ['activity']],
+  configuration: [['configurations'], ['timeline']],
+  group: [['groups'], ['agents'], ['configurations', 'list'], ['configurations', 'one'], ['secrets'], ['timeline']],
   watch: [['agents']],
   region: [SCOPE ? [] : ['regions']],
-  rollout: [['rollouts'], ['groups'], ['activity']],
-  change_request: [['change-requests'], ['summary'], ['activity']],
-  dispatch: [['dispatches'], ['activity']],
-  node: [['cluster'], ['activity']],
-  leader: [['cluster'], ['activity']],
-  summary: [['summary'], ['groups', 'list'], ['groups', 'one'], ['agents', 'counts'], ['agents', 'page']],
+  rollout: [['rollouts'], ['groups'], ['configurations', 'list'], ['configurations', 'one'], ['timeline']],
+  change_request: [['change-requests'], ['summary'], ['timeline']],
+  dispatch: [['dispatches'], ['timeline']],
+  node: [['cluster'], ['timeline']],
+  leader: [['cluster'], ['timeline']],
+  summary: [['summary'], ['timeline'], ['groups', 'list'], ['groups', 'one'], ['agents', 'counts'], ['agents', 'page']],
 }
 
 /** Queries that cost the node more, or that change all the time in a large fleet. */
 const SLOW_MS = 4_000
 const FAST_MS = 1_000
 const delayOf = ([topic, part]: QueryKey) =>
-  ['agents page', 'agents counts', 'groups list', 'groups one'].includes(`${topic} ${part}`) ? SLOW_MS : FAST_MS
+  topic === 'timeline' || ['agents page', 'agents counts', 'groups list', 'groups one'].includes(`${topic} ${part}`)
+    ? SLOW_MS
+    : FAST_MS
 
 interface Rows {
   items: AgentRow[]

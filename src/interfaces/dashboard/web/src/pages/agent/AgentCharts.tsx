@@ -9,10 +9,10 @@ import { timesOf, valuesOf } from '~/charts/series'
 import { hasReached, type HeldRollout } from '~/domain/data-gate'
 import { bytes, cores, share } from '~/domain/figures'
 import { gatedTone, ratesTone, worstSignal } from '~/domain/flow'
-import type { HistoryEvent } from '~/domain/history'
 import { markersOf } from '~/flow/markers'
 import { RatesChart } from '~/flow/RatesChart'
 import { SignalSwitch } from '~/flow/SignalSwitch'
+import { useCanOpenGroup } from '~/session/team'
 import { Section } from '~/ui/Section'
 import { withApplied } from './version-changes'
 import classes from './AgentCharts.module.css'
@@ -22,7 +22,7 @@ function useMarked({ instance_uid, group }: Agent, series: FlowSeries): FlowSeri
   const enabled = !SCOPE && group !== null
   const events = useQuery({ ...agentHistoryQuery(instance_uid, 'config_status'), enabled }).data?.items ?? []
   const rollouts = useInfiniteQuery({ ...rolloutsQuery({ group: group ?? '' }), enabled }).data ?? []
-  return { ...series, markers: withApplied(series.markers, events as HistoryEvent[], rollouts) }
+  return { ...series, markers: withApplied(series.markers, events, rollouts) }
 }
 
 export function AgentCharts({ agent, flow, held }: { agent: Agent; flow: AgentFlow; held: HeldRollout[] }) {
@@ -35,9 +35,12 @@ export function AgentCharts({ agent, flow, held }: { agent: Agent; flow: AgentFl
   }
   const [signal, setSignal] = useState(worstSignal(toneOf))
   const times = timesOf(series)
+  const canOpenGroup = useCanOpenGroup()
+  const group = canOpenGroup(agent.group) ? agent.group : undefined
   const small = (title: string, value: (point: FlowPoint) => number | null) => ({
     title,
     times,
+    group,
     height: 120,
     markers: markersOf(series, true),
     lines: [{ label: title, look: 'plain' as const, values: valuesOf(series, times, value) }],
@@ -46,7 +49,7 @@ export function AgentCharts({ agent, flow, held }: { agent: Agent; flow: AgentFl
     <div className={classes.charts}>
       <Section title="Last hour" aside={<SignalSwitch value={signal} toneOf={toneOf} onChange={setSignal} />}>
         <div className={classes.grid}>
-          <RatesChart series={series} signal={signal} />
+          <RatesChart series={series} signal={signal} group={group} />
           <Chart
             {...small(`Fullest queue for ${signal}`, (point) => point.signals[signal].queue_share)}
             format={share}

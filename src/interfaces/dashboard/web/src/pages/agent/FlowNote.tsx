@@ -4,12 +4,13 @@ import { agentFlowQuery } from '~/api/flow'
 import { rolloutQuery } from '~/api/rollouts'
 import { SCOPE } from '~/api/scope'
 import type { Agent, AgentFlow } from '~/api/types'
-import { isHeld, sentencesOf } from '~/domain/data-gate'
-import { versionName } from '~/domain/format'
+import { hasReached, sentencesOf } from '~/domain/data-gate'
+import { revisionName } from '~/domain/format'
+import { useHeldRollouts } from '~/flow/GateNote'
 import { useCanOpenGroup } from '~/session/team'
 import { Coded } from '~/ui/Coded'
 import { Note } from '~/ui/Note'
-import { Time } from '~/ui/Time'
+import { Clock, Time } from '~/ui/Time'
 import { changeBefore } from './version-changes'
 import classes from './Diagnosis.module.css'
 
@@ -45,14 +46,16 @@ function Loss({ agent, flow: { reason, losing_since, exporters, series } }: { ag
   const canOpenGroup = useCanOpenGroup()
   const recent = agent.group && !canOpenGroup(agent.group) ? undefined : changeBefore(series.markers, losing_since)
   const rollout = useQuery({ ...rolloutQuery(recent?.rollout ?? ''), enabled: Boolean(recent) }).data
+  const held = useHeldRollouts()?.find((one) => hasReached(one, agent))
   const change = rollout && rollout.data?.verdict !== 'backend' ? recent : undefined
+  const involved = held?.id ?? change?.rollout
   return (
     <Note tone="bad" title={<Coded text={reason ?? 'The agent loses data.'} />}>
       <p>
         {losing_since && (
           <>
-            This began <Time at={losing_since} />
-            {change && `, after the change to ${versionName(change.to)}`}.{' '}
+            This began at <Clock at={losing_since} />
+            {change && `, after the change to ${revisionName(change.to)}`}.{' '}
           </>
         )}
         The metrics do not say why, but the collector’s log usually does.
@@ -72,8 +75,8 @@ function Loss({ agent, flow: { reason, losing_since, exporters, series } }: { ag
         <Link className="link" to="/flow" search={{ signal: exporter?.signal, focus: agent.group ?? undefined }}>
           Show in Flow
         </Link>
-        {change && rollout && !isHeld(rollout) && (
-          <Link className="link" to="/rollouts/$id" params={{ id: change.rollout }}>
+        {involved && (
+          <Link className="link" to="/rollouts/$id" params={{ id: involved }}>
             Show rollout
           </Link>
         )}

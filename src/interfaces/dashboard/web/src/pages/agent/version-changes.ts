@@ -1,6 +1,8 @@
 /** The changes of one agent's version. */
-import type { Rollout, VersionMarker } from '~/api/types'
-import type { HistoryEvent } from '~/domain/history'
+import type { HistoryItem, Rollout, VersionMarker } from '~/api/types'
+
+/** A history event about the agent's configuration. */
+export type StatusEvent = Pick<HistoryItem, 'at' | 'kind' | 'body'>
 
 /** A stuck exporter shows in the second report after a restart, so an earlier change is no likely cause of a loss. */
 const CAUSE_MS = 180_000
@@ -16,7 +18,7 @@ export const changeBefore = (markers: VersionMarker[], losingSince: string | nul
  * Adds the versions that an agent has applied to the markers of its flow, which cover only its latest rollout. Events
  * contain hashes, and the rollouts of the agent's group name them. The result may name a change twice.
  */
-export function withApplied(markers: VersionMarker[], events: HistoryEvent[], rollouts: Rollout[]): VersionMarker[] {
+export function withApplied(markers: VersionMarker[], events: StatusEvent[], rollouts: Rollout[]): VersionMarker[] {
   const known = rollouts.flatMap(({ id, group, from, to }) =>
     (from ? [to, from] : [to]).map((version) => ({ rollout: id, group, to: version })),
   )

@@ -4,13 +4,14 @@ import { changeRequestQuery } from '~/api/change-requests'
 import { isMissing } from '~/api/client'
 import type { ChangeRequest } from '~/api/types'
 import { requestView } from '~/domain/approval'
+import { FailureNote } from '~/parts/Failures'
 import columns from '~/ui/Columns.module.css'
 import { Empty } from '~/ui/Empty'
 import { LinkButton } from '~/ui/LinkButton'
 import { Loaded } from '~/ui/Loaded'
 import { Page } from '~/ui/Page'
 import { Status } from '~/ui/Status'
-import { Time } from '~/ui/Time'
+import { Clock } from '~/ui/Time'
 import { Changes } from './Changes'
 import { Consequences } from './Consequences'
 import { DecisionForm } from './DecisionForm'
@@ -19,9 +20,13 @@ import { Recipients } from './Recipients'
 import { Review } from './Review'
 import classes from './ChangeRequestPage.module.css'
 
-const route = getRouteApi('/change-requests/$id')
+const route = getRouteApi('/rollouts/requests/$id')
 
-const LIST = <Link to="/change-requests">Change requests</Link>
+const LIST = (
+  <Link to="/rollouts" search={{ tab: 'requests' }}>
+    Change requests
+  </Link>
+)
 
 export function ChangeRequestPage() {
   const { id } = route.useParams()
@@ -31,7 +36,11 @@ export function ChangeRequestPage() {
       <Page title="Change request not found" above={LIST}>
         <Empty
           title="No change request has this id"
-          action={<LinkButton to="/change-requests">All change requests</LinkButton>}
+          action={
+            <LinkButton to="/rollouts" search={{ tab: 'requests' }}>
+              All change requests
+            </LinkButton>
+          }
         />
       </Page>
     )
@@ -55,18 +64,23 @@ const Details = ({ request }: { request: ChangeRequest }) => (
       <span className={classes.lead}>
         <Status strong view={requestView(request)} />
         <span>
-          requested <Time at={request.requested_at} /> by {request.requested_by}
+          requested <Clock at={request.requested_at} /> by {request.requested_by}
         </span>
         {request.team && <span>team {request.team}</span>}
       </span>
     }
   >
     <Outcome request={request} />
+    {request.state === 'open' && request.effect.failures && (
+      <div className={classes.outcome}>
+        <FailureNote failures={request.effect.failures} />
+      </div>
+    )}
     <div className={`${columns.columns} ${classes.page}`}>
       <div>
         <Consequences request={request} />
-        <Recipients request={request} />
         <Changes request={request} />
+        <Recipients request={request} />
       </div>
       <div>
         <Review request={request} />

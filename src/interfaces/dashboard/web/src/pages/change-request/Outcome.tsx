@@ -3,16 +3,16 @@ import { requestView } from '~/domain/approval'
 import { sentence } from '~/domain/format'
 import { LinkButton } from '~/ui/LinkButton'
 import { Note } from '~/ui/Note'
-import { Time } from '~/ui/Time'
+import { Clock } from '~/ui/Time'
 import classes from './ChangeRequestPage.module.css'
 
-const AGAIN = 'It was not applied. Make the change again to open a new request.'
+const AGAIN = 'Nothing was changed. Make the change again to open a new request.'
 
 const TEXTS: Record<string, { deed: string; next?: string }> = {
   applied: { deed: 'approved this change' },
   rejected: {
     deed: 'rejected this change',
-    next: 'It was not applied. The same change can be requested again once this request is withdrawn.',
+    next: 'Nothing was changed. The same change can be requested again once this request is withdrawn.',
   },
   withdrawn: { deed: 'withdrew this request', next: AGAIN },
   outdated: { deed: 'This request became outdated', next: AGAIN },
@@ -45,7 +45,7 @@ export function Outcome({ request }: { request: ChangeRequest }) {
         tone={tone}
         title={
           <>
-            {by} {deed} <Time at={at} />
+            {by} {deed} at <Clock at={at} />
           </>
         }
         actions={rollouts.length > 0 && links}

@@ -5,11 +5,11 @@ import type { ChangeRequest, FleetFlow } from '~/api/types'
 import { rate } from '~/domain/figures'
 import { ITEMS, SIGNALS } from '~/domain/flow'
 import { count, duration, plural } from '~/domain/format'
-import { PACES } from '~/domain/group'
+import { PRESETS } from '~/domain/group'
 import { useCanOpenGroup } from '~/session/team'
-import { Section } from '~/ui/Section'
 import { Table } from '~/ui/Table'
 import table from '~/ui/Table.module.css'
+import classes from './ChangeRequestPage.module.css'
 
 /** The groups in which the change starts a rollout. */
 export function Recipients({ request: { groups, state } }: { request: ChangeRequest }) {
@@ -18,7 +18,8 @@ export function Recipients({ request: { groups, state } }: { request: ChangeRequ
   const canOpenGroup = useCanOpenGroup()
   if (!groups.length) return null
   return (
-    <Section title="Who gets it" aside="Each group follows its own rollout plan">
+    <details className={classes.folded}>
+      <summary>Show the groups and their stages</summary>
       <Table
         columns={['Group', 'Agents', isOpen && 'Sends now', 'Agents per stage', 'Takes at least']}
         numbers={['Agents', 'Takes at least']}
@@ -43,13 +44,13 @@ export function Recipients({ request: { groups, state } }: { request: ChangeRequ
             <td>
               {plan === 'staged'
                 ? stage_agents.map(count).join(', then ') || plural(stages, 'stage')
-                : (PACES[plan]?.label ?? plan)}
+                : (PRESETS[plan]?.label ?? plan)}
             </td>
             <td className={table.number}>{soak_seconds ? duration(soak_seconds) : '–'}</td>
           </tr>
         ))}
       </Table>
-    </Section>
+    </details>
   )
 }
 

@@ -7,12 +7,12 @@ import { TimeLeft } from '~/ui/Time'
 import { ToneIcon } from '~/ui/ToneIcon'
 import classes from './ChangeRequestPage.module.css'
 
-function checksOf({ effect: { notes = [], destinations, starts } }: ChangeRequest): [Tone, string][] {
+function checksOf({ effect: { notes = [], failures, destinations, starts } }: ChangeRequest): [Tone, string][] {
   const checks = notes.map((note): [Tone, string] => ['warn', sentence(note)])
   // The node refuses such a change before it becomes a request.
   if (starts.length) checks.push(['ok', 'The dry run found no missing variable or secret.'])
   if (starts.some(({ to }) => to.parts?.length)) checks.push(['ok', 'The dry run found no conflict between parts.'])
-  if (!notes.length) checks.push(['ok', 'The dry run gave no warning.'])
+  if (!notes.length && !failures) checks.push(['ok', 'The dry run gave no warning.'])
   if (destinations.added.length) checks.push(['off', 'Not checked: whether the new destinations answer.'])
   return checks
 }

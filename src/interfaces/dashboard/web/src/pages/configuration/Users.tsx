@@ -1,13 +1,14 @@
 import { Link } from '@tanstack/react-router'
+import type { VersionFailure } from '~/api/types'
 import type { Use } from '~/domain/parts'
+import { FailureMarks, failuresOf } from '~/parts/Failures'
 import { PartKind, Recipients } from '~/parts/PartKind'
 import { Empty } from '~/ui/Empty'
 import { Table } from '~/ui/Table'
-import { Toned } from '~/ui/Toned'
 import classes from './ConfigurationPage.module.css'
 
 /** The groups that are assigned a configuration, as their own or as a part. */
-export function Users({ uses, newest }: { uses: Use[]; newest: number }) {
+export function Users({ uses, newest, failures }: { uses: Use[]; newest: number; failures?: VersionFailure[] }) {
   if (!uses.length) {
     return <Empty title="No group uses it">Roll it out to a group, as its configuration or as a part.</Empty>
   }
@@ -21,9 +22,8 @@ export function Users({ uses, newest }: { uses: Use[]; newest: number }) {
             </Link>
           </td>
           <td>
-            <Toned tone={version === newest ? 'ok' : 'off'}>
-              {version}, {version === newest ? 'the newest' : 'older'}
-            </Toned>
+            {version}, {version === newest ? 'the newest' : 'older'}
+            <FailureMarks isNamed failures={failuresOf(failures, version).filter((it) => it.group === group.name)} />
           </td>
           <td>
             <PartKind part={part} />

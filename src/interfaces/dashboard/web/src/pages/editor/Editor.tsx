@@ -3,12 +3,13 @@ import { useDebouncedValue } from '@mantine/hooks'
 import { useQuery } from '@tanstack/react-query'
 import { Link } from '@tanstack/react-router'
 import { useMemo, useState } from 'react'
-import { availableComponentsQuery, checkQuery, settingsQuery } from '~/api/configurations'
+import { availableComponentsQuery, checkQuery, configurationQuery, settingsQuery } from '~/api/configurations'
 import { groupsQuery } from '~/api/groups'
 import type { File, Finding } from '~/api/types'
 import { PipelineGraph } from '~/collector/PipelineGraph'
 import { Diff } from '~/diff/Diff'
 import { usesOf } from '~/domain/parts'
+import { FailureNote, failuresOf } from '~/parts/Failures'
 import { Page } from '~/ui/Page'
 import { Checks } from './Checks'
 import { SaveForm } from './SaveForm'
@@ -40,6 +41,7 @@ export function Editor({ name, base, newest, original }: Props) {
   const check = useQuery(checkQuery(name, settled, group))
   const available = useQuery(availableComponentsQuery(group)).data
   const settings = useQuery(settingsQuery()).data
+  const stored = useQuery({ ...configurationQuery(name), enabled: base > 0 }).data
   const file = files[open]!
   const findings = useMemo(
     () => check.data?.findings.filter((finding) => finding.file === file.name) ?? [],
@@ -89,6 +91,7 @@ export function Editor({ name, base, newest, original }: Props) {
     >
       <div className={classes.columns}>
         <div className={classes.main}>
+          <FailureNote failures={failuresOf(stored?.failures, base)} />
           {files.length > 1 && (
             <SegmentedControl
               className={classes.files}

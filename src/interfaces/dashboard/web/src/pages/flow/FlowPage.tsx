@@ -4,11 +4,12 @@ import { useQuery } from '@tanstack/react-query'
 import { Link } from '@tanstack/react-router'
 import { useState } from 'react'
 import { flowQuery } from '~/api/flow'
-import type { FleetFlow } from '~/api/types'
+import type { FleetFlow, Signal } from '~/api/types'
 import type { HeldRollout } from '~/domain/data-gate'
 import { clock } from '~/domain/figures'
 import { coverageText, flowText, hasTraffic, isStale, SIGNALS, signalTone, worstSignal } from '~/domain/flow'
 import { capitalize, count } from '~/domain/format'
+import { is, printFilter } from '~/filter/terms'
 import { GateNote, useHeldRollouts } from '~/flow/GateNote'
 import { Loaded } from '~/ui/Loaded'
 import { Page } from '~/ui/Page'
@@ -78,12 +79,31 @@ export function FlowPage() {
   )
 }
 
+/** Loads the figures of the group that has the focus, or of the groups that send to the host that has it. */
+function useFocused(whole: FleetFlow, signal: Signal) {
+  const { focus, range } = useView()
+  const senders = whole.edges.filter((edge) => edge.to === focus && edge.signal === signal).map(({ from }) => from)
+  const groups = [...new Set(focus && whole.groups.some(({ name }) => name === focus) ? [focus] : senders)]
+  const group = groups.length === 1 ? groups[0] : undefined
+  // A node keeps the sum of several groups only for an hour.
+  const { since, period } = groups.length > 1 ? RANGES[0] : range
+  const filter = printFilter([is('group', ...groups)])
+  const { data, error } = useQuery({
+    ...flowQuery({ filter, since }),
+    placeholderData: undefined,
+    enabled: groups.length > 0,
+  })
+  const subject = group ?? (groups.length ? `The ${groups.length} groups that send to ${focus}` : 'All groups')
+  return { flow: groups.length ? data : whole, error, group, subject, period }
+}
+
 function Signals({ flow, held, isOld }: { flow: FleetFlow; held: HeldRollout[]; isOld: boolean }) {
   const view = useView()
   // A refresh must not switch the signal under the reader.
   const [worst] = useState(() => worstSignal((signal) => signalTone(flow, held, signal)))
   const signal = view.signal ?? worst
   const [showsSilent, { toggle }] = useDisclosure(false)
+  const focused = useFocused(flow, signal)
   const others = flow.agents.total - flow.agents.reporting
   return (
     <>
@@ -115,14 +135,28 @@ function Signals({ flow, held, isOld }: { flow: FleetFlow; held: HeldRollout[]; 
         {showsSilent && others > 0 && <Silent flow={flow} />}
         {hasTraffic(flow.signals[signal]) ? (
           <>
-            <Totals flow={flow} signal={signal} />
+            {focused.flow ? (
+              <Totals flow={focused.flow} signal={signal} subject={view.focus && focused.subject} />
+            ) : (
+              <p className={classes.totals} aria-busy={!focused.error}>
+                {focused.error?.message ?? 'Loading…'}
+              </p>
+            )}
             <Paths key={signal} flow={flow} signal={signal} isOld={isOld} />
           </>
         ) : (
           <NoTraffic flow={flow} signal={signal} />
         )}
       </div>
-      <History series={flow.series} signal={signal} />
+      {focused.flow && (
+        <History
+          series={focused.flow.series}
+          signal={signal}
+          aside={focused.subject}
+          group={focused.group}
+          period={focused.period}
+        />
+      )}
     </>
   )
 }

@@ -2,8 +2,8 @@
 import { Button } from '@mantine/core'
 import { SCOPE } from '~/api/scope'
 import type { FleetFlow, Signal } from '~/api/types'
-import { TelemetryButton } from '~/changes/TelemetryButton'
-import { hasTraffic, ITEMS, TELEMETRY_COST } from '~/domain/flow'
+import { FlowButton } from '~/changes/FlowButton'
+import { hasTraffic, ITEMS, FLOW_COST } from '~/domain/flow'
 import { exactTime, listed } from '~/domain/format'
 import { useTeam } from '~/session/team'
 import { Empty } from '~/ui/Empty'
@@ -15,7 +15,11 @@ import { RANGES, useView } from './view'
 
 /** Says why the figures are old or incomplete. */
 export function Caveats({ flow: { at, missing_nodes }, isOld }: { flow: FleetFlow; isOld: boolean }) {
-  const cluster = !useTeam() && !SCOPE && <LinkButton to="/cluster">Show cluster</LinkButton>
+  const cluster = !useTeam() && !SCOPE && (
+    <LinkButton to="/admin/$subject" params={{ subject: 'cluster' }}>
+      Show cluster
+    </LinkButton>
+  )
   return (
     <>
       {isOld && at && (
@@ -43,8 +47,8 @@ export function Caveats({ flow: { at, missing_nodes }, isOld }: { flow: FleetFlo
 export function NoReports({ flow }: { flow: FleetFlow }) {
   if (flow.agents.off === flow.agents.total) {
     return (
-      <Empty title="Ampora does not see your data yet" action={<TelemetryButton />}>
-        Collectors can report how much they receive, send and lose. {TELEMETRY_COST}
+      <Empty title="Ampora does not see your data yet" action={<FlowButton />}>
+        Collectors can report how much they receive, send and lose. {FLOW_COST}
       </Empty>
     )
   }

@@ -10,20 +10,27 @@ import classes from './FlowPage.module.css'
 
 const hasPast = ({ points }: FlowSeries, signal: Signal) => points.some(({ signals }) => hasTraffic(signals[signal]))
 
-function PastRates({ series, signal, aside }: { series: FlowSeries; signal: Signal; aside: ReactNode }) {
+interface Props {
+  series: FlowSeries
+  signal: Signal
+  aside: ReactNode
+  group?: string
+  period?: string
+}
+
+function PastRates({ series, signal, aside, group, period }: Props) {
   const { range } = useView()
   return (
-    <Section title={capitalize(range.period)} aside={aside}>
+    <Section title={capitalize(period ?? range.period)} aside={aside}>
       <div className={classes.chart}>
-        <RatesChart series={series} signal={signal} />
+        <RatesChart series={series} signal={signal} group={group} />
       </div>
     </Section>
   )
 }
 
 /** The chart of a signal, if it had traffic in the range. */
-export const History = ({ series, signal }: { series: FlowSeries; signal: Signal }) =>
-  hasPast(series, signal) && <PastRates series={series} signal={signal} aside="All groups" />
+export const History = (props: Props) => hasPast(props.series, props.signal) && <PastRates {...props} />
 
 /** The chart while no agent reports, as after a restart of the node. It has its own choice of the signal. */
 export function StoredHistory({ series }: { series: FlowSeries }) {

@@ -17,7 +17,7 @@ export function Silent({ flow }: { flow: FleetFlow }) {
     return { text, agents, groups, terms: [is('flow', 'no_telemetry'), ...within] }
   })
   const off = {
-    text: 'They are in no group with telemetry, or its rollout has not reached them.',
+    text: 'They are in no group with flow, or its rollout has not reached them.',
     agents: flow.agents.off,
     groups: flow.groups.filter(({ agents }) => agents.off > 0).map(({ name }) => name),
     terms: [is('flow', 'off')],

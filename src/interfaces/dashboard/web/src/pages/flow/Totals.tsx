@@ -1,14 +1,14 @@
 import type { FleetFlow, Signal } from '~/api/types'
 import { rate } from '~/domain/figures'
 import { balanceOf, FLOW_STATES, surplusName } from '~/domain/flow'
-import { Swatch, type Outcome } from '~/flow/RatesBar'
+import { Swatch, type Outcome } from '~/flow/Swatch'
 import classes from './FlowPage.module.css'
 
 /**
- * The sum of all groups, which is also the legend of the diagram. Refused items are outside it. The sum is approximate,
+ * The sum of the groups, which is also the legend of the diagram. Refused items are outside it. The sum is approximate,
  * because an item may be accepted in one period and sent in the next.
  */
-export function Totals({ flow, signal }: { flow: FleetFlow; signal: Signal }) {
+export function Totals({ flow, signal, subject }: { flow: FleetFlow; signal: Signal; subject?: string }) {
   const rates = flow.signals[signal]
   const { undelivered, surplus } = balanceOf(rates)
   const term = (sign: string, label: string, value: number, outcome?: Outcome, about?: string) => (
@@ -20,6 +20,7 @@ export function Totals({ flow, signal }: { flow: FleetFlow; signal: Signal }) {
   )
   return (
     <p className={classes.totals}>
+      {subject && <b>{subject}:</b>}
       {term('', 'Accepted', rates.accepted)}
       {surplus > 0 && term('+', surplusName(flow, signal), surplus)}
       {term('≈', 'Delivered', rates.sent, 'sent')}

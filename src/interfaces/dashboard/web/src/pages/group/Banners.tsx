@@ -5,20 +5,14 @@ import { memberCountsQuery } from '~/api/counts'
 import { rolloutQuery, startRollout } from '~/api/rollouts'
 import { SCOPE } from '~/api/scope'
 import type { Group } from '~/api/types'
+import { BlockedNote } from '~/changes/BlockedNote'
 import { ChangeDialog } from '~/changes/ChangeDialog'
-import { QuarantineNote } from '~/changes/QuarantineNote'
-import { capitalize, plural, sentence } from '~/domain/format'
-import { openQuarantine, runningVersion } from '~/domain/group'
-import {
-  isOpen,
-  losingOf,
-  progressText,
-  rolloutName,
-  rolloutView,
-  sharesOf,
-  stagePosition,
-  strandedText,
-} from '~/domain/rollout'
+import { capitalize, leading, plural, revisionName, sentence } from '~/domain/format'
+import { blockOf, runningVersion } from '~/domain/group'
+import { concernsGroup, severityTone } from '~/domain/incidents'
+import { isOpen, losingOf, progressText, rolloutView, sharesOf, stagePosition, strandedText } from '~/domain/rollout'
+import { IncidentAction } from '~/fleet/IncidentAction'
+import { useIncidents } from '~/fleet/incidents'
 import { RoleButton } from '~/session/RoleButton'
 import { Coded } from '~/ui/Coded'
 import { FleetBar } from '~/ui/FleetBar'
@@ -27,13 +21,27 @@ import { Note } from '~/ui/Note'
 import { TimeLeft } from '~/ui/Time'
 import classes from './GroupPage.module.css'
 
-/** Everything about a group that is under way or needs a decision. */
+/** What is wrong with a group, and then what moves. Only the first note is a banner. */
 export function Banners({ group }: { group: Group }) {
-  const quarantine = openQuarantine(group)
+  const block = blockOf(group)
+  // The notes about a rollout say the same as its incident.
+  const incidents = useIncidents().filter(
+    (one) => concernsGroup(one, group.name) && !(one.rollout && (block || group.rollout)),
+  )
   return (
     <div className={classes.banners}>
-      {quarantine && <QuarantineNote group={group} quarantine={quarantine} />}
-      {group.latest_rollout && <RolloutNote id={group.latest_rollout} hasSettled={!group.next} />}
+      {block && <BlockedNote group={group} block={block} />}
+      {incidents.map((incident) => (
+        <Note
+          key={incident.id}
+          tone={severityTone(incident)}
+          title={<Coded text={incident.title} />}
+          actions={incident.kind !== 'agents_blocked' && <IncidentAction incident={incident} />}
+        >
+          <Coded text={incident.detail} />
+        </Note>
+      ))}
+      {group.latest_rollout && <RolloutNote id={group.latest_rollout} hasArrived={!group.next} />}
       {!SCOPE && <RequestNotes group={group.name} />}
       <HeldNote group={group} />
       {group.warnings?.map((warning) => (
@@ -48,9 +56,9 @@ function RequestNotes({ group }: { group: string }) {
     <Note
       key={id}
       tone="busy"
-      title={`Change request ${id} waits for approval`}
+      title="A change waits for approval"
       actions={
-        <LinkButton to="/change-requests/$id" params={{ id }}>
+        <LinkButton to="/rollouts/requests/$id" params={{ id }}>
           Review
         </LinkButton>
       }
@@ -61,7 +69,7 @@ function RequestNotes({ group }: { group: string }) {
 }
 
 /** The latest rollout, while it is open or if it has stranded agents. */
-function RolloutNote({ id, hasSettled }: { id: string; hasSettled: boolean }) {
+function RolloutNote({ id, hasArrived }: { id: string; hasArrived: boolean }) {
   const rollout = useQuery(rolloutQuery(id)).data
   if (!rollout) return null
   const link = (
@@ -75,11 +83,11 @@ function RolloutNote({ id, hasSettled }: { id: string; hasSettled: boolean }) {
   const state = [label.toLowerCase(), stagePosition(rollout)].filter(Boolean).join(' ')
   const isSoaking = rollout.state === 'soaking'
   const title =
-    isSoaking && hasSettled
-      ? `${rolloutName(rollout)} has settled, and the gates still watch it`
-      : `The rollout of ${rolloutName(rollout)} is ${state}`
+    isSoaking && hasArrived
+      ? `${leading(revisionName(rollout.to))} has reached every agent, and the gates still watch it`
+      : `The rollout of ${revisionName(rollout.to)} is ${state}`
   return (
-    <Note tone={tone} title={title} actions={link}>
+    <Note tone={losingOf(rollout) ? 'bad' : tone} title={title} actions={link}>
       <p>
         {progressText(rollout.counts, losingOf(rollout))}. Started by {rollout.started_by}.{' '}
         {isSoaking && rollout.until && (
@@ -94,7 +102,7 @@ function RolloutNote({ id, hasSettled }: { id: string; hasSettled: boolean }) {
   )
 }
 
-/** Offers the rollout that releases the agents that are held after a restore. */
+/** Offers the rollout that frees the agents that are held after a restore. */
 function HeldNote({ group }: { group: Group }) {
   const held = useQuery(memberCountsQuery(group.name)).data?.by.config?.held
   const [isOpened, { open, close }] = useDisclosure(false)

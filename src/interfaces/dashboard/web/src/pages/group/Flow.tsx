@@ -2,8 +2,8 @@ import { useQuery } from '@tanstack/react-query'
 import { Link } from '@tanstack/react-router'
 import { flowQuery } from '~/api/flow'
 import type { FleetFlow, Group } from '~/api/types'
-import { TelemetryButton } from '~/changes/TelemetryButton'
-import { coverageText, hasTraffic, isStale, SIGNALS, TELEMETRY_COST } from '~/domain/flow'
+import { FlowButton } from '~/changes/FlowButton'
+import { coverageText, hasTraffic, isStale, SIGNALS, FLOW_COST } from '~/domain/flow'
 import { capitalize, listed } from '~/domain/format'
 import { is, printFilter } from '~/filter/terms'
 import { FlowTable } from '~/flow/FlowTable'
@@ -36,8 +36,8 @@ export function Flow({ group }: { group: Group }) {
           {(flow) => <Signals name={group.name} flow={flow} />}
         </Loaded>
       ) : (
-        <Empty title="Telemetry is off" action={<TelemetryButton group={group} />}>
-          With telemetry, Ampora stops a rollout that loses data. {TELEMETRY_COST}
+        <Empty title="Flow is off" action={<FlowButton group={group} />}>
+          With flow, Ampora stops a rollout that loses data. {FLOW_COST}
         </Empty>
       )}
       {group.addresses.length > 0 && (

@@ -11,16 +11,15 @@ import { Empty } from '~/ui/Empty'
 import { LinkButton } from '~/ui/LinkButton'
 import { Loaded } from '~/ui/Loaded'
 import { Page } from '~/ui/Page'
-import { Time } from '~/ui/Time'
+import { Clock } from '~/ui/Time'
 import { Banners } from './Banners'
 import { Flow } from './Flow'
 import { GroupActions } from './GroupActions'
-import { History } from './History'
 import { Members } from './Members'
 import { Parts } from './Parts'
 import { Plan } from './Plan'
+import { Revisions } from './Revisions'
 import { Variables } from './Variables'
-import { Versions } from './Versions'
 import classes from './GroupPage.module.css'
 
 const route = getRouteApi('/groups/$name')
@@ -59,7 +58,7 @@ const GroupDetails = ({ group }: { group: Group }) => (
         {teamText(group) && <span>{teamText(group)}</span>}
         {group.approval !== 'none' && <span>{APPROVALS[group.approval]?.label.toLowerCase()}</span>}
         <span>
-          changed <Time at={group.changed_at} /> by {group.changed_by}
+          changed <Clock at={group.changed_at} /> by {group.changed_by}
         </span>
       </span>
     }
@@ -69,14 +68,13 @@ const GroupDetails = ({ group }: { group: Group }) => (
     <Members group={group} />
     <div className={columns.columns}>
       <div>
-        <Versions group={group} />
+        <Revisions group={group} />
         <Parts group={group} />
         <Flow group={group} />
-        <Plan group={group} />
       </div>
       <div>
         <Variables group={group} />
-        <History group={group} />
+        <Plan group={group} />
       </div>
     </div>
   </Page>

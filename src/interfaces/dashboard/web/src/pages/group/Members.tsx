@@ -2,7 +2,7 @@ import { useQuery } from '@tanstack/react-query'
 import { Link } from '@tanstack/react-router'
 import { memberCountsQuery } from '~/api/counts'
 import type { Group } from '~/api/types'
-import { STATES } from '~/domain/agent-state'
+import { CONFIG_STATES, STATES } from '~/domain/agent-state'
 import { agents, count } from '~/domain/format'
 import { takenText } from '~/domain/group'
 import { commonVersions } from '~/domain/software'
@@ -20,7 +20,7 @@ function softwareText(counts?: Record<string, number>) {
   return [...named, ...(others ? [`${count(others)} on others`] : [])].join(', ')
 }
 
-/** The members by health, and the groups that take agents which the selector matches. */
+/** The members by health and configuration, and the groups that take agents which the selector matches. */
 export function Members({ group }: { group: Group }) {
   const { name } = group
   const counts = useQuery(memberCountsQuery(name))
@@ -31,7 +31,7 @@ export function Members({ group }: { group: Group }) {
       {({ total, by }) => (
         <>
           <Breakdown
-            title="Members"
+            title="Health"
             filterKey="state"
             views={STATES}
             counts={by.state ?? {}}
@@ -49,6 +49,15 @@ export function Members({ group }: { group: Group }) {
               )
             }
           />
+          {total > 0 && (
+            <Breakdown
+              title="Configuration"
+              filterKey="config_state"
+              views={CONFIG_STATES}
+              counts={by.config_state ?? {}}
+              within={within}
+            />
+          )}
           {taken && <p className={classes.remark}>{taken}</p>}
         </>
       )}

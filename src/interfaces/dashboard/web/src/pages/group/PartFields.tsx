@@ -6,6 +6,7 @@ import { configurationQuery, configurationsQuery } from '~/api/configurations'
 import type { Part } from '~/api/types'
 import { duration, exactDuration } from '~/domain/format'
 import { endAfter, LIFETIMES } from '~/domain/parts'
+import { versionLabel } from '~/parts/Failures'
 import { selectOf } from '~/ui/select'
 import classes from './PartsDialog.module.css'
 
@@ -21,7 +22,8 @@ interface Props {
 /** One row of the list of parts. */
 export function PartFields({ number, part, onChange, onMoveUp, onRemove }: Props) {
   const stored = useQuery(configurationsQuery()).data
-  const saved = useQuery({ ...configurationQuery(part.name), enabled: part.name !== '' }).data?.versions ?? []
+  const own = useQuery({ ...configurationQuery(part.name), enabled: part.name !== '' }).data
+  const saved = own?.versions ?? []
   // The request has a number, so that a version that is saved after the dry run cannot start in its place.
   const choose = (name: string) =>
     onChange({ ...part, name, version: stored?.find((one) => one.name === name)?.newest })
@@ -41,7 +43,7 @@ export function PartFields({ number, part, onChange, onMoveUp, onRemove }: Props
         size="xs"
         aria-label="Version"
         value={part.version ?? ''}
-        data={[...versions]}
+        data={[...versions].map((value) => ({ value, label: versionLabel(value, own?.failures, Number(value)) }))}
         onChange={(event) => onChange({ ...part, version: Number(event.currentTarget.value) })}
       />
       <TextInput

@@ -5,8 +5,9 @@ import { configurationsQuery } from '~/api/configurations'
 import { matchingMembersQuery } from '~/api/counts'
 import { SCOPE } from '~/api/scope'
 import type { Group, Part } from '~/api/types'
-import { count, plural } from '~/domain/format'
+import { agents, plural } from '~/domain/format'
 import { membersFilter } from '~/filter/terms'
+import { FailureMarks, failuresOf } from '~/parts/Failures'
 import { PartKind, Recipients } from '~/parts/PartKind'
 import { SourceLink } from '~/parts/SourceLink'
 import { Section } from '~/ui/Section'
@@ -24,7 +25,7 @@ export function Parts({ group }: { group: Group }) {
   if (!configuration) return null
   return (
     <Section
-      title="Parts"
+      title={configuration.revision_number ? `Parts of revision ${configuration.revision_number}` : 'Parts'}
       aside={
         <span className={classes.aside}>
           <HeadingButton onClick={() => setOpened('file')}>Show the {parts.length > 0 && 'merged '}file</HeadingButton>
@@ -40,7 +41,7 @@ export function Parts({ group }: { group: Group }) {
                 <th>Version</th>
                 <th>Kind</th>
                 <th>Goes to</th>
-                <th className={table.number}>Agents</th>
+
                 {!SCOPE && <th>Also used by</th>}
               </tr>
             </thead>
@@ -66,7 +67,7 @@ export function Parts({ group }: { group: Group }) {
 function Row({ group, name, version, part }: { group: Group; name: string; version?: number; part?: Part }) {
   const selector = part?.selector ?? '*'
   const matching = useQuery({ ...matchingMembersQuery(group.name, selector), enabled: selector !== '*' }).data
-  const agents = selector === '*' ? group.matched : matching
+
   // Stored versions do not leave their cluster.
   const stored = useQuery({ ...configurationsQuery(name), enabled: !SCOPE }).data?.find((one) => one.name === name)
   const others = stored?.used_by.filter((user) => user.group !== group.name)
@@ -75,19 +76,16 @@ function Row({ group, name, version, part }: { group: Group; name: string; versi
       <td>
         <SourceLink className="link" name={name} version={version} />
         {stored && stored.newest !== version && <p className={classes.detail}>newest is {stored.newest}</p>}
+        <FailureMarks isNamed failures={failuresOf(stored?.failures, version)} />
       </td>
       <td>
         <PartKind part={part} />
       </td>
       <td>
-        <Recipients part={part} />
-      </td>
-      <td className={table.number}>
-        {agents === undefined ? (
-          <span className="quiet">–</span>
-        ) : (
-          <Link to="/agents" search={{ filter: membersFilter(group.name, selector) }}>
-            {count(agents)}
+        <Recipients part={part} />{' '}
+        {matching !== undefined && (
+          <Link className="quiet" to="/agents" search={{ filter: membersFilter(group.name, selector) }}>
+            {agents(matching)}
           </Link>
         )}
       </td>

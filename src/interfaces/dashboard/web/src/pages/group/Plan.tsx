@@ -2,7 +2,7 @@ import { useDisclosure } from '@mantine/hooks'
 import { useQuery } from '@tanstack/react-query'
 import { rolloutQuery } from '~/api/rollouts'
 import type { Group, GroupPlan } from '~/api/types'
-import { PACES } from '~/domain/group'
+import { PRESETS } from '~/domain/group'
 import { DEFAULT_GATES, stageName, stageRules, windowText } from '~/domain/rollout'
 import { StageSize } from '~/plan/StageSize'
 import { Section } from '~/ui/Section'
@@ -26,14 +26,7 @@ export function Plan({ group }: { group: Group }) {
   const stages = useQuery({ ...rolloutQuery(rollout ?? ''), enabled: Boolean(rollout) }).data?.stages ?? []
   const hasOwnPlan = stages.length > 0 && stages.map(stageRules).join() !== plan?.stages.map(stageRules).join()
   return (
-    <Section
-      title="Rollout plan"
-      aside={
-        <span className={classes.aside}>
-          For every change, also from Git <EditLink what="rollout plan" onClick={open} />
-        </span>
-      }
-    >
+    <Section title="Rollout plan" aside={<EditLink what="rollout plan" onClick={open} />}>
       <div className={classes.plan}>
         <ol className={cards.stages} aria-label="Stages">
           {plan ? (
@@ -48,8 +41,8 @@ export function Plan({ group }: { group: Group }) {
             ))
           ) : (
             <li>
-              <h3>{PACES[pace]?.label ?? pace}</h3>
-              <p className="quiet">{PACES[pace]?.description}</p>
+              <h3>{PRESETS[pace]?.label ?? pace}</h3>
+              <p className="quiet">{PRESETS[pace]?.description}</p>
             </li>
           )}
         </ol>

@@ -2,7 +2,7 @@ import { useState } from 'react'
 import { putGroup } from '~/api/groups'
 import type { Group } from '~/api/types'
 import { ChangeDialog } from '~/changes/ChangeDialog'
-import { PaceFields } from '~/changes/PaceFields'
+import { PlanField } from '~/changes/PlanField'
 import { LOCAL_ZONE } from '~/domain/format'
 import { draftOf, parseDraft, rejectedFields, type FieldsProps } from '~/plan/draft'
 import { GateFields } from '~/plan/GateFields'
@@ -12,12 +12,11 @@ import { StageFields } from '~/plan/StageFields'
 import { StageSize } from '~/plan/StageSize'
 
 const STAGED = {
-  value: 'staged',
   label: 'In stages',
   description: 'To the agents of one stage after another, with soak times, gates and a change window.',
 } as const
 
-/** Edits the standing plan of a group, or its pace. */
+/** Edits the plan that every change of a group follows. */
 export function PlanDialog({ group, onClose }: { group: Group; onClose: () => void }) {
   const [revision] = useState(group.revision)
   const [kind, setKind] = useState<Group['pace'] | 'staged'>(group.plan ? 'staged' : group.pace)
@@ -43,7 +42,7 @@ export function PlanDialog({ group, onClose }: { group: Group; onClose: () => vo
         }
         return (
           <>
-            <PaceFields value={kind} extra={STAGED} onChange={setKind} />
+            <PlanField value={kind} extra={{ staged: STAGED }} onChange={setKind} />
             {kind === 'staged' && (
               <div className={form.form}>
                 <StageFields
@@ -52,7 +51,7 @@ export function PlanDialog({ group, onClose }: { group: Group; onClose: () => vo
                 />
                 <div className={form.columns}>
                   <GateFields {...fields} />
-                  <ScheduleFields {...fields} isStanding />
+                  <ScheduleFields {...fields} isOfGroup />
                 </div>
               </div>
             )}

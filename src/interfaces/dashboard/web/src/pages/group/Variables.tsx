@@ -35,7 +35,7 @@ export function Variables({ group }: { group: Group }) {
           {secrets.map(({ name, changed_at }) => (
             <div key={`secret.${name}`}>
               <dt className="clip" title={name}>
-                <Link to="/secrets" search={{ text: name }}>
+                <Link to="/configurations" search={{ tab: 'secrets', text: name }}>
                   <code>{name}</code>
                 </Link>
               </dt>

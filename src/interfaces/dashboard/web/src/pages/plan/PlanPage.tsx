@@ -10,6 +10,7 @@ import type { ExpectedDrop, NewRollout } from '~/api/types'
 import { EffectView } from '~/changes/EffectView'
 import { ExpectedDropFields } from '~/changes/ExpectedDropFields'
 import { LOCAL_ZONE } from '~/domain/format'
+import { FailureNote } from '~/parts/Failures'
 import { draftOf, parseDraft, rejectedFields, type FieldsProps, type PlanDraft } from '~/plan/draft'
 import { GateFields } from '~/plan/GateFields'
 import classes from '~/plan/Plan.module.css'
@@ -44,10 +45,10 @@ function usePreview(request: NewRollout, isComplete: boolean) {
 export function PlanPage() {
   const { group = '', configuration = '', version } = route.useSearch()
   const target = `${group} ${configuration} ${version}`
-  const { plan: standing, telemetry } = useQuery(groupsQuery()).data?.find(({ name }) => name === group) ?? {}
+  const { plan: usual, telemetry } = useQuery(groupsQuery()).data?.find(({ name }) => name === group) ?? {}
   const [drop, setDrop] = useState<ExpectedDrop>()
   const [edited, setDraft] = useState<PlanDraft>()
-  const draft = edited ?? draftOf(standing, LOCAL_ZONE)
+  const draft = edited ?? draftOf(usual, LOCAL_ZONE)
   const [allowsMissingFor, allowMissingFor] = useState<string>()
   const { data: open, isPending } = useQuery(openRolloutQuery(group))
   const { plan, startAt, errors } = parseDraft(draft)
@@ -83,6 +84,7 @@ export function PlanPage() {
     <Page title="Plan a rollout" above={<Link to="/rollouts">Rollouts</Link>}>
       <div className={classes.form}>
         <TargetFields />
+        <FailureNote failures={preview?.effect.failures} />
         <StageFields {...fields} preview={preview} />
         <div className={classes.columns}>
           <GateFields {...fields} />

@@ -5,8 +5,9 @@ import { useState } from 'react'
 import { useRefresh } from '~/api/refresh'
 import { rolloutQuery, startRollout } from '~/api/rollouts'
 import type { NewRollout, Rollout, RolloutPreview } from '~/api/types'
+import { ApprovalNote } from '~/changes/ApprovalFields'
 import { useSend } from '~/changes/use-send'
-import { agents, plannedTime, plural, versionName } from '~/domain/format'
+import { agents, leading, plannedTime, plural, revisionName } from '~/domain/format'
 import { rolloutName } from '~/domain/rollout'
 import classes from '~/plan/Plan.module.css'
 import { ActionButton } from '~/ui/ActionButton'
@@ -24,9 +25,9 @@ interface Props {
 
 function summaryOf({ from, to, stages, starts_at }: RolloutPreview) {
   const total = stages.reduce((sum, stage) => sum + stage.agents, 0)
-  const change = from ? `replaces ${versionName(from)} on` : 'goes to'
+  const change = from ? `replaces ${revisionName(from)} on` : 'goes to'
   const start = starts_at ? plannedTime(starts_at) : 'now'
-  return `${versionName(to)} ${change} ${agents(total)} in ${plural(stages.length, 'stage')}, starting ${start}.`
+  return `${leading(revisionName(to))} ${change} ${agents(total)} in ${plural(stages.length, 'stage')}, starting ${start}.`
 }
 
 /** Sums up a plan, and starts it or requests its approval. */
@@ -66,7 +67,9 @@ export function StartForm({ request, preview, status, open }: Props) {
           onChange={(event) => setReplaced(event.currentTarget.checked ? open.id : undefined)}
         />
       )}
-      {sending.fields}
+      <ApprovalNote effect={preview?.effect} />
+      {sending.commentField}
+      {sending.skipFields}
       <div className={classes.submit}>
         <p role="status">{preview ? summaryOf(preview) : status}</p>
         <ConfirmNumber size={first} typed={typed} onType={setTyped} />

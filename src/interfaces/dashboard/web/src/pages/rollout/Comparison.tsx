@@ -7,11 +7,11 @@ import { timesOf, valuesOf } from '~/charts/series'
 import { isPausedByData } from '~/domain/data-gate'
 import { bytes, ratio, share, sum } from '~/domain/figures'
 import { worstSignal } from '~/domain/flow'
-import { agents, versionName } from '~/domain/format'
+import { agents, revisionName } from '~/domain/format'
 import { is, printFilter, type Operator } from '~/filter/terms'
 import { SignalSwitch } from '~/flow/SignalSwitch'
 import { Section } from '~/ui/Section'
-import { Time } from '~/ui/Time'
+import { Clock } from '~/ui/Time'
 import { Toned } from '~/ui/Toned'
 import { figureOf, judge, measuresOf, signalTone } from './verdicts'
 import classes from './Comparison.module.css'
@@ -67,7 +67,7 @@ export function Comparison({ rollout, data: taken }: { rollout: Rollout; data: R
   const times = ofNew.points.length ? timesOf(ofNew, ofOld) : []
   const [, back] = ofNew.markers.filter((marker) => marker.rollout === rollout.id)
   const markers = [{ at: opened, label: 'rollout began' }, ...(back ? [{ at: back.at, label: 'rolled back' }] : [])]
-  const frame = { times, height: 140, markers }
+  const frame = { times, group: rollout.group, height: 140, markers }
   const lineOf = (
     { label, look, series }: (typeof sides)[number],
     value: (point: FlowPoint) => number | null,
@@ -88,13 +88,13 @@ export function Comparison({ rollout, data: taken }: { rollout: Rollout; data: R
       <p className={classes.legend}>
         {sides.map(({ label, look, version, evidence }) => (
           <span key={label}>
-            <LineKey look={look} /> <b>{label}</b> {version && `${versionName(version)}, `}
+            <LineKey look={look} /> <b>{label}</b> {version && `${revisionName(version)}, `}
             {agents(evidence.agents)}
           </span>
         ))}
         <span className="quiet">
-          {isLive ? 'These are the current figures. The gate decided' : 'The gate took these figures'}{' '}
-          <Time at={data.at} />.
+          {isLive ? 'These are the current figures. The gate decided' : 'The gate took these figures'} at{' '}
+          <Clock at={data.at} />.
         </span>
       </p>
       <div className={classes.charts}>

@@ -1,12 +1,12 @@
 import { useDisclosure } from '@mantine/hooks'
 import { useQuery } from '@tanstack/react-query'
 import { useNavigate } from '@tanstack/react-router'
-import { groupQuery, liftQuarantine, putGroup } from '~/api/groups'
+import { groupQuery, putGroup, retryGroup } from '~/api/groups'
 import type { Rollout } from '~/api/types'
 import { ChangeDialog } from '~/changes/ChangeDialog'
 import { dropToDeclare, isPausedByData } from '~/domain/data-gate'
-import { versionName } from '~/domain/format'
-import { openQuarantine } from '~/domain/group'
+import { revisionName } from '~/domain/format'
+import { blockOf } from '~/domain/group'
 import { RoleButton } from '~/session/RoleButton'
 
 /** Offers to declare the loss for which the data gate has stopped a rollout, if a declaration can excuse it. */
@@ -15,8 +15,8 @@ export function DeclareDrop({ rollout }: { rollout: Rollout }) {
   const navigate = useNavigate()
   const drop = dropToDeclare(rollout)
   const group = useQuery({ ...groupQuery(rollout.group), enabled: Boolean(drop) }).data
-  const isQuarantined = group?.latest_rollout === rollout.id && Boolean(openQuarantine(group))
-  if (!drop || !(isQuarantined || isPausedByData(rollout))) return null
+  const isBlocked = group?.latest_rollout === rollout.id && Boolean(blockOf(group))
+  if (!drop || !(isBlocked || isPausedByData(rollout))) return null
   return (
     <>
       <RoleButton needs="operator" onClick={open}>
@@ -24,9 +24,9 @@ export function DeclareDrop({ rollout }: { rollout: Rollout }) {
       </RoleButton>
       {isOpened && (
         <ChangeDialog
-          title={`Declare that ${versionName(rollout.to)} drops data`}
+          title={`Declare that ${revisionName(rollout.to)} drops data`}
           verb="Declare and roll out"
-          change={isQuarantined ? liftQuarantine(rollout.group) : putGroup(group ?? { name: rollout.group }, {})}
+          change={isBlocked ? retryGroup(rollout.group) : putGroup(group ?? { name: rollout.group }, {})}
           openRollout={rollout.id}
           hasDataGate
           expectedDrop={drop}
@@ -34,8 +34,7 @@ export function DeclareDrop({ rollout }: { rollout: Rollout }) {
           onClose={close}
         >
           <p>
-            {isQuarantined && 'The quarantine ends. '}A new rollout of the same version starts. The data gate stops it
-            only if it loses more than you declare.
+            A new rollout of the same revision starts. The data gate stops it only if it loses more than you declare.
           </p>
         </ChangeDialog>
       )}

@@ -4,9 +4,8 @@ import { useEffect, useState } from 'react'
 import { useRefresh } from '~/api/refresh'
 import { rolloutQuery, steerRollout, type RolloutCommand } from '~/api/rollouts'
 import type { Rollout } from '~/api/types'
-import { asksToRestart } from '~/domain/data-gate'
-import { isHeld, sentencesOf, verdictView } from '~/domain/data-gate'
-import { agents, versionName } from '~/domain/format'
+import { asksToRestart, isHeld, sentencesOf, verdictView } from '~/domain/data-gate'
+import { agents, revisionName } from '~/domain/format'
 import { progressText, stageCoverage, stageName } from '~/domain/rollout'
 import { Coded } from '~/ui/Coded'
 import { Dialog } from '~/ui/Dialog'
@@ -21,7 +20,7 @@ interface Texts {
 }
 
 function advanceEffect({ stage, stages, window, counts }: Rollout) {
-  if (!stages.length) return `The current batch ends with ${progressText(counts)}, and the next one starts now.`
+  if (!stages.length) return `The current stage ends with ${progressText(counts)}, and the next one starts now.`
   const index = stage === null ? 0 : stage + 1
   const [current, next] = [stages[index - 1], stages[index]]
   const ends = current
@@ -36,7 +35,7 @@ const TEXTS: Record<RolloutCommand, Texts> = {
   pause: {
     title: 'Pause the rollout',
     verb: 'Pause',
-    effect: () => 'No further agent gets the new version. Those that have it keep it.',
+    effect: () => 'No further agent gets the new revision. Those that have it keep it.',
   },
   resume: {
     title: 'Resume the rollout',
@@ -50,7 +49,7 @@ const TEXTS: Record<RolloutCommand, Texts> = {
   cancel: {
     title: 'Cancel the rollout',
     verb: 'Cancel rollout',
-    effect: () => 'It has not offered the version to any agent yet.',
+    effect: () => 'It has not offered the revision to any agent yet.',
   },
 }
 
@@ -86,7 +85,7 @@ export function SteerDialog({ rollout, command, onClose }: Props) {
       <div className={dialog.dialog}>
         {objection && (
           <Note tone={verdictView(objection).tone} title={<Coded text={sentencesOf(objection).finding} />}>
-            If you go on, the remaining agents get {versionName(rollout.to)} too.{' '}
+            If you go on, the remaining agents get {revisionName(rollout.to)} too.{' '}
             {objection.verdict === 'backend'
               ? 'They restart, and drop the data that they have queued.'
               : 'Expect them to lose the same data.'}

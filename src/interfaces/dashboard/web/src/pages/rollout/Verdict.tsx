@@ -3,7 +3,7 @@ import { SCOPE } from '~/api/scope'
 import type { Rollout, RolloutData } from '~/api/types'
 import { isPausedByData, sentencesOf, verdictView } from '~/domain/data-gate'
 import { SIGNALS } from '~/domain/flow'
-import { listed, versionName } from '~/domain/format'
+import { listed, revisionName, versionName } from '~/domain/format'
 import { isOpen } from '~/domain/rollout'
 import { is, printFilter, type Term } from '~/filter/terms'
 import { Coded } from '~/ui/Coded'
@@ -18,7 +18,7 @@ function consequenceOf(rollout: Rollout, { verdict, old, may_be_intended }: Roll
   if (!isOpen({ state }) || state === 'rolling_back') return undefined
   if (verdict === 'backend' || (verdict === 'losing' && !old.active && !may_be_intended))
     return 'A rollback would restart the collectors and drop the data that they have queued.'
-  if (verdict === 'losing') return `The agents on ${versionName(to)} keep it until you roll back.`
+  if (verdict === 'losing') return `The agents on ${revisionName(to)} keep it until you roll back.`
   if (isPausedByData(rollout)) return 'The rollout stays paused until you resume it.'
   const hasNoEvidence = ['cannot_be_judged', 'too_little_traffic', 'no_telemetry'].includes(verdict)
   return hasNoEvidence && gates?.require_data
@@ -62,7 +62,7 @@ export function Verdict({ rollout, data }: { rollout: Rollout; data: RolloutData
       <p className={classes.links}>
         {isCurrent && (
           <Link className="link" to="/agents" search={{ filter: printFilter(reachedBy(rollout)) }}>
-            Show the agents on {versionName(rollout.to)}
+            Show the agents on {revisionName(rollout.to)}
           </Link>
         )}
         {uid && (

@@ -14,7 +14,7 @@ export function PauseAllButton() {
       </RoleButton>
       {isOpened && (
         <ConfirmDialog title="Pause all rollouts" verb="Pause all rollouts" run={pauseAllRollouts} onClose={close}>
-          No further agent gets a new version, in any group. Agents that have one keep it, and rollbacks continue. Each
+          No further agent gets a new revision, in any group. Agents that have one keep it, and rollbacks continue. Each
           rollout is resumed on its own page.
         </ConfirmDialog>
       )}

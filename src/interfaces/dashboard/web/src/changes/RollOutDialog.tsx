@@ -1,0 +1,127 @@
+import { Checkbox, NativeSelect } from '@mantine/core'
+import { useQuery } from '@tanstack/react-query'
+import { useNavigate } from '@tanstack/react-router'
+import { useState, type ReactNode } from 'react'
+import { configurationQuery } from '~/api/configurations'
+import { groupsQuery, putGroup } from '~/api/groups'
+import type { Effect, Group } from '~/api/types'
+import { usesOf, withVersion } from '~/domain/parts'
+import { failuresOf } from '~/parts/Failures'
+import dialog from '~/ui/Dialog.module.css'
+import { LinkButton } from '~/ui/LinkButton'
+import { selectOf } from '~/ui/select'
+import { ChangeDialog } from './ChangeDialog'
+import { PlanField } from './PlanField'
+import { VersionFields } from './VersionFields'
+import classes from './ChangeDialog.module.css'
+
+/** One of the two is given, and the operator chooses the other. */
+interface Props {
+  source?: { name: string; version: number }
+  group?: Group
+  onClose: () => void
+}
+
+/** Gives a group a version, as its configuration or as a part. */
+export function RollOutDialog({ source, group: given, onClose }: Props) {
+  const groups = useQuery(groupsQuery()).data
+  const [chosen, setChosen] = useState(given?.name)
+  const [choice, setChoice] = useState({ configuration: given?.configuration?.name ?? '', version: '' })
+  const [pace, setPace] = useState<Group['pace']>()
+  const [addsPart, setAddsPart] = useState<boolean>()
+  const navigate = useNavigate()
+  const name = source?.name ?? choice.configuration
+  const stored = useQuery({ ...configurationQuery(name), enabled: name !== '' }).data
+  // The request has a number, so that a version that is saved after the dry run cannot start in its place.
+  const version = source?.version ?? (Number(choice.version) || stored?.newest)
+
+  const uses = usesOf(name, groups ?? []).filter(({ part }) => !part?.until)
+  // The first choice is kept, so that it cannot move to another group while the dialog is open.
+  if (groups && chosen === undefined) setChosen(uses.find((use) => use.version !== version)?.group.name ?? '')
+  const group = given ?? groups?.find((candidate) => candidate.name === chosen)
+  const own = uses.filter((use) => use.group.name === group?.name)
+  const canChoose = Boolean(group?.configuration) && !own.length
+  // A configuration that other groups have as a part is rarely complete.
+  const isPart = canChoose ? (addsPart ?? uses.some(({ part }) => part)) : Boolean(own[0]?.part)
+
+  const change = () => {
+    if (!group) return groups?.length === 0 ? 'Create a group on the Groups page first.' : 'Choose a group.'
+    if (!version) return 'Choose a configuration to see the effect.'
+    if (own.length && own.every((use) => use.version === version))
+      return `${group.name} already has ${name}@${version}.`
+    const plan = { pace: group.plan ? undefined : pace }
+    if (isPart)
+      return putGroup(group, { parts: withVersion(group.parts ?? [], name, version), ...plan }, group.revision)
+    return putGroup(group, { configuration: { name, version }, ...plan })
+  }
+  const search = { group: group?.name, configuration: name || undefined, version: version?.toString() }
+  const target = source ? (
+    <>
+      Roll out {name}@{version} to{' '}
+      <NativeSelect
+        aria-label="Group"
+        {...selectOf(chosen ?? '', 'Choose…', groups?.map((one) => one.name).sort())}
+        onChange={(event) => setChosen(event.currentTarget.value)}
+      />
+    </>
+  ) : (
+    `Roll out to ${chosen}`
+  )
+  return (
+    <ChangeDialog
+      title={(preview) => (
+        <Title effect={preview?.effect} isPart={isPart}>
+          {target}
+        </Title>
+      )}
+      verb="Roll out"
+      change={change()}
+      failures={failuresOf(stored?.failures, version)}
+      hasDataGate={group?.telemetry === 'on'}
+      openRollout={group?.rollout}
+      size={780}
+      options={(preview) => (
+        <>
+          {canChoose && (
+            <Checkbox
+              label={`Add it as a part, and keep ${group?.configuration?.name}`}
+              checked={isPart}
+              onChange={(event) => setAddsPart(event.currentTarget.checked)}
+            />
+          )}
+          {group && !group.plan && !preview?.effect?.starts[0]?.plan_of && (
+            <PlanField value={pace ?? group.pace} onChange={setPace} />
+          )}
+          {!isPart && (
+            <LinkButton mr="auto" to="/rollouts/new" search={search}>
+              Plan stages for this rollout…
+            </LinkButton>
+          )}
+        </>
+      )}
+      onDone={(answer) =>
+        source &&
+        navigate(answer?.rollout ? { to: '/rollouts/$id', params: { id: answer.rollout } } : { to: '/rollouts' })
+      }
+      onClose={onClose}
+    >
+      {!source && (
+        <div className={dialog.row}>
+          <VersionFields {...choice} noVersion="Newest" onChange={setChoice} />
+        </div>
+      )}
+    </ChangeDialog>
+  )
+}
+
+function Title({ effect, isPart, children }: { effect?: Effect; isPart: boolean; children: ReactNode }) {
+  const number = effect?.starts[0]?.to.revision_number
+  return (
+    <span className={classes.target}>
+      {children}{' '}
+      <small>
+        {[isPart && 'as a part', number && `${isPart ? 'in' : 'as'} revision ${number}`].filter(Boolean).join(', ')}
+      </small>
+    </span>
+  )
+}

@@ -1,0 +1,201 @@
+import { useQuery } from '@tanstack/react-query'
+import { Link } from '@tanstack/react-router'
+import { disconnectedQuery } from '~/api/counts'
+import { flowQuery } from '~/api/flow'
+import { IS_ALL, SCOPE } from '~/api/scope'
+import { summaryQuery } from '~/api/summary'
+import type { FleetFlow, Group, Rollout, Signal, Summary } from '~/api/types'
+import { rate } from '~/domain/figures'
+import { hasTraffic, isStale } from '~/domain/flow'
+import { capitalize, count, versionName } from '~/domain/format'
+import { blockOf, teamText } from '~/domain/group'
+import { concernsGroup, incidentsOf, severityTone } from '~/domain/incidents'
+import { rolloutView } from '~/domain/rollout'
+import { useOpenRollouts } from '~/flow/GateNote'
+import { ClusterLink } from '~/regions/ClusterLink'
+import { useTeam } from '~/session/team'
+import { FleetBar } from '~/ui/FleetBar'
+import { RevisionChip } from '~/ui/RevisionChip'
+import table from '~/ui/Table.module.css'
+import { useNow } from '~/ui/Time'
+import { ToneIcon } from '~/ui/ToneIcon'
+import classes from './GroupsTable.module.css'
+
+interface Props {
+  groups: Group[]
+  /** The agents of the fleet. With them, the table shows delivered data and a sum, instead of selectors. */
+  totals?: Summary['agents']
+}
+
+const COLUMNS: Signal[] = ['logs', 'traces', 'metrics']
+
+/** Groups with their revisions and open rollouts. An incident is only a mark here. */
+export function GroupsTable({ groups, totals }: Props) {
+  const attention = useQuery(summaryQuery).data?.attention ?? []
+  const incidents = incidentsOf(attention)
+  const rollouts = useOpenRollouts()
+  // The counts of several clusters cannot be told apart.
+  const away = useQuery({ ...disconnectedQuery, enabled: !IS_ALL }).data
+  const flow = useQuery({ ...flowQuery(), enabled: Boolean(totals) }).data
+  const isOld = isStale(flow?.at ?? null, useNow())
+  const team = useTeam()
+  return (
+    <table className={`${table.table} ${classes.groups}`} aria-busy={!rollouts}>
+      <thead>
+        <tr>
+          <th>Group</th>
+          <th className={table.number}>{IS_ALL ? 'Agents' : 'Connected'}</th>
+          <th>Revision</th>
+          <th>Rollout</th>
+          {totals ? (
+            COLUMNS.map((signal, index) => (
+              <th key={signal} className={classes.rate}>
+                {index ? capitalize(signal) : `Delivered ${signal}`}
+              </th>
+            ))
+          ) : (
+            <th>Selector</th>
+          )}
+        </tr>
+      </thead>
+      <tbody>
+        {groups.map((group) => {
+          const { name, region } = group
+          const incident = incidents.find((one) => one.region === region && concernsGroup(one, name))
+          const request = attention.find((one) => one.change_request && one.groups.includes(name))?.change_request
+          const own = flow?.groups.find((one) => one.name === name && one.region === region)
+          return (
+            <tr key={`${region} ${name}`}>
+              <td>
+                {incident && (
+                  <span className={classes.mark} title={incident.title}>
+                    <ToneIcon tone={severityTone(incident)} size={14} />
+                  </span>
+                )}
+                <ClusterLink region={region} to="/groups/$name" params={{ name }}>
+                  <b>{name}</b>
+                </ClusterLink>
+                {IS_ALL && <span className="quiet"> in {region}</span>}
+              </td>
+              <Connected all={group.matched} away={away && Object.hasOwn(away, name) ? away[name] : 0} />
+              <td>
+                <Running group={group} />
+              </td>
+              <td>
+                <Moving
+                  group={group}
+                  rollout={rollouts?.find((one) => one.group === name && one.region === region)}
+                  request={SCOPE ? undefined : request}
+                />
+              </td>
+              {totals ? (
+                <Delivered flow={own} isOff={group.telemetry === 'off'} isOld={isOld} />
+              ) : (
+                <td className={classes.selector}>
+                  <code>{group.selector}</code> {!team && <span className="quiet">{teamText(group)}</span>}
+                </td>
+              )}
+            </tr>
+          )
+        })}
+      </tbody>
+      {totals && (
+        <tfoot>
+          <tr>
+            <td>All</td>
+            <Connected all={totals.total} away={totals.disconnected} />
+            <td colSpan={2} className={classes.remark}>
+              {flow?.edges.some(({ to_group }) => to_group) && 'Data that passes through several groups counts once.'}
+            </td>
+            <Delivered flow={flow} isOff={flow?.agents.off === totals.total} isOld={isOld} />
+          </tr>
+        </tfoot>
+      )}
+    </table>
+  )
+}
+
+const NONE = <span className={classes.none}>–</span>
+
+const Connected = ({ all, away = 0 }: { all: number; away?: number }) => (
+  <td className={`${table.number} ${classes.connected}`}>
+    {count(Math.max(0, all - away))}
+    {away > 0 && <span className="quiet"> of {count(all)}</span>}
+  </td>
+)
+
+/** The revision that the members run until a rollout reaches them. */
+function Running({ group: { settled, configuration } }: { group: Group }) {
+  if (!settled) return configuration ? NONE : <span className="quiet">Nothing assigned</span>
+  const summary = settled.revision_summary ?? versionName(settled)!
+  return (
+    <span className={classes.revision}>
+      <RevisionChip number={settled.revision_number} />{' '}
+      <span className="clip" title={summary}>
+        {summary}
+      </span>
+    </span>
+  )
+}
+
+/** The open rollout of a group, its blocked revision, or the change request that waits. */
+function Moving({ group, rollout, request }: { group: Group; rollout?: Rollout; request?: string }) {
+  if (rollout) {
+    const { tone, label } = rolloutView(rollout)
+    const { confirmed, agents } = rollout.counts
+    return (
+      <ClusterLink region={group.region} className={classes.progress} to="/rollouts/$id" params={{ id: rollout.id }}>
+        <RevisionChip number={rollout.to.revision_number} tone={tone} /> <span>{label}</span>
+        <FleetBar whole={agents} shares={[{ label: 'Up to date', tone, count: confirmed }]} />
+        <span className="quiet">
+          {count(confirmed)} of {count(agents)}
+        </span>
+      </ClusterLink>
+    )
+  }
+  if (blockOf(group)) {
+    return (
+      <ClusterLink region={group.region} className={classes.progress} to="/groups/$name" params={{ name: group.name }}>
+        <RevisionChip number={group.configuration?.revision_number} tone="warn" /> <span>Blocked</span>
+      </ClusterLink>
+    )
+  }
+  if (!request) return NONE
+  return (
+    <Link className="link" to="/rollouts/requests/$id" params={{ id: request }}>
+      A change waits for approval
+    </Link>
+  )
+}
+
+function Delivered({
+  flow,
+  isOff,
+  isOld,
+}: {
+  flow?: Pick<FleetFlow, 'agents' | 'signals'>
+  isOff: boolean
+  isOld: boolean
+}) {
+  if (isOff || isOld || !flow?.agents.reporting) {
+    return (
+      <td colSpan={3} className={`quiet ${classes.rate}`}>
+        {isOff ? 'Flow is off' : flow && 'No recent report'}
+      </td>
+    )
+  }
+  return COLUMNS.map((signal) => {
+    const rates = flow.signals[signal]
+    return (
+      <td key={signal} className={classes.rate} data-signal={signal}>
+        {!hasTraffic(rates) ? (
+          NONE
+        ) : rates.unconfirmed && !rates.sent ? (
+          <span className="quiet">not judged</span>
+        ) : (
+          rate(rates.sent)
+        )}
+      </td>
+    )
+  })
+}
