@@ -51,7 +51,7 @@ mod nightly {
             cluster[new].wait_for_three_voters();
         }
         assert_eq!(cluster[6].run(&["groups", "list", "-o", "name"]), "by-1\nby-2\nby-3\n");
-        cluster[6].run(&["audit", "verify"]);
+        cluster[6].run(&["admin", "audit", "verify"]);
         let last_events = "SELECT count(DISTINCT instance_uid) FROM agent_status_history WHERE kind = 'disconnected'";
         assert_eq!(sql_at(&url, last_events).trim(), "60");
         let gaps = "SELECT stream FROM agent_status_history GROUP BY stream HAVING count(*) <> max(seq)";
@@ -64,7 +64,7 @@ mod nightly {
         let (home, mut runbook) = (home.path(), Runbook::open("disk-full.md", &[("DATA_DIR", "data")]));
         std::os::unix::fs::symlink(disk.path_from_outside(), home.join("data")).unwrap();
         let _node = AMPORA.start_in(home, &[]);
-        assert_eq!(run_local(home, "check capacity").0, Some(0));
+        assert_eq!(run_local(home, "cluster capacity").0, Some(0));
         disk.fill(8 << 20);
         fs::rename(disk.filler(), home.join("data/set-aside-1")).unwrap();
         let change = || run_local(home, "groups put a --selector a=b");
@@ -101,13 +101,13 @@ mod nightly {
     #[test]
     fn a_bad_configuration_is_rolled_back() {
         let cluster = AMPORA.cluster_of_one(&[]);
-        let variables = [("GROUP", "edge"), ("CONFIGURATION", "edge"), ("GOOD_VERSION", "1")];
+        let variables = [("GROUP", "edge"), ("CONFIGURATION", "edge"), ("GOOD_VERSION", "1"), ("GOOD_REVISION", "1")];
         let (home, mut runbook) = (cluster.home_of(1), Runbook::open("bad-configuration.md", &variables));
         let _agents = cluster[1].simulate_agents("--count 30 --label conf=edge");
         wait_for(&cluster[1], &SHOW_CLUSTER.call(), |view| view.agents == 30);
         let file = |exporter| {
             format!(
-                "receivers: {{otlp: }}\nexporters: {{{exporter}: }}\n\
+                "receivers: {{otlp: {{protocols: {{grpc: }}}}}}\nexporters: {{{exporter}: }}\n\
              service: {{pipelines: {{logs: {{receivers: [otlp], exporters: [{exporter}]}}}}}}\n"
             )
         };

@@ -55,10 +55,12 @@ impl Fleet {
         self.until_metric("ampora_agents{state=\"connected\"}", self.agents.summary().agents as f64);
     }
 
-    /// Creates the next version of `edge` and returns the reference to it that groups use.
+    /// Creates the next version of `edge` and returns the reference to it that a group has if it runs each in turn.
     pub(crate) fn create_version(&self, yaml: &str) -> GroupVersion {
         let (version, hash) = self.node.create_version("edge", yaml);
-        GroupVersion { parts: Vec::new(), name: "edge".into(), version, hash }
+        let (revision_number, revision_summary) =
+            (Some(version), Some(format!("edge@{} → edge@{version}", version - 1).into()));
+        GroupVersion { parts: Vec::new(), name: "edge".into(), version, hash, revision_number, revision_summary }
     }
 
     /// Assigns the newest version of `edge` to the group. Without `pace`, the group keeps its pace.

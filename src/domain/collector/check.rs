@@ -33,6 +33,7 @@ use ampora_fleet::records::{FileRules, Variables};
 use ampora_proto::config::Files;
 
 use self::findings::Findings;
+pub use self::listeners::INVALID_ADDRESS;
 pub(crate) use self::merge::{expand_paths, merge_order, merge_trees};
 use self::outline::Outline;
 pub(crate) use self::purpose::{FOREIGN_FILE, foreign_file};
@@ -238,7 +239,7 @@ fn check_merged(root: &YamlNode, findings: &mut Findings) -> CheckReport {
     listeners::check(root, &outline, findings);
     delivery::check(&outline, findings);
     if let Some((location, text)) = own_metrics::find_conflict(root) {
-        findings.info("own_metrics", location, &own_metrics::PATH, format!("in a group with telemetry, {text}"));
+        findings.info("own_metrics", location, &own_metrics::PATH, format!("in a group with flow, {text}"));
     }
     let pipelines = outline.pipelines.iter().map(|pipeline| Pipeline {
         name: pipeline.id.text.clone(),

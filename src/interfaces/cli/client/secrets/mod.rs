@@ -50,7 +50,7 @@ A configuration refers to the value as ${ampora:secret.NAME}. The line break aft
 
 Examples:
   printenv API_KEY | ampora secrets put vendor-key --host otlp.example.com
-  ampora secrets put vendor-key -f new-key.txt --revoke-old --now 'the key has leaked'
+  ampora secrets put vendor-key -f new-key.txt --revoke-old --skip-plan 'the key has leaked'
   ampora secrets put --from tls/")]
     Put(PutArgs),
     /// Delete a secret that no group uses
