@@ -115,7 +115,15 @@ it('a group and a realm role give roles, and only a verified address names a per
 })
 
 it('the JWT of a service account is a bearer token', async () => {
-  await node.run('admin', 'role-bindings', 'put', 'robot', '--role=viewer', '--audience=fleet', '--claim=client_id=robot')
+  await node.run(
+    'admin',
+    'role-bindings',
+    'put',
+    'robot',
+    '--role=viewer',
+    '--audience=fleet',
+    '--claim=client_id=robot',
+  )
   const jwt = await accessToken('acme', { grant_type: 'client_credentials', client_id: 'robot', client_secret: SECRET })
   const response = await fetch(`${node.url}/api/v1/session`, { headers: { Authorization: `Bearer ${jwt}` } })
   expect(await response.json()).toMatchObject({ via: 'jwt', role: 'viewer', person: null })

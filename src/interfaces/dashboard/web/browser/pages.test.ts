@@ -112,7 +112,7 @@ it('the focus of the flow changes its totals and its chart, whose click opens th
   await show(tab, node, VIEWS.flow!)
   const figures = () =>
     Promise.all(
-      [/^Accepted/, /^accepted/].map((text) =>
+      [/^\s*Accepted/, /^\s*accepted/].map((text) =>
         tab.locator(':is(p > span, li)', { hasText: text }).locator('strong').first().innerText(),
       ),
     )

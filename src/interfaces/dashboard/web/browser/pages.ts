@@ -39,7 +39,7 @@ export const VIEWS: Record<string, View> = {
   agent: { path: agent(CRASHING), text: '1 more agent reports the same' },
   'agent-degraded': { path: agent('region=us-west'), text: 'connection refused' },
   'agent-configuration': { path: agent('role=gateway', '?tab=configuration'), text: 'It runs revision 1 as assigned' },
-  'agent-timeline': { path: agent('role=gateway', '?tab=timeline'), text: /^Connected/ },
+  'agent-timeline': { path: agent('role=gateway', '?tab=timeline'), text: 'The agent runs' },
   'agent-logs': { path: agent('role=gateway', '?tab=logs'), text: 'Streaming restarts the collector twice' },
   'agent-missing': { path: `/agents/${UNKNOWN_UID}`, text: 'Agent not found' },
   configurations: { path: '/configurations', text: 'gateway@2 failed in prod-gateways' },
@@ -54,6 +54,7 @@ export const VIEWS: Record<string, View> = {
     },
     text: 'collectors will refuse this version',
   },
+  'editor-part': { path: '/configurations/long-retry/edit', text: 'No problems found' },
   'roll-out': {
     path: '/configurations/node-agent',
     act: clicks(/^Roll out version/),

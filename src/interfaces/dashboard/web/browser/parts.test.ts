@@ -84,6 +84,7 @@ it('a shared part is updated in one group and then in all, and an agent says whi
   await open(page, '/configurations/shared?tab=users')
   await page.getByRole('row', { name: /^us .*1, older Part All members/ }).waitFor()
   await press(page, 'Roll out version 2…', /^Roll out$/)
+  await page.waitForURL('/rollouts/*')
   await sees(page, 'compression: zstd')
   expect(await node.get('/groups/eu')).toMatchObject({ configuration: { name: 'edge', parts: ['shared@2'] } })
 

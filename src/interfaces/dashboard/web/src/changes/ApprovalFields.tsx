@@ -49,7 +49,7 @@ export const ApprovalNote = ({ effect }: { effect?: Effect }) =>
 export const CommentField = ({ effect, options, onChange }: Props) => (
   <TextInput
     aria-label="Comment"
-    placeholder={`Why? Your comment appears in the timeline${effect?.approval?.length ? ', and the approver reads it' : ''}.`}
+    placeholder={`Why? Your comment appears in the ${effect?.approval?.length ? 'change request' : 'timeline'}.`}
     maxLength={COMMENT_MAX}
     value={options.comment ?? ''}
     onChange={(event) => onChange({ ...options, comment: event.currentTarget.value })}

@@ -87,7 +87,7 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
   const label = typeof verb === 'string' ? verb : verb(preview)
   return (
     <Dialog onClose={onClose} title={typeof title === 'function' ? title(preview) : title} size={props.size ?? 680}>
-      <form className={dialog.dialog} onSubmit={submit}>
+      <form className={`${dialog.dialog} ${classes.form}`} onSubmit={submit}>
         {typeof children === 'function' ? children({ preview, problem }) : children}
         {problem && <Refusal problem={problem} onAllowMissing={() => allowMissingFor(key)} onRetry={checkAgain} />}
         <FailureNote failures={failures} />

@@ -1,7 +1,7 @@
 import { useState } from 'react'
 import type { Effect } from '~/api/types'
 import { UnifiedDiff } from '~/diff/Diff'
-import { effectLines } from '~/domain/effect'
+import { effectLines, type EffectLine } from '~/domain/effect'
 import { Coded } from '~/ui/Coded'
 import { ToneIcon } from '~/ui/ToneIcon'
 import classes from './EffectView.module.css'
@@ -9,19 +9,8 @@ import classes from './EffectView.module.css'
 /** The effect of a change in words, followed by its diff. Those of several groups are folded. */
 export const EffectView = ({ effect }: { effect: Effect }) => (
   <div className={classes.effect}>
-    <div className={classes.lines}>
-      <span aria-hidden>Effect</span>
-      <ul aria-label="Effect" aria-live="polite">
-        {effectLines(effect).map(({ tone, text }) => (
-          <li key={text}>
-            <ToneIcon tone={tone} size={14} />
-            <span>
-              <Coded text={text} />
-            </span>
-          </li>
-        ))}
-      </ul>
-    </div>
+    <Lines label="Effect" lines={effectLines({ ...effect, notes: [] })} />
+    <Lines label="Warnings" lines={effectLines({ ...effect, sentences: [] })} />
     {effect.diffs.map((diff, index) =>
       effect.diffs.length === 1 ? (
         <UnifiedDiff key={index} text={diff.text} place={diff.group} />
@@ -31,6 +20,23 @@ export const EffectView = ({ effect }: { effect: Effect }) => (
     )}
   </div>
 )
+
+const Lines = ({ label, lines }: { label: string; lines: EffectLine[] }) =>
+  lines.length > 0 && (
+    <div className={classes.lines}>
+      <span aria-hidden>{label}</span>
+      <ul aria-label={label} aria-live="polite">
+        {lines.map(({ tone, text }) => (
+          <li key={text}>
+            <ToneIcon tone={tone} size={14} />
+            <span>
+              <Coded text={text} />
+            </span>
+          </li>
+        ))}
+      </ul>
+    </div>
+  )
 
 /** A diff can be long, so its lines are rendered only while it is open. */
 function GroupDiff({ group, text }: Effect['diffs'][number]) {

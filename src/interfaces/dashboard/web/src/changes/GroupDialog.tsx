@@ -62,6 +62,18 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
       openRollout={group?.rollout}
       hasDataGate={original?.telemetry === 'on' && telemetry === 'on'}
       onDone={original ? undefined : () => navigate({ to: '/groups/$name', params: { name } })}
+      options={() => (
+        <>
+          <NativeSelect
+            label="Approval"
+            description={APPROVALS[approval]?.description}
+            data={Object.entries(APPROVALS).map(([value, { label }]) => ({ value, label }))}
+            value={approval}
+            onChange={(event) => setApproval(event.currentTarget.value as Group['approval'])}
+          />
+          <SilenceField seconds={silence ?? SILENCE_SECONDS} onChange={setSilence} />
+        </>
+      )}
       onClose={onClose}
     >
       {({ preview }) => (
@@ -119,20 +131,12 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
               Show and edit the values
             </Button>
           )}
-          <NativeSelect
-            label="Approval"
-            description={APPROVALS[approval]?.description}
-            data={Object.entries(APPROVALS).map(([value, { label }]) => ({ value, label }))}
-            value={approval}
-            onChange={(event) => setApproval(event.currentTarget.value as Group['approval'])}
-          />
           <Checkbox
             label="Flow: see its data, and stop rollouts that lose data"
             description={original?.telemetry === 'on' ? 'Turning this off restarts each collector once.' : FLOW_COST}
             checked={telemetry === 'on'}
             onChange={(event) => setTelemetry(event.currentTarget.checked ? 'on' : 'off')}
           />
-          <SilenceField seconds={silence ?? SILENCE_SECONDS} onChange={setSilence} />
           {preview && <Membership group={preview} />}
         </>
       )}

@@ -22,14 +22,13 @@ interface Props {
   onClose: () => void
 }
 
-/** Gives a group a version, as its configuration or as a part. */
-export function RollOutDialog({ source, group: given, onClose }: Props) {
+/** Holds the choices of the dialog, and makes a request of them. */
+function useChoices({ source, group: given }: Props) {
   const groups = useQuery(groupsQuery()).data
   const [chosen, setChosen] = useState(given?.name)
   const [choice, setChoice] = useState({ configuration: given?.configuration?.name ?? '', version: '' })
   const [pace, setPace] = useState<Group['pace']>()
   const [addsPart, setAddsPart] = useState<boolean>()
-  const navigate = useNavigate()
   const name = source?.name ?? choice.configuration
   const stored = useQuery({ ...configurationQuery(name), enabled: name !== '' }).data
   // The request has a number, so that a version that is saved after the dry run cannot start in its place.
@@ -54,18 +53,28 @@ export function RollOutDialog({ source, group: given, onClose }: Props) {
       return putGroup(group, { parts: withVersion(group.parts ?? [], name, version), ...plan }, group.revision)
     return putGroup(group, { configuration: { name, version }, ...plan })
   }
+  const failures = failuresOf(stored?.failures, version)
+  const setters = { setChosen, setChoice, setPace, setAddsPart }
+  return { groups, group, chosen, choice, pace, canChoose, isPart, name, version, failures, change, ...setters }
+}
+
+/** Gives a group a version, as its configuration or as a part. */
+export function RollOutDialog(props: Props) {
+  const { source, onClose } = props
+  const { group, name, version, isPart, ...form } = useChoices(props)
+  const navigate = useNavigate()
   const search = { group: group?.name, configuration: name || undefined, version: version?.toString() }
   const target = source ? (
     <>
       Roll out {name}@{version} to{' '}
       <NativeSelect
         aria-label="Group"
-        {...selectOf(chosen ?? '', 'Choose…', groups?.map((one) => one.name).sort())}
-        onChange={(event) => setChosen(event.currentTarget.value)}
+        {...selectOf(form.chosen ?? '', 'Choose…', form.groups?.map((one) => one.name).sort())}
+        onChange={(event) => form.setChosen(event.currentTarget.value)}
       />
     </>
   ) : (
-    `Roll out to ${chosen}`
+    `Roll out to ${form.chosen}`
   )
   return (
     <ChangeDialog
@@ -75,22 +84,22 @@ export function RollOutDialog({ source, group: given, onClose }: Props) {
         </Title>
       )}
       verb="Roll out"
-      change={change()}
-      failures={failuresOf(stored?.failures, version)}
+      change={form.change()}
+      failures={form.failures}
       hasDataGate={group?.telemetry === 'on'}
       openRollout={group?.rollout}
       size={780}
       options={(preview) => (
         <>
-          {canChoose && (
+          {form.canChoose && (
             <Checkbox
               label={`Add it as a part, and keep ${group?.configuration?.name}`}
               checked={isPart}
-              onChange={(event) => setAddsPart(event.currentTarget.checked)}
+              onChange={(event) => form.setAddsPart(event.currentTarget.checked)}
             />
           )}
           {group && !group.plan && !preview?.effect?.starts[0]?.plan_of && (
-            <PlanField value={pace ?? group.pace} onChange={setPace} />
+            <PlanField value={form.pace ?? group.pace} onChange={form.setPace} />
           )}
           {!isPart && (
             <LinkButton mr="auto" to="/rollouts/new" search={search}>
@@ -107,7 +116,7 @@ export function RollOutDialog({ source, group: given, onClose }: Props) {
     >
       {!source && (
         <div className={dialog.row}>
-          <VersionFields {...choice} noVersion="Newest" onChange={setChoice} />
+          <VersionFields {...form.choice} noVersion="Newest" onChange={form.setChoice} />
         </div>
       )}
     </ChangeDialog>

@@ -6,7 +6,7 @@ export type OpenIncident = Incident & { region?: string }
 
 export const severityTone = ({ severity }: Pick<Incident, 'severity'>): Tone => (severity === 'error' ? 'bad' : 'warn')
 
-export const isAboutData = ({ kind }: Incident) => kind === 'data_loss' || kind === 'silence'
+export const isAboutData = ({ signals }: Incident) => signals.length > 0
 
 export const concernsGroup = ({ group, groups }: Incident, name: string) => group === name || groups.includes(name)
 

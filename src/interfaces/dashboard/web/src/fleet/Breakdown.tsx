@@ -24,7 +24,7 @@ export function Breakdown({ title, filterKey, views, counts, within = [], aside 
   return (
     <div className={classes.breakdown}>
       <header>
-        <h3>{title}</h3>
+        <span>{title}</span>
         <ul>
           {shares.map((share) => (
             <li key={share.key}>

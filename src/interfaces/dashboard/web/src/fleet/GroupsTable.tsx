@@ -41,23 +41,7 @@ export function GroupsTable({ groups, totals }: Props) {
   const team = useTeam()
   return (
     <table className={`${table.table} ${classes.groups}`} aria-busy={!rollouts}>
-      <thead>
-        <tr>
-          <th>Group</th>
-          <th className={table.number}>{IS_ALL ? 'Agents' : 'Connected'}</th>
-          <th>Revision</th>
-          <th>Rollout</th>
-          {totals ? (
-            COLUMNS.map((signal, index) => (
-              <th key={signal} className={classes.rate}>
-                {index ? capitalize(signal) : `Delivered ${signal}`}
-              </th>
-            ))
-          ) : (
-            <th>Selector</th>
-          )}
-        </tr>
-      </thead>
+      <Head hasRates={Boolean(totals)} />
       <tbody>
         {groups.map((group) => {
           const { name, region } = group
@@ -99,21 +83,43 @@ export function GroupsTable({ groups, totals }: Props) {
           )
         })}
       </tbody>
-      {totals && (
-        <tfoot>
-          <tr>
-            <td>All</td>
-            <Connected all={totals.total} away={totals.disconnected} />
-            <td colSpan={2} className={classes.remark}>
-              {flow?.edges.some(({ to_group }) => to_group) && 'Data that passes through several groups counts once.'}
-            </td>
-            <Delivered flow={flow} isOff={flow?.agents.off === totals.total} isOld={isOld} />
-          </tr>
-        </tfoot>
-      )}
+      {totals && <Sum {...{ totals, flow, isOld }} />}
     </table>
   )
 }
+
+const Head = ({ hasRates }: { hasRates: boolean }) => (
+  <thead>
+    <tr>
+      <th>Group</th>
+      <th className={table.number}>{IS_ALL ? 'Agents' : 'Connected'}</th>
+      <th>Revision</th>
+      <th>Rollout</th>
+      {hasRates ? (
+        COLUMNS.map((signal, index) => (
+          <th key={signal} className={classes.rate}>
+            {index ? capitalize(signal) : `Delivered ${signal}`}
+          </th>
+        ))
+      ) : (
+        <th>Selector</th>
+      )}
+    </tr>
+  </thead>
+)
+
+const Sum = ({ totals, flow, isOld }: { totals: Summary['agents']; flow?: FleetFlow; isOld: boolean }) => (
+  <tfoot>
+    <tr>
+      <td>All</td>
+      <Connected all={totals.total} away={totals.disconnected} />
+      <td colSpan={2} className={classes.remark}>
+        {flow?.edges.some(({ to_group }) => to_group) && 'Data that passes through several groups counts once.'}
+      </td>
+      <Delivered flow={flow} isOff={flow?.agents.off === totals.total} isOld={isOld} />
+    </tr>
+  </tfoot>
+)
 
 const NONE = <span className={classes.none}>–</span>
 

@@ -78,14 +78,20 @@ const TONES: Record<string, Tone> = {
   'rollout.team_stopped': 'warn',
 }
 
+/** Finds the words that say what happened. The name of a revision may stand before them, and details after them. */
+function partsOf(text: string): [before: string, head: string, rest: string] {
+  const [, before = '', head = text, rest = ''] =
+    /^(\S+ revision \d+: .+?\. )?(.+?)(?:(?<=[:.]) (.+))?$/s.exec(text) ?? []
+  return [before, head, rest]
+}
+
 function Row({ event }: { event: TimelineEvent }) {
   const { at, kind, action, group, text, by, comment, incident, change_request } = event
   const [isOpen, setOpen] = useState(false)
   const begins = action === 'incident.opened' && incident
   const tone = begins ? severityTone(begins) : TONES[action]
   const KindIcon = change_request ? IconGitPullRequest : (ICONS[kind] ?? IconCircleDashed)
-  // The words before a colon or a full stop say what happened, and the rest gives the details.
-  const [, head = text, rest] = begins ? [, begins.title, begins.detail] : (/^(.+?[:.]) (.+)$/s.exec(text) ?? [])
+  const [before, head, rest] = begins ? ['', begins.title, begins.detail] : partsOf(text)
   return (
     <li data-tone={tone ?? 'off'}>
       <details onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
@@ -99,10 +105,11 @@ function Row({ event }: { event: TimelineEvent }) {
           </b>
           <span className={classes.text}>
             <span className={classes.sentence}>
+              <Coded text={before} />
               <b>
                 <Coded text={head} />
               </b>{' '}
-              {rest && <Coded text={rest} />} {begins && !begins.until && <em>ongoing</em>}
+              <Coded text={rest} /> {begins && !begins.until && <em>ongoing</em>}
             </span>
             {comment && <q>{comment}</q>}
           </span>

@@ -1,5 +1,6 @@
 /** The changes of one agent's version. */
 import type { HistoryItem, Rollout, VersionMarker } from '~/api/types'
+import { numbered } from '~/flow/markers'
 
 /** A history event about the agent's configuration. */
 export type StatusEvent = Pick<HistoryItem, 'at' | 'kind' | 'body'>
@@ -32,7 +33,7 @@ export function withApplied(markers: VersionMarker[], events: StatusEvent[], rol
   const earlier = applied.flatMap(({ at, change }, index) =>
     change ? { ...change, at, from: applied[index - 1]?.change?.to ?? null } : [],
   )
-  return [...earlier, ...markers].sort(byTime)
+  return [...earlier, ...markers.map((marker) => numbered(marker, rollouts))].sort(byTime)
 }
 
 const byTime = (a: { at: string }, b: { at: string }) => Date.parse(a.at) - Date.parse(b.at)

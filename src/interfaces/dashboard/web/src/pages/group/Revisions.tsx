@@ -144,7 +144,7 @@ function Row({ revision, group, rollout, onCompare, onGoBack }: RowProps) {
         )}
       </td>
       <td>
-        {number && !revision.current && (
+        {number && !revision.current && !revision.blocked && (
           <RoleButton
             needs="operator"
             variant="subtle"

@@ -89,9 +89,11 @@ function Row({ incident }: { incident: OpenIncident }) {
           <Coded text={detail} />
         </p>
       </div>
-      <div className={classes.course}>
-        {isAboutData(incident) && canOpenGroup(group) && !IS_ALL && <Course incident={incident} group={group} />}
-      </div>
+      {isAboutData(incident) && canOpenGroup(group) && !IS_ALL && (
+        <div className={classes.course}>
+          <Course incident={incident} group={group} />
+        </div>
+      )}
       <p className={classes.figure}>
         <strong>{figure}</strong> {baseline}
       </p>

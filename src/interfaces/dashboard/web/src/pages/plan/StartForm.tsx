@@ -27,7 +27,8 @@ function summaryOf({ from, to, stages, starts_at }: RolloutPreview) {
   const total = stages.reduce((sum, stage) => sum + stage.agents, 0)
   const change = from ? `replaces ${revisionName(from)} on` : 'goes to'
   const start = starts_at ? plannedTime(starts_at) : 'now'
-  return `${leading(revisionName(to))} ${change} ${agents(total)} in ${plural(stages.length, 'stage')}, starting ${start}.`
+  const name = leading(revisionName(to))
+  return `${name} ${change} ${agents(total)} in ${plural(stages.length, 'stage')}, starting ${start}.`
 }
 
 /** Sums up a plan, and starts it or requests its approval. */

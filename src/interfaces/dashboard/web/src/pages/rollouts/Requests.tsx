@@ -46,7 +46,7 @@ export function AllRequests() {
             <List requests={found} />
           ) : (
             <Empty title="No change requests yet" action={<LinkButton to="/groups">Groups</LinkButton>}>
-              To have the changes of a group reviewed, choose “Edit” on its page and set “Approval”.
+              To have the changes of a group reviewed, choose “Edit” on its page and set “Approval” under “Options”.
             </Empty>
           )
         }

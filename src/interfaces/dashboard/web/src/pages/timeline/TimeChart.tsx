@@ -84,22 +84,12 @@ export function TimeChart({ shown, chosen, series, signal, lanes, onChoose }: Pr
               No group has reported {signal} in this time.
             </text>
           )}
-          <path className={classes.zero} d={`M${left} ${base}H${right}`} />
-          {marksIn(shown, (right - left) / 72)
-            .filter((time) => x(time) < right - 16)
-            .map((time) => (
-              <g key={time} transform={`translate(${x(time)} ${base})`}>
-                <path className={classes.zero} d="M0 0v4" />
-                <text y={18} textAnchor="middle">
-                  {clock(time) === '00:00' ? dayOf(time) : clock(time)}
-                </text>
-              </g>
-            ))}
+          <Axis {...{ shown, base, x, left, right }} />
           {lanes.map((lane, index) => (
             <LaneRow key={lane.group} y={base + AXIS + index * LANE} {...{ lane, x, left, right }} />
           ))}
-          {hasData && <Captions y={base - 12} {...{ lanes, x, left, right }} />}
           {framed && label && <Frame from={x(framed.from)} to={x(framed.to)} {...{ label, left, right, height }} />}
+          {hasData && <Captions y={base - 12} {...{ lanes, x, left, right }} />}
         </svg>
       )}
     </div>
@@ -112,6 +102,22 @@ interface Scale {
   right: number
   x: (time: number) => number
 }
+
+const Axis = ({ shown, base, x, left, right }: Scale & { shown: Span; base: number }) => (
+  <>
+    <path className={classes.zero} d={`M${left} ${base}H${right}`} />
+    {marksIn(shown, (right - left) / 72)
+      .filter((time) => x(time) < right - 16)
+      .map((time) => (
+        <g key={time} transform={`translate(${x(time)} ${base})`}>
+          <path className={classes.zero} d="M0 0v4" />
+          <text y={18} textAnchor="middle">
+            {clock(time) === '00:00' ? dayOf(time) : clock(time)}
+          </text>
+        </g>
+      ))}
+  </>
+)
 
 function Delivered({ series, signal, x, left, right }: Scale & { series: FlowSeries; signal: Signal }) {
   const times = timesOf(series)

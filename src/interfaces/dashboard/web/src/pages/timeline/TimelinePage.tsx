@@ -77,6 +77,7 @@ export function TimelinePage() {
   const { search, range, chosen, isLive, filter, change, choose } = useView()
   const events = useInfiniteQuery(timelineQuery(filter))
   const found = events.data?.length
+  const heading = found === undefined ? 'Events' : `${events.hasNextPage ? 'More than ' : ''}${plural(found, 'event')}`
   const period = chosen
     ? `these ${duration((chosen.to - chosen.from) / 1_000)}`
     : `${isLive ? 'the last' : 'the shown'} ${range.words}`
@@ -99,8 +100,7 @@ export function TimelinePage() {
       <section className={classes.events}>
         <header className={classes.heading}>
           <h2>
-            {found === undefined ? 'Events' : `${events.hasNextPage ? 'More than ' : ''}${plural(found, 'event')}`} in{' '}
-            {period}
+            {heading} in {period}
           </h2>
           {chosen && (
             <button type="button" className="link" onClick={() => choose(undefined)}>
