@@ -1,20 +1,30 @@
-/** The changes of version that a chart marks. */
-import type { FlowSeries, VersionMarker } from '~/api/types'
+/** The changes of revision that a chart marks. */
+import type { FlowSeries, GroupVersion, Rollout, VersionMarker } from '~/api/types'
 import type { Marker } from '~/charts/markers'
-import { versionName } from '~/domain/format'
+import { revisionName } from '~/domain/format'
 
-const changeOf = ({ from, to }: VersionMarker) =>
-  from?.name === to.name && from.version !== to.version ? `${versionName(from)} → ${to.version}` : versionName(to)!
+const changeOf = ({ group, from, to }: VersionMarker) =>
+  `${group} ${(from?.revision_number ?? 0) > (to.revision_number ?? Infinity) ? 'back to ' : ''}${revisionName(to)}`
 
 /**
  * Labels the markers that change the files of a group. A first assignment changes no version, and neither does a
- * rollout that only switches telemetry, or that continues the one before it.
+ * rollout that only switches flow, or that continues the one before it.
  */
-export function markersOf({ markers }: FlowSeries, isShort = false): Marker[] {
-  const changes = markers.filter(({ from, to }) => from && from.hash !== to.hash)
+export function markersOf({ markers }: FlowSeries, isShort = false, rollouts: Rollout[] = []): Marker[] {
+  const changes = markers
+    .map((marker) => numbered(marker, rollouts))
+    .filter(({ from, to }) => from && from.hash !== to.hash)
   const isRepeated = ({ group, to }: VersionMarker, index: number) =>
     changes.slice(0, index).findLast((earlier) => earlier.group === group)?.to.hash === to.hash
   return changes
     .filter((marker, index) => !isRepeated(marker, index))
-    .map((marker) => ({ at: marker.at, label: isShort ? versionName(marker.to)! : changeOf(marker) }))
+    .map((marker) => ({ at: marker.at, label: isShort ? revisionName(marker.to) : changeOf(marker) }))
+}
+
+/** Gives a marker the numbers of its revisions, which only its rollout has. */
+export function numbered(marker: VersionMarker, rollouts: Rollout[]): VersionMarker {
+  const rollout = rollouts.find(({ id, group }) => id === marker.rollout && group === marker.group)
+  const find = (version: GroupVersion) =>
+    [rollout?.to, rollout?.from].find((one) => one?.hash === version.hash) ?? version
+  return { ...marker, from: marker.from && find(marker.from), to: find(marker.to) }
 }
