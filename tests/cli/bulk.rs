@@ -40,7 +40,7 @@ fn a_restart_skips_disconnected_agents_and_runs_in_batches() {
         dry_run.contains("skipped: 1 not connected")
     });
     let (result, restarts) = restart_all(&node, &mut agents, true);
-    assert_contains(&result.ok(), &["12 succeeded", "1 not connected", "batch       2"]);
+    assert_contains(&result.ok(), &["12 succeeded", "1 not connected", "stage     2"]);
     assert_eq!(restarts, 12);
     let mut returned = connect_agent(&node, 13, CAPABLE);
     assert_eq!((returned.restarts, returned.send_heartbeat().command), (0, None));

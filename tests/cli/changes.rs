@@ -66,7 +66,7 @@ fn a_standing_plan_holds_until_an_option_sets_it_aside() {
     let id = start_by_standing_plan(&node);
     assert_contains(&run_line(&node, "groups show prod").ok(), &["stage 1: 50%; soaks for 1h\n"]);
     let dry_run = run_line(&node, "groups put prod --config edge@3 --dry-run").ok();
-    let ends = format!("rollout {id} of prod, started by admin, would end as replaced\n");
+    let ends = format!("the open rollout of prod (id {id}), started by admin, would end as replaced\n");
     assert_contains(&dry_run, &["+a: 3\n", &ends, "prod would roll out revision 3 (", ") in stages"]);
 
     let start = "groups put prod --once --config edge@3 --plan 100 --dry-run";

@@ -87,10 +87,11 @@ fn a_cloned_host_that_keeps_being_refused_is_an_incident() {
     let host = new_host(&node, "host");
     let uid = host.enroll(&format!("--url=ws://{}", node.opamp_addr), &exchange_token(&node));
     let mut clones = ["original", "clone"].map(|name| {
-        let mut agent = ampora_test_kit::Agent::polling(name, node.opamp_addr);
+        let mut agent = ampora_test_kit::Agent::new(name);
         agent.headers.push(("authorization", format!("Bearer {}", host.read(SECRET).trim())));
         agent.labels.push(("host.name".to_owned(), name.to_owned()));
         agent.uid = uid;
+        agent.connect(node.opamp_addr);
         agent
     });
     let incident = eventually("the incident", || {

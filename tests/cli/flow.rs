@@ -59,6 +59,6 @@ mod nightly {
         node.until_rollout(id, "the rollback", |rollout| rollout.ended_at.is_some());
         let details = run_line(&node, &format!("rollouts show {id}")).ok();
         assert_contains(&details, &["rolled back", "data          losing", "logs.example.com:443"]);
-        assert_eq!(details.matches("The new version loses logs").count(), 1, "{details}");
+        assert_eq!(details.matches("The new revision loses logs").count(), 1, "{details}");
     }
 }

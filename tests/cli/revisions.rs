@@ -46,7 +46,7 @@ fn revisions_are_listed_compared_and_returned_to() {
 fn an_open_rollout_is_steered_by_its_group_without_a_question() {
     let (node, mut agent) = fleet_on_first_version();
     settle(&node, &mut agent, 1);
-    run_line(&node, "groups put prod --config edge@2").ok();
+    run_line(&node, "groups put prod --config edge@2 --plan 100 --soak 1h").ok();
     let id = node.group("prod").rollout.unwrap();
     run_line(&node, "rollouts pause prod").ok();
     assert_eq!(node.rollout(&id).state, RolloutState::Paused);

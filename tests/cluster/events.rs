@@ -102,7 +102,8 @@ fn create_viewer_token(cluster: &Cluster, slots: &[u64]) -> (String, String) {
 #[test]
 fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
     // With a low `coalesce_ms`, a node often publishes the new leader before it applies an entry of the new term.
-    let mut cluster = AMPORA.cluster_of_three(&["opamp.auth=open", "live.coalesce_ms=20"]);
+    let mut cluster =
+        AMPORA.cluster_of_three(&["opamp.auth=open", "live.coalesce_ms=20", "rollout.confirm_timeout_seconds=1"]);
     let (token, token_id) = create_viewer_token(&cluster, &[1, 2, 3]);
     let leader = cluster[1].leader();
     let other = cluster.other_node(leader);
@@ -126,8 +127,9 @@ fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
         expected.push(("leader.changed", json!({})));
     }
     events.expect(&expected);
-    let summary = cluster[other].read(&SHOW_SUMMARY.call());
-    assert!(summary.attention.iter().any(|concern| concern.code == ConcernCode::NodeDown), "{summary:?}");
+    cluster[other].call_until(&SHOW_SUMMARY.call(), "the incident", |summary| {
+        summary.attention.iter().any(|concern| concern.code == ConcernCode::NodeDown)
+    });
 
     cluster[other].call(&DELETE_TOKEN.at([&token_id]));
     events.expect_end();

@@ -99,7 +99,7 @@ fn flow_until(node: &Node, filter: Option<&str>, condition: impl FnMut(&FleetFlo
 
 #[test]
 fn every_node_shows_a_loss_and_the_series_outlive_a_node() {
-    let mut cluster = AMPORA.cluster_of_three(&[]);
+    let mut cluster = AMPORA.cluster_of_three(&["rollout.confirm_timeout_seconds=3"]);
     switch_on(&cluster[1]);
     let [healthy, stuck, silent] = [1, 2, 2].map(|slot| Collector::connected(&cluster[slot]));
 
@@ -119,9 +119,12 @@ fn every_node_shows_a_loss_and_the_series_outlive_a_node() {
         let query = AgentListQuery { filter: Some("flow=losing".to_owned()), ..AgentListQuery::default() };
         let rows = node.read(&requests::list_rows().query(&query)).items;
         assert_eq!(rows.iter().map(|row| row.instance_uid).collect::<Vec<_>>(), [stuck.agent.uid]);
-        let attention = node.read(&SHOW_SUMMARY.call()).attention;
-        let loss = attention.iter().find(|concern| concern.code == ConcernCode::DataLoss).unwrap();
-        assert_eq!(loss.text, "1 agent loses traces on the way to backend.example.com:443");
+        node.call_until(&SHOW_SUMMARY.call(), "the incident", |summary| {
+            let losses = summary.attention.iter().filter(|concern| concern.code == ConcernCode::DataLoss);
+            losses
+                .filter_map(|concern| concern.incident.as_ref())
+                .any(|loss| loss.text.contains("1 agent loses traces on the way to backend.example.com:443"))
+        });
     }
     let flow = flow_until(&cluster[3], Some("flow=flowing"), |flow| flow.missing_nodes.is_empty());
     assert!(flow.agents.total == 1 && (flow.signals.traces.sent - 1180.0 / 60.0).abs() < 0.1, "{flow:#?}");

@@ -127,7 +127,7 @@ fn export_works_through_a_pooler_once_the_tables_exist() {
     let url = pooler.url(&database.name);
     let cluster = AMPORA.cluster_of_one(&[&postgres_setting(&url)]);
     let reason = wait_for_degraded(&cluster[1], &["transaction mode"]);
-    assert!(reason.contains("ampora migrate"), "{reason}");
+    assert!(reason.contains("ampora cluster migrate"), "{reason}");
     migrate(&database.url);
     let tables = Tables { server, database: &database };
     assert_exports_once(&cluster, &tables);

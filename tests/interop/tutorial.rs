@@ -46,7 +46,7 @@ mod nightly {
         let dir = tempfile::tempdir().unwrap();
         let ports = ["4320", "11400", "11401", "11402", "11499"].map(|port| (port, free_port().to_string()));
         let script = script(&replace_all(PAGE, &ports.each_ref().map(|(old, new)| (*old, new.as_str()))));
-        assert!(script.contains("The new version loses logs"), "{script}");
+        assert!(script.contains("The new revision loses logs"), "{script}");
         fs::write(dir.path().join("tutorial.sh"), script).unwrap();
 
         let [collector, supervisor] = ["collector", "supervisor"].map(|part| CollectorVersion::Common.build(part));

@@ -58,8 +58,8 @@ impl Fleet {
     /// Creates the next version of `edge` and returns the reference to it that a group has if it runs each in turn.
     pub(crate) fn create_version(&self, yaml: &str) -> GroupVersion {
         let (version, hash) = self.node.create_version("edge", yaml);
-        let (revision_number, revision_summary) =
-            (Some(version), Some(format!("edge@{} → edge@{version}", version - 1).into()));
+        let from = if version == 1 { String::new() } else { format!("edge@{} → ", version - 1) };
+        let (revision_number, revision_summary) = (Some(version), Some(format!("{from}edge@{version}").into()));
         GroupVersion { parts: Vec::new(), name: "edge".into(), version, hash, revision_number, revision_summary }
     }
 

@@ -15,7 +15,7 @@ fn a_quarantine_is_announced_with_its_reason_and_a_link() {
     fleet.assign(Some(Pace::SlowStart));
     fleet.until("the quarantine", |group| group.quarantined.is_some());
     let (messages, group) = (receiver.until_messages(2), fleet.group());
-    assert_eq!(messages[0]["text"], "The rollout of edge@2 to all is being rolled back.");
+    assert_eq!(messages[0]["text"], "all revision 2: edge@1 → edge@2. The rollout is being rolled back.");
     assert_eq!(messages[0]["reason"], *group.quarantined.unwrap().reason);
     let id = messages[0]["data"]["rollout"].as_str().unwrap();
     assert_eq!(fleet.node.rollout(id).reason.as_deref(), messages[0]["reason"].as_str());

@@ -111,8 +111,9 @@ fn an_agent_that_loses_the_pipelines_of_its_version_has_drifted() {
         let query = AgentListQuery { filter: Some("config=drifted".to_owned()), ..AgentListQuery::default() };
         node.call_until(&requests::list_agents().query(&query), "the filter", |list| list.items.len() == drifted);
     }
-    let summary =
-        node.call_until(&SHOW_SUMMARY.call(), "the count", |summary| summary.config.get("diverged") == Some(&1));
+    let summary = node.call_until(&SHOW_SUMMARY.call(), "the count and the incident", |summary| {
+        summary.config.get("diverged") == Some(&1) && !summary.attention.is_empty()
+    });
     assert_eq!(summary.attention[0].code, ConcernCode::Diverged);
 }
 

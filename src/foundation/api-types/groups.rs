@@ -295,8 +295,7 @@ pub struct Group {
     /// The time for which a steady source may stop before an incident opens; 0 for never.
     #[serde(default = "default_silence_seconds")]
     pub silence_seconds: u32,
-    /// Other groups that contain agents matching the selector, largest overlap first. Omitted from
-    /// list items.
+    /// Other groups that contain agents matching the selector, largest overlap first. Omitted from list items.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub taken_by: Option<Vec<GroupAgents>>,

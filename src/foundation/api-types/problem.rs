@@ -159,7 +159,7 @@ codes! {
     /// The agent has never reported the requested data.
     NotReported = "not_reported", NOT_FOUND, false, "the agent has not reported this data";
     /// No revision is blocked in the group.
-    NothingQuarantined = "nothing_quarantined", CONFLICT, false, "nothing is quarantined";
+    NothingQuarantined = "nothing_quarantined", CONFLICT, false, "nothing is blocked";
     /// The group has no previous version.
     NothingToRevert = "nothing_to_revert", CONFLICT, false, "there is no revision to roll back to";
     /// No notification has this name.
@@ -263,7 +263,7 @@ codes! {
     /// The configuration has no such version.
     VersionNotFound = "version_not_found", NOT_FOUND, false, "no such version";
     /// The revision is blocked in the group. `ampora rollouts retry` unblocks it.
-    VersionQuarantined = "version_quarantined", CONFLICT, false, "the version is quarantined";
+    VersionQuarantined = "version_quarantined", CONFLICT, false, "the revision is blocked";
     /// The number of voters would exceed the limit or be even.
     VotersLimit = "voters_limit", CONFLICT, false, "the number of voters is not allowed";
 }

@@ -160,7 +160,7 @@ fn end_text(EndedRollout { rollout, started_by, group, state }: &EndedRollout, m
     } else {
         format!("{} as {}", mood.verb("end"), state.as_str().replace('_', " "))
     };
-    format!("rollout {rollout} of {group}, started by {started_by}, {outcome}")
+    format!("the open rollout of {group} (id {rollout}), started by {started_by}, {outcome}")
 }
 
 fn start_text(started: &StartedRollout, mood: Mood) -> String {
@@ -177,7 +177,7 @@ fn start_text(started: &StartedRollout, mood: Mood) -> String {
         RolloutPlan::Staged => "in stages".to_owned(),
         RolloutPlan::Other(name) => format!("by {name}"),
     };
-    let origin = plan_of.as_ref().map(|id| format!(", with the plan of rollout {id} from its first stage"));
+    let origin = plan_of.as_ref().map(|_| ", with the plan of the open rollout from its first stage");
     let time = starts_at.as_ref().map_or("now".to_owned(), |time| format!("at {time}"));
     let (rolls, origin) = (mood.verb("roll"), origin.unwrap_or_default());
     let summary = to.revision_summary.as_ref().map(|summary| format!(" ({summary})")).unwrap_or_default();

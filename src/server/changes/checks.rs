@@ -72,7 +72,7 @@ impl<'a> StageMatches<'a> {
             if *has_members && comparison.is_new_release(rollout) {
                 let (plan, remedy) = match rollout.plan_of {
                     Some(id) => (format!("the plan of rollout {id}"), "label an agent, or replace that rollout"),
-                    None => ("the standing plan".to_owned(), "label an agent, or change the plan"),
+                    None => ("the group's plan".to_owned(), "label an agent, or change the plan"),
                 };
                 return Err(ChangeError::StandingStageEmpty { index, group, plan, remedy }.in_group(&rollout.group));
             }

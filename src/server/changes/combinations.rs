@@ -180,7 +180,7 @@ impl Check<'_, '_> {
                 Err(error) => return Err(error),
                 Ok(_) if members.combinations.is_empty() || proven_parts.contains(&parts[index]) => {}
                 Ok(_) => notes.push(format!(
-                    "no member of {name} gets {} yet, so the rollout cannot try it: once the release has settled, \
+                    "no member of {name} gets {} yet, so the rollout cannot try it: once the rollout has ended, \
                      agents that come to match it get it at once",
                     parts[index].configuration
                 )),

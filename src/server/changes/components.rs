@@ -26,7 +26,7 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use crate::files::run_collector_checks;
-use crate::groups::group_version;
+use crate::groups::revision_name;
 use crate::in_use::{Combination, Members};
 use crate::render::Renderer;
 use crate::scan::AgentScan;
@@ -190,7 +190,8 @@ pub(crate) async fn require(
     }
     let in_use = Members::of(fleet, &group.name, &release.reference, &[]).await.combinations;
     let by_users = heavy(move || requirements(&layers, in_use)).await.map_err(ChangeError::unchecked)?;
-    let (name, version, mut unchecked) = (Arc::clone(&group.name), group_version(&release.reference), 0);
+    let (name, version, mut unchecked) =
+        (Arc::clone(&group.name), revision_name(fleet, &group.name, &release.reference), 0);
     for (users, required) in by_users {
         let gets_them = |record: &AgentRecord| {
             fleet.group_of(record).is_some_and(|own| own.name == name)
@@ -200,9 +201,9 @@ pub(crate) async fn require(
             survey(bodies, fleet, &group.selector, gets_them, &required).await;
         if !missing.is_empty() {
             let missing = without_values(missing, templates).await?;
-            return Err(ChangeError::ComponentsMissing { group: name, version: version.into(), missing });
+            return Err(ChangeError::ComponentsMissing { group: name, version, missing });
         } else if unread > 0 {
-            return Err(ChangeError::ComponentsUnknown { group: name, version: version.into(), agents: unread });
+            return Err(ChangeError::ComponentsUnknown { group: name, version, agents: unread });
         }
         unchecked = unreported.max(unchecked);
     }

@@ -15,7 +15,7 @@ use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
 
 use crate::ChangeContext;
-use crate::groups::{group_revision, group_version, plan_name};
+use crate::groups::{group_revision, plan_name, revision_name};
 use crate::revisions::version_failures;
 
 /// The maximum number of failures in other groups that an effect lists.
@@ -121,7 +121,7 @@ impl<'a> Comparison<'a> {
             let Some(release) = group.assigned.as_ref().and_then(|assigned| after.release(assigned.id)) else {
                 continue;
             };
-            let (old, version) = (before.variables(&group.name), group_version(&release.reference));
+            let (old, version) = (before.variables(&group.name), revision_name(after, &group.name, &release.reference));
             let unused =
                 group.variables.keys().filter(|it| !old.contains_key(*it) && !release.variables.contains_key(*it));
             notes.extend(unused.map(|name| {
@@ -132,8 +132,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn quarantine_note(&self, group: &Group) -> Option<String> {
-        let name =
-            group_revision(self.after, &group.name, &self.after.assigned_quarantine(group)?.release).short_name();
+        let name = revision_name(self.after, &group.name, &self.after.assigned_quarantine(group)?.release);
         Some(format!("{name} is blocked in group {}, so its agents do not get it", group.name))
     }
 
@@ -147,7 +146,7 @@ impl<'a> Comparison<'a> {
                 && !next.variables.contains_key(*name)
         });
         let names = unsent.map(|name| &**name).collect::<Vec<_>>().join(", ");
-        let [settled, next] = [settled, next].map(|release| group_version(&release.reference));
+        let [settled, next] = [settled, next].map(|release| revision_name(self.after, &group.name, &release.reference));
         (!names.is_empty()).then(|| {
             let name = &group.name;
             format!(
@@ -164,7 +163,8 @@ impl<'a> Comparison<'a> {
         let is_slowed = rollout.plan == RolloutPlan::SlowStart && group.pace == Pace::AllAtOnce;
         let consequence = if is_slowed { ", so the rollout uses slow start" } else { "" };
         (has_failed && !rollout.is_revert && self.is_new_release(rollout)).then(|| {
-            format!("the files of {} have failed in {} before{consequence}", group_version(&rollout.to), group.name)
+            let name = revision_name(self.after, &group.name, &rollout.to);
+            format!("the files of {name} have failed in {} before{consequence}", group.name)
         })
     }
 }
@@ -174,7 +174,7 @@ fn rollback_target_note(agents: usize) -> Option<String> {
     let (subject, they_stay) = if agents == 1 { ("agent", "it stays") } else { ("agents", "they stay") };
     (agents > 0).then(|| {
         format!(
-            "{agents} {subject} cannot go back: if the new version fails, {they_stay} on it until you assign another"
+            "{agents} {subject} cannot go back: if the new revision fails, {they_stay} on it until you assign another"
         )
     })
 }

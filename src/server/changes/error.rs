@@ -5,7 +5,6 @@ use std::io;
 use std::sync::Arc;
 
 use ampora_api_types::checks::MissingComponent;
-use ampora_api_types::groups::GroupVersion;
 use ampora_api_types::problem::ProblemDetail;
 use ampora_collector::files::UnreadableFile;
 use ampora_collector::parts::MergeError;
@@ -47,23 +46,23 @@ pub enum ChangeError {
     Content { detail: String, errors: Vec<ProblemDetail> },
     /// Each name comes with the place of its first use.
     #[error("group {group} lacks variables that {version} uses: {}", names.keys().cloned().collect::<Vec<_>>().join(", "))]
-    VariablesMissing { group: Arc<str>, version: Box<GroupVersion>, names: BTreeMap<String, Place> },
+    VariablesMissing { group: Arc<str>, version: String, names: BTreeMap<String, Place> },
     /// Some members of the group have parts that give different values to one setting.
     #[error("in group {group}, {conflict}, and the later part does not override")]
     PartsConflict { group: Arc<str>, conflict: Box<MergeError> },
     #[error("agents of {group} would get the same files as with {version}, which is blocked")]
-    RepeatsQuarantine { group: Arc<str>, version: Box<GroupVersion> },
+    RepeatsQuarantine { group: Arc<str>, version: String },
     #[error(
         "{version} uses components that connected agents of {group} lack. A supervisor reports the components that its \
          collector had when the supervisor started: if the collectors were replaced since, restart the supervisors' \
          service, or allow missing components"
     )]
-    ComponentsMissing { group: Arc<str>, version: Box<GroupVersion>, missing: Vec<MissingComponent> },
+    ComponentsMissing { group: Arc<str>, version: String, missing: Vec<MissingComponent> },
     #[error(
         "{version} cannot be checked, because the components that {agents} connected {} of {group} reported cannot be read",
         if *agents == 1 { "agent" } else { "agents" }
     )]
-    ComponentsUnknown { group: Arc<str>, version: Box<GroupVersion>, agents: usize },
+    ComponentsUnknown { group: Arc<str>, version: String, agents: usize },
     #[error("{agents} {} would change, and the limit is {max}", if *agents == 1 { "agent" } else { "agents" })]
     TooManyAffected { agents: usize, max: usize },
     /// The selector of the stage with this index matches no member.

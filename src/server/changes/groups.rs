@@ -140,6 +140,11 @@ pub fn group_revision(fleet: &Fleet, group: &str, release: &ReleaseRef) -> Group
     GroupVersion { revision_number, revision_summary, ..group_version(release) }
 }
 
+/// Returns the name of a release in a sentence about its group: `revision 7`, or its versions if it has no number.
+pub fn revision_name(fleet: &Fleet, group: &str, release: &ReleaseRef) -> String {
+    group_revision(fleet, group, release).short_name()
+}
+
 /// Returns the edit that gives a group which is put these `silence_seconds`, unless it needs none.
 ///
 /// # Errors

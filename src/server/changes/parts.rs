@@ -11,7 +11,7 @@ use ampora_fleet::state::limits::PARTS_MAX;
 use ampora_time::WallTime;
 use ampora_time::timestamp::{parse_rfc3339, rfc3339};
 
-use crate::groups::group_version;
+use crate::groups::revision_name;
 use crate::names::{parse_group_selector, validate_name};
 use crate::versions::find_configuration;
 use crate::{ChangeError, RequestedChange};
@@ -124,9 +124,9 @@ pub fn move_to_newest(
             continue;
         }
         if fleet.assigned_quarantine(group).is_some() && !differs_only_in(name, release, group.settled.as_ref()) {
-            let (group, version) = (&group.name, group_version(release));
+            let (group, version) = (&group.name, revision_name(fleet, &group.name, release));
             notes.push(format!(
-                "{group} is skipped, because {version} is quarantined there and {name} may not be the cause; \
+                "{group} is skipped, because {version} is blocked there and {name} may not be the cause; \
                  correct it, or run `ampora rollouts rollback {group}`"
             ));
             continue;

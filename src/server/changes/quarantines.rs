@@ -37,9 +37,8 @@ pub(crate) async fn check(comparison: &Comparison<'_>) -> Result<(), ChangeError
             repeated = find_in_temporary_parts(after, group, &added).await;
         }
         if let Some(quarantine) = repeated {
-            let version = group_version(&quarantine.release);
-            return Err(ChangeError::RepeatsQuarantine { group: group.name.clone(), version: version.into() }
-                .in_group(&group.name));
+            let version = group_version(&quarantine.release).to_string();
+            return Err(ChangeError::RepeatsQuarantine { group: group.name.clone(), version }.in_group(&group.name));
         }
     }
     Ok(())

@@ -387,7 +387,7 @@ async fn check_syntax(version: &str, files: Files) -> Result<(), ChangeError> {
 }
 
 fn variable_error(group: &Arc<str>, version: &ReleaseRef, files: &Files, error: ValueError) -> ChangeError {
-    let version = group_version(version);
+    let version = group_version(version).to_string();
     let Problem::MissingVariables(names) = error.problem else {
         return ChangeError::invalid("/variables", format!("in {version}, {error}"));
     };
@@ -398,7 +398,7 @@ fn variable_error(group: &Arc<str>, version: &ReleaseRef, files: &Files, error: 
     };
     ChangeError::VariablesMissing {
         group: Arc::clone(group),
-        version: version.into(),
+        version,
         names: names.into_iter().map(with_place).collect(),
     }
 }

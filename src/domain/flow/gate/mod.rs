@@ -204,7 +204,7 @@ impl Canary {
         if *restarted {
             return process.intervals();
         }
-        // The old version's last export follows the offer. A process that goes on exporting needed no restart.
+        // The old revision's last export follows the offer. A process that goes on exporting needed no restart.
         let began_after_confirmation = |length_ms: &&u64| {
             age_ms = age_ms.saturating_add(**length_ms);
             age_ms < confirmed_ms_ago
@@ -285,19 +285,19 @@ impl Gate<'_> {
             }
             _ if !is_confirmed => (Verdict::Suspect, "More exports are needed.".to_owned()),
             Answer::NoControl if !is_absent => {
-                (Verdict::Suspect, "The old version gives no comparison yet.".to_owned())
+                (Verdict::Suspect, "The old revision gives no comparison yet.".to_owned())
             }
             Answer::NoControl => {
                 let doubt = if loss.cause.may_be_intended() { "" } else { ", so this may be an outage of the backend" };
-                (Verdict::Losing, format!("No agent on the old version gives a comparison{doubt}."))
+                (Verdict::Losing, format!("No agent on the old revision gives a comparison{doubt}."))
             }
             Answer::Worse | Answer::Unproven => {
                 let working = usize::try_from(control.exposure - u64::from(control.signs)).unwrap_or(usize::MAX);
-                (Verdict::Losing, format!("The old version works on {}.", agents(working)))
+                (Verdict::Losing, format!("The old revision works on {}.", agents(working)))
             }
         };
         let loses = if verdict == Verdict::Losing { "loses" } else { "may lose" };
-        let mut text = format!("The new version {loses} {signal}: {place}. {comparison}");
+        let mut text = format!("The new revision {loses} {signal}: {place}. {comparison}");
         let witnesses = confirmed.iter().filter(|loss| loss.cause.source().is_none()).count();
         let may_roll_back =
             verdict == Verdict::Losing && answer == Answer::Worse && loss.cause.source().is_none() && witnesses > 1;
@@ -329,9 +329,9 @@ impl Gate<'_> {
         if stopped == 0 || stopped * 2 < expected {
             return None;
         }
-        let text = format!("Own metrics have stopped on {stopped} of {} with the new version", agents(expected));
+        let text = format!("Own metrics have stopped on {stopped} of {} with the new revision", agents(expected));
         Some(if self.control.stopped_reporting() {
-            Ruling::plain(Verdict::Suspect, format!("{text}, and on the old version too."))
+            Ruling::plain(Verdict::Suspect, format!("{text}, and on the old revision too."))
         } else {
             let hint = "Its `service.telemetry.metrics` may have `readers` or `level: none`.";
             Ruling::plain(Verdict::Losing, format!("{text}, so a loss would not be seen. {hint}"))
@@ -360,19 +360,19 @@ impl Gate<'_> {
             let is_declared = Signal::ALL.into_iter().any(|signal| self.change.expected_drop[signal] > 0);
             let but = if is_declared { ", apart from the expected drop" } else { "" };
             let agents = agents(delivering);
-            let text = format!("The new version delivers {signals} as expected on {agents}{but}.{exception}");
+            let text = format!("The new revision delivers {signals} as expected on {agents}{but}.{exception}");
             Ruling::plain(Verdict::Ok, text)
         } else if waiting > 0 || self.votes.is_empty() {
-            Ruling::plain(Verdict::Pending, "The gate waits for the own metrics of the new version.".into())
+            Ruling::plain(Verdict::Pending, "The gate waits for the own metrics of the new revision.".into())
         } else if self.count(|vote| matches!(vote, Vote::Judged(_) | Vote::Idle)) > 0 {
             Ruling::plain(
                 Verdict::TooLittleTraffic,
-                "The data cannot be judged: the new version has too little traffic.".into(),
+                "The data cannot be judged: the new revision has too little traffic.".into(),
             )
         } else {
             Ruling::plain(
                 Verdict::NoTelemetry,
-                "The data cannot be judged: no agent on the new version has reported its own metrics yet.".into(),
+                "The data cannot be judged: no agent on the new revision has reported its own metrics yet.".into(),
             )
         }
     }

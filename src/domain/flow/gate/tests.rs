@@ -41,7 +41,7 @@ fn each_fault_is_caught_within_three_exports_and_its_place_is_named() {
         for seed in 0..5 {
             let (at, judgment) = rollout.decision(seed);
             let text =
-                format!("The new version loses logs: on 2 of 2 agents, {place}. The old version works on 2 agents.");
+                format!("The new revision loses logs: on 2 of 2 agents, {place}. The old revision works on 2 agents.");
             let advised = format!("{text} {}", super::advice(judgment.loss.as_ref().unwrap().cause, 0));
             assert!(judgment.verdict == Verdict::Losing && judgment.text.starts_with(&advised), "{name}: {judgment:?}");
             assert_eq!(judgment.text.ends_with("too weak for an automatic rollback."), !judgment.may_roll_back);
@@ -57,7 +57,7 @@ fn a_healthy_version_passes_with_its_second_export() {
     let (at, judgment) = Rollout::default().decision(1);
     assert_eq!(
         (judgment.verdict, &*judgment.text),
-        (Verdict::Ok, "The new version delivers logs as expected on 2 agents.")
+        (Verdict::Ok, "The new revision delivers logs as expected on 2 agents.")
     );
     assert!((OFFER + 120..=OFFER + 140).contains(&at));
     assert!((1800..3000).contains(&judgment.new.signals.logs.per_minute.accepted));

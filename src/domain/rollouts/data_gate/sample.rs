@@ -170,7 +170,7 @@ impl DataSample {
         let change = Change { expected_drop, difference, telemetry_off };
         let mut judgment = self.gravest_verdict(&new, &old, &change);
         if new.is_empty() && !telemetry_off {
-            let text = "The data cannot be judged: no agent on the new version is asked for its own metrics, or only \
+            let text = "The data cannot be judged: no agent on the new revision is asked for its own metrics, or only \
                         guests are.";
             judgment = Judgment { verdict: Verdict::NoTelemetry, text: text.to_owned(), ..judgment };
         } else if judgment.verdict == Verdict::Pending

@@ -46,7 +46,7 @@ impl Planner<'_> {
         let is_due = may_roll_back || (are_lost || self.are_departures_spreading()) && self.rollout.gate.is_none();
         is_due.then(|| {
             let control = match found.answer {
-                Answer::NoControl => "no agent on the old version gives a comparison".to_owned(),
+                Answer::NoControl => "no agent on the old revision gives a comparison".to_owned(),
                 Answer::Worse | Answer::Unproven | Answer::Same => format!("the old one {others} times"),
             };
             let cause = if self.census.departures.lost >= leaving {
@@ -55,7 +55,7 @@ impl Planner<'_> {
                 "An eviction, for memory or disk, looks like a clean shutdown: read the events of the pods."
             };
             let weakness = if may_roll_back { "" } else { " The cause may lie elsewhere, so the rollout only pauses." };
-            let reason = format!("Agents have left the new version {agents} times, and {control}. {cause}{weakness}");
+            let reason = format!("Agents have left the new revision {agents} times, and {control}. {cause}{weakness}");
             Step::Halt { gate: Gate::Disconnected, agents, reason: reason.into(), may_roll_back }
         })
     }

@@ -19,6 +19,7 @@ const SECRET: &str = "S3CRETx9";
 /// Creates a test API and an agent whose text fields all contain the secret.
 async fn app() -> (TestApp, InstanceUid) {
     let app = TestApp::new();
+    app.apply(ampora_fleet::proposal::SetFeatureLevel { level: ampora_fleet::state::FEATURE_LEVEL }.into());
     let error = format!("refused: password={SECRET}");
     let labels = [("env", "prod"), ("db.password", SECRET), ("source", &*format!("http://u:{SECRET}@h/"))];
     let uid = app.add_agent(1, &labels);
@@ -43,7 +44,9 @@ async fn app() -> (TestApp, InstanceUid) {
         "max_affected": 10,
         "variables": {"site": SECRET},
     });
-    let put = app.write(Method::PUT, "/groups/edge");
+    let first = json!({"name": "edge", "version": 1});
+    app.set_group("edge", json!({"selector": "env=none", "configuration": first})).await;
+    let put = app.write(Method::PUT, &format!("/groups/edge?comment=password%3D{SECRET}"));
     assert!(put.json(&group).send().await.status.is_success());
     let hash = version["hash"].as_str().unwrap();
     app.report_config(uid, hash, ConfigStatus::Failed, &error);

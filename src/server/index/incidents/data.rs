@@ -46,7 +46,7 @@ impl Losses<'_> {
 /// Returns one symptom for each team and place, apart from the losses that belong to a stopped rollout.
 pub(super) fn losses(scene: &Scene<'_>) -> Vec<Observed> {
     let (fleet, mut teams) = (&scene.index.fleet, BTreeMap::<_, BTreeMap<_, Losses<'_>>>::new());
-    for (place, loss) in &scene.board.figures.losses {
+    for (place, loss) in &scene.figures.losses {
         if !rollouts::explains_loss(fleet, &place.group, loss.since, scene.now) {
             let leak = place.destination.as_ref().map_or(Leak::Group(&place.group), Leak::Destination);
             let team = fleet.group(&place.group).and_then(|group| group.team.as_ref());
@@ -113,7 +113,7 @@ pub(super) fn lost_share(
 ) -> Option<(Arc<str>, Arc<str>)> {
     let shares = signals.iter().map(|signal| {
         let mut sum = Rates::default();
-        groups.iter().filter_map(|group| scene.board.figures.of_group(group)).for_each(|it| sum += it[*signal].rates);
+        groups.iter().filter_map(|group| scene.figures.of_group(group)).for_each(|it| sum += it[*signal].rates);
         let lost = sum.refused + sum.failed;
         (lost, (lost + sum.sent).max(sum.accepted + sum.refused))
     });

@@ -20,7 +20,7 @@ use ampora_time::WallTime;
 use self::census::Census;
 pub use self::recorder::Recorder;
 pub use self::watches::Watches;
-use crate::flow::Board;
+use crate::flow::{Board, Figures};
 use crate::index::AgentIndex;
 use crate::state::StateContext;
 
@@ -46,6 +46,8 @@ pub struct Observed {
 struct Scene<'a> {
     index: &'a AgentIndex,
     board: &'a Board,
+    /// The figures of the board, without those of a group whose name another team has taken since.
+    figures: Figures,
     census: &'a Census<'a>,
     watches: &'a Watches,
     now: WallTime,
@@ -66,7 +68,8 @@ impl Symptoms {
         let (census, now) = (Census::of(index, context), context.wall_time);
         watches.observe(&index.fleet, board, |group| census.connected(index, group) > 0, now);
         let hold_ms = index.fleet.rollout_rules().unhealthy_limit_ms();
-        let scene = Scene { index, board, census: &census, watches, now, hold_ms };
+        let scene =
+            Scene { index, board, figures: board.figures.within(&index.fleet), census: &census, watches, now, hold_ms };
         let mut all = cluster::nodes_down(&scene, context.fleet_time);
         all.extend(rollouts::stopped(&scene));
         all.extend(data::losses(&scene));

@@ -64,6 +64,11 @@ fn of_release(group: &Arc<str>, release: &ReleaseRef, code: &ConcernCode) -> Sym
     }
 }
 
+/// Says what a revision has changed.
+fn change_in(fleet: &Fleet, group: &str, release: &ReleaseRef) -> Option<String> {
+    fleet.revision_of(group, release.id).map(|it| format!("Revision {}: {}", it.number, it.summary))
+}
+
 fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Symptom {
     let (name, release) = (&group.name, group.assigned.as_ref().unwrap_or(&quarantine.release));
     // A group can inherit a quarantine, so the rollout that caused it may be that of another group.
@@ -76,11 +81,11 @@ fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Symptom {
         (Some(RolloutState::RollingBack), Some(settled)) => Some(format!("Agents are going back to {settled}")),
         (_, settled) => settled.map(|settled| format!("The group is back on {settled}")),
     };
-    let summary = fleet.revision_of(name, release.id).map(ToString::to_string);
+    let summary = change_in(fleet, name, release);
     Symptom {
         is_error: counts.stranded > 0,
         title: format!("{name} could not roll out {}", release_name(fleet, name, release)).into(),
-        detail: sentences([summary, Some(quoted(&quarantine.reason())), aftermath]),
+        detail: sentences([Some(quoted(&quarantine.reason())), aftermath, summary]),
         message: Some(ampora_redact::shared(&quarantine.message)),
         figure: if quarantine.failures > 0 { agents(quarantine.failures as usize).into() } else { Arc::default() },
         baseline: if counts.agents > 0 {
@@ -100,15 +105,15 @@ fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Symptom {
 /// Returns the symptom of a pause, unless the pause only waits for the end of an outage that has a symptom of its own.
 fn paused(scene: &Scene<'_>, rollout: &Rollout) -> Option<Symptom> {
     let (fleet, group) = (&scene.index.fleet, &rollout.group);
-    let is_losing = scene.board.figures.losses.keys().any(|place| place.group == *group);
+    let is_losing = scene.figures.losses.keys().any(|place| place.group == *group);
     if is_losing && verdict(rollout) == Some(Verdict::Backend) {
         return None;
     }
     let (name, counts) = (release_name(fleet, group, &rollout.to), rollout.progress.counts);
-    let summary = fleet.revision_of(group, rollout.to.id).map(ToString::to_string);
+    let summary = change_in(fleet, group, &rollout.to);
     let paused = Symptom {
         title: format!("A gate has paused {group} {name}").into(),
-        detail: sentences([summary.clone(), Some(quoted(&rollout.reason))]),
+        detail: sentences([Some(quoted(&rollout.reason)), summary.clone()]),
         message: Some(ampora_redact::shared(&rollout.reason)),
         figure: agents(counts.confirmed as usize).into(),
         baseline: format!("of {} have it", number(counts.agents as usize)).into(),
@@ -132,7 +137,7 @@ fn paused(scene: &Scene<'_>, rollout: &Rollout) -> Option<Symptom> {
     Some(Symptom {
         is_error: true,
         title: format!("{group} loses {} on {name}", words::signals(&signals)).into(),
-        detail: sentences([summary, Some(quoted(&rollout.reason)), Some("The rollout is paused".to_owned())]),
+        detail: sentences([Some(quoted(&rollout.reason)), Some("The rollout is paused".to_owned()), summary]),
         agents: judgment.new.losing,
         figure,
         baseline,

@@ -35,14 +35,19 @@ impl Relabeling<'_> {
     }
 
     /// Returns `true` if the labels matter to the files that an edit assigns.
-    fn alters_edit(self, edit: &Edit) -> bool {
-        let (assign, temporary) = if let Edit::PutGroup(PutGroup { assign, temporary, .. }) = edit {
-            (assign, temporary.as_deref().unwrap_or_default())
-        } else if let Edit::Revert { to: Some(assign), .. } = edit {
-            (assign, &[][..])
+    fn alters_edit(self, fleet: &Fleet, edit: &Edit) -> bool {
+        let (name, assign, temporary) = if let Edit::PutGroup(PutGroup { name, assign, temporary, .. }) = edit {
+            (name, assign, temporary.as_deref().unwrap_or_default())
+        } else if let Edit::Revert { name, to: Some(assign), .. } = edit {
+            (name, assign, &[][..])
         } else {
             return false;
         };
+        if let Assign::Revision(number) = assign
+            && fleet.revision(name, *number).is_some_and(|it| self.alters_release(&it.release.reference))
+        {
+            return true;
+        }
         let rendered = if let Assign::Version { rendered, .. } = assign { rendered.as_deref() } else { None };
         let mut parts = rendered.iter().flat_map(|it| &it.parts).chain(temporary.iter().map(|it| &it.part));
         rendered.is_some_and(|it| self.alters_source(&it.base)) || parts.any(|part| self.alters_part(part))
@@ -67,7 +72,7 @@ impl Fleet {
     pub(in crate::state) fn objections_to_labels(&self, old: &AgentRecord, new: &AgentRecord) -> Vec<Objection> {
         let mut found = self.objections_as_described(old, new);
         if self.is_protected(old) {
-            found.extend(self.objections_whatever_described(&old.server_labels, &new.server_labels));
+            found.extend(self.objections_whatever_described(old, &new.server_labels));
         }
         // The approver of an open request is shown what it does with the present labels.
         for request in self.change_requests.values().filter(|_| self.has_level_2()) {
@@ -90,7 +95,8 @@ impl Fleet {
 
     /// Returns the objections of the groups from which the labels could take an agent, or in which they could alter its
     /// files, whatever the agent reports.
-    fn objections_whatever_described(&self, old: &Labels, new: &Labels) -> Vec<Objection> {
+    fn objections_whatever_described(&self, agent: &AgentRecord, new: &Labels) -> Vec<Objection> {
+        let old = &agent.server_labels;
         let (labels, team) = (Relabeling([old, new]), team_in(old));
         let admitting: Vec<_> = self.groups.values().filter(|group| group.admits(team)).collect();
         let certain: Vec<_> = admitting.iter().filter(|it| it.selector.matches_by_server_labels(old)).collect();
@@ -99,13 +105,26 @@ impl Fleet {
             let may_leave = team != team_in(new)
                 || group.selector.may_become(false, labels.0)
                 || attracting.iter().any(|rival| rival.may_take_from(group));
-            let alters_files = group.releases().any(|release| labels.alters_release(release))
+            let alters_files = self.releases_open_to(group, agent).any(|release| labels.alters_release(release))
                 || group.temporary.iter().any(|it| labels.alters_part(&it.part));
             may_leave.then_some(ObjectionCause::Members).or(alters_files.then_some(ObjectionCause::Labels))
         };
         let protected = admitting.iter().filter(|it| it.approval != Approval::None && it.selector.may_match(old));
         let possible = protected.filter(|group| certain.iter().all(|other| !other.precedes(group)));
         possible.filter_map(|group| objection(group, cause(group)?)).collect()
+    }
+
+    /// Iterates over the releases that an agent can get in a group without approval: by a rollout, by going back, or by
+    /// keeping what it has.
+    fn releases_open_to<'a>(&'a self, group: &'a Group, agent: &AgentRecord) -> impl Iterator<Item = &'a ReleaseRef> {
+        let replaced = self.open_rollout(&group.name).and_then(|open| open.from.as_ref());
+        let of_teams = self.teams_left_out(group).filter_map(|stop| self.release_kept_by(stop));
+        let own = [agent.rollout_history.release, agent.attempt().and_then(|attempt| attempt.rollback_target)];
+        let own = own.into_iter().flatten().filter_map(|id| Some(&self.release(id)?.reference));
+        // A release from elsewhere reaches no agent that has strayed.
+        let has_strayed = agent.rollout_history.has_strayed;
+        let own = own.filter(move |it| !has_strayed || self.revision_of(&group.name, it.id).is_some());
+        group.releases().chain(replaced).chain(of_teams).chain(own)
     }
 
     /// Returns the way in which the other labels of an agent would alter the outcome of a request.
@@ -132,7 +151,7 @@ impl Fleet {
             is_own(old) || is_own(new) || old.may_return_to(group)
         };
         // An agent that the request moves may get the present files of another group.
-        let alters_files = change.edits.iter().any(|edit| labels.alters_edit(edit))
+        let alters_files = change.edits.iter().any(|edit| labels.alters_edit(self, edit))
             || is_selected && groups().flat_map(|group| group.releases()).any(|it| labels.alters_release(it));
         (alters_files && (is_selected || groups().any(may_get))).then_some(ObjectionCause::Labels)
     }
@@ -142,14 +161,11 @@ impl Fleet {
         let groups = [old, new].map(|agent| self.group_of(agent));
         match groups {
             [Some(group), Some(same)] if group.name == same.name => {
-                // Going back needs no approval, so the labels must not alter an earlier release either.
-                let rollback_target =
-                    old.attempt().and_then(|attempt| self.release(attempt.rollback_target?)).map(|it| &it.reference);
                 let alters_part = |it: &Arc<TemporaryPart>| {
                     it.part.applies_to(old) != it.part.applies_to(new)
                         || it.part.source.labels.iter().any(|used| old.label(&used.key) != new.label(&used.key))
                 };
-                let mut releases = group.releases().chain(rollback_target);
+                let mut releases = self.releases_open_to(group, old);
                 let alters_files = releases.any(|release| old.hash_of(release) != new.hash_of(release))
                     || group.temporary.iter().any(alters_part);
                 Vec::from_iter(objection(group, ObjectionCause::Labels).filter(|_| alters_files))

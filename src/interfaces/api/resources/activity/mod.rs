@@ -40,7 +40,7 @@ fn routes() -> Vec<Route> {
     vec![
         Route::new(LIST_ACTIVITY, VIEWER, list)
             .description(
-                "Lists changes by operators and fleet events: quarantined versions, finished \
+                "Lists changes by operators and fleet events: blocked revisions, finished \
                  rollouts, and nodes that went down or came back. Admins also see client addresses \
                  and the states before and after. A request scans at most 10000 records, so a \
                  filtered page may be short or empty and still have a `continue` token.",

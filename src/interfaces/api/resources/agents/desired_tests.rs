@@ -143,7 +143,7 @@ async fn nothing_is_withheld_from_an_agent_that_is_stranded_on_a_quarantined_ver
     app.plan_rollouts();
     assert_eq!(rollout_history(&app, 1).await, json!(["quarantined", null, null]));
     let agent = app.get(&format!("/agents/{}", uid(1))).await.ok(200);
-    assert!(agent["config"]["hint"].to_string().contains("stranded"), "{agent}");
+    assert!(agent["config"]["hint"].to_string().contains("keeps the blocked revision"), "{agent}");
 }
 
 #[tokio::test]

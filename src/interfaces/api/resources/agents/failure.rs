@@ -206,6 +206,6 @@ mod tests {
     fn truncated_error_hint_names_the_command_for_details() {
         let truncated_error = format!("Agent exited unexpectedly\n{CUT}\naddress already in use");
         assert!(health_hint(UID, &truncated_error).contains(&format!("agents show {UID} --health")));
-        assert!(config_hint(UID, &truncated_error).contains(&format!("agents history {UID}")));
+        assert!(config_hint(UID, &truncated_error).contains(&format!("timeline --agent {UID}")));
     }
 }

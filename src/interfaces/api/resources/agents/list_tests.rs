@@ -229,6 +229,9 @@ async fn keys_with_unique_values_are_suggested_only_when_typed() {
 #[tokio::test]
 async fn summary_groups_similar_errors_with_a_filter_for_their_agents() {
     let app = app_with_agents().await;
+    let silent = app.get("/summary").await.ok(200)["attention"][2].take();
+    assert_eq!((&silent["code"], &silent["agents"]), (&json!("silent"), &json!(1)));
+    // These agents take the place of the silent one.
     for number in 7..10 {
         let error = format!("dial \"10.0.0.{number}:4317\":\n{} bad token after {number}s", "é ".repeat(90));
         app.report_health(app.add_agent(number, &[]), &error);
@@ -243,12 +246,8 @@ async fn summary_groups_similar_errors_with_a_filter_for_their_agents() {
         assert_eq!(concern["agents"], agents.len());
         found.push(json!([concern["code"], agents, concern["groups"]]));
     }
-    let expected = json!([
-        ["unhealthy", [7, 8, 9], []],
-        ["config_failed", [2], ["prod"]],
-        ["unhealthy", [3], ["prod"]],
-        ["silent", [5], []],
-    ]);
+    let expected =
+        json!([["unhealthy", [7, 8, 9], []], ["config_failed", [2], ["prod"]], ["unhealthy", [3], ["prod"]],]);
     assert_eq!(Value::from(found), expected);
 }
 

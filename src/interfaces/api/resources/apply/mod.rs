@@ -36,7 +36,7 @@ pub(super) fn routes() -> Vec<Route> {
                 "The new versions and all edits of groups take effect together or not at all, and `max_affected` \
                  limits them together. Pruning deletes only objects of the caller's team, or without a team if the \
                  caller has none. Pruned configurations are deleted afterwards. A group is skipped if its \
-                 declared release is quarantined or was withdrawn, or if another cluster is rolling out to it. The \
+                 declared revision is blocked or was withdrawn, or if another cluster is rolling out to it. The \
                  body is limited to 8 MiB. Locations of errors count files in the order of their names.",
             )
             .example(json!({

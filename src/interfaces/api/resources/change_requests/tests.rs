@@ -175,9 +175,9 @@ async fn a_change_waits_for_a_second_person_and_is_then_made_as_shown() {
     assert_eq!(site.desired(), "edge@3");
     let rollout = site.app.get(&format!("/rollouts/{}", applied["rollouts"][0].as_str().unwrap())).await.ok(200);
     assert_eq!(rollout["started_by"], "mara");
-    let actions =
-        ["mara change_request.open", "operator version.create", "jonas change_request.approve", "jonas group.put"];
-    assert_eq!(site.audit(4).await, actions);
+    let approval = ["jonas change_request.approve", "jonas group.put", "jonas change.comment"];
+    let actions = [&["mara change_request.open", "operator version.create"][..], &approval].concat();
+    assert_eq!(site.audit(5).await, actions);
     assert_eq!(site.app.get("/summary").await.ok(200)["attention"], json!([]));
     site.answer("jonas", "approve", &request).await.problem(409, "change_request_closed");
 }

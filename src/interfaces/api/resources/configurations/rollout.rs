@@ -25,7 +25,7 @@ pub(super) fn route() -> Route {
     Route::change(ROLL_OUT_CONFIGURATION, roll_out)
         .description(
             "Moves the groups that use an older version, as their configuration or as a part, in one change. Each group \
-             follows its own plan. Temporary parts keep their versions. A group whose release is quarantined is \
+             follows its own plan. Temporary parts keep their versions. A group whose revision is blocked is \
              skipped with a note, unless this configuration alone can be the cause. So are the groups of a team \
              whose own files conflict with the new version, if other groups can move.",
         )

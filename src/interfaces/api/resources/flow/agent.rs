@@ -57,7 +57,7 @@ fn markers(fleet: &Fleet, agent: &IndexedAgent, now: Now) -> Vec<VersionMarker> 
         return Vec::new();
     };
     let offered_at = now.wall_time - now.fleet_time.ms_since(attempt.offered_at);
-    values::markers(rollout, offered_at, now.wall_time - HOUR_MS).collect()
+    values::markers(fleet, rollout, offered_at, now.wall_time - HOUR_MS).collect()
 }
 
 fn body(

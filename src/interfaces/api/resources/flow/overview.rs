@@ -215,7 +215,7 @@ impl Overview {
             let offered_at = rollout.stages.first().map_or(rollout.started_at, |stage| stage.opened_at);
             // A rollout that continues another one changes no version by starting.
             let is_continuation = rollout.continues != rollout.id && offered_at >= self.since;
-            values::markers(rollout, offered_at, self.since).skip(is_continuation.into())
+            values::markers(fleet, rollout, offered_at, self.since).skip(is_continuation.into())
         });
         let mut markers: Vec<_> = markers.collect();
         markers.sort_by(|a, b| a.at.cmp(&b.at));

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use ampora_api_types::flow::{FlowPoint, Rates, Signal, SignalRates, SilenceCause, VersionMarker};
-use ampora_changes::groups::group_version;
+use ampora_changes::groups::group_revision;
 use ampora_fleet::records::{ReleaseRef, Rollout};
+use ampora_fleet::state::Fleet;
 use ampora_flow::{AgentPoint, PerSignal, Point};
 use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
@@ -82,12 +83,17 @@ pub(super) fn agent_point(point: &AgentPoint) -> FlowPoint {
 }
 
 /// Returns the markers of a rollout that made its first offer at `offered_at`: that offer, and the rollback if any.
-pub(super) fn markers(rollout: &Rollout, offered_at: WallTime, since: WallTime) -> impl Iterator<Item = VersionMarker> {
+pub(super) fn markers(
+    fleet: &Fleet,
+    rollout: &Rollout,
+    offered_at: WallTime,
+    since: WallTime,
+) -> impl Iterator<Item = VersionMarker> {
     let marker = move |(at, from, to): (WallTime, Option<&ReleaseRef>, &ReleaseRef)| VersionMarker {
         at: rfc3339(at),
         group: Arc::clone(&rollout.group),
-        from: from.map(group_version),
-        to: group_version(to),
+        from: from.map(|from| group_revision(fleet, &rollout.group, from)),
+        to: group_revision(fleet, &rollout.group, to),
         rollout: rollout.id.to_string(),
     };
     let rollback_target = rollout.from.as_ref().filter(|_| rollout.is_withdrawn());

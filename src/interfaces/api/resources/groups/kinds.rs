@@ -1,6 +1,6 @@
 //! Warns about members that cannot run the version of their group.
 
-use ampora_changes::groups::group_version;
+use ampora_changes::groups::revision_name;
 use ampora_changes::members::UnableCounts;
 use ampora_fleet::records::{ConfigKind, Group, ReleaseRef};
 use ampora_fleet::state::Fleet;
@@ -8,13 +8,15 @@ use ampora_fleet::state::Fleet;
 /// Returns the warnings about the target version of a group.
 pub(super) fn warnings(fleet: &Fleet, group: &Group, unable: UnableCounts) -> [Option<String>; 2] {
     let Some(release) = fleet.target_release(group) else { return [None, None] };
-    [wrong_kind_warning(release, unable.wrong_kind), cannot_render_warning(release, unable.unrenderable)]
+    [
+        wrong_kind_warning(release, unable.wrong_kind),
+        cannot_render_warning(&revision_name(fleet, &group.name, release), unable.unrenderable),
+    ]
 }
 
-fn cannot_render_warning(release: &ReleaseRef, unable: usize) -> Option<String> {
+fn cannot_render_warning(name: &str, unable: usize) -> Option<String> {
     let members = if unable == 1 { "member" } else { "members" };
-    (unable > 0)
-        .then(|| format!("{} cannot be rendered for {unable} {members} (config=cannot_render)", group_version(release)))
+    (unable > 0).then(|| format!("{name} cannot be rendered for {unable} {members} (config=cannot_render)"))
 }
 
 fn wrong_kind_warning(

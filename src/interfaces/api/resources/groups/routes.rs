@@ -111,8 +111,8 @@ fn rollback_routes() -> Vec<Route> {
             .optional_body()
             .example(json!({"expected_drop": {"logs": 90}}))
             .description(
-                "Ends the quarantines of the group, and lets `apply` assign a reverted release again. An assigned \
-                 release that was quarantined is offered again, but never to all agents at once.",
+                "Unblocks the revisions of the group, and lets `apply` assign a withdrawn one again. An assigned \
+                 revision that was blocked is offered again, but never to all agents at once.",
             )
             .returns(200, "The updated group, or a preview with `dry_run`")
             .optional_response_header("ETag", ETAG_DESCRIPTION)
@@ -121,7 +121,7 @@ fn rollback_routes() -> Vec<Route> {
         describe_change(Route::change(REVERT_GROUP, change::revert))
             .description(
                 "Rolls the open rollout back, or returns all agents to the previous release at once. Plans and \
-                 windows are ignored. A second revert has nothing to return to, unless `to_revision` or `to` names it.",
+                 windows are ignored. A second call has nothing to return to, unless `to_revision` or `to` names it.",
             )
             .returns(200, "The updated group, or a preview with `dry_run`")
             .optional_response_header("ETag", ETAG_DESCRIPTION)

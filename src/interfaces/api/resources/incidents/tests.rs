@@ -177,7 +177,8 @@ async fn a_team_sees_only_the_incidents_and_events_of_its_agents() {
     let token = Token::clone(node.app.memory.view().fleet.token_with_id("pay").unwrap());
     node.app.apply(PutToken { token: Token { team: Some("pay".into()), ..token } }.into());
     let own = node.app.add_agent(20, &[]);
-    node.app.enroll(own, &[(TEAM_LABEL, "pay")]);
+    let labels = node.app.as_admin(Method::PUT, &format!("/agents/{own}/labels"));
+    labels.json(&json!({TEAM_LABEL: "pay"})).send().await.ok(200);
     node.app.report_health(own, "ours");
     node.app.report_health(node.agents[0], "theirs");
     node.run(60);

@@ -209,7 +209,7 @@ fn explain_obstacle(record: &Rollout, obstacle: Obstacle) -> &'static str {
         Obstacle::NoData => "the data gate has no evidence, so the stage waits for an operator to advance",
         Obstacle::Outage => "agents are unhealthy in a way that may be an outage, which could hide a fault",
         Obstacle::Departures => {
-            "agents have left the new version more often than the old one, so the stage watches longer"
+            "agents have left the new revision more often than the old one, so the stage watches longer"
         }
         Obstacle::Updating => "the stage waits until all pods of the bridges' collectors are ready",
         Obstacle::NoConfirmation => {

@@ -45,7 +45,7 @@ async fn changes_and_incidents_are_listed_by_the_clock_with_their_comments() {
     let comments = [Value::Null, json!("no good"), Value::Null, Value::Null, json!("less noise")];
     assert_eq!(node.column(&path, "comment").await, comments);
     assert_eq!(node.column(&format!("{path}&kind=incident"), "text").await, [texts[0], texts[2]]);
-    assert_eq!(node.column(&format!("{path}&q=NOISE"), "text").await, [texts[4]]);
+    assert_eq!(node.column(&format!("{path}&text=NOISE"), "text").await, [texts[4]]);
     assert_eq!(node.column("/timeline?group=lab", "text").await, ["Created group lab"]);
     assert!(
         node.column(&format!("/timeline?until={since}"), "text")

@@ -62,7 +62,7 @@ fn details_compare_the_data_of_both_versions() {
     let examples = vec![Uuid::from_u128(1)];
     let data = RolloutData {
         verdict: DataVerdict::Losing,
-        text: "The new version loses logs.".to_owned(),
+        text: "The new revision loses logs.".to_owned(),
         at: A_MINUTE_AGO.to_owned(),
         signal: Some(Signal::Logs),
         place: None,

@@ -92,7 +92,7 @@ async fn losing_a_group_counts_toward_the_limit() {
 async fn a_reverted_release_is_skipped_until_it_is_lifted_even_under_a_new_name() {
     let (app, agents, mut body) = updated_app().await;
     app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
-    assert!(skipped_reason(&app, &body, "prod").await.contains("edge@2 was reverted"));
+    assert!(skipped_reason(&app, &body, "prod").await.contains("edge@2 was rolled back"));
     rename(&mut body);
     assert_eq!(apply(&app, "", &body).await.ok(200)["skipped"][0]["group"], "live");
     skipped_reason(&app, &body, "live").await;
@@ -103,9 +103,9 @@ async fn a_reverted_release_is_skipped_until_it_is_lifted_even_under_a_new_name(
 
 #[tokio::test]
 async fn a_switch_of_telemetry_brings_no_withdrawn_files_back() {
-    for fate in ["is quarantined", "was reverted"] {
+    for fate in ["is blocked", "was rolled back"] {
         let (app, _, mut body) = updated_app().await;
-        if fate == "is quarantined" {
+        if fate == "is blocked" {
             app.take_step("prod", Step::Stop { gate: Gate::Unhealthy, agents: 2 });
         } else {
             app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
@@ -119,7 +119,7 @@ async fn a_switch_of_telemetry_brings_no_withdrawn_files_back() {
 async fn a_quarantine_survives_a_rename_and_ends_with_a_new_release() {
     let (app, agents, mut body) = updated_app().await;
     app.take_step("prod", Step::Stop { gate: Gate::Unhealthy, agents: 2 });
-    assert!(skipped_reason(&app, &body, "prod").await.contains("edge@2 is quarantined"));
+    assert!(skipped_reason(&app, &body, "prod").await.contains("edge@2 is blocked"));
     rename(&mut body);
     let renamed = apply(&app, "", &body).await.ok(200);
     assert_eq!((&renamed["skipped"][0]["group"], &renamed["effect"]["starts"]), (&json!("live"), &json!([])));

@@ -275,8 +275,18 @@ impl World {
 
 #[tokio::test]
 async fn a_protected_host_does_not_go_back_to_what_a_stand_in_has_confirmed_elsewhere() {
+    replay([Step::Wait, Step::Connect(0), Step::Detour(0, PRETENDED[0]), Step::Connect(0)]).await;
+}
+
+#[tokio::test]
+async fn a_label_does_not_alter_the_revision_that_a_failed_rollback_brings_back() {
+    let (back, label) = (Step::Call("POST /groups/prod/revert", "null"), Step::Label(0, LABELS[6]));
+    replay([back, label, Step::Detour(1, PRETENDED[0]), Step::Detour(0, PRETENDED[0]), Step::Connect(0)]).await;
+}
+
+async fn replay(steps: impl IntoIterator<Item = Step>) {
     let mut world = World::new("always").await;
-    for step in [Step::Wait, Step::Connect(0), Step::Detour(0, PRETENDED[0]), Step::Connect(0)] {
+    for step in steps {
         world.take(&step).await.unwrap();
     }
 }

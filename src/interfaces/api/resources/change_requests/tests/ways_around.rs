@@ -277,7 +277,7 @@ async fn pausing_and_going_back_one_release_are_free_but_lifting_is_not() {
     site.app.answer_offers(&site.agents, ConfigStatus::Failed, "no");
     site.app.take_step("prod", Step::Stop { gate: Gate::Failed, agents: 2 });
     let request = site.request("POST /groups/prod/quarantine/lift", Value::Null).await;
-    assert_eq!(request["edits"][0]["details"], json!(["quarantine of edge@3 lifted"]));
+    assert_eq!(request["edits"][0]["details"], json!(["edge@3 is no longer blocked"]));
 }
 
 #[tokio::test]

@@ -36,7 +36,7 @@ async fn a_new_version_of_a_part_skips_a_group_whose_configuration_is_quarantine
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!([&group["quarantined"]["parts"], &group["running"][0]["parts"]], [&json!(["export@1"]); 2]);
     let attention = app.get("/summary").await.ok(200)["attention"].to_string();
-    assert!(attention.contains("edge@2+export@1 is quarantined in prod"), "{attention}");
+    assert!(attention.contains("prod could not roll out edge@2+export@1"), "{attention}");
 
     let moved = roll_out_new_version(&app, "export", "exporters: {nop: }\n").await;
     assert_eq!([&moved["groups"], &moved["effect"]["starts"]], [&json!([]); 2]);

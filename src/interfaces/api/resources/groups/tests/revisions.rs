@@ -52,14 +52,15 @@ async fn only_what_a_group_has_never_run_takes_a_number() {
 #[tokio::test]
 async fn going_back_to_what_is_gone_is_refused_and_changes_nothing() {
     let node = Watched::new().await;
-    let store = async |query: &str, value: &str| {
-        let put = node.app.as_admin(Method::PUT, &format!("/secrets/key{query}")).json(&json!({"value": value}));
+    let store = async |value: &str, revoke_old: bool| {
+        let put =
+            node.app.as_admin(Method::PUT, "/secrets/key").json(&json!({"value": value, "revoke_old": revoke_old}));
         assert!(put.send().await.status.is_success());
     };
-    store("", "the first value").await;
+    store("the first value", false).await;
     node.app.upload_version("keyed", "a: ${ampora:secret.key}\n").await;
     node.change(json!({"configuration": {"name": "keyed"}})).await;
-    store("?revoke=true", "the second value").await;
+    store("the second value", true).await;
     node.settle();
     assert!(node.app.write(Method::DELETE, "/configurations/edge").send().await.status.is_success());
     assert_eq!(node.column(REVISIONS, "summary").await[0], "changed secret key");

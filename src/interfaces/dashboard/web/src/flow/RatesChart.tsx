@@ -1,5 +1,3 @@
-import { useInfiniteQuery } from '@tanstack/react-query'
-import { rolloutsQuery } from '~/api/rollouts'
 import type { FlowSeries, Rates, Signal } from '~/api/types'
 import { Chart } from '~/charts/Chart'
 import { timesOf, valuesOf } from '~/charts/series'
@@ -10,7 +8,6 @@ import { markersOf } from './markers'
 
 /** The accepted, sent and failed items of one signal over time. */
 export function RatesChart({ series, signal, group }: { series: FlowSeries; signal: Signal; group?: string }) {
-  const rollouts = useInfiniteQuery(rolloutsQuery({ group })).data
   const times = timesOf(series)
   const of = (key: keyof Rates) => valuesOf(series, times, ({ signals }) => signals[signal][key])
   return (
@@ -20,7 +17,7 @@ export function RatesChart({ series, signal, group }: { series: FlowSeries; sign
       group={group}
       times={times}
       format={rate}
-      markers={markersOf(series, false, rollouts)}
+      markers={markersOf(series)}
       lines={[
         { label: 'accepted', look: 'reference', values: of('accepted') },
         { label: 'sent', look: 'main', values: of('sent') },

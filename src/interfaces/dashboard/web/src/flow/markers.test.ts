@@ -1,5 +1,4 @@
 import { expect, it } from 'vitest'
-import type { Rollout } from '~/api/types'
 import { version } from '~/domain/flow-samples'
 import { markersOf } from './markers'
 
@@ -22,12 +21,4 @@ it('marks an attempt, its rollback and the next attempt, but no rollout that kee
 
 it('marks the same change in each group', () => {
   expect(labels([1, 2], [1, 2, 'prod'], [1, 2])).toHaveLength(2)
-})
-
-it('takes the numbers of the revisions from the rollout', () => {
-  const markers = [{ at: '', group: 'dev', rollout: '7', from: version(2), to: version(1) }]
-  const rollout = { id: '7', group: 'dev', from: revision(1), to: revision(2) } as Rollout
-  expect(markersOf({ step_seconds: 60, points: [], markers }, false, [rollout])[0]?.label).toBe(
-    'dev back to revision 1',
-  )
 })

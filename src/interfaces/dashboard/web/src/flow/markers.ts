@@ -1,5 +1,5 @@
 /** The changes of revision that a chart marks. */
-import type { FlowSeries, GroupVersion, Rollout, VersionMarker } from '~/api/types'
+import type { FlowSeries, VersionMarker } from '~/api/types'
 import type { Marker } from '~/charts/markers'
 import { revisionName } from '~/domain/format'
 
@@ -10,21 +10,11 @@ const changeOf = ({ group, from, to }: VersionMarker) =>
  * Labels the markers that change the files of a group. A first assignment changes no version, and neither does a
  * rollout that only switches flow, or that continues the one before it.
  */
-export function markersOf({ markers }: FlowSeries, isShort = false, rollouts: Rollout[] = []): Marker[] {
-  const changes = markers
-    .map((marker) => numbered(marker, rollouts))
-    .filter(({ from, to }) => from && from.hash !== to.hash)
+export function markersOf({ markers }: FlowSeries, isShort = false): Marker[] {
+  const changes = markers.filter(({ from, to }) => from && from.hash !== to.hash)
   const isRepeated = ({ group, to }: VersionMarker, index: number) =>
     changes.slice(0, index).findLast((earlier) => earlier.group === group)?.to.hash === to.hash
   return changes
     .filter((marker, index) => !isRepeated(marker, index))
     .map((marker) => ({ at: marker.at, label: isShort ? revisionName(marker.to) : changeOf(marker) }))
-}
-
-/** Gives a marker the numbers of its revisions, which only its rollout has. */
-export function numbered(marker: VersionMarker, rollouts: Rollout[]): VersionMarker {
-  const rollout = rollouts.find(({ id, group }) => id === marker.rollout && group === marker.group)
-  const find = (version: GroupVersion) =>
-    [rollout?.to, rollout?.from].find((one) => one?.hash === version.hash) ?? version
-  return { ...marker, from: marker.from && find(marker.from), to: find(marker.to) }
 }

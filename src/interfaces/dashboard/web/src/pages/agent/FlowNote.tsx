@@ -7,7 +7,6 @@ import type { Agent, AgentFlow } from '~/api/types'
 import { hasReached, sentencesOf } from '~/domain/data-gate'
 import { revisionName } from '~/domain/format'
 import { useHeldRollouts } from '~/flow/GateNote'
-import { numbered } from '~/flow/markers'
 import { useCanOpenGroup } from '~/session/team'
 import { Coded } from '~/ui/Coded'
 import { Note } from '~/ui/Note'
@@ -56,7 +55,7 @@ function Loss({ agent, flow: { reason, losing_since, exporters, series } }: { ag
         {losing_since && (
           <>
             This began at <Clock at={losing_since} />
-            {change && `, after the change to ${revisionName(numbered(change, [rollout!]).to)}`}.{' '}
+            {change && `, after the change to ${revisionName(change.to)}`}.{' '}
           </>
         )}
         The metrics do not say why, but the collector’s log usually does.

@@ -1,6 +1,5 @@
 /** The changes of one agent's version. */
 import type { HistoryItem, Rollout, VersionMarker } from '~/api/types'
-import { numbered } from '~/flow/markers'
 
 /** A history event about the agent's configuration. */
 export type StatusEvent = Pick<HistoryItem, 'at' | 'kind' | 'body'>
@@ -33,7 +32,7 @@ export function withApplied(markers: VersionMarker[], events: StatusEvent[], rol
   const earlier = applied.flatMap(({ at, change }, index) =>
     change ? { ...change, at, from: applied[index - 1]?.change?.to ?? null } : [],
   )
-  return [...earlier, ...markers.map((marker) => numbered(marker, rollouts))].sort(byTime)
+  return [...earlier, ...markers].sort(byTime)
 }
 
 const byTime = (a: { at: string }, b: { at: string }) => Date.parse(a.at) - Date.parse(b.at)
