@@ -68,6 +68,8 @@ pub struct SourceWatch {
     rate: f64,
     /// The longest unexpected gap that ended by itself. It halves in about a day.
     gap_ms: u64,
+    /// The longest pause that has ended.
+    longest_ms: u64,
     is_silent: bool,
 }
 
@@ -113,7 +115,7 @@ impl SourceWatch {
                 self.is_idle = true;
                 if pause_ms >= span_ms {
                     let patience_ms = (2 * self.gap_ms).min(STEADY_SPANS * span_ms);
-                    self.is_silent |= pause_ms >= patience_ms && self.is_unexpected(pause_ms, span_ms);
+                    self.is_silent = self.is_silent || pause_ms >= patience_ms && self.is_unexpected(pause_ms, span_ms);
                     self.pause_slots().for_each(|slot| self.mark(slot, true));
                 }
             }
@@ -125,6 +127,7 @@ impl SourceWatch {
         if std::mem::take(&mut self.is_idle) {
             // A source that has just come back is watched closely, so that a flapping cause stays one incident.
             let is_forgiven = !self.is_silent && self.is_unexpected(elapsed_ms, span_ms);
+            self.longest_ms = self.longest_ms.max(elapsed_ms);
             if is_forgiven {
                 self.gap_ms = self.gap_ms.max(elapsed_ms);
             } else if elapsed_ms >= span_ms {
@@ -139,10 +142,17 @@ impl SourceWatch {
     /// Returns `true` if the source was steady, enough items are missing, and it has not paused like this before.
     fn is_unexpected(&self, pause_ms: u64, span_ms: u64) -> bool {
         let is_steady = self.is_trusted || self.active_until.ms_since(self.active_from) >= STEADY_SPANS * span_ms;
-        let known_days = ((self.slot + LEEWAY).saturating_sub(self.first_slot) / DAY).min(7);
-        let like_days = (1..=known_days).filter(|days| self.paused_alike(days * DAY)).count() as u64;
-        let is_familiar = like_days >= DAILY_MIN.min(known_days).max(1) || known_days == 7 && self.paused_alike(WEEK);
-        is_steady && self.rate * seconds(pause_ms) >= MISSING_ITEMS_MIN && !is_familiar
+        is_steady && self.rate * seconds(pause_ms) >= MISSING_ITEMS_MIN && !self.is_familiar(pause_ms)
+    }
+
+    /// Returns `true` if the pause recurs daily or weekly. Its length tells of a short job that has not run.
+    fn is_familiar(&self, pause_ms: u64) -> bool {
+        let days_since = |slot: u64| (slot.saturating_sub(self.first_slot) / DAY).min(7);
+        let needed = days_since(self.active_until.as_ms() / SLOT_MS).clamp(1, DAILY_MIN);
+        let known = days_since(self.slot + LEEWAY);
+        let mut like_days = (1..=known).filter(|days| self.paused_alike(days * DAY)).zip(1..);
+        let recurs = like_days.any(|(_, count)| count == needed) || known == 7 && self.paused_alike(WEEK);
+        recurs && pause_ms <= self.longest_ms + 2 * LEEWAY * SLOT_MS
     }
 
     /// Returns `true` if the source paused at this time `earlier` slots ago, and for about as long.

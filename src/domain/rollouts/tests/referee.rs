@@ -96,10 +96,10 @@ impl Referee {
         account.announced.extend(paused.and_then(|it| it.from.as_ref()).map(files));
         let (group, record) = (group_of(fleet, agent), fleet.agent(agent.uid));
         if let Some((group, record)) = group.zip(record)
-            && fleet.teams_left_out(group).any(|stop| stop.team.as_ref() == record.team())
+            && let Some(stop) = fleet.teams_left_out(group).find(|stop| stop.team.as_ref() == record.team())
         {
             account.has_stopped_team = true;
-            account.announced.extend(group.previous.iter().map(files));
+            account.announced.extend(group.previous.iter().chain(fleet.release_kept_by(stop)).map(files));
         }
         account.barred.retain(|_, groups| group_of(fleet, agent).is_some_and(|it| groups.first() == Some(&it.name)));
         account.forgotten.clear();
