@@ -80,6 +80,8 @@ impl Fleet {
                 found.extend(request.groups.iter().filter_map(|name| objection(self.group(name)?, cause)));
             }
         }
+        // Each group names one cause. The loss of a member weighs most, because it ends all protection.
+        found.sort_by_key(|it| it.cause != ObjectionCause::Members);
         let mut groups = BTreeSet::new();
         found.retain(|it| groups.insert(Arc::clone(&it.group)));
         found

@@ -284,6 +284,11 @@ async fn a_label_does_not_alter_the_revision_that_a_failed_rollback_brings_back(
     replay([back, label, Step::Detour(1, PRETENDED[0]), Step::Detour(0, PRETENDED[0]), Step::Connect(0)]).await;
 }
 
+#[tokio::test]
+async fn the_approver_of_labels_learns_that_the_real_host_may_leave() {
+    replay([Step::StandIn(1, None, PRETENDED[1]), Step::Label(1, LABELS[7]), Step::Approve, Step::Connect(1)]).await;
+}
+
 async fn replay(steps: impl IntoIterator<Item = Step>) {
     let mut world = World::new("always").await;
     for step in steps {
