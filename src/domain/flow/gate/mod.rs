@@ -276,7 +276,9 @@ impl Gate<'_> {
         };
         // A single agent's word stops a rollout only when no other agent is about to give evidence.
         let undecided = suspected.len() + waiting + self.count(|vote| matches!(vote, Vote::Awaited));
-        let is_confirmed = confirmed.len() * 2 >= active && (confirmed.len() > 1 || undecided == 0);
+        // Chance can make one agent slower or quieter for a while, so that proves nothing beside one that delivers.
+        let is_contradicted = delivering > 0 && matches!(loss.cause, Cause::Backlog | Cause::Fallen);
+        let is_confirmed = confirmed.len() * 2 >= active && (confirmed.len() > 1 || undecided == 0 && !is_contradicted);
         let place = format!("on {affected} of {}, {loss}", agents(active));
         let (verdict, comparison) = match answer {
             Answer::Same => {

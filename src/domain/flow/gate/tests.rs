@@ -93,7 +93,9 @@ fn an_earlier_lull_does_not_hide_a_loss() {
 #[test]
 fn one_lying_agent_never_rolls_back() {
     for (name, faulty) in faults() {
-        for (canaries, expected) in [(2, Verdict::Losing), (3, Verdict::Ok)] {
+        // A backlog beside an agent that delivers stays suspect, which pauses the rollout at its deadline.
+        let of_two = if name.starts_with("backend takes half") { Verdict::Suspect } else { Verdict::Losing };
+        for (canaries, expected) in [(2, of_two), (3, Verdict::Ok)] {
             let (first_canary, new) = (Some(faulty.new.clone()), faulty.old.clone());
             let rollout = Rollout { canaries, first_canary, new, ..faulty.clone() };
             assert!(rollout.judgments(0).all(|(_, judgment)| !judgment.may_roll_back), "{name}");
