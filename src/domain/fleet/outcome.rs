@@ -437,7 +437,7 @@ pub enum Rejection {
     },
     /// The release to which a group would return has a value that was revoked or lost.
     #[error(
-        "the earlier revision of group {0} has a revoked secret: name its version to get it with the current value"
+        "the earlier revision of group {0} has a secret that was revoked or has lost a host: name its version to get the current value"
     )]
     SecretRevoked(Arc<str>),
     /// The team does not exist, or is not that of the proposer.

@@ -90,6 +90,11 @@ impl SourceWatch {
         self.is_silent.then_some(self.active_until)
     }
 
+    /// Returns `true` if the source had no item at the latest observation.
+    pub fn is_idle(&self) -> bool {
+        self.is_idle
+    }
+
     /// Returns the items per second before the present pause.
     pub fn usual_rate(&self) -> f64 {
         self.rate

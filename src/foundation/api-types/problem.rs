@@ -228,7 +228,7 @@ codes! {
     SecretMissing = "secret_missing", UNPROCESSABLE_ENTITY, false, "a secret is missing";
     /// No secret has this name.
     SecretNotFound = "secret_not_found", NOT_FOUND, false, "no such secret";
-    /// The earlier revision has a value that was revoked. Name its version to get it with the current value.
+    /// The earlier revision has a value that was revoked, or that allows a lost host. Name its version to get the current value.
     SecretRevoked = "secret_revoked", CONFLICT, false, "a secret of the revision was revoked";
     /// The node's key file cannot be used or has no new key, or the key is in `secrets.key_file` and is not exported.
     SecretsKeyFile = "secrets_key_file", CONFLICT, false, "the key file does not allow this";

@@ -20,6 +20,12 @@ pub fn compare<'a>(
     Box::pin(async move {
         let releases = (from.map(|it| &it.release), &to.release);
         let (mut text, notes) = content::compare_releases(bodies, fleet, releases, hides_values).await;
+        // The summaries name these too, and nothing here can confirm a guess.
+        for (name, value) in to.release.variables.iter().filter(|_| hides_values) {
+            if from.and_then(|from| from.release.variables.get(name)).is_some_and(|old| old != value) {
+                text.insert_str(0, &format!("# variable {name} changed\n"));
+            }
+        }
         let has_flow = to.release.reference.telemetry;
         if from.is_some_and(|from| from.release.reference.telemetry != has_flow) {
             text.insert_str(0, if has_flow { "# flow switched on\n" } else { "# flow switched off\n" });

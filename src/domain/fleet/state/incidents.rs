@@ -91,6 +91,15 @@ impl Fleet {
         self.add_incident(cx, symptom, Some(until));
     }
 
+    /// Removes an incident, and announces its end if it was open.
+    pub(super) fn remove_incident(&mut self, cx: &mut Context<'_>, id: u64) {
+        if let Some(open) = self.incidents.get(&id).filter(|it| it.until.is_none()) {
+            let closed = Arc::new(Incident { until: Some(cx.wall_time), ..Incident::clone(open) });
+            self.announce_incident(cx, &closed);
+        }
+        self.incidents.remove(cx, &id);
+    }
+
     /// Stores a new incident, unless there are too many open ones. Removes one that has expired or whose room is needed.
     fn add_incident(
         &mut self,
@@ -98,7 +107,7 @@ impl Fleet {
         symptom: Symptom,
         until: Option<WallTime>,
     ) -> Option<Arc<Incident>> {
-        let id = self.incidents().next().map_or(1, |newest| newest.id.saturating_add(1));
+        let id = self.incidents().next().map_or(0, |newest| newest.id.saturating_add(1)).max(cx.index);
         let closed = || self.incidents.values().filter(|it| it.until.is_some());
         let mut spare = closed().next().filter(|oldest| oldest.changed_at + INCIDENT_KEPT_MS <= cx.fleet_time);
         if spare.is_none() && self.incidents.len() >= INCIDENTS_MAX {

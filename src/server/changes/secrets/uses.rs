@@ -11,7 +11,6 @@ use ampora_collector::template::{Place, Template, ValueKind};
 use ampora_fleet::records::{Group, ReleaseRef, Secret, SecretValue, UsedSecrets};
 use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
-use ampora_ids::ValueId;
 use ampora_rollouts::impact::Impact;
 
 use crate::effect::Comparison;
@@ -41,7 +40,7 @@ pub(crate) fn resolve(
             Some(secret) if fleet.is_lost(secret) => "was lost with its key, and must be set again",
             Some(_) | None => {
                 let kept = kept.filter(|it| it.uses_secret(name)).map(|it| it.secret(name));
-                let kept = kept.filter(|value| value.map_or(reference.has_default, |id| may_keep(fleet, id, secret)));
+                let kept = kept.filter(|value| value.map_or(reference.has_default, |id| fleet.may_keep_value(id)));
                 used.insert(name.as_str().into(), kept.unwrap_or(secret.map(|secret| secret.value)));
                 continue;
             }
@@ -52,12 +51,6 @@ pub(crate) fn resolve(
         return Err(ChangeError::SecretMissing { errors: vec![at_line(line, &detail)], detail });
     }
     Ok(used)
-}
-
-/// Returns `true` if a value may be offered, and allows no host that the secret has lost since.
-fn may_keep(fleet: &Fleet, id: ValueId, secret: Option<&Arc<Secret>>) -> bool {
-    let values = fleet.secret_value(id).zip(secret.and_then(|secret| fleet.secret_value(secret.value)));
-    fleet.may_offer_value(id) && values.is_some_and(|(kept, current)| !current.is_narrower_than(&kept.hosts))
 }
 
 fn at_line(line: usize, detail: &str) -> ProblemDetail {

@@ -45,9 +45,9 @@ struct Loss<'a> {
 pub(super) fn lost(scene: &Scene<'_>) -> Vec<Observed> {
     let (fleet, arrivals) = (&scene.index.fleet, arrivals(scene));
     let mut losses = BTreeMap::new();
-    for (place @ (_, name), missing) in &scene.census.missing {
+    for (place @ (team, name), missing) in &scene.census.missing {
         let span_ms = u64::from(fleet.group(name).map_or(Group::SILENCE_SECONDS, |it| it.silence_seconds())) * 1000;
-        let connected = scene.census.connected(scene.index, name);
+        let connected = scene.census.of_team(team.as_ref(), name).connected;
         let (unreplaced, together) = worst_departure(missing, arrivals.get(place).map_or(&[], Vec::as_slice));
         if let Some((oldest_ms, _)) = together.last()
             && span_ms > 0
@@ -107,13 +107,19 @@ fn loss_symptom(scene: &Scene<'_>, losses: &[(Option<Arc<str>>, Loss<'_>)]) -> O
     let (groups, lost): (BTreeSet<_>, Vec<_>) =
         (all().map(|loss| &loss.group).collect(), all().flat_map(|loss| &loss.agents).copied().collect());
     let (connected, listed) = (all().map(|loss| loss.connected).sum::<usize>(), words::listed(groups.iter().copied()));
-    let is_silence = all().any(|loss| loss.connected == 0 && !loss.group.is_empty());
+    // In a group of several teams, only its owner learns that no agent is left.
+    let is_empty = |loss: &Loss<'_>| {
+        let is_owner = scene.index.fleet.group(&loss.group).is_some_and(|group| group.team == *team);
+        is_owner && scene.census.of_group(&loss.group).connected == 0
+    };
+    let is_silence = all().any(is_empty);
     let (kind, code) = match (is_silence, lost.iter().all(|agent| agent.condition == Condition::Stale)) {
         (true, _) => (IncidentKind::Silence, ConcernCode::Silence),
         (false, true) => (IncidentKind::AgentsLost, ConcernCode::Silent),
         (false, false) => (IncidentKind::AgentsLost, ConcernCode::AgentsLost),
     };
-    let rest = if connected == 0 { "no connected agent".to_owned() } else { format!("lost {}", agents(lost.len())) };
+    let rest =
+        if all().all(is_empty) { "no connected agent".to_owned() } else { format!("lost {}", agents(lost.len())) };
     let how = match lost.len() {
         0 => "The last agent has shut down".to_owned(),
         count => format!("{} vanished without shutting down", agents(count)),
@@ -283,7 +289,7 @@ fn ailment_symptom(
     let suspects = open.filter(|open| ailment.is_reported() && first.assignment.offered_in == Some(open.id));
     let suspects = suspects.map(|rollout| rollouts::cause_of(&rollout.group, rollout.to.id));
     let cause = format!("{}/{}", ailment.code, pattern.unwrap_or_default());
-    let members: usize = groups.iter().map(|group| scene.index.count_members(group)).sum();
+    let members: usize = groups.iter().map(|group| scene.census.of_team(first.record.team(), group).members).sum();
     let (subject, predicate) = (agents(affected.len()), ailment.predicates[usize::from(affected.len() > 1)]);
     let only = groups.first().filter(|only| affected.iter().all(|it| it.assignment.group.as_ref() == Some(only)));
     Some(Symptom {

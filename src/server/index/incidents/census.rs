@@ -16,10 +16,17 @@ const MISSED_MS: u64 = 86_400_000;
 /// A team and a group. Agents without a group have [`NO_GROUP`].
 pub(super) type Place = (Option<Arc<str>>, Arc<str>);
 
+/// The number of some agents, and of those among them that are connected.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Count {
+    pub(super) members: usize,
+    pub(super) connected: usize,
+}
+
 #[derive(Default)]
 pub(super) struct Census<'a> {
-    /// The number of members of each group that are not connected.
-    absent: BTreeMap<&'a str, usize>,
+    /// The numbers of agents by group and team.
+    counts: BTreeMap<&'a str, BTreeMap<Option<&'a str>, Count>>,
     /// The agents that have vanished without a goodbye, each with the time since then.
     pub(super) missing: BTreeMap<Place, Vec<(u64, &'a IndexedAgent)>>,
     /// The agents that are not disconnected, and are unhealthy or lack their revision for a lasting reason.
@@ -33,8 +40,10 @@ impl<'a> Census<'a> {
         let (mut census, no_group) = (Self::default(), Arc::from(NO_GROUP));
         for agent in index.agents(None) {
             let group = agent.assignment.group.as_deref().unwrap_or(NO_GROUP);
+            let count = census.counts.entry(group).or_default().entry(agent.record.team().map(|it| &**it)).or_default();
+            count.members += 1;
+            count.connected += usize::from(agent.state == AgentState::Connected);
             if agent.state != AgentState::Connected {
-                *census.absent.entry(group).or_default() += 1;
                 // The agents of a node that has stopped are on their way to another one.
                 let is_missing = agent.state == AgentState::Disconnected || agent.owner.is_some();
                 if let Some(ms) =
@@ -56,12 +65,18 @@ impl<'a> Census<'a> {
         census
     }
 
-    /// Returns the number of connected members of a group, or of the connected agents without one.
-    pub(super) fn connected(&self, index: &AgentIndex, group: &str) -> usize {
-        let members = match group {
-            NO_GROUP => index.total() - index.groups_with_members().map(|it| index.count_members(it)).sum::<usize>(),
-            group => index.count_members(group),
+    /// Counts the members of a group, or the agents without one.
+    pub(super) fn of_group(&self, group: &str) -> Count {
+        let add = |sum: Count, it: &Count| Count {
+            members: sum.members + it.members,
+            connected: sum.connected + it.connected,
         };
-        members.saturating_sub(self.absent.get(group).copied().unwrap_or(0))
+        self.counts.get(group).into_iter().flat_map(BTreeMap::values).fold(Count::default(), add)
+    }
+
+    /// Like [`Self::of_group`], for the agents of one team. A symptom of that team must not tell of others.
+    pub(super) fn of_team(&self, team: Option<&Arc<str>>, group: &str) -> Count {
+        let mut teams = self.counts.get(group).into_iter().flatten();
+        teams.find(|(own, _)| **own == team.map(|it| &**it)).map(|(_, count)| *count).unwrap_or_default()
     }
 }

@@ -129,7 +129,7 @@ pub(super) fn silences(scene: &Scene<'_>) -> Vec<Observed> {
 }
 
 fn silence(scene: &Scene<'_>, group: &Group) -> Option<Symptom> {
-    let (name, connected) = (&group.name, scene.census.connected(scene.index, &group.name));
+    let (name, connected) = (&group.name, scene.census.of_group(&group.name).connected);
     let mut silent: Vec<_> =
         scene.watches.silent(name).filter(|(source, ..)| *source != AGENTS && connected > 0).collect();
     // A signal comes before its receivers.

@@ -66,7 +66,7 @@ impl Symptoms {
     /// Finds the symptoms, and lets `watches` observe the sources. Visits every agent of the index, which must be whole.
     pub fn find(index: &AgentIndex, board: &Board, watches: &mut Watches, context: StateContext) -> Self {
         let (census, now) = (Census::of(index, context), context.wall_time);
-        watches.observe(&index.fleet, board, |group| census.connected(index, group) > 0, now);
+        watches.observe(&index.fleet, board, &census, now);
         let hold_ms = index.fleet.rollout_rules().unhealthy_limit_ms();
         let scene =
             Scene { index, board, figures: board.figures.within(&index.fleet), census: &census, watches, now, hold_ms };

@@ -9,6 +9,7 @@ use ampora_flow::{Activity, Signal, SourceWatch};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
+use super::census::{Census, Count};
 use crate::flow::{Board, Source, SourceRate};
 
 /// The source that is active while a group has a connected agent.
@@ -61,7 +62,7 @@ impl Watches {
         sources.filter_map(|(name, watch)| Some((&**name, watch.silent_since()?, watch)))
     }
 
-    pub(super) fn observe(&mut self, fleet: &Fleet, board: &Board, has_agents: impl Fn(&str) -> bool, now: WallTime) {
+    pub(super) fn observe(&mut self, fleet: &Fleet, board: &Board, census: &Census<'_>, now: WallTime) {
         let was_listening = now.abs_diff(std::mem::replace(&mut self.observed_at, now)) <= GAP_MS;
         if !was_listening {
             self.adopt_open_incidents(fleet);
@@ -71,7 +72,13 @@ impl Watches {
         });
         let sightings = board.sightings.as_ref().filter(|_| was_listening);
         for group in fleet.groups(None).filter(|group| group.silence_seconds() > 0) {
-            let has_agents = has_agents(&group.name);
+            let Count { members, connected } = census.of_group(&group.name);
+            let has_agents = connected > 0;
+            // Agents that go away stay members for a while, so these have moved to another group.
+            let was_present = |watch: &GroupWatch| watch.sources.get(AGENTS).is_some_and(|it| !it.is_idle());
+            if members == 0 && self.groups.get(&group.name).is_some_and(was_present) {
+                self.groups.remove(&group.name);
+            }
             if !has_agents && !self.groups.contains_key(&group.name) {
                 continue;
             }

@@ -154,22 +154,36 @@ impl Fleet {
     ) -> Result<(), Rejection> {
         let Session { change, before, .. } = *session;
         let groups = || session.intents.keys().map(|name| &**name).collect::<Vec<_>>().join(", ");
+        // A team sees the records if all the groups are its own.
+        let names = changed.iter().chain(session.intents.keys()).filter(|_| before.has_level_2());
+        let mut teams = names.map(|name| self.group(name).or(before.group(name))?.team.as_ref());
+        let team = teams.next().flatten().filter(|first| teams.all(|team| team == Some(first))).cloned();
         if self.audit() != before.audit() && session.explanation != Explanation::default() {
             let Explanation { comment, commit } = &session.explanation;
             let after = Json::object([("comment", Json::from(comment)), ("commit", Json::or_null(commit.as_ref()))]);
-            let mut teams = changed.iter().map(|name| self.group(name).or(before.group(name))?.team.as_ref());
-            let team = teams.next().flatten().filter(|first| teams.all(|team| team == Some(first))).cloned();
             cx.audit_in(team.as_ref(), AuditAction::ChangeComment, &changed.join(", "), Json::Null, after);
             self.append_audit_record(cx);
         }
         if let Some(drop) = change.expected_drop.filter(|_| is_effective) {
             let percentages = Signal::ALL.map(|signal| (signal.name(), Json::from(u32::from(drop[signal]))));
-            cx.audit(AuditAction::ChangeExpectedDrop, &groups(), Json::Null, Json::object(percentages));
+            cx.audit_in(
+                team.as_ref(),
+                AuditAction::ChangeExpectedDrop,
+                &groups(),
+                Json::Null,
+                Json::object(percentages),
+            );
             self.append_audit_record(cx);
         }
         if let Some(reason) = change.now.as_ref().filter(|_| is_effective) {
             check_length(reason, DETAIL_BYTES_MAX, "reason")?;
-            cx.audit(AuditAction::ChangeNow, &groups(), Json::Null, Json::object([("reason", Json::from(reason))]));
+            cx.audit_in(
+                team.as_ref(),
+                AuditAction::ChangeNow,
+                &groups(),
+                Json::Null,
+                Json::object([("reason", Json::from(reason))]),
+            );
         } else if is_effective && self.audit() == before.audit() {
             // No edit has changed a record, but the change ends a plan.
             let replaced = Json::List(change.replaces.iter().map(Json::text).collect());

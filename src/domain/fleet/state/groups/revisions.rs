@@ -30,7 +30,8 @@ impl Fleet {
     /// Checks that a group could return to a revision.
     ///
     /// # Errors
-    /// If one of its versions has been removed, or the value of one of its secrets is revoked or gone.
+    /// If one of its versions has been removed, or the value of one of its secrets is revoked, is gone or allows a host
+    /// that the secret has lost.
     pub fn check_available(&self, revision: &Revision) -> Result<(), Rejection> {
         let release = &revision.release.reference;
         for (name, version, template) in release.versions() {
@@ -38,7 +39,11 @@ impl Fleet {
                 return Err(Rejection::UnknownVersion { configuration: Arc::clone(name), version });
             }
         }
-        if self.is_revoked(release) { Err(Rejection::SecretRevoked(Arc::clone(&revision.group))) } else { Ok(()) }
+        if self.is_revoked(release) || !release.secret_values().all(|id| self.may_keep_value(id)) {
+            Err(Rejection::SecretRevoked(Arc::clone(&revision.group)))
+        } else {
+            Ok(())
+        }
     }
 
     /// Gives the groups of version 0.3.0 numbers for the releases that they still have.

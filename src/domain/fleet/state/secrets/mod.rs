@@ -108,6 +108,15 @@ impl Fleet {
             .filter(|group| group.assigned.iter().chain(&group.settled).any(|it| it.uses_secret(secret)))
     }
 
+    /// Returns `true` if a value may be offered, and allows no host that its secret has lost since.
+    pub fn may_keep_value(&self, id: ValueId) -> bool {
+        let is_within = |kept: &Arc<SecretValue>| {
+            let current = self.secret(kept.team.as_ref(), &kept.secret).and_then(|it| self.secret_value(it.value));
+            current.is_some_and(|current| !current.is_narrower_than(&kept.hosts))
+        };
+        self.may_offer_value(id) && self.secret_value(id).is_some_and(is_within)
+    }
+
     /// Iterates over the releases that keep their secrets from being deleted, each with the name of its group. They
     /// include the rollback targets of open rollouts, which outlast a deleted group until its agents have returned.
     pub fn releases_in_use(&self) -> impl Iterator<Item = (&Arc<str>, &ReleaseRef)> {

@@ -36,8 +36,11 @@ impl Command for DeleteTeam {
             fleet.quarantines.remove(cx, &group);
         }
         let incidents = fleet.incidents().filter(|it| it.symptom.team.as_ref() == Some(name));
-        for id in incidents.map(|it| it.id).take(cx.rows_left()).collect::<Vec<_>>() {
-            fleet.incidents.remove(cx, &id);
+        for id in incidents.map(|it| it.id).collect::<Vec<_>>() {
+            // The notices of an end take rows too.
+            if cx.rows_left() > 8 {
+                fleet.remove_incident(cx, id);
+            }
         }
         Ok(())
     }

@@ -68,7 +68,10 @@ async fn a_flapping_cause_stays_one_incident_and_is_announced_seldom() {
     node.run(3_600);
     node.app.report_health(node.agents[0], "queue is full");
     node.run(60);
-    assert_eq!(node.column("/incidents?state=all", "id").await, ["2", "1"]);
+    assert_eq!(
+        node.column("/incidents?state=all", "until").await.iter().map(Value::is_null).collect::<Vec<_>>(),
+        [true, false]
+    );
 }
 
 #[tokio::test]
@@ -79,11 +82,12 @@ async fn a_revision_that_fails_is_one_incident_from_its_first_failure_to_its_end
     node.app.answer_offers(&node.agents[..1], ConfigStatus::Failed, "unknown setting a");
     node.run(10);
     assert_eq!(node.column("/incidents", "kind").await, ["agents_failing"]);
+    let ids = node.column("/incidents", "id").await;
     node.app.answer_offers(&node.agents[1..], ConfigStatus::Failed, "unknown setting a");
     node.app.plan_rollouts();
     node.run(60);
     assert_eq!(node.column("/incidents?state=all", "title").await, ["prod could not roll out revision 2"]);
-    assert_eq!(node.column("/incidents", "id").await, ["1"]);
+    assert_eq!(node.column("/incidents", "id").await, ids);
     let failure = &node.app.get("/configurations/edge").await.ok(200)["failures"][0];
     assert_eq!((&failure["version"], &failure["revision_number"]), (&json!(2), &json!(2)));
 
@@ -128,9 +132,10 @@ async fn a_source_that_stops_beside_others_is_a_silence_until_it_returns() {
     assert_eq!(node.column("/incidents?state=all", "kind").await, ["silence"]);
 
     // Another node takes over, and has never seen the sources.
+    let ids = node.column("/incidents", "id").await;
     (node.watches, node.recorder) = Default::default();
     node.run(3_000);
-    assert_eq!(node.column("/incidents", "id").await, ["1"]);
+    assert_eq!(node.column("/incidents", "id").await, ids);
     node.receive(&[("otlp", 90.0), ("file_log", 10.0)]);
     node.run(20);
     assert!(node.texts().await.is_empty());
@@ -170,13 +175,23 @@ async fn the_loss_of_all_agents_takes_one_step_for_their_group() {
 }
 
 #[tokio::test]
+async fn a_group_whose_agents_have_moved_is_not_silent() {
+    let mut node = Watched::steady().await;
+    node.app.set_group("next", json!({"selector": "env=prod", "priority": 5})).await;
+    node.receive(&[]);
+    node.run(900);
+    assert_eq!(node.steps, 0);
+}
+
+#[tokio::test]
 async fn a_team_sees_only_the_incidents_and_events_of_its_agents() {
     let mut node = Watched::new().await;
     node.app.apply(PutTeam { name: "pay".into(), description: None }.into());
     node.app.add_token("pay", Role::Viewer, None);
     let token = Token::clone(node.app.memory.view().fleet.token_with_id("pay").unwrap());
     node.app.apply(PutToken { token: Token { team: Some("pay".into()), ..token } }.into());
-    let own = node.app.add_agent(20, &[]);
+    node.app.as_admin(Method::PUT, "/groups/prod").json(&json!({"teams": ["*"]})).send().await.ok(200);
+    let own = node.app.add_agent(20, &[("env", "prod")]);
     let labels = node.app.as_admin(Method::PUT, &format!("/agents/{own}/labels"));
     labels.json(&json!({TEAM_LABEL: "pay"})).send().await.ok(200);
     node.app.report_health(own, "ours");
@@ -186,6 +201,6 @@ async fn a_team_sees_only_the_incidents_and_events_of_its_agents() {
     for path in ["/incidents", "/timeline", "/summary"] {
         let seen =
             node.app.request(Method::GET, &format!("/api/v1{path}")).role("pay").send().await.ok(200).to_string();
-        assert!(seen.contains("ours") && !seen.contains("theirs") && !seen.contains("prod"), "{path}: {seen}");
+        assert!(seen.contains("ours") && !seen.contains("theirs") && !seen.contains("of 11"), "{path}: {seen}");
     }
 }

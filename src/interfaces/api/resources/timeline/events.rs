@@ -63,7 +63,7 @@ fn groups_of(record: &AuditRecord, after: &Value) -> Vec<Arc<str>> {
 fn about_revision(action: AuditAction, name: &str, is_new: bool, reason: Option<&str>) -> Option<String> {
     let what = match action {
         AuditAction::GroupPut | AuditAction::RolloutStart if is_new => return Some(format!("Created {name}")),
-        AuditAction::GroupPut | AuditAction::RolloutStart => return Some(format!("Rolled out {name}")),
+        AuditAction::GroupPut | AuditAction::RolloutStart => return Some(format!("Assigned {name}")),
         AuditAction::GroupRevert | AuditAction::RolloutRollback => return Some(format!("Rolled back to {name}")),
         AuditAction::GroupLift => return Some(format!("Retried {name}")),
         AuditAction::RolloutPause => return Some(format!("Paused {name}")),

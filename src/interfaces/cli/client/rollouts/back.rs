@@ -52,8 +52,13 @@ pub(super) async fn run(
     context: &CommandContext,
     RollbackArgs { rollout, back }: RollbackArgs,
 ) -> Result<(), CliError> {
+    let group = match &rollout.target {
+        Target::Group(name) => Some(name.clone()),
+        // Only a group has revisions, and its name may be a number.
+        Target::Id(name) => (back.to.is_some() || back.to_revision.is_some()).then(|| name.to_string()),
+    };
     // Of another cluster, only rollouts can be changed.
-    if let (Target::Group(name), None) = (&rollout.target, &context.client.region) {
+    if let (Some(name), None) = (&group, &context.client.region) {
         let seen = context.client.call(SHOW_GROUP.at([name])).await?.body;
         let is_open = match seen.rollout.as_ref().filter(|_| back.may_ask()) {
             Some(id) => context.client.call(SHOW_ROLLOUT.at([id])).await?.body.state != RolloutState::RollingBack,

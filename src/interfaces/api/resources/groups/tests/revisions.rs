@@ -75,6 +75,22 @@ async fn going_back_to_what_is_gone_is_refused_and_changes_nothing() {
 }
 
 #[tokio::test]
+async fn going_back_brings_no_value_that_allows_a_host_which_its_secret_has_lost() {
+    let node = Watched::new().await;
+    let store = async |body: Value| {
+        assert!(node.app.as_admin(Method::PUT, "/secrets/key").json(&body).send().await.status.is_success())
+    };
+    store(json!({"value": "the first value"})).await;
+    for host in ["old.example", "new.example"] {
+        let exporter = format!("{{endpoint: 'https://{host}', headers: {{key: '${{ampora:secret.key}}'}}}}");
+        node.app.upload_version("keyed", &format!("exporters: {{otlphttp: {exporter}}}\n")).await;
+        node.change(json!({"configuration": {"name": "keyed"}})).await;
+    }
+    store(json!({"value": "the second value", "hosts": ["new.example"]})).await;
+    node.go_back("?to_revision=2").await.problem(409, "secret_revoked");
+}
+
+#[tokio::test]
 async fn the_oldest_revisions_go_and_their_numbers_are_not_used_again() {
     let node = Watched::new().await;
     node.app.upload_version("edge", "a: ${ampora:size}\n").await;
