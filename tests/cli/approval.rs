@@ -48,6 +48,6 @@ fn apply_prints_the_link_of_its_request_and_can_wait_for_the_decision() {
     run_line(&node, &format!("rollouts approve {} {jonas}", open().unwrap())).ok();
     let waited = Output::from(waiting.wait_with_output().unwrap());
     assert_contains(&waited.err, &["waiting for approval: http"]);
-    assert_contains(&waited.succeeded(), &["applied, approved by jonas"]);
+    assert_contains(&waited.succeeded(), &["is approved by jonas"]);
     assert_contains(&run_line(&node, &apply).ok(), &["nothing to change"]);
 }

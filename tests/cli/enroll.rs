@@ -318,7 +318,10 @@ fn a_first_boot_waits_for_the_cluster() {
     enrolling.assert_running();
     let _node = AMPORA.start_in(home.path(), &settings);
     assert!(enrolling.wait_for_exit().success(), "{}", enrolling.log());
-    assert_contains(&enrolling.log(), &["trying again for up to 300 s", "token still has a token", "has a secret"]);
+    assert_contains(
+        &enrolling.log(),
+        &["trying again for up to 300 s", "no longer needs the token in ", "has a secret"],
+    );
 }
 
 #[test]

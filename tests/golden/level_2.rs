@@ -31,7 +31,8 @@ pub(super) fn rows() -> [Row; 3] {
     let release = Release { reference: rows::rollouts::release(3), variables: rows::rollouts::variables() };
     let (group, summary, by, created_at) =
         ("edge".into(), "added part cut".into(), "admin".into(), WallTime::from_ms(4));
-    let revision = Revision { group, number: 7, release, summary, created_at, by, explanation: explanation() };
+    let revision =
+        Revision { group, number: 7, parent: Some(5), release, summary, created_at, by, explanation: explanation() };
     [forgotten(), Row::Revision(revision.into()), Row::Incident(incident().into())]
 }
 

@@ -305,7 +305,7 @@ pub enum Rejection {
     #[error("nothing is blocked in group {0}")]
     NothingQuarantined(Arc<str>),
     /// The group has no earlier version to revert to.
-    #[error("group {0} has nothing to go back to")]
+    #[error("group {0} has nothing to go back to, or has that revision already")]
     NothingToRevert(Arc<str>),
     /// The token does not exist.
     #[error("there is no token {0}")]

@@ -54,7 +54,7 @@ pub struct Revision {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub struct RevisionDiffQuery {
-    /// The number of the older revision. Defaults to the one before `to`.
+    /// The number of the older revision. Defaults to the one from which `to` was made.
     #[param(minimum = 1, example = 1)]
     pub from: Option<u32>,
     /// The number of the newer revision. Defaults to the newest.
@@ -65,7 +65,7 @@ pub struct RevisionDiffQuery {
 /// The difference between two revisions.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RevisionDiff {
-    /// Null if `to` is the first revision.
+    /// Null if `to` was made from no revision that is still known.
     pub from: Option<u32>,
     pub to: u32,
     /// A redacted unified diff of the stored files, with a line that begins with `#` for each other difference.

@@ -114,7 +114,7 @@ pub(crate) async fn compare_releases(
     (from, to): (Option<&Release>, &Release),
     hides_values: bool,
 ) -> (String, Vec<String>) {
-    let (new_files, values) = (BTreeMap::new(), if hides_values { Values::Unknown } else { Values::Named });
+    let (new_files, values) = (BTreeMap::new(), if hides_values { Values::Unknown } else { Values::Shown });
     let mut reader = Reader::new(bodies, [fleet; 2], &new_files, values);
     (reader.diff(from, to).await.unwrap_or_default(), reader.notes.into_iter().collect())
 }

@@ -17,6 +17,7 @@ use ampora_time::timestamp::rfc3339;
 use crate::ChangeContext;
 use crate::groups::{group_revision, plan_name, revision_name};
 use crate::revisions::version_failures;
+use crate::secrets::outdated_secrets;
 
 /// The maximum number of failures in other groups that an effect lists.
 const FAILURES_MAX: usize = 5;
@@ -76,7 +77,9 @@ impl<'a> Comparison<'a> {
         moved.sort_by_key(|moved| Reverse(moved.agents));
         let wall_time = self.before.agreed_wall_time(context.fleet_time).unwrap_or(context.wall_time);
         let groups = self.groups.iter().filter_map(|name| self.after.group(name));
-        let notes = groups.flat_map(|group| [self.quarantine_note(group), self.variables_note(context, group)]);
+        let notes = groups.flat_map(|group| {
+            [self.quarantine_note(group), self.variables_note(context, group), self.secrets_note(group)]
+        });
         let notes =
             notes.chain(self.started.iter().flat_map(|rollout| [self.retry_note(rollout), telemetry_note(rollout)]));
         let notes =
@@ -134,6 +137,16 @@ impl<'a> Comparison<'a> {
     fn quarantine_note(&self, group: &Group) -> Option<String> {
         let name = revision_name(self.after, &group.name, &self.after.assigned_quarantine(group)?.release);
         Some(format!("{name} is blocked in group {}, so its agents do not get it", group.name))
+    }
+
+    /// Names the secrets of which going back brings an earlier value.
+    fn secrets_note(&self, group: &Group) -> Option<String> {
+        let names = |fleet, group| outdated_secrets(fleet, group).map(|it| it.display_name()).collect::<Vec<_>>();
+        let (old, mut new) = (names(self.before, self.before.group(&group.name)?), names(self.after, group));
+        new.retain(|name| !old.contains(name));
+        let goes_back = self.change.edits.iter().any(|edit| matches!(edit, Edit::Revert { .. }));
+        (goes_back && !new.is_empty())
+            .then(|| format!("agents of {} return to an earlier value of the secret {}", group.name, new.join(", ")))
     }
 
     /// Names the changed variables that the settled release uses and the assigned one does not.

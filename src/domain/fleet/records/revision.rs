@@ -23,6 +23,8 @@ pub struct Revision {
     pub release: Release,
     /// The difference from the release that the group had before. It names variables and secrets, but has no value.
     pub summary: Arc<str>,
+    /// The number of the revision that the group had before, if it had one.
+    pub parent: Option<u32>,
     /// Wall time of the change that made it.
     pub created_at: WallTime,
     /// The actor that made it; empty if that was before feature level 2 and is not known.

@@ -162,10 +162,10 @@ fn state_text(request: &ChangeRequest) -> String {
     let Some(RequestDecision { by, comment, .. }) = &request.decision else {
         return cell(&request.state);
     };
-    let verb = if request.state == ChangeRequestState::Applied { ", approved" } else { "" };
-    let by = by.as_ref().map(|by| format!("{verb} by {}", cell(by))).unwrap_or_default();
+    let state = if request.state == ChangeRequestState::Applied { "approved".to_owned() } else { cell(&request.state) };
+    let by = by.as_ref().map(|by| format!(" by {}", cell(by))).unwrap_or_default();
     let comment = unless_empty(comment).map(|comment| format!(": {comment}")).unwrap_or_default();
-    format!("{}{by}{comment}", cell(&request.state))
+    format!("{state}{by}{comment}")
 }
 
 fn details_text(request: &ChangeRequest, options: &RenderOptions) -> String {

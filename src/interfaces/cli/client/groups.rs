@@ -122,7 +122,7 @@ const CHANGED: Renderers<Group> = Renderers { text: |group, _| put_text(group, "
 
 const UNCHANGED: Renderers<Group> = Renderers { text: |group, _| put_text(group, "unchanged"), names: DETAILS.names };
 
-const DRY_RUN: Renderers<Group> = Renderers { text: |group, _| dry_run_text(group), names: DETAILS.names };
+pub(super) const DRY_RUN: Renderers<Group> = Renderers { text: |group, _| dry_run_text(group), names: DETAILS.names };
 
 pub(super) async fn run(context: &CommandContext, command: GroupsCommand) -> Result<(), CliError> {
     match command {

@@ -20,6 +20,7 @@ const DEFAULT_LIMIT: u32 = 100;
 pub struct TimelineArgs {
     /// Instead show the restart, push or message with this id, agent by agent
     #[arg(conflicts_with_all = ["since", "until", "group", "agent", "kind", "text"])]
+    #[arg(value_parser = |text: &str| text.parse::<u64>().map_err(|_| "expected a number; a time needs --since"))]
     id: Option<u64>,
     #[command(flatten)]
     span: TimeRangeArgs,

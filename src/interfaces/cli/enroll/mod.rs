@@ -167,7 +167,7 @@ pub(super) fn run(args: &EnrollArgs, process: &ProcessContext) -> Result<(), Cli
     if identity.material.is_some() && credentials.has_pending() {
         token_places.extend(file.has_token().then(|| file.path.display().to_string()));
         for place in token_places {
-            print_note(&format!("{place} still has a token, which this host no longer needs: remove it."));
+            print_note(&format!("This host no longer needs the token in {place}: remove it."));
         }
     }
     if let Err(error) = file.clean_original() {

@@ -42,7 +42,7 @@ pub(super) fn of(
         (ConsequenceKind::Destination, label_hosts.iter().map(yielded_hosts).collect()),
         (ConsequenceKind::Destination, destinations(effect, additions, routes)),
         (ConsequenceKind::Protection, protections(comparison, effect)),
-        (ConsequenceKind::Secret, secrets(comparison)),
+        (ConsequenceKind::Secret, secrets(comparison, routes)),
         (ConsequenceKind::Move, moves(effect)),
         (ConsequenceKind::Restart, restarts(effect)),
     ];
@@ -157,7 +157,7 @@ fn protections(comparison: &Comparison<'_>, effect: &Effect) -> Sentences {
     weakened.chain(released).chain(later).collect()
 }
 
-fn secrets(comparison: &Comparison<'_>) -> Sentences {
+fn secrets(comparison: &Comparison<'_>, routes: &NewRoutes) -> Sentences {
     let mut sentences = Vec::new();
     for name in &comparison.groups {
         let [old, new] = [comparison.before, comparison.after].map(|fleet| {
@@ -169,6 +169,11 @@ fn secrets(comparison: &Comparison<'_>) -> Sentences {
             let what = if is_renewed { "a new value of the secret" } else { "the secret" };
             let hosts = id.and_then(|id| comparison.after.secret_value(id)).map_or(&[][..], |value| &value.hosts);
             sentences.push((format!("Agents of {name} will get {what} {secret}"), allowed_hosts(hosts)));
+        }
+        for (secret, id) in new.intersection(&old).filter(|_| routes.get(name).is_some_and(|new| !new.is_empty())) {
+            if id.and_then(|id| comparison.after.secret_value(id)).is_some_and(|value| value.hosts.is_empty()) {
+                sentences.push((format!("The secret {secret} of {name} may reach the new place"), allowed_hosts(&[])));
+            }
         }
     }
     for edit in &comparison.change.edits {

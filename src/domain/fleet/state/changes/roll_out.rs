@@ -239,7 +239,13 @@ impl Fleet {
             if open.is_under_way() && open.to.id == rollout.to.id {
                 take_over_from(it, open, &mut rollout);
             }
-            let state = if is_confirmed_by_all(open) { RolloutState::Succeeded } else { RolloutState::Replaced };
+            // A revision from which an operator goes back has not proved itself.
+            let is_rejected = it.intent.cause == Cause::Reverted && self.has_level_2();
+            let state = if is_confirmed_by_all(open) && !is_rejected {
+                RolloutState::Succeeded
+            } else {
+                RolloutState::Replaced
+            };
             self.set_rollout_state(cx, (**open).clone(), state, "");
             if let Some(first) = self.rollouts.get_mut(cx, &rollout.continues) {
                 first.continued_by = Some(id);

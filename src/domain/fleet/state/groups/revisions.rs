@@ -109,6 +109,7 @@ impl Fleet {
             group: Arc::clone(group),
             number: self.revisions(group).last().map_or(1, |newest| newest.number.saturating_add(1)),
             summary: release.summary(earlier).into(),
+            parent: earlier.and_then(|it| self.revision_of(group, it.reference.id)).map(|it| it.number),
             release,
             created_at: cx.wall_time,
             by: Arc::clone(cx.actor),

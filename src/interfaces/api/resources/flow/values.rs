@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_api_types::flow::{FlowPoint, Rates, Signal, SignalRates, SilenceCause, VersionMarker};
 use ampora_changes::groups::group_revision;
-use ampora_fleet::records::{ReleaseRef, Rollout};
+use ampora_fleet::records::{ReleaseRef, Rollout, RolloutState};
 use ampora_fleet::state::Fleet;
 use ampora_flow::{AgentPoint, PerSignal, Point};
 use ampora_time::WallTime;
@@ -96,7 +96,8 @@ pub(super) fn markers(
         to: group_revision(fleet, &rollout.group, to),
         rollout: rollout.id.to_string(),
     };
-    let rollback_target = rollout.from.as_ref().filter(|_| rollout.is_withdrawn());
+    let rollback_target =
+        rollout.from.as_ref().filter(|_| rollout.is_withdrawn() && rollout.state != RolloutState::Replaced);
     let back = rollback_target.map(|from| (rollout.changed_at, Some(&rollout.to), from));
     let changes = [(offered_at, rollout.from.as_ref(), &rollout.to)].into_iter().chain(back);
     changes.filter(move |(at, ..)| *at >= since).map(marker)

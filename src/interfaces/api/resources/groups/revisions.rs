@@ -112,7 +112,7 @@ async fn diff(
     let to = find(&fleet, &name, query.to.unwrap_or(newest), "/query/to")?;
     let from = match query.from {
         Some(number) => Some(find(&fleet, &name, number, "/query/from")?),
-        None => fleet.revisions(&name).take_while(|it| it.number < to.number).last().map(Arc::as_ref),
+        None => to.parent.and_then(|number| fleet.revision(&name, number)).map(Arc::as_ref),
     };
     Ok(Json(compare(&api, &fleet, (from, to), reader.caller.role == Role::Viewer).await))
 }

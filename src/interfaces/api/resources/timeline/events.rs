@@ -61,24 +61,23 @@ fn groups_of(record: &AuditRecord, after: &Value) -> Vec<Arc<str>> {
 /// Returns the sentence of a record that names a revision, such as `prod revision 7: added part cut`.
 #[expect(clippy::wildcard_enum_match_arm, reason = "any other record has its usual sentence")]
 fn about_revision(action: AuditAction, name: &str, is_new: bool, reason: Option<&str>) -> Option<String> {
-    let what = match action {
-        AuditAction::GroupPut | AuditAction::RolloutStart if is_new => return Some(format!("Created {name}")),
-        AuditAction::GroupPut | AuditAction::RolloutStart => return Some(format!("Assigned {name}")),
-        AuditAction::GroupRevert | AuditAction::RolloutRollback => return Some(format!("Rolled back to {name}")),
-        AuditAction::GroupLift => return Some(format!("Retried {name}")),
-        AuditAction::RolloutPause => return Some(format!("Paused {name}")),
-        AuditAction::RolloutResume => return Some(format!("Resumed {name}")),
-        AuditAction::RolloutAdvance => return Some(format!("Advanced {name}")),
+    let (what, reason) = match action {
+        AuditAction::GroupPut | AuditAction::RolloutStart => (if is_new { "Created" } else { "Assigned" }, None),
+        AuditAction::GroupRevert | AuditAction::RolloutRollback => ("Rolled back to", None),
+        AuditAction::GroupLift => ("Retried", None),
+        AuditAction::RolloutPause => ("Paused", None),
+        AuditAction::RolloutResume => ("Resumed", None),
+        AuditAction::RolloutAdvance => ("Advanced", None),
         AuditAction::RolloutStageOpened => return Some(format!("{name}. It has reached {}", reason?)),
-        AuditAction::GroupQuarantine => "A gate has blocked it",
-        AuditAction::RolloutGatePaused => "A gate has paused it",
-        AuditAction::RolloutTeamStopped => "A gate has stopped it for a team",
-        AuditAction::RolloutSucceeded => "Its rollout has succeeded",
-        AuditAction::RolloutRolledBack => "It has been rolled back",
-        AuditAction::RolloutFailed => "It has been rolled back, but some agents could not go back",
+        AuditAction::GroupQuarantine => ("A gate has blocked", reason),
+        AuditAction::RolloutGatePaused => ("A gate has paused", reason),
+        AuditAction::RolloutTeamStopped => ("A gate has kept a team from", reason),
+        AuditAction::RolloutSucceeded => ("The rollout has succeeded with", reason),
+        AuditAction::RolloutRolledBack => ("All agents have gone back from", None),
+        AuditAction::RolloutFailed => ("Some agents could not go back from", None),
         _ => return None,
     };
-    Some(format!("{name}. {what}{}", reason.map(|reason| format!(": {reason}")).unwrap_or_default()))
+    Some(format!("{what} {name}{}", reason.map(|reason| format!(". The reason is: {reason}")).unwrap_or_default()))
 }
 
 /// Returns the event of a record, unless it only holds the comment on others, with the groups and the agent that it
@@ -114,7 +113,8 @@ pub(super) fn of_record(
         if record.action.starts_with("agent.") { Some(&*record.target) } else { after["target"]["agent"].as_str() };
     let event = TimelineEvent {
         group,
-        by: entry.actor,
+        // The approver of a request makes the record, and its author the revision.
+        by: made.map(|it| Arc::clone(&it.by)).or(entry.actor),
         comment: comments
             .into_iter()
             .flatten()
@@ -158,6 +158,7 @@ pub(super) fn of_report(item: &HistoryItem, group: Option<Arc<str>>) -> Timeline
         ("config_status", _) => ("has no configuration from Ampora".to_owned(), None),
         (kind, _) => (format!("reported its {}", kind.replace("_config", " configuration")), None),
     };
+    let detail = detail.map(|detail| detail.split_whitespace().collect::<Vec<_>>().join(" "));
     let text = format!("The agent {what}{}", detail.map(|detail| format!(": {detail}")).unwrap_or_default());
     let (id, action) = (format!("{}.{}", item.stream, item.seq), format!("agent.{}", item.kind).into());
     TimelineEvent { group, ..event(id, item.at.clone(), EventKind::Agent, action, text) }

@@ -38,7 +38,7 @@ async fn changes_and_incidents_are_listed_by_the_clock_with_their_comments() {
         "Over: 1 agent of prod is unhealthy",
         "Rolled back to prod revision 1: edge@1",
         "1 agent of prod is unhealthy. The agent is host-1. The error is: broken.",
-        "prod revision 2: edge@1 → edge@2. Its rollout has succeeded",
+        "The rollout has succeeded with prod revision 2: edge@1 → edge@2",
         "Created prod revision 2: edge@1 → edge@2",
     ];
     assert_eq!(node.column(&path, "text").await, texts);

@@ -1,7 +1,7 @@
 //! `ampora rollouts rollback`: returns a group to an earlier revision.
 
 use ampora_api_types::changes::ChangeQuery;
-use ampora_api_types::groups::{Group, REVERT_GROUP, RevertQuery, SHOW_GROUP};
+use ampora_api_types::groups::{Group, GroupVersion, REVERT_GROUP, RevertQuery, SHOW_GROUP};
 use ampora_api_types::rollouts::{ROLL_BACK_ROLLOUT, RollbackQuery, RolloutState, SHOW_ROLLOUT};
 
 use super::{DETAILS, DRY_RUN, Target, TargetArgs};
@@ -9,7 +9,7 @@ use crate::CliError;
 use crate::client::cells::cell;
 use crate::client::change::EffectArgs;
 use crate::client::effect::{self, Run};
-use crate::client::output::print_note;
+use crate::client::output::{Renderers, print_note};
 use crate::client::{CommandContext, bulk, groups};
 
 /// Arguments of `rollouts rollback`.
@@ -97,8 +97,20 @@ pub(in crate::client) async fn revert(
         }
     }
     let reply = context.client.call(REVERT_GROUP.at([name]).query(&args.query()).at_revision(etag)).await?;
-    groups::show_change(context, &reply, &args.effect)
+    if args.effect.dry_run {
+        context.show(&reply, WOULD_RETURN)
+    } else {
+        groups::show_change(context, &reply, &args.effect)
+    }
 }
+
+const WOULD_RETURN: Renderers<Group> = Renderers {
+    text: |group, options| {
+        let to = group.configuration.as_ref().map_or("no revision".to_owned(), GroupVersion::full_name);
+        cell(format_args!("{} would return to {to}", group.name)) + "\n" + &(groups::DRY_RUN.text)(group, options)
+    },
+    names: groups::DRY_RUN.names,
+};
 
 /// Returns what has to be confirmed before a group becomes as `after` describes it.
 fn question(after: &Group, is_doubtful: bool) -> Option<String> {

@@ -18,7 +18,7 @@ pub struct HistoryArgs {
     /// Group
     #[arg(value_parser = parse_name)]
     group: String,
-    /// Show the difference between two revisions, or between one and the one before it
+    /// Show the difference between two revisions, or between one and that from which it was made
     #[arg(value_name = "REVISION", num_args = 0..=2, action = clap::ArgAction::Set)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     revisions: Vec<u32>,

@@ -79,3 +79,19 @@ async fn a_request_lists_the_hosts_that_labels_yield_also_for_forgotten_agents()
     assert_eq!(request["consequences"][0]["detail"], "They yield a.example (1 agent) and evil.example (1 agent).");
     site.request(&site.labels_of(0), json!({"gateway": "b.example"})).await;
 }
+
+#[tokio::test]
+async fn an_approver_learns_that_a_secret_may_reach_a_new_host() {
+    let site = Site::new("destinations").await;
+    site.make("PUT /secrets/key", json!({"value": "for any host"})).await;
+    for host in ["a.example", "b.example"] {
+        let headers = format!("'https://{host}', headers: {{key: '${{ampora:secret.key}}'}}");
+        site.app.upload_version("edge", &sending_to(host).replace(&format!("'https://{host}'"), &headers)).await;
+    }
+    site.approved("PUT /groups/prod", version(4)).await;
+    let request = site.request("PUT /groups/prod", version(5)).await;
+    assert!(
+        request["consequences"].to_string().contains("The secret key of prod may reach the new place"),
+        "{request}"
+    );
+}

@@ -43,6 +43,7 @@ async fn only_what_a_group_has_never_run_takes_a_number() {
     assert_eq!(node.column(REVISIONS, "summary").await, summaries);
     let diff = node.app.get(&format!("{REVISIONS}/diff?from=1&to=4")).await.ok(200);
     assert!(["-a: 1\n", "+b: 1\n"].iter().all(|line| diff["text"].as_str().unwrap().contains(line)), "{diff}");
+    assert_eq!(node.app.get(&format!("{REVISIONS}/diff?to=5")).await.ok(200)["from"], 3);
 
     let group = node.go_back("?to_revision=2").await.ok(200);
     assert_eq!((&group["revision_number"], &group["telemetry"]), (&json!(2), &json!("on")));
@@ -88,6 +89,17 @@ async fn going_back_brings_no_value_that_allows_a_host_which_its_secret_has_lost
     }
     store(json!({"value": "the second value", "hosts": ["new.example"]})).await;
     node.go_back("?to_revision=2").await.problem(409, "secret_revoked");
+}
+
+#[tokio::test]
+async fn a_revision_that_is_given_up_during_its_watch_has_not_succeeded() {
+    let node = Watched::new().await;
+    node.app.upload_version("edge", "a: 2\n").await;
+    node.change(json!({"configuration": {"name": "edge"}})).await;
+    node.app.set_group("prod", json!({"telemetry": "off"})).await;
+    node.app.answer_offers(&node.agents, ConfigStatus::Applied, "");
+    node.app.plan_rollouts();
+    assert_eq!(node.go_back("?to_revision=1").await.ok(200)["effect"]["ends"][0]["state"], "replaced");
 }
 
 #[tokio::test]
