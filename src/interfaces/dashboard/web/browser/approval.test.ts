@@ -73,6 +73,8 @@ it('a change waits until a second person approves it', async () => {
   await jonas.getByRole('link', { name: 'logs.example.net' }).click()
   await jonas.getByRole('row', { name: /added.*logs.example.net/ }).waitFor()
   await sees(jonas, /^3 agents/)
+  const buttons = (await button(jonas, 'Approve…').boundingBox())!
+  expect(buttons.y + buttons.height).toBeLessThan(jonas.viewportSize()!.height)
   await jonas.getByLabel('Comment').fill('Security has agreed.')
   expect(await defects(jonas)).toEqual([])
   await press(jonas, 'Approve…', /^Approve$/)

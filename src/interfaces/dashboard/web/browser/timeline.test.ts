@@ -29,12 +29,14 @@ it('a group lists its revisions, compares any two, and goes back to one', async 
   await page.getByRole('row', { name: /removed.*timeout: 1s/ }).waitFor()
   await page.keyboard.press('Escape')
 
-  await press(page, 'Roll back to revision 1…')
+  await press(page, 'Return to revision 1…')
   await page.getByLabel('Comment').fill('The first was best.')
-  await press(page, /^Roll back to revision 1$/)
+  await press(page, /^Return to revision 1$/)
   await node.hasAgents(3, 'configuration=edge@1, config_state=up_to_date')
   await page.getByRole('link', { name: 'Show the timeline' }).click()
   await sees(page, 'The first was best.')
+  await open(page, '/agents')
+  await page.getByRole('row', { name: /web-01 .* Revision 1 .*edge@1/ }).waitFor()
 })
 
 it('the timeline has clock times, comments and diffs, and is narrowed by kind and by time', async () => {
@@ -66,6 +68,8 @@ it('a group that loses its agents is an incident, and the link of its notificati
   const { title, since } = await until('the incident', async () => (await node.get('/incidents')).items[0])
   await sees(page, /^1 incident$/)
   await page.getByRole('row', { name: /^(Error|Warning) prod 0 of 3/ }).waitFor()
+  await open(page, '/flow?focus=prod')
+  await sees(page, `${title}.`)
   await open(page, `/timeline?${new URLSearchParams({ group: 'prod', since })}`)
   await page.getByRole('listitem').filter({ hasText: title }).getByText('ongoing').waitFor()
 })

@@ -42,7 +42,7 @@ export function SkipApproval({ effect, options, onChange }: Props) {
 export const ApprovalNote = ({ effect }: { effect?: Effect }) =>
   Boolean(effect?.approval?.length) && (
     <Note tone="busy" title="A second person has to approve this change">
-      {effect?.approval?.map(({ text }) => sentence(text)).join(' ')}
+      {effect?.approval?.map(({ group, text }) => sentence(text, [group])).join(' ')}
     </Note>
   )
 

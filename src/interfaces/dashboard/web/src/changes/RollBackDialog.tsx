@@ -33,10 +33,12 @@ export function RollBackDialog({ group, revision, onClose }: Props) {
       label: `Revision ${number}: ${summary}${blocked ? ' (blocked)' : ''}`,
       disabled: Boolean(unavailable),
     }))
+  // A chosen revision may be newer than the one that runs.
+  const verb = number ? 'Return' : 'Roll back'
   return (
     <ChangeDialog
-      title={`Roll back ${group.name}`}
-      verb={(answer) => (answer?.configuration ? `Roll back to ${revisionName(answer.configuration)}` : 'Roll back')}
+      title={revision ? `Return ${group.name} to a revision` : `Roll back ${group.name}`}
+      verb={(answer) => (answer?.configuration ? `${verb} to ${revisionName(answer.configuration)}` : verb)}
       change={
         number || to || undoes ? rollBackGroup(group.name, { to, to_revision: number }) : 'Choose where to return to.'
       }

@@ -10,7 +10,7 @@ it('keeps only the last marker before the first point', () => {
 it('counts the markers whose labels have no room, and turns a label away from the edge', () => {
   const markers = [3, 94, 97, 100].map((x) => ({ x, label: `at ${x}` }))
   expect(labelsOf(markers, 0, ({ length }) => length)).toEqual([
-    { x: 100, text: 'at 100 and 2 more', left: 82 },
+    { x: 100, text: 'at 100 (+2 earlier)', left: 80 },
     { x: 3, text: 'at 3', left: 4 },
   ])
 })

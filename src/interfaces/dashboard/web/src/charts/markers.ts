@@ -36,7 +36,7 @@ export function labelsOf(markers: Placed[], edge: number, widthOf: (text: string
   for (const { x, label } of markers.toReversed()) {
     const newer = labels.at(-1)
     if (newer && span(x, label).right + widthOf(PADDING) >= newer.left) {
-      newer.text = `${newer.label} and ${++newer.more} more`
+      newer.text = `${newer.label} (+${++newer.more} earlier)`
       // A label that turned to the right now could cover a newer one.
       newer.left = newer.left < newer.x ? Math.max(0, newer.x - widthOf(newer.text) - widthOf(PADDING)) : newer.x
     } else labels.push({ x, label, text: label, left: span(x, label).left, more: 0 })

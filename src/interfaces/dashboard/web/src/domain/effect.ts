@@ -20,10 +20,16 @@ const TONES: Record<string, Tone> = {
 /** The kinds of sentences that begin with the name of a group, which keeps its case. */
 const ABOUT_GROUP = ['joined', 'moved', 'rollout_starts']
 
-const warning = (text: string): EffectLine => ({ tone: 'warn', text: sentence(text) })
+const warning = (text: string, groups?: string[]): EffectLine => ({ tone: 'warn', text: sentence(text, groups) })
+
+/** Returns the notes of an effect as warnings. A note may begin with the name of a group that rolls out. */
+export function noteLines({ notes = [], starts }: Pick<Effect, 'notes' | 'starts'>) {
+  const groups = starts.map(({ group }) => group)
+  return notes.map((note) => warning(note, groups))
+}
 
 /** Describes an effect, beginning with the agents whose configuration changes. */
-export function effectLines({ sentences, notes = [], starts, changed, offline, unmanaged }: Effect): EffectLine[] {
+export function effectLines({ sentences, notes, starts, changed, offline, unmanaged }: Effect): EffectLine[] {
   const affected = changed + offline + unmanaged
   const inLocalTime = (text: string) =>
     starts.reduce((local, { starts_at: at }) => (at ? local.replace(`at ${at}`, plannedTime(at)) : local), text)
@@ -38,7 +44,7 @@ export function effectLines({ sentences, notes = [], starts, changed, offline, u
     }))
   // A node of version 0.3.0 sends no sentences.
   const summary = `The change affects ${agents(affected)}. Reload the page for the details.`
-  return [...(lines ?? [warning(summary)]), ...notes.map(warning)]
+  return [...(lines ?? [warning(summary)]), ...noteLines({ notes, starts })]
 }
 
 /** Counts the agents that no plan protects from a change. */

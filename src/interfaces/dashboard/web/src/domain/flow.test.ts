@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest'
+import type { Incident } from '~/api/types'
 import { balanceOf, flowText, signalTone, surplusName, worstSignal } from './flow'
-import { edge, evidence, fleet, paused, rates } from './flow-samples'
+import { edge, evidence, fleet, group, paused, rates } from './flow-samples'
 
 it('names the share and the place of a loss, and opens on its signal', () => {
   const flow = fleet({ edges: [edge('edge', 'backend:443', 75, 25)] }, rates({ accepted: 100, sent: 75, failed: 25 }))
@@ -67,4 +68,38 @@ it('says so if everything is filtered, and does not call that fine', () => {
 it('speaks of copies only if a group has several targets', () => {
   const name = (from: string) => surplusName(fleet({ edges: [edge('a', 'x:1', 1), edge(from, 'y:1', 1)] }), 'logs')
   expect([name('b'), name('a')]).toEqual(['From queues', 'Copied or from queues'])
+})
+
+const SENDING = { accepted: 5, sent: 5 }
+const PROD_IDLE = fleet({ groups: [group('dev', 0, SENDING), group('prod', 0, {})] }, rates(SENDING))
+const incident = (some: Partial<Incident> = {}) =>
+  ({
+    kind: 'silence',
+    severity: 'error',
+    title: 'prod is silent',
+    groups: ['prod'],
+    signals: ['logs'],
+    ...some,
+  }) as Incident
+const logsOf = (focus: string | undefined, ...incidents: Incident[]) => [
+  signalTone(PROD_IDLE, [], 'logs', false, { focus, incidents }),
+  flowText(PROD_IDLE, [], { focus, incidents }),
+]
+
+it('states a silence of the signal and the focus, instead of saying that the signal arrives', () => {
+  for (const focus of [undefined, 'prod', 'backend:443'])
+    expect(logsOf(focus, incident())).toEqual(['bad', 'prod is silent.'])
+  expect(logsOf('dev', incident())).toEqual(['ok', 'Logs arrive.'])
+  expect(logsOf(undefined, incident({ signals: ['traces'] }))).toEqual(['ok', 'prod is silent. Logs arrive.'])
+  expect(logsOf(undefined, incident({ kind: 'agents_failing' }))).toEqual(['ok', 'Logs arrive.'])
+  expect(logsOf('prod', incident(), incident())[1]).toBe('prod is silent, and 1 similar incident is open.')
+})
+
+it('calls no signal fine while Ampora does not listen', () => {
+  const deaf = incident({ kind: 'not_listening', severity: 'warning', title: 'No figures', groups: [], signals: [] })
+  expect(logsOf('dev', deaf)).toEqual(['warn', 'No figures.'])
+})
+
+it('does not credit the group that has the focus with the data of others', () => {
+  expect(logsOf('prod')).toEqual(['off', 'prod delivers no data.'])
 })

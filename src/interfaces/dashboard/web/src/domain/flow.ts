@@ -6,11 +6,12 @@ import {
   IconHelpCircle,
   IconZzz,
 } from '@tabler/icons-react'
-import type { FleetFlow, FlowAgents, FlowState, Rates, Signal } from '~/api/types'
+import type { FleetFlow, FlowAgents, FlowState, Incident, Rates, Signal } from '~/api/types'
 import type { StateView } from './agent-state'
 import { blamedFor, verdictView, type HeldRollout } from './data-gate'
 import { ratio, share, sum } from './figures'
-import { agents, capitalize, count, listed, revisionName } from './format'
+import { agents, capitalize, count, listed, plural, revisionName } from './format'
+import { concernsGroup, severityTone, silences } from './incidents'
 import type { Tone } from './tones'
 
 export const SIGNALS: Signal[] = ['traces', 'metrics', 'logs']
@@ -79,8 +80,42 @@ export function gatedTone(tone: Tone, held: HeldRollout[], signal: Signal): Tone
   return blamed && tone !== 'bad' ? verdictView(blamed.data).tone : tone
 }
 
-export const signalTone = (flow: FleetFlow, held: HeldRollout[], signal: Signal, isOld = false) =>
-  gatedTone(ratesTone(flow.signals[signal], losesAnywhere(flow, signal), isOld), held, signal)
+/** The group or host that has the focus, and the open incidents, worst first. */
+export interface FlowContext {
+  focus?: string
+  incidents?: Incident[]
+}
+
+/** A host has no groups. Every silence may concern it, because a silent group has no edge that would tell. */
+const focusedGroups = ({ groups }: FleetFlow, { focus }: FlowContext) => groups.filter(({ name }) => name === focus)
+
+/** Returns the incidents that say that one of some signals has stopped in the focus, or cannot be seen there. */
+function silencesOf(flow: FleetFlow, signals: Signal[], context: FlowContext) {
+  const [group] = focusedGroups(flow, context)
+  return (context.incidents ?? [])
+    .filter((incident) => signals.some((signal) => silences(incident, signal)))
+    .filter((incident) => !group || !incident.groups.length || concernsGroup(incident, group.name))
+}
+
+/** Whether the group that has the focus sends a signal, or else the fleet. */
+function isSent(flow: FleetFlow, signal: Signal, context: FlowContext) {
+  const groups = focusedGroups(flow, context)
+  return (groups.length ? groups : [flow]).some(({ signals }) => signals[signal].sent > 0)
+}
+
+/** A loss counts whatever has the focus, because it may happen further along the path. */
+export function signalTone(
+  flow: FleetFlow,
+  held: HeldRollout[],
+  signal: Signal,
+  isOld = false,
+  context: FlowContext = {},
+) {
+  const tone = gatedTone(ratesTone(flow.signals[signal], losesAnywhere(flow, signal), isOld), held, signal)
+  const [silence] = silencesOf(flow, [signal], context)
+  if (silence && tone !== 'bad') return severityTone(silence)
+  return tone === 'ok' && !isSent(flow, signal, context) ? 'off' : tone
+}
 
 const WORST_FIRST: Tone[] = ['bad', 'warn', 'ok', 'off']
 
@@ -115,12 +150,25 @@ function problemOf(flow: FleetFlow, held: HeldRollout[], signal: Signal) {
     : undefined
 }
 
-/** Says whether the data arrives, and where it is lost. */
-export function flowText(flow: FleetFlow, held: HeldRollout[]): string {
+/** States the worst silence in the node's words, and counts the others. It is empty if there is none. */
+export function silenceText(flow: FleetFlow, context: FlowContext) {
+  const [worst, ...others] = silencesOf(flow, SIGNALS, context)
+  const more = others.length
+    ? `, and ${plural(others.length, 'similar incident is', 'similar incidents are')} open`
+    : ''
+  return worst ? `${worst.title}${more}.` : ''
+}
+
+/** Says whether the data arrives, and where it is silent or lost. */
+export function flowText(flow: FleetFlow, held: HeldRollout[], context: FlowContext = {}): string {
   const problems = SIGNALS.flatMap((signal) => problemOf(flow, held, signal) ?? [])
-  const arriving = SIGNALS.filter((signal) => flow.signals[signal].sent > 0 && !problemOf(flow, held, signal))
+  const arriving = SIGNALS.filter(
+    (signal) =>
+      isSent(flow, signal, context) && !problemOf(flow, held, signal) && !silencesOf(flow, [signal], context).length,
+  )
   const rest = arriving.length ? [`${capitalize(listed(arriving))} arrive.`] : []
-  return [...problems, ...rest].join(' ') || 'No data is delivered.'
+  const nothing = focusedGroups(flow, context).length ? `${context.focus} delivers no data.` : 'No data is delivered.'
+  return [silenceText(flow, context), ...problems, ...rest].join(' ').trim() || nothing
 }
 
 export const coverageText = ({ reporting, total }: FlowAgents) =>

@@ -4,12 +4,12 @@ import { disconnectedQuery } from '~/api/counts'
 import { flowQuery } from '~/api/flow'
 import { IS_ALL, SCOPE } from '~/api/scope'
 import { summaryQuery } from '~/api/summary'
-import type { FleetFlow, Group, Rollout, Signal, Summary } from '~/api/types'
+import type { FleetFlow, Group, Incident, Rollout, Signal, Summary } from '~/api/types'
 import { rate } from '~/domain/figures'
 import { hasTraffic, isStale } from '~/domain/flow'
 import { capitalize, count, versionName } from '~/domain/format'
 import { blockOf, teamText } from '~/domain/group'
-import { concernsGroup, incidentsOf, severityTone } from '~/domain/incidents'
+import { concernsGroup, incidentsOf, isAboutData, severityTone, silences } from '~/domain/incidents'
 import { rolloutView } from '~/domain/rollout'
 import { useOpenRollouts } from '~/flow/GateNote'
 import { ClusterLink } from '~/regions/ClusterLink'
@@ -18,6 +18,7 @@ import { FleetBar } from '~/ui/FleetBar'
 import { RevisionChip } from '~/ui/RevisionChip'
 import table from '~/ui/Table.module.css'
 import { useNow } from '~/ui/Time'
+import { Toned } from '~/ui/Toned'
 import { ToneIcon } from '~/ui/ToneIcon'
 import classes from './GroupsTable.module.css'
 
@@ -45,7 +46,8 @@ export function GroupsTable({ groups, totals }: Props) {
       <tbody>
         {groups.map((group) => {
           const { name, region } = group
-          const incident = incidents.find((one) => one.region === region && concernsGroup(one, name))
+          const open = incidents.filter((one) => one.region === region && concernsGroup(one, name))
+          const [incident] = open
           const request = attention.find((one) => one.change_request && one.groups.includes(name))?.change_request
           const own = flow?.groups.find((one) => one.name === name && one.region === region)
           return (
@@ -73,7 +75,7 @@ export function GroupsTable({ groups, totals }: Props) {
                 />
               </td>
               {totals ? (
-                <Delivered flow={own} isOff={group.telemetry === 'off'} isOld={isOld} />
+                <Delivered flow={own} incidents={open} isOff={group.telemetry === 'off'} isOld={isOld} />
               ) : (
                 <td className={classes.selector}>
                   <code>{group.selector}</code> {!team && <span className="quiet">{teamText(group)}</span>}
@@ -83,7 +85,7 @@ export function GroupsTable({ groups, totals }: Props) {
           )
         })}
       </tbody>
-      {totals && <Sum {...{ totals, flow, isOld }} />}
+      {totals && <Sum {...{ totals, flow, incidents, isOld }} />}
     </table>
   )
 }
@@ -108,7 +110,13 @@ const Head = ({ hasRates }: { hasRates: boolean }) => (
   </thead>
 )
 
-const Sum = ({ totals, flow, isOld }: { totals: Summary['agents']; flow?: FleetFlow; isOld: boolean }) => (
+interface Figures<Flow> {
+  flow?: Flow
+  incidents: Incident[]
+  isOld: boolean
+}
+
+const Sum = ({ totals, flow, incidents, isOld }: Figures<FleetFlow> & { totals: Summary['agents'] }) => (
   <tfoot>
     <tr>
       <td>All</td>
@@ -116,7 +124,7 @@ const Sum = ({ totals, flow, isOld }: { totals: Summary['agents']; flow?: FleetF
       <td colSpan={2} className={classes.remark}>
         {flow?.edges.some(({ to_group }) => to_group) && 'Data that passes through several groups counts once.'}
       </td>
-      <Delivered flow={flow} isOff={flow?.agents.off === totals.total} isOld={isOld} />
+      <Delivered flow={flow} incidents={incidents} isOff={flow?.agents.off === totals.total} isOld={isOld} />
     </tr>
   </tfoot>
 )
@@ -124,7 +132,7 @@ const Sum = ({ totals, flow, isOld }: { totals: Summary['agents']; flow?: FleetF
 const NONE = <span className={classes.none}>–</span>
 
 const Connected = ({ all, away = 0 }: { all: number; away?: number }) => (
-  <td className={`${table.number} ${classes.connected}`}>
+  <td className={`${table.number} ${classes.connected}`} data-unit={all === 1 ? 'agent' : 'agents'}>
     {count(Math.max(0, all - away))}
     {away > 0 && <span className="quiet"> of {count(all)}</span>}
   </td>
@@ -176,13 +184,10 @@ function Moving({ group, rollout, request }: { group: Group; rollout?: Rollout; 
 
 function Delivered({
   flow,
+  incidents,
   isOff,
   isOld,
-}: {
-  flow?: Pick<FleetFlow, 'agents' | 'signals'>
-  isOff: boolean
-  isOld: boolean
-}) {
+}: Figures<Pick<FleetFlow, 'agents' | 'signals'>> & { isOff: boolean }) {
   if (isOff || isOld || !flow?.agents.reporting) {
     return (
       <td colSpan={3} className={`quiet ${classes.rate}`}>
@@ -192,10 +197,16 @@ function Delivered({
   }
   return COLUMNS.map((signal) => {
     const rates = flow.signals[signal]
+    // Only a silence that names the signal has measured a zero.
+    const silence = incidents.find((one) => isAboutData(one) && silences(one, signal))
     return (
       <td key={signal} className={classes.rate} data-signal={signal}>
         {!hasTraffic(rates) ? (
-          NONE
+          silence ? (
+            <Toned tone={severityTone(silence)}>0</Toned>
+          ) : (
+            NONE
+          )
         ) : rates.unconfirmed && !rates.sent ? (
           <span className="quiet">not judged</span>
         ) : (

@@ -4,7 +4,8 @@ import classes from './UsedBy.module.css'
 const SHOWN = 5
 
 interface Props {
-  users: { group: string; version: number; part?: boolean }[]
+  /** A group without a version has only a blocked one. */
+  users: { group: string; version: number | null; part?: boolean }[]
   newest: number
 }
 
@@ -19,7 +20,9 @@ export function UsedBy({ users, newest }: Props) {
             {group}
           </Link>
           {part && <span className="quiet"> as a part</span>}
-          {version !== newest && <span className="quiet"> on version {version}</span>}
+          {version !== newest && (
+            <span className="quiet"> {version === null ? '(blocked)' : `on version ${version}`}</span>
+          )}
         </li>
       ))}
       {users.length > SHOWN && <li className="quiet">and {users.length - SHOWN} more</li>}

@@ -104,12 +104,15 @@ function Row({ event }: { event: TimelineEvent }) {
             {group}
           </b>
           <span className={classes.text}>
-            <span className={classes.sentence}>
-              <Coded text={before} />
-              <b>
-                <Coded text={head} />
-              </b>{' '}
-              <Coded text={rest} /> {begins && !begins.until && <em>ongoing</em>}
+            <span className={classes.line}>
+              <span className={classes.sentence}>
+                <Coded text={before} />
+                <b>
+                  <Coded text={head} />
+                </b>{' '}
+                <Coded text={rest} />
+              </span>{' '}
+              {begins && !begins.until && <em>ongoing</em>}
             </span>
             {comment && <q>{comment}</q>}
           </span>

@@ -85,11 +85,7 @@ const Details = ({ request }: { request: ChangeRequest }) => (
       <div>
         <Review request={request} />
       </div>
-      {(request.state === 'open' || request.can_withdraw) && (
-        <div>
-          <DecisionForm request={request} />
-        </div>
-      )}
     </div>
+    {(request.state === 'open' || request.can_withdraw) && <DecisionForm request={request} />}
   </Page>
 )

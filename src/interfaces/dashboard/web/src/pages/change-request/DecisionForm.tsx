@@ -45,8 +45,8 @@ export function DecisionForm({ request }: { request: ChangeRequest }) {
     <div className={classes.decision}>
       <Textarea
         label="Comment"
-        description={isOpen && 'A rejection needs one.'}
-        rows={2}
+        placeholder={isOpen ? 'A rejection needs one.' : undefined}
+        rows={1}
         resize="vertical"
         maxLength={COMMENT_MAX}
         value={comment}

@@ -1,4 +1,5 @@
 import type { ChangeRequest } from '~/api/types'
+import { noteLines } from '~/domain/effect'
 import { sentence } from '~/domain/format'
 import type { Tone } from '~/domain/tones'
 import { Coded } from '~/ui/Coded'
@@ -8,7 +9,7 @@ import { ToneIcon } from '~/ui/ToneIcon'
 import classes from './ChangeRequestPage.module.css'
 
 function checksOf({ effect: { notes = [], failures, destinations, starts } }: ChangeRequest): [Tone, string][] {
-  const checks = notes.map((note): [Tone, string] => ['warn', sentence(note)])
+  const checks = noteLines({ notes, starts }).map(({ tone, text }): [Tone, string] => [tone, text])
   // The node refuses such a change before it becomes a request.
   if (starts.length) checks.push(['ok', 'The dry run found no missing variable or secret.'])
   if (starts.some(({ to }) => to.parts?.length)) checks.push(['ok', 'The dry run found no conflict between parts.'])
@@ -42,8 +43,8 @@ export function Review({ request }: { request: ChangeRequest }) {
           <div>
             <dt>Why</dt>
             <dd>
-              {effect.approval?.map(({ text }) => (
-                <p key={text}>{sentence(text)}</p>
+              {effect.approval?.map(({ group, text }) => (
+                <p key={text}>{sentence(text, [group])}</p>
               ))}
             </dd>
           </div>

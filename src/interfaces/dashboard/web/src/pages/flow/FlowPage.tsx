@@ -4,12 +4,23 @@ import { useQuery } from '@tanstack/react-query'
 import { Link } from '@tanstack/react-router'
 import { useState } from 'react'
 import { flowQuery } from '~/api/flow'
+import { summaryQuery } from '~/api/summary'
 import type { FleetFlow, Signal } from '~/api/types'
 import type { HeldRollout } from '~/domain/data-gate'
 import { clock } from '~/domain/figures'
-import { coverageText, flowText, hasTraffic, isStale, SIGNALS, signalTone, worstSignal } from '~/domain/flow'
+import {
+  coverageText,
+  flowText,
+  hasTraffic,
+  isStale,
+  SIGNALS,
+  signalTone,
+  silenceText,
+  worstSignal,
+} from '~/domain/flow'
 import { capitalize, count } from '~/domain/format'
 import { is, printFilter } from '~/filter/terms'
+import { useIncidents } from '~/fleet/incidents'
 import { GateNote, useHeldRollouts } from '~/flow/GateNote'
 import { Loaded } from '~/ui/Loaded'
 import { Page } from '~/ui/Page'
@@ -30,10 +41,13 @@ const hasFigures = ({ agents, signals }: FleetFlow) =>
   agents.reporting > 0 || SIGNALS.some((signal) => hasTraffic(signals[signal]))
 
 export function FlowPage() {
-  const { range, change } = useView()
+  const { range, focus, change } = useView()
   const query = useQuery(flowQuery({ since: range.since }))
   const flow = query.data
-  const held = useHeldRollouts()
+  const context = { focus, incidents: useIncidents() }
+  const rollouts = useHeldRollouts()
+  // Nothing is judged before the incidents are known.
+  const held = useQuery(summaryQuery).isLoading ? undefined : rollouts
   const isOld = isStale(flow?.at ?? null, useNow())
   const isShown = flow && hasFigures(flow)
   return (
@@ -41,8 +55,8 @@ export function FlowPage() {
       title="Flow"
       lead={
         isShown && held && !isOld
-          ? `${flowText(flow, held)}${range.since ? ` Rates are means over the ${range.period}.` : ''}`
-          : 'The data that collectors receive, send and lose.'
+          ? `${flowText(flow, held, context)}${range.since ? ` Rates are means over the ${range.period}.` : ''}`
+          : (flow && silenceText(flow, context)) || 'The data that collectors receive, send and lose.'
       }
       actions={
         <div className={classes.controls}>
@@ -99,8 +113,9 @@ function useFocused(whole: FleetFlow, signal: Signal) {
 
 function Signals({ flow, held, isOld }: { flow: FleetFlow; held: HeldRollout[]; isOld: boolean }) {
   const view = useView()
+  const context = { focus: view.focus, incidents: useIncidents() }
   // A refresh must not switch the signal under the reader.
-  const [worst] = useState(() => worstSignal((signal) => signalTone(flow, held, signal)))
+  const [worst] = useState(() => worstSignal((signal) => signalTone(flow, held, signal, false, context)))
   const signal = view.signal ?? worst
   const [showsSilent, { toggle }] = useDisclosure(false)
   const focused = useFocused(flow, signal)
@@ -119,7 +134,7 @@ function Signals({ flow, held, isOld }: { flow: FleetFlow; held: HeldRollout[]; 
                 replace
                 aria-current={name === signal ? 'page' : undefined}
               >
-                <Toned tone={signalTone(flow, held, name, isOld)}>{capitalize(name)}</Toned>
+                <Toned tone={signalTone(flow, held, name, isOld, context)}>{capitalize(name)}</Toned>
               </Link>
             ))}
           </nav>

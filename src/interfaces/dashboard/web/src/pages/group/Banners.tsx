@@ -4,13 +4,14 @@ import { changeRequestsQuery } from '~/api/change-requests'
 import { memberCountsQuery } from '~/api/counts'
 import { rolloutQuery, startRollout } from '~/api/rollouts'
 import { SCOPE } from '~/api/scope'
-import type { Group } from '~/api/types'
+import type { Group, Rollout } from '~/api/types'
 import { BlockedNote } from '~/changes/BlockedNote'
 import { ChangeDialog } from '~/changes/ChangeDialog'
 import { capitalize, leading, plural, revisionName, sentence } from '~/domain/format'
 import { blockOf, runningVersion } from '~/domain/group'
-import { concernsGroup, severityTone } from '~/domain/incidents'
+import { concernsGroup, severityTone, type OpenIncident } from '~/domain/incidents'
 import { isOpen, losingOf, progressText, rolloutView, sharesOf, stagePosition, strandedText } from '~/domain/rollout'
+import type { Tone } from '~/domain/tones'
 import { IncidentAction } from '~/fleet/IncidentAction'
 import { useIncidents } from '~/fleet/incidents'
 import { RoleButton } from '~/session/RoleButton'
@@ -21,27 +22,25 @@ import { Note } from '~/ui/Note'
 import { TimeLeft } from '~/ui/Time'
 import classes from './GroupPage.module.css'
 
-/** What is wrong with a group, and then what moves. Only the first note is a banner. */
+/** What is wrong with a group, worst first, and then what moves. Only the first note is a banner. */
 export function Banners({ group }: { group: Group }) {
   const block = blockOf(group)
   // The notes about a rollout say the same as its incident.
   const incidents = useIncidents().filter(
     (one) => concernsGroup(one, group.name) && !(one.rollout && (block || group.rollout)),
   )
+  const rollout = useQuery({ ...rolloutQuery(group.latest_rollout ?? ''), enabled: Boolean(group.latest_rollout) }).data
+  const rolloutNote = rollout && <RolloutNote rollout={rollout} hasArrived={!group.next} />
+  const isRolloutBad = rollout && (rollout.state === 'failed' || losingOf(rollout) > 0)
+  const notesOf = (tone: Tone) =>
+    incidents.filter((one) => severityTone(one) === tone).map((one) => <IncidentNote key={one.id} incident={one} />)
   return (
     <div className={classes.banners}>
+      {notesOf('bad')}
+      {isRolloutBad && rolloutNote}
       {block && <BlockedNote group={group} block={block} />}
-      {incidents.map((incident) => (
-        <Note
-          key={incident.id}
-          tone={severityTone(incident)}
-          title={<Coded text={incident.title} />}
-          actions={incident.kind !== 'agents_blocked' && <IncidentAction incident={incident} />}
-        >
-          <Coded text={incident.detail} />
-        </Note>
-      ))}
-      {group.latest_rollout && <RolloutNote id={group.latest_rollout} hasArrived={!group.next} />}
+      {notesOf('warn')}
+      {!isRolloutBad && rolloutNote}
       {!SCOPE && <RequestNotes group={group.name} />}
       <HeldNote group={group} />
       {group.warnings?.map((warning) => (
@@ -50,6 +49,16 @@ export function Banners({ group }: { group: Group }) {
     </div>
   )
 }
+
+const IncidentNote = ({ incident }: { incident: OpenIncident }) => (
+  <Note
+    tone={severityTone(incident)}
+    title={<Coded text={incident.title} />}
+    actions={incident.kind !== 'agents_blocked' && <IncidentAction incident={incident} />}
+  >
+    <Coded text={incident.detail} />
+  </Note>
+)
 
 function RequestNotes({ group }: { group: string }) {
   return useInfiniteQuery(changeRequestsQuery({ group, state: 'open' })).data?.map(({ id, title, requested_by }) => (
@@ -69,11 +78,9 @@ function RequestNotes({ group }: { group: string }) {
 }
 
 /** The latest rollout, while it is open or if it has stranded agents. */
-function RolloutNote({ id, hasArrived }: { id: string; hasArrived: boolean }) {
-  const rollout = useQuery(rolloutQuery(id)).data
-  if (!rollout) return null
+function RolloutNote({ rollout, hasArrived }: { rollout: Rollout; hasArrived: boolean }) {
   const link = (
-    <LinkButton to="/rollouts/$id" params={{ id }}>
+    <LinkButton to="/rollouts/$id" params={{ id: rollout.id }}>
       Show rollout
     </LinkButton>
   )
@@ -102,7 +109,7 @@ function RolloutNote({ id, hasArrived }: { id: string; hasArrived: boolean }) {
   )
 }
 
-/** Offers the rollout that frees the agents that are held after a restore. */
+/** Offers the rollout that frees the agents that wait for one. */
 function HeldNote({ group }: { group: Group }) {
   const held = useQuery(memberCountsQuery(group.name)).data?.by.config?.held
   const [isOpened, { open, close }] = useDisclosure(false)
@@ -114,15 +121,15 @@ function HeldNote({ group }: { group: Group }) {
     <>
       <Note
         tone="warn"
-        title={plural(held, 'agent is held', 'agents are held')}
+        title={plural(held, 'agent waits for a rollout', 'agents wait for a rollout')}
         actions={
           <RoleButton needs="operator" onClick={open}>
             {verb}…
           </RoleButton>
         }
       >
-        A held agent runs another configuration than its group, for example after a restore. It keeps that one until you
-        start a rollout.
+        Such an agent runs another configuration than its group, for example after a restore or after an edit has moved
+        it. It keeps that one until you start a rollout.
       </Note>
       {isOpened && (
         <ChangeDialog

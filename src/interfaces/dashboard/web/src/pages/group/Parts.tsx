@@ -6,6 +6,7 @@ import { matchingMembersQuery } from '~/api/counts'
 import { SCOPE } from '~/api/scope'
 import type { Group, Part } from '~/api/types'
 import { agents, plural } from '~/domain/format'
+import { blockOf } from '~/domain/group'
 import { membersFilter } from '~/filter/terms'
 import { FailureMarks, failuresOf } from '~/parts/Failures'
 import { PartKind, Recipients } from '~/parts/PartKind'
@@ -23,9 +24,10 @@ export function Parts({ group }: { group: Group }) {
   const close = () => setOpened(undefined)
   const { configuration, parts = [] } = group
   if (!configuration) return null
+  const title = configuration.revision_number ? `Parts of revision ${configuration.revision_number}` : 'Parts'
   return (
     <Section
-      title={configuration.revision_number ? `Parts of revision ${configuration.revision_number}` : 'Parts'}
+      title={blockOf(group) ? `${title} (blocked)` : title}
       aside={
         <span className={classes.aside}>
           <HeadingButton onClick={() => setOpened('file')}>Show the {parts.length > 0 && 'merged '}file</HeadingButton>

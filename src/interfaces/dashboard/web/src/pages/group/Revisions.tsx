@@ -148,11 +148,11 @@ function Row({ revision, group, rollout, onCompare, onGoBack }: RowProps) {
           <RoleButton
             needs="operator"
             variant="subtle"
-            aria-label={`Roll back to revision ${number}…`}
+            aria-label={`Return to revision ${number}…`}
             why={revision.unavailable ? sentence(revision.unavailable) : undefined}
             onClick={() => onGoBack(number)}
           >
-            Roll back…
+            Return to…
           </RoleButton>
         )}
         {number && (

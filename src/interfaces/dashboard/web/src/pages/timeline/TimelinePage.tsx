@@ -161,14 +161,16 @@ function Controls() {
         data={RANGES.map(({ key, label }) => ({ value: key, label }))}
         onChange={(key) => change({ range: key, end: undefined })}
       />
-      <TextInput
-        ref={input}
-        size="xs"
-        type="datetime-local"
-        aria-label="Go to a time"
-        title={`Go to a time in the zone ${LOCAL_ZONE}`}
-        onChange={({ currentTarget: { value } }) => Date.parse(value) > 0 && goTo(Date.parse(value))}
-      />
+      <div className={classes.time}>
+        <TextInput
+          ref={input}
+          size="xs"
+          type="datetime-local"
+          aria-label="Go to a time"
+          onChange={({ currentTarget: { value } }) => Date.parse(value) > 0 && goTo(Date.parse(value))}
+        />
+        <span className="quiet">{LOCAL_ZONE}</span>
+      </div>
       {!isLive && (
         <LinkButton to="/timeline" search={{ group: search.group, range: range.key }}>
           Now
