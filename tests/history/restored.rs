@@ -120,3 +120,22 @@ fn a_node_with_an_older_disk_exports_all_its_new_records() {
         assert_eq!(tables.verified_audit_records(), audit_seq + after);
     }
 }
+
+#[test]
+fn an_idle_export_notices_that_postgres_has_lost_its_last_records() {
+    let server = Server::shared(Version::Newest);
+    let database = server.database();
+    let tables = Tables { server, database: &database };
+    let node = AMPORA.start(&[&postgres_setting(&database.url)]);
+    node.put_group_within(TIMEOUT, "first");
+    node.put_group_within(TIMEOUT, "second");
+    let last = node.audit_seq();
+    let is_exported = || tables.exist() && tables.verified_audit_records() == last;
+    eventually("every record", is_exported);
+    // A standby that lagged by one transaction has this state.
+    tables.sql(&format!(
+        "DELETE FROM audit_events WHERE seq = {last}; UPDATE history_cursor SET seq = seq - 1 WHERE stream LIKE 'audit%'"
+    ));
+    within(2 * TIMEOUT).until("the record is exported again", is_exported);
+    assert_eq!(node.audit_seq(), last, "no change has caused the export");
+}

@@ -25,6 +25,9 @@ use crate::leases::LeaseGuard;
 /// The interval between export passes.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
+/// The number of passes after which the cursors are compared with those in Postgres.
+const PASSES_PER_CHECK: u32 = 5;
+
 /// The maximum number of audit records per transaction. Each is read from the store.
 const AUDIT_RECORDS_MAX: u64 = 256;
 
@@ -60,11 +63,7 @@ pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle) {
                 postgres.report_failure(PostgresTask::AuditExport, error.reason());
                 // Reload the cursors, because a write that returned an error may have been committed, and Postgres may
                 // have lost a write that it confirmed.
-                position = ExportPosition {
-                    fleet_lineage: position.fleet_lineage,
-                    last_dropped_seq: position.last_dropped_seq,
-                    ..ExportPosition::default()
-                };
+                position.discard_cursors();
                 tokio::time::sleep(backoff.next_delay()).await;
             }
         }
@@ -84,6 +83,30 @@ struct ExportPosition {
     last_dropped_seq: u64,
     /// The exported deliveries; `None` until their cursor is loaded.
     deliveries: Option<ExportedDeliveries>,
+    /// The number of passes since the cursors were loaded or checked.
+    unchecked_passes: u32,
+}
+
+impl ExportPosition {
+    /// Has the next pass load the cursors again.
+    fn discard_cursors(&mut self) {
+        *self = Self { fleet_lineage: self.fleet_lineage, last_dropped_seq: self.last_dropped_seq, ..Self::default() };
+    }
+
+    /// Discards the cursors if Postgres has lost rows, as a standby has that took over while it lagged. A write would
+    /// notice that too, but none may come for days.
+    async fn check_cursors(&mut self, postgres: &PostgresHandle) -> Result<(), Error> {
+        self.unchecked_passes = (self.unchecked_passes + 1) % PASSES_PER_CHECK;
+        let Some(lineage) = self.lineage.filter(|_| self.unchecked_passes == 0) else { return Ok(()) };
+        let mut connection = postgres.servers.primary().await?;
+        let audit_seq = cursor::read_committed(&mut connection, &cursor::audit_key(lineage)).await?;
+        let dispatch = cursor::read_committed(&mut connection, &cursor::dispatch_key(lineage)).await?;
+        if self.audit_seq > Some(audit_seq) || self.deliveries.as_ref().is_some_and(|it| it.upto.0 > dispatch) {
+            tracing::warn!(audit_seq, "Postgres has lost exported rows, as after a failover: they are exported again");
+            self.discard_cursors();
+        }
+        Ok(())
+    }
 }
 
 /// Exports everything that is currently pending.
@@ -97,6 +120,7 @@ async fn export_pending(
     if position.fleet_lineage != fleet_lineage {
         *position = ExportPosition { fleet_lineage, ..ExportPosition::default() };
     }
+    position.check_cursors(postgres).await?;
     let lineage = match position.lineage {
         Some(lineage) => lineage,
         None => resolve_lineage(lease, postgres, fleet_lineage).await?,
