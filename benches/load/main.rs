@@ -3,6 +3,7 @@
 //! Every result is a ratio or a difference within one run on one machine. The results are printed as JSON.
 
 mod assign;
+mod churn;
 mod cluster;
 mod credentials;
 mod events;
@@ -66,6 +67,8 @@ enum Benchmark {
     Teams(teams::Teams),
     /// Measures the heartbeats of quiet teams and the memory of the node, while one team floods every intake.
     Shares(shares::Shares),
+    /// Compares a fleet whose agents keep being replaced with one whose agents stay.
+    Churn(churn::Churn),
     /// Counts the incidents of a quiet fleet and of an outage, and measures `/incidents` and `/timeline`.
     Incidents(incidents::Incidents),
     /// Compares the cost of agents with a secret or certificate of their own with that of agents that share a token.
@@ -98,6 +101,7 @@ async fn main() -> anyhow::Result<()> {
         Benchmark::Events(events) => events.run().await?,
         Benchmark::Teams(teams) => teams.run().await?,
         Benchmark::Shares(shares) => shares.run().await?,
+        Benchmark::Churn(churn) => churn.run().await?,
         Benchmark::Incidents(incidents) => incidents.run().await?,
         Benchmark::Credentials(credentials) => credentials.run().await?,
         Benchmark::Flow(flow) => flow.run().await?,

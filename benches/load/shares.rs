@@ -148,16 +148,16 @@ pub(super) async fn add_team(server: &Server, name: &str, tokens: usize) -> anyh
     try_join_all((0..tokens).map(create)).await
 }
 
-type Socket = WebSocketStream<TcpStream>;
+pub(super) type Socket = WebSocketStream<TcpStream>;
 
-async fn connect(address: SocketAddr, token: &str) -> anyhow::Result<Socket> {
+pub(super) async fn connect(address: SocketAddr, token: &str) -> anyhow::Result<Socket> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     let request = ClientRequestBuilder::new(format!("ws://{address}/v1/opamp").parse()?);
     Ok(tokio_tungstenite::client_async(request.with_header("authorization", token), stream).await?.0)
 }
 
-fn message(uid: u128, sequence_num: u64, fields: wire::AgentToServer) -> Message {
+pub(super) fn message(uid: u128, sequence_num: u64, fields: wire::AgentToServer) -> Message {
     let capabilities =
         REPORTS_STATUS | REPORTS_HEALTH | REPORTS_EFFECTIVE_CONFIG | REPORTS_OWN_METRICS | ACCEPTS_REMOTE_CONFIG;
     let instance_uid = uid.to_be_bytes().to_vec().into();
@@ -182,7 +182,7 @@ async fn receive(socket: &mut Socket) -> anyhow::Result<wire::ServerToAgent> {
     }
 }
 
-async fn exchange(socket: &mut Socket, uid: u128, message: Message) -> anyhow::Result<wire::ServerToAgent> {
+pub(super) async fn exchange(socket: &mut Socket, uid: u128, message: Message) -> anyhow::Result<wire::ServerToAgent> {
     socket.send(message).await?;
     loop {
         let reply = receive(socket).await?;
@@ -193,7 +193,7 @@ async fn exchange(socket: &mut Socket, uid: u128, message: Message) -> anyhow::R
 }
 
 /// Repeats the first message of an agent until the server has taken it.
-async fn describe(socket: &mut Socket, uid: u128) -> anyhow::Result<wire::ServerToAgent> {
+pub(super) async fn describe(socket: &mut Socket, uid: u128) -> anyhow::Result<wire::ServerToAgent> {
     loop {
         let reply = exchange(socket, uid, message(uid, 0, description(uid))).await?;
         if reply.flags & wire::ServerToAgentFlags::ReportFullState as u64 == 0 {

@@ -15,17 +15,27 @@ tests:
     alert_rule_test:
       - {eval_time: 20m, alertname: AmporaAgentsLost, exp_alerts: []}
 
+  - name: a scale-down, beside agents that were lost long ago
+    interval: 1m
+    input_series:
+      - {series: 'ampora_agents{state="connected",job="ampora",instance="a"}', values: '10x20 7x20'}
+      - {series: 'ampora_agents{state="disconnected",job="ampora",instance="a"}', values: '5x41'}
+      - {series: 'ampora_agents{state="left",job="ampora",instance="a"}', values: '0x20 3x20'}
+    alert_rule_test:
+      - {eval_time: 30m, alertname: AmporaAgentsLost, exp_alerts: []}
+
   - name: agents that are gone
     interval: 1m
     input_series:
       - {series: 'ampora_agents{state="connected",job="ampora",instance="a"}', values: '10x20 7x20'}
+      - {series: 'ampora_agents{state="disconnected",job="ampora",instance="a"}', values: '5x20 8x20'}
     alert_rule_test:
       - eval_time: 30m
         alertname: AmporaAgentsLost
         exp_alerts:
           - exp_labels: {job: ampora, severity: critical, state: connected}
             exp_annotations:
-              summary: More than a fifth of the agents that were connected within the last hour are gone.
+              summary: More than a fifth of the agents that were connected within the last hour are gone without a goodbye.
               action: ampora status; ampora agents list --state disconnected
 
   - name: no leader, a full node and a failed configuration

@@ -18,10 +18,14 @@ groups:
         expr: |
           ampora:agents:max{job="ampora", state="connected"}
             < 0.8 * max_over_time(ampora:agents:max{job="ampora", state="connected"}[1h])
+          and ignoring (state)
+          ampora:agents:max{job="ampora", state="disconnected"}
+            - min_over_time(ampora:agents:max{job="ampora", state="disconnected"}[1h])
+            > ignoring (state) 0.2 * max_over_time(ampora:agents:max{job="ampora", state="connected"}[1h])
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: More than a fifth of the agents that were connected within the last hour are gone.
+          summary: More than a fifth of the agents that were connected within the last hour are gone without a goodbye.
           action: ampora status; ampora agents list --state disconnected
 
       - alert: AmporaAgentsUnhealthy

@@ -7,6 +7,7 @@ mod audit;
 mod backup;
 mod bulk;
 mod changes;
+mod departed;
 mod directory;
 mod enroll;
 mod fleet;

@@ -6,6 +6,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 use ampora_api_types::agents::AgentListQuery;
+use ampora_api_types::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
 use ampora_api_types::flow::{
     AgentFlow, FleetFlow, FlowQuery, FlowState, NewLogStream, SHOW_AGENT_FLOW, SHOW_AGENT_LOGS, SHOW_FLOW,
     STREAM_AGENT_LOGS, SilenceCause, Telemetry,
@@ -18,6 +19,7 @@ use ampora_test_kit::{Agent, Node, TIMEOUT, eventually, requests, runs_desired, 
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use tempfile::TempDir;
+use uuid::Uuid;
 
 use crate::AMPORA;
 
@@ -182,6 +184,49 @@ fn bad_exports_are_refused_and_counted() {
     }
     // Agents get 429 after many failed attempts.
     assert!((0..50).all(|_| post(node.opamp_addr, "/v1/metrics", &[&forged, PROTOBUF], &good).0 == 401));
+}
+
+#[test]
+fn a_shared_token_sends_metrics_only_for_its_own_agents_that_cannot_be_asked() {
+    let cluster = AMPORA.cluster_of_three(&["opamp.auth=token"]);
+    let [own, foreign] = ["own", "foreign"].map(|name| {
+        let token = NewEnrollmentToken { name: name.to_owned(), ..NewEnrollmentToken::default() };
+        format!("Bearer {}", cluster[1].call(&CREATE_ENROLLMENT_TOKEN.call().body(&token)).token.unwrap())
+    });
+    let [alone, supervised] = [0, REPORTS_OWN_METRICS].map(|capabilities| {
+        let mut agent = Agent::new("edge");
+        agent.capabilities |= capabilities;
+        agent.effective = Some(CONFIGURATION.to_owned());
+        agent.headers.push(("authorization", own.clone()));
+        agent.connect(cluster[1].opamp_addr);
+        agent.hello();
+        cluster[2].until_agent(agent.uid, "the report", |agent| agent.config.effective_hash.is_some());
+        agent
+    });
+    let export = |path, bearer: &str, uid: Uuid, name| {
+        let mut body = captured(name);
+        let named = ampora_flow::decode_instance_id(body.clone().into()).unwrap().unwrap();
+        let at = body.windows(named.len()).position(|window| *window == *named).unwrap();
+        body[at..at + named.len()].copy_from_slice(uid.to_string().as_bytes());
+        post(cluster[2].opamp_addr, path, &[&format!("Authorization: {bearer}"), PROTOBUF], &body).0
+    };
+    for (path, bearer, uid) in [
+        ("/v1/metrics", &*foreign, alone.uid),
+        ("/v1/metrics", "Bearer amp_unknown", alone.uid),
+        ("/v1/metrics", &own, supervised.uid),
+        ("/v1/metrics", &own, Uuid::max()),
+        ("/v1/logs", &own, alone.uid),
+    ] {
+        assert_eq!(export(path, bearer, uid, "healthy-1"), 401, "{path} {uid}");
+    }
+    assert!((cluster[2].metric("ampora_flow_exports_total{outcome=\"auth\"}") - 5.0).abs() < 0.5);
+
+    for name in ["exporter-down-1", "exporter-down-2"] {
+        assert_eq!(export("/v1/metrics", &own, alone.uid, name), 200);
+    }
+    let flow = flow_until(&cluster[3], None, |flow| flow.agents.losing == 1 && flow.missing_nodes.is_empty());
+    assert_eq!((flow.agents.reporting, &*flow.destinations[0].name), (1, "backend.example.com:443"), "{flow:#?}");
+    flow_until(&cluster[3], Some("flow=losing"), |flow| flow.destinations.len() == 1);
 }
 
 #[test]

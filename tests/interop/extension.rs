@@ -96,6 +96,7 @@ fn the_extension_sends_a_disconnect_message() {
     let (collector, uid) = start(&testbed, Transport::WebSocket);
     collector.stop();
     testbed.wait_released(&uid);
+    assert_eq!(testbed.agent(&uid)["left"], true);
 
     // the collector has no configured instance UID, so it reconnects as another agent
     let dir = testbed.client_dir("again");

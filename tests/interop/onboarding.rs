@@ -10,7 +10,7 @@ use ampora_api_types::enrollment_tokens::{
     CREATE_ENROLLMENT_TOKEN, DELETE_ENROLLMENT_TOKEN, EnrollmentTokenState, LIST_ENROLLMENT_TOKENS, NewEnrollmentToken,
 };
 use ampora_api_types::onboarding::Onboarding;
-use ampora_test_kit::{Output, eventually};
+use ampora_test_kit::{Output, eventually, free_port};
 use uuid::Uuid;
 
 use super::clients::{Collector, CollectorVersion, Supervisor};
@@ -72,12 +72,16 @@ impl Instructions {
         ["/etc/", "/var/"].into_iter().fold(self.step(part).replace("sudo ", ""), below_host)
     }
 
-    /// Follows the steps for the extension on `host`, and starts its collector.
-    fn start_collector(&self, host: &Path) -> Collector {
+    /// Follows the steps for the extension on `host`, and starts its collector, which exports its metrics every second.
+    pub(super) fn start_collector(&self, host: &Path, pipelines: &str) -> Collector {
         fs::create_dir_all(host.join("etc/otelcol-contrib")).unwrap();
         Output::of(Command::new("sh").args(["-ec", &self.step_on(host, "random/uuid")])).ok();
-        fs::write(host.join("extension.yaml"), self.step_on(host, "extensions:")).unwrap();
-        fs::write(host.join("pipelines.yaml"), PIPELINES).unwrap();
+        let edits = [
+            ("port: 8888", &*format!("port: {}", free_port())),
+            ("- periodic:", "- periodic:\n            interval: 1000"),
+        ];
+        fs::write(host.join("extension.yaml"), replace_all(&self.step_on(host, "extensions:"), &edits)).unwrap();
+        fs::write(host.join("pipelines.yaml"), pipelines).unwrap();
         Collector::run(host, &["--config", "extension.yaml", "--config", "pipelines.yaml"])
     }
 }
@@ -118,7 +122,7 @@ fn collectors_that_share_one_text_have_their_own_uids_and_keep_them() {
     let testbed = Testbed::new(&["opamp.auth=token"]);
     let mut instructions = Instructions::print(&testbed, "extension");
     let hosts: [PathBuf; 2] = ["a", "b"].map(|name| testbed.client_dir(name));
-    let start = |texts: &Instructions| hosts.each_ref().map(|host| texts.start_collector(host));
+    let start = |texts: &Instructions| hosts.each_ref().map(|host| texts.start_collector(host, PIPELINES));
     let collectors = instructions.enroll_until_expiry(&testbed, 2, start);
     let uids = wait_for_all(&testbed, 2, AgentState::Connected);
     collectors.into_iter().for_each(Collector::stop);

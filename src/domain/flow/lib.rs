@@ -25,7 +25,10 @@ mod track;
 mod wiring;
 
 pub use self::{
-    decode::{DecodeError, Level, LogLine, MAX_LINE_BYTES, MAX_LINES, MAX_REQUEST_BYTES, decode_logs, decode_metrics},
+    decode::{
+        DecodeError, Level, LogLine, MAX_LINE_BYTES, MAX_LINES, MAX_REQUEST_BYTES, decode_instance_id, decode_logs,
+        decode_metrics,
+    },
     gate::{Canary, Change, Difference, Evidence, Figures, Judgment, SignalFigures, Verdict, verdict},
     hour::AgentPoint,
     loss::{Cause, Loss},

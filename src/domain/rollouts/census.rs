@@ -15,8 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, Attempt, ConfigStatus, Gate, Group, ReleaseReason, ReleaseRef, Rollout, RolloutFailure, Transport,
-    normalized_words,
+    AgentRecord, Attempt, ConfigStatus, Gate, Group, ReleaseRef, Rollout, RolloutFailure, Transport, normalized_words,
 };
 use ampora_fleet::state::limits::{FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX, STAGE_NAMED_MAX};
 use ampora_fleet::state::{Account, Basis, Fleet, Reason};
@@ -384,7 +383,7 @@ impl Returns {
         let desired = fleet.desired(agent);
         // The agent has refused the release, or gone back by itself.
         let is_rid_of_it = attempt.failure.is_some() && agent.runs_other_than(&rollout.to);
-        let has_left = agent.released().is_some_and(|released| released.reason == ReleaseReason::Goodbye);
+        let has_left = agent.has_left();
         let is_reachable = fleet.session_valid(agent) && fleet.silence(agent).is_none();
         let is_same = |release: &ReleaseRef| agent.offer_of(release) == agent.offer_of(&rollout.to);
         match desired.version.filter(|it| !is_same(it) || desired.basis != Basis::Kept) {

@@ -114,7 +114,7 @@ pub struct Impact {
     pub changed: usize,
     /// The number of those that get it without waiting for a stage, not even for the first.
     pub at_once: usize,
-    /// The number of disconnected agents that get another configuration.
+    /// The number of disconnected agents that get another configuration, apart from those that have left.
     pub offline: usize,
     /// The number of connected agents that lose their assignment and keep what they run. One that is first sent its way
     /// back counts as changed.
@@ -123,6 +123,8 @@ pub struct Impact {
     pub without_rollback_target: usize,
     /// The number of changed agents that give up files which a restored backup does not know.
     pub ahead_of_backup: usize,
+    /// The secrets in the new files of bridges, which store their files in Kubernetes.
+    pub secrets_in_config_maps: BTreeSet<Arc<str>>,
     /// The first of the connected agents that get another configuration.
     pub agents: Vec<InstanceUid>,
     /// The number of those agents in each group.
@@ -192,7 +194,10 @@ impl Impact {
                 from.and_then(|id| before.release(id)).map(|it| PartSet::of(it.reference.parts(), earlier));
             let parts = [from_parts.unwrap_or_default(), PartSet::of(release.parts(), agent)];
             *self.switches.entry(Switch { group, from, to: release.id, parts }).or_default() += 1;
-            self.offline += usize::from(!is_connected);
+            self.offline += usize::from(!is_connected && !agent.has_left());
+            if agent.description.is_bridge() {
+                self.secrets_in_config_maps.extend(agent.secrets_of(release).map(|(name, _)| Arc::clone(name)));
+            }
         }
         if is_changed && is_connected {
             self.changed += 1;

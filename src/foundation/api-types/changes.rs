@@ -67,7 +67,8 @@ pub struct Effect {
     pub changed: usize,
     /// Those of `changed` that get another configuration without waiting for a stage, not even for the first.
     pub at_once: usize,
-    /// Agents that are not connected, and will get another configuration when they return.
+    /// Agents that are not connected, and will get another configuration when they return. Those that have left do not
+    /// count.
     pub offline: usize,
     /// Connected agents that lose their assignment. They keep what they run; none of them counts as `changed`.
     pub unmanaged: usize,

@@ -28,6 +28,11 @@ pub struct NewEnrollmentRule {
     /// Server labels for the agents. In a value, `{NAME}` stands for a placeholder of the pattern, or for a claim.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
+    /// Seconds after which a disconnected agent is forgotten, instead of `agents.forget_after_seconds`. Agents get the
+    /// value as the label `ampora.forget_after_seconds`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 60, maximum = 315_360_000)]
+    pub forget_after_seconds: Option<u64>,
     /// The team of the agents. It cannot be changed.
     pub team: Option<Arc<str>>,
 }
@@ -68,5 +73,9 @@ pub struct EnrollmentRule {
     pub certificate: Option<CertificateRule>,
     pub jwt: Option<JwtRule>,
     pub labels: BTreeMap<Arc<str>, Arc<str>>,
+    /// Seconds after which a disconnected agent is forgotten. Omitted if `agents.forget_after_seconds` applies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub forget_after_seconds: Option<u64>,
     pub team: Option<Arc<str>>,
 }

@@ -41,6 +41,11 @@ pub struct NewEnrollmentToken {
     /// Seconds after which no new agent may enroll. By default the token does not expire.
     #[schema(minimum = 1, maximum = 315_360_000)]
     pub ttl_seconds: Option<u64>,
+    /// Seconds after which a disconnected agent is forgotten, instead of `agents.forget_after_seconds`. Agents get the
+    /// value as the label `ampora.forget_after_seconds`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 60, maximum = 315_360_000)]
+    pub forget_after_seconds: Option<u64>,
     /// Server labels for the agents that enroll with this token.
     pub labels: Option<BTreeMap<String, String>>,
     /// The team of the agents that enroll with this token. Defaults to the caller's.
@@ -67,6 +72,10 @@ pub struct EnrollmentToken {
     /// Whether the token only serves `ampora enroll`, and opens no connection.
     pub exchange_only: bool,
     pub expires_at: Option<String>,
+    /// Seconds after which a disconnected agent is forgotten. Omitted if `agents.forget_after_seconds` applies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub forget_after_seconds: Option<u64>,
     pub id: Arc<str>,
     pub labels: BTreeMap<Arc<str>, Arc<str>>,
     pub name: Arc<str>,

@@ -87,6 +87,9 @@ pub struct AgentTotals {
     pub unknown: usize,
     pub stale: usize,
     pub disconnected: usize,
+    /// Those of `disconnected` that have said goodbye.
+    #[serde(default)]
+    pub left: usize,
 }
 
 /// Numbers of open rollouts.

@@ -105,7 +105,7 @@ impl AgentServer {
         let sessions = Arc::new(Sessions::new(node.clone(), parts.full_states));
         let reports = Arc::new(Reports::new(&sessions, parts.history, parts.bodies));
         let offers = Arc::new(Offers::new(&sessions));
-        let flow = Arc::new(Flow::new(&sessions));
+        let flow = Arc::new(Flow::new(&sessions, &reports));
         let owner = Arc::new(Owner::new(&sessions, &reports, &offers, parts.renewals));
         let identities = Arc::new(Identities::new(&owner));
         Arc::new(Self { node, sessions, reports, offers, flow, owner, identities })

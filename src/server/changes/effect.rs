@@ -84,6 +84,7 @@ impl<'a> Comparison<'a> {
             notes.chain(self.started.iter().flat_map(|rollout| [self.retry_note(rollout), telemetry_note(rollout)]));
         let notes =
             notes.chain([rollback_target_note(impact.without_rollback_target), backup_note(impact.ahead_of_backup)]);
+        let notes = notes.chain([config_map_note(impact)]);
         Effect {
             changed: impact.changed,
             at_once: impact.at_once,
@@ -196,6 +197,17 @@ fn rollback_target_note(agents: usize) -> Option<String> {
 fn backup_note(agents: usize) -> Option<String> {
     let subject = if agents == 1 { "agent" } else { "agents" };
     (agents > 0).then(|| format!("the change replaces files that the backup does not know on {agents} {subject}"))
+}
+
+/// Warns that a bridge writes the values of secrets to where Kubernetes does not protect them.
+fn config_map_note(impact: &Impact) -> Option<String> {
+    let names = Vec::from_iter(impact.secrets_in_config_maps.iter().map(|name| &**name)).join(", ");
+    (!names.is_empty()).then(|| {
+        format!(
+            "a bridge will write the secret {names} to a ConfigMap in clear, where the role `view` can read it: put \
+             the value into a Kubernetes Secret, and refer to it by ${{env:NAME}}"
+        )
+    })
 }
 
 /// Tells what it means for collectors that a rollout switches telemetry.

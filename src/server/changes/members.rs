@@ -21,7 +21,7 @@ const TAKEN_BY_MAX: usize = 5;
 /// affected or confirmed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberCounts {
-    /// All members.
+    /// All members, apart from those that have left.
     pub matched: usize,
     /// Members that are not connected.
     pub disconnected: usize,
@@ -131,6 +131,9 @@ pub fn of_group<'a>(fleet: &'a Fleet, group: &'a Group) -> BoxFuture<'a, GroupCo
 impl MemberCounts {
     /// Counts a member. `has_failed` is [`ampora_fleet::state::Desired::has_failed`].
     fn add(&mut self, fleet: &Fleet, group: &Group, record: &AgentRecord, has_failed: bool) {
+        if record.has_left() {
+            return;
+        }
         self.matched += 1;
         if !fleet.session_valid(record) {
             self.disconnected += 1;

@@ -112,6 +112,9 @@ impl Preview {
         it: PreviewedAgent,
         page: PreviewPage,
     ) {
+        if record.has_left() {
+            return;
+        }
         self.matched += usize::from(it.is_member);
         self.would_change += usize::from(it.is_affected && it.is_connected);
         self.disconnected += usize::from(it.is_affected && !it.is_connected);

@@ -24,8 +24,9 @@ pub fn agent_row(agent: &IndexedAgent, role: Role, component: Option<Arc<str>>) 
         agent_type: Arc::clone(&description.agent_type),
         agent_version: Arc::clone(&description.agent_version),
         state: agent.state,
+        left: agent.record.has_left(),
         flow: agent.flow.state(),
-        health: agent.redacted.health.as_ref().map(|health| RowHealth {
+        health: agent.redacted.shown_health().map(|health| RowHealth {
             healthy: health.healthy,
             status: Arc::clone(&health.status),
             last_error: Arc::clone(&health.last_error),

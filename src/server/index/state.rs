@@ -80,6 +80,7 @@ pub(crate) fn condition(record: &AgentRecord, state: AgentState) -> Condition {
         (AgentState::Connected, Some(_)) => Condition::Unhealthy,
         (AgentState::Connected, None) => Condition::Unknown,
         (AgentState::Stale, _) => Condition::Stale,
+        (AgentState::Disconnected, _) if record.has_left() => Condition::Left,
         (AgentState::Disconnected, _) => Condition::Disconnected,
     }
 }

@@ -172,18 +172,37 @@ pub enum ExportKind {
     Logs,
 }
 
-/// The agent that sends an export.
+/// The party that sends an export.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exporter {
-    /// The agent whose credential came with the export.
-    pub uid: InstanceUid,
+    /// What the credential of the export shows.
+    pub origin: ExportOrigin,
     /// The party that is charged for the export.
     pub quota_key: QuotaKey,
 }
 
-/// The body of an export is not a request of OTLP.
+/// The agents that an export may come from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ExportOrigin {
+    /// The agent to which the credential was offered.
+    Asked(InstanceUid),
+    /// An agent that sends its metrics unasked, with the credential by which it connects. The export has to name it.
+    Unasked {
+        /// The holder of that credential; `None` if agents need none.
+        principal: Option<Principal>,
+        /// The address of the client.
+        client: IpAddr,
+    },
+}
+
+/// The reason why the handler refuses an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MalformedExport;
+pub enum BadExport {
+    /// The body is not a request of OTLP.
+    Malformed,
+    /// The export names no agent for which its credential may send it.
+    OtherAgent,
+}
 
 /// The handler to which the transports pass agents' messages.
 pub trait AgentHandler: Send + Sync + 'static {
@@ -244,14 +263,14 @@ pub trait AgentHandler: Send + Sync + 'static {
     /// Reports that a poll was refused with the retry delay `wait`. `uid` is the instance UID from the request header.
     fn poll_deferred(&self, uid: &str, wait: Duration);
 
-    /// Returns the agent whose credential for telemetry a request carries, or `None` if it has no valid one.
+    /// Returns the sender of an export, or `None` if the request has no valid credential.
     fn exporter(&self, client: IpAddr, headers: &HeaderMap) -> Option<Exporter>;
 
     /// Takes an uncompressed export of an agent's own telemetry, without waiting for anything.
     ///
     /// # Errors
-    /// Fails if the body cannot be decoded.
-    fn export(&self, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), MalformedExport>;
+    /// Fails if the body cannot be decoded, or is not the sender's to send.
+    fn export(&self, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), BadExport>;
 }
 
 /// The handler of one WebSocket.

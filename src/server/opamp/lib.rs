@@ -24,8 +24,8 @@ mod wakeup_filter;
 mod websocket;
 
 pub use exchange::{
-    AgentConnection, AgentHandler, AuthFailure, Certified, ClientInfo, CloseReason, CredentialRequest, Denial,
-    ExportKind, Exporter, MalformedExport, MessageReply, Push, RetryAfter,
+    AgentConnection, AgentHandler, AuthFailure, BadExport, Certified, ClientInfo, CloseReason, CredentialRequest,
+    Denial, ExportKind, ExportOrigin, Exporter, MessageReply, Push, RetryAfter,
 };
 pub use listener::serve;
 pub use route::is_from_browser;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use ampora_base::net::limits::{ActiveTeams, QuotaKey, SharePermit, SharedLimit};
 use ampora_base::observability::exports::{ExportOutcome, count_exports};
+use ampora_fleet::records::Principal;
 use bytes::{Bytes, BytesMut};
 use http::header::CONNECTION;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
@@ -17,7 +18,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
 
 use super::coding::{self, Coding, GunzipError};
-use super::exchange::{AgentHandler, ExportKind, Exporter};
+use super::exchange::{AgentHandler, BadExport, ExportKind, ExportOrigin, Exporter};
 use super::listener::{HttpConnection, OpampListener};
 use super::{reply, route};
 
@@ -78,7 +79,14 @@ impl ExportLimit {
     /// Takes `units`, if they fit into both shares of the sender.
     pub(super) fn take(&self, sender: &Exporter, units: usize) -> Option<ExportPermit> {
         let of_quota_key = self.by_quota_key.take_many(sender.quota_key.clone(), units)?;
-        Some(ExportPermit([of_quota_key, self.by_agent.take_many(QuotaKey::account(sender.uid.to_string()), units)?]))
+        let agent = match &sender.origin {
+            ExportOrigin::Asked(uid) => uid.to_string(),
+            // Only the body will name the agent. Teams may share an address.
+            ExportOrigin::Unasked { principal, client } => {
+                format!("{client} {}", principal.as_ref().map(Principal::account).unwrap_or_default())
+            }
+        };
+        Some(ExportPermit([of_quota_key, self.by_agent.take_many(QuotaKey::account(agent), units)?]))
     }
 }
 
@@ -96,6 +104,7 @@ impl ExportPermit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Refusal {
     Unauthorized,
+    OtherAgent,
     WrongMethod,
     WrongType,
     TooLarge,
@@ -112,9 +121,16 @@ impl Refusal {
                 count_exports(ExportOutcome::Overload, 1);
                 return success(false);
             }
-            Self::Unauthorized => {
-                (ExportOutcome::Auth, StatusCode::UNAUTHORIZED, "telemetry needs the credential from the offer")
-            }
+            Self::Unauthorized => (
+                ExportOutcome::Auth,
+                StatusCode::UNAUTHORIZED,
+                "telemetry needs the credential from the offer, or else the one with which the agent connects",
+            ),
+            Self::OtherAgent => (
+                ExportOutcome::Auth,
+                StatusCode::UNAUTHORIZED,
+                "service.instance.id must be the uid of an agent without a supervisor that connects with this credential",
+            ),
             Self::WrongMethod => (ExportOutcome::Malformed, StatusCode::METHOD_NOT_ALLOWED, "use POST"),
             Self::WrongType => (
                 ExportOutcome::Malformed,
@@ -193,7 +209,10 @@ async fn receive<A: AgentHandler>(
                 GunzipError::TooLarge => Refusal::TooLarge,
             })?,
         };
-        listener.handler.export(&sender, kind, body).map_err(|_| Refusal::Malformed)
+        listener.handler.export(&sender, kind, body).map_err(|error| match error {
+            BadExport::Malformed => Refusal::Malformed,
+            BadExport::OtherAgent => Refusal::OtherAgent,
+        })
     };
     match decode(INLINE_BYTES_MAX) {
         Err(Refusal::TooLarge) => charge.add(EXPORT_BYTES_MAX)?,
@@ -231,7 +250,7 @@ mod tests {
 
     fn sender(team: &str, token: u128, agent: u128) -> Exporter {
         let quota_key = QuotaKey::account(token.to_string()).in_team(Some(team.into()).filter(|_| !team.is_empty()));
-        Exporter { uid: InstanceUid::from_u128(agent), quota_key }
+        Exporter { origin: ExportOrigin::Asked(InstanceUid::from_u128(agent)), quota_key }
     }
 
     #[test]

@@ -1,17 +1,19 @@
-//! One official supervisor reports its collector's metrics and its log, and the data gate reads those metrics.
+//! One official collector reports its metrics and its log, and the data gate and incidents read those metrics.
 
 use std::time::Duration;
 
 use ampora_api_types::data_gate::DataVerdict;
-use ampora_api_types::flow::{NewLogStream, SHOW_AGENT_LOGS, STREAM_AGENT_LOGS, Signal};
+use ampora_api_types::flow::{NewLogStream, SHOW_AGENT_LOGS, SHOW_FLOW, STREAM_AGENT_LOGS, Signal};
 use ampora_api_types::groups::PutGroup;
 use ampora_api_types::rollouts::{Gate, RolloutState};
 use ampora_test_kit::requests::put_group;
-use ampora_test_kit::{TIMEOUT, eventually, sum_of_samples};
+use ampora_test_kit::{TIMEOUT, eventually, free_port, sum_of_samples};
 
 use super::site::{GROUP, Layout, Route, Site};
-use super::traffic::Pattern;
+use super::traffic::{Pattern, Traffic};
 use crate::interop::clients::CollectorVersion;
+use crate::interop::onboarding::Instructions;
+use crate::interop::testbed::Testbed;
 use crate::notifications::receiver::{ALLOW_RECEIVERS, Receiver};
 
 /// A configuration for the small collector, which has no exporter that uses the network.
@@ -85,4 +87,22 @@ fn silence_is_announced_once_and_ends_when_the_data_returns() {
         (&closed["type"], &closed["data"]["incident"]),
         (&"incident.closed".into(), &opened["data"]["incident"])
     );
+}
+
+#[test]
+fn a_collector_without_a_supervisor_has_flow_and_incidents() {
+    let (testbed, traffic, port) = (Testbed::new(&["opamp.auth=token"]), Traffic::start(), free_port());
+    let node = &testbed.node;
+    node.run(&["groups", "put", "watched", "--selector", "*", "--silence", "3s"]);
+    let pipelines = WORKING.replace("${env:RECEIVER_PORT}", &port.to_string());
+    let _collector =
+        Instructions::print(&testbed, "extension").start_collector(&testbed.client_dir("host"), &pipelines);
+    let uid = testbed.wait_connected(TIMEOUT)["instance_uid"].as_str().unwrap().to_owned();
+    assert!(!testbed.wait_effective(&uid, "/v1/metrics").contains("amp_"), "the token should be redacted");
+    traffic.send_to(port, false);
+    node.call_until(&SHOW_FLOW.call(), "the flow", |flow| flow.signals.logs.sent > 0.0);
+    let steady = traffic.accepted() + 7 * 3 * 200;
+    node.within(2 * TIMEOUT).until_agents("the source is steady", |_| traffic.accepted() >= steady);
+    traffic.set_pattern(Pattern::Nothing);
+    eventually("the incident", || node.run(&["status"]).contains("watched receives no traces and logs"));
 }

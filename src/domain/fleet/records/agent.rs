@@ -67,6 +67,16 @@ impl AgentRecord {
         self.released.as_deref().copied()
     }
 
+    /// Returns `true` if the agent's last session ended with its goodbye.
+    pub fn has_left(&self) -> bool {
+        self.released().is_some_and(|released| released.reason == ReleaseReason::Goodbye)
+    }
+
+    /// Returns the health to show. An agent that has left has none, because its last report only says that it stops.
+    pub fn shown_health(&self) -> Option<&Health> {
+        self.health.as_ref().filter(|_| !self.has_left())
+    }
+
     /// Returns the latest attempt to move the agent to another release.
     pub fn attempt(&self) -> Option<&Attempt> {
         self.rollout_history.attempt.as_ref()

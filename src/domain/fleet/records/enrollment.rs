@@ -1,10 +1,25 @@
 //! Enrollment tokens, with which agents authenticate, and the records that bind each agent to its token.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use ampora_ids::InstanceUid;
 use ampora_time::{DeadlineTime, WallTime};
 use serde::{Deserialize, Serialize};
+
+use super::value_in;
+
+/// The key of the server label with the seconds after which a disconnected agent is forgotten. As a label, the setting of
+/// a token or rule reaches its agents, and stays with those that outlive it.
+pub const FORGET_AFTER_LABEL: &str = "ampora.forget_after_seconds";
+
+/// The values of [`FORGET_AFTER_LABEL`]. Within the first minute, incidents still count a disconnected agent.
+pub const FORGET_AFTER_SECONDS: RangeInclusive<u64> = 60..=315_360_000;
+
+/// Returns the valid value of [`FORGET_AFTER_LABEL`] among some server labels.
+pub fn forget_after_seconds(labels: &[(Arc<str>, Arc<str>)]) -> Option<u64> {
+    value_in(labels, FORGET_AFTER_LABEL)?.parse().ok().filter(|seconds| FORGET_AFTER_SECONDS.contains(seconds))
+}
 
 /// An enrollment token. Only the hash of its secret is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

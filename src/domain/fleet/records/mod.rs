@@ -72,7 +72,7 @@ pub use credential::{AgentIdentity, Credential, CredentialSource, Principal, Pro
 pub use data_check::{DataCheck, ExpectedDrop};
 pub use dispatch::{Action, Counts, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, Target};
 pub use downtime::Downtime;
-pub use enrollment::{Enrollment, EnrollmentToken};
+pub use enrollment::{Enrollment, EnrollmentToken, FORGET_AFTER_LABEL, FORGET_AFTER_SECONDS, forget_after_seconds};
 pub use enrollment_rule::{Attestation, EnrollmentRule};
 pub use file_rules::FileRules;
 pub use forgotten::ForgottenAgent;

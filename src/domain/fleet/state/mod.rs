@@ -66,7 +66,7 @@ use immutable_chunkmap::set::Set;
 pub use levels::{FEATURE_LEVEL, FIRST_LEVEL, LevelNotReached, first_version};
 pub use load::LoadError;
 pub use ranges::{keys_in, pairs_in};
-pub use retention::{is_bare, is_past_retention};
+pub use retention::is_past_retention;
 pub use tables::Fleet;
 pub use tokens::enrollment::{EnrollmentCheck, EnrollmentLimits};
 

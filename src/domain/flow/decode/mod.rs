@@ -11,6 +11,7 @@ use std::fmt;
 pub use self::{
     logs::{Level, LogLine, MAX_LINE_BYTES, MAX_LINES, decode_logs},
     metrics::decode_metrics,
+    otlp::decode_instance_id,
 };
 
 /// The largest request, after decompression. A collector with three pipelines sends 7.5 kB.

@@ -26,6 +26,12 @@ pub(super) struct Parent {
 }
 
 #[derive(Message)]
+struct Resource {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    attributes: Vec<Bytes>,
+}
+
+#[derive(Message)]
 pub(super) struct InstrumentationScope {
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub(super) attributes: Vec<Bytes>,
@@ -94,6 +100,21 @@ pub(super) struct AnyValue {
     pub(super) string_value: Bytes,
     #[prost(int64, optional, tag = "3")]
     pub(super) int_value: Option<i64>,
+}
+
+/// Returns the attribute `service.instance.id` of a request's resource. A collector's own telemetry has only one.
+///
+/// # Errors
+/// Fails if the request is malformed.
+pub fn decode_instance_id(body: Bytes) -> Result<Option<Bytes>, DecodeError> {
+    let Ok([resource]) = <[Bytes; 1]>::try_from(Request::decode(body)?.resources) else { return Ok(None) };
+    for attribute in Resource::decode(Parent::decode(resource)?.origin)?.attributes {
+        let KeyValue { key, value } = KeyValue::decode(attribute)?;
+        if key == "service.instance.id" {
+            return Ok(value.map(|value| value.string_value));
+        }
+    }
+    Ok(None)
 }
 
 /// Calls `visit` with each `Metric` or `LogRecord` of a request, and with its encoded [`InstrumentationScope`].

@@ -114,6 +114,9 @@ pub struct AgentRow {
     pub agent_type: Arc<str>,
     pub agent_version: Arc<str>,
     pub state: AgentState,
+    /// Whether the agent has said goodbye. It is then `disconnected`, and has no `health`. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub left: bool,
     pub health: Option<RowHealth>,
     pub config: RowConfig,
     pub flow: FlowState,

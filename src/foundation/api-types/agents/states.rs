@@ -19,6 +19,8 @@ closed_enum! {
         Unhealthy = "unhealthy",
         Stale = "stale",
         Disconnected = "disconnected",
+        /// The agent has said goodbye. The filter `state=disconnected` matches it too.
+        Left = "left",
         /// The agent is connected and reports no health.
         Unknown = "unknown",
         Healthy = "healthy",

@@ -95,7 +95,9 @@ impl Backend for TeamBackend {
     fn history(&self, query: Query) -> BoxFuture<'_, Result<HistorySlice, HistoryError>> {
         match self.view().fleet.agent(query.agent) {
             Some(agent) => {
-                self.whole.history(Query { since: query.since.max(Some(agent.rollout_history.team_since)), ..query })
+                // An agent of another team may have had the uid until it was forgotten, which takes at least a minute.
+                let since = agent.rollout_history.team_since.max(agent.first_seen - 30_000);
+                self.whole.history(Query { since: query.since.max(Some(since)), ..query })
             }
             None => Box::pin(ready(Ok(HistorySlice { complete: true, ..HistorySlice::default() }))),
         }

@@ -11,7 +11,7 @@ use ampora_changes::names::validate_name;
 use ampora_credentials::{rules, x509};
 use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::{DeleteEnrollmentRule, PutEnrollmentRule};
-use ampora_fleet::records::{Attestation, EnrollmentRule, TEAM_LABEL};
+use ampora_fleet::records::{Attestation, EnrollmentRule, FORGET_AFTER_LABEL, TEAM_LABEL, forget_after_seconds};
 use ampora_oidc::KeySet;
 use axum::Json;
 use axum::extract::State;
@@ -80,7 +80,7 @@ async fn put(
     PathParams(name): PathParams<String>,
     write: WriteRequest,
 ) -> Result<(StatusCode, Json<rest::EnrollmentRule>), Problem> {
-    let rule = validate(validate_name(&name, "/path/name")?, write.json()?)?;
+    let rule = validate(&api, validate_name(&name, "/path/name")?, write.json()?)?;
     let exists = api.backend.view().fleet.enrollment_rule(&rule.name).is_some();
     let body = describe(&rule);
     write.propose(&api, PutEnrollmentRule { rule }).await?;
@@ -96,8 +96,8 @@ async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn validate(name: Arc<str>, form: NewEnrollmentRule) -> Result<EnrollmentRule, Problem> {
-    let labels = validate_labels(form.labels, form.team.as_ref())?;
+fn validate(api: &Api, name: Arc<str>, form: NewEnrollmentRule) -> Result<EnrollmentRule, Problem> {
+    let labels = validate_labels(api, form.labels, form.team.as_ref(), form.forget_after_seconds)?;
     let mut used = Vec::new();
     for (key, template) in &labels {
         let names = rules::placeholders(template).filter(|names| names.is_empty() || **key != *TEAM_LABEL);
@@ -152,8 +152,16 @@ fn describe(rule: &EnrollmentRule) -> rest::EnrollmentRule {
             (None, Some(JwtRule { issuer, audience, claims: claims.into_iter().collect(), identity, keys }))
         }
     };
-    let labels = rule.labels.iter().filter(|(key, _)| **key != *TEAM_LABEL).cloned().collect();
-    rest::EnrollmentRule { name: Arc::clone(&rule.name), certificate, jwt, labels, team: rule.team().cloned() }
+    let labels =
+        rule.labels.iter().filter(|(key, _)| ![TEAM_LABEL, FORGET_AFTER_LABEL].contains(&&**key)).cloned().collect();
+    rest::EnrollmentRule {
+        name: Arc::clone(&rule.name),
+        certificate,
+        jwt,
+        labels,
+        forget_after_seconds: forget_after_seconds(&rule.labels),
+        team: rule.team().cloned(),
+    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,9 @@ use ampora_api_types::enrollment_tokens::{
 };
 use ampora_base::access::secrets;
 use ampora_fleet::proposal::{CreateEnrollmentToken, DeleteEnrollmentToken, RevokeAgents};
-use ampora_fleet::records::{EnrollmentToken, Role, TEAM_LABEL};
+use ampora_fleet::records::{
+    EnrollmentToken, FORGET_AFTER_LABEL, FORGET_AFTER_SECONDS, Role, TEAM_LABEL, forget_after_seconds,
+};
 use ampora_fleet::state::limits::{
     REVOCATIONS_STEP, SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX,
     SERVER_LABELS_MAX, TOKEN_USES_MAX,
@@ -101,7 +103,7 @@ async fn create(State(api): State<Api>, reader: ReadRequest, write: WriteRequest
         exchanges: 0,
         expires_at: expiry.deadline_time,
         expires_at_wall: expiry.wall_time,
-        labels: validate_labels(form.labels.unwrap_or_default(), form.team.as_ref())?,
+        labels: validate_labels(&api, form.labels.unwrap_or_default(), form.team.as_ref(), form.forget_after_seconds)?,
         created_at: now.wall_time,
         created_by: write.origin.actor.clone(),
     };
@@ -143,11 +145,22 @@ async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Validates the server labels of a token or rule, and returns them sorted by key, with the label for its team.
+/// Validates the server labels of a token or rule, and returns them sorted by key, with those for its settings.
 pub(super) fn validate_labels(
+    api: &Api,
     mut requested: BTreeMap<String, String>,
     team: Option<&Arc<str>>,
+    forget_after: Option<u64>,
 ) -> Result<Labels, Problem> {
+    requested.extend(forget_after.map(|seconds| (FORGET_AFTER_LABEL.to_owned(), seconds.to_string())));
+    if let Some(text) = requested.get(FORGET_AFTER_LABEL) {
+        let refusal = |detail| Err(Problem::at(Code::ValidationFailed, "/forget_after_seconds", detail));
+        if !text.parse().is_ok_and(|seconds| FORGET_AFTER_SECONDS.contains(&seconds)) {
+            return refusal("the time after which agents are forgotten must be from a minute to ten years");
+        } else if !api.backend.view().fleet.has_level_2() {
+            return refusal("forget_after_seconds needs `ampora cluster finalize-upgrade`");
+        }
+    }
     if let Some(team) = team
         && requested.insert(TEAM_LABEL.to_owned(), team.to_string()).is_some_and(|other| *other != **team)
     {
@@ -198,8 +211,9 @@ fn to_body(view: &View, now: Now, token: &EnrollmentToken) -> rest::EnrollmentTo
         created_by: token.created_by.clone(),
         exchange_only: token.exchange_only,
         expires_at: token.expires_at_wall.map(rfc3339),
+        forget_after_seconds: forget_after_seconds(&token.labels),
         id: token.id.clone(),
-        labels: token.labels.iter().cloned().collect(),
+        labels: token.labels.iter().filter(|(key, _)| **key != *FORGET_AFTER_LABEL).cloned().collect(),
         name: token.name.clone(),
         state,
         team: token.team().cloned(),

@@ -47,6 +47,7 @@ struct GaugeCounts {
     connected: u32,
     stale: u32,
     disconnected: u32,
+    left: u32,
     unhealthy: u32,
     quarantined_groups: u32,
     expiring_certificates: u32,
@@ -188,6 +189,7 @@ fn count_agent(
     match state {
         AgentState::Connected => counts.connected += 1,
         AgentState::Stale => counts.stale += 1,
+        AgentState::Disconnected if record.has_left() => counts.left += 1,
         AgentState::Disconnected => counts.disconnected += 1,
     }
     if state == AgentState::Disconnected {
@@ -215,9 +217,12 @@ fn count_config(counts: &mut GaugeCounts, record: &AgentRecord, drifted: bool) {
 }
 
 fn set_agent_gauges(counts: &GaugeCounts) {
-    for (state, count) in
-        [("connected", counts.connected), ("stale", counts.stale), ("disconnected", counts.disconnected)]
-    {
+    for (state, count) in [
+        ("connected", counts.connected),
+        ("stale", counts.stale),
+        ("disconnected", counts.disconnected),
+        ("left", counts.left),
+    ] {
         metrics::gauge!(names::AGENTS, "state" => state).set(f64::from(count));
     }
     for (transport, count) in [("websocket", counts.websocket_sessions), ("http", counts.http_sessions)] {

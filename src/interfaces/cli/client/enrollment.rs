@@ -7,7 +7,7 @@ use ampora_api_types::enrollment_tokens::{
 use clap::Subcommand;
 
 use super::args::LimitArgs;
-use super::cells::{age, cell, joined};
+use super::cells::{age, cell, joined, optional};
 use super::enrollment_rules::{self, RulesCommand};
 use super::naming::find_by_id_or_name;
 use super::output::Renderers;
@@ -68,6 +68,9 @@ pub struct CreateArgs {
     /// Label for the agents that use it; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = parse_label)]
     labels: Vec<(String, String)>,
+    /// Forget an agent this long after it has disconnected, such as 10m for pods [default: a week]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
+    forget_after: Option<u64>,
     #[command(flatten)]
     team: TeamArgs,
 }
@@ -90,6 +93,7 @@ const LIST: Renderers<EnrollmentTokenList> = Renderers {
             .column("LABELS", labels_text)
             .column("CREATED", |token| age(&token.created_at, options.now))
             .column("EXPIRES", |token| expiry(token.expires_at.as_deref()))
+            .wide("FORGETS AFTER", |token| optional(token.forget_after_seconds.map(|seconds| format!("{seconds}s"))))
             .wide("BY", |token| &token.created_by)
             .render("there are no enrollment tokens: create one with `ampora admin enrollment create NAME`")
     },
@@ -113,12 +117,13 @@ const CREATED: Renderers<EnrollmentToken> = Renderers {
 pub(super) async fn run(context: &CommandContext, command: EnrollmentCommand) -> Result<(), CliError> {
     match command {
         EnrollmentCommand::List(limit) => context.list(LIST_ENROLLMENT_TOKENS.call(), limit.limit, LIST).await,
-        EnrollmentCommand::Create(CreateArgs { name, uses, exchange_only, ttl, labels, team }) => {
+        EnrollmentCommand::Create(CreateArgs { name, uses, exchange_only, ttl, labels, forget_after, team }) => {
             let body = NewEnrollmentToken {
                 name,
                 uses,
                 exchange_only,
                 ttl_seconds: ttl,
+                forget_after_seconds: forget_after,
                 labels: Some(labels.into_iter().collect()),
                 team: team.team,
             };
@@ -163,6 +168,7 @@ mod tests {
     #[test]
     fn list_and_new_token() {
         let unlimited = EnrollmentToken {
+            forget_after_seconds: Some(600),
             created_at: A_MINUTE_AGO.to_owned(),
             created_by: "ann".into(),
             exchange_only: false,

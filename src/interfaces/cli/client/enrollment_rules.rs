@@ -16,6 +16,7 @@ use super::role_bindings::parse_claim;
 use super::table::Table;
 use super::teams::{self, TeamArgs};
 use super::text::card;
+use super::times::parse_seconds;
 use super::{CommandContext, parse_label, read_token};
 use crate::CliError;
 
@@ -77,6 +78,9 @@ pub struct PutArgs {
     /// Label for the agents, with claims or placeholders in braces; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = parse_label)]
     labels: Vec<(String, String)>,
+    /// Forget an agent this long after it has disconnected, such as 10m for pods [default: a week]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
+    forget_after: Option<u64>,
     #[command(flatten)]
     team: TeamArgs,
 }
@@ -107,6 +111,7 @@ const RULE: Renderers<EnrollmentRule> = Renderers {
             ]);
         }
         lines.push(("labels", labels_text(rule)));
+        lines.extend(rule.forget_after_seconds.map(|seconds| ("forgets after", format!("{seconds}s"))));
         lines.extend(teams::line(rule.team.as_ref()));
         card(&lines)
     },
@@ -128,14 +133,32 @@ pub(super) async fn run(context: &CommandContext, command: RulesCommand) -> Resu
         RulesCommand::List(limit) => context.list(LIST_ENROLLMENT_RULES.call(), limit.limit, LIST).await,
         RulesCommand::Show { name } => context.show(&client.call(SHOW_ENROLLMENT_RULE.at([&name])).await?, RULE),
         RulesCommand::Put(args) => {
-            let PutArgs { name, authorities, pattern, issuer, audience, claims, identity, keys, labels, team } = *args;
+            let PutArgs {
+                name,
+                authorities,
+                pattern,
+                issuer,
+                audience,
+                claims,
+                identity,
+                keys,
+                labels,
+                forget_after,
+                team,
+            } = *args;
             let [authorities, keys] = [authorities, keys].map(|file| file.as_deref().map(read_token).transpose());
             let certificate =
                 authorities?.zip(pattern).map(|(authorities, pattern)| CertificateRule { authorities, pattern });
             let (claims, keys) = (claims.into_iter().collect(), keys?.map(Arc::from));
             let jwt = issuer.zip(audience.zip(identity));
             let jwt = jwt.map(|(issuer, (audience, identity))| JwtRule { issuer, audience, claims, identity, keys });
-            let body = NewEnrollmentRule { certificate, jwt, labels: labels.into_iter().collect(), team: team.team };
+            let body = NewEnrollmentRule {
+                certificate,
+                jwt,
+                labels: labels.into_iter().collect(),
+                forget_after_seconds: forget_after,
+                team: team.team,
+            };
             context.show(&client.call(PUT_ENROLLMENT_RULE.at([&name]).body(&body)).await?, RULE)
         }
         RulesCommand::Delete { name } => context.delete(DELETE_ENROLLMENT_RULE.at([&name]).request, &name).await,

@@ -155,13 +155,14 @@ fn node_lines(status: &Status) -> Vec<(&'static str, String)> {
 /// Formats the number of agents in total and by state.
 fn agents_text(cluster: &Cluster) -> String {
     let total = counted(cluster.agents as u64, "agent", "agents");
-    let AgentCounts { healthy, unhealthy, unknown, stale, disconnected, .. } = cluster.agents_by_state;
+    let AgentCounts { healthy, unhealthy, unknown, stale, disconnected, left, .. } = cluster.agents_by_state;
     let states = [
         (healthy, "healthy"),
         (unhealthy, "unhealthy"),
         (unknown, "without health"),
         (stale, "stale"),
-        (disconnected, "disconnected"),
+        (disconnected.saturating_sub(left), "disconnected"),
+        (left, "left"),
     ];
     let states = states.iter().filter(|(count, _)| *count > 0).map(|(count, label)| format!("{count} {label}"));
     let states: Vec<String> = states.collect();

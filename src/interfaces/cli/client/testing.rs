@@ -28,6 +28,7 @@ pub(super) fn agent(uid: u128, name: &str) -> Agent {
         agent_type: "".into(),
         agent_version: "".into(),
         state: AgentState::Stale.into(),
+        left: false,
         transport: None,
         owner_node: None,
         fence: None,

@@ -14,8 +14,8 @@ use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::records::{Principal, ReleaseReason};
 use ampora_ids::InstanceUid;
 use ampora_opamp::{
-    AgentConnection, AgentHandler, AuthFailure, Certified, ClientInfo, CloseReason, CredentialRequest, Denial,
-    ExportKind, Exporter, MalformedExport, MessageReply, Push, RetryAfter,
+    AgentConnection, AgentHandler, AuthFailure, BadExport, Certified, ClientInfo, CloseReason, CredentialRequest,
+    Denial, ExportKind, Exporter, MessageReply, Push, RetryAfter,
 };
 use ampora_proto::frame::{self, Incoming, Malformed, MalformedReason};
 use ampora_proto::session::{ConnectionKey, full_state_request};
@@ -154,12 +154,10 @@ impl AgentHandler for AgentEndpoint {
     }
 
     fn exporter(&self, client: IpAddr, headers: &HeaderMap) -> Option<Exporter> {
-        let (fleet, presented) = (&self.server.node.consensus.view().fleet, authentication::bearer_token(headers)?);
-        let uid = credential::verify(fleet, presented, self.server.node.settings.needs_token)?;
-        Some(Exporter { uid, quota_key: fleet.quota_key(Some(uid), None, Some(client)) })
+        authentication::exporter(&self.server.node, client, headers)
     }
 
-    fn export(&self, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), MalformedExport> {
+    fn export(&self, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), BadExport> {
         flow::take(&self.server.flow, sender, kind, credential::erase(body))
     }
 

@@ -67,8 +67,9 @@ pub(super) async fn drive(flow: &Arc<Flow>, stop: &CancellationToken) {
 async fn exchange(flow: &Arc<Flow>, fleet: Fleet, was_in_use: bool) -> bool {
     let (fleet_time, own) = (flow.node.consensus.fleet_time(), Some(flow.node.id));
     flow.logs.retain(|uid| fleet.log_stream(uid, fleet_time).is_some() && intake::owner(&fleet, uid) == own);
-    // Agents go on reporting while a rollout switches telemetry off.
-    let has_telemetry = fleet.groups(None).any(|it| it.telemetry || it.settled.as_ref().is_some_and(|it| it.telemetry));
+    // Agents go on reporting while a rollout switches telemetry off, and some report without being asked.
+    let has_telemetry = !flow.board().standings.is_empty()
+        || fleet.groups(None).any(|it| it.telemetry || it.settled.as_ref().is_some_and(|it| it.telemetry));
     let summing = {
         let (flow, fleet) = (Arc::clone(flow), fleet.clone());
         heavy(move || {

@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use ampora_base::net::limits::{ActiveTeams, QuotaKey, SharePermit, SharedLimit, SharedWork};
 use ampora_base::observability::exports::{ExportOutcome, count_exports};
+use ampora_fleet::records::Principal;
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Reading, Sample, decode_logs, decode_metrics};
+use ampora_flow::{Reading, Sample, decode_instance_id, decode_logs, decode_metrics};
 use ampora_ids::{InstanceUid, NodeId};
-use ampora_opamp::{ExportKind, Exporter, MalformedExport};
+use ampora_opamp::{BadExport, ExportKind, ExportOrigin, Exporter};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -78,9 +79,9 @@ impl Intake {
     }
 
     /// Queues a sample. Returns `false` if it does not fit into the share of its sender.
-    fn push(&self, sender: &Exporter, sample: Sample) -> bool {
-        let permit = self.queued_bytes.take_many(sender.quota_key.clone(), charged_bytes(&sample));
-        permit.is_some_and(|permit| self.queue.try_send((sender.uid, (sample, permit))).is_ok())
+    fn push(&self, uid: InstanceUid, quota_key: &QuotaKey, sample: Sample) -> bool {
+        let permit = self.queued_bytes.take_many(quota_key.clone(), charged_bytes(&sample));
+        permit.is_some_and(|permit| self.queue.try_send((uid, (sample, permit))).is_ok())
     }
 
     /// Takes room for an export on its way to another node, or counts the export as dropped.
@@ -107,32 +108,49 @@ fn charged_bytes(sample: &Sample) -> usize {
     sample.readings.iter().map(bytes).sum::<usize>().max(SAMPLE_BYTES_MIN)
 }
 
-/// Takes an export. It counts for the agent whose credential it came with, whichever agent its content names.
-pub(crate) fn take(flow: &Arc<Flow>, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), MalformedExport> {
+/// Takes an export. With an offered credential, it counts for that agent, whichever agent its content names.
+pub(crate) fn take(flow: &Arc<Flow>, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), BadExport> {
     if !flow.intake.work.admits(&sender.quota_key, body.len().max(SAMPLE_BYTES_MIN), flow.node.clock.boot_time()) {
         count_exports(ExportOutcome::Overload, 1);
         return Ok(());
     }
-    let uid = sender.uid;
+    let uid = match &sender.origin {
+        ExportOrigin::Asked(uid) => *uid,
+        ExportOrigin::Unasked { .. } if kind == ExportKind::Logs => return Err(BadExport::OtherAgent),
+        ExportOrigin::Unasked { principal, .. } => named_agent(&flow.node, principal.as_ref(), &body)?,
+    };
     match kind {
-        ExportKind::Metrics => match decode_metrics(body).map_err(|_| MalformedExport)? {
+        ExportKind::Metrics => match decode_metrics(body).map_err(|_| BadExport::Malformed)? {
             None => count_exports(ExportOutcome::Unwanted, 1),
             Some(mut sample) => {
                 if let Some(scrub) = Scrub::of(&flow.sessions, uid) {
                     scrub.sample(&mut sample);
                 }
-                if !flow.intake.push(sender, sample) {
+                if !flow.intake.push(uid, &sender.quota_key, sample) {
                     count_exports(ExportOutcome::Overload, 1);
                 }
             }
         },
-        ExportKind::Logs => take_lines(flow, sender, decode_logs(body).map_err(|_| MalformedExport)?),
+        ExportKind::Logs => {
+            take_lines(flow, uid, &sender.quota_key, decode_logs(body).map_err(|_| BadExport::Malformed)?)
+        }
     }
     Ok(())
 }
 
-fn take_lines(flow: &Arc<Flow>, sender: &Exporter, mut lines: Vec<ampora_flow::LogLine>) {
-    let (uid, view) = (sender.uid, flow.node.consensus.view());
+/// Returns the agent that an unasked export names, if it connects as `principal`. An agent that could be asked is refused,
+/// so that the holder of a shared token cannot forge the evidence of the data gate.
+fn named_agent(node: &LocalNode, principal: Option<&Principal>, body: &Bytes) -> Result<InstanceUid, BadExport> {
+    let fleet = &node.consensus.view().fleet;
+    let named = decode_instance_id(body.clone()).map_err(|_| BadExport::Malformed)?;
+    let agent = named.and_then(|id| fleet.agent_record(InstanceUid::try_parse_ascii(&id).ok()?));
+    let agent =
+        agent.filter(|it| !it.reports_own_metrics() && principal.is_none_or(|by| fleet.opens(it.uid, &by.proof())));
+    agent.map(|agent| agent.uid).ok_or(BadExport::OtherAgent)
+}
+
+fn take_lines(flow: &Arc<Flow>, uid: InstanceUid, quota_key: &QuotaKey, mut lines: Vec<ampora_flow::LogLine>) {
+    let view = flow.node.consensus.view();
     if view.fleet.log_stream(uid, flow.node.consensus.fleet_time()).is_none() {
         return count_exports(ExportOutcome::Unwanted, 1);
     }
@@ -148,7 +166,7 @@ fn take_lines(flow: &Arc<Flow>, sender: &Exporter, mut lines: Vec<ampora_flow::L
         None => count_exports(ExportOutcome::NoOwner, 1),
         Some(node) if node == flow.node.id => flow.logs.append(uid, lines, flow.node.clock.wall_time()),
         Some(node) => {
-            let permit = flow.intake.room_to(node, ExportKind::Logs, &sender.quota_key, LINES_BYTES);
+            let permit = flow.intake.room_to(node, ExportKind::Logs, quota_key, LINES_BYTES);
             forward(flow, node, Message::Lines(uid, lines), Vec::from_iter(permit));
         }
     }
@@ -223,14 +241,13 @@ mod tests {
     #[test]
     fn a_team_with_many_tokens_and_agents_leaves_room_in_the_queue_and_on_the_way_to_a_node() {
         let intake = Intake::new(&ActiveTeams::default());
-        let sender = |team: &str, number: u128| Exporter {
-            uid: InstanceUid::from_u128(number),
-            quota_key: QuotaKey::account((number % 100).to_string()).in_team(Some(team.into())),
-        };
-        let queued = (0..20_000).filter(|number| intake.push(&sender("hostile", *number), Sample::default())).count();
-        assert!(queued > QUEUE_MAX * 8 / 10 && intake.push(&sender("quiet", 0), Sample::default()), "{queued}");
+        let sender =
+            |team: &str, number: u128| QuotaKey::account((number % 100).to_string()).in_team(Some(team.into()));
+        let push = |team, number| intake.push(InstanceUid::from_u128(number), &sender(team, number), Sample::default());
+        let queued = (0..20_000).filter(|number| push("hostile", *number)).count();
+        assert!(queued > QUEUE_MAX * 8 / 10 && push("quiet", 0), "{queued}");
         for kind in [ExportKind::Metrics, ExportKind::Logs] {
-            let room = |team, number| intake.room_to(NodeId(2), kind, &sender(team, number).quota_key, LINES_BYTES);
+            let room = |team, number| intake.room_to(NodeId(2), kind, &sender(team, number), LINES_BYTES);
             let held = Vec::from_iter((0..100).filter_map(|number| room("hostile", number)));
             assert!(held.len() < 32 && room("quiet", 0).is_some());
         }

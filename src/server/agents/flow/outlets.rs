@@ -10,7 +10,9 @@ use ampora_collector::destinations::{self, Outlets};
 use ampora_fleet::records::{AgentRecord, Release, ReleaseRef, Rollout};
 use ampora_fleet::state::Fleet;
 use ampora_flow::Difference;
-use ampora_ids::{ConfigHash, InstanceUid, ReleaseId};
+use ampora_history::reported;
+use ampora_ids::{BodyHash, ConfigHash, InstanceUid, ReleaseId};
+use ampora_proto::config::{File, Files};
 use lru::LruCache;
 use parking_lot::Mutex;
 
@@ -19,6 +21,9 @@ use crate::offers::cache::read_files;
 
 /// The maximum number of cached combinations. A group without parts has one or two at a time.
 const COMBINATIONS_MAX: NonZeroUsize = NonZeroUsize::new(2048).expect("the number is not zero");
+
+/// The largest effective configuration that is read. The exports of all other agents wait meanwhile.
+const REPORTED_BYTES_MAX: usize = 128 * 1024;
 
 /// The outlets by [combination](AgentRecord::combination_of).
 #[derive(Debug)]
@@ -57,6 +62,19 @@ pub(super) async fn load_requested(flow: &Flow, fleet: &Fleet) {
 /// Returns the outlets of an agent. They are empty if it has no release, or the files are gone or cannot be read.
 pub(super) async fn load(flow: &Flow, fleet: &Fleet, agent: &AgentRecord) -> Arc<Outlets> {
     load_release(flow, release_of(fleet, agent), agent).await
+}
+
+/// Returns the outlets in the effective configuration of an agent that sends its metrics unasked. `None` if this node
+/// cannot read that yet. They are empty if it is too large.
+pub(super) async fn load_reported(flow: &Flow, effective: BodyHash) -> Option<Arc<Outlets>> {
+    let reports = Arc::clone(&flow.reports);
+    let reading = heavy(move || {
+        let body = Some(reports.bodies.get(effective).ok()??).filter(|body| body.len() <= REPORTED_BYTES_MAX);
+        let files = body.and_then(|body| reported::files(body).ok()).unwrap_or_default().into_iter();
+        let files = files.map(|(name, file)| File { name, content_type: String::new(), body: file.body });
+        Some(Arc::new(destinations::outlets(&Files::new(files.collect()).unwrap_or_default())))
+    });
+    reading.await.ok()?
 }
 
 /// Compares the files of a rollout's release with those that some agents ran before, each given with its release.

@@ -17,6 +17,7 @@ use super::logs::Logs;
 use super::outlets::OutletCache;
 use super::tracks::Tracks;
 use crate::node::LocalNode;
+use crate::reports::Reports;
 use crate::sessions::Sessions;
 
 /// The telemetry of agents on this node. None of it enters the replicated log.
@@ -25,6 +26,7 @@ pub struct Flow {
     /// This node.
     pub node: Arc<LocalNode>,
     pub(super) sessions: Arc<Sessions>,
+    pub(super) reports: Arc<Reports>,
     /// The client for other nodes, once it is available.
     pub peers: OnceLock<Peers>,
     pub(super) intake: Intake,
@@ -43,10 +45,11 @@ pub struct Flow {
 }
 
 impl Flow {
-    pub(crate) fn new(sessions: &Arc<Sessions>) -> Self {
+    pub(crate) fn new(sessions: &Arc<Sessions>, reports: &Arc<Reports>) -> Self {
         Self {
             node: sessions.node.clone(),
             sessions: sessions.clone(),
+            reports: reports.clone(),
             peers: OnceLock::new(),
             intake: Intake::new(&sessions.teams),
             tracks: Tracks::default(),

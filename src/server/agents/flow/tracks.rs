@@ -11,9 +11,10 @@ use ampora_collector::own_metrics::Obstacle;
 use ampora_fleet::records::{AgentRecord, Offer, SessionRecord};
 use ampora_fleet::state::Fleet;
 use ampora_flow::{Counts, Evidence, Kind, PerSignal, Sample, Signal, State, TAIL_SAMPLER, Track};
-use ampora_ids::InstanceUid;
+use ampora_ids::{BodyHash, InstanceUid};
 use ampora_index::flow::{AgentFigures, Digest, Figures, HourSums, NO_GROUP, Sightings, SourceRate, Standing};
 use ampora_time::{FleetTime, WallTime};
+use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
 
 use super::names::{ChosenNames, WantedNames};
@@ -46,7 +47,7 @@ impl Default for Tracks {
     }
 }
 
-/// An agent that is asked for its metrics.
+/// An agent that is asked for its metrics, or that cannot be asked and sends them by itself.
 #[derive(Debug)]
 struct Watched {
     track: Track,
@@ -62,6 +63,8 @@ struct Watched {
     /// The agent's group at its last export.
     group: Option<Arc<str>>,
     process: Option<Process>,
+    /// For an agent that cannot be asked, the outlets in the effective configuration with this hash.
+    reported: Option<Box<(BodyHash, Arc<Outlets>)>>,
 }
 
 /// A collector's process, with the offer that the agent had at the first export of the process.
@@ -96,6 +99,7 @@ impl Tracks {
                 losing_since: None,
                 group: None,
                 process: None,
+                reported: None,
             })
         };
         update(self.shard(uid).lock().entry(uid).or_insert_with(new))
@@ -179,7 +183,8 @@ impl Watched {
         agent: &AgentRecord,
         now: WallTime,
     ) -> Option<(Standing, StuckQueue)> {
-        let topology = &self.process.as_ref().filter(|_| fleet.has_level_2())?.outlets.topology;
+        let topology =
+            &self.process.as_ref().filter(|_| fleet.has_level_2() && agent.sent_telemetry())?.outlets.topology;
         let stuck: Vec<_> = self.track.stuck_exporters(now).filter(|id| topology.has_memory_queue(id)).collect();
         (!stuck.is_empty()).then(|| queues::judge(flow, fleet, agent, topology, &stuck))
     }
@@ -246,12 +251,12 @@ pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Sample)>) {
         };
         let group = fleet.group_of(record);
         // The first export can overtake the log entry that records the offer.
-        if !record.sent_telemetry() && !group.is_some_and(|group| group.telemetry) {
+        if record.reports_own_metrics() && !record.sent_telemetry() && !group.is_some_and(|group| group.telemetry) {
             count_exports(ExportOutcome::Unwanted, 1);
             continue;
         }
         let group = group.map_or_else(|| NO_GROUP.into(), |group| Arc::clone(&group.name));
-        let outlets = outlets::load(flow, &fleet, record).await;
+        let outlets = outlets_of(flow, &fleet, record).await;
         let offer = fleet.given_offer(record);
         let is_answered = offer.is_some_and(|offer| record.config.reported() == Some(offer.hash));
         let process = Process { start: sample.start, offer, is_answered, outlets };
@@ -265,6 +270,23 @@ pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Sample)>) {
         Signal::ALL.into_iter().for_each(|signal| sums[signal] += counts[signal]);
     }
     items.iter().for_each(|(group, counts)| count_items(group, counts));
+}
+
+/// Returns the outlets of the files that an agent was given, or else of those that it reports.
+async fn outlets_of(flow: &Flow, fleet: &Fleet, agent: &AgentRecord) -> Arc<Outlets> {
+    if agent.reports_own_metrics() {
+        return outlets::load(flow, fleet, agent).await;
+    }
+    let Some(effective) = agent.effective else { return Arc::default() };
+    let known = flow.tracks.read(agent.uid, |watched| watched.reported.clone()).flatten();
+    if let Some(known) = known.filter(|known| known.0 == effective) {
+        return known.1;
+    }
+    let Some(outlets) = outlets::load_reported(flow, effective).await else { return Arc::default() };
+    if let Some(watched) = flow.tracks.shard(agent.uid).lock().get_mut(&agent.uid) {
+        watched.reported = Some(Box::new((effective, Arc::clone(&outlets))));
+    }
+    outlets
 }
 
 fn count_items(group: &Arc<str>, counts: &PerSignal<Counts>) {
@@ -291,14 +313,16 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> (Digest,
     let (mut digest, mut sightings, mut queues) = (Digest::default(), Sightings::default(), BTreeMap::new());
     for shard in &tracks.0 {
         shard.lock().retain(|uid, watched| {
-            let Some(record) = owned(&flow.node, fleet, *uid).filter(|record| record.sent_telemetry()) else {
+            let is_watched = |record: &&Arc<AgentRecord>| record.sent_telemetry() || !record.reports_own_metrics();
+            let Some(record) = owned(&flow.node, fleet, *uid).filter(is_watched) else {
                 let has_left = intake::owner(fleet, *uid).is_some_and(|owner| owner != flow.node.id);
                 // The fleet may not have recorded the offer yet, or the agent may be reconnecting.
                 let active_at = watched.asked_at().max(watched.heard_at.unwrap_or_default());
                 queues.extend(flow.sessions.stuck_queues.read().get(uid).map(|queue| (*uid, *queue)));
                 return !has_left && now.abs_diff(active_at) < OFFER_LAG_MS;
             };
-            let outlets = || flow.outlets.get_or_request(&outlets::release_of(fleet, record)?.reference, record);
+            let release = || outlets::release_of(fleet, record).filter(|_| record.reports_own_metrics());
+            let outlets = || flow.outlets.get_or_request(&release()?.reference, record);
             let standing = watched.standing(now, outlets);
             let (stuck, queue) =
                 (standing == Standing::Losing).then(|| watched.stuck_queue(flow, fleet, record, now)).flatten().unzip();
@@ -366,9 +390,10 @@ fn sum_with_shared_names(
 /// Returns the figures of one agent.
 pub(super) async fn agent_figures(flow: &Flow, uid: InstanceUid) -> Option<AgentFigures> {
     let (fleet, now) = (flow.node.consensus.view().fleet.clone(), flow.node.clock.wall_time());
-    let outlets = outlets::load(flow, &fleet, fleet.agent_record(uid)?).await;
+    let asked = Some(fleet.agent_record(uid)?).filter(|agent| agent.reports_own_metrics());
+    let outlets = OptionFuture::from(asked.map(|agent| outlets::load(flow, &fleet, agent))).await;
     flow.tracks.read(uid, |watched| AgentFigures {
-        standing: watched.standing(now, || Some(outlets)),
+        standing: watched.standing(now, || outlets),
         report: watched.track.report(now),
         losing_since: watched.losing_since,
         hour: watched.track.series(now),

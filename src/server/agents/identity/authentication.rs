@@ -9,10 +9,12 @@ use ampora_credentials::AgentSecret;
 use ampora_fleet::outcome::EnrollmentRefusal;
 use ampora_fleet::records::{AgentIdentity, EnrollmentToken, Principal, Proof};
 use ampora_fleet::state::Fleet;
-use ampora_opamp::{AuthFailure, Certified};
+use ampora_opamp::{AuthFailure, Certified, ExportOrigin, Exporter};
 use http::{HeaderMap, header};
 
 use super::Identities;
+use crate::node::LocalNode;
+use crate::offers::credential;
 
 /// The maximum length of a bearer token. An enrollment token has 47 characters, and the secret of an agent 68.
 const TOKEN_BYTES_MAX: usize = 256;
@@ -35,6 +37,21 @@ pub(crate) fn authenticate(
         let recorded = identities.attempts.record_failure(client, identities.node.clock.boot_time());
         recorded.map_or_else(|too_many| AuthFailure::TooMany(too_many.retry_after_seconds), |()| failure)
     })
+}
+
+/// Returns the sender of an export; `None` if it has no valid credential. Failures do not count toward the limit of
+/// attempts, because the collector of a forgotten agent would lock out its own supervisor.
+pub(crate) fn exporter(node: &LocalNode, client: IpAddr, headers: &HeaderMap) -> Option<Exporter> {
+    let (fleet, needs_token) = (&node.consensus.view().fleet, node.settings.needs_token);
+    if let Some(offered) = bearer_token(headers).filter(|text| text.starts_with(credential::PREFIX)) {
+        let uid = credential::verify(fleet, offered, needs_token)?;
+        let quota_key = fleet.quota_key(Some(uid), None, Some(client));
+        return Some(Exporter { origin: ExportOrigin::Asked(uid), quota_key });
+    }
+    let principal = needs_token.then(|| principal_of(fleet, headers, None)).transpose().ok()?;
+    let agent = principal.as_ref().and_then(Principal::identity).map(|identity| identity.agent);
+    let quota_key = fleet.quota_key(agent, principal.as_ref(), Some(client));
+    Some(Exporter { origin: ExportOrigin::Unasked { principal, client }, quota_key })
 }
 
 /// Returns the principal of a request.

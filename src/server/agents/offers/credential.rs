@@ -13,7 +13,7 @@ use memchr::memmem;
 use sha2::{Digest, Sha256};
 
 /// The beginning of every credential.
-const PREFIX: &str = "ampora_own_";
+pub(crate) const PREFIX: &str = "ampora_own_";
 
 /// The number of hexadecimal digits after the prefix: those of a uid and of a code.
 const DIGITS: usize = 2 * (16 + 32);

@@ -64,6 +64,7 @@ pub(crate) async fn agents_by_stage(fleet: &Fleet, record: &Rollout) -> Vec<Vec<
 }
 
 fn stage_preview(fleet: &Fleet, stage: &Stage, mut added_agents: Vec<UncoveredAgent>) -> StagePreview {
+    added_agents.retain(|agent| fleet.agent(agent.uid).is_some_and(|record| !record.has_left()));
     added_agents.sort_unstable_by_key(|agent| (!agent.is_connected, agent.uid));
     let connected_count = added_agents.partition_point(|agent| agent.is_connected);
     let examples = added_agents.iter().take(EXAMPLES_MAX).filter_map(|agent| fleet.agent(agent.uid));

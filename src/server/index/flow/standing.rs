@@ -88,6 +88,11 @@ impl Standings {
         self.stuck.iter().copied().filter(|uid| self.get(*uid) == Some(Standing::Held)).collect()
     }
 
+    /// Returns `true` if no owner watches any agent.
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
     /// Returns `true` if one is a clone of the other, or both are empty.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.all, &other.all) || self.all.is_empty() && other.all.is_empty()
@@ -110,7 +115,9 @@ impl Standings {
 
     /// Returns the standing of an agent that should run the release `desired`.
     pub(crate) fn of(&self, record: &AgentRecord, desired: Option<&ReleaseRef>, state: AgentState) -> Standing {
-        if !record.sent_telemetry() && !desired.is_some_and(|release| release.telemetry) {
+        if let Some(unasked) = self.get(record.uid).filter(|_| !record.reports_own_metrics()) {
+            unasked
+        } else if !record.sent_telemetry() && !desired.is_some_and(|release| release.telemetry) {
             Standing::Off
         } else if !record.reports_own_metrics() {
             Standing::Silent(SilenceCause::NoCapability)

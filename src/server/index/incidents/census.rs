@@ -31,6 +31,8 @@ pub(super) struct Census<'a> {
     pub(super) missing: BTreeMap<Place, Vec<(u64, &'a IndexedAgent)>>,
     /// The agents that are not disconnected, and are unhealthy or lack their revision for a lasting reason.
     pub(super) ailing: Vec<&'a IndexedAgent>,
+    /// The groups with agents that may send their metrics unasked, and whether one of those has done so.
+    pub(super) unasked: BTreeMap<&'a str, bool>,
     /// The agents that lose data.
     pub(super) losing: BTreeMap<&'a str, Vec<&'a IndexedAgent>>,
 }
@@ -54,6 +56,10 @@ impl<'a> Census<'a> {
                 }
             } else if agent.flow.state() == FlowState::Losing {
                 census.losing.entry(group).or_default().push(agent);
+            }
+            let has_sent = agent.flow.state() != FlowState::Off;
+            if !agent.record.reports_own_metrics() && (has_sent || !agent.record.accepts_config()) {
+                *census.unasked.entry(group).or_default() |= has_sent;
             }
             let is_ailing = agent.condition == Condition::Unhealthy
                 || matches!(agent.config_state(), ConfigState::Failed | ConfigState::Blocked)

@@ -87,8 +87,11 @@ impl Watches {
             let span_ms = u64::from(group.silence_seconds()) * 1000;
             let presence = |is_present| if is_present { PRESENT } else { Activity::Idle };
             watch.observe(AGENTS, if was_listening { presence(has_agents) } else { Activity::Unknown }, now, span_ms);
-            if !group.telemetry {
-                watch.sources.retain(|name, _| &**name == AGENTS);
+            let unasked = census.unasked.get(&*group.name);
+            if !group.telemetry && unasked != Some(&true) {
+                // Agents that send unasked look the same until their next export. What was learned of their pauses stays.
+                watch.sources.retain(|name, _| &**name == AGENTS || unasked.is_some() && &**name != FIGURES);
+                watch.observe_data(None, now, span_ms);
                 continue;
             }
             let figures = rates.filter(|_| has_agents).map_or(Activity::Unknown, |rates| presence(rates.is_some()));

@@ -185,7 +185,7 @@ impl IndexedAgent {
 
     /// Returns the agent's redacted configuration error, or else its health error.
     pub fn error(&self) -> Option<&Arc<str>> {
-        let unhealthy = self.redacted.health.iter().filter(|health| !health.healthy);
+        let unhealthy = self.redacted.shown_health().into_iter().filter(|health| !health.healthy);
         let mut errors = self.config_error().into_iter().chain(unhealthy.map(|health| &health.last_error));
         errors.find(|error| !error.is_empty())
     }

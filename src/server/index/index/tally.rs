@@ -42,7 +42,9 @@ impl Tally {
             if let Some(group) = &agent.assignment.group {
                 adjust_count(&mut self.by_group, Arc::clone(group), delta);
             }
-            adjust_count(&mut self.by_standing, (agent.assignment.group.clone(), agent.flow), delta);
+            if agent.condition != Condition::Left {
+                adjust_count(&mut self.by_standing, (agent.assignment.group.clone(), agent.flow), delta);
+            }
             if agent.is_awaiting_reconnect() {
                 adjust(&mut self.awaiting_reconnect);
             }

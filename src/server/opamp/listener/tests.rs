@@ -15,8 +15,8 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::exchange::{
-    AgentConnection, AuthFailure, CloseReason, CredentialRequest, Denial, ExportKind, MalformedExport, MessageReply,
-    Push, RetryAfter,
+    AgentConnection, AuthFailure, BadExport, CloseReason, CredentialRequest, Denial, ExportKind, MessageReply, Push,
+    RetryAfter,
 };
 use crate::reply::PROTOBUF;
 
@@ -81,7 +81,7 @@ impl AgentHandler for HoldingHandler {
         unreachable!()
     }
 
-    fn export(&self, _: &Exporter, _: ExportKind, _: Bytes) -> Result<(), MalformedExport> {
+    fn export(&self, _: &Exporter, _: ExportKind, _: Bytes) -> Result<(), BadExport> {
         unreachable!()
     }
 }

@@ -62,6 +62,18 @@ impl Fleet {
         Some(enrollment)
     }
 
+    /// Removes what a forgotten agent would get again by enrolling: its credential from a rule, or its place under a
+    /// token without limits. Otherwise every pod that has ever run would keep a row.
+    pub(super) fn drop_renewable_access(&mut self, cx: &mut Context<'_>, agent: InstanceUid) {
+        let token = self.enrollments.get(&agent).and_then(|enrollment| self.enrollment_tokens.get(&enrollment.token));
+        if token.is_some_and(|token| token.uses.is_none() && token.expires_at.is_none()) {
+            self.take_enrollment(cx, agent);
+        } else if self.credentials.get(&agent).is_some_and(|it| it.source.token().is_none() && it.revoked_at.is_none())
+        {
+            self.take_credential(cx, agent);
+        }
+    }
+
     /// Takes a use of a token that no enrollment stands for.
     fn charge_token(&mut self, cx: &mut Context<'_>, id: &Arc<str>) {
         if let Some(token) = self.enrollment_tokens.get_mut(cx, id) {

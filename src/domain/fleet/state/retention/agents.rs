@@ -8,11 +8,25 @@ use super::super::limits::AGENTS_STEP;
 use super::has_elapsed;
 use crate::effect::Effect;
 use crate::outcome::{Rejection, Removal};
-use crate::records::{AgentRecord, ReleaseReason, Released};
+use crate::records::{AgentRecord, ReleaseReason, Released, forget_after_seconds};
 
 impl Fleet {
-    /// Removes those of `agents` that have been disconnected for at least `after_ms`. For an agent that satisfies
-    /// [`is_bare`], `bare_after_ms` applies instead.
+    /// Returns how long a disconnected agent is kept: as long as its token or rule says, or else `bare_after_ms` if it
+    /// has neither labels nor a configuration, or else `after_ms`. If that is 0, the agent makes room for a new one.
+    pub fn retention_ms(&self, agent: &AgentRecord, after_ms: u64, bare_after_ms: u64) -> u64 {
+        let own_ms = self.own_retention_ms(agent).filter(|_| after_ms > 0);
+        let Some(own_ms) = own_ms else { return if is_bare(agent) { bare_after_ms } else { after_ms } };
+        // The gates of an open rollout count the agents that have gone since its start.
+        let open = self.group_of(agent).and_then(|group| self.open_rollout(&group.name));
+        let is_evidence = open.zip(agent.released()).is_some_and(|(open, gone)| open.started_at <= gone.wall_time);
+        if is_evidence { own_ms.max(after_ms) } else { own_ms }
+    }
+
+    fn own_retention_ms(&self, agent: &AgentRecord) -> Option<u64> {
+        forget_after_seconds(&agent.server_labels).filter(|_| self.has_level_2()).map(|seconds| seconds * 1000)
+    }
+
+    /// Removes those of `agents` that have been disconnected for their [retention](Self::retention_ms).
     pub(super) fn forget_agents(
         &mut self,
         cx: &mut Context<'_>,
@@ -39,12 +53,15 @@ impl Fleet {
                 self.mark_disconnected(cx, &agent);
                 continue;
             };
-            let retention_ms = if is_bare(&agent) { bare_after_ms } else { after_ms };
-            if !has_elapsed(released.at, retention_ms, cx.fleet_time) {
+            if !has_elapsed(released.at, self.retention_ms(&agent, after_ms, bare_after_ms), cx.fleet_time) {
                 continue;
             }
             if !self.forget(cx, *uid) {
                 return Ok(Removal { count, more: true });
+            }
+            // An agent that was only lost may still run, and would be locked out. Room for a new agent is made at any age.
+            if agent.has_left() && after_ms > 0 && self.own_retention_ms(&agent).is_some() && cx.rows_left() > 0 {
+                self.drop_renewable_access(cx, *uid);
             }
             count += 1;
         }
@@ -69,7 +86,7 @@ impl Fleet {
 
 /// Returns `true` if the agent has no server labels and never had a configuration. Removing such an agent loses nothing
 /// that an operator has set up.
-pub fn is_bare(agent: &AgentRecord) -> bool {
+fn is_bare(agent: &AgentRecord) -> bool {
     agent.server_labels.is_empty() && never_configured(agent)
 }
 

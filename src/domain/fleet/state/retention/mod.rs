@@ -8,7 +8,6 @@ mod versions;
 
 use std::sync::Arc;
 
-pub use agents::is_bare;
 pub(super) use agents::never_configured;
 use ampora_time::FleetTime;
 pub use dispatches::is_past_retention;

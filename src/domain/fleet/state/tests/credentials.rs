@@ -15,8 +15,8 @@ use crate::proposal::{
     IssueCredential, PutAuthority, PutEnrollmentRule, PutKeyring, PutTeam, ResetCredential, RevokeAgents,
 };
 use crate::records::{
-    AgentIdentity, Attestation, CredentialSource, EnrollmentRule, EnrollmentToken, Principal, Proof, RuleGrant, Sealed,
-    TEAM_LABEL,
+    AgentIdentity, Attestation, CredentialSource, EnrollmentRule, EnrollmentToken, FORGET_AFTER_LABEL, Principal,
+    Proof, ReleaseReason, RuleGrant, Sealed, TEAM_LABEL,
 };
 use crate::state::EnrollmentCheck;
 
@@ -323,4 +323,65 @@ fn a_team_with_many_tokens_displaces_only_its_own_unused_credentials_and_enrollm
     assert_eq!(displaced(&log.fleet), [1, 11].map(|n| Some(uid(n))), "older nodes have to agree");
     log.accept(Proposal::from(crate::proposal::SetFeatureLevel { level: 2 }).by_operator("".into()));
     assert_eq!(displaced(&log.fleet), [5, 15].map(|n| Some(uid(n))));
+}
+
+/// Creates a fleet with the tokens `a` and `limited` and the rule `r`, which all forget their agents after a minute.
+fn with_short_lived_agents() -> Log {
+    let labels = labels(&[(FORGET_AFTER_LABEL, "60")]);
+    let mut log = Log::with_enrollment_token(EnrollmentToken { labels: labels.clone(), ..token("a", None, None) });
+    log.accept(Proposal::from(crate::proposal::SetFeatureLevel { level: 2 }).by_operator("".into()));
+    log.add_enrollment_token(EnrollmentToken { labels: labels.clone(), ..token("limited", Some(9), None) });
+    let attestation = Attestation::Certificate { authorities: Vec::new(), pattern: "{host}".into() };
+    log.accept(PutEnrollmentRule {
+        rule: EnrollmentRule { name: "r".into(), attestation, labels, created: 0, revision: 0 },
+    });
+    log
+}
+
+impl Log {
+    fn come_and_go(&mut self, agent: u64, principal: Option<Principal>, reason: ReleaseReason) {
+        principal.into_iter().for_each(|principal| assert_eq!(self.connect_as(agent, principal), OpOutcome::Done));
+        let fence = self.add_agent(agent, "prod");
+        self.apply_batch(vec![SessionOp::Release { uid: uid(agent), fence, reason, last_sequence: None }]);
+    }
+
+    /// Lets time pass under a general retention of a day, and returns the agents that remain.
+    fn agents_after(&mut self, ms: u64) -> Vec<u64> {
+        self.fleet_time += ms;
+        let (agents, day_ms) = ((1..10).map(uid).collect(), 86_400_000);
+        self.accept(Retention::ForgetAgents { agents, after_ms: day_ms, bare_after_ms: day_ms });
+        (1..10).filter(|n| self.fleet.agent_record(uid(*n)).is_some()).collect()
+    }
+}
+
+#[test]
+fn a_token_or_rule_forgets_its_agents_early_and_locks_none_of_them_out() {
+    let mut log = with_short_lived_agents();
+    log.accept(exchange(3, 7, "a"));
+    let [of_rule, lost, revoked] = [4, 5, 6].map(|agent| certified(&log.fleet, agent));
+    for (agent, principal) in (1..).zip(["a".into(), "limited".into(), holder(3, 7), of_rule]) {
+        log.come_and_go(agent, Some(principal), ReleaseReason::Goodbye);
+    }
+    log.come_and_go(5, Some(lost), ReleaseReason::Lost);
+    log.come_and_go(6, Some(revoked), ReleaseReason::Goodbye);
+    log.accept(RevokeAgents { agents: vec![uid(6)] });
+    log.come_and_go(7, None, ReleaseReason::Goodbye);
+    assert_eq!(log.agents_after(59_000).len(), 7);
+    assert_eq!(log.agents_after(1_000), [7]);
+    let keeping_a_row = Vec::from_iter((1..10).filter(|n| log.fleet.account_of(uid(*n)).is_some()));
+    assert_eq!(keeping_a_row, [2, 3, 5, 6]);
+}
+
+#[test]
+fn an_open_rollout_keeps_the_agents_that_its_gates_count() {
+    let mut log = with_short_lived_agents();
+    log.come_and_go(1, Some("a".into()), ReleaseReason::Goodbye);
+    log.fleet_time += 1;
+    log.add_agent(3, "prod");
+    let version = log.add_version("edge", 1);
+    log.put_group("prod", 0, "env=prod", Assign::version("edge", Some(version)));
+    log.come_and_go(2, Some("a".into()), ReleaseReason::Goodbye);
+    assert_eq!(log.agents_after(600_000), [2, 3]);
+    log.accept(delete_group("prod"));
+    assert_eq!(log.agents_after(0), [3]);
 }

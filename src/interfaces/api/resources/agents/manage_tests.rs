@@ -217,3 +217,25 @@ async fn changes_to_agents_are_audited() {
     assert_eq!(actions, [("agent.forget", "operator"), ("agent.label", "operator")]);
     assert!(records.iter().all(|record| record["target"] == uid.to_string()));
 }
+
+#[tokio::test]
+async fn an_agent_that_has_left_is_neither_unhealthy_nor_lost_nor_part_of_a_preview() {
+    let app = TestApp::new();
+    let [_, left, lost] = [1, 2, 3].map(|number| app.add_agent(number, &[("env", "prod")]));
+    for (uid, reason) in [(left, ReleaseReason::Goodbye), (lost, ReleaseReason::Lost)] {
+        app.report_health(uid, "Supervisor is shutdown");
+        app.release(uid, reason);
+    }
+    let agent = app.get(&format!("/agents/{left}")).await.ok(200);
+    assert_eq!(json!([agent["state"], agent["left"], agent["health"]]), json!(["disconnected", true, null]));
+    for (filter, expected) in [("state=left", &[2][..]), ("state=disconnected", &[2, 3]), ("error", &[3])] {
+        assert_eq!(app.filter_agents(filter).await, expected, "{filter}");
+    }
+    let totals = &app.get("/summary").await.ok(200)["agents"];
+    assert_eq!(json!([totals["total"], totals["disconnected"], totals["left"]]), json!([3, 2, 1]));
+    app.upload_version("edge", "a: 1\n").await;
+    let preview = app.get("/groups/prod/preview?selector=env=prod&configuration=edge").await.ok(200);
+    assert_eq!(json!([preview["matched"], preview["disconnected"], preview["effect"]["offline"]]), json!([2, 1, 1]));
+    let group = app.set_group("prod", json!({"selector": "env=prod"})).await;
+    assert_eq!(json!([group["matched"], group["disconnected"]]), json!([2, 1]));
+}

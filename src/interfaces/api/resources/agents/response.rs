@@ -95,7 +95,7 @@ impl<'a> AgentPresenter<'a> {
         let description = &shown.description;
         let config = self.config(record, state);
         let config_error = (config.why == ConfigCondition::Failed.into()).then(|| config.error.to_string());
-        let unhealthy = record.health.as_ref().filter(|health| !health.healthy);
+        let unhealthy = record.shown_health().filter(|health| !health.healthy);
         let health_error = unhealthy.map(|health| ampora_redact::text(&health.last_error).into_owned());
         let error = config_error.into_iter().chain(health_error).find(|error| !error.is_empty());
         Agent {
@@ -104,6 +104,7 @@ impl<'a> AgentPresenter<'a> {
             agent_type: description.agent_type.clone(),
             agent_version: description.agent_version.clone(),
             state: state.into(),
+            left: record.has_left(),
             transport: transport.map(|transport| transport_name(transport).into()),
             owner_node: valid_session.map(|session| session.node.0),
             fence: valid_session.map(|session| session.fence.0),
@@ -116,7 +117,7 @@ impl<'a> AgentPresenter<'a> {
             capabilities: capability_names(record.capabilities),
             custom_capabilities: shown.custom_capability_names().cloned().collect(),
             custom_capabilities_truncated: record.has_more_custom_capabilities(),
-            health: record.health.as_ref().map(|health| AgentHealth {
+            health: record.shown_health().map(|health| AgentHealth {
                 healthy: health.healthy,
                 status: ampora_redact::shared(&health.status),
                 last_error: ampora_redact::shared(&health.last_error),

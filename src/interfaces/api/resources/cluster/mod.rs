@@ -156,7 +156,8 @@ fn count_agents(index: &AgentIndex) -> AgentCounts {
         unhealthy: index.count(Condition::Unhealthy),
         unknown: index.count(Condition::Unknown),
         stale: index.count(Condition::Stale),
-        disconnected: index.count(Condition::Disconnected),
+        disconnected: index.count(Condition::Disconnected) + index.count(Condition::Left),
+        left: index.count(Condition::Left),
         config_failed: index.count_config(ConfigCondition::Failed),
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_api_types::flow::{FleetFlow, FlowQuery};
+use ampora_api_types::flow::{FleetFlow, FlowQuery, FlowState};
 use ampora_flow::Series;
 use ampora_ids::NodeId;
 use ampora_index::flow::{Answer, Archive, Board, Figures, HourSums, Question, Subject, Tiers};
@@ -111,9 +111,9 @@ fn of_board(
 async fn of_owners(mut overview: Overview, api: &Api, filter: AgentFilter) -> Result<FleetFlow, Problem> {
     let scan = api.scan(move |index| {
         let (mut census, mut owners) = (Census::default(), BTreeMap::<NodeId, Vec<_>>::new());
-        for agent in index.agents(None).filter(|agent| filter.matches(agent)) {
+        for agent in index.agents(None).filter(|agent| filter.matches(agent) && !agent.record.has_left()) {
             census.add(agent.assignment.group.as_ref(), agent.flow, 1);
-            if let Some(owner) = agent.owner.filter(|_| agent.record.sent_telemetry()) {
+            if let Some(owner) = agent.owner.filter(|_| agent.flow.state() != FlowState::Off) {
                 owners.entry(owner).or_default().push(agent.uid);
             }
         }

@@ -107,11 +107,13 @@ pub(super) fn markers(
 pub(super) fn silence_text(cause: SilenceCause) -> &'static str {
     match cause {
         SilenceCause::Offline => "The agent is not connected.",
-        SilenceCause::NoCapability => "The agent cannot send its own metrics. Run the collector under the supervisor.",
+        SilenceCause::NoCapability => {
+            "Ampora cannot ask the agent for its metrics. Add the lines that `ampora agents onboard --kind extension` prints."
+        }
         SilenceCause::Starting => "The first rates take up to two minutes after a collector starts or joins a node.",
         SilenceCause::OwnReaders => {
             "The configuration has its own `service.telemetry.metrics.readers`, which replace the offered one. `ampora \
-             check collector` prints the lines that keep both."
+             configs check` prints the lines that keep both."
         }
         SilenceCause::MetricsOff => {
             "The configuration switches the collector's metrics off. Remove `level: none`, or the empty `metrics` key, \

@@ -1,6 +1,5 @@
 extensions:
   opamp:
-    instance_uid: ${file:/etc/otelcol-contrib/instance-uid}
     server:
       ws:
         endpoint: {{endpoint}}
@@ -10,3 +9,17 @@ extensions:
       non_identifying_attributes: {{labels}}
 service:
   extensions: [opamp]
+  telemetry:
+    # Leave this line out in a pod, which is a new agent anyway.
+    resource: {service.instance.id: "${file:/etc/otelcol-contrib/instance-uid}"}
+    metrics:
+      readers:
+        # The collector has this reader by default. Keep your own instead, if you have any.
+        - pull: {exporter: {prometheus: {host: localhost, port: 8888, without_type_suffix: true, without_units: true, without_scope_info: true}}}
+        # This one gives Ampora the flow.
+        - periodic:
+            exporter:
+              otlp:
+                protocol: http/protobuf
+                endpoint: {{origin}}/v1/metrics
+                headers: [{name: Authorization, value: "Bearer {{token}}"}]

@@ -68,6 +68,7 @@ async fn show(
         let text = lines
             .collect::<String>()
             .replace("{{endpoint}}", &endpoint)
+            .replace("{{origin}}", &origin)
             .replace("{{http_endpoint}}", &endpoint.replacen("ws", "http", 1))
             .replace("{{insecure}}", &(!is_tls).to_string())
             .replace("{{team_option}}", &team_option);

@@ -16,7 +16,7 @@ kubectl get --raw /openid/v1/jwks | ampora admin enrollment rules put \"k8s-$clu
   --issuer \"$issuer\" --audience ampora --identity kubernetes.io.node.name \\
   --claim sub=system:serviceaccount:collectors:collector{{team_option}}{{label_options}}";
 
-/// Without `instance_uid`, the extension is a new agent after each restart, and an expired token admits no new agents.
+/// Without a lasting `service.instance.id`, the extension is a new agent after each restart, and an expired token admits no new agents.
 /// The UID is not part of the text, because one text serves many hosts. The extension refuses a line break after it.
 const CREATE_UID_COMMANDS: &str = "\
 file=/etc/otelcol-contrib/instance-uid
@@ -54,7 +54,7 @@ pub(super) fn about(kind: AgentKind) -> &'static str {
              The host needs ampora, and both programs from github.com/open-telemetry/opentelemetry-collector-releases."
         }
         AgentKind::Extension => {
-            "A collector with the OpAMP extension reports its state. Ampora cannot configure or restart it."
+            "A collector with the OpAMP extension reports its state and its flow. Ampora cannot configure or restart it."
         }
         AgentKind::Kubernetes => {
             "Each pod enrolls with the token of its service account, and each Kubernetes node keeps one identity. \

@@ -49,7 +49,8 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
             unhealthy: index.count(Condition::Unhealthy),
             unknown: index.count(Condition::Unknown),
             stale: index.count(Condition::Stale),
-            disconnected: index.count(Condition::Disconnected),
+            disconnected: index.count(Condition::Disconnected) + index.count(Condition::Left),
+            left: index.count(Condition::Left),
         },
         config: ConfigCondition::ALL
             .iter()

@@ -54,7 +54,7 @@ fn text(Details { agent, flow_text }: &Details, options: &RenderOptions) -> Stri
 fn state_text(agent: &Agent, options: &RenderOptions) -> String {
     let transport = agent.transport.as_ref().map(|transport| format!(" by {}", cell(transport))).unwrap_or_default();
     let node = agent.owner_node.map(|node| format!(" to node {node}")).unwrap_or_default();
-    format!("{}{transport}{node}, last seen {}", cell(&agent.state), list::last_seen_text(agent, options))
+    format!("{}{transport}{node}, last seen {}", list::state_text(agent), list::last_seen_text(agent, options))
 }
 
 fn health_lines(health: Option<&AgentHealth>, options: &RenderOptions) -> CardLines {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ampora_api_types::OrOther;
-use ampora_api_types::agents::{Agent, AgentConfig, ConfigCondition, ConfigState, FullAgentList};
+use ampora_api_types::agents::{Agent, AgentConfig, Condition, ConfigCondition, ConfigState, FullAgentList};
 use ampora_api_types::flow::FlowState;
 use serde::Deserialize;
 use uuid::Uuid;
@@ -13,7 +13,7 @@ use crate::client::output::Renderers;
 use crate::client::table::Table;
 use crate::client::text::RenderOptions;
 
-/// A list of agents, to which the command may add their flow states, or why it is empty.
+/// A list of agents, to which the command may add their flow states, why it is empty, and whether it omits agents.
 #[derive(Debug, Deserialize)]
 pub(super) struct Listing {
     #[serde(flatten)]
@@ -21,6 +21,8 @@ pub(super) struct Listing {
     #[serde(default)]
     pub(super) flow: BTreeMap<Uuid, FlowState>,
     pub(super) hint: Option<String>,
+    #[serde(default)]
+    pub(super) omits_left: bool,
 }
 
 /// The view of a list of agents.
@@ -29,7 +31,7 @@ pub(super) const VIEW: Renderers<Listing> = Renderers {
     names: |listing| listing.agents.items.iter().map(|agent| cell(agent.instance_uid)).collect(),
 };
 
-fn table_text(Listing { agents, flow, hint }: &Listing, options: &RenderOptions) -> String {
+fn table_text(Listing { agents, flow, hint, omits_left }: &Listing, options: &RenderOptions) -> String {
     let hint = hint.as_ref().map(|hint| format!("\nhint: {}", cell(hint))).unwrap_or_default();
     Table::new(&agents.items, options)
         .regions(agents.incomplete.as_deref(), |agent| agent.region.as_ref())
@@ -37,7 +39,7 @@ fn table_text(Listing { agents, flow, hint }: &Listing, options: &RenderOptions)
         .column("NAME", |agent| &agent.name)
         .column("TYPE", |agent| &agent.agent_type)
         .column("VERSION", |agent| &agent.agent_version)
-        .column("STATE", |agent| &agent.state)
+        .column("STATE", state_text)
         .column("HEALTH", |agent| optional(agent.health.as_ref().map(|health| health_text(health.healthy))))
         .column("CONFIG", |agent| config_state_text(&agent.config))
         .column("FLOW", |agent| optional(flow.get(&agent.instance_uid).map(spaced)))
@@ -49,6 +51,12 @@ fn table_text(Listing { agents, flow, hint }: &Listing, options: &RenderOptions)
         .wide("NODE", |agent| optional(agent.owner_node))
         .wide("FIRST SEEN", |agent| age(&agent.first_seen, options.now))
         .render(&format!("no agents{hint}"))
+        + if *omits_left { "agents that have left are not listed; `--filter state=left` lists them\n" } else { "" }
+}
+
+/// Formats whether an agent is connected.
+pub(super) fn state_text(agent: &Agent) -> String {
+    if agent.left { cell(Condition::Left) } else { cell(&agent.state) }
 }
 
 /// Formats the health that an agent or a component reports.
@@ -137,7 +145,7 @@ pub(super) mod tests {
 
     fn listing(items: Vec<Agent>) -> Listing {
         let flow = [(Uuid::from_u128(1), FlowState::NoTelemetry)].into();
-        Listing { agents: FullAgentList { items, incomplete: None }, flow, hint: None }
+        Listing { agents: FullAgentList { items, incomplete: None }, flow, hint: None, omits_left: false }
     }
 
     #[test]

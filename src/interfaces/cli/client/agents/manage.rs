@@ -1,17 +1,26 @@
 //! `ampora agents label` and `ampora agents forget`.
 
-use ampora_api_types::agents::{Agent, FORGET_AGENT, LabelsQuery, PUT_LABELS, SHOW_AGENT, ServerLabels};
+use ampora_api_types::agents::{
+    Agent, AgentListQuery, AgentRowList, AgentState, FORGET_AGENT, LIST_AGENTS, LabelsQuery, PUT_LABELS, SHOW_AGENT,
+    ServerLabels,
+};
 use ampora_api_types::changes::ChangeQuery;
+use ampora_api_types::problem::Code;
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::client::cells::{cell, name_or_uid, optional};
 use crate::client::change::EffectArgs;
 use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
 use crate::client::naming::{AgentName, parse_agent_name};
 use crate::client::output::{Renderers, warn_of_no_effect};
-use crate::client::text::escape;
-use crate::client::{ClientError, CommandContext};
+use crate::client::text::{counted, escape};
+use crate::client::{ClientError, CommandContext, bulk};
 use crate::{CliError, args::Format, print};
+
+/// The number of agents that are forgotten at a time.
+const CONCURRENT_CALLS: usize = 8;
 
 /// Arguments of `agents label`.
 #[derive(Debug, Args)]
@@ -30,8 +39,14 @@ pub struct LabelArgs {
 #[derive(Debug, Args)]
 pub struct ForgetArgs {
     /// Agent name, uid or uid prefix
-    #[arg(value_name = "AGENT", value_parser = parse_agent_name)]
-    agent: AgentName,
+    #[arg(value_name = "AGENT", value_parser = parse_agent_name, required_unless_present = "filter")]
+    agent: Option<AgentName>,
+    /// All disconnected agents that match a filter, such as `state=left`
+    #[arg(long, conflicts_with = "agent", value_parser = NonEmptyStringValueParser::new())]
+    filter: Option<String>,
+    /// Do not ask for confirmation
+    #[arg(short, long, conflicts_with = "agent")]
+    yes: bool,
 }
 
 /// A change to one label.
@@ -117,16 +132,43 @@ fn label_result_text(agent: &Agent) -> String {
     format!("{name} has {labels}, group {}\n{effect}", optional(agent.group.as_ref()))
 }
 
-/// Forgets an agent.
+/// Forgets an agent, or the disconnected ones that match a filter.
 pub(super) async fn forget(context: &CommandContext, args: ForgetArgs) -> Result<(), CliError> {
-    let uid = args.agent.uid(context).await?;
-    context.client.call(FORGET_AGENT.at([&uid])).await?;
+    let (forgotten, text) = if let Some(agent) = &args.agent {
+        let uid = agent.uid(context).await?;
+        context.client.call(FORGET_AGENT.at([&uid])).await?;
+        (vec![uid.clone()], uid)
+    } else {
+        let uids = forget_matching(context, args).await?;
+        let text = counted(uids.len() as u64, "agent", "agents");
+        (uids, text)
+    };
     match context.output.format {
-        Format::Table | Format::Wide => print(&format!("{uid} forgotten\n")),
-        Format::Name => print(&format!("{uid}\n")),
+        Format::Table | Format::Wide => print(&format!("{text} forgotten\n")),
+        Format::Name => forgotten.iter().try_for_each(|uid| print(&format!("{uid}\n"))),
         // The response has no body.
         Format::Json | Format::Yaml | Format::Csv => Ok(()),
     }
+}
+
+/// Forgets the disconnected agents that match the filter, and returns their uids.
+async fn forget_matching(context: &CommandContext, args: ForgetArgs) -> Result<Vec<String>, ClientError> {
+    let (state, fields) = (Some(AgentState::Disconnected.to_string()), Some("row".to_owned()));
+    let call = LIST_AGENTS.call().query(&AgentListQuery { filter: args.filter, state, fields, ..Default::default() });
+    let rows = context.client.list::<AgentRowList, _>(call.returning(), None).await?.body.items;
+    if !args.yes {
+        bulk::confirm(context, rows.len() as u64, "would be forgotten", "--yes")?;
+    }
+    let forget = async |uid: String| match context.client.call(FORGET_AGENT.at([&uid])).await {
+        Ok(_) => Ok(Some(uid)),
+        // The agent has returned since, or is gone already.
+        Err(ClientError::Refused(it)) if it.problem.is(Code::AgentConnected) || it.problem.is(Code::AgentNotFound) => {
+            Ok(None)
+        }
+        Err(error) => Err(error),
+    };
+    let calls = stream::iter(rows).map(|row| forget(row.instance_uid.to_string())).buffered(CONCURRENT_CALLS);
+    Ok(calls.try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
 }
 
 #[cfg(test)]

@@ -113,7 +113,11 @@ Examples:
   ampora agents adopt web-1 edge
   ampora agents adopt web-1 edge --dry-run > fleet/configurations/edge.yaml")]
     Adopt(adopt::AdoptArgs),
-    /// Remove a disconnected agent from the list; if it comes back, it has its labels again
+    /// Remove disconnected agents from the list; one that comes back has its labels again
+    #[command(after_help = "\
+Examples:
+  ampora agents forget web-1
+  ampora agents forget --filter 'state=left, group=pods' --yes")]
     Forget(manage::ForgetArgs),
     /// Disconnect an agent, and refuse its uid from now on
     Revoke(credential::AgentArgs),
@@ -272,7 +276,12 @@ async fn list(context: &CommandContext, filter: FilterArgs, watch: WatchArgs) ->
     let query =
         AgentListQuery { filter: expression, sort, selector, q: text, state, group, ..AgentListQuery::default() };
     let fetch = async || {
-        let mut reply: Reply<Listing> = context.client.list(list_agents(&query).returning(), limit.limit).await?;
+        let narrowed = without_left_agents(context, &query).await;
+        let query = narrowed.as_ref().unwrap_or(&query);
+        let mut reply: Reply<Listing> = context.client.list(list_agents(query).returning(), limit.limit).await?;
+        if narrowed.is_some() {
+            (reply.body.omits_left, reply.json["omits_left"]) = (true, true.into());
+        }
         if reply.body.agents.items.is_empty() && context.client.region.is_none() {
             // Fail if the group does not exist, because an empty list would hide a typo in its name.
             if let Some(group) = &query.group {
@@ -296,6 +305,21 @@ async fn list(context: &CommandContext, filter: FilterArgs, watch: WatchArgs) ->
         Ok(reply)
     };
     watch::show_on_events(context, watch, events, list::VIEW, fetch).await
+}
+
+/// Narrows the query of a table that would show agents which have left, unless it asks for them or for a name.
+async fn without_left_agents(context: &CommandContext, query: &AgentListQuery) -> Option<AgentListQuery> {
+    let mut words = query.filter.iter().flat_map(|filter| filter.split(|c: char| !c.is_alphanumeric()));
+    if !context.output.is_human_readable() || query.q.is_some() || words.any(|word| ["left", "text"].contains(&word)) {
+        return None;
+    }
+    let with = |term: &str| {
+        let filter = query.filter.as_ref().map_or_else(|| term.to_owned(), |filter| format!("{term}, ({filter})"));
+        AgentListQuery { filter: Some(filter), ..query.clone() }
+    };
+    // A node of version 0.3.0 refuses the term.
+    let left = context.client.list(list_agents(&with("state=left")), Some(1)).await.ok()?;
+    (!left.body.items.is_empty()).then(|| with("state!=left"))
 }
 
 /// Returns a hint that explains an empty list.

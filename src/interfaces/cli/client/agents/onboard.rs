@@ -71,6 +71,7 @@ async fn create_token(
     labels: BTreeMap<String, String>,
 ) -> Result<String, CliError> {
     let body = NewEnrollmentToken {
+        forget_after_seconds: None,
         name: format!("onboard {kind}"),
         uses: None,
         exchange_only: onboarding.token_exchange_only,

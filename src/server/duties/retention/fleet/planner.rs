@@ -6,7 +6,7 @@ use std::time::Duration;
 use ampora_fleet::proposal::Retention;
 use ampora_fleet::records::{AgentRecord, SessionRecord};
 use ampora_fleet::state::limits::{AGENTS_STEP, DISPATCHES_MAX, DISPATCHES_STEP, KEY_KEPT_MS};
-use ampora_fleet::state::{Fleet, is_bare, is_past_retention};
+use ampora_fleet::state::{Fleet, is_past_retention};
 use ampora_ids::{DispatchId, Epoch, InstanceUid, NodeId};
 use ampora_time::FleetTime;
 
@@ -211,8 +211,7 @@ impl RetentionPlanner {
             }
             scanned += 1;
             self.phase = PassPhase::Agents(Some(record.uid));
-            let retention_ms = if is_bare(record) { bare_after_ms } else { after_ms };
-            if self.is_expired(fleet, record, retention_ms, now) {
+            if self.is_expired(fleet, record, [after_ms, bare_after_ms], now) {
                 agents.push(record.uid);
             }
         }
@@ -222,13 +221,19 @@ impl RetentionPlanner {
         propose_if(!agents.is_empty(), || Retention::ForgetAgents { agents, after_ms, bare_after_ms })
     }
 
-    /// Returns whether an agent has been disconnected for `retention_ms`, or has not reconnected in time after its node
+    /// Returns whether an agent has been disconnected for its retention, or has not reconnected in time after its node
     /// failed.
-    fn is_expired(&mut self, fleet: &Fleet, record: &AgentRecord, retention_ms: u64, now: FleetTime) -> bool {
+    fn is_expired(
+        &mut self,
+        fleet: &Fleet,
+        record: &AgentRecord,
+        [after_ms, bare_ms]: [u64; 2],
+        now: FleetTime,
+    ) -> bool {
         match (record.session, record.released()) {
             (Some(_), _) if fleet.session_valid(record) => false,
             (Some(session), _) => self.ms_since_epoch_ended(session, now) >= self.rules.reconnect_grace_ms(),
-            (None, Some(released)) => released.at + retention_ms <= now,
+            (None, Some(released)) => released.at + fleet.retention_ms(record, after_ms, bare_ms) <= now,
             (None, None) => true,
         }
     }

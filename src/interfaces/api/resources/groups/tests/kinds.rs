@@ -119,3 +119,18 @@ async fn the_collectors_of_a_bridge_are_taken_from_its_release_if_its_report_can
     assert_eq!(effect["deleted_collectors"], json!(["prod/kept"]));
     assert!(effect["notes"].to_string().contains("may delete some that are not listed"), "{effect}");
 }
+
+#[tokio::test]
+async fn a_preview_warns_of_a_secret_that_a_bridge_would_store_in_clear() {
+    let app = TestApp::new();
+    app.write(Method::PUT, "/secrets/key").json(&json!({"value": "a long value"})).send().await.ok(201);
+    app.upload_version("edge", &COLLECTOR.replace("{nop: }", "{nop: {key: '${ampora:secret.key}'}}")).await;
+    let warns = async || {
+        let preview = app.get("/groups/g/preview?selector=*&configuration=edge").await.ok(200);
+        preview["effect"]["notes"].to_string().contains("the secret key to a ConfigMap in clear")
+    };
+    app.add_agent(1, &[]);
+    assert!(!warns().await);
+    app.add_agent(2, &[("opentelemetry.io/opamp.bridge.mode", "standalone")]);
+    assert!(warns().await);
+}

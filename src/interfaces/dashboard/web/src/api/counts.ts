@@ -1,7 +1,10 @@
 import { keepPreviousData, queryOptions } from '@tanstack/react-query'
-import { is, membersFilter, printFilter, type Operator, type Term } from '~/filter/terms'
+import { is, membersFilter, type Operator, type Term } from '~/filter/terms'
 import { unwrap, api } from './client'
 import { BY_EVENTS } from './refresh'
+
+/** The term that leaves out the agents which have said goodbye. */
+export const NOT_LEFT = 'state!=left'
 
 /**
  * How many agents match, by state, configuration, flow and version. Each is counted without the filter's own term
@@ -19,11 +22,11 @@ export const agentCountsQuery = (filter = '') =>
   })
 
 /** The members of a group by state, by configuration state and by the version of their software. */
-export const memberCountsQuery = (group: string) =>
+export const memberCountsQuery = (filter: string) =>
   queryOptions({
-    queryKey: ['agents', 'counts', { group }],
+    queryKey: ['agents', 'counts', { members: filter }],
     queryFn: ({ signal }) => {
-      const query = { filter: printFilter([is('group', group)]), by: 'state,config,config_state,agent_version' }
+      const query = { filter, by: 'state,config,config_state,agent_version' }
       return unwrap(api.GET('/api/v1/agents/counts', { params: { query }, signal }))
     },
     ...BY_EVENTS,
@@ -44,7 +47,7 @@ export const matchingMembersQuery = (group: string, selector: string) =>
 export const disconnectedQuery = queryOptions({
   queryKey: ['agents', 'counts', 'disconnected'],
   queryFn: async ({ signal }) => {
-    const query = { filter: 'state=disconnected', by: 'group' }
+    const query = { filter: `state=disconnected, ${NOT_LEFT}`, by: 'group' }
     return (await unwrap(api.GET('/api/v1/agents/counts', { params: { query }, signal }))).by.group ?? {}
   },
   ...BY_EVENTS,

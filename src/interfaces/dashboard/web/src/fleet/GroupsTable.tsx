@@ -5,6 +5,7 @@ import { flowQuery } from '~/api/flow'
 import { IS_ALL, SCOPE } from '~/api/scope'
 import { summaryQuery } from '~/api/summary'
 import type { FleetFlow, Group, Incident, Rollout, Signal, Summary } from '~/api/types'
+import { present } from '~/domain/agent-state'
 import { rate } from '~/domain/figures'
 import { hasTraffic, isStale } from '~/domain/flow'
 import { capitalize, count, versionName } from '~/domain/format'
@@ -120,11 +121,11 @@ const Sum = ({ totals, flow, incidents, isOld }: Figures<FleetFlow> & { totals: 
   <tfoot>
     <tr>
       <td>All</td>
-      <Connected all={totals.total} away={totals.disconnected} />
+      <Connected all={present(totals)} away={totals.disconnected - (totals.left ?? 0)} />
       <td colSpan={2} className={classes.remark}>
         {flow?.edges.some(({ to_group }) => to_group) && 'Data that passes through several groups counts once.'}
       </td>
-      <Delivered flow={flow} incidents={incidents} isOff={flow?.agents.off === totals.total} isOld={isOld} />
+      <Delivered flow={flow} incidents={incidents} isOff={flow?.agents.off === present(totals)} isOld={isOld} />
     </tr>
   </tfoot>
 )

@@ -1,5 +1,6 @@
 import { useQuery } from '@tanstack/react-query'
 import { regionsQuery } from '~/api/regions'
+import { present } from '~/domain/agent-state'
 import { count } from '~/domain/format'
 import { Section } from '~/ui/Section'
 import table from '~/ui/Table.module.css'
@@ -43,7 +44,7 @@ export function Regions() {
               <td>{grant}</td>
               <td className={table.number}>
                 {summary && state === 'reachable'
-                  ? `${count(summary.agents.healthy ?? 0)} of ${count(summary.agents.total ?? 0)}`
+                  ? `${count(summary.agents.healthy ?? 0)} of ${count(present(summary.agents))}`
                   : '–'}
               </td>
             </tr>

@@ -1,7 +1,6 @@
 import { useDisclosure } from '@mantine/hooks'
 import { useInfiniteQuery, useQuery } from '@tanstack/react-query'
 import { changeRequestsQuery } from '~/api/change-requests'
-import { memberCountsQuery } from '~/api/counts'
 import { rolloutQuery, startRollout } from '~/api/rollouts'
 import { SCOPE } from '~/api/scope'
 import type { Group, Rollout } from '~/api/types'
@@ -14,6 +13,7 @@ import { isOpen, losingOf, progressText, rolloutView, sharesOf, stagePosition, s
 import type { Tone } from '~/domain/tones'
 import { IncidentAction } from '~/fleet/IncidentAction'
 import { useIncidents } from '~/fleet/incidents'
+import { useMemberCounts } from '~/fleet/present'
 import { RoleButton } from '~/session/RoleButton'
 import { Coded } from '~/ui/Coded'
 import { FleetBar } from '~/ui/FleetBar'
@@ -111,7 +111,7 @@ function RolloutNote({ rollout, hasArrived }: { rollout: Rollout; hasArrived: bo
 
 /** Offers the rollout that frees the agents that wait for one. */
 function HeldNote({ group }: { group: Group }) {
-  const held = useQuery(memberCountsQuery(group.name)).data?.by.config?.held
+  const held = useMemberCounts(group.name).data?.by.config?.held
   const [isOpened, { open, close }] = useDisclosure(false)
   const running = runningVersion(group)
   if (!held || !running) return null

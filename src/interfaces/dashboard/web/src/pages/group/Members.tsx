@@ -1,6 +1,4 @@
-import { useQuery } from '@tanstack/react-query'
 import { Link } from '@tanstack/react-router'
-import { memberCountsQuery } from '~/api/counts'
 import type { Group } from '~/api/types'
 import { CONFIG_STATES, STATES } from '~/domain/agent-state'
 import { agents, count } from '~/domain/format'
@@ -8,6 +6,7 @@ import { takenText } from '~/domain/group'
 import { commonVersions } from '~/domain/software'
 import { is, printFilter } from '~/filter/terms'
 import { Breakdown } from '~/fleet/Breakdown'
+import { useMemberCounts } from '~/fleet/present'
 import { Loaded } from '~/ui/Loaded'
 import classes from './GroupPage.module.css'
 
@@ -23,7 +22,7 @@ function softwareText(counts?: Record<string, number>) {
 /** The members by health and configuration, and the groups that take agents which the selector matches. */
 export function Members({ group }: { group: Group }) {
   const { name } = group
-  const counts = useQuery(memberCountsQuery(name))
+  const counts = useMemberCounts(name)
   const within = [is('group', name)]
   const taken = takenText(group)
   return (
