@@ -145,7 +145,7 @@ NIGHTLY_FUZZ_SECONDS ?= 300
 nightly: setup-nightly test-all-build simulator $(FUZZER) $(DENY) $(if $(COLLECTOR_FILES),collector-files)
 	.ci/advisories $(DENY) --if-reachable
 	$(MAKE) hotpath-node
-	tests/interop/build.sh collector-common collector-pipelines kafka
+	tests/interop/build.sh collector-common collector-pipelines collector-starters kafka
 	old="$${AMPORA_OLD_BUILD:-$$(.ci/last-release)}" && AMPORA_OLD_BUILD="$$old" AMPORA_KILLS=100 \
 		cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS) crash::kills::
 	$(NPM) run nightly

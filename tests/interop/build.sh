@@ -10,7 +10,7 @@ cd "$(dirname "$0")/../.."
 readonly GO_MINOR_MIN=25 NODE_MIN=20 PYTHON_MINOR_MIN=10 JAVA_MIN=17
 readonly MAVEN_DEPENDENCY=org.apache.maven.plugins:maven-dependency-plugin:2.8
 readonly PARTS=(supervisor collector supervisor-0.149 collector-0.149 opamp-go-0.23.0 opamp-go-0.25.0 opamp-node opamp-python opamp-java yaml-reader schemathesis)
-readonly NIGHTLY_PARTS=(collector-common collector-pipelines kafka)
+readonly NIGHTLY_PARTS=(collector-common collector-pipelines collector-starters kafka)
 here="$PWD/tests/interop"
 case "${CARGO_TARGET_DIR:-target}" in
 /*) cache="${CARGO_TARGET_DIR:-target}/interop" ;;
@@ -116,8 +116,8 @@ collector() {
 		grep -qF "$module $version" go.mod ||
 			die "builder.yaml wants $module $version and collector/go.mod has another: run build.sh --update"
 	done < <(sed -n 's/^ *- gomod: *//p' "$pinned/collector/builder.yaml")
-	# The tag leaves the service discoveries of clouds out of the Prometheus receiver.
-	GOFLAGS+=" -tags=remove_all_sd" compile "${place}otelcol" .
+	# The tags leave out the largest libraries of clouds, from the Prometheus receiver and from the detection of resources.
+	GOFLAGS+=" -tags=remove_all_sd,omit_detector_aws_ec2,omit_detector_aws_eks,omit_detector_gcp" compile "${place}otelcol" .
 	install -m 755 "$here/otelcol-quiet.sh" "$bin/${place}otelcol-quiet"
 	[ "$mode" = readonly ] || cp go.{mod,sum} "$pinned/collector"
 }
