@@ -13,6 +13,7 @@ pub mod parts;
 mod references;
 pub mod secrets;
 pub mod settings;
+pub mod starters;
 pub mod synopsis;
 pub mod template;
 pub mod topology;

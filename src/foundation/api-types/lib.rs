@@ -60,6 +60,7 @@ pub mod sentences;
 pub mod session;
 pub mod settings;
 pub mod snapshots;
+pub mod starters;
 pub mod summary;
 pub mod teams;
 pub mod timeline;

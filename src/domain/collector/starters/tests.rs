@@ -1,0 +1,147 @@
+//! Tests the files that starter parts give.
+
+use super::*;
+use crate::check::{self, Severity, SourceFile, Unchecked};
+use crate::tree::{self, YamlNode};
+
+/// Returns a choice in which the required fields have their examples, unless `values` has others.
+fn choice(sources: &str, destinations: &str, values: &[(&str, &str)]) -> StarterChoice {
+    let names = |text: &str| text.split_whitespace().map(str::to_owned).collect();
+    let mut choice = StarterChoice { sources: names(sources), destinations: names(destinations), ..Default::default() };
+    let required = fields(&choice).into_iter().flatten().filter(|(_, field)| field.required);
+    choice.values.extend(required.map(|(key, field)| (key, field.example.clone())));
+    choice.values.extend(values.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
+    choice
+}
+
+fn tree_of(choice: &StarterChoice) -> YamlNode {
+    tree::read(&combine(choice).unwrap().body, 0).unwrap()
+}
+
+fn refusal(choice: &StarterChoice) -> String {
+    combine(choice).unwrap_err().to_string()
+}
+
+fn everything() -> StarterChoice {
+    let names = |starters: Vec<Starter>| starters.into_iter().map(|it| it.name + " ").collect::<String>();
+    let keys = [("otlp.key", "a"), ("otlp-http.key", "b"), ("prometheus-remote-write.key", "c")];
+    choice(&names(all().sources), &names(all().destinations), &keys)
+}
+
+#[test]
+fn every_file_passes_the_check_without_a_warning_and_the_table_knows_its_components() {
+    let mut choices = vec![everything()];
+    for source in all().sources {
+        let fits = |it: &Starter| it.signals.iter().any(|signal| source.signals.contains(signal));
+        choices.extend(all().destinations.into_iter().filter(fits).map(|it| choice(&source.name, &it.name, &[])));
+    }
+    assert_eq!(choices.len(), 26);
+    for choice in choices {
+        let body = combine(&choice).unwrap().body;
+        let report = check::check(&[SourceFile { name: "", body: body.as_bytes() }]);
+        let has_log = body.contains("wal:");
+        let is_expected = |it: &check::Finding| it.severity == Severity::Info && has_log && it.path.contains("remote");
+        assert!(report.findings.iter().all(is_expected), "{:?}\n{body}", report.findings);
+        assert!(!report.unchecked.contains(&Unchecked::OtherComponents), "{body}");
+    }
+}
+
+#[test]
+fn every_comment_of_the_library_stays_above_its_line() {
+    let body = combine(&everything()).unwrap().body;
+    let entries = LIBRARY.sources.iter().chain(&LIBRARY.destinations);
+    let lines = entries.flat_map(|entry| &entry.yaml).chain([&LIBRARY.base]).flat_map(|text| text.lines());
+    for comment in lines.map(str::trim).filter(|line| line.starts_with('#')) {
+        assert!(body.contains(comment), "{comment}");
+    }
+    assert!(body.contains("dropping lines.\n    retry_on_failure:\n      enabled: true\n"), "{body}");
+    assert_eq!(body.matches("The first rule that fits").count(), 1);
+}
+
+#[test]
+fn each_signal_goes_to_the_destinations_that_take_it() {
+    let pipelines = |sources, destinations| {
+        let body = combine(&choice(sources, destinations, &[])).unwrap().body;
+        let found = check::check(&[SourceFile { name: "", body: body.as_bytes() }]).pipelines.into_iter();
+        found
+            .map(|it| [vec![it.name], it.receivers, it.processors, it.exporters].concat().join(" "))
+            .collect::<Vec<_>>()
+    };
+    let expected = [
+        "metrics/host-metrics host_metrics memory_limiter resource_detection k8s_attributes otlp_grpc \
+         prometheus_remote_write",
+        "logs/pod-logs file_log/pods memory_limiter k8s_attributes otlp_grpc",
+    ];
+    assert_eq!(
+        pipelines("kubernetes-attributes pod-logs host-metrics pod-logs", "prometheus-remote-write otlp"),
+        expected
+    );
+    assert_eq!(
+        pipelines("otlp", "prometheus-remote-write"),
+        ["metrics/otlp otlp memory_limiter prometheus_remote_write"]
+    );
+}
+
+#[test]
+fn parts_that_do_not_fit_together_are_refused() {
+    for (sources, destinations, expected) in [
+        ("pod-logs host-metrics", "prometheus-remote-write", "no chosen destination takes the logs of pod-logs"),
+        ("journald", "otlp prometheus-remote-write", "the destination prometheus-remote-write takes only"),
+        ("kubernetes-attributes", "otlp", "choose a source"),
+        ("otlp", "", "no chosen destination takes"),
+        ("otlp", "kafka", "there is no destination \"kafka\": use one of otlp, otlp-http"),
+    ] {
+        let refusal = refusal(&choice(sources, destinations, &[]));
+        assert!(refusal.starts_with(expected), "{refusal}");
+    }
+}
+
+#[test]
+fn a_path_arrives_as_given_whatever_it_contains() {
+    for path in [r"C:\logs\*.log", "a\"]\u{2028}b: 'c' # d", "{{component}}", "*x", "null", "- a: &b"] {
+        let root = tree_of(&choice("log-files", "otlp", &[("log-files.paths", &format!("{path}, /b"))]));
+        let items = root.at(&["receivers", "file_log", "include"]).unwrap().items();
+        assert_eq!(items.iter().map(|item| item.text().unwrap()).collect::<Vec<_>>(), [path, "/b"]);
+        assert!(items.iter().all(|item| !item.is_plain));
+    }
+}
+
+#[test]
+fn malformed_values_and_references_are_refused_without_being_repeated() {
+    let long = "a".repeat(5000);
+    for (key, value) in [
+        ("log-files.paths", "/a\nb: hunter"),
+        ("log-files.paths", "${ampora:secret.hunter}"),
+        ("log-files.paths", "/hunter,"),
+        ("log-files.paths", &long),
+        ("prometheus.targets", "a:1, hunter"),
+        ("otlp.endpoint", ""),
+        ("otlp.endpoint", "hunter"),
+        ("otlp.key", "Bearer hunter"),
+        ("otlp.header", "hunter::b"),
+        ("otlp.header", "hunter"),
+        ("otlp-http.endpoint", "https://ada:hunter@example.com"),
+        ("otlp-http.endpoint", "https://example.com/${env:hunter}"),
+        ("gateway.endpoint", "hunter:4317"),
+    ] {
+        let refusal = refusal(&choice("log-files prometheus", "otlp otlp-http", &[(key, value)]));
+        assert!(refusal.contains(key) && !refusal.contains("hunter"), "{value}: {refusal}");
+    }
+}
+
+#[test]
+fn tls_is_verified_and_binds_the_key_to_its_host_unless_the_endpoint_says_http() {
+    for (endpoint, insecure, hosts) in [
+        ("a.example:443", "false", vec!["a.example".into()]),
+        ("https://[::1]:443", "false", vec!["[::1]".into()]),
+        ("http://a.example:4317", "true", vec![]),
+    ] {
+        let values = [("otlp.endpoint", endpoint), ("otlp.key", "vendor"), ("otlp.header", "api-key")];
+        let choice = choice("otlp", "otlp", &values);
+        let root = tree_of(&choice);
+        let setting = |map, key| root.at(&["exporters", "otlp_grpc", map, key]).and_then(YamlNode::text);
+        assert_eq!(setting("tls", "insecure"), Some(insecure));
+        assert_eq!(setting("headers", "api-key"), Some("${ampora:secret.vendor}"));
+        assert_eq!(combine(&choice).unwrap().secrets, [("vendor".to_owned(), hosts)].into());
+    }
+}

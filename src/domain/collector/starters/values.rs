@@ -1,0 +1,98 @@
+//! Checks the values of a starter part, and writes them into its YAML.
+//!
+//! Each value is written in quotes and has no `$`, so it can be neither further YAML nor a reference.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+
+use ampora_api_types::starters::{Starter, StarterField, StarterFieldKind as Kind};
+use regex::{Captures, Regex};
+
+use super::{Entry, StarterError};
+use crate::address::host;
+use crate::yaml::scalar::quoted;
+
+/// Maximum size of a value.
+const VALUE_BYTES_MAX: usize = 4096;
+
+static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\{\{([a-z]+)\}\}").expect("the pattern is valid"));
+
+/// The pattern and the description of each kind of value. The pattern of a list is that of one item.
+static FORMS: LazyLock<[(Kind, Regex, &str); 6]> = LazyLock::new(|| {
+    let (host, port) = (r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])", ":[0-9]{1,5}");
+    [
+        (Kind::Address, format!("(https?://)?{host}{port}"), "a host and a port"),
+        (Kind::Header, "[A-Za-z0-9_-]{1,64}".to_owned(), "the name of a header"),
+        (Kind::Paths, r"[^$\p{Cc}]+".to_owned(), "paths without `$`"),
+        (Kind::Secret, "[a-z0-9][a-z0-9._-]{0,62}".to_owned(), "the name of a secret, of at most 63 characters"),
+        (Kind::Targets, format!("{host}{port}"), "hosts with their ports"),
+        (Kind::Url, format!("https?://{host}({port})?(/[!-~&&[^$]]*)?"), "a URL without a password or `$`"),
+    ]
+    .map(|(kind, pattern, text)| (kind, Regex::new(&format!("^(?:{pattern})$")).expect("the pattern is valid"), text))
+});
+
+/// Returns the fields of a part, each with its key in the values of a choice.
+pub(super) fn fields(starter: &Starter) -> impl Iterator<Item = (String, &StarterField)> {
+    starter.fields.iter().map(|field| (format!("{}.{}", starter.name, field.name), field))
+}
+
+/// The values of one part.
+pub(super) struct Values {
+    /// The YAML for each placeholder.
+    yaml: BTreeMap<&'static str, String>,
+    /// The name of the secret that holds the key, and the hosts that may get it.
+    pub(super) secret: Option<(String, Vec<Arc<str>>)>,
+}
+
+impl Values {
+    pub(super) fn of(entry: &'static Entry, given: &BTreeMap<String, String>) -> Result<Self, StarterError> {
+        let mut yaml = BTreeMap::from([("component", entry.component.clone())]);
+        let mut texts = BTreeMap::new();
+        for (key, field) in fields(&entry.starter) {
+            let text = given.get(&key).map_or("", |text| text.trim());
+            if field.required || !text.is_empty() {
+                yaml.insert(&field.name, to_yaml(key, field, text)?);
+                texts.insert(&*field.name, text);
+            }
+        }
+        let Some(endpoint) = texts.get("endpoint") else { return Ok(Self { yaml, secret: None }) };
+        let (is_insecure, host) = (endpoint.starts_with("http://"), host(endpoint));
+        let port = endpoint.rsplit(':').next().unwrap_or_default();
+        yaml.extend([("insecure", is_insecure.to_string()), ("host", quoted(host)), ("port", quoted(port))]);
+        let Some(&secret) = texts.get("key") else {
+            let needs_key = || StarterError::InvalidValue(format!("{}.header", entry.starter.name), "a key".to_owned());
+            return if texts.contains_key("header") { Err(needs_key()) } else { Ok(Self { yaml, secret: None }) };
+        };
+        let header = quoted(texts.get("header").unwrap_or(&"Authorization"));
+        yaml.insert("headers", format!("{{{header}: \"${{ampora:secret.{secret}}}\"}}"));
+        // A secret with hosts needs TLS. Its hosts have an IPv6 address in brackets.
+        let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+        let hosts = if is_insecure { Vec::new() } else { vec![host.into()] };
+        Ok(Self { yaml, secret: Some((secret.to_owned(), hosts)) })
+    }
+
+    /// Replaces the placeholders of a text, and leaves out each line with one that has no value.
+    pub(super) fn fill(&self, text: &str) -> String {
+        let value = |found: &Captures<'_>| self.yaml.get(&found[1]).cloned();
+        let lines = text.split_inclusive('\n');
+        let lines = lines.filter(|line| PLACEHOLDER.captures_iter(line).all(|found| value(&found).is_some()));
+        lines
+            .map(|line| PLACEHOLDER.replace_all(line, |found: &Captures<'_>| value(found).unwrap_or_default()))
+            .collect()
+    }
+}
+
+/// Checks a value, and returns it as a scalar or a list.
+fn to_yaml(key: String, field: &StarterField, text: &str) -> Result<String, StarterError> {
+    let is_list = matches!(field.kind, Kind::Paths | Kind::Targets);
+    let items: Vec<_> = text.split(|letter| is_list && letter == ',').map(str::trim).collect();
+    let (_, pattern, form) = FORMS.iter().find(|(kind, ..)| *kind == field.kind).expect("a test fills every field");
+    if text.len() > VALUE_BYTES_MAX {
+        return Err(StarterError::InvalidValue(key, format!("at most {VALUE_BYTES_MAX} bytes")));
+    } else if !items.iter().all(|item| pattern.is_match(item)) {
+        let example = if field.required { format!(", such as {}", field.example) } else { String::new() };
+        return Err(StarterError::InvalidValue(key, format!("{form}{example}")));
+    }
+    let items = items.into_iter().map(quoted).collect::<Vec<_>>().join(", ");
+    Ok(if is_list { format!("[{items}]") } else { items })
+}
