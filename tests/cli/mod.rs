@@ -23,6 +23,7 @@ mod resources;
 mod revisions;
 mod secrets;
 mod simulate;
+mod starters;
 
 use std::io::Write;
 use std::process::{Command, Stdio};

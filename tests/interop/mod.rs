@@ -37,6 +37,7 @@ mod schemathesis;
 mod secrets;
 mod secure;
 mod settings;
+mod starters;
 mod testbed;
 mod traces;
 mod tutorial;

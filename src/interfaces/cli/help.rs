@@ -81,7 +81,8 @@ fn arrange(mut command: Command, path: &[&str], shows_all: bool) -> Command {
         ["cluster", "backup" | "migrate", ..] => return hide(command, |id| id == "help-all"),
         _ if !is_client => return hide(command, |id| id == "help-all"),
         _ => {
-            let is_own = |id: &str| path == ["agents", "simulate"] && id == "ca_file";
+            let is_own =
+                |id: &str| matches!((path, id), (["agents", "simulate"], "ca_file") | (["configs", "new"], "set"));
             let is_rare = |id: &str| id == "help-all" || (CONNECTION_OPTIONS.contains(&id) && !is_own(id));
             (hide(command, is_rare), "connection options such as --url, --token and --data-dir")
         }

@@ -94,8 +94,10 @@ async fn each_route_requires_the_expected_role() {
             Role::Operator
         } else if is_admin_path || changes_cluster {
             Role::Admin
-        } else if route.endpoint.method == Method::GET || route.endpoint.path == "/api/v1/configurations/check" {
-            // The check is read-only; it uses POST because its input does not fit in a URL.
+        } else if route.endpoint.method == Method::GET
+            || ["/api/v1/configurations/check", "/api/v1/starters/combine"].contains(&route.endpoint.path)
+        {
+            // These two are read-only; they use POST because their input does not fit in a URL.
             Role::Viewer
         } else {
             Role::Operator

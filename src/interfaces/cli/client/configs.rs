@@ -1,6 +1,7 @@
 //! `ampora configs`: manages configurations and their immutable versions.
 
 mod diff;
+pub(super) mod new;
 mod rollout;
 pub(super) mod upload;
 
@@ -35,6 +36,9 @@ use crate::{CliError, print_bytes};
 /// The subcommands of `ampora configs`.
 #[derive(Debug, Subcommand)]
 pub enum ConfigsCommand {
+    /// Write a first configuration from sources and destinations; asks for what is missing
+    #[command(after_help = new::help())]
+    New(new::NewArgs),
     /// Store files as the newest version, even if an older version has the same content
     #[command(after_help = "\
 Examples:
@@ -167,6 +171,7 @@ const UNCHANGED: Renderers<CreatedVersion> =
 pub(super) async fn run(context: &CommandContext, command: ConfigsCommand) -> Result<(), CliError> {
     let client = &context.client;
     match command {
+        ConfigsCommand::New(args) => new::run(context, args).await,
         ConfigsCommand::Put(args) => put(context, args).await,
         ConfigsCommand::List(args) => {
             let renderers = if args.contains.is_some() { MATCHES } else { LIST };
@@ -266,7 +271,7 @@ fn list_text(list: &ConfigurationList, options: &RenderOptions) -> String {
         })
         .column("UPDATED", |item| age(item.updated_at.as_deref().unwrap_or_default(), options.now))
         .column("BY", |item| optional(item.updated_by.as_ref()))
-        .render("there are no configurations: create one with `ampora configs put NAME FILE`")
+        .render("there are no configurations: create one with `ampora configs new NAME`")
         + &failures_text(list.items.iter().flat_map(|item| &item.failures))
 }
 

@@ -116,7 +116,8 @@ const LIST: Renderers<GroupList> =
 
 const DETAILS: Renderers<Group> = Renderers { text: details_text, names: |group| vec![group.name.to_string()] };
 
-const CREATED: Renderers<Group> = Renderers { text: |group, _| put_text(group, "created"), names: DETAILS.names };
+pub(super) const CREATED: Renderers<Group> =
+    Renderers { text: |group, _| put_text(group, "created"), names: DETAILS.names };
 
 const CHANGED: Renderers<Group> = Renderers { text: |group, _| put_text(group, "changed"), names: DETAILS.names };
 

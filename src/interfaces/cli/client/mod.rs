@@ -170,6 +170,13 @@ pub(super) fn run(
         source_args_only(connection)?;
         return simulate::agents(args);
     }
+    if let ClientCommand::Configs(ResourceArgs { command: ConfigsCommand::New(args), .. }) = &command {
+        // The parser copies the command's own `--set` to this place.
+        connection.source.set.clear();
+        if args.dry_run {
+            return configs::new::dry_run(args, output);
+        }
+    }
     if let ClientCommand::Configs(ResourceArgs { command: ConfigsCommand::Check(args), .. }) = command {
         return check::run(args, connection, process);
     }

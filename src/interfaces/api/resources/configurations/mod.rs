@@ -8,6 +8,7 @@ mod rollout;
 mod routes;
 mod search;
 pub(crate) mod secret_variables;
+mod starters;
 #[cfg(test)]
 mod tests;
 mod upload;

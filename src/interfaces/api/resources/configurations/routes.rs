@@ -8,7 +8,7 @@ use ampora_api_types::configurations::{
 use ampora_api_types::settings::SHOW_COLLECTOR_SETTINGS;
 use serde_json::json;
 
-use super::{create, delete, diff, draft, list, rollout, show, version};
+use super::{create, delete, diff, draft, list, rollout, show, starters, version};
 use crate::http::problem::Code;
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{OPERATOR, Route, VIEWER};
@@ -19,7 +19,7 @@ const EXAMPLE: &str = "receivers:\n  otlp:\n    protocols:\n      grpc:\n";
 pub(in crate::resources) const RESOURCE: Resource = Resource {
     tag: "configurations",
     text: "Named containers of immutable versions.",
-    team_routes: &[routes, crate::resources::apply::routes],
+    team_routes: &[routes, starters::routes, crate::resources::apply::routes],
     routes: &[],
     parameters: &[
         PathParameter::NAME,

@@ -1,0 +1,271 @@
+//! `ampora configs new`: writes a first configuration from starter parts, with its secrets and its group.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, Read, Write};
+use std::path::{Path, PathBuf};
+
+use ampora_api_types::configurations::{CREATE_VERSION, SHOW_CONFIGURATION, UploadQuery};
+use ampora_api_types::endpoint::{Call, Request};
+use ampora_api_types::flow::Telemetry;
+use ampora_api_types::groups::{PUT_GROUP, PutGroup, SHOW_GROUP};
+use ampora_api_types::problem::Code;
+use ampora_api_types::secrets::{PUT_SECRET, PutSecret, SHOW_SECRET, SecretQuery};
+use ampora_api_types::starters::{Starter, StarterChoice, StarterFieldKind, StarterFile};
+use ampora_collector::starters::{self, StarterError};
+use ampora_fleet::selector::Selector;
+use serde_json::Value;
+
+use super::{CREATED, finding_text};
+use crate::client::args::{VersionName, parse_name};
+use crate::client::error::ClientError;
+use crate::client::output::Output;
+use crate::client::teams::TeamArgs;
+use crate::client::{CommandContext, groups, print_note, secrets};
+use crate::{CliError, print};
+
+/// The most that is read of an answer.
+const ANSWER_BYTES_MAX: u64 = 64 * 1024;
+
+/// Arguments of `configs new`.
+#[derive(Debug, clap::Args)]
+pub struct NewArgs {
+    /// Configuration
+    #[arg(value_parser = parse_name)]
+    name: String,
+    /// What to collect; may be repeated
+    #[arg(long = "source", value_name = "SOURCE", value_delimiter = ',')]
+    sources: Vec<String>,
+    /// Where to send it; may be repeated
+    #[arg(long = "destination", value_name = "DESTINATION", value_delimiter = ',')]
+    destinations: Vec<String>,
+    /// Value of a field; write otlp.endpoint if several parts have that field
+    #[arg(long, value_name = "FIELD=VALUE")]
+    set: Vec<String>,
+    /// Also create the group NAME, whose members run the configuration and report their flow
+    #[arg(long, value_name = "SELECTOR", value_parser = parse_selector)]
+    selector: Option<String>,
+    /// Only print the file; this needs no node
+    #[arg(long)]
+    pub(in crate::client) dry_run: bool,
+    #[command(flatten)]
+    team: TeamArgs,
+}
+
+fn parse_selector(text: &str) -> Result<String, String> {
+    Selector::parse(text).map(|_| text.to_owned()).map_err(|error| error.to_string())
+}
+
+/// Returns the end of the help: the starter parts with their fields, and examples.
+pub(super) fn help() -> String {
+    let all = starters::all();
+    format!(
+        "Sources and their fields:\n{}\nDestinations and their fields:\n{}
+key=@FILE, or key=@- for standard input, is stored as a secret. It is the whole value of the
+header Authorization, or of the one that `header` names.
+TLS is used unless an endpoint begins with http://.
+
+Examples:
+  ampora configs new pods --source pod-logs --destination otlp \\
+    --set endpoint=otlp.example.com:4317 --selector k8s.role=node
+  printenv API_KEY | ampora configs new hosts --source host-metrics --destination otlp-http \\
+    --set endpoint=https://otlp.example.com --set key=@- --set header=api-key",
+        menu(&all.sources),
+        menu(&all.destinations)
+    )
+}
+
+/// Lists parts with their fields. The optional ones are in brackets.
+fn menu(starters: &[Starter]) -> String {
+    let line = |Starter { name, fields, .. }: &Starter| {
+        let fields = fields.iter().map(|it| if it.required { it.name.clone() } else { format!("[{}]", it.name) });
+        format!("  {name:24} {}", fields.collect::<Vec<_>>().join(" ")).trim_end().to_owned() + "\n"
+    };
+    starters.iter().map(line).collect()
+}
+
+/// A file that has not been stored.
+struct Draft {
+    file: StarterFile,
+    /// The file that holds the value of each secret.
+    keys: BTreeMap<String, PathBuf>,
+}
+
+/// Asks a question. Returns `None` if there is no answer.
+type Ask<'a> = &'a mut dyn FnMut(&str) -> Option<String>;
+
+impl NewArgs {
+    /// Writes the file, and asks for whatever is needed and has not been given.
+    fn draft(&self, ask: Ask<'_>) -> Result<Draft, ClientError> {
+        let refused = |error: StarterError| ClientError::Usage(error.to_string());
+        let all = starters::all();
+        let mut choice = StarterChoice {
+            sources: names(&self.sources, "source", &all.sources, ask)?,
+            destinations: names(&self.destinations, "destination", &all.destinations, ask)?,
+            values: BTreeMap::new(),
+        };
+        let (fields, mut keys) = (starters::fields(&choice).map_err(refused)?, BTreeMap::new());
+        for setting in &self.set {
+            // No message repeats a value, because it may be a key.
+            let usage = |text: String| Err(ClientError::Usage(text));
+            let Some((name, value)) = setting.split_once('=') else { return usage("--set needs FIELD=VALUE".into()) };
+            let found: Vec<_> = fields.iter().filter(|(key, field)| key == name || field.name == name).collect();
+            let (key, field) = match found[..] {
+                [one] => one,
+                [] => return Err(refused(StarterError::UnknownField(name.to_owned()))),
+                [(first, _), ..] => return usage(format!("several parts have `{name}`: write --set {first}=…")),
+            };
+            let value = match value.strip_prefix('@') {
+                _ if field.kind != StarterFieldKind::Secret => value.to_owned(),
+                None => return usage(format!("others can read a command line: write --set {name}=@FILE, or @-")),
+                Some(path) => {
+                    let secret = format!("{}-{}", self.name, key.split('.').next().unwrap_or(key));
+                    keys.insert(secret.clone(), PathBuf::from(path));
+                    secret
+                }
+            };
+            choice.values.insert(key.clone(), value);
+        }
+        for (key, field) in fields.iter().filter(|(_, field)| field.required) {
+            if !choice.values.contains_key(key) {
+                let answer = ask(&format!("{}\n{key}, such as {}: ", field.about, field.example));
+                let missing = || ClientError::Usage(format!("add an option such as --set {key}={}", field.example));
+                choice.values.insert(key.clone(), answer.ok_or_else(missing)?);
+            }
+        }
+        Ok(Draft { file: starters::combine(&choice).map_err(refused)?, keys })
+    }
+}
+
+/// Returns the given names of sources or destinations, or else asks for some.
+fn names(given: &[String], role: &str, starters: &[Starter], ask: Ask<'_>) -> Result<Vec<String>, ClientError> {
+    if !given.is_empty() {
+        return Ok(given.to_vec());
+    }
+    let lines: String = starters.iter().map(|it| format!("  {:24} {}\n", it.name, it.about)).collect();
+    let answer = ask(&format!("{lines}Choose one {role} or several: "));
+    let answer = answer.ok_or_else(|| ClientError::Usage(format!("add --{role} with one of these:\n{lines}")))?;
+    Ok(answer.split([',', ' ']).filter(|name| !name.is_empty()).map(str::to_owned).collect())
+}
+
+/// Asks on the terminal, if there is one.
+fn ask(output: Output, question: &str) -> Option<String> {
+    let (mut out, mut answer) = (output.can_prompt.then(std::io::stderr)?, String::new());
+    write!(out, "\n{question}").and_then(|()| out.flush()).ok()?;
+    std::io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer).ok()?;
+    Some(answer.trim().to_owned()).filter(|answer| !answer.is_empty())
+}
+
+/// Prints the file.
+pub(in crate::client) fn dry_run(args: &NewArgs, output: Output) -> Result<(), CliError> {
+    print(&args.draft(&mut |question| ask(output, question))?.file.body)
+}
+
+pub(super) async fn run(context: &CommandContext, args: NewArgs) -> Result<(), CliError> {
+    let Draft { file, keys } = args.draft(&mut |question| ask(context.output, question))?;
+    let (name, team) = (&args.name, &args.team.team);
+    refuse_existing(context, "configuration", name, SHOW_CONFIGURATION.at([name]).request).await?;
+    if args.selector.is_some() {
+        refuse_existing(context, "group", name, SHOW_GROUP.at([name]).request).await?;
+    }
+    let mut new_secrets = Vec::new();
+    for (secret, path) in keys {
+        let show = SHOW_SECRET.at([&secret]).query(&SecretQuery { team: team.clone() });
+        refuse_existing(context, "secret", &secret, show.request).await?;
+        let (value, hosts) = (Some(read_key(&path)?), file.secrets.get(&secret).cloned());
+        new_secrets.push((secret, PutSecret { value, hosts, revoke_old: false, team: team.clone() }));
+    }
+    let mut made = Vec::new();
+    let result = create(context, &args, file.body, new_secrets, &mut made).await;
+    if result.is_err() && !made.is_empty() {
+        print_note(&format!("created so far: {}", made.join(", ")));
+    }
+    result
+}
+
+/// Reads a key, which becomes the value of a header.
+fn read_key(path: &Path) -> Result<String, CliError> {
+    let key = secrets::read_value(path)?;
+    if key.contains(char::is_control) { Err(CliError::Usage("a key has only one line")) } else { Ok(key) }
+}
+
+async fn refuse_existing(context: &CommandContext, what: &str, name: &str, show: Request) -> Result<(), CliError> {
+    let missing = [Code::ConfigurationNotFound, Code::GroupNotFound, Code::SecretNotFound];
+    match context.client.call(Call::<Value>::from(show).consistent()).await {
+        Ok(_) => Err(CliError::Failed(format!("the {what} {name} exists, so nothing was created: use another name"))),
+        Err(error) if missing.into_iter().any(|code| error.is_refused_with(code)) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Creates the secrets, the configuration and the group. Notes in `made` what exists if a later step fails.
+async fn create(
+    context: &CommandContext,
+    NewArgs { name, selector, team: TeamArgs { team }, .. }: &NewArgs,
+    yaml: String,
+    new_secrets: Vec<(String, PutSecret)>,
+    made: &mut Vec<String>,
+) -> Result<(), CliError> {
+    let say = |text: String| if context.output.is_human_readable() { print(&(text + "\n")) } else { Ok(()) };
+    for (secret, body) in new_secrets {
+        context.client.call(PUT_SECRET.at([&secret]).body(&body)).await?;
+        made.push(format!("the secret {secret}"));
+        say(format!("secret {secret} created"))?;
+    }
+    let query = UploadQuery { comment: Some("from starter parts".to_owned()), team: team.clone(), allow_empty: None };
+    let call = CREATE_VERSION.at([name]).query(&query).at_revision(Some(0)).raw_body("text/yaml", yaml.into());
+    let created = context.client.call(call).await?;
+    let Some(selector) = selector else { return context.show(&created, CREATED) };
+    made.push(format!(
+        "{name}@1; finish with: ampora groups put {name} --selector '{selector}' --config {name} --observe flow"
+    ));
+    say(format!("{name}@1 created: read it with `ampora configs show {name}`"))?;
+    created.body.findings.iter().try_for_each(|finding| say(finding_text(finding)))?;
+    let group = PutGroup {
+        selector: Some(selector.clone()),
+        configuration: Some(Some(VersionName { name: name.clone(), version: Some(1) }.into())),
+        telemetry: Some(Telemetry::On),
+        team: team.clone(),
+        ..PutGroup::default()
+    };
+    context.show(&context.client.call(PUT_GROUP.at([name]).at_revision(Some(0)).body(&group)).await?, groups::CREATED)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args, FromArgMatches};
+
+    use super::*;
+
+    /// Returns the file or the error for a command line, and the last line of each question.
+    fn drafted(line: &str, answers: &[&str]) -> (String, Vec<String>) {
+        let matches = NewArgs::augment_args(clap::Command::new("new")).get_matches_from(line.split(' '));
+        let (mut questions, mut answers) = (Vec::new(), answers.iter());
+        let draft = NewArgs::from_arg_matches(&matches).unwrap().draft(&mut |question| {
+            questions.extend(question.lines().last().map(str::to_owned));
+            answers.next().map(|answer| (*answer).to_owned())
+        });
+        (draft.map_or_else(|error| error.to_string(), |draft| draft.file.body), questions)
+    }
+
+    #[test]
+    fn only_what_is_needed_and_missing_is_asked_for() {
+        let (file, questions) = drafted("new a --destination otlp --set endpoint=b:1", &["journald, log-files", "/c"]);
+        assert_eq!(questions, ["Choose one source or several: ", "log-files.paths, such as /var/log/app/*.log: "]);
+        assert!(["logs/journald:", "\"b:1\"", "\"/c\""].iter().all(|text| file.contains(text)), "{file}");
+    }
+
+    #[test]
+    fn without_an_answer_the_error_names_the_option() {
+        for (options, expected) in [
+            ("otlp", "add --destination with one of these:\n  otlp "),
+            ("otlp --destination gateway", "add an option such as --set gateway.endpoint=gateway.example.com:4317"),
+            ("otlp --destination otlp,gateway --set endpoint=a:1", "several parts have `endpoint`: write --set otlp."),
+            ("otlp --destination otlp --set key=hunter22", "others can read a command line: write --set key=@FILE"),
+            ("otlp --destination otlp --set hunter22", "--set needs FIELD=VALUE"),
+            ("otlp --destination otlp --set paths=/a", "no chosen source or destination has the field \"paths\""),
+        ] {
+            let (error, _) = drafted(&format!("new a --source {options}"), &[]);
+            assert!(error.starts_with(expected) && !error.contains("hunter22"), "{error}");
+        }
+    }
+}
