@@ -143,7 +143,7 @@ export async function defects(page: Page) {
 }
 
 /** The labels of the buttons that open a dialog. */
-const OPENER = /…$|^New |^Add (agents|a node)$|^Edit\b|^Show the (merged )?file$/
+const OPENER = /…$|^New (?!configuration)|^Add (agents|a node)$|^Edit\b|^Show the (merged )?file$/
 
 /** The dialogs that this test file has opened. */
 const seen = new Set<string>()

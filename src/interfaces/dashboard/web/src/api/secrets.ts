@@ -1,6 +1,6 @@
 import { queryOptions } from '@tanstack/react-query'
 import type { Change } from './changes'
-import { unwrap, api, unwrapWrite } from './client'
+import { unwrap, api, exists, unwrapWrite } from './client'
 import { POLLED } from './refresh'
 import type { PutSecret, Secret } from './types'
 
@@ -18,6 +18,9 @@ export const secretsKeyQuery = queryOptions({
   queryFn: () => unwrap(api.GET('/api/v1/secrets-key')),
   ...POLLED,
 })
+
+export const secretExists = (name: string, team?: string) =>
+  exists(unwrap(api.GET('/api/v1/secrets/{name}', { params: { path: { name }, query: { team } } })))
 
 export const putSecret = (name: string, body: PutSecret): Change<Secret> => ({
   key: ['secret', name, body],

@@ -6,10 +6,12 @@ import { typeCompletion } from './completion'
 it.each([
   ['receivers:\n  o', ['otlp']],
   ['receivers:\nexporters:\n  otlp:\n    endpoint: a\n\n# more\n  d', ['debug']],
+  ['processors:\n  b', ['batch']],
   ['receivers:\n  otlp:\n    p', undefined],
   ['service:\n  pipelines:\n    logs:\n      receivers:\n        o', undefined],
-])('completes the types of the fleet only directly below their section: %j', (doc, expected) => {
+])('completes the types of the fleet, or else of the table, only directly below their section: %j', (doc, expected) => {
   const context = new CompletionContext(EditorState.create({ doc }), doc.length, false)
-  const result = typeCompletion(context, { receivers: ['otlp'], exporters: ['debug'] })
+  const table = { release: '', components: { receivers: { kafka: '' }, processors: { batch: '' } }, types: {} }
+  const result = typeCompletion(context, { receivers: ['otlp'], exporters: ['debug'] }, table)
   expect(result?.options.map(({ label }) => label)).toEqual(expected)
 })
