@@ -5,6 +5,7 @@ mod nightly {
     use std::fs;
     use std::io::Write;
     use std::path::{Path, PathBuf};
+    use std::process::Command;
     use std::time::Duration;
 
     use ampora_api_types::starters::Starter;
@@ -12,7 +13,6 @@ mod nightly {
     use ampora_test_kit::{Process, Signal, free_port, pause, within};
 
     use super::super::clients::build;
-    use super::super::collector_files::validate;
     use super::super::testbed::TestDir;
     use crate::AMPORA;
 
@@ -42,11 +42,13 @@ mod nightly {
         let [otlp_in, otlp_out] = [options("source", &all.sources[0]), options("destination", &all.destinations[0])];
         let sources = all.sources.iter().map(|it| options("source", it) + &otlp_in + &otlp_out);
         for options in sources.chain(all.destinations.iter().map(|it| options("destination", it) + &otlp_in)) {
-            let verdict = validate(&collector, new_file(dir.path(), &options).as_bytes());
+            let file = format!("--config=yaml:{}", new_file(dir.path(), &options));
+            let mut validate = Command::new(&collector);
+            let output = validate.env_clear().env("K8S_NODE_NAME", "node").args(["validate", &file]).output().unwrap();
+            let error = String::from_utf8_lossy(&output.stderr);
             // This receiver is created after its settings have been accepted, and then reads files that only a pod has.
-            let needs_pod =
-                |error: &str| error.contains("failed to create \"kubelet_stats\"") && error.contains("ca.crt");
-            assert!(verdict.as_ref().err().is_none_or(|error| needs_pod(error)), "{options}: {verdict:?}");
+            let needs_pod = error.contains("failed to create \"kubelet_stats\"") && error.contains("ca.crt");
+            assert!(output.status.success() || needs_pod, "{options}: {error}");
         }
     }
 

@@ -271,7 +271,7 @@ fn list_text(list: &ConfigurationList, options: &RenderOptions) -> String {
         })
         .column("UPDATED", |item| age(item.updated_at.as_deref().unwrap_or_default(), options.now))
         .column("BY", |item| optional(item.updated_by.as_ref()))
-        .render("there are no configurations: create one with `ampora configs new NAME`")
+        .render("there are no configurations: create one with `ampora configs new` or `ampora configs put`")
         + &failures_text(list.items.iter().flat_map(|item| &item.failures))
 }
 

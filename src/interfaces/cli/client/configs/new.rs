@@ -97,6 +97,10 @@ impl NewArgs {
     /// Writes the file, and asks for whatever is needed and has not been given.
     fn draft(&self, ask: Ask<'_>) -> Result<Draft, ClientError> {
         let refused = |error: StarterError| ClientError::Usage(error.to_string());
+        // No message repeats a value, because it may be a key.
+        let usage = |text: String| Err(ClientError::Usage(text));
+        let settings: Option<Vec<_>> = self.set.iter().map(|setting| setting.split_once('=')).collect();
+        let Some(settings) = settings else { return usage("--set needs FIELD=VALUE".to_owned()) };
         let all = starters::all();
         let mut choice = StarterChoice {
             sources: names(&self.sources, "source", &all.sources, ask)?,
@@ -104,10 +108,7 @@ impl NewArgs {
             values: BTreeMap::new(),
         };
         let (fields, mut keys) = (starters::fields(&choice).map_err(refused)?, BTreeMap::new());
-        for setting in &self.set {
-            // No message repeats a value, because it may be a key.
-            let usage = |text: String| Err(ClientError::Usage(text));
-            let Some((name, value)) = setting.split_once('=') else { return usage("--set needs FIELD=VALUE".into()) };
+        for (name, value) in settings {
             let found: Vec<_> = fields.iter().filter(|(key, field)| key == name || field.name == name).collect();
             let (key, field) = match found[..] {
                 [one] => one,
