@@ -32,7 +32,8 @@ fn run_backup(home: &Path, words: &[&str], file: &Path) -> Output {
 
 /// Restores a backup into the data directory of a node that is later started with `AMPORA.start_in(home)`.
 fn restore(home: &Path, file: &Path) -> Value {
-    let words = ["restore", "--data-dir", "data", "-o", "json"];
+    // The image has this setting. A node would refuse it, but a restore opens no listener.
+    let words = ["restore", "--data-dir", "data", "--set", "admin.listen=0.0.0.0:4321", "-o", "json"];
     serde_json::from_str(&run_backup(home, &words, file).ok()).unwrap()
 }
 

@@ -11,7 +11,7 @@ use super::client::print_note;
 use super::{CliError, print};
 
 pub(super) fn migrate(sources: &Sources) -> Result<(), CliError> {
-    let loaded = config::load(sources)?;
+    let loaded = config::load_without_listeners(sources)?;
     for warning in &loaded.warnings {
         print_note(&format!("warning: {warning}"));
     }

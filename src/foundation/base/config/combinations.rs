@@ -16,13 +16,15 @@ use super::{
 pub(super) type Origins = BTreeMap<&'static str, SettingSource>;
 
 /// Returns all problems that prevent a node from starting with this configuration.
-pub(super) fn check(config: &Config, origins: &Origins) -> Vec<ConfigProblem> {
+pub(super) fn check(config: &Config, origins: &Origins, opens_listeners: bool) -> Vec<ConfigProblem> {
     let mut problems = Vec::new();
     let mut report = |key: &str, text: String| {
         problems.push(ConfigProblem { origin: origins.get(key).cloned(), text });
     };
     let is_set = |key: &str| origins.contains_key(key);
-    check_listeners(config, &is_set, &mut report);
+    if opens_listeners {
+        check_listeners(config, &is_set, &mut report);
+    }
     for (listener, tls) in [("opamp", &config.opamp.tls), ("admin", &config.admin.tls)] {
         if let Some((missing, present)) = missing_tls_key(tls) {
             let present_key = format!("{listener}.tls.{present}");

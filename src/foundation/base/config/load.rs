@@ -49,6 +49,18 @@ pub struct Loaded {
 /// # Errors
 /// Returns all problems of all sources, each with its origin.
 pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
+    load_with(sources, true)
+}
+
+/// Like [`load`], for a command that opens no listener, so that none has to be protected.
+///
+/// # Errors
+/// Returns all other problems.
+pub fn load_without_listeners(sources: &Sources) -> Result<Loaded, ConfigError> {
+    load_with(sources, false)
+}
+
+fn load_with(sources: &Sources, opens_listeners: bool) -> Result<Loaded, ConfigError> {
     let mut problems = Vec::new();
     let file = find_file(sources);
     let file_layer = match &file {
@@ -79,7 +91,7 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     if config.node.name.is_none() {
         config.node.name.clone_from(&sources.host_name);
     }
-    problems.extend(combinations::check(&config, &origins));
+    problems.extend(combinations::check(&config, &origins, opens_listeners));
     // Problems in the file come first, ordered by position.
     problems.sort_by_key(|problem| match &problem.origin {
         Some(SettingSource::File { line, column, .. }) => (*line, *column),

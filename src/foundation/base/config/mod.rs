@@ -26,7 +26,7 @@ pub use cluster_name::{UNNAMED_CLUSTER, check_cluster_name};
 
 pub use self::{
     key::{ConfigKey, DisplayValue},
-    load::{Loaded, Sources, default_files, load},
+    load::{Loaded, Sources, default_files, load, load_without_listeners},
     print::{format_key_reference, format_yaml},
     problem::{ConfigError, ConfigProblem, SettingSource},
     secret::{REDACTED, Secret},

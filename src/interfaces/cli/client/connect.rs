@@ -147,7 +147,7 @@ fn find_without_context(connection: ConnectionArgs, process: &ProcessContext) ->
         let is_denied =
             |path: &PathBuf| File::open(path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
         sources.default_files.retain(|path| !is_denied(path));
-        let mut config = config::load(&sources)?.config;
+        let mut config = config::load_without_listeners(&sources)?.config;
         config.node.data_dir = choose_data_dir(config.node.data_dir, Path::new(SYSTEM_DATA_DIR));
         if explicit_url.is_none() {
             ensure_running(&config.node.data_dir, is_dir_explicit)?;

@@ -87,7 +87,7 @@ pub(super) fn run(
     process: &ProcessContext,
 ) -> Result<(), CliError> {
     restrict_umask();
-    let config = config::load(&sources(source.clone(), process))?.config;
+    let config = config::load_without_listeners(&sources(source.clone(), process))?.config;
     let path = &args.file;
     let file = open_rewindable(path, &config.node.data_dir)?;
     let restored = ampora_cluster::restore(file, &config.node.data_dir, config.node.id, &SystemClock)

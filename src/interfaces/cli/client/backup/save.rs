@@ -64,7 +64,7 @@ pub(super) fn run_offline(
 ) -> Result<(), CliError> {
     check_destination(args)?;
     restrict_umask();
-    let config = config::load(&sources(source.clone(), process))?.config;
+    let config = config::load_without_listeners(&sources(source.clone(), process))?.config;
     let node = StoppedNode::open(&config).map_err(|error| CliError::Failed(format!("{error:#}")))?;
     if is_standard_stream(&args.file) {
         node.save(io::stdout(), SystemClock.wall_time()).map_err(to_write_error(&args.file))?;

@@ -88,7 +88,7 @@ pub(in crate::client) fn run(
     }
     restrict_umask();
     let output = output_settings(&connection, process);
-    let config = config::load(&sources(connection.source, process))?.config;
+    let config = config::load_without_listeners(&sources(connection.source, process))?.config;
     let recovery_error = |error| CliError::Failed(format!("cannot recover: {error:#}"));
     let runtime = build_runtime()?;
     let opened = runtime.block_on(StoppedNode::open_survivor(&config));
