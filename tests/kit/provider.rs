@@ -31,6 +31,7 @@ struct State {
     key: EncodingKey,
     rotations: u32,
     key_fetches: u32,
+    last_authorization: Option<String>,
     is_down: bool,
     user_info: Value,
     /// The query of the authorization request and the ID token, by unused code.
@@ -53,6 +54,7 @@ impl TestProvider {
             key: new_key(),
             rotations: 0,
             key_fetches: 0,
+            last_authorization: None,
             is_down: false,
             user_info: json!({"sub": "1"}),
             grants: BTreeMap::new(),
@@ -121,10 +123,18 @@ impl TestProvider {
     pub fn key_fetches(&self) -> u32 {
         lock(&self.state).key_fetches
     }
+
+    /// Returns the header `Authorization` of the last request that had one.
+    pub fn last_authorization(&self) -> Option<String> {
+        lock(&self.state).last_authorization.clone()
+    }
 }
 
 impl State {
     fn answer(&mut self, path: &str, headers: &HeaderMap, body: &str) -> (StatusCode, Value) {
+        if let Some(value) = headers.get("authorization") {
+            self.last_authorization = Some(value.to_str().unwrap().to_owned());
+        }
         let url = &self.url;
         let document = match path {
             _ if self.is_down => return (StatusCode::SERVICE_UNAVAILABLE, Value::Null),
@@ -135,6 +145,10 @@ impl State {
                 "token_endpoint": format!("{url}/token"),
                 "userinfo_endpoint": format!("{url}/user"),
             }),
+            // Kubernetes does so too.
+            "/keys" if !headers["accept"].to_str().unwrap().contains("application/jwk-set+json") => {
+                return (StatusCode::NOT_ACCEPTABLE, Value::Null);
+            }
             "/keys" => {
                 self.key_fetches += 1;
                 let mut key = Jwk::from_encoding_key(&self.key, Algorithm::ES256).unwrap();

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use ampora_base::config::is_protected;
-use reqwest::{Client, Method, RequestBuilder, StatusCode, header, redirect};
+use reqwest::{Client, ClientBuilder, Method, RequestBuilder, StatusCode, header, redirect};
 use serde::de::DeserializeOwned;
 use url::Url;
 
@@ -16,6 +16,9 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The maximum size of an answer.
 const BODY_BYTES_MAX: usize = 512 * 1024;
+
+/// The types of answers. Kubernetes refuses a request for its keys without the second.
+const ACCEPTED: &str = "application/json, application/jwk-set+json";
 
 /// An HTTP client that trusts the system's certificate authorities and follows no redirect. It is built on first use,
 /// because a node that calls no issuer needs no authorities.
@@ -30,6 +33,11 @@ pub(crate) struct Answer {
 }
 
 impl Fetcher {
+    /// Returns a fetcher that calls with a client from [`client_builder`].
+    pub(crate) fn with(client: Client) -> Self {
+        Self(client.into())
+    }
+
     /// Fetches a JSON document.
     pub(crate) async fn get<T: DeserializeOwned>(&self, url: &str) -> Result<T, OidcError> {
         self.call(Method::GET, url, |request| request).await?.json()
@@ -45,7 +53,7 @@ impl Fetcher {
         let url = protected_url(url)?;
         let failed = |error: reqwest::Error| unavailable(&url, &causes(&error.without_url()));
         let request = self.client().map_err(failed)?.request(method, url.clone());
-        let mut response = complete(request.header(header::ACCEPT, "application/json")).send().await.map_err(failed)?;
+        let mut response = complete(request.header(header::ACCEPT, ACCEPTED)).send().await.map_err(failed)?;
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(failed)? {
             if body.len() + chunk.len() > BODY_BYTES_MAX {
@@ -60,15 +68,18 @@ impl Fetcher {
         if let Some(client) = self.0.get() {
             return Ok(client);
         }
-        let client = Client::builder()
-            .user_agent(concat!("ampora/", env!("CARGO_PKG_VERSION")))
-            .redirect(redirect::Policy::none())
-            .timeout(TIMEOUT)
-            // Calls are rare, and a code cannot be sent again if an idle connection turns out to be closed.
-            .pool_max_idle_per_host(0)
-            .build()?;
+        let client = client_builder().build()?;
         Ok(self.0.get_or_init(|| client))
     }
+}
+
+pub(crate) fn client_builder() -> ClientBuilder {
+    Client::builder()
+        .user_agent(concat!("ampora/", env!("CARGO_PKG_VERSION")))
+        .redirect(redirect::Policy::none())
+        .timeout(TIMEOUT)
+        // Calls are rare, and a code cannot be sent again if an idle connection turns out to be closed.
+        .pool_max_idle_per_host(0)
 }
 
 impl Answer {

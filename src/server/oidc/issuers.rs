@@ -12,6 +12,7 @@ use crate::claims::Claims;
 use crate::error::{OidcError, Refusal, quoted};
 use crate::fetch::Fetcher;
 use crate::jwt::{Jwt, Key};
+use crate::kubernetes::OwnCluster;
 
 /// The age at which keys are fetched again. A key that its issuer has withdrawn works for at most this long.
 pub(crate) const FRESH_MS: u64 = 5 * 60_000;
@@ -35,7 +36,7 @@ pub struct Moment {
 }
 
 /// The discovery document of an issuer. An issuer at which nobody signs in has no endpoints.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 pub(crate) struct Metadata {
     issuer: String,
     jwks_uri: String,
@@ -106,10 +107,16 @@ struct Fetch {
 #[derive(Debug, Default)]
 pub struct Issuers {
     pub(crate) fetcher: Fetcher,
+    own_cluster: Option<OwnCluster>,
     by_url: Mutex<BTreeMap<String, Arc<Cached>>>,
 }
 
 impl Issuers {
+    /// Returns issuers among which that of `cluster` is asked for its keys through the cluster's API.
+    pub fn within(cluster: OwnCluster) -> Self {
+        Self { own_cluster: Some(cluster), ..Self::default() }
+    }
+
     /// Verifies that `issuer` has signed a JWT for one of the `audiences`, and that the JWT is valid now.
     ///
     /// The node calls `issuer`, so that URL must come from an administrator and never from the JWT alone.
@@ -178,6 +185,12 @@ impl Issuers {
     }
 
     async fn fetch(&self, issuer: &str, now: BootTime) -> Result<Arc<Published>, OidcError> {
+        if let Some(cluster) = &self.own_cluster
+            && cluster.issuer().await.as_deref() == Some(issuer)
+        {
+            let KeySet(keys) = cluster.keys().await?;
+            return Ok(Arc::new(Published { metadata: Metadata::default(), keys, fetched_at: now }));
+        }
         let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
         let metadata: Metadata = self.fetcher.get(&url).await?;
         if metadata.issuer != issuer {

@@ -9,6 +9,7 @@ mod error;
 mod fetch;
 mod issuers;
 mod jwt;
+mod kubernetes;
 mod selective;
 #[cfg(test)]
 mod tests;
@@ -18,4 +19,5 @@ pub use self::code_flow::{Attempt, RelyingParty};
 pub use self::error::{OidcError, Refusal};
 pub use self::issuers::{Issuers, KeySet, Moment};
 pub use self::jwt::Jwt;
+pub use self::kubernetes::OwnCluster;
 pub use self::selective::{TooWide, check_selective};

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
 use crate::issuers::{FRESH_MS, PAUSE_MS, USABLE_MS};
-use crate::{Attempt, Claims, Issuers, Jwt, Moment, OidcError, Refusal, RelyingParty};
+use crate::{Attempt, Claims, Issuers, Jwt, Moment, OidcError, OwnCluster, Refusal, RelyingParty};
 
 /// The wall time of all tests, in seconds.
 const NOW: u64 = 1_700_000_000;
@@ -79,6 +79,25 @@ async fn each_wrong_claim_is_refused_with_its_reason() {
         let error = fixture.verify(&fixture.provider.jwt(&claims), 0).await.err();
         assert_eq!(error, refusal.map(OidcError::Refused), "{claims}");
     }
+}
+
+#[tokio::test]
+async fn the_own_cluster_tells_its_keys_through_its_api_and_no_other_issuer_gets_its_token() {
+    const ISSUER: &str = "https://kubernetes.invalid";
+    let (api, other, account) = (TestProvider::start(), TestProvider::start(), tempfile::tempdir().unwrap());
+    let jwt = || api.jwt(&json!({"iss": ISSUER}));
+    let token = jwt();
+    std::fs::write(account.path().join("token"), &token).unwrap();
+    std::fs::write(account.path().join("ca.crt"), "").unwrap();
+    let issuers = Issuers::within(OwnCluster { account: account.path().into(), keys_url: format!("{}/keys", api.url) });
+    let verify = async |jwt: String, issuer: &str, boot_ms| {
+        issuers.verify(&Jwt::parse(&jwt).unwrap(), issuer, &[TestProvider::CLIENT_ID], at(boot_ms)).await.map(drop)
+    };
+    assert_eq!(verify(jwt(), ISSUER, 0).await, Ok(()));
+    api.rotate_key();
+    assert_eq!(verify(jwt(), ISSUER, PAUSE_MS).await, Ok(()));
+    assert_eq!(verify(other.jwt(&json!({})), &other.url, PAUSE_MS).await, Ok(()));
+    assert_eq!((api.last_authorization(), other.last_authorization()), (Some(format!("Bearer {token}")), None));
 }
 
 #[tokio::test]

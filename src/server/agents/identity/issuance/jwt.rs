@@ -11,12 +11,16 @@ use crate::identity::Identities;
 /// The text for the host. The reason is only logged, because it tells which issuers and claims the cluster trusts.
 const NO_RULE: &str = "no enrollment rule accepts the JWT: the node's log has the reason";
 
+/// The text if no rule knows the key. It is the same for an issuer without any rule, so it tells a stranger nothing.
+const UNKNOWN_KEY: &str = "no enrollment rule accepts the JWT, because none knows its signing key: create a rule for \
+                           its issuer, or put the rule again with the issuer's current --keys";
+
 /// Returns the agent that a JWT attests, and the verdict of the first rule, by name, that accepts it.
 pub(super) async fn attest(identities: &Identities, jwt: &Jwt<'_>) -> Result<(InstanceUid, RuleGrant), Failure> {
     let fleet = identities.node.consensus.view().fleet.clone();
     let now = Moment { boot_time: identities.node.clock.boot_time(), wall_time: identities.node.clock.wall_time() };
     let (mut reason, mut has_outage) = (Refusal::untrusted(jwt).to_string(), false);
-    let mut tried = None;
+    let (mut tried, mut text) = (None, UNKNOWN_KEY);
     for rule in fleet.enrollment_rules(None).cloned().collect::<Vec<_>>() {
         let Attestation::Jwt { issuer, audience, claims: wanted, identity, keys } = &rule.attestation else {
             continue;
@@ -29,6 +33,12 @@ pub(super) async fn attest(identities: &Identities, jwt: &Jwt<'_>) -> Result<(In
             Some(None) => continue,
             None => identities.issuance.issuers.verify(jwt, issuer, &[audience], now).await,
         };
+        if !matches!(
+            verified,
+            Err(OidcError::Refused(Refusal::UnknownKey(_) | Refusal::Signature | Refusal::Algorithm(_)))
+        ) {
+            text = NO_RULE;
+        }
         let fault = match verified {
             Err(OidcError::Unavailable(_)) => {
                 has_outage = true;
@@ -48,10 +58,13 @@ pub(super) async fn attest(identities: &Identities, jwt: &Jwt<'_>) -> Result<(In
         tried = Some(rule.team().cloned());
     }
     if has_outage {
-        return Err(Failure::Unavailable("the node cannot fetch the keys of the JWT's issuer".into()));
+        return Err(Failure::Unavailable(
+            "the node cannot fetch the keys of the JWT's issuer: let it reach the issuer, or give the rule --keys"
+                .into(),
+        ));
     }
     if let Some(team) = tried {
-        identities.node.refusals.note((team, NO_RULE), None, now.wall_time);
+        identities.node.refusals.note((team, text), None, now.wall_time);
     }
-    Err(Failure::Refused(NO_RULE, reason))
+    Err(Failure::Refused(text, reason))
 }

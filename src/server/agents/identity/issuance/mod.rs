@@ -20,7 +20,7 @@ use ampora_fleet::outcome::{EnrollmentRefusal, Rejection};
 use ampora_fleet::proposal::{EnrollmentGrant, IssueCredential};
 use ampora_fleet::records::{Authority, Proof};
 use ampora_ids::InstanceUid;
-use ampora_oidc::Issuers;
+use ampora_oidc::{Issuers, OwnCluster};
 use ampora_time::{BootTime, WallTime};
 use parking_lot::Mutex;
 
@@ -52,7 +52,8 @@ pub struct Issuance {
 impl Issuance {
     pub(super) fn new(now: BootTime) -> Self {
         let rate = Mutex::new(SharedRate::new(ISSUES_PER_SECOND, SHARE_PERCENT, now));
-        Self { keys: OnceLock::new(), issuers: Issuers::default(), rate, founding: tokio::sync::Mutex::default() }
+        let issuers = Issuers::within(OwnCluster::default());
+        Self { keys: OnceLock::new(), issuers, rate, founding: tokio::sync::Mutex::default() }
     }
 }
 
@@ -120,7 +121,11 @@ async fn issue(identities: &Identities, order: Order) -> Result<Option<Certifica
     let Order { agent, material, grant, presented, quota_key } = order;
     let mut proposal = IssueCredential { agent, proof: material.proof(), certificate: None, grant, presented };
     // A request that is refused must not use the rate, or create the authority.
-    proposal.is_needed(&identities.node.consensus.view().fleet, identities.node.deadline_time())?;
+    let is_new = proposal.is_needed(&identities.node.consensus.view().fleet, identities.node.deadline_time())?;
+    // Neither must the repeated requests of pods, which would crowd out new ones.
+    if !is_new && matches!(material, Material::Secret(_)) {
+        return Ok(None);
+    }
     if !identities.issuance.rate.lock().take(&quota_key, identities.node.clock.boot_time()) {
         return Err(Failure::Unavailable("too many credentials are being issued".into()));
     }
