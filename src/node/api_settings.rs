@@ -15,6 +15,7 @@ pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> ampora_api:
         event_batch_interval: config.live.coalesce,
         agents_enroll: config.opamp.auth == Some(Auth::Token),
         certificate_lifetime_ms: ms(config.agents.certificate_lifetime),
+        collector_image: config.agents.collector_image.clone(),
         ownership_ttl_ms: ms(config.dispatch.ownership_ttl),
         backup_age_max: config.backup.age_max(),
         voters_max: config.cluster.voters,
@@ -29,7 +30,7 @@ pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> ampora_api:
         opamp_tls: config.opamp.tls.is_configured(),
         sender: Sender::new(config),
         dashboard,
-        limits: ampora_api::http::settings::Limits::default(),
+        ..ampora_api::http::settings::Settings::default()
     }
 }
 

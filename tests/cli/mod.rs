@@ -18,6 +18,7 @@ mod inputs;
 mod login;
 mod node_discovery;
 mod parts;
+mod pod;
 mod renamed;
 mod resources;
 mod revisions;

@@ -17,7 +17,6 @@ mod collector_files;
 mod configurations;
 mod contact;
 mod credentials;
-mod daemonset;
 mod data_gate;
 mod dispatches;
 mod documented;

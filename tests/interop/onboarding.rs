@@ -19,10 +19,10 @@ use super::documented::{PIPELINES, replace_all};
 use super::testbed::{REJECTED_CONFIG, Testbed};
 
 /// The printed texts of all steps.
-pub(super) struct Instructions(Vec<String>);
+struct Instructions(Vec<String>);
 
 impl Instructions {
-    pub(super) fn print(testbed: &Testbed, kind: &str) -> Self {
+    fn print(testbed: &Testbed, kind: &str) -> Self {
         let printed = testbed.node.run(&["agents", "onboard", "--kind", kind, "--no-wait", "-o", "json"]);
         let printed: Onboarding = serde_json::from_str(&printed).unwrap();
         Self(printed.steps.into_iter().map(|step| step.text).collect())
@@ -62,7 +62,7 @@ impl Instructions {
     }
 
     /// Returns the first step that contains `part`.
-    pub(super) fn step(&self, part: &str) -> &str {
+    fn step(&self, part: &str) -> &str {
         self.0.iter().find(|text| text.contains(part)).expect(part)
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ampora_base::config::Config;
 use ampora_notifications::Sender;
+use ampora_oidc::OwnCluster;
 pub use ampora_oidc::RelyingParty;
 
 use crate::Dashboard;
@@ -21,6 +22,10 @@ pub struct Settings {
     pub agents_enroll: bool,
     /// `agents.certificate_lifetime_seconds`.
     pub certificate_lifetime_ms: u64,
+    /// `agents.collector_image`.
+    pub collector_image: Option<String>,
+    /// The Kubernetes cluster in which the node may run.
+    pub own_cluster: OwnCluster,
     /// `dispatch.ownership_ttl_seconds`.
     pub ownership_ttl_ms: u64,
     /// The age at which the last backup is considered too old; `None` if no backups are scheduled.
@@ -60,6 +65,8 @@ impl Default for Settings {
             event_batch_interval: Duration::from_millis(250),
             agents_enroll: false,
             certificate_lifetime_ms: 30 * 86_400_000,
+            collector_image: None,
+            own_cluster: OwnCluster::default(),
             ownership_ttl_ms: 10_000,
             backup_age_max: None,
             voters_max: 5,

@@ -7,6 +7,7 @@
 mod collector;
 mod credential;
 mod files;
+mod pod;
 mod proxy;
 mod request;
 mod service;
@@ -62,11 +63,18 @@ pub struct EnrollArgs {
     /// Replace the service of a running collector, and keep its pipelines [default: the one that runs otelcol]
     #[arg(long, value_name = "SERVICE", requires = "install")]
     take_over: Option<Option<String>>,
+    /// Run the supervisor in the foreground, as in a pod, and keep enrolling; it starts without the cluster if it can
+    #[arg(long, conflicts_with_all = ["install", "certificate", "rotate", "new_identity", "retry_for"])]
+    run: bool,
+    /// Configuration for the collector until the supervisor first reaches the cluster; the file need not exist
+    #[arg(long, value_name = "FILE", requires = "run")]
+    fallback: Option<PathBuf>,
     /// Label that the agent reports; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = parse_label)]
     labels: Vec<(String, String)>,
     /// How long to keep trying while the cluster is busy or does not answer
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_seconds_or_zero)]
+    #[arg(default_value_if("run", "true", "0"))]
     retry_for: u64,
     /// File of the supervisor, which is created or changed
     #[arg(long, value_name = "FILE", default_value = "/etc/opampsupervisor/config.yaml", help_heading = PATHS)]
@@ -120,13 +128,39 @@ pub enum EnrollError {
     Refused(String),
 }
 
+/// The result of enrolling.
+struct Enrolled<'a> {
+    identity: Identity,
+    issued: Issued,
+    file: SupervisorFile<'a>,
+    proxy: Option<Proxy>,
+    /// Whether the supervisor has yet to be started with the new files.
+    needs_restart: bool,
+}
+
 /// Runs the command.
 pub(super) fn run(args: &EnrollArgs, process: &ProcessContext) -> Result<(), CliError> {
+    let runtime = build_runtime()?;
+    if args.run {
+        return runtime.block_on(pod::run(args, process));
+    }
     let token = args.token_file.as_deref().map(read_token).transpose()?;
+    report(&runtime.block_on(enroll(args, token, process))?)
+}
+
+fn supervisor_program(args: &EnrollArgs, process: &ProcessContext) -> Option<PathBuf> {
+    args.supervisor.clone().or_else(|| files::find_program("opampsupervisor", process))
+}
+
+async fn enroll<'a>(
+    args: &EnrollArgs,
+    token: Option<String>,
+    process: &'a ProcessContext,
+) -> Result<Enrolled<'a>, EnrollError> {
     let path = files::absolute(&args.supervisor_config)?;
     let _lock = files::lock_directory_of(&path)?;
     files::check_way(&path, 0, process)?;
-    let supervisor = args.supervisor.clone().or_else(|| files::find_program("opampsupervisor", process));
+    let supervisor = supervisor_program(args, process);
     let mut file = SupervisorFile::read(&path, supervisor.as_deref(), process)?;
     let units = args.install.then(|| service::Units::check(args, supervisor.as_deref(), &file)).transpose()?;
     let replaced = units.as_ref().and_then(|units| units.replaced.as_ref());
@@ -146,7 +180,7 @@ pub(super) fn run(args: &EnrollArgs, process: &ProcessContext) -> Result<(), Cli
     let identity = choose_identity(args, &file, &credentials, token.is_some())?;
     let proof = identity.material.as_ref().map(Material::public_part).transpose()?;
     let request = Request { instance_uid: identity.uid, token, proof };
-    let answer = build_runtime()?.block_on(request::send(&file, args, proxy.as_ref(), &request));
+    let answer = request::send(&file, args, proxy.as_ref(), &request).await;
     let issued = answer.inspect_err(|error| {
         // After any other error, the cluster may have stored the credential.
         if matches!(error, EnrollError::Refused(_)) {
@@ -182,7 +216,7 @@ pub(super) fn run(args: &EnrollArgs, process: &ProcessContext) -> Result<(), Cli
         installed.and(units.schedule_renewal(&file, owner, lifetime_seconds))?;
     }
     credentials.discard_pending();
-    report(&identity, &issued, &file, proxy.as_ref(), needs_restart && units.is_none())
+    Ok(Enrolled { identity, issued, file, proxy, needs_restart: needs_restart && units.is_none() })
 }
 
 /// Returns the uid, and the secret or key for which to ask. A new one is stored as pending first.
@@ -218,20 +252,14 @@ fn choose_identity(
     Ok(identity)
 }
 
-fn report(
-    identity: &Identity,
-    issued: &Issued,
-    file: &SupervisorFile<'_>,
-    proxy: Option<&Proxy>,
-    needs_restart: bool,
-) -> Result<(), CliError> {
+fn report(Enrolled { identity, issued, file, proxy, needs_restart }: &Enrolled<'_>) -> Result<(), CliError> {
     let credential = match (&identity.material, &issued.expires_at) {
         (None, _) => "no credential, because opamp.auth is open".to_owned(),
         (Some(_), None) => "a secret".to_owned(),
         (Some(_), Some(end)) => format!("a certificate until {}", escape(end)),
     };
     print(&format!("agent {} has {credential}\n", issued.instance_uid))?;
-    if needs_restart {
+    if *needs_restart {
         print_note(&format!("Start or restart the supervisor: opampsupervisor --config {}", file.path.display()));
         if let Some(proxy) = proxy {
             print_note(&format!("It needs the proxy too: set {} in its environment.", proxy.names()));

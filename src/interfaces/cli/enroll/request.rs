@@ -94,12 +94,12 @@ pub(super) async fn send(
 }
 
 /// Describes why an attempt has failed.
-fn reason(error: &EnrollError) -> String {
+pub(super) fn reason(error: &EnrollError) -> String {
     if let EnrollError::Unavailable(text) = error {
         return text.clone();
     }
     let cause = std::iter::successors(error.source(), |cause| Error::source(*cause)).last();
-    format!("{error}: {}", escape(&cause.map(ToString::to_string).unwrap_or_default()))
+    cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {}", escape(&cause.to_string())))
 }
 
 /// Returns the status, `Retry-After` and the beginning of the body.

@@ -32,6 +32,12 @@ const DEFAULT_STORAGE: &str = "/var/lib/otelcol/supervisor";
 /// The file in that directory which holds the uid.
 const STATE_FILE: &str = "persistent_state.yaml";
 
+/// The file in that directory which holds the last configuration from the cluster.
+const CONFIGURATION_FILE: &str = "last_recv_remote_config.dat";
+
+/// The address at which a supervisor in a pod answers probes. Port 13133 is left to the collector's `health_check`.
+const PROBE_ADDRESS: &str = ":13134";
+
 /// The names under which a collector is looked for, which are also those of its user.
 pub(super) const COLLECTORS: [&str; 2] = ["otelcol-contrib", "otelcol"];
 
@@ -111,6 +117,19 @@ impl<'a> SupervisorFile<'a> {
             self.set(&["agent", "description", "non_identifying_attributes", key], value.replace('$', "$$"));
         }
         Ok(())
+    }
+
+    /// Makes the supervisor answer probes, print its collector's log, and use `fallback` until it first connects.
+    pub(super) fn suit_pod(&mut self, fallback: Option<&Path>) {
+        self.set(&["healthcheck", "endpoint"], PROBE_ADDRESS);
+        self.set(&["agent", "passthrough_logs"], true);
+        let fallback = Vec::from_iter(fallback.map(|path| path.to_string_lossy().into_owned()));
+        self.set_list("startup_fallback_configs", escaped(&fallback));
+    }
+
+    /// Returns whether the supervisor has been enrolled, and has stored a configuration from the cluster.
+    pub(super) fn can_run_alone(&self) -> bool {
+        self.configured_uid().is_some() && self.storage().join(CONFIGURATION_FILE).is_file()
     }
 
     /// Makes the supervisor start its collector with the files and arguments of another.

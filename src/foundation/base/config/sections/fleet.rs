@@ -44,6 +44,8 @@ section! {
         /// Lifetime of the certificates that the cluster issues to agents.
         certificate_lifetime as certificate_lifetime_seconds: Duration = Duration::from_secs(30 * 86_400)
             => seconds(1..=AGENT_SECONDS_MAX);
+        /// The image of the supervised collector in the recipes for Kubernetes.
+        collector_image: Option<String> => text().or("ampora-collector:VERSION");
     }
 }
 

@@ -1,5 +1,6 @@
 //! `GET /onboarding/{kind}`: returns the files and commands that connect an agent to this cluster.
 
+mod kubernetes;
 mod texts;
 
 use std::collections::BTreeMap;
@@ -62,15 +63,13 @@ async fn show(
     let endpoint = origin.replacen("http", "ws", 1) + &api.settings.opamp_path;
     let needs_token = api.settings.agents_enroll && kind != AgentKind::Kubernetes;
     let label_options: String = labels.iter().map(|(key, value)| option("label", &format!("{key}={value}"))).collect();
-    let team_option = view.fleet.scope().map(|team| option("team", team)).unwrap_or_default();
     let steps = texts::steps(kind, api.settings.agents_enroll).iter().map(|&(title, text)| {
         let lines = text.split_inclusive('\n').filter(|line| needs_token || !line.contains("{{token}}"));
         let text = lines
             .collect::<String>()
             .replace("{{endpoint}}", &endpoint)
             .replace("{{http_endpoint}}", &endpoint.replacen("ws", "http", 1))
-            .replace("{{insecure}}", &(!is_tls).to_string())
-            .replace("{{team_option}}", &team_option);
+            .replace("{{insecure}}", &(!is_tls).to_string());
         // JSON is valid YAML. Only one replacement applies, so that neither finds a placeholder in a label.
         let text = if text.contains("{{labels}}") {
             text.replace("{{labels}}", &json!(labels).to_string())
@@ -80,16 +79,25 @@ async fn show(
         OnboardingStep { text, title: title.to_owned() }
     });
     let team_note = (!api.settings.agents_enroll && api.team().is_some()).then_some(NO_TEAM_NOTE);
-    Ok(Json(Onboarding {
+    let mut onboarding = Onboarding {
         about: texts::about(kind).to_owned(),
         at: rfc3339(api.backend.now().wall_time),
         steps: steps.collect(),
         endpoint,
+        needs_rule: false,
+        rule: None,
         needs_token,
         token_exchange_only: kind == AgentKind::Supervisor,
         token_ttl_seconds: OPERATOR_TTL_SECONDS_MAX,
         note: team_note.or(is_loopback(&origin).then_some(LOOPBACK_NOTE)).map(str::to_owned),
-    }))
+    };
+    if kind == AgentKind::Kubernetes {
+        kubernetes::complete(&mut onboarding, &api, &query, labels).await?;
+    } else if query.role.is_some() || query.helm_values.is_some() || query.cluster.or(query.issuer).is_some() {
+        let detail = "a role, Helm values, a cluster and an issuer apply only to the kind kubernetes";
+        return Err(Problem::new(Code::InvalidParameter, detail));
+    }
+    Ok(Json(onboarding))
 }
 
 /// Returns an option of a command, with a space before it and its value quoted for the shell.
@@ -131,11 +139,13 @@ mod tests {
             for kind in ["supervisor", "extension", "kubernetes", "client"] {
                 let path = format!("/onboarding/{kind}?labels=%7B%22site%22:%22oslo%22%7D");
                 let steps = app.get(&path).await.ok(200)["steps"].to_string();
-                // The token of a supervisor carries the labels.
-                let has_labels = steps.contains("oslo") || agents_enroll && kind == "supervisor";
+                // The token of a supervisor carries the labels, and so does the rule of a pod.
+                let has_labels =
+                    steps.contains("oslo") || agents_enroll && ["supervisor", "kubernetes"].contains(&kind);
                 assert!(steps.contains("ws://127.0.0.1:4320/v1/opamp") && has_labels, "{steps}");
                 assert_eq!(steps.matches("{{").count(), usize::from(agents_enroll && kind != "kubernetes"));
             }
+            app.get("/onboarding/client?role=node").await.problem(400, "invalid_parameter");
             app.get("/onboarding/other").await.problem(400, "invalid_parameter");
         }
     }

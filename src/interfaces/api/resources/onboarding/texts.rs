@@ -9,13 +9,6 @@ const ENROLL_WITH_TOKEN: &str = "echo {{token}} | sudo ampora enroll --url {{end
 
 const ENROLL_WITHOUT_TOKEN: &str = "sudo ampora enroll --url {{endpoint}}{{label_options}} --install";
 
-const RULE_COMMAND: &str = "\
-cluster=$(kubectl get namespace kube-system -o 'jsonpath={.metadata.uid}')
-issuer=$(kubectl get --raw /.well-known/openid-configuration | jq -r .issuer)
-kubectl get --raw /openid/v1/jwks | ampora admin enrollment rules put \"k8s-$cluster\" --keys - \\
-  --issuer \"$issuer\" --audience ampora --identity kubernetes.io.node.name \\
-  --claim sub=system:serviceaccount:collectors:collector{{team_option}}{{label_options}}";
-
 /// Without `instance_uid`, the extension is a new agent after each restart, and an expired token admits no new agents.
 /// The UID is not part of the text, because one text serves many hosts. The extension refuses a line break after it.
 const CREATE_UID_COMMANDS: &str = "\
@@ -29,15 +22,6 @@ const ADOPT_COMMANDS: &str = "\
 # To keep each ${env:NAME}, first add to the collector's file: extensions: {opamp: {reports_raw_config: true}}
 ampora agents adopt AGENT edge
 ampora groups put edge --selector host.name=AGENT --config edge --observe flow";
-
-const DOCKERFILE: &str = "\
-FROM otel/opentelemetry-collector-contrib AS collector
-FROM otel/opentelemetry-collector-opampsupervisor
-COPY --from=collector /otelcol-contrib /usr/bin/otelcol-contrib";
-
-const DEPLOY_COMMANDS: &str = "\
-docker build --push -t YOUR_REGISTRY/collector .
-kubectl apply -f collector.yaml";
 
 const CLIENT_SETTINGS: &str = "\
 WebSocket    {{endpoint}}
@@ -57,8 +41,8 @@ pub(super) fn about(kind: AgentKind) -> &'static str {
             "A collector with the OpAMP extension reports its state. Ampora cannot configure or restart it."
         }
         AgentKind::Kubernetes => {
-            "Each pod enrolls with the token of its service account, and each Kubernetes node keeps one identity. \
-             It needs Kubernetes 1.32 or later."
+            "Each pod runs a supervised collector, and enrolls with the token of its service account. \
+             The DaemonSet needs Kubernetes 1.32 or later."
         }
         AgentKind::Client => {
             "Any OpAMP client library can connect. The agent must send a description and keep its instance UID. \
@@ -77,12 +61,8 @@ pub(super) fn steps(kind: AgentKind, agents_enroll: bool) -> &'static [(&'static
             ("Add to the configuration of the collector", include_str!("extension.yaml")),
             ("Restart the collector", "sudo systemctl restart otelcol-contrib"),
         ],
-        AgentKind::Kubernetes => &[
-            ("As an administrator, let Ampora trust the service account", RULE_COMMAND),
-            ("Save as Dockerfile", DOCKERFILE),
-            ("Save as collector.yaml, with the images in your registry", include_str!("kubernetes.yaml")),
-            ("Build and deploy", DEPLOY_COMMANDS),
-        ],
+        // Its steps depend on more than placeholders.
+        AgentKind::Kubernetes => &[],
         AgentKind::Client => &[("Give the client these settings", CLIENT_SETTINGS)],
     }
 }

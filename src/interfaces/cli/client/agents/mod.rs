@@ -123,7 +123,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   ampora agents onboard --label env=prod
-  ampora agents onboard --kind kubernetes --no-wait")]
+  ampora agents onboard --kind kubernetes | kubectl apply -f -")]
     Onboard(onboard::OnboardArgs),
     /// Connect simulated agents until Ctrl-C or for a time, then print a summary as JSON
     Simulate(SimulateAgents),

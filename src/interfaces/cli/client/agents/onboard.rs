@@ -1,11 +1,13 @@
 //! `ampora agents onboard`: prints the instructions for connecting an agent, and waits for it.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use ampora_api_types::agents::AgentListQuery;
+use ampora_api_types::enrollment_rules::PUT_ENROLLMENT_RULE;
 use ampora_api_types::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
-use ampora_api_types::onboarding::{AgentKind, Onboarding, OnboardingQuery, SHOW_ONBOARDING};
+use ampora_api_types::onboarding::{AgentKind, CollectorRole, Onboarding, OnboardingQuery, SHOW_ONBOARDING};
 use clap::Args;
 use serde_json::json;
 
@@ -13,9 +15,9 @@ use crate::CliError;
 use crate::client::args::one_of;
 use crate::client::cells::cell;
 use crate::client::naming::list_agents;
-use crate::client::output::{Renderers, print_note};
+use crate::client::output::{Renderers, print_note, warn_of_no_effect};
 use crate::client::text::{RenderOptions, escape_lines};
-use crate::client::{CommandContext, enrollment};
+use crate::client::{ClientError, CommandContext, enrollment, read_token};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -31,14 +33,53 @@ pub struct OnboardArgs {
     /// Do not wait for the agent
     #[arg(long)]
     no_wait: bool,
+    /// A collector on each node, or a gateway behind a Service [default: node]
+    #[arg(long, value_parser = one_of(CollectorRole::ALL, CollectorRole::as_str), help_heading = KUBERNETES)]
+    role: Option<CollectorRole>,
+    /// Print values for the Helm chart opentelemetry-collector instead of manifests
+    #[arg(long, help_heading = KUBERNETES)]
+    helm_values: bool,
+    /// Name that tells this Kubernetes cluster from your others [default: local]
+    #[arg(long, value_name = "NAME", help_heading = KUBERNETES)]
+    cluster: Option<String>,
+    /// Issuer of its tokens [default: that of the cluster in which Ampora runs]
+    #[arg(long, value_name = "URL", requires = "cluster", help_heading = KUBERNETES)]
+    issuer: Option<String>,
+    /// JWK set of an issuer that Ampora cannot reach; `-` for standard input
+    #[arg(long, value_name = "FILE", requires = "issuer", help_heading = KUBERNETES)]
+    keys: Option<PathBuf>,
 }
+
+const KUBERNETES: &str = "With --kind kubernetes";
 
 const INSTRUCTIONS: Renderers<Onboarding> = Renderers { text, names: |onboarding| vec![cell(&onboarding.endpoint)] };
 
+/// Prints only the file, so that `kubectl` or Helm can read it from a pipe.
+const RECIPE: Renderers<Onboarding> = Renderers {
+    text: |onboarding, _| onboarding.steps.first().map(|step| escape_lines(&step.text)).unwrap_or_default(),
+    ..INSTRUCTIONS
+};
+
 pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(), CliError> {
     let labels: BTreeMap<_, _> = args.labels.into_iter().collect();
-    let query = OnboardingQuery { labels: Some(json!(labels).to_string()) };
+    let query = OnboardingQuery {
+        labels: Some(json!(labels).to_string()),
+        role: args.role,
+        helm_values: args.helm_values.then_some(true),
+        cluster: args.cluster,
+        issuer: args.issuer,
+    };
     let mut reply = context.client.call(SHOW_ONBOARDING.at([args.kind.as_str()]).query(&query)).await?;
+    if args.kind == AgentKind::Kubernetes {
+        if reply.body.needs_rule {
+            put_rule(context, &reply.body, args.keys).await?;
+        } else if query.issuer.is_some() {
+            warn_of_no_effect("--issuer", "opamp.auth is open");
+        }
+        reply.body.note.iter().for_each(|note| print_note(&cell(note)));
+        // The reader of a pipe waits for the end of this command, so no agent could come.
+        return context.show(&reply, RECIPE);
+    }
     if reply.body.needs_token {
         let token = create_token(context, args.kind, &reply.body, labels).await?;
         for step in &mut reply.body.steps {
@@ -61,6 +102,24 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Stores the enrollment rule for the pods, or says how an administrator does so.
+async fn put_rule(context: &CommandContext, onboarding: &Onboarding, keys: Option<PathBuf>) -> Result<(), CliError> {
+    let note = || CliError::Failed(onboarding.note.as_ref().map(cell).unwrap_or_default());
+    let mut rule = onboarding.rule.clone().ok_or_else(note)?;
+    if let (Some(jwt), Some(path)) = (&mut rule.body.jwt, keys) {
+        jwt.keys = Some(read_token(&path)?.into());
+        rule.command += " --keys=FILE";
+    }
+    match context.client.call(PUT_ENROLLMENT_RULE.at([&rule.name]).body(&rule.body)).await {
+        Ok(_) => print_note(&format!("Stored the enrollment rule {}.", cell(&rule.name))),
+        Err(ClientError::Refused(refusal)) if refusal.problem.status == 403 => {
+            print_note(&format!("The pods join once an administrator has run:\n{}", escape_lines(&rule.command)));
+        }
+        Err(error) => return Err(error.into()),
+    }
+    Ok(())
 }
 
 /// Creates the enrollment token for the instructions, and says how long it lasts.

@@ -28,3 +28,16 @@ it('an agent that enrolls with the token of Add agents is revoked and allowed ag
   await sees(page, 'Revoke…')
   expect(errors).toEqual([])
 })
+
+it('Add agents shows the recipes for Kubernetes, and says how to name a cluster that Ampora does not run in', async () => {
+  const page = await newTab(await AmporaNode.serve(['opamp.auth=token']))
+  await open(page, '/')
+  await press(page, 'Add agents')
+  await page.getByRole('dialog').getByText('Kubernetes', { exact: true }).click()
+  await sees(page, 'kind: DaemonSet')
+  await sees(page, '--cluster NAME --issuer URL')
+  await page.getByText('Gateway', { exact: true }).click()
+  await page.getByLabel('Values for Helm').check()
+  await sees(page, 'mode: deployment')
+  expect(await defects(page)).toEqual([])
+})

@@ -1,0 +1,241 @@
+//! The recipes for Kubernetes, and the enrollment rules for their pods.
+//!
+//! `kubernetes.yaml` has both recipes. A line that ends with `#node` or `#gateway` belongs to that one only, and a line
+//! with `#token` is left out if agents need no credential. The values for Helm are read from the finished manifests.
+
+use std::collections::BTreeMap;
+
+use ampora_api_types::enrollment_rules::{JwtRule, NewEnrollmentRule};
+use ampora_api_types::onboarding::{CollectorRole, Onboarding, OnboardingQuery, OnboardingRule, OnboardingStep};
+use ampora_changes::names::validate_name;
+use ampora_fleet::records::Attestation;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::option;
+use crate::Api;
+use crate::http::problem::{Code, Problem};
+
+/// The namespace and the audience in `kubernetes.yaml`.
+const NAMESPACE: &str = "ampora-collectors";
+const AUDIENCE: &str = "ampora";
+
+/// The name under which `make images` builds the image.
+const DEFAULT_IMAGE: &str = concat!("ampora-collector:", env!("CARGO_PKG_VERSION"));
+
+const NO_IMAGE_NOTE: &str = "Push the image from `make images` to your registry, and set agents.collector_image.";
+
+const NO_ISSUER_NOTE: &str = "Ampora does not run in this Kubernetes cluster, or has no token there. Run `ampora agents \
+                              onboard --kind kubernetes --cluster NAME --issuer URL`, with the issuer from `kubectl get \
+                              --raw /.well-known/openid-configuration`.";
+
+/// Adds the steps and the rule to the instructions.
+pub(super) async fn complete(
+    onboarding: &mut Onboarding,
+    api: &Api,
+    query: &OnboardingQuery,
+    mut labels: BTreeMap<String, String>,
+) -> Result<(), Problem> {
+    let (role, cluster) = (query.role.unwrap_or(CollectorRole::Node), query.cluster.as_deref().unwrap_or("local"));
+    let asks_for_change = query.issuer.is_some() || !labels.is_empty();
+    labels.insert("k8s.role".to_owned(), role.as_str().to_owned());
+    labels.insert("k8s.cluster.name".to_owned(), cluster.to_owned());
+
+    let image = api.settings.collector_image.as_deref();
+    let reported = (!api.settings.agents_enroll).then_some(&labels);
+    let text = manifests(role, &onboarding.endpoint, image.unwrap_or(DEFAULT_IMAGE), reported);
+    let steps = if query.helm_values == Some(true) {
+        let values = helm_values(role, &text).map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
+        let install = format!(
+            "helm upgrade --install {} opentelemetry-collector --values values.yaml \\\n  \
+             --repo https://open-telemetry.github.io/opentelemetry-helm-charts --namespace {NAMESPACE} --create-namespace",
+            name(role)
+        );
+        [("Save as values.yaml", values), ("Install the chart", install)]
+    } else {
+        [("Save as collector.yaml", text), ("Apply it", "kubectl apply -f collector.yaml".to_owned())]
+    };
+    onboarding.steps = steps.map(|(title, text)| OnboardingStep { text, title: title.to_owned() }).into();
+    let mut notes =
+        Vec::from_iter(onboarding.note.as_deref().into_iter().chain(image.is_none().then_some(NO_IMAGE_NOTE)));
+
+    // The uids of agents follow from the name of their rule, so equal names of nodes in two clusters do not collide.
+    let name = format!("k8s-{cluster}-{}", role.as_str());
+    validate_name(&name, "/query/cluster")?;
+    let stored = api.backend.view().fleet.enrollment_rule(&name).cloned();
+    onboarding.needs_rule = api.settings.agents_enroll && (stored.is_none() || asks_for_change);
+    if onboarding.needs_rule {
+        let issuer = query.issuer.clone().or(api.settings.own_cluster.issuer().await);
+        if let (Some(stored), Some(new)) = (stored, &issuer)
+            && !matches!(&stored.attestation, Attestation::Jwt { issuer, .. } if **issuer == **new)
+        {
+            let detail = format!("the rule {name} belongs to another issuer: choose another name for this cluster");
+            return Err(Problem::at(Code::InvalidParameter, "/query/cluster", detail));
+        }
+        notes.extend(issuer.is_none().then_some(NO_ISSUER_NOTE));
+        onboarding.rule = issuer.map(|issuer| rule(api, name, role, &issuer, labels));
+    }
+    onboarding.note = (!notes.is_empty()).then(|| notes.join(" "));
+    Ok(())
+}
+
+/// Returns the name of a recipe's objects.
+fn name(role: CollectorRole) -> String {
+    format!("ampora-collector-{}", role.as_str())
+}
+
+fn rule(
+    api: &Api,
+    rule_name: String,
+    role: CollectorRole,
+    issuer: &str,
+    labels: BTreeMap<String, String>,
+) -> OnboardingRule {
+    let subject = format!("system:serviceaccount:{NAMESPACE}:{}", name(role));
+    let identity = if role == CollectorRole::Node { "kubernetes.io.node.name" } else { "kubernetes.io.pod.name" };
+    let team = api.backend.view().fleet.scope().map(|team| team.to_string().into());
+    let mut command = format!("ampora admin enrollment rules put {rule_name}{}", option("issuer", issuer));
+    command += &format!(" \\\n  --audience={AUDIENCE} --identity={identity} --claim=sub={subject} \\\n ");
+    command.extend(labels.iter().map(|(key, value)| option("label", &format!("{key}={value}"))));
+    command.extend(team.as_deref().map(|team| option("team", team)));
+    let jwt = JwtRule {
+        issuer: issuer.into(),
+        audience: AUDIENCE.into(),
+        claims: [("sub".into(), subject.into())].into(),
+        identity: identity.into(),
+        keys: None,
+    };
+    OnboardingRule {
+        body: NewEnrollmentRule { certificate: None, jwt: Some(jwt), labels, team },
+        command,
+        name: rule_name,
+    }
+}
+
+/// Returns the manifests of a recipe. Pods that report their labels have no rule, and need no token.
+fn manifests(role: CollectorRole, endpoint: &str, image: &str, reported: Option<&BTreeMap<String, String>>) -> String {
+    let lines = include_str!("kubernetes.yaml").lines().filter_map(|line| match line.rsplit_once(" #") {
+        Some((text, "token")) => reported.is_none().then_some(text),
+        Some((text, mark)) if CollectorRole::named(mark).is_some() => (mark == role.as_str()).then_some(text),
+        Some(_) | None => Some(line),
+    });
+    // JSON is valid YAML. Kubernetes would expand `$(…)`.
+    let argument =
+        |(key, value)| format!("            - {}\n", json!(format!("--label={key}={value}").replace('$', "$$")));
+    String::from_iter(lines.flat_map(|line| [line, "\n"]))
+        .replace("{{name}}", &name(role))
+        .replace("{{endpoint}}", endpoint)
+        .replace("{{image}}", &json!(image).to_string())
+        .replace("{{label_arguments}}", &String::from_iter(reported.into_iter().flatten().map(argument)))
+}
+
+/// Returns values with which the chart `opentelemetry-collector` creates the same pods, rights and Services.
+fn helm_values(role: CollectorRole, manifests: &str) -> Result<String, yaml_serde::Error> {
+    let objects =
+        yaml_serde::Deserializer::from_str(manifests).map(Value::deserialize).collect::<Result<Vec<_>, _>>()?;
+    let of_kind = |kind| objects.iter().filter(move |object| object["kind"] == kind);
+    let workload = &objects.last().unwrap_or(&Value::Null)["spec"];
+    let (pod, container) = (&workload["template"]["spec"], &workload["template"]["spec"]["containers"][0]);
+    let (repository, version_key, version) = split_image(container["image"].as_str().unwrap_or_default());
+    let off = json!({"enabled": false});
+    let values = json!({
+        "mode": if role == CollectorRole::Node { "daemonset" } else { "deployment" },
+        "replicaCount": workload["replicas"].as_u64().unwrap_or(1),
+        "fullnameOverride": name(role),
+        "namespaceOverride": NAMESPACE,
+        "image": {"repository": repository, version_key: version},
+        "command": {"extraArgs": container["args"]},
+        "configMap": {"create": false},
+        "serviceAccount": {"name": pod["serviceAccountName"]},
+        "clusterRole": {"create": true, "rules": of_kind("ClusterRole").next().map(|role| &role["rules"])},
+        "podLabels": workload["template"]["metadata"]["labels"],
+        "podSecurityContext": pod["securityContext"],
+        "securityContext": container["securityContext"],
+        "tolerations": pod["tolerations"],
+        "extraEnvs": container["env"],
+        "extraVolumes": pod["volumes"],
+        "extraVolumeMounts": container["volumeMounts"],
+        "resources": container["resources"],
+        "useGOMEMLIMIT": false,
+        "startupProbe": container["startupProbe"],
+        "livenessProbe": container["livenessProbe"],
+        // The chart has only probes by HTTP.
+        "readinessProbe": {"httpGet": container["livenessProbe"]["httpGet"], "initialDelaySeconds": 10},
+        "ports": {
+            "otlp": {"hostPort": 0}, "otlp-http": {"hostPort": 0},
+            "jaeger-compact": off, "jaeger-grpc": off, "jaeger-thrift": off, "zipkin": off,
+        },
+        "service": off,
+        "extraManifests": Vec::from_iter(of_kind("Service")),
+    });
+    yaml_serde::to_string(&values)
+}
+
+/// Splits the name of an image into its repository, the word `digest` or `tag`, and that part.
+fn split_image(image: &str) -> (&str, &str, &str) {
+    match (image.split_once('@'), image.rsplit_once(':')) {
+        (Some((repository, digest)), _) => (repository, "digest", digest),
+        (None, Some((repository, tag))) if !tag.contains('/') => (repository, "tag", tag),
+        (None, _) => (image, "tag", "latest"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_oidc::OwnCluster;
+    use ampora_test_kit::TestProvider;
+    use http::Method;
+
+    use super::*;
+    use crate::http::settings::Settings;
+    use crate::testing::TestApp;
+
+    async fn show(app: &TestApp, query: &str) -> Value {
+        app.get(&format!("/onboarding/kubernetes?{query}")).await.ok(200)
+    }
+
+    #[tokio::test]
+    async fn each_cluster_and_role_has_a_rule_that_no_other_issuer_replaces() {
+        let (account, issuer) = (tempfile::tempdir().unwrap(), "https://own.example");
+        let own_cluster = OwnCluster { account: account.path().into(), ..OwnCluster::default() };
+        let app = TestApp::with(Settings { agents_enroll: true, own_cluster, ..Settings::default() });
+        let outside = show(&app, "").await;
+        assert!(outside["needs_rule"] == true && outside["rule"].is_null());
+        assert!(outside["note"].as_str().unwrap().contains("--issuer URL"));
+
+        std::fs::write(account.path().join("token"), TestProvider::start().jwt(&json!({"iss": issuer}))).unwrap();
+        for (query, name, issuer, identity) in [
+            ("", "k8s-local-node", issuer, "kubernetes.io.node.name"),
+            ("role=gateway", "k8s-local-gateway", issuer, "kubernetes.io.pod.name"),
+            ("cluster=b&issuer=https://b.example", "k8s-b-node", "https://b.example", "kubernetes.io.node.name"),
+        ] {
+            let rule = show(&app, query).await["rule"].clone();
+            let jwt = &rule["body"]["jwt"];
+            assert_eq!([&rule["name"], &jwt["issuer"], &jwt["identity"]], [name, issuer, identity]);
+            let request = app.request(Method::PUT, &format!("/api/v1/enrollment-rules/{name}")).role("admin");
+            request.json(&rule["body"]).send().await.ok(201);
+        }
+        assert_eq!(show(&app, "cluster=b").await["needs_rule"], false);
+        let labels = json!({"a": "b", "k8s.cluster.name": "local", "k8s.role": "node"});
+        assert_eq!(show(&app, "labels=%7B%22a%22:%22b%22%7D").await["rule"]["body"]["labels"], labels);
+        app.get("/onboarding/kubernetes?issuer=https://b.example").await.problem(400, "invalid_parameter");
+    }
+
+    #[test]
+    fn the_values_have_the_arguments_and_mounts_of_their_recipe() {
+        let labels = BTreeMap::from([("a".to_owned(), "$(b)".to_owned())]);
+        for (role, reported, last_argument, mounts, services) in [
+            (CollectorRole::Node, None, "--label=host.name=$(K8S_NODE_NAME)", 5, 1),
+            (CollectorRole::Gateway, Some(&labels), "--label=a=$$(b)", 2, 2),
+        ] {
+            let values = helm_values(role, &manifests(role, "ws://a", "r.example:5000/c:1", reported)).unwrap();
+            let values: Value = yaml_serde::from_str(&values).unwrap();
+            assert_eq!(values["command"]["extraArgs"].as_array().unwrap().last().unwrap(), last_argument);
+            let count = |key: &str| values[key].as_array().unwrap().len();
+            assert_eq!(["extraVolumes", "extraVolumeMounts", "extraManifests"].map(count), [mounts, mounts, services]);
+            assert_eq!(values["image"], json!({"repository": "r.example:5000/c", "tag": "1"}));
+        }
+        assert_eq!(split_image("r.example:5000/c"), ("r.example:5000/c", "tag", "latest"));
+        assert_eq!(split_image("c@sha256:1"), ("c", "digest", "sha256:1"));
+    }
+}

@@ -1,0 +1,176 @@
+//! `ampora enroll --run`: runs the supervisor as the main process of a container, and keeps its credential valid.
+//!
+//! The supervisor starts as soon as it has something to run: its stored files, a credential, or the fallback. Enrolling
+//! goes on beside it for as long as the pod lives, so a cluster that has lost the credential gets it again.
+
+use std::convert::Infallible;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use ampora_base::entropy;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::process::{Child, Command};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{sleep, timeout};
+
+use super::supervisor::SupervisorFile;
+use super::{EnrollArgs, EnrollError, enroll, file_error, files, request, supervisor_program};
+use crate::client::{print_note, read_token};
+use crate::{CliError, ProcessContext};
+
+/// The pause between two requests of a pod that waits for its credential, before its random part.
+const JOINING_PAUSE: Duration = Duration::from_secs(4);
+
+/// The same for a pod that has one.
+const JOINED_PAUSE: Duration = Duration::from_secs(60);
+
+/// The time for the supervisor to stop, and for the collector to validate a file. A pod gets 30 s to end.
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// The directory in which a Kubernetes node keeps the logs of its pods.
+const POD_LOGS: &str = "/var/log/pods";
+
+struct Pod<'a> {
+    args: &'a EnrollArgs,
+    process: &'a ProcessContext,
+    program: PathBuf,
+    /// The supervisor's file.
+    path: PathBuf,
+    supervisor: Option<Child>,
+    /// The text of the fallback that was validated last, and whether the collector has accepted it.
+    validated: Option<(String, bool)>,
+}
+
+/// Runs until a signal arrives, or fails when the supervisor ends by itself.
+pub(super) async fn run(args: &EnrollArgs, process: &ProcessContext) -> Result<(), CliError> {
+    let listen = |kind| signal(kind).map_err(CliError::Runtime);
+    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let program = supervisor_program(args, process)
+        .ok_or_else(|| EnrollError::Host("no opampsupervisor is in PATH: name it with --supervisor".into()))?;
+    let path = files::absolute(&args.supervisor_config)?;
+    check_mounts(path.parent().unwrap_or(&path), process)?;
+    let mut pod = Pod { args, process, program, path, supervisor: None, validated: None };
+    let result = tokio::select! {
+        Err(error) = pod.keep_enrolled() => Err(error.into()),
+        _ = terminate.recv() => Ok(()),
+        _ = interrupt.recv() => Ok(()),
+    };
+    pod.stop().await;
+    result
+}
+
+/// Fails without a place for the pod's files. Only warns of the node's directories, which few sources need.
+fn check_mounts(directory: &Path, process: &ProcessContext) -> Result<(), EnrollError> {
+    let of_node = process.variable("HOST_ROOT").into_iter().flat_map(|root| [(root, "/"), (POD_LOGS, POD_LOGS)]);
+    for (mount, source) in of_node.filter(|(mount, _)| !Path::new(mount).is_dir()) {
+        print_note(&format!("warning: no source can read {mount}: mount the node's {source} there as a hostPath"));
+    }
+    fs::create_dir_all(directory).and_then(|()| tempfile::tempfile_in(directory)).map(drop).map_err(|error| {
+        EnrollError::Host(format!("cannot write to {}: {error}; mount a writable volume there", directory.display()))
+    })
+}
+
+impl<'a> Pod<'a> {
+    async fn keep_enrolled(&mut self) -> Result<Infallible, EnrollError> {
+        let (args, process) = (self.args, self.process);
+        let (mut has_joined, mut last_note) = (self.file()?.can_run_alone(), String::new());
+        if has_joined {
+            print_note("The collector starts with its stored configuration.");
+            self.restart(None).await?;
+        }
+        loop {
+            let answer = self.watching(async { enroll(args, token(args)?, process).await }).await?;
+            let note = match &answer {
+                Ok(enrolled) => format!("This pod is the agent {}.", enrolled.issued.instance_uid),
+                Err(error) => format!("{}; the pod keeps trying", request::reason(error)),
+            };
+            if note != last_note {
+                print_note(&note);
+                last_note = note;
+            }
+            // A pod that does not need the fallback checks it too, so that a mistake shows before an outage.
+            let fallback = self.usable_fallback().await?;
+            has_joined |= answer.is_ok();
+            match answer {
+                Ok(enrolled) if enrolled.needs_restart || self.supervisor.is_none() => self.restart(None).await?,
+                Err(_) if self.supervisor.is_none() && fallback.is_some() => {
+                    print_note("The collector starts with the fallback.");
+                    self.restart(fallback).await?;
+                }
+                Ok(_) | Err(_) => {}
+            }
+            let (pause, [random]) = (if has_joined { JOINED_PAUSE } else { JOINING_PAUSE }, entropy::bytes());
+            self.watching(sleep(pause + pause * u32::from(random) / 512)).await?;
+        }
+    }
+
+    /// Does some work, unless the supervisor ends first.
+    async fn watching<T>(&mut self, work: impl Future<Output = T>) -> Result<T, EnrollError> {
+        let Some(supervisor) = &mut self.supervisor else { return Ok(work.await) };
+        tokio::select! {
+            result = work => Ok(result),
+            status = supervisor.wait() => {
+                Err(EnrollError::Host(format!("the supervisor has ended with {}", status.map_err(file_error(&self.program))?)))
+            }
+        }
+    }
+
+    /// Returns the supervisor's settings, with the options.
+    fn file(&self) -> Result<SupervisorFile<'a>, EnrollError> {
+        let mut file = SupervisorFile::read(&self.path, Some(&self.program), self.process)?;
+        file.apply(self.args, None).map(|()| file)
+    }
+
+    /// Returns the fallback if it exists and the collector accepts it. With any other, the supervisor would not start.
+    async fn usable_fallback(&mut self) -> Result<Option<&'a Path>, EnrollError> {
+        let Some(path) = self.args.fallback.as_deref() else { return Ok(None) };
+        let Ok(text) = fs::read_to_string(path) else { return Ok(None) };
+        if self.validated.as_ref().is_none_or(|(validated, _)| *validated != text) {
+            let mut command = Command::new(self.file()?.collector().unwrap_or(Path::new("")));
+            command.args(["validate", "--config"]).arg(path).stdin(Stdio::null()).kill_on_drop(true);
+            let is_valid = matches!(timeout(PROGRAM_TIMEOUT, command.status()).await, Ok(Ok(it)) if it.success());
+            if !is_valid {
+                print_note(&format!(
+                    "warning: the collector refuses the fallback {}, so a new pod waits for the cluster: correct the \
+                     file, and test it with `ampora configs check`",
+                    path.display()
+                ));
+            }
+            self.validated = Some((text, is_valid));
+        }
+        Ok(matches!(self.validated, Some((_, true))).then_some(path))
+    }
+
+    async fn restart(&mut self, fallback: Option<&Path>) -> Result<(), EnrollError> {
+        self.stop().await;
+        let _lock = files::lock_directory_of(&self.path)?;
+        let mut file = self.file()?;
+        file.suit_pod(fallback);
+        file.save()?;
+        let mut command = Command::new(&self.program);
+        command.arg("--config").arg(&self.path).kill_on_drop(true);
+        self.supervisor = Some(command.spawn().map_err(file_error(&self.program))?);
+        Ok(())
+    }
+
+    /// Lets the supervisor stop its collector and say goodbye. Dropping the handle kills one that takes too long.
+    async fn stop(&mut self) {
+        if let Some(supervisor) = &mut self.supervisor
+            && let Some(pid) = supervisor.id().and_then(|id| Pid::from_raw(id.try_into().ok()?))
+            && kill_process(pid, Signal::TERM).is_ok()
+        {
+            drop(timeout(PROGRAM_TIMEOUT, supervisor.wait()).await);
+        }
+        self.supervisor = None;
+    }
+}
+
+/// Reads the token, which the kubelet replaces every few minutes.
+fn token(args: &EnrollArgs) -> Result<Option<String>, EnrollError> {
+    let token = args.token_file.as_deref().map(read_token).transpose();
+    token.map_err(|error| {
+        EnrollError::Host(format!("{error}: mount a projected serviceAccountToken with the rule's audience there"))
+    })
+}
