@@ -17,9 +17,13 @@ pub(super) const MINIMAL: &str = "--set image.repository=ampora,admin.insecure=t
 pub(super) const EVERYTHING: &str = "--values tests/deploy/everything.yaml";
 
 fn helm(subcommand: &str, values: &str) -> Result<String, String> {
+    helm_on("deploy/helm/ampora", subcommand, values)
+}
+
+fn helm_on(chart: &str, subcommand: &str, values: &str) -> Result<String, String> {
     static HELM: LazyLock<String> =
         LazyLock::new(|| output(&mut Command::new(source("tests/deploy/helm/build.sh"))).expect("Helm is built"));
-    let line = format!("{subcommand} deploy/helm/ampora --namespace telemetry --kube-version 1.34.0 {values}");
+    let line = format!("{subcommand} {chart} --namespace telemetry --kube-version 1.34.0 {values}");
     output(Command::new(HELM.trim()).current_dir(source("")).args(line.split_whitespace()))
 }
 
@@ -69,6 +73,8 @@ fn impossible_values_are_refused_with_a_reason() {
         ("admin.insecure=false", "either admin.tlsSecret"),
         ("admin.tlsSecret=a", "either admin.tlsSecret"),
         ("agents.ingress.enabled=true", "needs a host"),
+        ("admin.httpRoute.enabled=true", "admin.httpRoute needs a host"),
+        ("agents.httpRoute.enabled=true", "needs parentRefs"),
         ("monitoring.rules.enabled=true", "select the job"),
         ("monitoring.serviceMonitor.enabled=true,admin.tlsSecret=a", "IP addresses"),
         ("monitoring.serviceMonitor.enabled=true,config.metrics.auth=token", "refuses scrapes"),
@@ -138,6 +144,37 @@ fn traffic_and_policies_reach_the_pods() {
         assert!(selects(&selector["matchLabels"], pod));
     }
     assert_eq!(pod["spec"]["terminationGracePeriodSeconds"], 75);
+}
+
+#[test]
+fn a_route_reaches_its_service_and_its_host_is_the_address_for_agents() {
+    let route =
+        "agents.httpRoute.enabled=true,agents.httpRoute.host=a.example,agents.httpRoute.parentRefs[0].name=edge";
+    let release = Release::render(&format!("{MINIMAL},{route}"));
+    let rules = items(&release.find("HTTPRoute", "prod-ampora-agents").unwrap()["spec"]["rules"]);
+    let paths = Vec::from_iter(rules.iter().map(|rule| text(&rule["matches"][0]["path"]["value"])));
+    assert_eq!(paths, ["/v1/opamp", "/v1/metrics", "/v1/logs"]);
+    assert_eq!([&rules[0]["timeouts"], &rules[1]["timeouts"]], [&json!({"request": "0s"}), &Value::Null]);
+    let backend = &rules[0]["backendRefs"][0];
+    assert_eq!(release.find("Service", text(&backend["name"])).unwrap()["spec"]["ports"][0]["port"], backend["port"]);
+    let settings = &release.find("ConfigMap", "prod-ampora").unwrap()["data"]["ampora.yaml"];
+    assert!(text(settings).contains("advertise: a.example:443"), "{settings}");
+}
+
+#[test]
+fn a_parent_chart_switches_the_chart_on_and_off() {
+    let parent = tempfile::tempdir().unwrap();
+    let dependency = json!({"name": "ampora", "version": "*", "condition": "ampora.enabled"});
+    let chart = json!({"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": [dependency]});
+    std::fs::write(parent.path().join("Chart.yaml"), chart.to_string()).unwrap();
+    output(Command::new("cp").arg("-rL").arg(source("deploy/helm")).arg(parent.path().join("charts"))).unwrap();
+    for is_enabled in [true, false] {
+        let values = format!(
+            "--set ampora.enabled={is_enabled},global.a=b,ampora.image.repository=a,ampora.admin.insecure=true"
+        );
+        let rendered = helm_on(parent.path().to_str().unwrap(), "template", &values).unwrap();
+        assert_eq!(rendered.contains("kind: StatefulSet"), is_enabled);
+    }
 }
 
 #[test]

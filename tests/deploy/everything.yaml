@@ -8,6 +8,7 @@ agents:
 admin:
   tlsSecret: certificate
   ingress: {enabled: true, host: ampora.example.com}
+  httpRoute: {enabled: true, host: ampora.example.com, parentRefs: [{name: edge}]}
 postgres: {existingSecret: database}
 secretsKey: {existingSecret: vault}
 oidc: {existingSecret: provider}

@@ -1,10 +1,14 @@
 # docs/guides/installation.md explains installation, lost disks and scaling.
 
+# Only for a parent chart, whose dependency has `condition: ampora.enabled`.
+enabled: true
+
 # 1, 3 or 5 nodes. Three survive the loss of one, five of two.
 replicas: 3
 
 image:
-  # Required: the image that you built from the Containerfile.
+  # Required: the image of a release, or from `make images`. Collectors get the image REPOSITORY-collector with the same
+  # tag, unless you set `config.agents.collector_image`.
   repository: ""
   # Defaults to the version of the chart.
   tag: ""
@@ -39,6 +43,13 @@ agents:
     # If empty, the ingress controller uses its default certificate.
     tlsSecret: ""
     annotations: {}
+  # Instead of `ingress`: an HTTPRoute for Gateways that end TLS for `host` on port 443.
+  httpRoute:
+    enabled: false
+    host: ""
+    # Such as [{name: edge, namespace: gateways}].
+    parentRefs: []
+    annotations: {}
 
 # The listener for people, the API and metrics, port 4321. Set either `tlsSecret` or `insecure`.
 admin:
@@ -54,6 +65,11 @@ admin:
     className: ""
     host: ""
     tlsSecret: ""
+    annotations: {}
+  httpRoute:
+    enabled: false
+    host: ""
+    parentRefs: []
     annotations: {}
 
 # A Secret with the URL of Postgres, for history, under the key `url`.
@@ -98,8 +114,10 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 
-# The pods do not call the Kubernetes API. An account is useful for a service mesh, or for a driver that mounts secrets.
+# The pods need no rights. An account of their own is useful for a service mesh, or for a driver that mounts secrets.
 serviceAccount:
+  # With the token, the nodes read this cluster's signing keys, so that its collectors can enroll.
+  mountToken: true
   create: false
   # Defaults to the name of the StatefulSet with `create`, and otherwise to the default account of the namespace.
   name: ""

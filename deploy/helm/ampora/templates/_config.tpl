@@ -39,9 +39,12 @@ oidc: {client_secret_file: /run/ampora/oidc/clientSecret}
 {{- define "ampora.defaultConfig" -}}
 {{- $name := include "ampora.name" . -}}
 {{- $namespace := .Release.Namespace -}}
+agents:
+  # A digest in the tag belongs to the image of the server.
+  collector_image: "{{ .Values.image.repository }}-collector:{{ include "ampora.tag" . | splitList "@" | first }}"
 opamp:
-  {{- if .Values.agents.ingress.enabled }}
-  advertise: {{ .Values.agents.ingress.host }}:443
+  {{- with include "ampora.host" .Values.agents }}
+  advertise: {{ . }}:443
   {{- else }}
   advertise: {{ $name }}-agents.{{ $namespace }}.svc.{{ .Values.cluster.domain }}:4320
   {{- end }}
@@ -51,8 +54,8 @@ admin:
     - {{ $name }}-admin.{{ $namespace }}
     - {{ $name }}-admin.{{ $namespace }}.svc
     - {{ $name }}-admin.{{ $namespace }}.svc.{{ .Values.cluster.domain }}
-  {{- if .Values.admin.ingress.enabled }}
-  public_url: https://{{ .Values.admin.ingress.host }}
+  {{- with include "ampora.host" .Values.admin }}
+  public_url: https://{{ . }}
   {{- end }}
 {{- end -}}
 

@@ -15,6 +15,15 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 
+{{- define "ampora.tag" -}}
+{{- .Values.image.tag | default .Chart.AppVersion -}}
+{{- end -}}
+
+{{/* The public name of the listener whose values these are; empty without an Ingress or an HTTPRoute. */}}
+{{- define "ampora.host" -}}
+{{- if .ingress.enabled }}{{ .ingress.host }}{{ else if .httpRoute.enabled }}{{ .httpRoute.host }}{{ end -}}
+{{- end -}}
+
 {{/* Empty for the default account of the namespace. */}}
 {{- define "ampora.serviceAccount" -}}
 {{- .Values.serviceAccount.name | default (.Values.serviceAccount.create | ternary (include "ampora.name" .) "") -}}

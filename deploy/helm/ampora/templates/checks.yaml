@@ -2,7 +2,7 @@
 {{- $problems := list -}}
 {{- with .Values -}}
 {{- if not .image.repository -}}
-  {{- $problems = append $problems "image.repository is required: build the image from the Containerfile and push it to your registry" -}}
+  {{- $problems = append $problems "image.repository is required: name that of a release, or build the image with `make images`" -}}
 {{- end -}}
 {{- if not (regexMatch "^[a-z][^.]*$" $.Release.Name) -}}
   {{- $problems = append $problems "the name of the release must start with a letter and have no dots: services are named after it" -}}
@@ -14,15 +14,20 @@
   {{- $problems = append $problems "set either admin.tlsSecret, or admin.insecure=true if tokens may cross the pod network unencrypted" -}}
 {{- end -}}
 {{- range $listener, $values := pick . "agents" "admin" -}}
-  {{- if and $values.ingress.enabled (not $values.ingress.host) -}}
-    {{- $problems = append $problems (printf "%s.ingress needs a host: the nodes print it in links and instructions" $listener) -}}
+  {{- range $kind, $route := pick $values "ingress" "httpRoute" -}}
+    {{- if and $route.enabled (not $route.host) -}}
+      {{- $problems = append $problems (printf "%s.%s needs a host: the nodes print it in links and instructions" $listener $kind) -}}
+    {{- end -}}
+  {{- end -}}
+  {{- if and $values.httpRoute.enabled (not $values.httpRoute.parentRefs) -}}
+    {{- $problems = append $problems (printf "%s.httpRoute needs parentRefs: no Gateway would serve it" $listener) -}}
   {{- end -}}
   {{- if and $values.service.loadBalancerSourceRanges (ne $values.service.type "LoadBalancer") -}}
     {{- $problems = append $problems (printf "%s.service.loadBalancerSourceRanges needs the type LoadBalancer" $listener) -}}
   {{- end -}}
 {{- end -}}
-{{- if and (dig "oidc" "issuer" "" .config) (not .admin.ingress.enabled) (not (dig "admin" "public_url" "" .config)) -}}
-  {{- $problems = append $problems "config.oidc.issuer needs admin.ingress or config.admin.public_url: the provider sends people back there" -}}
+{{- if and (dig "oidc" "issuer" "" .config) (not (include "ampora.host" .admin)) (not (dig "admin" "public_url" "" .config)) -}}
+  {{- $problems = append $problems "config.oidc.issuer needs admin.ingress, admin.httpRoute or config.admin.public_url: the provider sends people back there" -}}
 {{- end -}}
 {{- range $label, $_ := include "ampora.labels" $ | fromYaml -}}
   {{- if hasKey $.Values.podLabels $label -}}

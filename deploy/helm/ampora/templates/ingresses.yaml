@@ -34,4 +34,28 @@ spec:
                   name: {{ $listener }}
           {{- end }}
 {{- end }}
+{{- $route := (get $.Values $listener).httpRoute }}
+{{- if $route.enabled }}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata:
+  name: {{ include "ampora.name" $ }}-{{ $listener }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels:
+    {{- include "ampora.labels" $ | nindent 4 }}
+  annotations: {{ toJson $route.annotations }}
+spec:
+  parentRefs: {{ toJson $route.parentRefs }}
+  hostnames: [{{ quote $route.host }}]
+  rules:
+    {{- range $path := $paths }}
+    - matches: [{path: {type: PathPrefix, value: {{ quote $path }}}}]
+      backendRefs: [{name: {{ include "ampora.name" $ }}-{{ $listener }}, port: {{ eq $listener "agents" | ternary 4320 4321 }}}]
+      {{- if not (has $path (rest $agentPaths)) }}
+      # WebSockets and streams of events stay open.
+      timeouts: {request: 0s}
+      {{- end }}
+    {{- end }}
+{{- end }}
 {{- end }}

@@ -40,7 +40,7 @@ spec:
       {{- with include "ampora.serviceAccount" . }}
       serviceAccountName: {{ quote . }}
       {{- end }}
-      automountServiceAccountToken: false
+      automountServiceAccountToken: {{ .Values.serviceAccount.mountToken }}
       # The variables of a service named ampora would look like settings.
       enableServiceLinks: false
       # As process 1, a node that is still waiting for its cluster would ignore SIGTERM.
@@ -74,7 +74,7 @@ spec:
           labelSelector: {{ toJson $pods }}
       containers:
         - name: ampora
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          image: "{{ .Values.image.repository }}:{{ include "ampora.tag" . }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [serve]
           env:
