@@ -149,6 +149,7 @@ nightly: setup-nightly test-all-build simulator $(FUZZER) $(DENY) $(if $(COLLECT
 	old="$${AMPORA_OLD_BUILD:-$$(.ci/last-release)}" && AMPORA_OLD_BUILD="$$old" AMPORA_KILLS=100 \
 		cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS) crash::kills::
 	$(NPM) run nightly
+	$(if $(KUBELET_ELSEWHERE),,$(MAKE) test-kubelet)
 	cargo test --workspace --locked --lib -- gate::false_alarms::nightly::
 	cargo test -p ampora-rollouts --locked --profile sim --lib -- study::nightly::
 	PROPTEST_CASES=$(NIGHTLY_MODEL_CASES) PROPTEST_RNG_SEED=$$(date +%s) cargo test --workspace --locked --lib random_changes
@@ -200,7 +201,7 @@ hotpath-node:
 	benches/hotpath/count.sh node
 	@wc -c $(or $(AMPORA_BUILD),$(TARGET)/release/ampora)
 
-.PHONY: try test-deploy test-s3
+.PHONY: try images test-deploy test-kubelet test-s3
 
 # Installs or lists the programs that a task needs: build, dist, test, test-all, nightly or deploy.
 setup-%:
@@ -213,6 +214,18 @@ try: setup-build
 dist: setup-dist
 	deploy/package/compile.sh
 	deploy/package/build.sh $(TARGET)/release/ampora $(TARGET)/packages
+
+# Builds IMAGE:VERSION and IMAGE-collector:VERSION with Docker, and lists them in images.txt beside the packages.
+IMAGE ?= ampora
+images: dist
+	deploy/package/images.sh $(TARGET)/packages/$$(grep -o 'ampora-.*\.tar\.gz' $(TARGET)/packages/SHA256SUMS) $(IMAGE) \
+		>$(TARGET)/packages/images.txt
+
+# Runs the chart and the collectors' recipes under a real kubelet. tests/kubelet/test.sh says what it needs.
+test-kubelet: setup-build
+	tests/interop/build.sh supervisor collector-starters
+	cargo build --locked
+	tests/kubelet/test.sh $(TARGET)/debug/ampora $(TARGET)/interop/bin/opampsupervisor $(TARGET)/interop/bin/starters/otelcol
 
 # Tests the Helm chart, the alerts, the packages and the setup of a bare machine. Takes a few minutes and needs root on Debian.
 test-deploy: setup-deploy

@@ -26,7 +26,8 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: make nightly
+      # A container cannot run a kubelet, so that test has the next job.
+      - run: make nightly KUBELET_ELSEWHERE=1
         env:
           # Incremental builds would not fit into the cache.
           CARGO_INCREMENTAL: "0"
@@ -38,3 +39,22 @@ jobs:
           path: /var/cache/ampora-ci/fuzz-failed
           if-no-files-found: ignore
           retention-days: 14
+
+  kubelet:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: helm/kind-action@v1
+        with:
+          cluster_name: kind
+      - run: make test-kubelet
+        env:
+          CLUSTER_KUBECONFIG: /home/runner/.kube/config
+          CLUSTER_LOAD: kind load image-archive
+          CLUSTER_NEW_KEY: >-
+            docker exec -w /etc/kubernetes/pki kind-control-plane sh -ec
+            'openssl genrsa -out sa.key 2048; openssl rsa -in sa.key -pubout >>sa.pub;
+            crictl stop $(crictl ps -q --name kube-apiserver)'
