@@ -29,7 +29,7 @@ fn agents_that_have_left_are_listed_on_request_and_forgotten_by_a_filter() {
 fn a_token_gives_its_agents_the_time_after_which_they_are_forgotten() {
     let node = AMPORA.start(&["opamp.auth=token"]);
     let refused = run_line(&node, "admin enrollment create pods --forget-after 5s");
-    assert_contains(&refused.stderr, &["from a minute to ten years"]);
+    assert_contains(&refused.err, &["from a minute to ten years"]);
     let token = json(&node, "admin enrollment create pods --forget-after 10m");
     assert_eq!((token["forget_after_seconds"].as_u64(), token["labels"].to_string()), (Some(600), "{}".to_owned()));
     let mut agent = super::new_agent(&node, 1, CAPABLE);

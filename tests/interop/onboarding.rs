@@ -19,10 +19,10 @@ use super::documented::{PIPELINES, replace_all};
 use super::testbed::{REJECTED_CONFIG, Testbed};
 
 /// The printed texts of all steps.
-struct Instructions(Vec<String>);
+pub(super) struct Instructions(Vec<String>);
 
 impl Instructions {
-    fn print(testbed: &Testbed, kind: &str) -> Self {
+    pub(super) fn print(testbed: &Testbed, kind: &str) -> Self {
         let printed = testbed.node.run(&["agents", "onboard", "--kind", kind, "--no-wait", "-o", "json"]);
         let printed: Onboarding = serde_json::from_str(&printed).unwrap();
         Self(printed.steps.into_iter().map(|step| step.text).collect())

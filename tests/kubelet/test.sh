@@ -68,25 +68,12 @@ load() {
 	rm -r "$root" "$work/image"
 }
 
-# THE THIRD COMMAND: stores the configuration `logs` for the nodes, and creates the group `logs` that runs it.
-choose_sources_and_destination() {
-	ampora configs put logs - <<-END
-		extensions: {file_storage: {directory: "\${env:OTELCOL_STATE}", create_directory: true}}
-		receivers:
-		  filelog: {include: [/var/log/pods/*/*/*.log], exclude: [/var/log/pods/*_ampora-collector*/*/*.log], storage: file_storage,
-		            include_file_path: true, operators: [{type: container}]}
-		exporters: {otlp: {endpoint: "$GATEWAY", tls: {insecure: true}}}
-		service: {extensions: [file_storage], pipelines: {logs: {receivers: [filelog], exporters: [otlp]}}}
-	END
-	ampora groups put logs --selector k8s.role=node --config logs --observe flow
-}
-
 # printing ADDRESS: a configuration that prints the logs that it receives
 printing() {
 	cat <<-END
 		receivers: {otlp: {protocols: {grpc: {endpoint: "$1:4317"}}}}
-		exporters: {debug: {verbosity: detailed, sampling_initial: 1000}}
-		service: {pipelines: {logs: {receivers: [otlp], exporters: [debug]}}}
+		exporters: {debug: {verbosity: detailed, sampling_initial: 1000}, debug/metrics: {}}
+		service: {pipelines: {logs: {receivers: [otlp], exporters: [debug]}, metrics: {receivers: [otlp], exporters: [debug/metrics]}}}
 	END
 }
 
@@ -97,7 +84,8 @@ began=$SECONDS
 helm install ampora "$repository/deploy/helm/ampora" --wait \
 	--set "image.repository=$IMAGE,replicas=1,admin.insecure=true,resources.requests.cpu=100m" >/dev/null
 ampora agents onboard --kind kubernetes | kubectl apply -f -
-choose_sources_and_destination
+ampora configs new logs --source pod-logs,kubernetes-attributes,host-metrics --destination otlp \
+	--set "endpoint=http://$GATEWAY" --selector k8s.role=node
 
 step "deliver"
 ampora agents onboard --kind kubernetes --role gateway | kubectl apply -f -
@@ -106,6 +94,8 @@ printing '${env:OTELCOL_LISTEN}' | ampora configs put print -
 ampora groups put print --selector k8s.role=gateway --config print
 delivers
 ((SECONDS - began < 300)) || die "the first logs took more than five minutes"
+eventually has_logged gateway "k8s.node.name: Str("
+eventually has_logged gateway '"data points"'
 all_have_joined
 nodes="$(agents node | sort)"
 
@@ -133,6 +123,7 @@ collectors create --raw "/api/v1/namespaces/ampora-collectors/pods/$(pod gateway
 delivers
 all_have_joined
 [ "$(agents node | sort)" = "$nodes" ] || die "a node has become another agent"
+[ "$(ampora agents list --filter state=left --output name | wc -l)" -gt 0 ] || die "the evicted pod has not left"
 
 step "stop Ampora, and start pods"
 stop_ampora

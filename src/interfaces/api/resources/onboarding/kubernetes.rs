@@ -20,6 +20,9 @@ use crate::http::problem::{Code, Problem};
 const NAMESPACE: &str = "ampora-collectors";
 const AUDIENCE: &str = "ampora";
 
+/// The time after which a pod that has ended is forgotten. Until then, a lost node is an incident.
+const FORGET_AFTER_SECONDS: u64 = 3600;
+
 /// The name under which `make images` builds the image.
 const DEFAULT_IMAGE: &str = concat!("ampora-collector:", env!("CARGO_PKG_VERSION"));
 
@@ -93,11 +96,14 @@ fn rule(
 ) -> OnboardingRule {
     let subject = format!("system:serviceaccount:{NAMESPACE}:{}", name(role));
     let identity = if role == CollectorRole::Node { "kubernetes.io.node.name" } else { "kubernetes.io.pod.name" };
-    let team = api.backend.view().fleet.scope().map(|team| team.to_string().into());
+    let fleet = &api.backend.view().fleet;
+    let team = fleet.scope().map(|team| team.to_string().into());
+    let forget_after_seconds = fleet.has_level_2().then_some(FORGET_AFTER_SECONDS);
     let mut command = format!("ampora admin enrollment rules put {rule_name}{}", option("issuer", issuer));
     command += &format!(" \\\n  --audience={AUDIENCE} --identity={identity} --claim=sub={subject} \\\n ");
     command.extend(labels.iter().map(|(key, value)| option("label", &format!("{key}={value}"))));
     command.extend(team.as_deref().map(|team| option("team", team)));
+    command.extend(forget_after_seconds.map(|seconds| option("forget-after", &format!("{seconds}s"))));
     let jwt = JwtRule {
         issuer: issuer.into(),
         audience: AUDIENCE.into(),
@@ -106,7 +112,7 @@ fn rule(
         keys: None,
     };
     OnboardingRule {
-        body: NewEnrollmentRule { certificate: None, jwt: Some(jwt), labels, team },
+        body: NewEnrollmentRule { certificate: None, jwt: Some(jwt), labels, forget_after_seconds, team },
         command,
         name: rule_name,
     }
