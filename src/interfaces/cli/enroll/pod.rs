@@ -32,6 +32,9 @@ const PROGRAM_TIMEOUT: Duration = Duration::from_secs(25);
 /// The directory in which a Kubernetes node keeps the logs of its pods.
 const POD_LOGS: &str = "/var/log/pods";
 
+/// The feature gate with which a collector stores a checkpoint only after it has passed on the lines before it.
+const LINES_GATE: &str = "stanza.synchronousLogEmitter";
+
 struct Pod<'a> {
     args: &'a EnrollArgs,
     process: &'a ProcessContext,
@@ -128,9 +131,7 @@ impl<'a> Pod<'a> {
         let Some(path) = self.args.fallback.as_deref() else { return Ok(None) };
         let Ok(text) = fs::read_to_string(path) else { return Ok(None) };
         if self.validated.as_ref().is_none_or(|(validated, _)| *validated != text) {
-            let mut command = Command::new(self.file()?.collector().unwrap_or(Path::new("")));
-            command.args(["validate", "--config"]).arg(path).stdin(Stdio::null()).kill_on_drop(true);
-            let is_valid = matches!(timeout(PROGRAM_TIMEOUT, command.status()).await, Ok(Ok(it)) if it.success());
+            let is_valid = succeeds(self.collector()?.args(["validate", "--config"]).arg(path)).await;
             if !is_valid {
                 print_note(&format!(
                     "warning: the collector refuses the fallback {}, so a new pod waits for the cluster: correct the \
@@ -143,11 +144,17 @@ impl<'a> Pod<'a> {
         Ok(matches!(self.validated, Some((_, true))).then_some(path))
     }
 
+    fn collector(&self) -> Result<Command, EnrollError> {
+        Ok(Command::new(self.file()?.collector().unwrap_or(Path::new(""))))
+    }
+
     async fn restart(&mut self, fallback: Option<&Path>) -> Result<(), EnrollError> {
+        // A collector refuses to start with a gate that it does not have.
+        let has_gate = succeeds(self.collector()?.args(["featuregate", LINES_GATE]).stderr(Stdio::null())).await;
         self.stop().await;
         let _lock = files::lock_directory_of(&self.path)?;
         let mut file = self.file()?;
-        file.suit_pod(fallback);
+        file.suit_pod(fallback, has_gate.then_some(LINES_GATE));
         file.save()?;
         let mut command = Command::new(&self.program);
         command.arg("--config").arg(&self.path).kill_on_drop(true);
@@ -165,6 +172,11 @@ impl<'a> Pod<'a> {
         }
         self.supervisor = None;
     }
+}
+
+async fn succeeds(command: &mut Command) -> bool {
+    let status = command.stdin(Stdio::null()).stdout(Stdio::null()).kill_on_drop(true).status();
+    matches!(timeout(PROGRAM_TIMEOUT, status).await, Ok(Ok(status)) if status.success())
 }
 
 /// Reads the token, which the kubelet replaces every few minutes.

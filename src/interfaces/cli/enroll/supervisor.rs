@@ -119,8 +119,10 @@ impl<'a> SupervisorFile<'a> {
         Ok(())
     }
 
-    /// Makes the supervisor answer probes, print its collector's log, and use `fallback` until it first connects.
-    pub(super) fn suit_pod(&mut self, fallback: Option<&Path>) {
+    /// Makes the supervisor answer probes, print its collector's log, and use `fallback` until it first connects. The
+    /// collector starts with the feature `gate`.
+    pub(super) fn suit_pod(&mut self, fallback: Option<&Path>, gate: Option<&str>) {
+        self.set_list("args", Vec::from_iter(gate.map(|gate| format!("--feature-gates={gate}").into())));
         self.set(&["healthcheck", "endpoint"], PROBE_ADDRESS);
         self.set(&["agent", "passthrough_logs"], true);
         let fallback = Vec::from_iter(fallback.map(|path| path.to_string_lossy().into_owned()));

@@ -82,6 +82,7 @@ spec:
             - {name: OTELCOL_LISTEN, value: $(K8S_POD_IP)}
             - {name: OTELCOL_STATE, value: /var/lib/otelcol/state}
             - {name: HOST_ROOT, value: /hostfs} #node
+            - {name: OTEL_RESOURCE_ATTRIBUTES, value: host.name=$(K8S_NODE_NAME)} #node
             - {name: TMPDIR, value: /var/lib/otelcol}
             - {name: GOMEMLIMIT, value: 400MiB} #node
             - {name: GOMEMLIMIT, value: 1600MiB} #gateway

@@ -106,3 +106,14 @@ it('the editor starts anew for the name of a configuration that was just deleted
   await press(page, 'Write YAML instead')
   await sees(page, 'New configuration again')
 })
+
+it('the page of a missing group stays while it asks again', async () => {
+  const page = await newTab(node)
+  await open(page, '/groups/missing')
+  await sees(page, 'Group not found')
+  const again = await holdBack(page, /\/api\/v1\/groups\/missing/)
+  await node.call('PUT', '/groups/another', { selector: 'env=another' })
+  await again.answered()
+  expect(await page.getByRole('heading', { level: 1 }).allTextContents()).toEqual(['Group not found'])
+  again.release()
+})

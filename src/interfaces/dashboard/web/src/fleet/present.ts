@@ -7,7 +7,10 @@ import { is, parseFilter, printFilter } from '~/filter/terms'
 export function usePresent(filter: string) {
   // A cluster of version 0.3.0 counts none, and would refuse the term.
   const hasAny = Boolean(useQuery(summaryQuery).data?.agents.left)
-  return hasAny && !/\b(left|text)\b/.test(filter) ? printFilter(parseFilter(filter).concat(parseFilter(NOT_LEFT))) : filter
+  return hasAny && !/\b(left|text)\b/.test(filter)
+    ? printFilter(parseFilter(filter).concat(parseFilter(NOT_LEFT)))
+    : filter
 }
 
-export const useMemberCounts = (group: string) => useQuery(memberCountsQuery(usePresent(printFilter([is('group', group)]))))
+export const useMemberCounts = (group: string) =>
+  useQuery(memberCountsQuery(usePresent(printFilter([is('group', group)]))))

@@ -1,7 +1,7 @@
 import { useQuery } from '@tanstack/react-query'
 import { getRouteApi, Link } from '@tanstack/react-router'
 import { changeRequestQuery } from '~/api/change-requests'
-import { isMissing } from '~/api/client'
+import { useIsMissing } from '~/api/missing'
 import type { ChangeRequest } from '~/api/types'
 import { requestView } from '~/domain/approval'
 import { FailureNote } from '~/parts/Failures'
@@ -31,7 +31,7 @@ const LIST = (
 export function ChangeRequestPage() {
   const { id } = route.useParams()
   const request = useQuery(changeRequestQuery(id))
-  if (isMissing(request.error)) {
+  if (useIsMissing(request)) {
     return (
       <Page title="Change request not found" above={LIST}>
         <Empty

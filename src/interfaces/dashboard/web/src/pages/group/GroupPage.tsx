@@ -1,6 +1,6 @@
 import { useQuery } from '@tanstack/react-query'
 import { getRouteApi, Link, Navigate } from '@tanstack/react-router'
-import { isMissing } from '~/api/client'
+import { useIsMissing } from '~/api/missing'
 import { groupQuery } from '~/api/groups'
 import { IS_ALL, SCOPE } from '~/api/scope'
 import type { Group } from '~/api/types'
@@ -31,7 +31,7 @@ export function GroupPage() {
   const group = useQuery({ ...groupQuery(name), enabled: !IS_ALL })
   // Several clusters may have a group of this name.
   if (IS_ALL) return <Navigate to="/groups" search={{ text: name }} replace />
-  if (isMissing(group.error)) {
+  if (useIsMissing(group)) {
     return (
       <Page title="Group not found" above={ABOVE}>
         <Empty title={`No group is called “${name}”`} action={<LinkButton to="/groups">All groups</LinkButton>}>
