@@ -1,5 +1,7 @@
 //! Agents that have left stay out of tables, and can be forgotten together or by their token.
 
+use ampora_test_kit::Agent;
+
 use super::{CAPABLE, assert_contains, connect_agent, disconnect, json, run_line};
 use crate::AMPORA;
 
@@ -32,8 +34,9 @@ fn a_token_gives_its_agents_the_time_after_which_they_are_forgotten() {
     assert_contains(&refused.err, &["from a minute to ten years"]);
     let token = json(&node, "admin enrollment create pods --forget-after 10m");
     assert_eq!((token["forget_after_seconds"].as_u64(), token["labels"].to_string()), (Some(600), "{}".to_owned()));
-    let mut agent = super::new_agent(&node, 1, CAPABLE);
+    let mut agent = Agent::new("pod");
     agent.headers.push(("authorization", format!("Bearer {}", token["token"].as_str().unwrap())));
+    agent.connect(node.opamp_addr);
     agent.hello();
     node.until_agent(agent.uid, "the label", |agent| {
         agent.server_labels.get("ampora.forget_after_seconds").is_some_and(|seconds| &**seconds == "600")

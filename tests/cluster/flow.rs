@@ -196,6 +196,7 @@ fn a_shared_token_sends_metrics_only_for_its_own_agents_that_cannot_be_asked() {
     let [alone, supervised] = [0, REPORTS_OWN_METRICS].map(|capabilities| {
         let mut agent = Agent::new("edge");
         agent.capabilities |= capabilities;
+        agent.labels.push(("service.instance.id".to_owned(), agent.uid.to_string()));
         agent.effective = Some(CONFIGURATION.to_owned());
         agent.headers.push(("authorization", own.clone()));
         agent.connect(cluster[1].opamp_addr);

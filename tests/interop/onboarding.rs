@@ -28,6 +28,14 @@ impl Instructions {
         Self(printed.steps.into_iter().map(|step| step.text).collect())
     }
 
+    /// Leaves out the lines that a pod does not need.
+    pub(super) fn for_pod(mut self) -> Self {
+        for text in self.0.iter_mut().filter(|text| text.contains("extensions:")) {
+            *text = text.split_inclusive('\n').filter(|line| !line.contains("instance-uid")).collect();
+        }
+        self
+    }
+
     /// Replaces the token with a short-lived one, calls `start`, and returns the started clients once the token has
     /// expired. Starts over with a longer life if fewer than `agents` have enrolled by then, as on a slow machine.
     fn enroll_until_expiry<C>(&mut self, testbed: &Testbed, agents: u32, start: impl Fn(&Self) -> C) -> C {

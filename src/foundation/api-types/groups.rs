@@ -246,8 +246,7 @@ pub struct Group {
     pub configuration: Option<GroupVersion>,
     /// Connected members that have confirmed the target version.
     pub confirmed: usize,
-    /// Disconnected members. They count toward `matched`, but toward no other number. Members that have left count
-    /// nowhere.
+    /// Disconnected members. They count toward `matched` only, and members that have left count nowhere.
     pub disconnected: usize,
     /// True in the response to a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]

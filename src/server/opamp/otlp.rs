@@ -129,7 +129,7 @@ impl Refusal {
             Self::OtherAgent => (
                 ExportOutcome::Auth,
                 StatusCode::UNAUTHORIZED,
-                "service.instance.id must be the uid of an agent without a supervisor that connects with this credential",
+                "service.instance.id must be that of an agent without a supervisor that connects with this credential",
             ),
             Self::WrongMethod => (ExportOutcome::Malformed, StatusCode::METHOD_NOT_ALLOWED, "use POST"),
             Self::WrongType => (

@@ -96,7 +96,7 @@ fn a_collector_without_a_supervisor_has_flow_and_incidents() {
     node.run(&["groups", "put", "watched", "--selector", "*", "--silence", "3s"]);
     let pipelines = WORKING.replace("${env:RECEIVER_PORT}", &port.to_string());
     let _collector =
-        Instructions::print(&testbed, "extension").start_collector(&testbed.client_dir("host"), &pipelines);
+        Instructions::print(&testbed, "extension").for_pod().start_collector(&testbed.client_dir("host"), &pipelines);
     let uid = testbed.wait_connected(TIMEOUT)["instance_uid"].as_str().unwrap().to_owned();
     assert!(!testbed.wait_effective(&uid, "/v1/metrics").contains("amp_"), "the token should be redacted");
     traffic.send_to(port, false);

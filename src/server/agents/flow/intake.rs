@@ -10,6 +10,7 @@ use std::time::Duration;
 use ampora_base::net::limits::{ActiveTeams, QuotaKey, SharePermit, SharedLimit, SharedWork};
 use ampora_base::observability::exports::{ExportOutcome, count_exports};
 use ampora_fleet::records::Principal;
+use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
 use ampora_flow::{Reading, Sample, decode_instance_id, decode_logs, decode_metrics};
 use ampora_ids::{InstanceUid, NodeId};
@@ -47,6 +48,9 @@ const IN_FLIGHT_BYTES: usize = 16 * 1024 * 1024;
 
 /// The memory for which a message with lines is charged.
 const LINES_BYTES: usize = IN_FLIGHT_BYTES / 32;
+
+/// The number of agents with one `service.instance.id` among which the sender of an export is looked for.
+const NAMESAKES_MAX: usize = 256;
 
 /// A sample that waits, with its agent and its part of the queue.
 type Waiting = (InstanceUid, (Sample, SharePermit));
@@ -142,11 +146,14 @@ pub(crate) fn take(flow: &Arc<Flow>, sender: &Exporter, kind: ExportKind, body: 
 /// so that the holder of a shared token cannot forge the evidence of the data gate.
 fn named_agent(node: &LocalNode, principal: Option<&Principal>, body: &Bytes) -> Result<InstanceUid, BadExport> {
     let fleet = &node.consensus.view().fleet;
-    let named = decode_instance_id(body.clone()).map_err(|_| BadExport::Malformed)?;
-    let agent = named.and_then(|id| fleet.agent_record(InstanceUid::try_parse_ascii(&id).ok()?));
-    let agent =
-        agent.filter(|it| !it.reports_own_metrics() && principal.is_none_or(|by| fleet.opens(it.uid, &by.proof())));
-    agent.map(|agent| agent.uid).ok_or(BadExport::OtherAgent)
+    let id = decode_instance_id(body.clone()).map_err(|_| BadExport::Malformed)?.unwrap_or_default();
+    // The extension chooses its uid by itself, and reports this ID in its description.
+    let selector = Selector::parse(&format!("reported.service.instance.id={:?}", String::from_utf8_lossy(&id)));
+    let selector = selector.map_err(|_| BadExport::OtherAgent)?;
+    let named = fleet.search(Some(&selector)).step(None, NAMESAKES_MAX).agents.into_iter();
+    let own =
+        named.filter(|it| !it.reports_own_metrics() && principal.is_none_or(|by| fleet.opens(it.uid, &by.proof())));
+    own.max_by_key(|agent| fleet.session_valid(agent)).map(|agent| agent.uid).ok_or(BadExport::OtherAgent)
 }
 
 fn take_lines(flow: &Arc<Flow>, uid: InstanceUid, quota_key: &QuotaKey, mut lines: Vec<ampora_flow::LogLine>) {

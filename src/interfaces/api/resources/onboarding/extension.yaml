@@ -1,5 +1,7 @@
 extensions:
   opamp:
+    # In a pod, leave out both lines with this file.
+    instance_uid: ${file:/etc/otelcol-contrib/instance-uid}
     server:
       ws:
         endpoint: {{endpoint}}
@@ -10,7 +12,6 @@ extensions:
 service:
   extensions: [opamp]
   telemetry:
-    # Leave this line out in a pod, which is a new agent anyway.
     resource: {service.instance.id: "${file:/etc/otelcol-contrib/instance-uid}"}
     metrics:
       readers:

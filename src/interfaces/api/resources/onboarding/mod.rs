@@ -144,7 +144,8 @@ mod tests {
                 let has_labels =
                     steps.contains("oslo") || agents_enroll && ["supervisor", "kubernetes"].contains(&kind);
                 assert!(steps.contains("ws://127.0.0.1:4320/v1/opamp") && has_labels, "{steps}");
-                assert_eq!(steps.matches("{{").count(), usize::from(agents_enroll && kind != "kubernetes"));
+                assert_eq!(steps.contains("{{token}}"), agents_enroll && kind != "kubernetes");
+                assert!(!steps.replace("{{token}}", "").contains("{{"), "{steps}");
             }
             app.get("/onboarding/client?role=node").await.problem(400, "invalid_parameter");
             app.get("/onboarding/other").await.problem(400, "invalid_parameter");

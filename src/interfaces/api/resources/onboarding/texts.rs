@@ -9,7 +9,7 @@ const ENROLL_WITH_TOKEN: &str = "echo {{token}} | sudo ampora enroll --url {{end
 
 const ENROLL_WITHOUT_TOKEN: &str = "sudo ampora enroll --url {{endpoint}}{{label_options}} --install";
 
-/// Without a lasting uid, the extension is a new agent after each restart, and an expired token admits no new agents.
+/// Without `instance_uid`, the extension is a new agent after each restart, and an expired token admits no new agents.
 /// The UID is not part of the text, because one text serves many hosts. The extension refuses a line break after it.
 const CREATE_UID_COMMANDS: &str = "\
 file=/etc/otelcol-contrib/instance-uid

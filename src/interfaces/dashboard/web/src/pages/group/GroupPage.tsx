@@ -30,8 +30,9 @@ export function GroupPage() {
   const { name } = route.useParams()
   const group = useQuery({ ...groupQuery(name), enabled: !IS_ALL })
   // Several clusters may have a group of this name.
+  const isMissing = useIsMissing(group)
   if (IS_ALL) return <Navigate to="/groups" search={{ text: name }} replace />
-  if (useIsMissing(group)) {
+  if (isMissing) {
     return (
       <Page title="Group not found" above={ABOVE}>
         <Empty title={`No group is called “${name}”`} action={<LinkButton to="/groups">All groups</LinkButton>}>
