@@ -95,7 +95,7 @@ ampora groups put print --selector k8s.role=gateway --config print
 delivers
 ((SECONDS - began < 300)) || die "the first logs took more than five minutes"
 eventually has_logged gateway "k8s.node.name: Str("
-eventually has_logged gateway '"data points"'
+eventually has_logged gateway "data points"
 collectors exec "$(pod node)" -- sh -c 'while read -r line; do echo "$line"; done </var/lib/otelcol/supervisor.yaml' >"$work/supervisor"
 grep -q synchronousLogEmitter "$work/supervisor" || die "the collector would lose lines if it were killed"
 all_have_joined
