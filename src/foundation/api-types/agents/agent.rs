@@ -25,7 +25,7 @@ pub struct Agent {
     pub agent_version: Arc<str>,
     #[schema(value_type = AgentState)]
     pub state: OrOther<AgentState>,
-    /// Whether the agent has said goodbye. It is then `disconnected`, and has no `health`. Omitted if false.
+    /// Whether the agent has said goodbye. It is then `disconnected`. Omitted if false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub left: bool,
     #[schema(value_type = Option<Transport>)]

@@ -45,7 +45,7 @@ fn required(words: &[String], command: &Command) -> Vec<String> {
     // The parser does not tell what these need, because they have a choice.
     let chosen = match words.join(" ").as_str() {
         "agents restart" | "agents push" | "agents message" | "configs check" | "rollouts pause" => "1",
-        "secrets put" => "1",
+        "secrets put" | "agents forget" => "1",
         "cluster recover" => "--dry-run",
         "admin enrollment rules put" => "--authorities=a --pattern=a",
         _ => "",

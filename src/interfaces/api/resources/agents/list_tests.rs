@@ -171,7 +171,7 @@ async fn facets_ignore_their_own_condition_and_rare_values_are_summed() {
     let plain = app.get(&path).await.ok(200);
     assert_eq!(plain["by"], json!({"state": {"healthy": 1}, "env": {"prod": 1}}));
     let facets = app.get(&format!("{path}&facets=true")).await.ok(200);
-    let states = json!({"healthy": 1, "unknown": 1, "unhealthy": 1, "disconnected": 1});
+    let states = json!({"healthy": 1, "unknown": 1, "unhealthy": 1, "left": 1});
     assert_eq!(facets["by"], json!({"state": states, "env": {"prod": 1, "pro": 1}}));
     assert_eq!(facets["total"], 1);
     for number in 10..70 {
@@ -237,7 +237,8 @@ async fn summary_groups_similar_errors_with_a_filter_for_their_agents() {
         app.report_health(app.add_agent(number, &[]), &error);
     }
     let summary = app.get("/summary").await.ok(200);
-    let agents = json!({"total": 9, "healthy": 1, "unhealthy": 4, "unknown": 2, "stale": 1, "disconnected": 1});
+    let agents =
+        json!({"total": 9, "healthy": 1, "unhealthy": 4, "unknown": 2, "stale": 1, "disconnected": 1, "left": 1});
     assert_eq!(summary["agents"], agents);
     assert_eq!(summary["config"]["unmanaged"], 5);
     let mut found = Vec::new();

@@ -227,7 +227,8 @@ async fn an_agent_that_has_left_is_neither_unhealthy_nor_lost_nor_part_of_a_prev
         app.release(uid, reason);
     }
     let agent = app.get(&format!("/agents/{left}")).await.ok(200);
-    assert_eq!(json!([agent["state"], agent["left"], agent["health"]]), json!(["disconnected", true, null]));
+    assert_eq!(json!([agent["state"], agent["left"], agent["error_filter"]]), json!(["disconnected", true, null]));
+    assert!(app.get("/agents?fields=row&filter=state=left").await.ok(200)["items"][0]["health"].is_null());
     for (filter, expected) in [("state=left", &[2][..]), ("state=disconnected", &[2, 3]), ("error", &[3])] {
         assert_eq!(app.filter_agents(filter).await, expected, "{filter}");
     }

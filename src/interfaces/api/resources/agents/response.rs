@@ -117,7 +117,7 @@ impl<'a> AgentPresenter<'a> {
             capabilities: capability_names(record.capabilities),
             custom_capabilities: shown.custom_capability_names().cloned().collect(),
             custom_capabilities_truncated: record.has_more_custom_capabilities(),
-            health: record.shown_health().map(|health| AgentHealth {
+            health: record.health.as_ref().map(|health| AgentHealth {
                 healthy: health.healthy,
                 status: ampora_redact::shared(&health.status),
                 last_error: ampora_redact::shared(&health.last_error),

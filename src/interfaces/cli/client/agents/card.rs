@@ -32,7 +32,9 @@ fn text(Details { agent, flow_text }: &Details, options: &RenderOptions) -> Stri
     ];
     lines.extend(agent.region.as_ref().map(|region| ("cluster", cell(region))));
     lines.extend(agent.credential.as_ref().map(|it| ("credential", credential::text(it))));
-    lines.extend(health_lines(agent.health.as_ref(), options));
+    if !agent.left {
+        lines.extend(health_lines(agent.health.as_ref(), options));
+    }
     lines.extend(config_lines(&agent.config, options));
     lines.extend(flow_text.clone().map(|text| ("flow", text)));
     let packages = agent.packages.as_ref().filter(|it| [it.installed, it.pending, it.failed] != [0; 3]);

@@ -40,7 +40,9 @@ fn table_text(Listing { agents, flow, hint, omits_left }: &Listing, options: &Re
         .column("TYPE", |agent| &agent.agent_type)
         .column("VERSION", |agent| &agent.agent_version)
         .column("STATE", state_text)
-        .column("HEALTH", |agent| optional(agent.health.as_ref().map(|health| health_text(health.healthy))))
+        .column("HEALTH", |agent| {
+            optional(agent.health.as_ref().filter(|_| !agent.left).map(|health| health_text(health.healthy)))
+        })
         .column("CONFIG", |agent| config_state_text(&agent.config))
         .column("FLOW", |agent| optional(flow.get(&agent.instance_uid).map(spaced)))
         .column("GROUP", |agent| optional(agent.group.as_ref()))

@@ -124,6 +124,19 @@ it.each([
   await page.getByRole('alert').waitFor({ state: 'detached' })
 })
 
+it('an agent that has left is listed only on request', async () => {
+  const pod = await node.simulate('pod', 1, '--label=env=pods', '--profile=supervisor')
+  await node.hasAgents(1, 'env=pods, state=connected')
+  await pod.stop()
+  await node.hasAgents(1, 'env=pods, state=left')
+  const page = await newTab(node)
+  await open(page, '/agents?filter=env%3Dpods')
+  await button(page, /^Left/).waitFor()
+  await until('the list is empty', async () => !(await page.locator('tbody a').count()))
+  await press(page, /^Left/)
+  await page.getByRole('row', { name: /pod-01 Left/ }).waitFor()
+})
+
 it('a failed sign-out says so', async () => {
   const page = await openAgents('')
   await button(page, 'admin').click()
