@@ -135,7 +135,9 @@ it('`ampora agents onboard` prints a working configuration and waits for the age
   ])
   const { extensions, service } = parse(await onboard.prints(/^extensions:.*# 3/ms))
   // The text reads the UID from a file below /etc, which this test must not write.
-  extensions.opamp.instance_uid = crypto.randomUUID()
+  extensions.opamp.instance_uid = service.telemetry.resource['service.instance.id'] = crypto.randomUUID()
+  // The first reader listens on a fixed port.
+  service.telemetry.metrics.readers.shift()
   const base = listeningOn(0)
   start(COLLECTOR, { ...base, extensions, service: { ...base.service, ...service } })
   const uid = await onboard.prints(/(?<=connected as )[\w-]{36}/)

@@ -44,6 +44,7 @@ export const VIEWS: Record<string, View> = {
   'agent-missing': { path: `/agents/${UNKNOWN_UID}`, text: 'Agent not found' },
   configurations: { path: '/configurations', text: 'gateway@2 failed in prod-gateways' },
   configuration: { path: '/configurations/gateway', text: 'limit_mib' },
+  'configuration-new': { path: '/configurations/-/new', text: 'Pod logs' },
   'configuration-missing': { path: `/configurations/${UNKNOWN_UID}`, text: 'Configuration not found' },
   'configuration-users': { path: '/configurations/long-retry?tab=users', text: 'All members' },
   editor: {
