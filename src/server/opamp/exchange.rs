@@ -175,7 +175,7 @@ pub enum ExportKind {
 /// The party that sends an export.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exporter {
-    /// What the credential of the export shows.
+    /// The agents for which the credential of the export may send.
     pub origin: ExportOrigin,
     /// The party that is charged for the export.
     pub quota_key: QuotaKey,

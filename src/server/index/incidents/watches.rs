@@ -89,7 +89,8 @@ impl Watches {
             watch.observe(AGENTS, if was_listening { presence(has_agents) } else { Activity::Unknown }, now, span_ms);
             let unasked = census.unasked.get(&*group.name);
             if !group.telemetry && unasked != Some(&true) {
-                // Agents that send unasked look the same until their next export. What was learned of their pauses stays.
+                // After a move, an agent that sends unasked has no flow until its next export. The watches of its sources
+                // stay, so that they keep the pauses which they have learned.
                 watch.sources.retain(|name, _| &**name == AGENTS || unasked.is_some() && &**name != FIGURES);
                 watch.observe_data(None, now, span_ms);
                 continue;

@@ -32,10 +32,10 @@ pub struct NewArgs {
     /// Configuration
     #[arg(value_parser = parse_name)]
     name: String,
-    /// What to collect; may be repeated
+    /// Source of the data; may be repeated
     #[arg(long = "source", value_name = "SOURCE", value_delimiter = ',')]
     sources: Vec<String>,
-    /// Where to send it; may be repeated
+    /// Destination of the data; may be repeated
     #[arg(long = "destination", value_name = "DESTINATION", value_delimiter = ',')]
     destinations: Vec<String>,
     /// Value of a field; write otlp.endpoint if several parts have that field
