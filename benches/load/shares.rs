@@ -10,6 +10,7 @@ use std::time::Duration;
 use ampora_api_types::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
 use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups::PutGroup;
+use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_api_types::teams::{PUT_TEAM, PutTeam};
 use ampora_base::clock::SystemClock;
 use ampora_proto::capabilities::agent::{
@@ -18,13 +19,14 @@ use ampora_proto::capabilities::agent::{
 use ampora_proto::wire;
 use ampora_test_kit::{requests, source};
 use anyhow::{Context, ensure};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use futures_util::future::try_join_all;
 use futures_util::{SinkExt, StreamExt};
 use prost::Message as _;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::{ClientRequestBuilder, Message};
@@ -61,6 +63,12 @@ pub(crate) struct Shares {
     /// Number of hostile connections for each kind of attack
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=1000))]
     attackers: u16,
+    /// The attacks
+    #[arg(long, value_delimiter = ',', value_enum, default_values_t = Attack::value_variants().to_vec())]
+    attacks: Vec<Attack>,
+    /// Let the attackers compete with the node and the quiet agents for this machine's processors
+    #[arg(long)]
+    greedy: bool,
     /// Seconds of each of the two measurements
     #[arg(long, default_value_t = 60)]
     seconds: u64,
@@ -84,23 +92,28 @@ impl Shares {
         let alone_us = self.heartbeat_p99_us(&mut quiet).await?;
         let (bytes_before, cpu_before) = (server.memory(), server.cpu_seconds()?);
         server.reset_peak_memory()?;
-        let mut flood = JoinSet::new();
-        for (attacker, attack) in attackers.iter().flat_map(|it| Attack::ALL.iter().map(move |kind| (it, *kind))) {
-            flood.spawn(Arc::clone(attacker).repeat(attack));
-        }
+        let (stop, hostile_connections) = (Arc::new(Notify::new()), attackers.len() * self.attacks.len());
+        let flood = std::thread::spawn({
+            let (stop, attacks, is_yielding) = (Arc::clone(&stop), self.attacks.clone(), !self.greedy);
+            move || flood(&attackers, &attacks, is_yielding, &stop)
+        });
         tokio::time::sleep(BUILD_UP).await;
         let flooded_us = self.heartbeat_p99_us(&mut quiet).await?;
         let ratio = flooded_us as f64 / alone_us as f64;
-        Ok(json!({
+        let result = json!({
             "agents": self.agents,
+            "invented_agents": server.call(SHOW_SUMMARY.call()).await?.agents.total.saturating_sub(self.agents),
             "teams": self.teams,
-            "hostile_connections": flood.len(),
+            "hostile_connections": hostile_connections,
             "heartbeat_p99_us": {"alone": alone_us, "flooded": flooded_us, "ratio": ratio},
             "memory_growth_bytes": server.peak_memory().saturating_sub(bytes_before),
             "processor_share": (server.cpu_seconds()? - cpu_before) / (BUILD_UP.as_secs() + self.seconds) as f64,
             "exports_dropped": server.metric("ampora_flow_exports_total{outcome=\"overload\"}").await?,
             "events_dropped": server.dropped_events().await?,
-        }))
+        });
+        stop.notify_one();
+        flood.join().map_err(|_| anyhow::anyhow!("the flood panicked"))??;
+        Ok(result)
     }
 
     /// Creates the hostile team, and one agent with a credential for telemetry for each attacker.
@@ -135,6 +148,22 @@ impl Shares {
         latencies_us.sort_unstable();
         latencies_us.get(latencies_us.len() * 99 / 100).copied().context("no heartbeat was sent")
     }
+}
+
+/// Lets every attacker make every attack until `stop`. Real attackers have machines of their own, so with `is_yielding`,
+/// this thread takes only the processor time that the node and the quiet agents leave.
+fn flood(attackers: &[Arc<Attacker>], attacks: &[Attack], is_yielding: bool, stop: &Notify) -> anyhow::Result<()> {
+    if is_yielding {
+        rustix::process::setpriority_process(None, 19)?;
+    }
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let mut flood = JoinSet::new();
+        for (attacker, attack) in attackers.iter().flat_map(|it| attacks.iter().map(move |kind| (it, *kind))) {
+            flood.spawn(Arc::clone(attacker).repeat(attack));
+        }
+        stop.notified().await;
+    });
+    Ok(())
 }
 
 /// Creates a team with some tokens, and returns their values for the header `Authorization`.
@@ -242,7 +271,7 @@ impl Quiet {
 }
 
 /// The behavior of one hostile connection.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, ValueEnum)]
 enum Attack {
     /// It sends heartbeats without waiting for replies. Gaps in their numbers make the node ask for full states.
     Heartbeats,
@@ -258,18 +287,6 @@ enum Attack {
     StalledExports,
     /// It sends exports as fast as they are answered.
     Exports,
-}
-
-impl Attack {
-    const ALL: [Self; 7] = [
-        Self::Heartbeats,
-        Self::Reports,
-        Self::NewAgents,
-        Self::Reconnects,
-        Self::StalledPolls,
-        Self::StalledExports,
-        Self::Exports,
-    ];
 }
 
 /// A host of the hostile team.

@@ -202,6 +202,8 @@ pub enum BadExport {
     Malformed,
     /// The export names no agent for which its credential may send it.
     OtherAgent,
+    /// The sender's team is beyond its share of the processors.
+    Overload,
 }
 
 /// The handler to which the transports pass agents' messages.
@@ -269,7 +271,7 @@ pub trait AgentHandler: Send + Sync + 'static {
     /// Takes an uncompressed export of an agent's own telemetry, without waiting for anything.
     ///
     /// # Errors
-    /// Fails if the body cannot be decoded, or is not the sender's to send.
+    /// Fails if the body cannot be decoded, is not the sender's to send, or is dropped.
     fn export(&self, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), BadExport>;
 }
 

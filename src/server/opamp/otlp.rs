@@ -2,12 +2,14 @@
 //!
 //! A collector sends a last export while it shuts down, after it has closed its receivers. It repeats the export after
 //! 429 or 503 and waits for a slow answer, until its supervisor declares the next configuration failed. This module
-//! therefore never sends those statuses and never waits for room: under overload it answers 200 and drops the export.
+//! therefore never sends those statuses and never waits for room: under overload it drops the export, and answers 200
+//! after a short pause.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::entropy;
 use ampora_base::net::limits::{ActiveTeams, QuotaKey, SharePermit, SharedLimit};
 use ampora_base::observability::exports::{ExportOutcome, count_exports};
 use ampora_fleet::records::Principal;
@@ -48,6 +50,10 @@ const REQUEST_BYTES: usize = 8 * 1024;
 
 /// The time within which the body has to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The shortest pause before a dropped export is answered; the longest is twice that. A collector does not notice it, but
+/// senders that send again at once no longer keep a processor busy, and do not return together.
+const DROP_PAUSE: Duration = Duration::from_millis(400);
 
 /// A limit of exports, which is divided between quota keys, and also between agents.
 #[derive(Debug)]
@@ -110,16 +116,20 @@ enum Refusal {
     TooLarge,
     TooSlow,
     Malformed,
+    /// The body does not fit into the memory, and may not have been read.
     Overloaded,
+    /// The body was read, but its team has no processor time left.
+    Dropped,
 }
 
 impl Refusal {
-    /// Counts the refusal and builds its response, which closes the connection.
-    fn into_response(self) -> Response<Full<Bytes>> {
+    /// Counts the refusal and builds its response, which closes the connection unless it `may_stay_open` and the export
+    /// was only dropped.
+    fn into_response(self, may_stay_open: bool) -> Response<Full<Bytes>> {
         let (outcome, status, text) = match self {
-            Self::Overloaded => {
+            Self::Overloaded | Self::Dropped => {
                 count_exports(ExportOutcome::Overload, 1);
-                return success(false);
+                return success(may_stay_open && self == Self::Dropped);
             }
             Self::Unauthorized => (
                 ExportOutcome::Auth,
@@ -164,16 +174,19 @@ pub(super) async fn respond<A: AgentHandler>(
 ) -> Response<Full<Bytes>> {
     connection.refund();
     let Some(sender) = connection.shared.handler.exporter(client, request.headers()) else {
-        return Refusal::Unauthorized.into_response();
+        return Refusal::Unauthorized.into_response(false);
     };
     let may_stay_open = connection.admit_exports(&sender);
-    let Some(charge) = connection.shared.export_budget.take(&sender, REQUEST_BYTES) else {
-        return Refusal::Overloaded.into_response();
+    let received = match connection.shared.export_budget.take(&sender, REQUEST_BYTES) {
+        Some(charge) => receive(&connection.shared, sender, kind, charge, request).await,
+        None => Err(Refusal::Overloaded),
     };
-    match receive(&connection.shared, sender, kind, charge, request).await {
-        Ok(()) => success(may_stay_open),
-        Err(refusal) => refusal.into_response(),
+    let Err(refusal) = received else { return success(may_stay_open) };
+    let response = refusal.into_response(may_stay_open);
+    if matches!(refusal, Refusal::Overloaded | Refusal::Dropped) {
+        tokio::time::sleep(DROP_PAUSE.mul_f64(1.0 + f64::from(entropy::bytes::<1>()[0]) / 255.0)).await;
     }
+    response
 }
 
 /// Builds the answer of OTLP to an export that was taken in full, which is an empty message.
@@ -212,6 +225,7 @@ async fn receive<A: AgentHandler>(
         listener.handler.export(&sender, kind, body).map_err(|error| match error {
             BadExport::Malformed => Refusal::Malformed,
             BadExport::OtherAgent => Refusal::OtherAgent,
+            BadExport::Overload => Refusal::Dropped,
         })
     };
     match decode(INLINE_BYTES_MAX) {
@@ -258,7 +272,7 @@ mod tests {
         let budget = ExportLimit::of_memory(&ActiveTeams::default());
         let mut greedy = budget.take(&sender("", 1, 1), 0).unwrap();
         let refusal = std::iter::repeat_with(|| greedy.add(EXPORT_BYTES_MAX)).find_map(Result::err).unwrap();
-        assert_eq!(refusal.into_response().status(), StatusCode::OK);
+        assert_eq!(refusal.into_response(true).status(), StatusCode::OK);
         assert!(budget.take(&sender("", 1, 2), 2 * EXPORT_BYTES_MAX + REQUEST_BYTES).is_some());
         drop(greedy);
         assert!(budget.take(&sender("", 1, 1), EXPORT_BYTES_MAX).is_some());

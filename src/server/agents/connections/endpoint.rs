@@ -53,16 +53,20 @@ const NO_FORWARDED_TOKEN: &str = "the gateway has not forwarded the enrollment t
 /// The range of the jitter, in seconds, added to the one-second retry delay of a poll that was not processed.
 const POLL_RETRY_JITTER_SECONDS: u64 = 4;
 
-/// The work that a message causes beside its content, as an amount of input; see [`SharedWork`].
+/// The work that a message causes beside its content, as an amount of input; see [`SharedWork`]. These prices come from
+/// `load shares --attacks`, and include the work of the log, the index and the history.
 ///
 /// [`SharedWork`]: ampora_base::net::limits::SharedWork
-const MESSAGE_WORK_BYTES: usize = 256;
+const MESSAGE_WORK_BYTES: usize = 768;
 
 /// The same for a poll.
 const POLL_WORK_BYTES: usize = 2 * 1024;
 
+/// The same for opening and closing a socket.
+const SOCKET_WORK_BYTES: usize = 16 * 1024;
+
 /// The same for the first message of an agent on a socket, which causes a claim.
-const ARRIVAL_WORK_BYTES: usize = 8 * 1024;
+const ARRIVAL_WORK_BYTES: usize = 24 * 1024;
 
 /// A socket is charged for its work in steps of this size, so that nearly no heartbeat takes a lock for it.
 const WORK_STEP_BYTES: usize = 16 * 1024;
@@ -115,7 +119,9 @@ impl AgentHandler for AgentEndpoint {
     }
 
     async fn admit_socket(&self, peer: &ClientInfo) -> bool {
-        admission::admit_socket(&self.server.reports, &self.quota_key(peer)).await
+        let quota_key = self.quota_key(peer);
+        wait_for_turn(&self.server, quota_key.clone(), SOCKET_WORK_BYTES).await;
+        admission::admit_socket(&self.server.reports, &quota_key).await
     }
 
     fn connect(&self, peer: ClientInfo) -> AgentSocket {

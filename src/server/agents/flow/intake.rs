@@ -115,8 +115,7 @@ fn charged_bytes(sample: &Sample) -> usize {
 /// Takes an export. With an offered credential, it counts for that agent, whichever agent its content names.
 pub(crate) fn take(flow: &Arc<Flow>, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), BadExport> {
     if !flow.intake.work.admits(&sender.quota_key, body.len().max(SAMPLE_BYTES_MIN), flow.node.clock.boot_time()) {
-        count_exports(ExportOutcome::Overload, 1);
-        return Ok(());
+        return Err(BadExport::Overload);
     }
     let uid = match &sender.origin {
         ExportOrigin::Asked(uid) => *uid,
