@@ -28,6 +28,17 @@ fn agents_that_have_left_are_listed_on_request_and_forgotten_by_a_filter() {
 }
 
 #[test]
+fn forgetting_by_a_filter_skips_the_agents_that_a_rollout_counts() {
+    let node = AMPORA.start(&[]);
+    let [_running, mut evicted] = [1, 2].map(|number| connect_agent(&node, number, CAPABLE));
+    node.assign_to("pods", "env=prod", "a: 1\n");
+    disconnect(&node, &mut evicted);
+    let output = run_line(&node, "agents forget --filter state=left");
+    assert_contains(&output.err, &["1 agent skipped: rollout ", " of group pods keeps"]);
+    assert_eq!(output.succeeded(), "0 agents forgotten\n");
+}
+
+#[test]
 fn a_token_gives_its_agents_the_time_after_which_they_are_forgotten() {
     let node = AMPORA.start(&["opamp.auth=token"]);
     let refused = run_line(&node, "admin enrollment create pods --forget-after 5s");

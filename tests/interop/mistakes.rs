@@ -61,6 +61,8 @@ fn a_port_in_use_is_reported_or_a_hint_points_to_the_log() {
         }
         supervisor.stop();
         testbed.wait_released(&uid);
+        // The rollout of the group would keep the agent.
+        testbed.node.delete("/groups/everyone").expect_success();
         testbed.node.delete(&format!("/agents/{uid}")).expect_status(204);
         eventually("the agent is removed", || {
             let agents = testbed.agents();

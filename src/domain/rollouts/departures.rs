@@ -8,7 +8,7 @@ use ampora_fleet::records::{AgentRecord, Attempt, ReleaseReason, Rollout};
 use ampora_fleet::state::Fleet;
 use ampora_time::FleetTime;
 
-/// The length of the past.
+/// The length of the past, unless a token or rule forgets its agents sooner.
 const PAST_MS: u64 = 3_600_000;
 
 /// The shortest past with which a first release is compared.
@@ -114,11 +114,13 @@ impl Departures {
         }
         let departed_at = fleet.departed_at(agent, now);
         let was_lost = released.is_some_and(|it| it.reason == ReleaseReason::Lost);
+        let running_ms = since.ms_since(rollout.counted_since);
+        let kept_ms = fleet.own_retention_ms(agent).map_or(PAST_MS, |ms| PAST_MS.min(ms + running_ms));
         let (mut past, mut control, mut new) = (0, 0, 0);
         for at in agent.rollout_history.departures.iter().copied().chain(departed_at) {
             let is_own = attempt.is_some_and(|attempt| attempt.offered_at <= at);
             if at < since {
-                let is_recent = at + PAST_MS >= since;
+                let is_recent = at + kept_ms >= since;
                 past += u32::from(is_recent);
                 self.own_past += u32::from(is_recent && is_own);
                 self.lost_before += u32::from(is_recent && was_lost && Some(at) == departed_at);
@@ -131,8 +133,8 @@ impl Departures {
         self.past.add(past);
         self.control.add(control);
         self.new.add(new);
-        let age_ms = rollout.started_at.ms_since(agent.first_seen) + since.ms_since(rollout.counted_since);
-        self.past_ms = self.past_ms.max(age_ms.min(PAST_MS));
+        let age_ms = rollout.started_at.ms_since(agent.first_seen) + running_ms;
+        self.past_ms = self.past_ms.max(age_ms.min(kept_ms));
 
         let had_left = released.is_some_and(|it| it.at < rollout.counted_since);
         self.initial_members += u32::from(agent.first_seen <= rollout.started_at && !had_left);

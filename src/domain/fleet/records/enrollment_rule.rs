@@ -51,4 +51,9 @@ impl EnrollmentRule {
     pub fn team(&self) -> Option<&Arc<str>> {
         team_in(&self.labels)
     }
+
+    /// Returns `true` if each agent of the rule is one Kubernetes pod, and so ends with that pod.
+    pub fn is_for_pods(&self) -> bool {
+        matches!(&self.attestation, Attestation::Jwt { identity, .. } if identity.starts_with("kubernetes.io.pod."))
+    }
 }

@@ -1,10 +1,12 @@
 //! The gates among agents that come and go: pods, spot machines, polling instances, jobs and bridges.
 
-use ampora_fleet::records::Rollout;
+use ampora_comparison::Answer;
+use ampora_fleet::records::{AgentRecord, FORGET_AFTER_LABEL, Rollout};
 use ampora_fleet::state::FEATURE_LEVEL;
 
 use super::fleets::Platform;
 use super::*;
+use crate::departures::Departures;
 
 /// Returns a world whose group `prod` has run version 1 for some minutes, without a departure.
 pub(super) fn fleet(platform: Platform, size: usize) -> World {
@@ -73,6 +75,32 @@ fn without_a_control_evictions_only_pause() {
     let (rollout, _) = outcome(&mut world);
     assert_eq!((rollout.state, rollout.gate), (RolloutState::Paused, Some(Gate::Disconnected)));
     assert!(world.fleet.quarantines("prod").is_empty());
+}
+
+#[test]
+fn the_past_is_only_as_long_as_the_retention_of_the_members() {
+    let mut world = fleet(Platform::Deployment, 20);
+    world.run(2_700);
+    // Four pods are replaced each minute. The fleet has records only of the last ten minutes of that.
+    for _ in 0..40 {
+        world.replace(world.alive()[0], true);
+        world.run(15);
+    }
+    world.edit(put("prod").version(2).start(plan([percent(100, 300)])));
+    world.run(60);
+    world.alive().into_iter().take(8).for_each(|index| world.end(index, true));
+    let (rollout, now) = (world.rollout("prod"), world.fleet_time());
+    let answer = |seconds: &str| {
+        let mut departures = Departures::default();
+        for agent in world.fleet.agents(None) {
+            let server_labels = vec![(FORGET_AFTER_LABEL.into(), seconds.into())];
+            let agent = AgentRecord { server_labels, ..AgentRecord::clone(agent) };
+            let attempt = agent.attempt().filter(|attempt| attempt.offered_at >= rollout.counted_since);
+            departures.add(&world.fleet, rollout, (&agent, attempt), now);
+        }
+        departures.judge(rollout, now).answer
+    };
+    assert_eq!(["600", "3600"].map(answer), [Answer::Same, Answer::NoControl]);
 }
 
 #[test]

@@ -72,7 +72,7 @@ pub(crate) async fn evict_one(owner: &Owner, scope: &Scope) -> bool {
             owner.capacity.full_until_ms.store(until.as_ms(), Ordering::Relaxed);
             return false;
         };
-        let forget = Retention::ForgetAgents { agents: vec![uid], after_ms: 0, bare_after_ms: 0 };
+        let forget = Retention::ForgetAgents { agents: vec![uid], after_ms: Retention::MAKE_ROOM, bare_after_ms: 0 };
         let origin = origin::of_node(owner.node.id);
         let Ok(verdict) = owner.node.consensus.propose(origin, forget).await else {
             return false;

@@ -62,13 +62,16 @@ impl Fleet {
         Some(enrollment)
     }
 
-    /// Removes what a forgotten agent would get again by enrolling: its credential from a rule, or its place under a
-    /// token without limits. Otherwise every pod that has ever run would keep a row.
+    /// Removes what a forgotten agent would get again by enrolling: its place under a token without limits, or its
+    /// credential from a rule for pods. Otherwise every pod that has ever run would keep a row. The agents of other
+    /// rules return under their uids, which nobody else may take meanwhile.
     pub(super) fn drop_renewable_access(&mut self, cx: &mut Context<'_>, agent: InstanceUid) {
         let token = self.enrollments.get(&agent).and_then(|enrollment| self.enrollment_tokens.get(&enrollment.token));
         if token.is_some_and(|token| token.uses.is_none() && token.expires_at.is_none()) {
             self.take_enrollment(cx, agent);
-        } else if self.credentials.get(&agent).is_some_and(|it| it.source.token().is_none() && it.revoked_at.is_none())
+        } else if let Some(credential) = self.credentials.get(&agent).filter(|it| it.revoked_at.is_none())
+            && let CredentialSource::Rule(name) = &credential.source
+            && self.enrollment_rules.get(name).is_none_or(|rule| rule.is_for_pods())
         {
             self.take_credential(cx, agent);
         }

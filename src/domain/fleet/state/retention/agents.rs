@@ -1,28 +1,36 @@
 //! Removes agents that have been disconnected for long enough.
 
+use std::sync::Arc;
+
 use ampora_ids::InstanceUid;
 
 use super::super::Fleet;
 use super::super::context::Context;
 use super::super::limits::AGENTS_STEP;
-use super::has_elapsed;
+use super::{Retention, has_elapsed};
 use crate::effect::Effect;
 use crate::outcome::{Rejection, Removal};
-use crate::records::{AgentRecord, ReleaseReason, Released, forget_after_seconds};
+use crate::records::{AgentRecord, ReleaseReason, Released, Rollout, forget_after_seconds};
 
 impl Fleet {
     /// Returns how long a disconnected agent is kept: as long as its token or rule says, or else `bare_after_ms` if it
-    /// has neither labels nor a configuration, or else `after_ms`. If that is 0, the agent makes room for a new one.
+    /// has neither labels nor a configuration, or else `after_ms`.
     pub fn retention_ms(&self, agent: &AgentRecord, after_ms: u64, bare_after_ms: u64) -> u64 {
-        let own_ms = self.own_retention_ms(agent).filter(|_| after_ms > 0);
+        let own_ms = self.own_retention_ms(agent).filter(|_| after_ms != Retention::MAKE_ROOM);
         let Some(own_ms) = own_ms else { return if is_bare(agent) { bare_after_ms } else { after_ms } };
-        // The gates of an open rollout count the agents that have gone since its start.
-        let open = self.group_of(agent).and_then(|group| self.open_rollout(&group.name));
-        let is_evidence = open.zip(agent.released()).is_some_and(|(open, gone)| open.started_at <= gone.wall_time);
-        if is_evidence { own_ms.max(after_ms) } else { own_ms }
+        // A gate compares with the past that was known at the start of its rollout, so that past must not shrink.
+        if self.rollout_counting(agent, own_ms).is_some() { own_ms.max(after_ms) } else { own_ms }
     }
 
-    fn own_retention_ms(&self, agent: &AgentRecord) -> Option<u64> {
+    /// Returns the rollout whose gates count a disconnected agent: the active one of its group, unless the agent had
+    /// gone more than `past_ms` before its start.
+    pub fn rollout_counting(&self, agent: &AgentRecord, past_ms: u64) -> Option<&Arc<Rollout>> {
+        let rollout = self.open_rollout(&self.group_of(agent)?.name).filter(|rollout| rollout.is_active())?;
+        agent.released().is_none_or(|gone| rollout.started_at <= gone.wall_time + past_ms).then_some(rollout)
+    }
+
+    /// Returns the retention that an agent has from its token or rule.
+    pub fn own_retention_ms(&self, agent: &AgentRecord) -> Option<u64> {
         forget_after_seconds(&agent.server_labels).filter(|_| self.has_level_2()).map(|seconds| seconds * 1000)
     }
 
@@ -59,8 +67,10 @@ impl Fleet {
             if !self.forget(cx, *uid) {
                 return Ok(Removal { count, more: true });
             }
-            // An agent that was only lost may still run, and would be locked out. Room for a new agent is made at any age.
-            if agent.has_left() && after_ms > 0 && self.own_retention_ms(&agent).is_some() && cx.rows_left() > 0 {
+            let has_own_retention = after_ms != Retention::MAKE_ROOM && self.own_retention_ms(&agent).is_some();
+            // An agent that was only lost may still run, and would be locked out. Labels from people and protection
+            // would go to whoever takes the uid next.
+            if has_own_retention && agent.has_left() && self.forgotten.get(uid).is_none() && cx.rows_left() > 0 {
                 self.drop_renewable_access(cx, *uid);
             }
             count += 1;

@@ -38,7 +38,8 @@ pub enum Retention {
     ForgetAgents {
         /// The candidates, at most [`crate::state::limits::AGENTS_STEP`].
         agents: Vec<InstanceUid>,
-        /// How long an agent must have been disconnected, in fleet time, before it is removed.
+        /// How long an agent must have been disconnected, in fleet time, before it is removed; or
+        /// [`Retention::MAKE_ROOM`].
         after_ms: u64,
         /// Replaces `after_ms` for agents without configuration and labels.
         bare_after_ms: u64,
@@ -62,6 +63,11 @@ pub enum Retention {
     },
     /// Records the end of change requests that have expired or are outdated, and removes old ones.
     ChangeRequests,
+}
+
+impl Retention {
+    /// The `after_ms` that removes an agent to make room for a new one, whatever its token, rule or rollout says.
+    pub const MAKE_ROOM: u64 = 0;
 }
 
 impl Command for Retention {

@@ -5,6 +5,7 @@ use ampora_time::{DeadlineTime, FleetTime, WallTime};
 use proptest::prelude::*;
 
 use super::enrollment::{LIMITS, labels, refused, token};
+use super::labels::set_labels;
 use super::model::{CheckedLog, aim};
 use super::notifications::first_keyring;
 use super::*;
@@ -325,13 +326,15 @@ fn a_team_with_many_tokens_displaces_only_its_own_unused_credentials_and_enrollm
     assert_eq!(displaced(&log.fleet), [5, 15].map(|n| Some(uid(n))));
 }
 
-/// Creates a fleet with the tokens `a` and `limited` and the rule `r`, which all forget their agents after a minute.
-fn with_short_lived_agents() -> Log {
+/// Creates a fleet with the tokens `a` and `limited` and the rule `r` for the claim `identity`, which all forget their
+/// agents after a minute.
+fn with_short_lived_agents(identity: &str) -> Log {
     let labels = labels(&[(FORGET_AFTER_LABEL, "60")]);
     let mut log = Log::with_enrollment_token(EnrollmentToken { labels: labels.clone(), ..token("a", None, None) });
     log.accept(Proposal::from(crate::proposal::SetFeatureLevel { level: 2 }).by_operator("".into()));
     log.add_enrollment_token(EnrollmentToken { labels: labels.clone(), ..token("limited", Some(9), None) });
-    let attestation = Attestation::Certificate { authorities: Vec::new(), pattern: "{host}".into() };
+    let (issuer, audience, identity) = ("i".into(), "a".into(), identity.into());
+    let attestation = Attestation::Jwt { issuer, audience, claims: Vec::new(), identity, keys: None };
     log.accept(PutEnrollmentRule {
         rule: EnrollmentRule { name: "r".into(), attestation, labels, created: 0, revision: 0 },
     });
@@ -356,7 +359,7 @@ impl Log {
 
 #[test]
 fn a_token_or_rule_forgets_its_agents_early_and_locks_none_of_them_out() {
-    let mut log = with_short_lived_agents();
+    let mut log = with_short_lived_agents("kubernetes.io.pod.name");
     log.accept(exchange(3, 7, "a"));
     let [of_rule, lost, revoked] = [4, 5, 6].map(|agent| certified(&log.fleet, agent));
     for (agent, principal) in (1..).zip(["a".into(), "limited".into(), holder(3, 7), of_rule]) {
@@ -373,15 +376,31 @@ fn a_token_or_rule_forgets_its_agents_early_and_locks_none_of_them_out() {
 }
 
 #[test]
-fn an_open_rollout_keeps_the_agents_that_its_gates_count() {
-    let mut log = with_short_lived_agents();
+fn nobody_takes_the_uid_of_a_forgotten_node_or_of_an_agent_with_labels_from_people() {
+    let mut log = with_short_lived_agents("kubernetes.io.node.name");
+    let node = certified(&log.fleet, 2);
     log.come_and_go(1, Some("a".into()), ReleaseReason::Goodbye);
+    log.come_and_go(2, Some(node.clone()), ReleaseReason::Goodbye);
+    log.accept(set_labels(1, &[("tier", "prod")]));
+    assert!(log.agents_after(60_000).is_empty());
+    for (agent, owner) in [(1, "a".into()), (2, node)] {
+        assert_eq!(log.try_enroll(agent, "limited"), refused(Foreign));
+        assert_eq!(log.connect_as(agent, owner), OpOutcome::Done);
+    }
+}
+
+#[test]
+fn an_open_rollout_keeps_the_agents_that_its_gates_count() {
+    let mut log = with_short_lived_agents("kubernetes.io.pod.name");
+    log.come_and_go(1, Some("a".into()), ReleaseReason::Goodbye);
+    log.fleet_time += 60_001;
+    log.come_and_go(4, Some("a".into()), ReleaseReason::Goodbye);
     log.fleet_time += 1;
     log.add_agent(3, "prod");
     let version = log.add_version("edge", 1);
     log.put_group("prod", 0, "env=prod", Assign::version("edge", Some(version)));
     log.come_and_go(2, Some("a".into()), ReleaseReason::Goodbye);
-    assert_eq!(log.agents_after(600_000), [2, 3]);
+    assert_eq!(log.agents_after(600_000), [2, 3, 4]);
     log.accept(delete_group("prod"));
     assert_eq!(log.agents_after(0), [3]);
 }

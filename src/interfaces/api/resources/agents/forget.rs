@@ -40,10 +40,10 @@ pub(super) async fn forget(
 
 /// Builds the proposal that forgets an agent, based on the state that the API shows for it.
 ///
-/// A stale agent is rejected because it may reconnect. An agent that has been silent for too long counts as
-/// disconnected even if its socket is open, so the proposal also ends its session. Unknown and connected agents are not
-/// rejected here but when the proposal is applied, so that a repeated request with the same idempotency key still gets
-/// its original response.
+/// A stale agent is rejected because it may reconnect, and so is one whose departure is evidence for a gate. An agent
+/// that has been silent for too long counts as disconnected even if its socket is open, so the proposal also ends its
+/// session. Unknown and connected agents are not rejected here but when the proposal is applied, so that a repeated
+/// request with the same idempotency key still gets its original response.
 fn forget_proposal(api: &Api, uid: InstanceUid) -> Result<ForgetAgent, Problem> {
     let view = api.backend.view();
     let presenter = AgentPresenter::new(api, &view);
@@ -55,7 +55,14 @@ fn forget_proposal(api: &Api, uid: InstanceUid) -> Result<ForgetAgent, Problem> 
                 format_args!("agent {uid} is stale and may reconnect; wait until it is disconnected"),
             ));
         }
-        Some((record, AgentState::Disconnected)) => view.fleet.valid_session(record).map(|session| session.fence),
+        Some((record, AgentState::Disconnected)) => {
+            if let Some(rollout) = view.fleet.rollout_counting(record, 0) {
+                let (id, group) = (rollout.id, &rollout.group);
+                let detail = format!("rollout {id} of group {group} keeps the agents that have gone since its start");
+                return Err(Problem::new(Code::RolloutOpen, detail));
+            }
+            view.fleet.valid_session(record).map(|session| session.fence)
+        }
         Some((_, AgentState::Connected)) | None => None,
     };
     Ok(ForgetAgent { agent: uid, fence })

@@ -8,7 +8,7 @@ use ampora_api_types::agents::{Agent, LabelsQuery, ServerLabels};
 use ampora_api_types::changes::ChangeQuery;
 use ampora_changes::RequestedChange;
 use ampora_fleet::proposal::{Edit, SetLabels};
-use ampora_fleet::records::{Role, TEAM_LABEL};
+use ampora_fleet::records::{FORGET_AFTER_LABEL, Role, TEAM_LABEL};
 use ampora_fleet::state::limits::{
     SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX,
 };
@@ -58,6 +58,7 @@ async fn set_labels(
         refuse_guesses(&labels)?;
     }
     protect_token_labels(&api.backend.view(), uid, &labels)?;
+    keep_retention(&api.backend.view(), uid, &labels)?;
     if write.caller.role < Role::Admin {
         keep_team(&api.backend.view(), uid, &mut labels)?;
     }
@@ -84,6 +85,17 @@ fn keep_team(view: &View, uid: InstanceUid, labels: &mut BTreeMap<Arc<str>, Arc<
         Some((team, agent)) if agent.team() != Some(&team) => {
             let detail = "only an administrator can change the team of an agent";
             Err(Problem::at(Code::Forbidden, label_pointer(TEAM_LABEL), detail))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Refuses another retention than the agent has.
+fn keep_retention(view: &View, uid: InstanceUid, labels: &BTreeMap<Arc<str>, Arc<str>>) -> Result<(), Problem> {
+    match labels.get_key_value(FORGET_AFTER_LABEL).zip(view.fleet.agent(uid)) {
+        Some(((key, value), agent)) if !agent.server_labels.contains(&(Arc::clone(key), Arc::clone(value))) => {
+            let detail = "only an enrollment token or rule sets this label, with --forget-after";
+            Err(Problem::at(Code::ValidationFailed, label_pointer(key), detail))
         }
         Some(_) | None => Ok(()),
     }

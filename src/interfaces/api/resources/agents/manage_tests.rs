@@ -1,5 +1,6 @@
 //! Tests of setting server labels and forgetting agents.
 
+use ampora_fleet::proposal::Step;
 use ampora_fleet::records::ReleaseReason;
 use ampora_ids::InstanceUid;
 use ampora_time::{BootTime, FleetTime};
@@ -124,6 +125,15 @@ async fn token_labels_are_preserved_and_listed_separately() {
 }
 
 #[tokio::test]
+async fn only_a_token_or_rule_sets_the_retention_of_an_agent() {
+    let app = TestApp::new();
+    let (uid, labels) = (app.add_agent(1, &[]), json!({"ampora.forget_after_seconds": "60", "team": "core"}));
+    put_labels(&app, uid, "", &labels).await.problem(422, "validation_failed");
+    app.enroll(uid, &[("ampora.forget_after_seconds", "60")]);
+    assert_eq!(put_labels(&app, uid, "", &labels).await.ok(200)["server_labels"], labels);
+}
+
+#[tokio::test]
 async fn dry_run_reports_whether_the_agent_would_change() {
     let app = TestApp::new();
     let uid = app.add_agent(1, &[("env", "dev")]);
@@ -171,6 +181,20 @@ async fn an_agent_is_forgotten_only_when_it_is_disconnected() {
     let replay = forget(&app, uid, "c").await;
     assert_eq!(replay.status, 204, "a replay returns the original response");
     app.get(&format!("/agents/{uid}")).await.ok(200);
+}
+
+#[tokio::test]
+async fn an_agent_that_has_gone_during_a_rollout_is_forgotten_only_after_it() {
+    let app = TestApp::new();
+    let [_, earlier, evicted] = [1, 2, 3].map(|number| app.add_agent(number, &[("env", "prod")]));
+    app.release(earlier, ReleaseReason::Goodbye);
+    app.advance_wall_time(1_000);
+    create_prod_group(&app).await;
+    app.release(evicted, ReleaseReason::Goodbye);
+    assert_eq!(forget(&app, earlier, "a").await.status, 204);
+    forget(&app, evicted, "b").await.problem(409, "rollout_open");
+    app.take_step("prod", Step::End);
+    assert_eq!(forget(&app, evicted, "c").await.status, 204);
 }
 
 #[tokio::test]

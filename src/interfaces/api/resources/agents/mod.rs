@@ -120,7 +120,13 @@ fn routes() -> Vec<Route> {
                 "The agent must be disconnected. Its history is retained, and so are the labels that people gave it.",
             )
             .returns(204, "The agent was forgotten")
-            .errors(&[Code::AgentConnected, Code::AgentNotFound, Code::ApprovalRequired, Code::InvalidParameter]),
+            .errors(&[
+                Code::AgentConnected,
+                Code::AgentNotFound,
+                Code::ApprovalRequired,
+                Code::InvalidParameter,
+                Code::RolloutOpen,
+            ]),
         labels_route(Route::change(PUT_LABELS, labels::put_labels))
             .description(
                 "Server labels override reported labels with the same key. At most 32 are allowed. \

@@ -1,5 +1,7 @@
 //! `ampora agents label` and `ampora agents forget`.
 
+use std::collections::BTreeMap;
+
 use ampora_api_types::agents::{
     Agent, AgentListQuery, AgentRowList, AgentState, FORGET_AGENT, LIST_AGENTS, LabelsQuery, PUT_LABELS, SHOW_AGENT,
     ServerLabels,
@@ -8,14 +10,14 @@ use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::problem::Code;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 
 use crate::client::cells::{cell, name_or_uid, optional};
 use crate::client::change::EffectArgs;
 use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
 use crate::client::naming::{AgentName, parse_agent_name};
-use crate::client::output::{Renderers, warn_of_no_effect};
-use crate::client::text::{counted, escape};
+use crate::client::output::{Renderers, print_note, warn_of_no_effect};
+use crate::client::text::{agents_text, counted, escape};
 use crate::client::{ClientError, CommandContext, bulk};
 use crate::{CliError, args::Format, print};
 
@@ -159,21 +161,28 @@ async fn forget_matching(context: &CommandContext, args: ForgetArgs) -> Result<V
     if !args.yes {
         bulk::confirm(context, rows.len() as u64, "would be forgotten", "--yes")?;
     }
-    let forget = async |uid: String| match context.client.call(FORGET_AGENT.at([&uid])).await {
-        Ok(_) => Ok(Some(uid)),
-        // The agent has returned since, or is gone already.
-        Err(ClientError::Refused(it)) if it.problem.is(Code::AgentConnected) || it.problem.is(Code::AgentNotFound) => {
-            Ok(None)
+    let forget = async |uid: String| context.client.call(FORGET_AGENT.at([&uid])).await.map(|_| uid);
+    let mut calls = stream::iter(rows).map(|row| forget(row.instance_uid.to_string())).buffered(CONCURRENT_CALLS);
+    let (mut forgotten, mut skipped) = (Vec::new(), BTreeMap::<String, usize>::new());
+    while let Some(result) = calls.next().await {
+        match result {
+            Ok(uid) => forgotten.push(uid),
+            Err(ClientError::Refused(it)) if it.problem.is(Code::RolloutOpen) => {
+                *skipped.entry(cell(&it.problem.detail)).or_default() += 1;
+            }
+            // The agent has returned since, or is gone already.
+            Err(it) if it.is_refused_with(Code::AgentConnected) || it.is_refused_with(Code::AgentNotFound) => {}
+            Err(error) => return Err(error),
         }
-        Err(error) => Err(error),
-    };
-    let calls = stream::iter(rows).map(|row| forget(row.instance_uid.to_string())).buffered(CONCURRENT_CALLS);
-    Ok(calls.try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
+    }
+    for (reason, count) in skipped {
+        print_note(&format!("{} skipped: {reason}", agents_text(count)));
+    }
+    Ok(forgotten)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
     use std::sync::Arc;
 
     use ampora_api_types::changes::Effect;
