@@ -193,8 +193,23 @@ fn a_shared_token_sends_metrics_only_for_its_own_agents_that_cannot_be_asked() {
         let token = NewEnrollmentToken { name: name.to_owned(), ..NewEnrollmentToken::default() };
         format!("Bearer {}", cluster[1].call(&CREATE_ENROLLMENT_TOKEN.call().body(&token)).token.unwrap())
     });
-    let [alone, supervised] = [0, REPORTS_OWN_METRICS].map(|capabilities| {
+    // Another token has more agents with the same ID than a search examines, and their uids come first.
+    let namesakes = Vec::from_iter((1..=257).map(|number| {
         let mut agent = Agent::new("edge");
+        agent.uid = Uuid::from_u128(number);
+        agent.labels.push(("service.instance.id".to_owned(), Uuid::from_u128(1_000).to_string()));
+        agent.capabilities |= REPORTS_OWN_METRICS;
+        agent.headers.push(("authorization", foreign.clone()));
+        agent.connect(cluster[1].opamp_addr);
+        agent.hello();
+        agent
+    }));
+    for agent in &namesakes {
+        cluster[2].until_agent(agent.uid, "the namesake", |agent| agent.labels.contains_key("service.instance.id"));
+    }
+    let [alone, supervised] = [(1_000, 0), (1_001, REPORTS_OWN_METRICS)].map(|(number, capabilities)| {
+        let mut agent = Agent::new("edge");
+        agent.uid = Uuid::from_u128(number);
         agent.capabilities |= capabilities;
         agent.labels.push(("service.instance.id".to_owned(), agent.uid.to_string()));
         agent.effective = Some(CONFIGURATION.to_owned());

@@ -49,7 +49,7 @@ const IN_FLIGHT_BYTES: usize = 16 * 1024 * 1024;
 /// The memory for which a message with lines is charged.
 const LINES_BYTES: usize = IN_FLIGHT_BYTES / 32;
 
-/// The number of agents with one `service.instance.id` among which the sender of an export is looked for.
+/// The number of agents of one token that are examined to find the sender of an export.
 const NAMESAKES_MAX: usize = 256;
 
 /// A sample that waits, with its agent and its part of the queue.
@@ -146,12 +146,20 @@ pub(crate) fn take(flow: &Arc<Flow>, sender: &Exporter, kind: ExportKind, body: 
 fn named_agent(node: &LocalNode, principal: Option<&Principal>, body: &Bytes) -> Result<InstanceUid, BadExport> {
     let fleet = &node.consensus.view().fleet;
     let id = decode_instance_id(body.clone()).map_err(|_| BadExport::Malformed)?.unwrap_or_default();
-    // The extension chooses its uid by itself, and reports this ID in its description.
-    let selector = Selector::parse(&format!("reported.service.instance.id={:?}", String::from_utf8_lossy(&id)));
+    // The extension chooses its uid by itself, and reports this ID in its description. The prefix `reported.` would
+    // keep the search from using the index.
+    let selector = Selector::parse(&format!("service.instance.id={:?}", String::from_utf8_lossy(&id)));
     let selector = selector.map_err(|_| BadExport::OtherAgent)?;
-    let named = fleet.search(Some(&selector)).step(None, NAMESAKES_MAX).agents.into_iter();
-    let own =
-        named.filter(|it| !it.reports_own_metrics() && principal.is_none_or(|by| fleet.opens(it.uid, &by.proof())));
+    let named = match principal {
+        Some(Principal::Agent(identity)) => {
+            Vec::from_iter(fleet.agent(identity.agent).filter(|it| selector.matches(it)))
+        }
+        Some(Principal::Token(id)) => fleet.search(Some(&selector)).enrolled_with(id).step(None, NAMESAKES_MAX).agents,
+        None => fleet.search(Some(&selector)).step(None, NAMESAKES_MAX).agents,
+    };
+    let own = named
+        .into_iter()
+        .filter(|it| !it.reports_own_metrics() && principal.is_none_or(|by| fleet.opens(it.uid, &by.proof())));
     own.max_by_key(|agent| fleet.session_valid(agent)).map(|agent| agent.uid).ok_or(BadExport::OtherAgent)
 }
 

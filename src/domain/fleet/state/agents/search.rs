@@ -12,7 +12,7 @@ use ampora_ids::InstanceUid;
 use super::postings::{Postings, TermHash};
 use crate::records::{AgentRecord, TEAM_LABEL};
 use crate::selector::{Expr, Field, Key, Selector, Term, Test};
-use crate::state::{Derived, Fleet};
+use crate::state::{Derived, Fleet, keys_in};
 
 /// A search over the agents, sorted by uid.
 #[derive(Debug)]
@@ -38,6 +38,8 @@ pub struct SearchStep<'a> {
 enum SearchPlan {
     /// Agents that are in the list of this term.
     One(TermHash),
+    /// Agents that are enrolled with the token of this id.
+    Enrolled(Arc<str>),
     /// The intersection of the results of these plans.
     All(Vec<SearchPlan>),
     /// The union of the results of these plans.
@@ -90,6 +92,14 @@ impl<'a> Search<'a> {
     /// Returns `true` if the search uses the index.
     pub fn is_indexed(&self) -> bool {
         self.plan.is_some()
+    }
+
+    /// Narrows the search to the agents that are enrolled with a token. It does not examine the records of others.
+    #[must_use]
+    pub fn enrolled_with(self, token: &Arc<str>) -> Self {
+        // The last plan yields the candidate, which only the selectors check afterwards.
+        let plans = self.plan.into_iter().chain([SearchPlan::Enrolled(Arc::clone(token))]).collect();
+        Self { plan: Some(SearchPlan::All(plans)), ..self }
     }
 
     /// Performs one step of the search, starting after the uid `after`. Examines at most `scan_limit` records.
@@ -181,6 +191,10 @@ impl SearchPlan {
     fn seek(&self, derived: &Derived, from: InstanceUid) -> Option<InstanceUid> {
         match self {
             SearchPlan::One(term) => derived.postings.seek(*term, from),
+            SearchPlan::Enrolled(token) => {
+                let range = (Arc::clone(token), from)..=(Arc::clone(token), InstanceUid::max());
+                keys_in(&derived.enrolled, range).next().map(|(_, agent)| *agent)
+            }
             SearchPlan::All(plans) => plans.iter().try_fold(from, |from, plan| plan.seek(derived, from)),
             SearchPlan::Any(plans) => plans.iter().filter_map(|plan| plan.seek(derived, from)).min(),
         }
