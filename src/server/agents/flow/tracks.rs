@@ -256,7 +256,7 @@ pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Sample)>) {
             continue;
         }
         let group = group.map_or_else(|| NO_GROUP.into(), |group| Arc::clone(&group.name));
-        let outlets = outlets_of(flow, &fleet, record).await;
+        let outlets = outlets_of(flow, &fleet, record, now).await;
         let offer = fleet.given_offer(record);
         let is_answered = offer.is_some_and(|offer| record.config.reported() == Some(offer.hash));
         let process = Process { start: sample.start, offer, is_answered, outlets };
@@ -273,7 +273,7 @@ pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Sample)>) {
 }
 
 /// Returns the outlets of the files that an agent was given, or else of those that it reports.
-async fn outlets_of(flow: &Flow, fleet: &Fleet, agent: &AgentRecord) -> Arc<Outlets> {
+async fn outlets_of(flow: &Flow, fleet: &Fleet, agent: &AgentRecord, now: WallTime) -> Arc<Outlets> {
     if agent.reports_own_metrics() {
         return outlets::load(flow, fleet, agent).await;
     }
@@ -283,9 +283,7 @@ async fn outlets_of(flow: &Flow, fleet: &Fleet, agent: &AgentRecord) -> Arc<Outl
         return known.1;
     }
     let Some(outlets) = outlets::load_reported(flow, effective).await else { return Arc::default() };
-    if let Some(watched) = flow.tracks.shard(agent.uid).lock().get_mut(&agent.uid) {
-        watched.reported = Some(Box::new((effective, Arc::clone(&outlets))));
-    }
+    flow.tracks.update(agent.uid, now, |watched| watched.reported = Some(Box::new((effective, Arc::clone(&outlets)))));
     outlets
 }
 

@@ -23,6 +23,18 @@ pub(super) struct Count {
     pub(super) connected: usize,
 }
 
+/// What the agents of a group do about sending their metrics unasked. The agent that does the most decides.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Unasked {
+    /// No agent would send them.
+    #[default]
+    Never,
+    /// An agent may send them, but has no flow.
+    Possible,
+    /// An agent has sent them.
+    Sent,
+}
+
 #[derive(Default)]
 pub(super) struct Census<'a> {
     /// The numbers of agents by group and team.
@@ -31,8 +43,8 @@ pub(super) struct Census<'a> {
     pub(super) missing: BTreeMap<Place, Vec<(u64, &'a IndexedAgent)>>,
     /// The agents that are not disconnected, and are unhealthy or lack their revision for a lasting reason.
     pub(super) ailing: Vec<&'a IndexedAgent>,
-    /// The groups with agents that may send their metrics unasked, and whether one of those has done so.
-    pub(super) unasked: BTreeMap<&'a str, bool>,
+    /// The groups with agents that may send their metrics unasked.
+    pub(super) unasked: BTreeMap<&'a str, Unasked>,
     /// The agents that lose data.
     pub(super) losing: BTreeMap<&'a str, Vec<&'a IndexedAgent>>,
 }
@@ -59,7 +71,8 @@ impl<'a> Census<'a> {
             }
             let has_sent = agent.flow.state() != FlowState::Off;
             if !agent.record.reports_own_metrics() && (has_sent || !agent.record.accepts_config()) {
-                *census.unasked.entry(group).or_default() |= has_sent;
+                let unasked = census.unasked.entry(group).or_default();
+                *unasked = (*unasked).max(if has_sent { Unasked::Sent } else { Unasked::Possible });
             }
             let is_ailing = agent.condition == Condition::Unhealthy
                 || matches!(agent.config_state(), ConfigState::Failed | ConfigState::Blocked)

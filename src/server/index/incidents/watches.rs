@@ -9,7 +9,7 @@ use ampora_flow::{Activity, Signal, SourceWatch};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::census::{Census, Count};
+use super::census::{Census, Count, Unasked};
 use crate::flow::{Board, Source, SourceRate};
 
 /// The source that is active while a group has a connected agent.
@@ -87,11 +87,11 @@ impl Watches {
             let span_ms = u64::from(group.silence_seconds()) * 1000;
             let presence = |is_present| if is_present { PRESENT } else { Activity::Idle };
             watch.observe(AGENTS, if was_listening { presence(has_agents) } else { Activity::Unknown }, now, span_ms);
-            let unasked = census.unasked.get(&*group.name);
-            if !group.telemetry && unasked != Some(&true) {
+            let unasked = census.unasked.get(&*group.name).copied().unwrap_or_default();
+            if !group.telemetry && unasked != Unasked::Sent {
                 // After a move, an agent that sends unasked has no flow until its next export. The watches of its sources
                 // stay, so that they keep the pauses which they have learned.
-                watch.sources.retain(|name, _| &**name == AGENTS || unasked.is_some() && &**name != FIGURES);
+                watch.sources.retain(|name, _| &**name == AGENTS || unasked == Unasked::Possible && &**name != FIGURES);
                 watch.observe_data(None, now, span_ms);
                 continue;
             }
