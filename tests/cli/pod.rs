@@ -110,6 +110,8 @@ fn onboarding_prints_only_manifests_and_stores_the_rule_or_names_its_command() {
     let kinds = ["Namespace", "ServiceAccount", "ClusterRole", "ClusterRoleBinding", "Service", "DaemonSet"];
     assert_eq!(Vec::from_iter(objects.map(|object| object["kind"].clone())), kinds);
     assert_eq!(node.get("/enrollment-rules/k8s-a-node")["labels"]["k8s.role"], "node");
+    let values = node.try_run(&words("agents onboard --kind kubernetes --cluster a --helm-values"));
+    assert_contains(&values.err, &["pod-security.kubernetes.io/enforce=privileged\nhelm upgrade --install"]);
 
     let token = node.post("/tokens", &json!({"name": "a", "role": "operator"})).expect_success()["token"].clone();
     let mut line = words("agents onboard --kind kubernetes --cluster b --issuer https://b.example --token");

@@ -12,6 +12,7 @@ use ampora_credentials::{rules, x509};
 use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::{DeleteEnrollmentRule, PutEnrollmentRule};
 use ampora_fleet::records::{Attestation, EnrollmentRule, FORGET_AFTER_LABEL, TEAM_LABEL, forget_after_seconds};
+use ampora_fleet::state::Fleet;
 use ampora_oidc::KeySet;
 use axum::Json;
 use axum::extract::State;
@@ -109,7 +110,25 @@ fn validate(api: &Api, name: Arc<str>, form: NewEnrollmentRule) -> Result<Enroll
         (None, Some(jwt)) => for_jwts(jwt)?,
         (Some(_), Some(_)) | (None, None) => return Err(invalid("", "a rule has either `certificate` or `jwt`")),
     };
-    Ok(EnrollmentRule { name, attestation, labels, created: 0, revision: 0 })
+    let rule = EnrollmentRule { name, attestation, labels, created: 0, revision: 0 };
+    refuse_twin(&api.backend.view().fleet, &rule)?;
+    Ok(rule)
+}
+
+/// Refuses a rule for the same JWTs as another, because the first by name would take the agents of both. A rule that is
+/// stored with these JWTs already can still be changed.
+fn refuse_twin(fleet: &Fleet, rule: &EnrollmentRule) -> Result<(), Problem> {
+    let is_twin = |other: &&Arc<EnrollmentRule>| match (&rule.attestation, &other.attestation) {
+        (
+            Attestation::Jwt { issuer, audience, claims, keys, .. },
+            Attestation::Jwt { issuer: its_issuer, audience: its_audience, claims: its_claims, keys: its_keys, .. },
+        ) => (issuer, audience, claims, keys) == (its_issuer, its_audience, its_claims, its_keys),
+        (Attestation::Certificate { .. }, _) | (_, Attestation::Certificate { .. }) => false,
+    };
+    let is_stored = fleet.enrollment_rule(&rule.name).filter(is_twin).is_some();
+    let Some(twin) = fleet.enrollment_rules(None).find(is_twin).filter(|_| !is_stored) else { return Ok(()) };
+    let advice = "another cluster needs its own --issuer, or its --keys if both issuers have the same URL";
+    Err(invalid("/jwt", format_args!("the rule {} accepts the same JWTs: {advice}", twin.name)))
 }
 
 /// `used` are the placeholders in the labels.
@@ -186,6 +205,19 @@ mod tests {
         assert_eq!(call(Method::GET).send().await.ok(200)["jwt"]["identity"], "node");
         assert_eq!(call(Method::DELETE).send().await.status, 204);
         call(Method::GET).send().await.problem(404, "enrollment_rule_not_found");
+    }
+
+    #[tokio::test]
+    async fn two_rules_do_not_accept_the_same_jwts() {
+        let app = TestApp::new();
+        let put = |name: &str| app.request(Method::PUT, &format!("/api/v1/enrollment-rules/{name}")).role("admin");
+        let mut rule = jwt_rule();
+        put("local").json(&rule).send().await.ok(201);
+        rule["jwt"]["identity"] = "pod".into();
+        let refused = put("eu").json(&rule).send().await.problem(422, "validation_failed");
+        assert!(refused["detail"].as_str().unwrap().contains("the rule local accepts"), "{refused}");
+        rule["jwt"]["keys"] = r#"{"keys": [{"kty": "EC", "crv": "P-521", "x": "AA", "y": "AA"}]}"#.into();
+        put("eu").json(&rule).send().await.ok(201);
     }
 
     #[tokio::test]

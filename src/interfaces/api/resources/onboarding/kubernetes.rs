@@ -4,13 +4,16 @@
 //! with `#token` is left out if agents need no credential. The values for Helm are read from the finished manifests.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use ampora_api_types::enrollment_rules::{JwtRule, NewEnrollmentRule};
 use ampora_api_types::onboarding::{CollectorRole, Onboarding, OnboardingQuery, OnboardingRule, OnboardingStep};
 use ampora_changes::names::validate_name;
-use ampora_fleet::records::Attestation;
+use ampora_credentials::rules::placeholders;
+use ampora_fleet::records::{Attestation, FORGET_AFTER_LABEL};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use url::Url;
 
 use super::option;
 use crate::Api;
@@ -20,6 +23,17 @@ use crate::http::problem::{Code, Problem};
 const NAMESPACE: &str = "ampora-collectors";
 const AUDIENCE: &str = "ampora";
 
+/// The name of the Kubernetes cluster in which Ampora runs.
+const OWN_CLUSTER: &str = "local";
+
+/// The labels that tell the role and the cluster of a pod.
+const ROLE_LABEL: &str = "k8s.role";
+const CLUSTER_LABEL: &str = "k8s.cluster.name";
+
+/// The claims that name the node and the pod in a pod's token.
+const NODE_CLAIM: &str = "kubernetes.io.node.name";
+const POD_CLAIM: &str = "kubernetes.io.pod.name";
+
 /// The time after which a pod that has ended is forgotten. Until then, a lost node is an incident.
 const FORGET_AFTER_SECONDS: u64 = 3600;
 
@@ -27,6 +41,9 @@ const FORGET_AFTER_SECONDS: u64 = 3600;
 const DEFAULT_IMAGE: &str = concat!("ampora-collector:", env!("CARGO_PKG_VERSION"));
 
 const NO_IMAGE_NOTE: &str = "Push the image from `make images` to your registry, and set agents.collector_image.";
+
+const INNER_ADDRESS_NOTE: &str = "Only pods in Ampora's own Kubernetes cluster can reach this address. For others, \
+                                  expose the listener for agents, set opamp.public_url, and print the recipe again.";
 
 const NO_ISSUER_NOTE: &str = "Ampora does not run in this Kubernetes cluster, or has no token there. Run `ampora agents \
                               onboard --kind kubernetes --cluster NAME --issuer URL`, with the issuer from `kubectl get \
@@ -39,10 +56,14 @@ pub(super) async fn complete(
     query: &OnboardingQuery,
     mut labels: BTreeMap<String, String>,
 ) -> Result<(), Problem> {
-    let (role, cluster) = (query.role.unwrap_or(CollectorRole::Node), query.cluster.as_deref().unwrap_or("local"));
+    let (role, cluster) = (query.role.unwrap_or(CollectorRole::Node), query.cluster.as_deref().unwrap_or(OWN_CLUSTER));
+    if cluster.is_empty() {
+        return Err(Problem::at(Code::InvalidParameter, "/query/cluster", "the name of a cluster cannot be empty"));
+    }
+    check_labels(&labels, api.settings.agents_enroll)?;
     let asks_for_change = query.issuer.is_some() || !labels.is_empty();
-    labels.insert("k8s.role".to_owned(), role.as_str().to_owned());
-    labels.insert("k8s.cluster.name".to_owned(), cluster.to_owned());
+    labels.insert(ROLE_LABEL.to_owned(), role.as_str().to_owned());
+    labels.insert(CLUSTER_LABEL.to_owned(), cluster.to_owned());
 
     let image = api.settings.collector_image.as_deref();
     let reported = (!api.settings.agents_enroll).then_some(&labels);
@@ -50,8 +71,10 @@ pub(super) async fn complete(
     let steps = if query.helm_values == Some(true) {
         let values = helm_values(role, &text).map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
         let install = format!(
-            "helm upgrade --install {} opentelemetry-collector --values values.yaml \\\n  \
-             --repo https://open-telemetry.github.io/opentelemetry-helm-charts --namespace {NAMESPACE} --create-namespace",
+            "kubectl create namespace {NAMESPACE} --dry-run=client -o yaml | kubectl apply -f -\n\
+             kubectl label --overwrite namespace {NAMESPACE} pod-security.kubernetes.io/enforce=privileged\n\
+             helm upgrade --install {} opentelemetry-collector --values values.yaml \\\n  \
+             --repo https://open-telemetry.github.io/opentelemetry-helm-charts --namespace {NAMESPACE}",
             name(role)
         );
         [("Save as values.yaml", values), ("Install the chart", install)]
@@ -61,6 +84,7 @@ pub(super) async fn complete(
     onboarding.steps = steps.map(|(title, text)| OnboardingStep { text, title: title.to_owned() }).into();
     let mut notes =
         Vec::from_iter(onboarding.note.as_deref().into_iter().chain(image.is_none().then_some(NO_IMAGE_NOTE)));
+    notes.extend((cluster != OWN_CLUSTER && is_service(&onboarding.endpoint)).then_some(INNER_ADDRESS_NOTE));
 
     // The uids of agents follow from the name of their rule, so equal names of nodes in two clusters do not collide.
     let name = format!("k8s-{cluster}-{}", role.as_str());
@@ -68,18 +92,39 @@ pub(super) async fn complete(
     let stored = api.backend.view().fleet.enrollment_rule(&name).cloned();
     onboarding.needs_rule = api.settings.agents_enroll && (stored.is_none() || asks_for_change);
     if onboarding.needs_rule {
-        let issuer = query.issuer.clone().or(api.settings.own_cluster.issuer().await);
-        if let (Some(stored), Some(new)) = (stored, &issuer)
-            && !matches!(&stored.attestation, Attestation::Jwt { issuer, .. } if **issuer == **new)
-        {
+        let (stored_issuer, keys) = match stored.as_ref().map(|rule| &rule.attestation) {
+            Some(Attestation::Jwt { issuer, keys, .. }) => (Some(issuer.to_string()), keys.clone()),
+            Some(Attestation::Certificate { .. }) | None => (None, None),
+        };
+        let issuer = query.issuer.clone().or_else(|| stored_issuer.clone()).or(api.settings.own_cluster.issuer().await);
+        if stored.is_some() && issuer != stored_issuer {
             let detail = format!("the rule {name} belongs to another issuer: choose another name for this cluster");
             return Err(Problem::at(Code::InvalidParameter, "/query/cluster", detail));
         }
         notes.extend(issuer.is_none().then_some(NO_ISSUER_NOTE));
-        onboarding.rule = issuer.map(|issuer| rule(api, name, role, &issuer, labels));
+        onboarding.rule = issuer.map(|issuer| rule(api, name, role, &issuer, keys, labels));
     }
     onboarding.note = (!notes.is_empty()).then(|| notes.join(" "));
     Ok(())
+}
+
+/// Refuses a label that the recipe would replace, or with which its rule would refuse every pod.
+fn check_labels(labels: &BTreeMap<String, String>, has_rule: bool) -> Result<(), Problem> {
+    let refusal = |detail: String| Err(Problem::at(Code::InvalidParameter, "/query/labels", detail));
+    let is_claim = |name: &&str| [NODE_CLAIM, POD_CLAIM].contains(name);
+    if let Some(key) = [ROLE_LABEL, CLUSTER_LABEL, FORGET_AFTER_LABEL].into_iter().find(|key| labels.contains_key(*key))
+    {
+        refusal(format!("the recipe sets the label {key} itself"))
+    } else if has_rule && labels.values().any(|value| placeholders(value).is_none_or(|it| !it.iter().all(is_claim))) {
+        refusal(format!("braces in a label must enclose {NODE_CLAIM} or {POD_CLAIM}"))
+    } else {
+        Ok(())
+    }
+}
+
+/// Returns whether a URL names a Service of Kubernetes.
+fn is_service(url: &str) -> bool {
+    Url::parse(url).is_ok_and(|url| url.domain().is_some_and(|name| name.split('.').nth(2) == Some("svc")))
 }
 
 /// Returns the name of a recipe's objects.
@@ -92,10 +137,11 @@ fn rule(
     rule_name: String,
     role: CollectorRole,
     issuer: &str,
+    keys: Option<Arc<str>>,
     labels: BTreeMap<String, String>,
 ) -> OnboardingRule {
     let subject = format!("system:serviceaccount:{NAMESPACE}:{}", name(role));
-    let identity = if role == CollectorRole::Node { "kubernetes.io.node.name" } else { "kubernetes.io.pod.name" };
+    let identity = if role == CollectorRole::Node { NODE_CLAIM } else { POD_CLAIM };
     let fleet = &api.backend.view().fleet;
     let team = fleet.scope().map(|team| team.to_string().into());
     let forget_after_seconds = fleet.has_level_2().then_some(FORGET_AFTER_SECONDS);
@@ -104,12 +150,13 @@ fn rule(
     command.extend(labels.iter().map(|(key, value)| option("label", &format!("{key}={value}"))));
     command.extend(team.as_deref().map(|team| option("team", team)));
     command.extend(forget_after_seconds.map(|seconds| option("forget-after", &format!("{seconds}s"))));
+    command.extend(keys.is_some().then_some(" --keys=FILE"));
     let jwt = JwtRule {
         issuer: issuer.into(),
         audience: AUDIENCE.into(),
         claims: [("sub".into(), subject.into())].into(),
         identity: identity.into(),
-        keys: None,
+        keys,
     };
     OnboardingRule {
         body: NewEnrollmentRule { certificate: None, jwt: Some(jwt), labels, forget_after_seconds, team },
@@ -157,7 +204,9 @@ fn helm_values(role: CollectorRole, manifests: &str) -> Result<String, yaml_serd
         "podLabels": workload["template"]["metadata"]["labels"],
         "podSecurityContext": pod["securityContext"],
         "securityContext": container["securityContext"],
+        "nodeSelector": pod["nodeSelector"],
         "tolerations": pod["tolerations"],
+        "topologySpreadConstraints": pod.get("topologySpreadConstraints").unwrap_or(&json!([])),
         "extraEnvs": container["env"],
         "extraVolumes": pod["volumes"],
         "extraVolumeMounts": container["volumeMounts"],
@@ -172,7 +221,7 @@ fn helm_values(role: CollectorRole, manifests: &str) -> Result<String, yaml_serd
             "jaeger-compact": off, "jaeger-grpc": off, "jaeger-thrift": off, "zipkin": off,
         },
         "service": off,
-        "extraManifests": Vec::from_iter(of_kind("Service")),
+        "extraManifests": Vec::from_iter(of_kind("Service").chain(of_kind("PodDisruptionBudget"))),
     });
     yaml_serde::to_string(&values)
 }
@@ -227,18 +276,51 @@ mod tests {
         app.get("/onboarding/kubernetes?issuer=https://b.example").await.problem(400, "invalid_parameter");
     }
 
+    #[tokio::test]
+    async fn a_new_label_keeps_the_issuer_and_the_keys_of_another_cluster() {
+        let opamp_url = Some("http://ampora-agents.default.svc.cluster.local:4320".to_owned());
+        let app = TestApp::with(Settings { agents_enroll: true, opamp_url, ..Settings::default() });
+        let first = show(&app, "cluster=eu&issuer=https://eu.example").await;
+        let has_note = |shown: &Value| shown["note"].as_str().unwrap().contains(INNER_ADDRESS_NOTE);
+        assert!(has_note(&first) && !has_note(&show(&app, "").await));
+        let mut body = first["rule"]["body"].clone();
+        body["jwt"]["keys"] = r#"{"keys": [{"kty": "EC", "crv": "P-521", "x": "AA", "y": "AA"}]}"#.into();
+        app.request(Method::PUT, "/api/v1/enrollment-rules/k8s-eu-node").role("admin").json(&body).send().await.ok(201);
+        let again = show(&app, "cluster=eu&labels=%7B%22a%22:%22b%22%7D").await;
+        assert_eq!(again["rule"]["body"]["jwt"], body["jwt"]);
+    }
+
+    #[tokio::test]
+    async fn an_empty_cluster_and_labels_that_would_not_work_are_refused() {
+        let app = TestApp::with(Settings { agents_enroll: true, ..Settings::default() });
+        app.get("/onboarding/kubernetes?cluster=").await.problem(400, "invalid_parameter");
+        for (key, value, status) in [
+            ("k8s.role", "a", 400),
+            ("ampora.forget_after_seconds", "120", 400),
+            ("a", "%7Bb%7D", 400),
+            ("a", "%7Bkubernetes.io.node.name%7D", 200),
+        ] {
+            let path = format!("/onboarding/kubernetes?labels=%7B%22{key}%22:%22{value}%22%7D");
+            assert_eq!(app.get(&path).await.status, status, "{key}={value}");
+        }
+    }
+
     #[test]
     fn the_values_have_the_arguments_and_mounts_of_their_recipe() {
         let labels = BTreeMap::from([("a".to_owned(), "$(b)".to_owned())]);
-        for (role, reported, last_argument, mounts, services) in [
-            (CollectorRole::Node, None, "--label=host.name=$(K8S_NODE_NAME)", 5, 1),
-            (CollectorRole::Gateway, Some(&labels), "--label=a=$$(b)", 2, 2),
+        for (role, reported, last_argument, mounts, objects, spreads) in [
+            (CollectorRole::Node, None, "--label=host.name=$(K8S_NODE_NAME)", 5, 1, 0),
+            (CollectorRole::Gateway, Some(&labels), "--label=a=$$(b)", 2, 3, 1),
         ] {
             let values = helm_values(role, &manifests(role, "ws://a", "r.example:5000/c:1", reported)).unwrap();
             let values: Value = yaml_serde::from_str(&values).unwrap();
             assert_eq!(values["command"]["extraArgs"].as_array().unwrap().last().unwrap(), last_argument);
             let count = |key: &str| values[key].as_array().unwrap().len();
-            assert_eq!(["extraVolumes", "extraVolumeMounts", "extraManifests"].map(count), [mounts, mounts, services]);
+            assert_eq!(["extraVolumes", "extraVolumeMounts", "extraManifests"].map(count), [mounts, mounts, objects]);
+            assert_eq!(count("topologySpreadConstraints"), spreads);
+            assert_eq!(values["nodeSelector"], json!({"kubernetes.io/os": "linux"}));
+            let listen = json!({"name": "OTELCOL_LISTEN", "value": "0.0.0.0"});
+            assert!(values["extraEnvs"].as_array().unwrap().contains(&listen));
             assert_eq!(values["image"], json!({"repository": "r.example:5000/c", "tag": "1"}));
         }
         assert_eq!(split_image("r.example:5000/c"), ("r.example:5000/c", "tag", "latest"));

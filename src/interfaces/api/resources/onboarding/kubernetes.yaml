@@ -37,6 +37,11 @@ apiVersion: v1 #gateway
 kind: Service #gateway
 metadata: {name: {{name}}-pods, namespace: ampora-collectors} #gateway
 spec: {clusterIP: None, selector: {app: {{name}}}, ports: [{name: otlp, port: 4317}]} #gateway
+--- #gateway
+apiVersion: policy/v1 #gateway
+kind: PodDisruptionBudget #gateway
+metadata: {name: {{name}}, namespace: ampora-collectors} #gateway
+spec: {maxUnavailable: 1, unhealthyPodEvictionPolicy: AlwaysAllow, selector: {matchLabels: {app: {{name}}}}} #gateway
 ---
 apiVersion: apps/v1
 kind: DaemonSet #node
@@ -51,6 +56,12 @@ spec:
       labels: {app: {{name}}}
     spec:
       serviceAccountName: {{name}}
+      nodeSelector: {kubernetes.io/os: linux}
+      topologySpreadConstraints: #gateway
+        - topologyKey: kubernetes.io/hostname #gateway
+          maxSkew: 1 #gateway
+          whenUnsatisfiable: ScheduleAnyway #gateway
+          labelSelector: {matchLabels: {app: {{name}}}} #gateway
       tolerations:
         - {operator: Exists} #node
         - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 60} #gateway
@@ -79,7 +90,8 @@ spec:
             - {name: K8S_POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: K8S_POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: K8S_POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-            - {name: OTELCOL_LISTEN, value: $(K8S_POD_IP)}
+            # A collector listens on this address for IPv6 too.
+            - {name: OTELCOL_LISTEN, value: "0.0.0.0"}
             - {name: OTELCOL_STATE, value: /var/lib/otelcol/state}
             - {name: HOST_ROOT, value: /hostfs} #node
             - {name: OTEL_RESOURCE_ATTRIBUTES, value: host.name=$(K8S_NODE_NAME)} #node

@@ -77,6 +77,9 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
             warn_of_no_effect("--issuer", "opamp.auth is open");
         }
         reply.body.note.iter().for_each(|note| print_note(&cell(note)));
+        if let Some(install) = reply.body.steps.get(1).filter(|_| args.helm_values) {
+            print_note(&format!("Save the values as values.yaml, and run:\n{}", escape_lines(&install.text)));
+        }
         // The reader of a pipe waits for the end of this command, so no agent could come.
         return context.show(&reply, RECIPE);
     }
@@ -108,8 +111,10 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
 async fn put_rule(context: &CommandContext, onboarding: &Onboarding, keys: Option<PathBuf>) -> Result<(), CliError> {
     let note = || CliError::Failed(onboarding.note.as_ref().map(cell).unwrap_or_default());
     let mut rule = onboarding.rule.clone().ok_or_else(note)?;
-    if let (Some(jwt), Some(path)) = (&mut rule.body.jwt, keys) {
-        jwt.keys = Some(read_token(&path)?.into());
+    // The command has the option already if the stored rule has keys.
+    if let (Some(jwt), Some(path)) = (&mut rule.body.jwt, keys)
+        && jwt.keys.replace(read_token(&path)?.into()).is_none()
+    {
         rule.command += " --keys=FILE";
     }
     match context.client.call(PUT_ENROLLMENT_RULE.at([&rule.name]).body(&rule.body)).await {
