@@ -224,5 +224,10 @@ pub fn encode_offer(files: &Files, hash: [u8; 32]) -> Bytes {
     Bytes::from(out)
 }
 
+/// Returns whether `bytes` are an `AgentRemoteConfig` with its files and its hash, as a supervisor stores an offer.
+pub fn is_whole_offer(bytes: &[u8]) -> bool {
+    wire::AgentRemoteConfig::decode(bytes).is_ok_and(|offer| offer.config.is_some() && !offer.config_hash.is_empty())
+}
+
 #[cfg(test)]
 mod tests;

@@ -68,14 +68,25 @@ fn a_pod_starts_with_its_fallback_joins_later_and_then_needs_no_cluster() {
     host.write("fallback.yaml", "good");
     wait_for(&pod, "started secret=0 fallback=1");
     let node = AMPORA.start_in(home.path(), &settings);
-    wait_for(&pod, "stopped\nstarted secret=1 fallback=0");
+    wait_for(&pod, "stopped\nstarted secret=1 fallback=1");
     pod.signal(Signal::TERM);
     assert!(pod.wait_for_exit().success() && pod.log().ends_with("stopped\n"), "{}", pod.log());
     assert_eq!(pod.log().matches("started").count(), 2, "{}", pod.log());
 
     node.stop();
-    host.write("supervisor-store/last_recv_remote_config.dat", "");
+    let [state, offer] =
+        ["persistent_state.yaml", "last_recv_remote_config.dat"].map(|it| format!("supervisor-store/{it}"));
+    // The offer has no files, and the hash `a`. Only the script meets the damaged files.
+    host.write(&offer, "\n\0\x12\x01a");
+    host.write(&state, "\0\0");
     wait_for(&start_pod(&host, &node), "started secret=1 fallback=0");
+    assert!(!host.dir.join(&state).is_file());
+    assert_contains(&host.read("supervisor.yaml"), &["output_paths=[stdout]"]);
+
+    host.write(&offer, "\n\0\x12");
+    host.write(&state, "instance_id: 01890000-0000-7000-8000-000000000000");
+    wait_for(&start_pod(&host, &node), "started secret=1 fallback=1");
+    assert!(!host.dir.join(&state).is_file() && !host.dir.join(&offer).is_file());
 }
 
 #[test]

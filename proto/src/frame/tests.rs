@@ -228,6 +228,15 @@ fn an_offer_without_files_contains_an_empty_map() {
     assert_eq!(offered.config, Some(wire::AgentConfigMap::default()));
 }
 
+#[test]
+fn an_offer_that_is_cut_anywhere_is_not_whole() {
+    let files = Files::new(vec![File { body: Bytes::from_static(b"a: 1"), ..File::default() }]).unwrap();
+    let stored =
+        wire::ServerToAgent::decode(encode_offer(&files, [1; 32])).unwrap().remote_config.unwrap().encode_to_vec();
+    assert!(is_whole_offer(&stored));
+    assert!((0..stored.len()).all(|length| !is_whole_offer(&stored[..length])));
+}
+
 /// C-065.
 #[test]
 fn a_request_for_a_uid_is_recognized_among_other_flags() {

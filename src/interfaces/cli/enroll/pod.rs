@@ -78,6 +78,7 @@ fn check_mounts(directory: &Path, process: &ProcessContext) -> Result<(), Enroll
 impl<'a> Pod<'a> {
     async fn keep_enrolled(&mut self) -> Result<Infallible, EnrollError> {
         let (args, process) = (self.args, self.process);
+        self.file()?.remove_damaged_files()?;
         let (mut has_joined, mut last_note) = (self.file()?.can_run_alone(), String::new());
         if has_joined {
             print_note("The collector starts with its stored configuration.");
@@ -97,7 +98,7 @@ impl<'a> Pod<'a> {
             let fallback = self.usable_fallback().await?;
             has_joined |= answer.is_ok();
             match answer {
-                Ok(enrolled) if enrolled.needs_restart || self.supervisor.is_none() => self.restart(None).await?,
+                Ok(enrolled) if enrolled.needs_restart || self.supervisor.is_none() => self.restart(fallback).await?,
                 Err(_) if self.supervisor.is_none() && fallback.is_some() => {
                     print_note("The collector starts with the fallback.");
                     self.restart(fallback).await?;
@@ -148,12 +149,15 @@ impl<'a> Pod<'a> {
         Ok(Command::new(self.file()?.collector().unwrap_or(Path::new(""))))
     }
 
+    /// Starts the supervisor anew. It gets the fallback until it has a configuration, because a pod that can enroll may
+    /// still be unable to connect.
     async fn restart(&mut self, fallback: Option<&Path>) -> Result<(), EnrollError> {
         // A collector refuses to start with a gate that it does not have.
         let has_gate = succeeds(self.collector()?.args(["featuregate", LINES_GATE]).stderr(Stdio::null())).await;
         self.stop().await;
         let _lock = files::lock_directory_of(&self.path)?;
         let mut file = self.file()?;
+        let fallback = fallback.filter(|_| !file.can_run_alone());
         file.suit_pod(fallback, has_gate.then_some(LINES_GATE));
         file.save()?;
         let mut command = Command::new(&self.program);

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use ampora_proto::frame::is_whole_offer;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use memchr::memmem;
 use uuid::Uuid;
@@ -37,6 +38,10 @@ const CONFIGURATION_FILE: &str = "last_recv_remote_config.dat";
 
 /// The address at which a supervisor in a pod answers probes. Port 13133 is left to the collector's `health_check`.
 const PROBE_ADDRESS: &str = ":13134";
+
+/// The argument with which a collector also logs to standard output in its first, short run. A supervisor prints each
+/// line of standard error as an error, with a stack trace.
+const LOG_TO_STDOUT: &str = "--set=service::telemetry::logs::output_paths=[stdout]";
 
 /// The names under which a collector is looked for, which are also those of its user.
 pub(super) const COLLECTORS: [&str; 2] = ["otelcol-contrib", "otelcol"];
@@ -122,7 +127,8 @@ impl<'a> SupervisorFile<'a> {
     /// Makes the supervisor answer probes, print its collector's log, and use `fallback` until it first connects. The
     /// collector starts with the feature `gate`.
     pub(super) fn suit_pod(&mut self, fallback: Option<&Path>, gate: Option<&str>) {
-        self.set_list("args", Vec::from_iter(gate.map(|gate| format!("--feature-gates={gate}").into())));
+        let gate = gate.map(|gate| Value::from(format!("--feature-gates={gate}")));
+        self.set_list("args", gate.into_iter().chain([Value::from(LOG_TO_STDOUT)]).collect());
         self.set(&["healthcheck", "endpoint"], PROBE_ADDRESS);
         self.set(&["agent", "passthrough_logs"], true);
         let fallback = Vec::from_iter(fallback.map(|path| path.to_string_lossy().into_owned()));
@@ -132,6 +138,21 @@ impl<'a> SupervisorFile<'a> {
     /// Returns whether the supervisor has been enrolled, and has stored a configuration from the cluster.
     pub(super) fn can_run_alone(&self) -> bool {
         self.configured_uid().is_some() && self.storage().join(CONFIGURATION_FILE).is_file()
+    }
+
+    /// Removes the stored files that a power failure has damaged. A supervisor does not start with a damaged state, and
+    /// takes no fallback beside a damaged configuration.
+    pub(super) fn remove_damaged_files(&self) -> Result<(), EnrollError> {
+        let [state, configuration] = [STATE_FILE, CONFIGURATION_FILE].map(|name| self.storage().join(name));
+        let is_damaged = configuration.is_file() && fs::read(&configuration).is_ok_and(|bytes| !is_whole_offer(&bytes));
+        // The state would tell the cluster that the supervisor still has the configuration.
+        if is_damaged || self.stored_uid()?.is_none() {
+            files::remove(&state)?;
+        }
+        if is_damaged {
+            files::remove(&configuration)?;
+        }
+        Ok(())
     }
 
     /// Makes the supervisor start its collector with the files and arguments of another.
