@@ -56,3 +56,25 @@ fn a_refused_group_names_what_exists_and_how_to_finish() {
     assert_contains(&error, &["created so far: the secret pods-otlp, pods@1; finish with: ampora groups put pods"]);
     assert_eq!(json(&node, "configs list")["items"][0]["team"], "pay");
 }
+
+#[test]
+fn no_key_is_stored_unless_all_are_valid_and_the_hint_creates_a_group() {
+    let node = AMPORA.start(&[]);
+    std::fs::write(node.home().join("key"), "short").unwrap();
+    let line = "configs new a --source otlp --destination otlp,otlp-http --set otlp.endpoint=a.example:1 \
+                --set otlp-http.endpoint=https://a.example --set otlp.key=@- --set otlp-http.key=@key";
+    assert_contains(&run_with_input(&node, &words(line), KEY).failed(1), &["a value must have"]);
+    std::fs::write(node.home().join("key"), KEY).unwrap();
+    let printed = run_with_input(&node, &words(line), KEY).ok();
+    assert_contains(&printed, &["ampora groups put a --selector 'KEY=VALUE' --config a --observe flow"]);
+}
+
+#[test]
+fn a_group_that_waits_for_approval_needs_no_further_command() {
+    let node = AMPORA.start(&[]);
+    run_line(&node, "groups put prod --selector env=prod --approval always").ok();
+    let token = json(&node, "admin tokens create mara --role operator --owner mara")["token"].clone();
+    let line = format!("configs new pods {OPTIONS} --selector env=prod --token {}", token.as_str().unwrap());
+    let error = run_with_input(&node, &words(&line), KEY).failed(3);
+    assert_contains(&error, &["created so far: the secret pods-otlp, pods@1\n", "waits for approval"]);
+}

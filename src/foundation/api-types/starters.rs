@@ -52,6 +52,8 @@ named_enum! {
         Address = "address",
         /// The name of an HTTP header.
         Header = "header",
+        /// The path of a file on the collector's host.
+        Path = "path",
         /// Patterns of files, separated by commas.
         Paths = "paths",
         /// The name of a secret, and never its value.

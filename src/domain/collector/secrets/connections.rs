@@ -25,8 +25,8 @@ const NAME_KEYS: [&str; 5] = ["authority", "proxy", "proxy_url", "server_name", 
 const DISCOVERY_ENDINGS: [&str; 6] =
     ["_sd_configs", "aws_cloud_map", "k8s", "relabel_configs", "scrape_config_files", "watch_observers"];
 /// The last words of the settings that are never a map, so that a reference in their place cannot add an address.
-const SCALAR_WORDS: [&str; 10] =
-    ["compression", "file", "id", "key", "password", "pem", "secret", "timeout", "token", "username"];
+const SCALAR_WORDS: [&str; 11] =
+    ["compression", "directory", "file", "id", "key", "password", "pem", "secret", "timeout", "token", "username"];
 /// The exporters that use TLS for an address without a scheme, unless that is switched off.
 const GRPC_EXPORTERS: [&str; 5] = ["load_balancing", "loadbalancing", "otelarrow", "otlp", "otlp_grpc"];
 

@@ -108,6 +108,8 @@ sources:
         receivers:
           journald:
             priority: info
+            # The first start skips the entries that the journal already has. With `beginning`, it sends them.
+            start_at: end
       - *checkpoints
       - *host_name
 
@@ -143,6 +145,7 @@ sources:
           kubelet_stats:
             collection_interval: 30s
             auth_type: serviceAccount
+            # If the nodes have IPv6 addresses, put brackets around the variable.
             endpoint: https://${env:K8S_NODE_IP:-localhost}:10250
             # Kubelets that sign their own certificates, as with kubeadm's defaults, can only be read with `true`.
             insecure_skip_verify: false
@@ -217,13 +220,22 @@ destinations:
         example: Authorization
         kind: header
         required: false
+      - &ca_file
+        name: ca_file
+        title: CA file
+        about: The certificate of a private CA, as a path on the collector's host.
+        example: /etc/otelcol/ca.pem
+        kind: path
+        required: false
     component: otlp_grpc
     yaml:
       - |
         exporters:
           otlp_grpc:
             endpoint: {{endpoint}}
-            tls: {insecure: {{insecure}}}
+            tls:
+              insecure: {{insecure}}
+              ca_file: {{ca_file}}
             headers: {{headers}}
       - &queue |
         exporters:
@@ -254,12 +266,14 @@ destinations:
         required: true
       - *key
       - *header
+      - *ca_file
     component: otlp_http
     yaml:
       - |
         exporters:
           otlp_http:
             endpoint: {{endpoint}}
+            tls: {ca_file: {{ca_file}}}
             headers: {{headers}}
       - *queue
 
@@ -276,6 +290,7 @@ destinations:
         required: true
       - *key
       - *header
+      - *ca_file
     component: prometheus_remote_write
     yaml:
       - |
@@ -283,6 +298,7 @@ destinations:
           prometheus_remote_write:
             http:
               endpoint: {{endpoint}}
+              tls: {ca_file: {{ca_file}}}
               headers: {{headers}}
             # Without these labels, the series of different hosts and pods would be the same.
             resource_constant_labels:
@@ -305,6 +321,7 @@ destinations:
         example: gateway.example.com:4317
         kind: address
         required: true
+      - *ca_file
     component: load_balancing
     yaml:
       - |
@@ -314,7 +331,10 @@ destinations:
               dns: {hostname: {{host}}, port: {{port}}}
             protocol:
               otlp:
-                tls: {insecure: {{insecure}}, server_name_override: {{host}}}
+                tls:
+                  insecure: {{insecure}}
+                  server_name_override: {{host}}
+                  ca_file: {{ca_file}}
                 # Only the outer queue holds data, so that nothing waits in memory or for a collector that is gone.
                 sending_queue: {enabled: false}
                 retry_on_failure: {enabled: false}

@@ -98,7 +98,9 @@ fn parts_that_do_not_fit_together_are_refused() {
 
 #[test]
 fn a_path_arrives_as_given_whatever_it_contains() {
-    for path in [r"C:\logs\*.log", "a\"]\u{2028}b: 'c' # d", "{{component}}", "*x", "null", "- a: &b"] {
+    for path in
+        [r"C:\logs\*.log", "a\"]\u{2028}b: 'c' # d", "{{component}}", "*x", "null", "- a: &b", "/{a,{b,c}}/*.log"]
+    {
         let root = tree_of(&choice("log-files", "otlp", &[("log-files.paths", &format!("{path}, /b"))]));
         let items = root.at(&["receivers", "file_log", "include"]).unwrap().items();
         assert_eq!(items.iter().map(|item| item.text().unwrap()).collect::<Vec<_>>(), [path, "/b"]);
@@ -122,6 +124,8 @@ fn malformed_values_and_references_are_refused_without_being_repeated() {
         ("otlp.header", "hunter"),
         ("otlp-http.endpoint", "https://ada:hunter@example.com"),
         ("otlp-http.endpoint", "https://example.com/${env:hunter}"),
+        ("otlp-http.endpoint", "https://hunter.example/v1/logs"),
+        ("otlp.ca_file", "${env:hunter}"),
         ("gateway.endpoint", "hunter:4317"),
     ] {
         let refusal = refusal(&choice("log-files prometheus", "otlp otlp-http", &[(key, value)]));
@@ -143,5 +147,30 @@ fn tls_is_verified_and_binds_the_key_to_its_host_unless_the_endpoint_says_http()
         assert_eq!(setting("tls", "insecure"), Some(insecure));
         assert_eq!(setting("headers", "api-key"), Some("${ampora:secret.vendor}"));
         assert_eq!(combine(&choice).unwrap().secrets, [("vendor".to_owned(), hosts)].into());
+    }
+}
+
+#[test]
+fn every_destination_may_hold_its_key() {
+    let StarterFile { body, secrets } = combine(&everything()).unwrap();
+    let uses = crate::secrets::uses(&Files::new(vec![File { body: body.into(), ..File::default() }]).unwrap()).unwrap();
+    let takers = all().destinations.into_iter().filter(|it| it.fields.iter().any(|field| field.name == "key"));
+    assert_eq!(uses.len(), takers.count());
+    for used in uses {
+        let hosts = &secrets[&used.secret];
+        assert_eq!((hosts.len(), used.check_hosts(hosts)), (1, Ok(())));
+    }
+}
+
+#[test]
+fn every_destination_takes_a_private_ca_unless_it_has_no_tls() {
+    for Starter { name, .. } in all().destinations {
+        let (ca_file, endpoint) = (format!("{name}.ca_file"), format!("{name}.endpoint"));
+        let body = combine(&choice("otlp", &name, &[(&ca_file, "/ca.pem")])).unwrap().body;
+        let report = check::check(&[SourceFile { name: "", body: body.as_bytes() }]);
+        assert!(body.contains("ca_file: \"/ca.pem\""), "{body}");
+        assert!(report.findings.iter().all(|it| it.severity == Severity::Info), "{:?}", report.findings);
+        let refusal = refusal(&choice("otlp", &name, &[(&ca_file, "/ca.pem"), (&endpoint, "http://a.example:1")]));
+        assert!(refusal.ends_with("needs an endpoint with TLS"), "{refusal}");
     }
 }

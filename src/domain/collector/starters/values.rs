@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
+use ampora_api_types::flow::Signal;
 use ampora_api_types::starters::{Starter, StarterField, StarterFieldKind as Kind};
 use regex::{Captures, Regex};
 
@@ -15,14 +16,15 @@ use crate::yaml::scalar::quoted;
 /// Maximum size of a value.
 const VALUE_BYTES_MAX: usize = 4096;
 
-static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\{\{([a-z]+)\}\}").expect("the pattern is valid"));
+static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\{\{([a-z_]+)\}\}").expect("the pattern is valid"));
 
 /// The pattern and the description of each kind of value. The pattern of a list is that of one item.
-static FORMS: LazyLock<[(Kind, Regex, &str); 6]> = LazyLock::new(|| {
+static FORMS: LazyLock<[(Kind, Regex, &str); 7]> = LazyLock::new(|| {
     let (host, port) = (r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])", ":[0-9]{1,5}");
     [
         (Kind::Address, format!("(https?://)?{host}{port}"), "a host and a port"),
         (Kind::Header, "[A-Za-z0-9_-]{1,64}".to_owned(), "the name of a header"),
+        (Kind::Path, r"[^$\p{Cc}]+".to_owned(), "a path without `$`"),
         (Kind::Paths, r"[^$\p{Cc}]+".to_owned(), "paths without `$`"),
         (Kind::Secret, "[a-z0-9][a-z0-9._-]{0,62}".to_owned(), "the name of a secret, of at most 63 characters"),
         (Kind::Targets, format!("{host}{port}"), "hosts with their ports"),
@@ -57,11 +59,23 @@ impl Values {
         }
         let Some(endpoint) = texts.get("endpoint") else { return Ok(Self { yaml, secret: None }) };
         let (is_insecure, host) = (endpoint.starts_with("http://"), host(endpoint));
+        let lacks = |field: &str, what: &str| {
+            Err(StarterError::InvalidValue(format!("{}.{field}", entry.starter.name), what.to_owned()))
+        };
+        let has_signal = |signal: &Signal| endpoint.trim_end_matches('/').ends_with(&format!("/v1/{signal}"));
+        if entry.component == "otlp_http" && entry.starter.signals.iter().any(has_signal) {
+            return lacks("endpoint", "a URL without /v1/logs and the like, which the collector adds");
+        } else if is_insecure && texts.contains_key("ca_file") {
+            return lacks("ca_file", "an endpoint with TLS");
+        }
         let port = endpoint.rsplit(':').next().unwrap_or_default();
         yaml.extend([("insecure", is_insecure.to_string()), ("host", quoted(host)), ("port", quoted(port))]);
         let Some(&secret) = texts.get("key") else {
-            let needs_key = || StarterError::InvalidValue(format!("{}.header", entry.starter.name), "a key".to_owned());
-            return if texts.contains_key("header") { Err(needs_key()) } else { Ok(Self { yaml, secret: None }) };
+            return if texts.contains_key("header") {
+                lacks("header", "a key")
+            } else {
+                Ok(Self { yaml, secret: None })
+            };
         };
         let header = quoted(texts.get("header").unwrap_or(&"Authorization"));
         yaml.insert("headers", format!("{{{header}: \"${{ampora:secret.{secret}}}\"}}"));
@@ -85,7 +99,13 @@ impl Values {
 /// Checks a value, and returns it as a scalar or a list.
 fn to_yaml(key: String, field: &StarterField, text: &str) -> Result<String, StarterError> {
     let is_list = matches!(field.kind, Kind::Paths | Kind::Targets);
-    let items: Vec<_> = text.split(|letter| is_list && letter == ',').map(str::trim).collect();
+    // A comma between braces belongs to a pattern, such as `{a,b}.log`.
+    let mut depth = 0_usize;
+    let is_separator = |letter: char| {
+        depth = (depth + usize::from(letter == '{')).saturating_sub(usize::from(letter == '}'));
+        is_list && letter == ',' && depth == 0
+    };
+    let items: Vec<_> = text.split(is_separator).map(str::trim).collect();
     let (_, pattern, form) = FORMS.iter().find(|(kind, ..)| *kind == field.kind).expect("a test fills every field");
     if text.len() > VALUE_BYTES_MAX {
         return Err(StarterError::InvalidValue(key, format!("at most {VALUE_BYTES_MAX} bytes")));

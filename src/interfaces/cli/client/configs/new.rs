@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, Read, Write};
 use std::path::{Path, PathBuf};
 
-use ampora_api_types::configurations::{CREATE_VERSION, SHOW_CONFIGURATION, UploadQuery};
+use ampora_api_types::changes::ChangeQuery;
+use ampora_api_types::client::CallError;
+use ampora_api_types::configurations::{CREATE_VERSION, CreatedVersion, SHOW_CONFIGURATION, UploadQuery};
 use ampora_api_types::endpoint::{Call, Request};
 use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups::{PUT_GROUP, PutGroup, SHOW_GROUP};
@@ -17,8 +19,9 @@ use serde_json::Value;
 
 use super::{CREATED, finding_text};
 use crate::client::args::{VersionName, parse_name};
+use crate::client::cells::cell;
 use crate::client::error::ClientError;
-use crate::client::output::Output;
+use crate::client::output::{Output, Renderers};
 use crate::client::teams::TeamArgs;
 use crate::client::{CommandContext, groups, print_note, secrets};
 use crate::{CliError, print};
@@ -118,13 +121,18 @@ impl NewArgs {
             let value = match value.strip_prefix('@') {
                 _ if field.kind != StarterFieldKind::Secret => value.to_owned(),
                 None => return usage(format!("others can read a command line: write --set {name}=@FILE, or @-")),
+                Some("-") if keys.values().any(|path: &PathBuf| path == Path::new("-")) => {
+                    return usage("standard input holds only one key: write @FILE for the others".to_owned());
+                }
                 Some(path) => {
                     let secret = format!("{}-{}", self.name, key.split('.').next().unwrap_or(key));
                     keys.insert(secret.clone(), PathBuf::from(path));
                     secret
                 }
             };
-            choice.values.insert(key.clone(), value);
+            if choice.values.insert(key.clone(), value).is_some() {
+                return usage(format!("`{name}` is set twice: set it once, with commas between the items of a list"));
+            }
         }
         for (key, field) in fields.iter().filter(|(_, field)| field.required) {
             if !choice.values.contains_key(key) {
@@ -173,7 +181,10 @@ pub(super) async fn run(context: &CommandContext, args: NewArgs) -> Result<(), C
         let show = SHOW_SECRET.at([&secret]).query(&SecretQuery { team: team.clone() });
         refuse_existing(context, "secret", &secret, show.request).await?;
         let (value, hosts) = (Some(read_key(&path)?), file.secrets.get(&secret).cloned());
-        new_secrets.push((secret, PutSecret { value, hosts, revoke_old: false, team: team.clone() }));
+        let body = PutSecret { value, hosts, revoke_old: false, team: team.clone() };
+        let trial = ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() };
+        context.client.call(PUT_SECRET.at([&secret]).query(&trial).body(&body)).await?;
+        new_secrets.push((secret, body));
     }
     let mut made = Vec::new();
     let result = create(context, &args, file.body, new_secrets, &mut made).await;
@@ -215,12 +226,7 @@ async fn create(
     let query = UploadQuery { comment: Some("from starter parts".to_owned()), team: team.clone(), allow_empty: None };
     let call = CREATE_VERSION.at([name]).query(&query).at_revision(Some(0)).raw_body("text/yaml", yaml.into());
     let created = context.client.call(call).await?;
-    let Some(selector) = selector else { return context.show(&created, CREATED) };
-    made.push(format!(
-        "{name}@1; finish with: ampora groups put {name} --selector '{selector}' --config {name} --observe flow"
-    ));
-    say(format!("{name}@1 created: read it with `ampora configs show {name}`"))?;
-    created.body.findings.iter().try_for_each(|finding| say(finding_text(finding)))?;
+    let Some(selector) = selector else { return context.show(&created, UNASSIGNED) };
     let group = PutGroup {
         selector: Some(selector.clone()),
         configuration: Some(Some(VersionName { name: name.clone(), version: Some(1) }.into())),
@@ -228,7 +234,32 @@ async fn create(
         team: team.clone(),
         ..PutGroup::default()
     };
-    context.show(&context.client.call(PUT_GROUP.at([name]).at_revision(Some(0)).body(&group)).await?, groups::CREATED)
+    say(created_text(&created.body))?;
+    let result = context.client.call(PUT_GROUP.at([name]).at_revision(Some(0)).body(&group)).await;
+    // The approval of a change request creates the group.
+    let is_requested = matches!(result, Err(ClientError::Call(CallError::NeedsApproval(_))));
+    let finish = if is_requested { String::new() } else { format!("; finish with: {}", group_command(name, selector)) };
+    made.push(format!("{name}@1{finish}"));
+    context.show(&result?, groups::CREATED)
+}
+
+const UNASSIGNED: Renderers<CreatedVersion> = Renderers {
+    text: |created, _| {
+        let command = group_command(&cell(&created.version.name), "KEY=VALUE");
+        format!("{}\nassign it with: {command}\n", created_text(created))
+    },
+    ..CREATED
+};
+
+fn created_text(created: &CreatedVersion) -> String {
+    let name = cell(&created.version.name);
+    let findings: String = created.findings.iter().map(|finding| format!("\n{}", finding_text(finding))).collect();
+    format!("{name}@1 created: read it with `ampora configs show {name}`{findings}")
+}
+
+/// Returns the command that does what `--selector` does.
+fn group_command(name: &str, selector: &str) -> String {
+    format!("ampora groups put {name} --selector '{selector}' --config {name} --observe flow")
 }
 
 #[cfg(test)]
@@ -262,6 +293,8 @@ mod tests {
             ("otlp --destination gateway", "add an option such as --set gateway.endpoint=gateway.example.com:4317"),
             ("otlp --destination otlp,gateway --set endpoint=a:1", "several parts have `endpoint`: write --set otlp."),
             ("otlp --destination otlp --set key=hunter22", "others can read a command line: write --set key=@FILE"),
+            ("log-files --destination otlp --set paths=/a --set log-files.paths=/b", "`log-files.paths` is set twice"),
+            ("otlp --destination otlp,otlp-http --set otlp.key=@- --set otlp-http.key=@-", "standard input holds only"),
             ("otlp --destination otlp --set hunter22", "--set needs FIELD=VALUE"),
             ("otlp --destination otlp --set paths=/a", "no chosen source or destination has the field \"paths\""),
         ] {
