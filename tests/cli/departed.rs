@@ -15,7 +15,7 @@ fn agents_that_have_left_are_listed_on_request_and_forgotten_by_a_filter() {
     let table = run_line(&node, "agents list --filter env=prod||env=dev").succeeded();
     assert_contains(&table, &["host-1", "--filter state=left"]);
     assert!(!table.contains("host-2"), "{table}");
-    for asking in ["--filter state=left", "-q host-2"] {
+    for asking in ["--filter state=left", "--state left --filter env=prod", "-q host-2"] {
         let table = run_line(&node, &format!("agents list {asking}")).succeeded();
         assert!(table.contains("host-2") && table.contains(" left ") && !table.contains("unhealthy"), "{table}");
     }

@@ -1,8 +1,8 @@
 //! `ampora agents`: inspects agents and sends them instructions.
 
 use ampora_api_types::agents::{
-    AgentListQuery, AgentRowList, AgentState, LIST_AGENTS, SHOW_AGENT, SHOW_AGENT_HEALTH, SHOW_COMPONENTS,
-    SHOW_DESIRED_CONFIG, SHOW_EFFECTIVE_CONFIG,
+    AgentListQuery, AgentRowList, LIST_AGENTS, SHOW_AGENT, SHOW_AGENT_HEALTH, SHOW_COMPONENTS, SHOW_DESIRED_CONFIG,
+    SHOW_EFFECTIVE_CONFIG,
 };
 use ampora_api_types::client::Reply;
 use ampora_api_types::cluster::SHOW_CLUSTER;
@@ -16,7 +16,7 @@ use serde_json::json;
 use self::card::Details;
 use self::list::Listing;
 use super::CommandContext;
-use super::args::{LimitArgs, WatchArgs, one_of};
+use super::args::{LimitArgs, WatchArgs};
 use super::cells::unless_empty;
 use super::instruct::{self, InstructArgs, RequestedAction, RestartArgs};
 use super::naming::{AgentName, list_agents, parse_agent_name};
@@ -181,9 +181,9 @@ struct FilterArgs {
     /// Only agents with this text in their name, uid, type or version
     #[arg(short = 'q', long = "query", value_name = "TEXT")]
     text: Option<String>,
-    /// Only agents in this state: connected, stale or disconnected
-    #[arg(long, value_parser = one_of(AgentState::ALL, AgentState::as_str), hide_possible_values = true)]
-    state: Option<AgentState>,
+    /// Only agents in this state: connected, stale, disconnected or left
+    #[arg(long, value_parser = ["connected", "stale", "disconnected", "left"], hide_possible_values = true)]
+    state: Option<String>,
     /// Only agents of this group
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
@@ -271,7 +271,11 @@ async fn list(context: &CommandContext, filter: FilterArgs, watch: WatchArgs) ->
     let FilterArgs { expression, sort, selector, text, state, group, limit } = filter;
     let is_filtered = state.is_some() || [&expression, &selector, &text, &group].into_iter().any(Option::is_some);
     let events = watch::agent_events(expression.clone(), None);
-    let state = state.map(|state| state.to_string());
+    // Only a filter tells the agents that have left from the other disconnected ones.
+    let (expression, state) = match state.as_deref() {
+        Some("left") => (Some(with_term("state=left", expression.as_deref())), None),
+        _ => (expression, state),
+    };
     let sort = sort.or_else(|| context.output.is_human_readable().then(|| "name".to_owned()));
     let query =
         AgentListQuery { filter: expression, sort, selector, q: text, state, group, ..AgentListQuery::default() };
@@ -313,13 +317,15 @@ async fn without_left_agents(context: &CommandContext, query: &AgentListQuery) -
     if !context.output.is_human_readable() || query.q.is_some() || words.any(|word| ["left", "text"].contains(&word)) {
         return None;
     }
-    let with = |term: &str| {
-        let filter = query.filter.as_ref().map_or_else(|| term.to_owned(), |filter| format!("{term}, ({filter})"));
-        AgentListQuery { filter: Some(filter), ..query.clone() }
-    };
+    let with = |term: &str| AgentListQuery { filter: Some(with_term(term, query.filter.as_deref())), ..query.clone() };
     // A node of version 0.3.0 refuses the term.
     let left = context.client.list(list_agents(&with("state=left")), Some(1)).await.ok()?;
     (!left.body.items.is_empty()).then(|| with("state!=left"))
+}
+
+/// Returns a filter that also demands `term`.
+fn with_term(term: &str, filter: Option<&str>) -> String {
+    filter.map_or_else(|| term.to_owned(), |filter| format!("{term}, ({filter})"))
 }
 
 /// Returns a hint that explains an empty list.

@@ -43,7 +43,7 @@ pub(super) fn hints(rollout: &Rollout) -> Vec<String> {
     };
     match (&rollout.state, &data.verdict) {
         (RolloutState::Paused, DataVerdict::Losing) if data.old.active == 0 && !data.may_be_intended => {
-            vec![format!("check the backend first: `ampora rollouts rollback {id}` discards the data that is queued")]
+            vec![format!("check the backend first: `ampora rollouts rollback {id}` discards the queues in memory")]
         }
         (RolloutState::Paused, DataVerdict::Losing) => {
             let back = format!("the loss goes on: `ampora rollouts rollback {id}` ends it");

@@ -86,6 +86,11 @@ fn details_compare_the_data_of_both_versions() {
         |state| data::hints(&Rollout { state, gate: Some(ampora_api_types::rollouts::Gate::Data), ..rollout.clone() });
     assert!(hints(RolloutState::Paused)[1].contains("groups put prod --expect-drop logs="));
     assert!(hints(RolloutState::RolledBack)[0].contains("rollouts retry prod --expect-drop logs="));
+
+    let outage = rollout.data.clone().map(|it| RolloutData { old: DataSide::default(), may_be_intended: false, ..it });
+    let gate = Some(ampora_api_types::rollouts::Gate::Data);
+    let hints = data::hints(&Rollout { state: RolloutState::Paused, gate, data: outage, ..rollout });
+    assert!(hints[0].ends_with("discards the queues in memory"), "{hints:?}");
 }
 
 /// Returns a rollout whose first stage is running.
