@@ -7,7 +7,7 @@ import { basename, join, resolve } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { promisify } from 'node:util'
 
-export const TARGET = resolve('../../..', process.env.CARGO_TARGET_DIR ?? 'target')
+export const TARGET = resolve('../../../..', process.env.CARGO_TARGET_DIR ?? 'target')
 export const AMPORA = process.env.AMPORA_BIN ?? join(TARGET, 'debug/ampora')
 
 /** Only a hang takes this long. */
