@@ -124,6 +124,29 @@ it.each([
   await page.getByRole('alert').waitFor({ state: 'detached' })
 })
 
+it('the disconnected agents of a selection are forgotten', async () => {
+  await node.simulate('staying', 1, '--label=env=old')
+  await (await node.simulate('gone', 3, '--label=env=old')).stop()
+  await node.hasAgents(1, 'env=old, state=connected')
+  const page = await openAgents('env=old, state in (connected, disconnected, left)')
+  for (const name of ['gone-01', 'staying-01']) await page.getByLabel(`Select ${name}`).check()
+  await press(page, 'Forget…', 'Forget 1 agent')
+  await sees(page, '1 of 1 agent forgotten')
+  expect(await defects(page)).toEqual([])
+  await press(page, 'Close')
+  await page.reload()
+  await page.getByLabel('Select gone-02').check()
+  await press(page, 'Select all 3 matching')
+  await page.getByLabel('Select gone-02').uncheck()
+  await press(page, 'Forget…', 'Forget 1 agent')
+  await sees(page, '1 of 1 agent forgotten')
+  expect((await node.get('/agents?filter=env=old&sort=name')).items).toMatchObject([
+    { name: 'gone-02' },
+    { name: 'staying-01' },
+  ])
+  await node.run('agents', 'forget', 'gone-02')
+})
+
 it('an agent that has left is listed only on request', async () => {
   const pod = await node.simulate('pod', 1, '--label=env=pods', '--profile=supervisor')
   await node.hasAgents(1, 'env=pods, state=connected')

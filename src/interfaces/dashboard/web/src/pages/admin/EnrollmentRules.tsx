@@ -3,6 +3,7 @@ import { useState } from 'react'
 import { deleteEnrollmentRule, enrollmentRulesQuery } from '~/api/access'
 import type { EnrollmentRule } from '~/api/types'
 import { ConfirmDialog } from '~/dialogs/ConfirmDialog'
+import { exactDuration } from '~/domain/format'
 import { useShowsTeams } from '~/session/team'
 import { Loaded } from '~/ui/Loaded'
 import { Section } from '~/ui/Section'
@@ -47,10 +48,13 @@ function List({ rules, onDelete }: { rules: EnrollmentRule[]; onDelete: (name: s
   const showsTeams = useShowsTeams(rules)
   return (
     <Table columns={['Name', showsTeams && 'Team', 'Accepts']} hasActions>
-      {rules.map(({ name, team, jwt, certificate }) => (
+      {rules.map(({ name, team, jwt, certificate, forget_after_seconds }) => (
         <tr key={name}>
           <td>
             <b>{name}</b>
+            {forget_after_seconds && (
+              <div className="quiet">forgets agents after {exactDuration(forget_after_seconds)}</div>
+            )}
           </td>
           {showsTeams && <TeamCell team={team} />}
           <td className="quiet">{jwt ? `JWTs of ${jwt.issuer}` : `Certificates for ${certificate?.pattern}`}</td>

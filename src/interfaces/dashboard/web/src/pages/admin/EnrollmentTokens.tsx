@@ -2,7 +2,7 @@ import { useQuery } from '@tanstack/react-query'
 import { useState } from 'react'
 import { enrollmentTokensQuery, revokeEnrollmentToken } from '~/api/access'
 import type { EnrollmentToken } from '~/api/types'
-import { agents, count } from '~/domain/format'
+import { agents, count, exactDuration } from '~/domain/format'
 import { ConfirmDialog } from '~/dialogs/ConfirmDialog'
 import { RoleButton } from '~/session/RoleButton'
 import { useShowsTeams } from '~/session/team'
@@ -73,6 +73,9 @@ function List({ tokens, onRevoke }: { tokens: EnrollmentToken[]; onRevoke: (toke
           <td>
             <b>{token.name}</b>
             {token.exchange_only && <span className="quiet"> exchange only</span>}
+            {token.forget_after_seconds && (
+              <div className="quiet">forgets agents after {exactDuration(token.forget_after_seconds)}</div>
+            )}
           </td>
           {showsTeams && <TeamCell team={token.team} />}
           <td>{token.state}</td>
