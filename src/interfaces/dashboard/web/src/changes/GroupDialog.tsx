@@ -5,7 +5,7 @@ import { putGroup } from '~/api/groups'
 import type { Group, PutGroup } from '~/api/types'
 import { APPROVALS } from '~/domain/approval'
 import { FLOW_COST } from '~/domain/flow'
-import { agents, capitalize, exactDuration } from '~/domain/format'
+import { agents, capitalize, exactDuration, wordsOf } from '~/domain/format'
 import { redactVariables, takenText } from '~/domain/group'
 import { parsePairs, printPairs } from '~/domain/pairs'
 import dialog from '~/ui/Dialog.module.css'
@@ -13,12 +13,9 @@ import { isName, NameInput } from '~/ui/NameInput'
 import { Note } from '~/ui/Note'
 import { ChangeDialog } from './ChangeDialog'
 import { GroupTeamFields } from './GroupTeamFields'
-import classes from './GroupDialog.module.css'
 
 /** The default of a node. */
 const SILENCE_SECONDS = 300
-
-const wordsOf = (text: string) => text.split(/[\s,]+/).filter(Boolean)
 
 /** Creates a group, or changes its members, variables, approval and flow. */
 export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => void }) {
@@ -79,13 +76,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
       {({ preview }) => (
         <>
           {!original && <NameInput example="prod-nodes" value={name} onChange={setName} />}
-          <TextInput
-            label="Selector"
-            description="Such as env=prod, role in (node, gateway). * is every agent."
-            value={selector}
-            onChange={(event) => setSelector(event.currentTarget.value)}
-            classNames={{ input: classes.code }}
-          />
+          <SelectorField value={selector} onChange={setSelector} />
           <div className={dialog.row}>
             <NumberInput
               label="Priority"
@@ -100,7 +91,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
               placeholder="gateway.internal:4317"
               value={addresses}
               onChange={(event) => setAddresses(event.currentTarget.value)}
-              classNames={{ input: classes.code }}
+              classNames={{ input: dialog.code }}
             />
           </div>
           <GroupTeamFields
@@ -119,7 +110,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
             value={isRedacted ? redacted : variables}
             readOnly={isRedacted}
             onChange={(event) => setVariables(event.currentTarget.value)}
-            classNames={{ input: classes.code }}
+            classNames={{ input: dialog.code }}
           />
           {isRedacted && (
             <Button
@@ -131,12 +122,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
               Show and edit the values
             </Button>
           )}
-          <Checkbox
-            label="Flow: see its data, and stop rollouts that lose data"
-            description={original?.telemetry === 'on' ? 'Turning this off restarts each collector once.' : FLOW_COST}
-            checked={telemetry === 'on'}
-            onChange={(event) => setTelemetry(event.currentTarget.checked ? 'on' : 'off')}
-          />
+          <FlowField value={telemetry} stored={original?.telemetry} onChange={setTelemetry} />
           {preview && <Membership group={preview} />}
         </>
       )}
@@ -144,8 +130,37 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
   )
 }
 
+export const SelectorField = ({ value, onChange }: { value: string; onChange: (selector: string) => void }) => (
+  <TextInput
+    label="Selector"
+    description="Such as env=prod, role in (node, gateway). * is every agent."
+    value={value}
+    onChange={(event) => onChange(event.currentTarget.value)}
+    classNames={{ input: dialog.code }}
+  />
+)
+
+type Flow = Group['telemetry']
+
+export const FlowField = ({
+  value,
+  stored,
+  onChange,
+}: {
+  value: Flow
+  stored?: Flow
+  onChange: (flow: Flow) => void
+}) => (
+  <Checkbox
+    label="Flow: see its data, and stop rollouts that lose data"
+    description={stored === 'on' ? 'Turning this off restarts each collector once.' : FLOW_COST}
+    checked={value === 'on'}
+    onChange={(event) => onChange(event.currentTarget.checked ? 'on' : 'off')}
+  />
+)
+
 /** The members that the group would have, and the node's warnings about it. */
-const Membership = ({ group }: { group: Group }) => (
+export const Membership = ({ group }: { group: Group }) => (
   <>
     <p>
       The group will have {agents(group.matched)}. {takenText(group)}

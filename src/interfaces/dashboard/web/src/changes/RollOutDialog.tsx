@@ -1,6 +1,6 @@
 import { Checkbox, NativeSelect } from '@mantine/core'
 import { useQuery } from '@tanstack/react-query'
-import { useNavigate } from '@tanstack/react-router'
+import { useNavigate, type LinkProps } from '@tanstack/react-router'
 import { useState, type ReactNode } from 'react'
 import { configurationQuery } from '~/api/configurations'
 import { groupsQuery, putGroup } from '~/api/groups'
@@ -9,8 +9,10 @@ import { usesOf, withVersion } from '~/domain/parts'
 import { failuresOf } from '~/parts/Failures'
 import dialog from '~/ui/Dialog.module.css'
 import { LinkButton } from '~/ui/LinkButton'
+import { isName, NameInput } from '~/ui/NameInput'
 import { selectOf } from '~/ui/select'
 import { ChangeDialog } from './ChangeDialog'
+import { FlowField, Membership, SelectorField } from './GroupDialog'
 import { PlanField } from './PlanField'
 import { VersionFields } from './VersionFields'
 import classes from './ChangeDialog.module.css'
@@ -22,6 +24,11 @@ interface Props {
   onClose: () => void
 }
 
+/** The option that creates a group. No group can have this name. */
+const NEW = 'a new group'
+
+type NewGroup = Pick<Group, 'name' | 'selector' | 'telemetry'>
+
 /** Holds the choices of the dialog, and makes a request of them. */
 function useChoices({ source, group: given }: Props) {
   const groups = useQuery(groupsQuery()).data
@@ -29,6 +36,7 @@ function useChoices({ source, group: given }: Props) {
   const [choice, setChoice] = useState({ configuration: given?.configuration?.name ?? '', version: '' })
   const [pace, setPace] = useState<Group['pace']>()
   const [addsPart, setAddsPart] = useState<boolean>()
+  const [fresh, setFresh] = useState<NewGroup>({ name: source?.name ?? '', selector: '', telemetry: 'on' })
   const name = source?.name ?? choice.configuration
   const stored = useQuery({ ...configurationQuery(name), enabled: name !== '' }).data
   // The request has a number, so that a version that is saved after the dry run cannot start in its place.
@@ -36,15 +44,24 @@ function useChoices({ source, group: given }: Props) {
 
   const uses = usesOf(name, groups ?? []).filter(({ part }) => !part?.until)
   // The first choice is kept, so that it cannot move to another group while the dialog is open.
-  if (groups && chosen === undefined) setChosen(uses.find((use) => use.version !== version)?.group.name ?? '')
+  if (groups && chosen === undefined)
+    setChosen(uses.find((use) => use.version !== version)?.group.name ?? (groups.length ? '' : NEW))
   const group = given ?? groups?.find((candidate) => candidate.name === chosen)
   const own = uses.filter((use) => use.group.name === group?.name)
   const canChoose = Boolean(group?.configuration) && !own.length
   // A configuration that other groups have as a part is rarely complete.
   const isPart = canChoose ? (addsPart ?? uses.some(({ part }) => part)) : Boolean(own[0]?.part)
 
+  const isTaken = groups?.some((one) => one.name === fresh.name)
+
+  const create = ({ name: groupName, ...fields }: NewGroup) => {
+    if (!isName(groupName) || isTaken) return 'Enter a new name for the group.'
+    if (!fields.selector.trim()) return 'Enter a selector to see the effect.'
+    return putGroup({ name: groupName, team: stored?.team }, { ...fields, configuration: { name, version } }, 'new')
+  }
   const change = () => {
-    if (!group) return groups?.length === 0 ? 'Create a group on the Groups page first.' : 'Choose a group.'
+    if (chosen === NEW) return create(fresh)
+    if (!group) return 'Choose a group, or a new one.'
     if (!version) return 'Choose a configuration to see the effect.'
     if (own.length && own.every((use) => use.version === version))
       return `${group.name} already has ${name}@${version}.`
@@ -55,13 +72,28 @@ function useChoices({ source, group: given }: Props) {
   }
   const failures = failuresOf(stored?.failures, version)
   const setters = { setChosen, setChoice, setPace, setAddsPart }
-  return { groups, group, chosen, choice, pace, canChoose, isPart, name, version, failures, change, ...setters }
+  const newGroup = chosen === NEW && { value: fresh, isTaken, onChange: setFresh }
+  return {
+    groups,
+    group,
+    chosen,
+    choice,
+    pace,
+    canChoose,
+    isPart,
+    name,
+    version,
+    failures,
+    change,
+    newGroup,
+    ...setters,
+  }
 }
 
 /** Gives a group a version, as its configuration or as a part. */
 export function RollOutDialog(props: Props) {
   const { source, onClose } = props
-  const { group, name, version, isPart, ...form } = useChoices(props)
+  const { group, name, version, isPart, newGroup, ...form } = useChoices(props)
   const navigate = useNavigate()
   const search = { group: group?.name, configuration: name || undefined, version: version?.toString() }
   const target = source ? (
@@ -69,7 +101,7 @@ export function RollOutDialog(props: Props) {
       Roll out {name}@{version} to{' '}
       <NativeSelect
         aria-label="Group"
-        {...selectOf(form.chosen ?? '', 'Choose…', form.groups?.map((one) => one.name).sort())}
+        {...selectOf(form.chosen ?? '', 'Choose…', [...(form.groups ?? []).map((one) => one.name).sort(), NEW])}
         onChange={(event) => form.setChosen(event.currentTarget.value)}
       />
     </>
@@ -101,27 +133,56 @@ export function RollOutDialog(props: Props) {
           {group && !group.plan && !preview?.effect?.starts[0]?.plan_of && (
             <PlanField value={form.pace ?? group.pace} onChange={form.setPace} />
           )}
-          {!isPart && (
+          {!isPart && !newGroup && (
             <LinkButton mr="auto" to="/rollouts/new" search={search}>
               Plan stages for this rollout…
             </LinkButton>
           )}
         </>
       )}
-      onDone={(answer) =>
-        source &&
-        navigate(answer?.rollout ? { to: '/rollouts/$id', params: { id: answer.rollout } } : { to: '/rollouts' })
-      }
+      onDone={(answer) => source && navigate(pageAfter(answer, Boolean(newGroup)))}
       onClose={onClose}
     >
-      {!source && (
-        <div className={dialog.row}>
-          <VersionFields {...form.choice} noVersion="Newest" onChange={form.setChoice} />
-        </div>
-      )}
+      {({ preview }) =>
+        source ? (
+          newGroup && <NewGroupFields {...newGroup} preview={preview} />
+        ) : (
+          <div className={dialog.row}>
+            <VersionFields {...form.choice} noVersion="Newest" onChange={form.setChoice} />
+          </div>
+        )
+      }
     </ChangeDialog>
   )
 }
+
+function pageAfter(group: Group | undefined, isNew: boolean): LinkProps {
+  if (group && isNew) return { to: '/groups/$name', params: { name: group.name } }
+  return group?.rollout ? { to: '/rollouts/$id', params: { id: group.rollout } } : { to: '/rollouts' }
+}
+
+interface NewGroupProps {
+  value: NewGroup
+  isTaken?: boolean
+  preview?: Group
+  onChange: (value: NewGroup) => void
+}
+
+const NewGroupFields = ({ value, isTaken, preview, onChange }: NewGroupProps) => (
+  <>
+    <div className={dialog.row}>
+      <NameInput
+        example="prod-nodes"
+        value={value.name}
+        isTaken={isTaken}
+        onChange={(name) => onChange({ ...value, name })}
+      />
+      <SelectorField value={value.selector} onChange={(selector) => onChange({ ...value, selector })} />
+    </div>
+    <FlowField value={value.telemetry} onChange={(telemetry) => onChange({ ...value, telemetry })} />
+    {preview?.name === value.name && <Membership group={preview} />}
+  </>
+)
 
 function Title({ effect, isPart, children }: { effect?: Effect; isPart: boolean; children: ReactNode }) {
   const number = effect?.starts[0]?.to.revision_number

@@ -15,7 +15,7 @@ import { isName, NameInput } from '~/ui/NameInput'
 import { Page } from '~/ui/Page'
 import { Section } from '~/ui/Section'
 import { fieldsOf, StarterList, type Texts } from './StarterList'
-import { useCreate } from './use-create'
+import { useCreate, type Keys } from './use-create'
 import classes from './NewConfigurationPage.module.css'
 
 const PREVIEW_AFTER_MS = 350
@@ -56,12 +56,12 @@ function Form({ starters }: { starters: Starters }) {
   ].flatMap((starter) => fieldsOf(starter, texts))
   // The file gets only the name of a key's secret.
   const values: Texts = {}
-  const keys: Texts = {}
-  for (const { key, part, kind } of fields) {
+  const keys: Keys = {}
+  for (const { key, part, partTitle, kind } of fields) {
     const text = texts[key]?.trim()
     const secret = `${isName(name) ? name : 'name'}-${part}`
     if (text) values[key] = kind === 'secret' ? secret : text
-    if (text && kind === 'secret') keys[secret] = text
+    if (text && kind === 'secret') keys[secret] = { value: text, field: key, partTitle }
   }
   const empty = fields.find(({ key, required }) => required && !values[key])
   const incomplete =
@@ -71,7 +71,8 @@ function Form({ starters }: { starters: Starters }) {
   const { file, error, isCurrent } = useFile({ sources, destinations, values }, !incomplete)
   const unnamed = isName(name) ? undefined : 'Enter a name.'
   const why = unnamed ?? incomplete ?? error?.message ?? (file && isCurrent ? undefined : 'Writing the file…')
-  const list = { texts, refused: error?.details?.[0]?.pointer?.split('/')[2], onType: setTexts }
+  const refusal = error ?? (create.error instanceof ApiError ? create.error : undefined)
+  const list = { texts, refused: refusal?.details?.[0]?.pointer?.split('/')[2], onType: setTexts }
 
   return (
     <>
@@ -91,7 +92,7 @@ function Form({ starters }: { starters: Starters }) {
         <div className={classes.file}>
           <Section title="File">
             {file ? (
-              <CodeBlock text={file.body} what="the file" />
+              <CodeBlock text={file.body} what="the file" wraps />
             ) : (
               <Empty title="No file yet">It appears when the sources and destinations have what they need.</Empty>
             )}

@@ -7,10 +7,10 @@ import classes from './NewConfigurationPage.module.css'
 export type Texts = Record<string, string>
 
 /** The fields to fill in, each with its key in the texts. Only a key needs a header. */
-export const fieldsOf = ({ name, fields }: Starter, texts: Texts) =>
+export const fieldsOf = ({ name, title, fields }: Starter, texts: Texts) =>
   fields
     .filter(({ kind }) => kind !== 'header' || texts[`${name}.key`])
-    .map((field) => ({ ...field, part: name, key: `${name}.${field.name}` }))
+    .map((field) => ({ ...field, part: name, partTitle: title, key: `${name}.${field.name}` }))
 
 interface Props {
   title: string
