@@ -1,5 +1,5 @@
 # Keeps a cluster in line with the directory `fleet`. Copy this file to .github/workflows/ampora.yml.
-# It needs a runner that has `ampora` and reaches the admin listener, and the variable AMPORA_URL. It needs no secret: each job
+# It needs a runner that has `ampora`, curl and jq, and reaches the admin listener, and the variable AMPORA_URL. It needs no secret: each job
 # presents its own JWT. An administrator gives the jobs their roles, with the ID of your repository (`gh api repos/OWNER/NAME --jq .id`):
 #
 #   ampora admin role-bindings put review --role viewer --issuer https://token.actions.githubusercontent.com --audience "$AMPORA_URL" \
@@ -42,7 +42,7 @@ jobs:
         shell: bash
         run: |
           echo '```diff' >> "$GITHUB_STEP_SUMMARY"
-          ampora apply -f fleet --prune --max-affected 500 --dry-run | tee -a "$GITHUB_STEP_SUMMARY"
+          ampora apply -f fleet --source fleet --prune --max-affected 500 --dry-run | tee -a "$GITHUB_STEP_SUMMARY"
         env:
           AMPORA_TOKEN: ${{ steps.jwt.outputs.result }}
 
@@ -52,11 +52,16 @@ jobs:
     environment: production
     steps:
       - uses: actions/checkout@v5
-      - id: jwt
-        uses: actions/github-script@v8
-        with:
-          script: return core.getIDToken(process.env.AMPORA_URL)
-          result-encoding: string
-      - run: ampora apply -f fleet --prune --max-affected 500 --comment "$GITHUB_SHA"
-        env:
-          AMPORA_TOKEN: ${{ steps.jwt.outputs.result }}
+      - name: Apply, and fail if a rollout does
+        shell: bash
+        # A JWT lasts five minutes, so the job follows a long rollout with several. `timeout` exits with 124.
+        run: |
+          status=124
+          while [ "$status" -eq 124 ]; do
+            AMPORA_TOKEN="$(curl -fsS --oauth2-bearer "$ACTIONS_ID_TOKEN_REQUEST_TOKEN" \
+              "$ACTIONS_ID_TOKEN_REQUEST_URL&audience=$AMPORA_URL" | jq -r .value)"
+            export AMPORA_TOKEN
+            status=0
+            timeout 240 ampora apply -f fleet --source fleet --commit "$GITHUB_SHA" --prune --max-affected 500 --watch || status=$?
+          done
+          exit "$status"

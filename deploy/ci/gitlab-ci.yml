@@ -17,7 +17,7 @@ preview:
       aud: $AMPORA_URL
   script:
     - set -o pipefail
-    - ampora apply -f fleet --prune --max-affected 500 --dry-run | tee fleet-diff.txt
+    - ampora apply -f fleet --source fleet --prune --max-affected 500 --dry-run | tee fleet-diff.txt
   # The merge request links to the diff.
   artifacts:
     expose_as: Changes to the fleet
@@ -36,4 +36,5 @@ apply:
     AMPORA_TOKEN:
       aud: $AMPORA_URL
   script:
-    - ampora apply -f fleet --prune --max-affected 500 --comment "$CI_COMMIT_SHA"
+    # The job fails if a rollout does. Its JWT lasts until its timeout, which must outlast your plans.
+    - ampora apply -f fleet --source fleet --commit "$CI_COMMIT_SHA" --prune --max-affected 500 --watch

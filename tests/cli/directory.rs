@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use ampora_api_types::configurations::SHOW_VERSION;
-use ampora_test_kit::{Node, Output, TestProvider, eventually, source};
+use ampora_test_kit::{Agent, Node, Output, TestProvider, eventually, source};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -25,7 +25,7 @@ variables: {rate: 1.10}
 
 /// Creates a directory with the files [`EDGE`], [`PROD`] and `files`. A file in `files` replaces a default file with
 /// the same path.
-fn directory(files: &[(&str, &str)]) -> TempDir {
+pub(super) fn directory(files: &[(&str, &str)]) -> TempDir {
     let directory = TempDir::new().unwrap();
     for (path, text) in [EDGE, PROD].iter().chain(files) {
         let path = directory.path().join(path);
@@ -35,11 +35,11 @@ fn directory(files: &[(&str, &str)]) -> TempDir {
     directory
 }
 
-fn apply(node: &Node, directory: impl AsRef<Path>, options: &str) -> Output {
+pub(super) fn apply(node: &Node, directory: impl AsRef<Path>, options: &str) -> Output {
     run_line(node, &format!("apply -f {} {options}", directory.as_ref().display()))
 }
 
-fn export(node: &Node, directory: &TempDir, options: &str) -> Output {
+pub(super) fn export(node: &Node, directory: &TempDir, options: &str) -> Output {
     run_line(node, &format!("export {} {options}", directory.path().display()))
 }
 
@@ -271,7 +271,7 @@ fn an_export_gives_another_cluster_the_same_pinned_versions_and_content_types() 
 
 #[test]
 fn the_ci_examples_work_with_the_jwts_of_their_jobs() {
-    let (node, issuer) = (AMPORA.start(&[]), TestProvider::start());
+    let (node, issuer) = (AMPORA.start(&["rollout.confirm_timeout_seconds=5"]), TestProvider::start());
     let mut agent = connect_agent(&node, 1, CAPABLE);
     apply(&node, directory(&[]), "").ok();
     agent.wait_for_offers(1);
@@ -300,9 +300,26 @@ fn the_ci_examples_work_with_the_jwts_of_their_jobs() {
         let fleet = directory(&[("configurations/edge.yaml", &format!("source: {name}\n"))]);
         assert_contains(&apply(&node, &fleet, &format!("{dry_run} {review}")).ok(), &[&format!("+source: {name}")]);
         assert_contains(&apply(&node, &fleet, &format!("{real_run} {review}")).failed(1), &["forbidden"]);
-        apply(&node, &fleet, &format!("{real_run} {deploy}")).ok();
+        let mut job = |fleet: &TempDir, answer: fn(&mut Agent)| {
+            let count = agent.offers.len() + 1;
+            std::thread::scope(|scope| {
+                let job = scope.spawn(|| apply(&node, fleet, &format!("{real_run} {deploy}")));
+                agent.wait_for_offers(count);
+                answer(&mut agent);
+                eventually("the job ends", || {
+                    agent.send_heartbeat();
+                    job.is_finished()
+                });
+                job.join().unwrap()
+            })
+        };
+        job(&fleet, Agent::apply).succeeded();
+        let bad = directory(&[(EDGE.0, &format!("bad: {name}\n"))]);
+        assert_contains(&job(&bad, |agent| agent.fail("cannot start")).failed(1), &["rolled back"]);
+        agent.wait_until("the way back", |agent| format!("{:?}", agent.offers.last()).contains("source"));
+        agent.apply();
     }
-    assert_contains(&run_line(&node, "configs versions edge").ok(), &["GITHUB_SHA", "job-2"]);
+    assert_contains(&run_line(&node, "rollouts history prod -o json").ok(), &["GITHUB_SHA", "job-2"]);
 }
 
 #[test]

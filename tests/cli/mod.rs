@@ -25,6 +25,7 @@ mod resources;
 mod revisions;
 mod secrets;
 mod simulate;
+mod sources;
 mod starters;
 
 use std::io::Write;

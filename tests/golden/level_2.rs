@@ -6,8 +6,8 @@ use ampora_fleet::outcome::ApprovalRejection;
 use ampora_fleet::proposal::{Assign, Edit, IncidentStep, NoteIncidents, Proposal, Step};
 use ampora_fleet::records::{
     Admission, BadHealth, Explanation, FileRules, ForgottenAgent, Gate, Group, HashKey, Health, Illness, Incident,
-    Membership, NoticeKind, Obstacle, Pace, Premises, Release, Revision, Rollout, RolloutHistory, StoppedTeam, Subject,
-    Symptom,
+    Membership, NoticeKind, Obstacle, Pace, PolicyMode, Premises, Release, Revision, Rollout, RolloutHistory,
+    StoppedTeam, Subject, Symptom,
 };
 use ampora_fleet::rows::Row;
 use ampora_flow::{Cause, Delivery, Signal, State, Verdict};
@@ -99,6 +99,18 @@ fn the_values_of_level_2_are_unchanged() {
         Group { own_silence_seconds: Some(600), ..(*rows::group(Pace::SlowStart, Admission::All)).clone() },
     );
     check("subject", Subject::Incident(incident().into()));
+    check(
+        "policy_notices",
+        (
+            [NoticeKind::PolicySaved, NoticeKind::PolicyDeleted],
+            Subject::Policy {
+                name: "tls".into(),
+                mode: PolicyMode::Warn,
+                message: "why".into(),
+                actor: "admin".into(),
+            },
+        ),
+    );
     check("other_owner", ApprovalRejection::OtherOwner);
     let halt = Step::Halt { gate: Gate::Disconnected, agents: 300, reason: "evicted".into(), may_roll_back: true };
     check("steps", [halt, Step::AskToRestart("stuck".into())]);

@@ -18,6 +18,7 @@ mod level_2;
 mod log;
 mod notifications;
 mod people;
+mod policies;
 mod proposals;
 mod regions;
 mod rows;

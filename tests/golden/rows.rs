@@ -258,6 +258,7 @@ fn rows() -> Vec<Row> {
     rows.extend(super::approval::rows());
     rows.extend(super::credentials::rows());
     rows.extend(super::level_2::rows());
+    rows.extend(super::policies::rows());
     [rows, super::regions::rows(), super::secrets::rows(), super::teams::rows(), super::notifications::rows()].concat()
 }
 
@@ -351,6 +352,8 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Forgotten(uid(9)),
         RowKey::Revision("edge/0000000007".into()),
         RowKey::Incident(268),
+        RowKey::Policy("tls".into()),
+        RowKey::Source("pay/git".into()),
     ];
     let mut names = Vec::new();
     for key in keys {

@@ -14,7 +14,7 @@ static VARIABLE: LazyLock<Regex> = LazyLock::new(|| {
 /// An address, a URL or a target of gRPC, in which each reference is masked with `$`.
 static ADDRESS: LazyLock<Regex> = LazyLock::new(|| {
     let pattern = r"(?x) ^ (?: (?: dns | passthrough ) :// [^/]* / | (?<scheme> [A-Za-z0-9+.$-]+ ) :// )?
-        (?: [^/?\#]* @ )?
+        (?<user> [^/?\#]* @ )?
         (?<host> \[ [0-9A-Fa-f]* : [0-9A-Za-z:.%]{1,64} \] | [^\s:/?\#@\[\]{}]+ )
         (?: : (?<port> [0-9$]+ ) )?
         (?: [/?\#] .* )? $";
@@ -32,24 +32,47 @@ pub(crate) fn host(endpoint: &str) -> &str {
     rest.rsplit_once(':').map_or(rest, |(host, _)| host)
 }
 
-/// Returns an address or URL as `HOST:PORT`, without credentials and path; `None` if it names no host.
-///
-/// `default_port` applies if neither the address nor its scheme gives a port, and no reference may hold one.
+/// The parts of an address or URL. References stay, without whatever could be a credential.
+pub(crate) struct Address {
+    /// The scheme in lower case, unless it is missing or names a resolver of gRPC.
+    pub(crate) scheme: Option<String>,
+    pub(crate) host: String,
+    pub(crate) port: Option<String>,
+    /// Whether the credentials or the port have a reference, whose value could name another host.
+    pub(crate) may_name_other_host: bool,
+}
+
+impl Address {
+    /// Parses an address or URL; `None` if it names no host.
+    ///
+    /// `default_port` applies if neither the address nor its scheme gives a port, and no reference may hold one.
+    pub(crate) fn parse(endpoint: &str, default_port: Option<&str>) -> Option<Self> {
+        let endpoint = endpoint.trim();
+        // The separators within a reference are not those of the address.
+        let masked = REFERENCE.replace_all(endpoint, |found: &Captures<'_>| "$".repeat(found[0].len()));
+        let parts = ADDRESS.captures(&masked)?;
+        let shown = |name| parts.name(name).map(|part| shown_references(&endpoint[part.range()]));
+        let (host, scheme) = (shown("host")?, parts.name("scheme").map(|it| it.as_str().to_ascii_lowercase()));
+        let implied_port = match scheme.as_deref() {
+            _ if host.ends_with('}') => None,
+            Some("http") => Some("80"),
+            Some("https") => Some("443"),
+            Some(_) | None => default_port.filter(|port| port.parse::<u16>().is_ok()),
+        };
+        let mut others = ["scheme", "user", "port"].into_iter().filter_map(|name| parts.name(name));
+        Some(Self {
+            scheme,
+            host: if host.contains('$') { host } else { host.to_ascii_lowercase() },
+            port: shown("port").or(implied_port.map(str::to_owned)),
+            may_name_other_host: others.any(|part| part.as_str().contains('$')),
+        })
+    }
+}
+
+/// Returns an address or URL as `HOST:PORT`, without credentials and path; see [`Address::parse`].
 pub(crate) fn host_and_port(endpoint: &str, default_port: Option<&str>) -> Option<String> {
-    let endpoint = endpoint.trim();
-    // The separators within a reference are not those of the address.
-    let masked = REFERENCE.replace_all(endpoint, |found: &Captures<'_>| "$".repeat(found[0].len()));
-    let parts = ADDRESS.captures(&masked)?;
-    let shown = |name| parts.name(name).map(|part| shown_references(&endpoint[part.range()]));
-    let host = shown("host")?;
-    let implied_port = match parts.name("scheme").map(|scheme| scheme.as_str().to_ascii_lowercase()).as_deref() {
-        _ if host.ends_with('}') => None,
-        Some("http") => Some("80"),
-        Some("https") => Some("443"),
-        Some(_) | None => default_port.filter(|port| port.parse::<u16>().is_ok()),
-    };
-    let host = if host.contains('$') { host } else { host.to_ascii_lowercase() };
-    Some(match shown("port").as_deref().or(implied_port) {
+    let Address { host, port, .. } = Address::parse(endpoint, default_port)?;
+    Some(match port {
         Some(port) => format!("{host}:{port}"),
         None => host,
     })

@@ -110,6 +110,14 @@ impl Component {
     }
 }
 
+/// Returns the name that a type has in the newest collectors, such as `otlp_http` for `otlphttp`. A type that the table
+/// of settings lacks keeps its spelling.
+pub(super) fn current_type(kind: ComponentKind, name: &str) -> String {
+    let written = Component { kind, name: name.to_owned() };
+    let mut known = crate::settings::TABLE.components.get(kind.section()).into_iter().flat_map(|types| types.keys());
+    known.find(|current| written.is_former_name_of(current)).cloned().unwrap_or(written.name)
+}
+
 /// Returns the key of a type in a table that holds for both its former and its new name, such as `otlphttp` and
 /// `otlp_http`.
 pub(super) fn normalize_type(name: &str) -> String {

@@ -150,6 +150,11 @@ impl Composition {
         &self.merged
     }
 
+    /// Like [`Self::merged`], without a copy.
+    pub fn into_merged(self) -> Merged {
+        self.merged
+    }
+
     /// Returns the files, in which labels and secrets are still references.
     pub fn template(&self) -> &Template {
         &self.template

@@ -10,30 +10,13 @@ use std::sync::Arc;
 use ampora_proto::config::Files;
 
 pub use self::routes::{Route, Routes, routes};
-use crate::address::host_and_port;
 use crate::check::{self, SourceFile};
+use crate::endpoints::settings::{LOCAL_EXPORTERS, addresses};
 use crate::own_metrics::{self, Obstacle};
 use crate::references::{self, ValueKind};
 use crate::topology::Topology;
-use crate::tree::{YamlNode, YamlValue};
+use crate::tree::YamlNode;
 use crate::{bridge, synopsis, yaml};
-
-/// The exporters that send nothing over the network. `prometheus` listens at its endpoint.
-const LOCAL_EXPORTERS: [&str; 5] = ["debug", "file", "logging", "nop", "prometheus"];
-
-/// The settings that hold an address or a list of addresses, each with the port of an address that implies none.
-const ADDRESS_SETTINGS: [(&[&str], Option<&str>); 10] = [
-    (&["endpoint"], None),
-    (&["http", "endpoint"], None),
-    (&["endpoints"], None),
-    (&["url"], None),
-    (&["api_url"], None),
-    (&["ingest_url"], None),
-    (&["brokers"], Some("9092")),
-    (&["resolver", "static", "hostnames"], Some("4317")),
-    (&["resolver", "dns", "hostname"], Some("4317")),
-    (&["resolver", "k8s", "service"], Some("4317")),
-];
 
 /// The maximum number of addresses, and of exporters without one, that are listed for a configuration.
 const LISTED_MAX: usize = 256;
@@ -193,22 +176,4 @@ fn insert(set: &mut BTreeSet<String>, text: &str) -> bool {
     let has_room = set.len() < LISTED_MAX && text.len() <= TEXT_BYTES_MAX;
     set.extend(has_room.then(|| ampora_redact::text(text).into_owned()));
     has_room
-}
-
-/// Returns the addresses to which an exporter of the type `kind` sends a signal; `None` for each that is unreadable.
-fn addresses(kind: &str, settings: &YamlNode, signal: &str) -> Vec<Option<String>> {
-    let setting = |path: &[&str]| settings.at(path).filter(|node| !node.is_null() && node.text() != Some(""));
-    let of_signal = setting(&[&format!("{signal}_endpoint")]).or_else(|| setting(&[signal, "endpoint"]));
-    let own_port = setting(&["port"]).or_else(|| setting(&["resolver", "dns", "port"])).and_then(YamlNode::text);
-    let grpc_port = matches!(kind, "otlp" | "otlp_grpc" | "otelarrow").then_some("443");
-    let mut found = Vec::new();
-    for (path, port) in ADDRESS_SETTINGS {
-        let Some(node) = of_signal.filter(|_| path == ["endpoint"]).or_else(|| setting(path)) else { continue };
-        let items = if let YamlValue::List(items) = &node.value { items } else { std::slice::from_ref(node) };
-        found.extend(items.iter().map(|item| host_and_port(item.text()?, own_port.or(port).or(grpc_port))));
-    }
-    if found.is_empty() && kind == "kafka" && settings.text().is_none_or(|text| !text.contains('$')) {
-        found.push(Some("localhost:9092".to_owned()));
-    }
-    found
 }

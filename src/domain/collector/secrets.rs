@@ -15,7 +15,6 @@ use ampora_proto::config::Files;
 use ampora_redact::Certainty;
 
 pub use self::connections::HostProblem;
-pub(crate) use self::connections::is_address_setting;
 pub use self::forms::Form;
 pub use self::holders::{HostError, SecretUse, Untraceable, uses};
 pub(crate) use self::holders::{is_encoded, second_spelling};

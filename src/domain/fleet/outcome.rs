@@ -485,4 +485,13 @@ pub enum Rejection {
     /// The object exists and has a team, but the proposal and its proposer have none. Holds its name and its team.
     #[error("{0} belongs to the team {1}: name that team to change it, or choose another name")]
     TeamNotNamed(Arc<str>, Arc<str>),
+    /// The policy does not exist.
+    #[error("there is no policy {0}")]
+    UnknownPolicy(Arc<str>),
+    /// The source does not exist.
+    #[error("there is no source {0}")]
+    UnknownSource(Arc<str>),
+    /// Another source defines the object. Holds the kind and name of the object, and the name of that source.
+    #[error("the {0} belongs to the source {1}: first apply that source without it, or delete that source")]
+    OwnedBySource(Arc<str>, Arc<str>),
 }

@@ -30,6 +30,7 @@ pub use crate::state::groups::move_overlays::EndedPart;
 pub use crate::state::incidents::IncidentStep;
 pub use crate::state::regions::change_region::RegionStep;
 pub use crate::state::rollouts::move_rollouts::{RolloutMove, Step};
+pub use crate::state::sources::{Claim, Declaration};
 use crate::state::{Context, Fleet};
 use ampora_ids::TraceContext;
 
@@ -254,6 +255,9 @@ proposals! {
     DeleteEnrollmentRule(DeleteEnrollmentRule) in credentials::delete_enrollment_rule,
     PutAuthority(PutAuthority) in credentials::put_authority,
     NoteIncidents(NoteIncidents) in incidents,
+    PutPolicy(PutPolicy) in policies,
+    DeletePolicy(DeletePolicy) in policies,
+    DeleteSource(DeleteSource) in sources,
 }
 
 impl Proposal {

@@ -1,4 +1,4 @@
-//! `/apply`: makes configurations and groups match a declared state.
+//! `/apply`: makes configurations, groups and the objects of administrators match a declared state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,14 +10,20 @@ use crate::changes::{ChangeQuery, Effect};
 use crate::checks::Finding;
 use crate::configurations::NewVersion;
 use crate::data_gate::ExpectedDrop;
+use crate::enrollment_rules::NewEnrollmentRule;
 use crate::groups::PutGroup;
+use crate::notifications::PutNotification;
+use crate::policies::NewPolicy;
+use crate::role_bindings::NewRoleBinding;
+use crate::secrets::PutSecret;
+use crate::teams::PutTeam;
 
 endpoints! {
     /// Apply a set of configurations and groups
     APPLY = POST "/api/v1/apply" query(ChangeQuery) body(ApplyRequest) -> ApplyResult;
 }
 
-/// The configurations and groups that should exist.
+/// The objects that should exist. Only an administrator can change others than configurations, groups and secrets.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApplyRequest {
@@ -29,7 +35,26 @@ pub struct ApplyRequest {
     /// The groups by name. Unlike in `PUT /groups/{name}`, omitted fields are reset to their defaults.
     #[serde(default)]
     pub groups: BTreeMap<String, PutGroup>,
-    /// Deletes the configurations and groups that are not listed.
+    /// The secrets, as in `POST /secrets`. They are stored first, and never pruned.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<String, PutSecret>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub teams: BTreeMap<String, PutTeam>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub policies: BTreeMap<String, NewPolicy>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub role_bindings: BTreeMap<String, NewRoleBinding>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub enrollment_rules: BTreeMap<String, NewEnrollmentRule>,
+    /// The notifications by name. Without `url` or `signing_secret`, an existing one keeps its own. A new one without
+    /// `url` is left out, with a warning.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub notifications: BTreeMap<String, PutNotification>,
+    /// The name of the source that owns the listed objects from now on. It belongs to the caller's team.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
+    /// Deletes the objects of `source` that are not listed. Without `source`, it deletes the configurations and groups
+    /// that are not listed, and that no source owns.
     #[serde(default)]
     pub prune: bool,
     /// Stores versions even if the check finds errors in them.
@@ -57,19 +82,30 @@ pub struct ApplyRequest {
 pub struct ApplyResult {
     /// The number of connected agents that get another configuration.
     pub affected: usize,
-    /// The changes. They take effect together.
+    /// The changes. Those of configurations and groups take effect together.
     pub changes: Vec<PlannedChange>,
     /// The number of disconnected agents that get another configuration when they reconnect.
     pub disconnected: usize,
     pub dry_run: bool,
-    /// The effect of all changes together.
+    /// The effect of the changes of configurations and groups together.
     pub effect: Effect,
+    /// The ids of the rollouts that are under way in the listed groups, and in those that use a listed secret. Empty in a
+    /// dry run that has changes.
+    #[serde(default)]
+    pub rollouts: Vec<String>,
+    /// The effect of the new values of secrets, which are stored before the other changes. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub secrets_effect: Option<Effect>,
     /// The groups that are left as they are, although they differ from the request.
     pub skipped: Vec<SkippedGroup>,
-    /// The number of listed configurations and groups that already match.
+    /// The number of listed objects that already match.
     pub unchanged: usize,
     /// Reasons why agents might not run the requested configurations.
     pub warnings: Vec<String>,
+    /// The ids of the source's open change requests that the request no longer asks for. They are withdrawn.
+    #[serde(default)]
+    pub withdrawn: Vec<String>,
 }
 
 /// A group whose release was quarantined or reverted, or to which another cluster is rolling out.
@@ -80,7 +116,7 @@ pub struct SkippedGroup {
     pub reason: String,
 }
 
-/// The change of one configuration or group.
+/// The change of one object.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct PlannedChange {
     pub action: PlannedAction,
@@ -110,5 +146,13 @@ named_enum! {
     PlannedKind {
         Configuration = "configuration",
         Group = "group",
+        Secret = "secret",
+        Policy = "policy",
+        Team = "team",
+        RoleBinding = "role_binding",
+        EnrollmentRule = "enrollment_rule",
+        Notification = "notification",
+        /// The record of what a source owns. It is listed only if nothing else changes.
+        Source = "source",
     }
 }

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use crate::change_requests::Objection;
 use crate::groups::GroupVersion;
+use crate::policies::Violation;
 use crate::revisions::VersionFailure;
 use crate::rollouts::{RolloutPlan, RolloutState};
 use crate::sentences::Sentence;
@@ -90,10 +91,16 @@ pub struct Effect {
     /// Whatever else an operator should know, such as a check that could not be made. Each is one sentence.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// The policies that the changed groups break. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub policies: Vec<Violation>,
+    /// Whether the change needs a `comment`, because a source owns what it edits. A note names the source.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_comment: bool,
     /// The reasons why the change needs approval. Omitted if it needs none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approval: Vec<Objection>,
-    /// The effect in words, apart from `diffs`, `notes` and `approval`. Version 0.3.0 omits it.
+    /// The effect in words, apart from `diffs`, `notes`, `policies` and `approval`. Version 0.3.0 omits it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sentences: Vec<Sentence>,
 }

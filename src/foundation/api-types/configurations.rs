@@ -216,6 +216,10 @@ pub struct Configuration {
     pub name: Arc<str>,
     /// The number of the newest version.
     pub newest: u32,
+    /// The source that owns the configuration. Omitted if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub source: Option<crate::sources::Ownership>,
     pub updated_at: Option<String>,
     /// The name of the token that created the newest version.
     pub updated_by: Option<Arc<str>>,

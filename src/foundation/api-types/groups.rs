@@ -6,14 +6,15 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::{IntoParams, ToSchema};
-use uuid::Uuid;
 
 use crate::change_requests::Approval;
 use crate::changes::{ChangeQuery, Effect, WouldChange};
 use crate::data_gate::ExpectedDrop;
 use crate::flow::Telemetry;
+use crate::group_preview::GroupPreview;
 use crate::regions::MissingRegion;
 use crate::rollout_plans::GroupPlan;
+use crate::sources::Ownership;
 
 endpoints! {
     /// List groups by name
@@ -295,6 +296,10 @@ pub struct Group {
     /// The time for which a steady source may stop before an incident opens; 0 for never.
     #[serde(default = "default_silence_seconds")]
     pub silence_seconds: u32,
+    /// The source that owns the group. Omitted if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub source: Option<Ownership>,
     /// Other groups that contain agents matching the selector, largest overlap first. Omitted from list items.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -459,42 +464,4 @@ pub(crate) fn write_version(f: &mut fmt::Formatter<'_>, name: &str, version: u32
         0..=3 => parts.iter().try_for_each(|part| write!(f, "+{part}")),
         count => write!(f, " with {count} parts"),
     }
-}
-
-/// A page of a group's members and affected agents, in UID order.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct GroupPreview {
-    pub applied_index: u64,
-    pub r#continue: Option<String>,
-    /// The number of disconnected agents that would change, in addition to `would_change`.
-    pub disconnected: usize,
-    /// The effect of the proposed change.
-    pub effect: Effect,
-    pub items: Vec<PreviewAgent>,
-    /// The number of members.
-    pub matched: usize,
-    pub name: Arc<str>,
-    /// Other groups that contain agents matching the selector, largest overlap first.
-    pub taken_by: Vec<GroupAgents>,
-    pub warnings: Vec<String>,
-    /// Connected agents that would change.
-    pub would_change: usize,
-}
-
-/// An agent in a group preview.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct PreviewAgent {
-    /// Whether the agent's configuration would change.
-    pub changes: bool,
-    /// The agent's current target version.
-    pub from: Option<GroupVersion>,
-    /// The agent's current group.
-    pub group: Option<Arc<str>>,
-    #[schema(value_type = String, format = "uuid")]
-    pub instance_uid: Uuid,
-    /// Whether the agent belongs to the previewed group.
-    pub matches: bool,
-    pub name: Arc<str>,
-    /// The agent's target version after the change.
-    pub to: Option<GroupVersion>,
 }

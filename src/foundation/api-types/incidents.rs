@@ -32,6 +32,8 @@ named_enum! {
         AgentsBlocked = "agents_blocked",
         /// Hosts or pods keep being refused, such as clones.
         Refused = "refused",
+        /// Groups or configurations that a source owns were changed by hand.
+        Drift = "drift",
         /// A node of the cluster is down.
         NodeDown = "node_down",
         /// Ampora gets no figures, or was not running, and so cannot tell whether data arrives.

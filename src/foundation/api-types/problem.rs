@@ -4,6 +4,8 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::policies::Violation;
+
 /// Media type of every error.
 pub const MEDIA_TYPE: &str = "application/problem+json";
 
@@ -83,6 +85,8 @@ codes! {
     ChangeRequestClosed = "change_request_closed", CONFLICT, false, "the change request is not open";
     /// No change request has this ID.
     ChangeRequestNotFound = "change_request_not_found", NOT_FOUND, false, "no such change request";
+    /// A source owns the group or configuration, so an edit by hand needs a `comment`.
+    CommentRequired = "comment_required", UNPROCESSABLE_ENTITY, false, "the change needs a comment";
     /// Connected agents in the group lack components that the version uses; `errors` lists them. Or the components that
     /// they reported cannot be read. Set `allow_missing` to assign it anyway.
     ComponentsMissing = "components_missing", CONFLICT, false, "agents lack components of the configuration";
@@ -184,6 +188,10 @@ codes! {
     PersonNotFound = "person_not_found", NOT_FOUND, false, "no such person";
     /// Only a person can approve. The caller is a CI job, or has a token without an owner.
     PersonRequired = "person_required", FORBIDDEN, false, "only a person can approve";
+    /// The change breaks a policy. `policies` names each policy with its message, group, file and line.
+    PolicyDenied = "policy_denied", UNPROCESSABLE_ENTITY, false, "a policy denies the change";
+    /// The policy does not exist.
+    PolicyNotFound = "policy_not_found", NOT_FOUND, false, "no such policy";
     /// The resource changed since it was read.
     PreconditionFailed = "precondition_failed", PRECONDITION_FAILED, false, "the precondition failed";
     /// Too few voters would be live; `detail` gives the numbers.
@@ -236,6 +244,10 @@ codes! {
     SecretsKeyMissing = "secrets_key_missing", SERVICE_UNAVAILABLE, true, "the secrets key is missing";
     /// The snapshot was not taken on this node, or has expired.
     SnapshotNotFound = "snapshot_not_found", NOT_FOUND, false, "no such snapshot";
+    /// Another source owns an object of the directory.
+    SourceConflict = "source_conflict", CONFLICT, false, "another source owns the object";
+    /// The source does not exist.
+    SourceNotFound = "source_not_found", NOT_FOUND, false, "no such source";
     /// The selector of a stage matches no member of the group that accepts remote configuration.
     StageEmpty = "stage_empty", UNPROCESSABLE_ENTITY, false, "a stage matches no agent";
     /// The team still has agents, groups, configurations, secrets or tokens, or a group lists it.
@@ -310,6 +322,9 @@ pub struct ProblemBody {
     #[schema(pattern = "^(no|yes|unknown)$")]
     #[schema(required)]
     pub may_have_taken_effect: String,
+    /// With `policy_denied`: up to 32 violations that refuse the change.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub policies: Vec<Violation>,
     /// The request ID, which also appears in the node's log output.
     #[schema(required)]
     pub request_id: String,

@@ -13,6 +13,9 @@ use crate::groups::GroupVersion;
 use crate::regions::MissingRegion;
 use crate::rollout_plans::{NewRollout, OnGate, RolloutGates, RolloutWindow, StageAdvance};
 
+/// The `reason` of a rollout that waits for any agent to connect.
+pub const NO_AGENT: &str = "no agent that can run the version is connected";
+
 endpoints! {
     /// List rollouts, newest first
     LIST_ROLLOUTS = GET "/api/v1/rollouts" query(RolloutListQuery) -> RolloutList;

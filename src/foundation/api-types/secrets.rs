@@ -68,7 +68,7 @@ impl fmt::Debug for PutSecret {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutSecrets {
-    /// From 1 to 100 secrets, by name.
+    /// From 1 to 100 secrets, by name. A secret with a `team` may also stand under `TEAM/NAME`.
     pub secrets: BTreeMap<String, PutSecret>,
 }
 

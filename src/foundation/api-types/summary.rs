@@ -51,6 +51,7 @@ named_enum! {
         SecretsRevoked = "secrets_revoked",
         SecretsOutdated = "secrets_outdated",
         NotificationFailing = "notification_failing",
+        Drift = "drift",
     }
 }
 

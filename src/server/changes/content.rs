@@ -49,6 +49,10 @@ pub(crate) struct Additions {
     pub(crate) agents: usize,
     /// The number of such agents for each address, and the signals that they send there.
     pub(crate) by_address: BTreeMap<String, (usize, BTreeSet<&'static str>)>,
+    /// The addresses that agents of each group gain, and those that they lose.
+    pub(crate) by_group: BTreeMap<Arc<str>, [BTreeSet<String>; 2]>,
+    /// The groups for which these lists may be incomplete.
+    pub(crate) unread: BTreeSet<Arc<str>>,
 }
 
 /// The extent to which a description reveals the values of variables.
@@ -80,7 +84,7 @@ pub(crate) async fn describe(
     counted.sort_by_key(|&(switch, agents)| Reverse((switch.group.as_deref().is_some_and(is_protected), agents)));
     let switches: Vec<_> = counted.iter().map(|(switch, _)| *switch).collect();
     let mut reader = Reader::new(bodies, [comparison.before, comparison.after], new_files, values);
-    let (additions, removed) = reader.compare_destinations(&counted).await;
+    let (mut additions, removed) = reader.compare_destinations(&counted).await;
     for switch in &switches {
         if let Some((old, new)) = reader.both_sides(switch).await {
             reader.notes.extend(restarts::file_notes(comparison.after, switch, [&old.topology, &new.topology]));
@@ -91,7 +95,9 @@ pub(crate) async fn describe(
     for group in comparison.groups.iter().filter_map(|name| comparison.after.group(name)).take(DIFFS_MAX) {
         for temporary in comparison.new_temporary_parts(group) {
             let (content, text) = reader.describe_temporary(temporary).await;
-            added.extend(content.iter().flat_map(|it| it.destinations.addresses.iter().cloned()));
+            let addresses = content.iter().flat_map(|it| it.destinations.addresses.iter().cloned());
+            additions.by_group.entry(Arc::clone(&group.name)).or_default()[0].extend(addresses.clone());
+            added.extend(addresses);
             temporary_diffs.push(GroupDiff { group: Arc::clone(&group.name), text });
         }
     }
@@ -221,8 +227,9 @@ impl<'a> Reader<'a> {
     /// Returns the addresses to which some agents start sending data, and those to which some stop.
     async fn compare_destinations(&mut self, switches: &[(&Switch, usize)]) -> (Additions, BTreeSet<String>) {
         let (mut added, mut removed) = (Additions::default(), BTreeSet::new());
-        for &(&Switch { from, to, parts, .. }, agents) in switches {
+        for &(&Switch { ref group, from, to, parts }, agents) in switches {
             let (Some(new), Some(release)) = (self.content_of(to, parts[1]).await, self.release(to)) else {
+                added.unread.extend(group.clone());
                 continue;
             };
             // Without the old destinations, any of the new ones may be an addition.
@@ -238,6 +245,10 @@ impl<'a> Reader<'a> {
                 signals.extend(new.signals.iter().filter(|(it, _)| it == address).map(|(_, signal)| signal));
             }
             removed.extend(old.addresses.difference(&new.addresses).cloned());
+            let [gained, lost] = added.by_group.entry(group.clone().unwrap_or_default()).or_default();
+            gained.extend(new.addresses.difference(&old.addresses).cloned());
+            lost.extend(old.addresses.difference(&new.addresses).cloned());
+            added.unread.extend(group.clone().filter(|_| new.is_incomplete));
             let name = label(release);
             let unknown = new.unknown.difference(&old.unknown).take(NOTES_MAX);
             self.notes.extend(unknown.map(|id| format!("the destination of the exporter {id} in {name} is not known")));

@@ -1,12 +1,12 @@
 //! The inputs of a change apart from the fleet, and the trial of a proposal on a copy of the fleet.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
 use ampora_fleet::outcome::Outcome;
 use ampora_fleet::proposal::{Entry, Origin, Proposal};
-use ampora_ids::{BodyHash, ConfigHash, InstanceUid, NodeId};
+use ampora_ids::{BodyHash, ConfigHash, NodeId};
+use ampora_index::flow::Board;
 use ampora_proto::config::{File, Files};
 use ampora_raft::View;
 use ampora_secrets::Contents;
@@ -61,8 +61,8 @@ pub struct ChangeContext<'a> {
     pub lacks_secrets_key: bool,
     /// The values and keys of a committed state of the fleet.
     pub secrets: Arc<Contents>,
-    /// The agents whose restart would discard a stuck queue.
-    pub stuck_agents: Arc<BTreeSet<InstanceUid>>,
+    /// The present flow of data.
+    pub flow: Arc<Board>,
 }
 
 impl ChangeContext<'_> {

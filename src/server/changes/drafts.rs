@@ -20,7 +20,7 @@ use crate::{Bodies, ChangeError, hidden};
 /// The name by which findings refer to the draft.
 const DRAFT: &str = "this draft";
 /// The maximum number of combinations of parts in which a draft is judged. An editor asks after every pause in typing.
-const JUDGED_MAX: usize = 8;
+pub(crate) const JUDGED_MAX: usize = 8;
 /// The size of files after which no further combination is read.
 const READ_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// The rules that concern the text of a draft. Merged or redacted files no longer show what they find.

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use ampora_api_types::checks::MissingComponent;
+use ampora_api_types::policies::Violation;
 use ampora_api_types::problem::ProblemDetail;
 use ampora_collector::files::UnreadableFile;
 use ampora_collector::parts::MergeError;
@@ -79,6 +80,9 @@ pub enum ChangeError {
     /// A secret could reach a host that it does not allow, through these locations.
     #[error("{detail}")]
     SecretHost { detail: String, errors: Vec<ProblemDetail> },
+    /// Each of these violations refuses the change.
+    #[error("{}", .0.first().map(ToString::to_string).unwrap_or_default())]
+    PolicyDenied(Vec<Violation>),
     #[error(transparent)]
     MissingKey(#[from] MissingKey),
     #[error("this change needs `ampora cluster finalize-upgrade`")]

@@ -25,6 +25,8 @@ pub mod members;
 pub mod names;
 pub mod parts;
 mod planning;
+pub mod policies;
+mod possible;
 pub mod preview;
 mod quarantines;
 mod render;
@@ -36,6 +38,7 @@ mod rules;
 pub mod scan;
 pub mod secrets;
 pub mod settings;
+pub mod sources;
 pub mod versions;
 
 pub use self::context::{Bodies, ChangeContext};

@@ -22,7 +22,8 @@ use crate::members::GroupCounts;
 use crate::render::Renderer;
 use crate::scan::AgentScan;
 use crate::{
-    ChangeContext, ChangeError, RequestedChange, combinations, content, hidden, quarantines, restarts, rules, secrets,
+    ChangeContext, ChangeError, RequestedChange, combinations, content, hidden, policies, quarantines, restarts, rules,
+    secrets, sources,
 };
 
 /// A change that has passed all checks.
@@ -92,7 +93,7 @@ impl ChangeContext<'_> {
         effect.notes.extend(secrets::key_warning(self, &after.fleet, &impact));
         effect.notes.extend(secrets::warnings(self, &comparison));
         effect.notes.extend(notes);
-        effect.notes.extend(restarts::queue_notes([&view.fleet, &foreseen], &self.stuck_agents).await);
+        effect.notes.extend(restarts::queue_notes([&view.fleet, &foreseen], &self.flow.standings.stuck).await);
         effect.notes.extend(checks::check_files(self, &mut renderer, &request, &comparison, &impact).await?);
         // Another cluster must not learn the values of this one from a preview.
         let hides_values = self.hides_secrets || request.change.cluster.is_some();
@@ -100,12 +101,19 @@ impl ChangeContext<'_> {
         let routes = approval::new_routes(&mut renderer, &comparison).await;
         let keeps_destinations =
             routes.iter().filter(|(_, new)| new.is_empty()).map(|(it, _)| Arc::clone(it)).collect();
-        let change = Change { keeps_destinations, ..request.change.clone() };
+        let mut change = Change { keeps_destinations, ..request.change.clone() };
         let objections = after.fleet.objections(&view.fleet, &change);
-        let switches = approval::switches(&comparison, &impact, !objections.is_empty());
+        let is_reviewed = !objections.is_empty() || after.fleet.policies(None).next().is_some();
+        let switches = approval::switches(&comparison, &impact, is_reviewed);
         let additions =
             content::describe(self.bodies, &comparison, &switches, &request.new_files, values, &mut effect).await;
         rules::describe(&mut renderer, &comparison, switches.keys(), hides_values, &mut effect).await;
+        effect.policies = policies::judge_change(self, &comparison, (&impact, &additions), &request.new_files).await?;
+        if effect.policies.iter().any(|violation| violation.denies) {
+            return Err(ChangeError::PolicyDenied(effect.policies.into_iter().filter(|it| it.denies).collect()));
+        }
+        change.edits.extend(policies::audit_edit(&effect.policies));
+        sources::note_hand_edits(&comparison, &request, &mut effect);
         effect.approval = objections.iter().map(approval::objection_body).collect();
         let comment = Arc::clone(&request.explanation.comment);
         let draft = if objections.is_empty() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_api_types::groups::PreviewAgent;
+use ampora_api_types::group_preview::PreviewAgent;
 use ampora_fleet::records::{AgentRecord, Group};
 use ampora_fleet::state::Fleet;
 use ampora_ids::InstanceUid;

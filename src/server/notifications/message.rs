@@ -89,6 +89,12 @@ impl From<&Notice> for Message {
                 let reason = if is_down { "it stopped renewing its liveness lease" } else { "it registered again" };
                 (format!("Node {name}"), reason.to_owned(), "/cluster".to_owned(), json!({"node": id.0, "name": name}))
             }
+            Subject::Policy { name, mode, message, actor } => (
+                format!("Policy {name}"),
+                format!("by {actor}\n{}: {}", mode.as_str(), ampora_redact::text(message)),
+                "/admin/policies".to_owned(),
+                json!({"policy": name, "mode": mode.as_str()}),
+            ),
             Subject::Approval { request, groups, omitted, actor, comment, is_excerpt } => {
                 let reason = approval_reason(request.as_ref().map(|(_, title)| &**title), actor.as_deref(), comment);
                 let data = json!({"change_request": request.as_ref().map(|(id, _)| id.to_string()), "groups": groups});
@@ -150,6 +156,8 @@ fn predicate(kind: NoticeKind) -> &'static str {
         NoticeKind::RequestOutdated => "is outdated",
         NoticeKind::RequestExpired => "has expired",
         NoticeKind::Emergency => "was made without approval, as an emergency",
+        NoticeKind::PolicySaved => "was saved",
+        NoticeKind::PolicyDeleted => "was deleted",
         NoticeKind::IncidentOpened | NoticeKind::IncidentClosed => "",
     }
 }

@@ -1,11 +1,10 @@
-//! Finds settings that expose data to the network: open listeners, and connections without TLS.
+//! Finds settings that expose data to the network: open listeners, and connections without verified TLS.
 
 use super::findings::{Findings, shorten};
 use super::outline::Outline;
-use super::references::has_reference;
 use super::walk::walk;
-use crate::address::host;
 use crate::components::ComponentKind;
+use crate::endpoints::{self, Endpoint, Security};
 use crate::tree::YamlNode;
 
 /// Settings that hold the address of a listener.
@@ -33,7 +32,9 @@ pub(super) fn check(outline: &Outline<'_>, findings: &mut Findings) {
         }
     }
     for (id, settings) in outline.started(ComponentKind::Exporter) {
-        walk(settings, &mut vec!["exporters", id], &mut |path, map| check_connection(path, map, findings));
+        let type_name = id.split('/').next().unwrap_or(id).trim();
+        let endpoints = endpoints::of(ComponentKind::Exporter, type_name, settings, &[]);
+        endpoints.iter().for_each(|endpoint| check_connection(id, endpoint, findings));
     }
 }
 
@@ -54,30 +55,21 @@ fn check_listener(path: &[&str], settings: &YamlNode, is_debug_page: bool, findi
     }
 }
 
-fn check_connection(path: &[&str], settings: &YamlNode, findings: &mut Findings) {
-    let insecure = settings.at(&["tls", "insecure"]).filter(|insecure| insecure.text() == Some("true"));
-    let endpoint = settings.get("endpoint").filter(|endpoint| !has_reference(endpoint)).and_then(YamlNode::text);
-    let (Some(insecure), Some(endpoint)) = (insecure, endpoint) else { return };
-    // The scheme `https` and a certificate authority both override `insecure`.
-    let has_authority = settings.has(&["tls", "ca_file"]) || settings.has(&["tls", "ca_pem"]);
-    let uses_tls = endpoint.starts_with("https://") || (has_authority && !endpoint.starts_with("http://"));
-    if !uses_tls && is_remote_host(endpoint) {
-        let message = format!("data goes to {} without TLS", shorten(host(endpoint)));
-        findings.warning("insecure_connection", insecure.location, &[path, &["tls", "insecure"]].concat(), message);
-    }
+fn check_connection(id: &str, endpoint: &Endpoint, findings: &mut Findings) {
+    let (rule, how) = match endpoint.security {
+        Security::Clear if !endpoint.is_loopback => ("insecure_connection", "without TLS"),
+        Security::Unverified if !endpoint.is_loopback => ("unverified_connection", "whose certificate is not verified"),
+        Security::Clear | Security::Unverified | Security::Unknown | Security::Verified => return,
+    };
+    let (keys, at) = &endpoint.cause;
+    let path: Vec<_> = ["exporters", id].into_iter().chain(keys.iter().map(String::as_str)).collect();
+    let comma = if endpoint.security == Security::Unverified { "," } else { "" };
+    findings.warning(rule, *at, &path, format!("data goes to {}{comma} {how}", shorten(&endpoint.host)));
 }
 
 /// Returns whether an address is a port on all interfaces. A URL is the address of a server that a component calls.
 fn is_wildcard_address(address: &str) -> bool {
     ["0.0.0.0:", "[::]:", ":"].iter().any(|prefix| address.starts_with(prefix))
-}
-
-/// Returns whether an address is neither on this host nor a Unix socket.
-fn is_remote_host(endpoint: &str) -> bool {
-    let host = host(endpoint);
-    let is_local = matches!(host, "" | "localhost" | "::1" | "0.0.0.0" | "::" | "host.docker.internal")
-        || host.starts_with("127.");
-    !is_local && !endpoint.starts_with("unix:")
 }
 
 #[cfg(test)]
@@ -111,6 +103,23 @@ mod tests {
     }
 
     #[test]
+    fn every_exporter_that_sends_in_clear_or_does_not_verify_is_reported() {
+        for (exporter, rule, path) in [
+            ("{endpoint: 'http://backend'}", "insecure_connection", "endpoint"),
+            ("{logs_endpoint: 'http://127.example.com'}", "insecure_connection", "logs_endpoint"),
+            ("{endpoint: '${env:GATEWAY}:4317', tls: {insecure: true}}", "insecure_connection", "tls::insecure"),
+            (
+                "{endpoint: 'https://backend', tls: {insecure_skip_verify: true}}",
+                "unverified_connection",
+                "tls::insecure_skip_verify",
+            ),
+        ] {
+            assert_eq!(findings_in("", exporter), [(rule, format!("exporters::b::{path}"), 2)], "{exporter}");
+        }
+        assert_eq!(findings_in("", "{endpoint: '${env:URL}'}"), []);
+    }
+
+    #[test]
     fn a_debug_page_is_reported_only_if_it_is_enabled() {
         for (enabled, rule) in [("zpages/a", "open_debug_page"), ("", "no_pipelines")] {
             let text =
@@ -128,7 +137,6 @@ mod tests {
             "[::1]:4317",
             "0.0.0.0:4317",
             "unix:///run/otel.sock",
-            "${env:GATEWAY}:4317",
             "https://gateway",
         ] {
             assert_eq!(

@@ -22,7 +22,9 @@ pub(super) fn check(text: &str, root: &YamlNode, findings: &mut Findings) {
     });
     for (at, path) in secrets {
         let message = match path.last() {
-            Some(name) => format!("{} holds a secret in plain text: use ${{env:NAME}}", shorten(name)),
+            Some(name) => {
+                format!("{} holds a secret in plain text: use ${{ampora:secret.NAME}} or ${{env:NAME}}", shorten(name))
+            }
             None => "this line holds a secret in plain text: remove it".to_owned(),
         };
         findings.warning("plain_secret", at, &path, message);
@@ -30,7 +32,7 @@ pub(super) fn check(text: &str, root: &YamlNode, findings: &mut Findings) {
 }
 
 /// Returns the positions of the first likely secrets, in order.
-fn locate(text: &str, file: usize) -> impl Iterator<Item = SourceRange> {
+pub(crate) fn locate(text: &str, file: usize) -> impl Iterator<Item = SourceRange> {
     let (mut offset, mut position) = (0, (1, 1));
     let mut advance_to = move |end: usize| {
         for letter in text[offset..end].chars() {

@@ -41,7 +41,7 @@ pub(super) fn check(root: &YamlNode, findings: &mut Findings) -> bool {
 }
 
 /// Returns whether a map has pipelines, or else whether at least half of its entries look like a collector's sections.
-fn is_for_collector(root: &YamlNode) -> bool {
+pub(crate) fn is_for_collector(root: &YamlNode) -> bool {
     let is_section = |(key, value): &&(YamlNode, YamlNode)| match key.text() {
         Some("service") => value.entries().is_empty() || SERVICE_KEYS.iter().any(|key| value.get(key).is_some()),
         key => {

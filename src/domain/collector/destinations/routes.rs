@@ -11,9 +11,10 @@ use sha2::{Digest, Sha256};
 
 use super::TEXT_BYTES_MAX;
 use crate::address::{host_and_port, resolver};
-use crate::check::{self, SourceFile, walk};
+use crate::check::{self, SourceFile};
 use crate::components::normalize_type;
-use crate::secrets::{is_address_setting, is_encoded, second_spelling};
+use crate::endpoints::settings::is_address_setting;
+use crate::inventory::is_read_alike;
 use crate::tree::{YamlNode, YamlValue};
 use crate::{bridge, synopsis};
 
@@ -85,10 +86,8 @@ pub fn routes(files: &Files) -> Routes {
 /// Returns `None` unless each file is for a collector or a bridge, and a collector reads it as Ampora does.
 fn understand(files: &Files) -> Option<Routes> {
     let roots: Vec<_> = files.iter().map(|file| synopsis::parse(&file.body)).collect::<Option<_>>()?;
-    let (mut routes, mut sources, mut is_plain) = (Routes::new(), Vec::new(), second_spelling(&roots).is_none());
+    let (mut routes, mut sources) = (Routes::new(), Vec::new());
     for (file, root) in files.iter().zip(&roots) {
-        // A collector decodes a key or value in Base64, so it can be any setting.
-        walk(root, &mut Vec::new(), &mut |_, node| is_plain &= !is_encoded(node));
         if !bridge::is_resource(root) {
             sources.push(SourceFile { name: &file.name, body: &file.body });
             check::merged(&sources[sources.len() - 1..])?;
@@ -103,7 +102,7 @@ fn understand(files: &Files) -> Option<Routes> {
         add_collector(&check::expand_paths(config?), &mut routes)?;
     }
     check::merged(&sources).map_or(Some(()), |root| add_collector(&root, &mut routes))?;
-    is_plain.then_some(routes)
+    is_read_alike(&roots).then_some(routes)
 }
 
 fn add_collector(root: &YamlNode, routes: &mut Routes) -> Option<()> {

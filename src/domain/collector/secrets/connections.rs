@@ -1,6 +1,4 @@
-//! Reads from a component's settings to which hosts it connects, and whether it verifies them with TLS.
-//!
-//! The rules go by the names of settings, and refuse whatever they cannot confirm.
+//! Decides whether a component may hold a secret that has `hosts`. The rules refuse whatever they cannot confirm.
 
 use std::sync::LazyLock;
 
@@ -8,27 +6,17 @@ use regex::Regex;
 
 use super::holders::{Component, is_encoded};
 use crate::check::walk;
+use crate::endpoints::settings::{
+    Role, TLS_SCHEMES, ends_with_word, has_tls_by_default, is_discovery, is_false, may_start_with_reference,
+    weakens_tls,
+};
 use crate::references::{self, ValueKind};
 use crate::template::Place;
 use crate::tree::{SourceRange, YamlNode};
 
-/// The last words of the settings that hold an address, in the singular.
-const ADDRESS_WORDS: [&str; 14] = [
-    "addr", "address", "broker", "domain", "dsn", "endpoint", "host", "hostname", "node", "server", "site", "target",
-    "uri", "url",
-];
-/// The last words of the settings from which a component builds an address.
-const ADDRESS_PART_WORDS: [&str; 4] = ["cloudid", "realm", "region", "subdomain"];
-/// The settings that name a host without deciding whether the connection has TLS.
-const NAME_KEYS: [&str; 5] = ["authority", "proxy", "proxy_url", "server_name", "server_name_override"];
-/// The endings of the settings with which a component finds addresses while it runs.
-const DISCOVERY_ENDINGS: [&str; 6] =
-    ["_sd_configs", "aws_cloud_map", "k8s", "relabel_configs", "scrape_config_files", "watch_observers"];
 /// The last words of the settings that are never a map, so that a reference in their place cannot add an address.
 const SCALAR_WORDS: [&str; 11] =
     ["compression", "directory", "file", "id", "key", "password", "pem", "secret", "timeout", "token", "username"];
-/// The exporters that use TLS for an address without a scheme, unless that is switched off.
-const GRPC_EXPORTERS: [&str; 5] = ["load_balancing", "loadbalancing", "otelarrow", "otlp", "otlp_grpc"];
 
 /// An address whose host and port are written out.
 static ADDRESS: LazyLock<Regex> = LazyLock::new(|| {
@@ -69,20 +57,20 @@ impl Connections {
     pub(super) fn of(component: &Component<'_>, place: &impl Fn(SourceRange) -> Place) -> Self {
         let type_name = component.id.split('/').next().unwrap_or_default();
         let asks_for_tls = component.settings.at(&["tls", "insecure"]).is_some_and(is_false);
-        let has_tls = asks_for_tls || (component.section == "exporters" && GRPC_EXPORTERS.contains(&type_name));
+        let has_tls = asks_for_tls || has_tls_by_default(component.section, type_name);
         let (mut found, mut has_endpoint) = (Self::default(), false);
         walk(component.settings, &mut Vec::new(), &mut |path, node| {
             let path: Vec<_> = path.iter().flat_map(|key| key.split("::")).map(str::to_ascii_lowercase).collect();
             let key = path.last().map_or("", String::as_str);
-            let is_header = path.iter().rev().nth(1).is_some_and(|parent| parent == "headers");
-            let is_name = if is_header { key == "host" } else { NAME_KEYS.contains(&key) };
-            let is_endpoint = !is_header && !is_name && ends_with_word(key, &ADDRESS_WORDS);
-            let address = node.text().filter(|text| (is_name || is_endpoint) && !text.is_empty() && !node.is_null());
+            let role = Role::of(&path);
+            let is_endpoint = role == Role::Endpoint;
+            let is_address = is_endpoint || matches!(role, Role::Name | Role::Proxy);
+            let address = node.text().filter(|text| is_address && !text.is_empty() && !node.is_null());
             let flaw = match address {
                 _ if is_encoded(node) => Some(HostProblem::NotWrittenOut),
                 Some(address) => found.add(address, place(node.location), is_endpoint.then_some(has_tls)),
-                None if is_header => None,
-                None if ends_with_word(key, &ADDRESS_PART_WORDS) => found.add_part(node, &place(node.location)),
+                None if path.iter().rev().nth(1).is_some_and(|parent| parent == "headers") => None,
+                None if role == Role::AddressPart => found.add_part(node, &place(node.location)),
                 None => flaw_of_setting(key, node),
             };
             has_endpoint |= is_endpoint && address.is_some();
@@ -105,7 +93,7 @@ impl Connections {
         let parts = ADDRESS.captures(&address).filter(|it| it.name("scheme").is_some() || it.name("path").is_none());
         let Some(parts) = parts else { return Some(HostProblem::NotWrittenOut) };
         self.hosts.push((parts["host"].to_owned(), parts["address"].to_owned(), place));
-        let is_verified = parts.name("scheme").map_or(has_tls?, |scheme| ["https", "wss"].contains(&scheme.as_str()));
+        let is_verified = parts.name("scheme").map_or(has_tls?, |scheme| TLS_SCHEMES.contains(&scheme.as_str()));
         (!is_verified).then_some(HostProblem::Unverified)
     }
 
@@ -130,49 +118,17 @@ impl Connections {
     }
 }
 
-/// Returns whether the setting with this key, or one below it, can decide where a component connects.
-pub(crate) fn is_address_setting(key: &str) -> bool {
-    let key = key.to_ascii_lowercase();
-    ends_with_word(&key, &ADDRESS_WORDS)
-        || NAME_KEYS.contains(&&*key)
-        || DISCOVERY_ENDINGS.iter().any(|ending| key.ends_with(ending))
-}
-
 /// Judges a setting that is not an address.
 fn flaw_of_setting(key: &str, node: &YamlNode) -> Option<HostProblem> {
     let may_be_map = node.text().is_some_and(may_start_with_reference);
     if node.is_null() {
         None
-    } else if key.contains("insecure") || key.contains("skip_verify") {
+    } else if weakens_tls(key) {
         (!is_false(node)).then_some(HostProblem::Unverified)
     } else {
-        let discovers = DISCOVERY_ENDINGS.iter().any(|ending| key.ends_with(ending));
+        let discovers = is_discovery(key);
         let is_open_choice = key == "authenticator" && node.text().is_some_and(|text| text.contains("${"));
         let is_unknown = discovers || is_open_choice || (may_be_map && !ends_with_word(key, &SCALAR_WORDS));
         is_unknown.then_some(HostProblem::NotWrittenOut)
     }
-}
-
-/// Returns whether a text can begin with a reference of the collector. The labels and secrets before it may be empty.
-fn may_start_with_reference(text: &str) -> bool {
-    let mut end = 0;
-    for value in references::scan(text) {
-        if value.range.start != end {
-            break;
-        } else if value.default.is_some_and(|default| default.contains("${")) {
-            return true;
-        }
-        end = value.range.end;
-    }
-    text[end..].starts_with("${")
-}
-
-fn is_false(node: &YamlNode) -> bool {
-    node.text().is_some_and(|text| text.eq_ignore_ascii_case("false"))
-}
-
-/// Returns whether the last word of a key is one of `words`, or its plural.
-fn ends_with_word(key: &str, words: &[&str]) -> bool {
-    let last = key.rsplit('_').next().unwrap_or(key);
-    words.iter().any(|word| last.strip_prefix(word).is_some_and(|ending| ["", "s", "es"].contains(&ending)))
 }

@@ -1,7 +1,7 @@
 //! Knows the form that a setting demands of a secret's value. A collector starts with most wrong values, and then sends
 //! nothing, while nobody can read the value to see why.
 
-use super::connections::is_address_setting;
+use crate::endpoints::settings::is_address_setting;
 
 /// The last words of the settings whose value goes into a header or a login, or names a file.
 const LINE_WORDS: [&str; 11] =

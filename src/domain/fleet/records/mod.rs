@@ -4,6 +4,7 @@
 //! `docs/adr/2026-11-24-codec-and-versioning.md` describes.
 
 mod agent;
+mod apply_source;
 mod audit;
 mod audit_action;
 mod authority;
@@ -39,6 +40,7 @@ mod notice;
 mod notification;
 mod peer;
 mod person;
+mod policy;
 mod recipe;
 mod region;
 mod release;
@@ -58,6 +60,7 @@ pub use agent::{
     AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Description, Label, Offer, PackageAggregate,
     ReleaseReason, Released, SessionRecord, Transport,
 };
+pub use apply_source::{ApplySource, Listing, Object, ObjectKind};
 pub use audit::{AuditHead, AuditRecord};
 pub use audit_action::AuditAction;
 pub use authority::Authority;
@@ -95,6 +98,7 @@ pub use notice::{GroupLoss, Notice, NoticeKind, Outbox, Subject};
 pub use notification::{MessageFormat, Notification, NotificationSettings, SendFailure};
 pub use peer::Peer;
 pub use person::{Person, PersonName};
+pub use policy::{Policy, PolicyMode};
 pub use recipe::{LabelUse, Overlay, Part, Recipe, Source, TemporaryPart, Unrenderable};
 pub use region::{Grant, Invitation, Region, Regions, Roster};
 pub(crate) use release::LOST_MESSAGE;

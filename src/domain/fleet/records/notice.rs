@@ -10,7 +10,7 @@ use ampora_ids::{ChangeRequestId, NodeId, RolloutId};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::Incident;
+use super::{Incident, PolicyMode};
 
 /// An event that some notification wanted when it happened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,6 +131,10 @@ kinds! {
     IncidentOpened = "incident.opened",
     /// The cause of an incident has ended.
     IncidentClosed = "incident.closed",
+    /// A policy was created or changed.
+    PolicySaved = "policy.saved",
+    /// A policy was deleted.
+    PolicyDeleted = "policy.deleted",
 }
 
 impl NoticeKind {
@@ -190,6 +194,17 @@ pub enum Subject {
     },
     /// An incident.
     Incident(Arc<Incident>),
+    /// A policy.
+    Policy {
+        /// The name.
+        name: Arc<str>,
+        /// The mode.
+        mode: PolicyMode,
+        /// The message.
+        message: Arc<str>,
+        /// The actor that saved or deleted it.
+        actor: Arc<str>,
+    },
 }
 
 /// The data that the agents of one group lose.

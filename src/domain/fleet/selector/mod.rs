@@ -9,6 +9,7 @@ mod parse;
 mod reserved;
 mod version;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use ast::{
@@ -35,6 +36,23 @@ pub struct Selector {
 }
 
 impl Selector {
+    /// The maximum number of [sets](Self::possible_sets).
+    pub const SETS_MAX: usize = 512;
+
+    /// Returns each set of these selectors that one agent may match while it matches no other; `None` if there are more
+    /// than [`Self::SETS_MAX`].
+    pub fn possible_sets<'a>(selectors: impl IntoIterator<Item = &'a Self>) -> Option<Vec<Vec<&'a Self>>> {
+        let selectors: BTreeMap<_, _> = selectors.into_iter().map(|it| (&it.source, it)).collect();
+        let mut sets = vec![Vec::new()];
+        for selector in selectors.into_values() {
+            let possible = sets.iter().filter(|set| set.iter().all(|other: &&Self| other.may_overlap(selector)));
+            let added: Vec<_> = possible.map(|set| [&set[..], &[selector]].concat()).collect();
+            sets.extend(added);
+            (sets.len() <= Self::SETS_MAX).then_some(())?;
+        }
+        Some(sets)
+    }
+
     /// Parses a selector.
     ///
     /// Comparisons are `key`, `a=b`, `a!=b`, `a in (x, y)`, `a notin (x, y)`, `a =~ glob*` and, for versions, `a<1.2`

@@ -447,3 +447,21 @@ pub const SYMPTOM_BYTES_MAX: usize = 15 * 1024;
 
 /// The shortest time without a leader that is recorded as an incident.
 pub const DOWNTIME_NOTED_MS: u64 = 60_000;
+
+/// The maximum number of policies without a team.
+pub const POLICIES_MAX: usize = 64;
+
+/// The maximum number of policies of one team.
+pub const TEAM_POLICIES_MAX: usize = 16;
+
+/// The maximum size of each expression of a policy.
+pub const EXPRESSION_BYTES_MAX: usize = 4096;
+
+/// The maximum number of violations of policies that the audit record of one change names.
+pub const AUDITED_VIOLATIONS_MAX: usize = 8;
+
+/// The maximum number of sources of one team, or without a team.
+pub const SOURCES_MAX: usize = 32;
+
+/// The maximum encoded size of a source. It fits at least 2 900 objects.
+pub const SOURCE_BYTES_MAX: usize = 240 * 1024;

@@ -8,6 +8,7 @@ use serde::ser::{
     Error, Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant, SerializeTuple,
     SerializeTupleStruct, SerializeTupleVariant, Serializer,
 };
+use sha2::{Digest, Sha256};
 
 /// Receives the parts of a value.
 pub(super) trait Sink {
@@ -249,5 +250,19 @@ impl<S: Sink> SerializeMap for &mut SinkSerializer<S> {
 
     fn end(self) -> SerializeResult {
         Ok(())
+    }
+}
+
+/// Hashes a series of values.
+#[derive(Default)]
+pub(super) struct Digester(Vec<u8>);
+
+impl Digester {
+    pub(super) fn add(&mut self, value: &impl Serialize) {
+        serialize(value, &mut self.0);
+    }
+
+    pub(super) fn finish(self) -> [u8; 32] {
+        Sha256::digest(self.0).into()
     }
 }

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use ampora_api_types::change_requests::{self as rest, ChangeRequestState, Description, RequestDecision};
+use ampora_api_types::changes::Effect;
+use ampora_changes::ChangeError;
 use ampora_fleet::outcome::{ApprovalRejection, Rejection};
-use ampora_fleet::proposal::Origin;
+use ampora_fleet::proposal::{Change, Origin};
 use ampora_fleet::records::{ChangeRequest, Decision, Ending, PersonName, Role};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::REQUEST_OPEN_MS;
@@ -127,13 +129,38 @@ pub(crate) async fn reviewed_body(
     let mut body = request_body(api, request, caller)?;
     let may_review = body.state == ChangeRequestState::Open && caller.role >= Role::Operator;
     let Some(change) = request.change.as_ref().filter(|_| may_review) else { return Ok(body) };
-    let (actor, team) = (Arc::clone(&request.requester.actor), request.requester.team.clone());
-    let origin = Origin { actor, team, request_id: Arc::default(), idempotency: None, trace: None };
-    match api.change_context(origin).review(&api.backend.view(), change, &body.effect).await {
+    match review(api, request, change, &body.effect).await {
         Ok(Description { consequences, groups, effect, .. }) => {
+            if let Some(denial) = effect.policies.iter().find(|it| it.denies) {
+                body.cannot_approve = Some(denial.to_string());
+            }
             (body.consequences, body.groups, body.effect) = (consequences, groups, effect.with_sentences());
         }
         Err(error) => body.effect.notes.push(format!("the change cannot be made at present: {error}")),
     }
     Ok(body)
+}
+
+/// Refuses a request that a policy denies now. Policies, and the agents that would move, may have changed since it was made.
+pub(crate) async fn check_policies(api: &Api, request: &ChangeRequest) -> Result<(), Problem> {
+    let has_policies = api.backend.view().fleet.policies(None).next().is_some();
+    let Some(change) = request.change.as_ref().filter(|_| has_policies) else { return Ok(()) };
+    let mut violations = match review(api, request, change, &Effect::default()).await {
+        // The decision finds the request outdated.
+        Err(ChangeError::Rejected(_)) => Vec::new(),
+        reviewed => reviewed?.effect.policies,
+    };
+    violations.retain(|violation| violation.denies);
+    if violations.is_empty() { Ok(()) } else { Err(Problem::denial(violations)) }
+}
+
+async fn review(
+    api: &Api,
+    request: &ChangeRequest,
+    change: &Change,
+    stored: &Effect,
+) -> Result<Description, ChangeError> {
+    let (actor, team) = (Arc::clone(&request.requester.actor), request.requester.team.clone());
+    let origin = Origin { actor, team, request_id: Arc::default(), idempotency: None, trace: None };
+    api.change_context(origin).review(&api.backend.view(), change, stored).await
 }

@@ -1,7 +1,6 @@
 //! Connects the handlers with the crate `changes`: supplies its context, and converts its errors to problems.
 
 use std::io;
-use std::sync::Arc;
 
 use ampora_api_types::checks::MissingComponent;
 use ampora_changes::{Bodies, ChangeContext, ChangeError};
@@ -30,7 +29,7 @@ impl Api {
             agents_enroll: self.settings.agents_enroll,
             lacks_secrets_key: self.backend.vault().missing_key(&fleet).is_some(),
             secrets: self.backend.vault().contents(&fleet),
-            stuck_agents: Arc::clone(&self.backend.flow().standings.stuck),
+            flow: self.backend.flow(),
         }
     }
 
@@ -64,6 +63,7 @@ impl From<ChangeError> for Problem {
             ChangeError::Rejected(rejection) => return rejection.into(),
             ChangeError::Within { pointer, error } => return Problem::from(*error).within(&pointer),
             ChangeError::InGroup { error, .. } => return Problem::from(*error),
+            ChangeError::PolicyDenied(violations) => return Problem::denial(violations),
             ChangeError::Invalid { pointer, detail } => (Code::ValidationFailed, vec![at(pointer, detail)]),
             ChangeError::InvalidSelector { pointer, offset, message } => {
                 (Code::InvalidSelector, vec![at_position(pointer, (1, offset + 1), message)])

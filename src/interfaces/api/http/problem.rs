@@ -5,6 +5,7 @@
 
 use std::fmt;
 
+use ampora_api_types::policies::Violation;
 pub use ampora_api_types::problem::{Code, ProblemDetail};
 use ampora_api_types::problem::{MEDIA_TYPE, ProblemBody};
 use axum::Json;
@@ -20,6 +21,7 @@ pub struct Problem {
     code: Code,
     detail: String,
     errors: Vec<ProblemDetail>,
+    policies: Box<[Violation]>,
     headers: Vec<(HeaderName, HeaderValue)>,
 }
 
@@ -30,7 +32,20 @@ impl Problem {
         if code.is_retryable() && code.status() == StatusCode::SERVICE_UNAVAILABLE {
             headers.push((header::RETRY_AFTER, HeaderValue::from_static("1")));
         }
-        Problem { code, detail: detail.to_string(), errors: Vec::new(), headers }
+        Problem { code, detail: detail.to_string(), errors: Vec::new(), policies: Box::default(), headers }
+    }
+
+    /// Creates the refusal of a change by policies.
+    pub(crate) fn denial(mut violations: Vec<Violation>) -> Problem {
+        violations.truncate(DETAILS_MAX);
+        let detail = |it: &Violation| ProblemDetail {
+            line: it.line.map(|line| line as u64),
+            detail: it.to_string(),
+            ..ProblemDetail::default()
+        };
+        let errors: Vec<_> = violations.iter().map(detail).collect();
+        let problem = Problem::new(Code::PolicyDenied, errors.first().map_or("", |first| &first.detail));
+        Problem { errors, policies: violations.into(), ..problem }
     }
 
     /// Creates a problem that points to one location in the request.
@@ -90,6 +105,7 @@ impl Problem {
             detail: self.detail.clone(),
             errors: self.errors.clone(),
             may_have_taken_effect: self.code.may_have_taken_effect().to_owned(),
+            policies: self.policies.to_vec(),
             request_id: request_id.to_owned(),
             retryable: self.code.is_retryable(),
             status: self.code.status().as_u16(),

@@ -24,6 +24,7 @@ impl From<Rejection> for Problem {
             | Rejection::JoinTokenSpent
             | Rejection::NotEnrolled(_)
             | Rejection::NodeIdTaken(_)
+            | Rejection::TokenExists(_)
             | Rejection::PeerKeyTaken(_) => Code::Internal,
             Rejection::UnknownNode(_) => Code::NodeNotFound,
             Rejection::LevelTooHigh { .. } | Rejection::LevelTooLow { .. } => Code::LevelRefused,
@@ -44,7 +45,6 @@ impl From<Rejection> for Problem {
             Rejection::UnknownVersion { .. } => Code::VersionNotFound,
             Rejection::AgentConnected(_) => Code::AgentConnected,
             Rejection::UnknownToken(_) => Code::TokenNotFound,
-            Rejection::TokenExists(_) => Code::Internal,
             Rejection::LastAdminToken => Code::LastAdminToken,
             Rejection::UnknownRollout(_) => Code::RolloutNotFound,
             Rejection::RolloutOver(_) => Code::RolloutOver,
@@ -61,7 +61,7 @@ impl From<Rejection> for Problem {
             Rejection::ConfigurationInUse { .. } => Code::ConfigurationInUse,
             Rejection::UnknownRoleBinding(_) => Code::RoleBindingNotFound,
             Rejection::UnknownPerson(_) => Code::PersonNotFound,
-            Rejection::PersonNameTaken(_) => Code::Forbidden,
+            Rejection::PersonNameTaken(_) | Rejection::OutsideTeam => Code::Forbidden,
             Rejection::Region(rejection) => region_code(rejection),
             Rejection::Approval(rejection) => approval_code(rejection),
             Rejection::UnknownSecret(_) => Code::SecretNotFound,
@@ -69,10 +69,12 @@ impl From<Rejection> for Problem {
             Rejection::SecretInUse { .. } => Code::SecretInUse,
             Rejection::SecretRevoked(_) => Code::SecretRevoked,
             Rejection::UnknownEnrollmentRule(_) => Code::EnrollmentRuleNotFound,
+            Rejection::UnknownPolicy(_) => Code::PolicyNotFound,
+            Rejection::UnknownSource(_) => Code::SourceNotFound,
+            Rejection::OwnedBySource(..) => Code::SourceConflict,
             Rejection::UnknownTeam(_) => Code::TeamNotFound,
             Rejection::TeamInUse(..) => Code::TeamInUse,
             Rejection::NameTaken(_) | Rejection::TeamNotNamed(..) | Rejection::TeamRemains(_) => Code::NameTaken,
-            Rejection::OutsideTeam => Code::Forbidden,
             Rejection::TeamIsFixed(_) => return Problem::at(Code::ValidationFailed, "/team", &rejection),
             Rejection::GroupHasTeam(_) => return Problem::at(Code::ValidationFailed, "/teams", &rejection),
         };

@@ -135,7 +135,8 @@ impl Route {
         endpoint: Endpoint<N, R, Q, B>,
         handler: impl Handler<T, Api>,
     ) -> Route {
-        Route { has_open_dry_run: true, ..Route::write(endpoint, OPERATOR, handler) }
+        let route = Route::write(endpoint, OPERATOR, handler).errors(&[Code::CommentRequired, Code::PolicyDenied]);
+        Route { has_open_dry_run: true, ..route }
     }
 
     /// States that the change may need approval.

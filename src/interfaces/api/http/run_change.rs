@@ -191,6 +191,9 @@ async fn propose(api: &Api, write: &WriteRequest, view: &View, planned: Planned)
     if planned.change.emergency.is_some() && write.caller.role < Role::Admin {
         return Err(Problem::at(Code::Forbidden, "/emergency", "only an administrator can declare an emergency"));
     }
+    if planned.effect.needs_comment {
+        return Err(comment_required("/query/comment", planned.effect.notes.first().map_or("", String::as_str)));
+    }
     let account = planned.account(write.caller.named.iter().map(|name| name.text().clone()).collect());
     if let Some(account) = &account {
         // `apply` may run every minute, and must not write to the log each time.
@@ -215,6 +218,11 @@ async fn propose(api: &Api, write: &WriteRequest, view: &View, planned: Planned)
         write.propose_step(api, part).await??;
     }
     write.submit(api, proposal).await
+}
+
+/// Refuses an edit by hand of an object that a source owns. `warning` names both.
+pub(crate) fn comment_required(pointer: &str, warning: &str) -> Problem {
+    Problem::at(Code::CommentRequired, pointer, format!("{warning}: change the directory, or say why in a comment"))
 }
 
 /// Writes the files of a new version to the log, one part per entry, unless they are stored.

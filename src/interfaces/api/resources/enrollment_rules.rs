@@ -81,7 +81,7 @@ async fn put(
     PathParams(name): PathParams<String>,
     write: WriteRequest,
 ) -> Result<(StatusCode, Json<rest::EnrollmentRule>), Problem> {
-    let rule = validate(&api, validate_name(&name, "/path/name")?, write.json()?)?;
+    let rule = validate(&api, &api.backend.view().fleet, validate_name(&name, "/path/name")?, write.json()?)?;
     let exists = api.backend.view().fleet.enrollment_rule(&rule.name).is_some();
     let body = describe(&rule);
     write.propose(&api, PutEnrollmentRule { rule }).await?;
@@ -97,7 +97,12 @@ async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn validate(api: &Api, name: Arc<str>, form: NewEnrollmentRule) -> Result<EnrollmentRule, Problem> {
+pub(crate) fn validate(
+    api: &Api,
+    fleet: &Fleet,
+    name: Arc<str>,
+    form: NewEnrollmentRule,
+) -> Result<EnrollmentRule, Problem> {
     let labels = validate_labels(api, form.labels, form.team.as_ref(), form.forget_after_seconds)?;
     let mut used = Vec::new();
     for (key, template) in &labels {
@@ -111,7 +116,7 @@ fn validate(api: &Api, name: Arc<str>, form: NewEnrollmentRule) -> Result<Enroll
         (Some(_), Some(_)) | (None, None) => return Err(invalid("", "a rule has either `certificate` or `jwt`")),
     };
     let rule = EnrollmentRule { name, attestation, labels, created: 0, revision: 0 };
-    refuse_twin(&api.backend.view().fleet, &rule)?;
+    refuse_twin(fleet, &rule)?;
     Ok(rule)
 }
 

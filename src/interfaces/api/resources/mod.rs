@@ -21,6 +21,7 @@ pub(crate) mod incidents;
 pub(crate) mod notifications;
 pub(crate) mod onboarding;
 pub(crate) mod people;
+pub(crate) mod policies;
 pub(crate) mod probes;
 pub(crate) mod regions;
 pub(crate) mod role_bindings;
@@ -28,6 +29,7 @@ pub(crate) mod rollouts;
 pub(crate) mod secret_guessing;
 pub(crate) mod secrets;
 pub(crate) mod session;
+pub(crate) mod sources;
 pub(crate) mod summary;
 pub(crate) mod teams;
 pub(crate) mod timeline;
@@ -41,6 +43,8 @@ pub(crate) const ALL: &[Resource] = &[
     configurations::RESOURCE,
     groups::RESOURCE,
     secrets::RESOURCE,
+    policies::RESOURCE,
+    sources::RESOURCE,
     notifications::RESOURCE,
     rollouts::RESOURCE,
     change_requests::RESOURCE,

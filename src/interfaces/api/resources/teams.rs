@@ -44,7 +44,7 @@ fn writing_routes() -> Vec<Route> {
             .returns(201, "The new team")
             .errors(&[Code::NameTaken]),
         Route::write(DELETE_TEAM, ADMIN, delete)
-            .description("The team must have no agents, groups, configurations, secrets, tokens, role bindings or notifications.")
+            .description("The team must have no agents, and own no objects.")
             .returns(204, "The resource was deleted")
             .errors(&[Code::TeamInUse]),
     ]

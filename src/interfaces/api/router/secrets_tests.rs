@@ -66,6 +66,9 @@ async fn app() -> (TestApp, InstanceUid) {
     let post = app.write(Method::POST, "/dispatches");
     post.json(&form).send().await.ok(202);
     request_change(&app).await;
+    let policy =
+        json!({"expression": format!("group.selector == 'password={SECRET}'"), "message": error, "mode": "warn"});
+    app.request(Method::PUT, "/api/v1/policies/edge").role("admin").json(&policy).send().await.ok(201);
     (app, uid)
 }
 

@@ -1,9 +1,12 @@
-//! `ampora admin`: the commands for access and notifications.
+//! `ampora admin`: the commands for access, policies, sources and notifications.
 
 use clap::Subcommand;
 use futures_util::future::LocalBoxFuture;
 
-use super::{CommandContext, audit, authority, enrollment, notifications, people, role_bindings, teams, tokens};
+use super::{
+    CommandContext, audit, authority, enrollment, notifications, people, policies, role_bindings, sources, teams,
+    tokens,
+};
 use crate::CliError;
 
 /// The subcommands of `ampora admin`.
@@ -12,6 +15,12 @@ pub enum AdminCommand {
     /// Share the fleet among teams that see only their own part
     #[command(subcommand)]
     Teams(teams::TeamsCommand),
+    /// Warn about changes that break a rule, or refuse them
+    #[command(subcommand)]
+    Policies(policies::PoliciesCommand),
+    /// List the directories that own objects, and release their objects
+    #[command(subcommand)]
+    Sources(sources::SourcesCommand),
     /// List the people who have signed in, and end their sessions
     #[command(subcommand)]
     People(people::PeopleCommand),
@@ -38,6 +47,8 @@ pub enum AdminCommand {
 pub(super) fn run(context: &CommandContext, command: AdminCommand) -> LocalBoxFuture<'_, Result<(), CliError>> {
     match command {
         AdminCommand::Teams(command) => Box::pin(teams::run(context, command)),
+        AdminCommand::Policies(command) => Box::pin(policies::run(context, command)),
+        AdminCommand::Sources(command) => Box::pin(sources::run(context, command)),
         AdminCommand::People(command) => Box::pin(people::run(context, command)),
         AdminCommand::RoleBindings(command) => Box::pin(role_bindings::run(context, command)),
         AdminCommand::Tokens(command) => Box::pin(tokens::run(context, command)),

@@ -54,17 +54,20 @@ Examples:
     /// Make the fleet match a directory
     #[command(after_help = "\
 DIR contains configurations/NAME.yaml or configurations/NAME/*, and groups/NAME.yaml.
+An administrator can add policies/, teams/, role-bindings/, enrollment-rules/ and notifications/.
 
 Examples:
   ampora apply -f fleet --dry-run
-  ampora apply -f fleet --prune --max-affected 500 --commit $(git rev-parse HEAD)")]
-    Apply(ApplyArgs),
+  ampora apply -f fleet --source fleet --prune --watch --commit $(git rev-parse HEAD)")]
+    Apply(Box<ApplyArgs>),
     /// Write that directory
-    #[command(after_help = "It writes all configurations and groups as the files that `ampora apply` reads.")]
+    #[command(
+        after_help = "It writes the files that `ampora apply` reads. Only an administrator gets more than configurations and groups."
+    )]
     Export(ExportArgs),
     /// Manage nodes, backups and regions
     Cluster(ResourceArgs<ClusterCommand>),
-    /// Manage access and notifications
+    /// Manage access, policies and notifications
     Admin(ResourceArgs<AdminCommand>),
     /// The former list of restarts, pushes and messages
     #[command(hide = true)]

@@ -126,7 +126,8 @@ pub(super) async fn wait(context: &CommandContext, mut request: Reply<ChangeRequ
     verdict(context, &request.body)
 }
 
-fn verdict(context: &CommandContext, request: &ChangeRequest) -> Result<(), CliError> {
+/// Fails with a message for a request that has not been applied.
+pub(super) fn verdict(context: &CommandContext, request: &ChangeRequest) -> Result<(), CliError> {
     let (id, link) = (cell(&request.id), link(context, request));
     if request.state == ChangeRequestState::Applied {
         Ok(())
@@ -185,6 +186,7 @@ fn details_text(request: &ChangeRequest, options: &RenderOptions) -> String {
         list(request.effect.approval.iter().map(|it| cell(&it.text)).collect()).map(|text| ("needs approval", text)),
         list(consequences.collect()).map(|text| ("consequences", text)),
         list(edits.collect()).map(|text| ("edits", text)),
+        list(request.effect.policies.iter().map(effect::violation_line).collect()).map(|text| ("policies", text)),
         list(request.effect.notes.iter().map(cell).collect()).map(|text| ("notes", text)),
         (!request.rollouts.is_empty()).then(|| ("rollouts", joined(&request.rollouts, ", "))),
         is_open.then(|| ("expires", cell(&request.expires_at))),

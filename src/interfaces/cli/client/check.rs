@@ -26,6 +26,7 @@ use self::merged::MergedSources;
 use super::args::parse_name;
 use super::cells::{cell, optional};
 use super::configs::upload::read;
+use super::directory::offline::{self, Judgment};
 use super::error::ClientError;
 use super::groups::variables::parse_variable;
 use super::http::Client;
@@ -39,7 +40,7 @@ use crate::{CliError, ProcessContext, print};
 #[derive(Debug, Args)]
 pub struct CollectorArgs {
     /// Files, or `-` for standard input; several are merged by name
-    #[arg(value_name = "FILE", required_unless_present = "with")]
+    #[arg(value_name = "FILE", required_unless_present_any = ["with", "policies"])]
     files: Vec<PathBuf>,
     /// Merge this file into the others as a group merges a part; may be repeated
     #[arg(long = "part", value_name = "FILE[+override]", requires = "files")]
@@ -47,6 +48,9 @@ pub struct CollectorArgs {
     /// Also report components that connected agents of this group lack; with --with, check its files
     #[arg(long, value_parser = parse_name)]
     group: Option<String>,
+    /// Also judge the files by the policies in this directory; without files, judge all groups of a directory of `apply`
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["group", "with"])]
+    policies: Option<PathBuf>,
     /// Run `validate` of this collector, and show the lines that it refuses
     #[arg(long, value_name = "BINARY")]
     with: Option<PathBuf>,
@@ -93,6 +97,9 @@ pub(super) fn run(
     if let Some(path) = args.with.take() {
         return trials::run(path, args, connection, process);
     }
+    if let Some(directory) = args.policies.as_ref().filter(|_| args.files.is_empty()) {
+        return report_judgment(offline::judge_groups(directory)?, output_settings(&connection, process));
+    }
     let sources = (!args.parts.is_empty()).then(|| Source::local(&args.files, &args.parts)).transpose()?;
     let merged = sources.map(MergedSources::new);
     let mut files = merged.as_ref().map_or_else(|| read_files(&args.files), |merged| Ok(merged.to_check()))?;
@@ -107,6 +114,13 @@ pub(super) fn run(
             report?
         }
     };
+    if let Some(directory) = args.policies.as_ref().filter(|_| !files.is_empty()) {
+        let files = to_files(&files)?;
+        let Judgment { violations, not_checked, .. } = offline::judge_files(directory, &files)?;
+        report.body.findings.extend(violations.iter().map(|violation| ampora_policy::finding(violation, &files, true)));
+        report.body.not_checked.extend(not_checked);
+        report = report.body.into();
+    }
     if let Some(merged) = merged {
         files = merged.locate(&mut report.body);
     }
@@ -116,6 +130,25 @@ pub(super) fn run(
         0 => Ok(()),
         count => Err(CliError::Failed(counted(count as u64, "error", "errors"))),
     }
+}
+
+/// Prints the violations of a directory's groups, and fails if one of them would deny a change.
+fn report_judgment(judgment: Judgment, output: Output) -> Result<(), CliError> {
+    const TEXT: Renderers<Judgment> = Renderers {
+        text: |it, _| {
+            let lines =
+                it.violations.iter().zip(&it.lines).map(|(violation, line)| format!("{line} ({})\n", violation.mode));
+            let verdict = it.violations.is_empty().then(|| "no group breaks a policy\n".to_owned());
+            lines
+                .chain(verdict)
+                .chain(it.not_checked.iter().map(|it| format!("not checked: {}\n", escape(it))))
+                .collect()
+        },
+        names: |it| it.violations.iter().map(|violation| cell(&violation.name)).collect(),
+    };
+    let denials = judgment.violations.iter().filter(|violation| violation.denies).count();
+    output.show(&judgment.into(), TEXT, WallTime::ZERO)?;
+    if denials == 0 { Ok(()) } else { Err(CliError::Failed(counted(denials as u64, "error", "errors"))) }
 }
 
 fn read_files(paths: &[PathBuf]) -> Result<Vec<InputFile>, ClientError> {

@@ -1,6 +1,7 @@
 //! Prints the effect of a change. Every command that can change what agents run prints it in this way.
 
 use ampora_api_types::changes::{Effect, GroupDiff};
+use ampora_api_types::policies::{PolicyMode, Violation};
 
 use super::cells::cell;
 use super::text::escape_lines;
@@ -23,10 +24,22 @@ pub(super) fn text(effect: &Effect, run: Run) -> String {
     let mut lines: Vec<_> =
         sentences.iter().map(|it| cell(if run == Run::Dry { &it.conditional } else { &it.text })).collect();
     lines.extend(effect.notes.iter().map(|note| format!("note: {}", cell(note))));
+    lines.extend(effect.policies.iter().map(violation_line));
     let verdict = if run == Run::Dry { "needs approval" } else { "made without approval" };
     lines.extend(effect.approval.iter().map(|objection| format!("{verdict}: {}", cell(&objection.text))));
     let diffs = if run == Run::Dry { diffs_text(effect) } else { String::new() };
     diffs + &lines.join("\n") + "\n"
+}
+
+/// Formats a violation of a policy, beginning with its consequence.
+pub(super) fn violation_line(violation: &Violation) -> String {
+    let (consequence, remark) = match violation.mode {
+        PolicyMode::Deny if violation.denies => ("denied", ""),
+        PolicyMode::Deny if violation.error.is_none() => ("warning", " (the group had this violation before)"),
+        PolicyMode::Deny | PolicyMode::Warn => ("warning", ""),
+        PolicyMode::Audit => ("audited", ""),
+    };
+    format!("{consequence}: {}{remark}", cell(violation))
 }
 
 /// Like [`text`], for a resource that has an effect only in the answer to a change.
@@ -104,8 +117,7 @@ mod tests {
                 cause: ObjectionCause::Edit,
                 text: "every change of canary needs approval".to_owned(),
             }],
-            failures: Vec::new(),
-            sentences: Vec::new(),
+            ..Effect::default()
         }
     }
 

@@ -196,6 +196,7 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
         ("configuration", configuration_text(group)),
     ];
     lines.extend(parts::lines(group));
+    lines.extend(super::sources::line(group.source.as_ref()));
     lines.extend(group.plan.as_ref().map_or_else(|| vec![("plan", cell(&group.pace))], plan::lines));
     lines.extend((group.approval != Approval::None).then(|| ("approval", cell(&group.approval))));
     lines.push(("flow", cell(group.telemetry)));

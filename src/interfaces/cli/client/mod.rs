@@ -25,7 +25,7 @@ use self::{
 use super::{
     CliError, ProcessContext,
     args::{ConnectionArgs, Format},
-    migrate, print, simulate, source_args_only, sources,
+    migrate, print, simulate, source_args_only,
 };
 
 mod admin;
@@ -64,11 +64,13 @@ mod notifications;
 mod output;
 mod people;
 mod plan;
+mod policies;
 mod problem;
 mod regions;
 mod role_bindings;
 mod rollouts;
 mod secrets;
+mod sources;
 mod status;
 mod table;
 mod teams;
@@ -181,7 +183,7 @@ pub(super) fn run(
         return check::run(args, connection, process);
     }
     if let ClientCommand::Cluster(ResourceArgs { command: ClusterCommand::Migrate, .. }) = command {
-        return migrate::migrate(&sources(source_args_only(connection)?, process));
+        return migrate::migrate(&super::sources(source_args_only(connection)?, process));
     }
     if let ClientCommand::Cluster(ResourceArgs { command: ClusterCommand::Recover(args), .. }) = command {
         return cluster::recover::run(args, connection, process);
@@ -193,6 +195,11 @@ pub(super) fn run(
         if let Some(result) = backup::run_offline(backup, &connection.source, output, process) {
             return result;
         }
+    }
+    if let ClientCommand::Apply(args) = &command
+        && let Some(seconds) = args.every
+    {
+        return directory::every::run(args, seconds, &connection, process);
     }
     let region = connection.client.region.take_if(|_| command.accepts_region());
     with_node(connection, process, async |context| {
@@ -258,7 +265,7 @@ fn execute(command: ClientCommand, context: &CommandContext) -> LocalBoxFuture<'
         ClientCommand::Configs(resource) => Box::pin(configs::run(context, resource.command)),
         ClientCommand::Groups(resource) => Box::pin(groups::run(context, resource.command)),
         ClientCommand::Secrets(resource) => Box::pin(secrets::run(context, resource.command)),
-        ClientCommand::Apply(args) => Box::pin(directory::apply::run(context, args)),
+        ClientCommand::Apply(args) => Box::pin(directory::apply::run(context, *args)),
         ClientCommand::Export(args) => Box::pin(directory::export::run(context, args)),
         ClientCommand::Rollouts(resource) => Box::pin(rollouts::run(context, resource.command)),
         ClientCommand::Dispatch(resource) => Box::pin(dispatch::run(context, resource.command)),

@@ -21,6 +21,7 @@ impl Refusal {
         self.problem.code.ends_with("_not_found")
             || [
                 Code::AgentConnected,
+                Code::CommentRequired,
                 Code::ConfigurationInUse,
                 Code::GateExceeded,
                 Code::IdempotencyKeyReused,
@@ -33,6 +34,7 @@ impl Refusal {
                 Code::NothingQuarantined,
                 Code::NothingToRevert,
                 Code::OwnChange,
+                Code::PolicyDenied,
                 Code::RolloutOpen,
                 Code::RolloutOver,
                 Code::RolloutPaused,
@@ -44,6 +46,7 @@ impl Refusal {
                 Code::SecretRevoked,
                 Code::SecretsKeyFile,
                 Code::SecretsKeyMissing,
+                Code::SourceConflict,
                 Code::StageEmpty,
                 Code::VariablesMissing,
                 Code::VersionQuarantined,
@@ -70,6 +73,10 @@ impl Refusal {
             Some(Code::PartsConflict) => "a part overrides with `ampora groups put GROUP --part NAME+override`",
             Some(Code::VariablesMissing) => "set them with `ampora groups put GROUP --var NAME=VALUE`",
             Some(Code::NotificationNotFound) => "`ampora admin notifications list` shows all notifications",
+            Some(Code::CommentRequired) => "add --comment TEXT",
+            Some(Code::PolicyDenied) => "`ampora admin policies show NAME` shows a policy",
+            Some(Code::PolicyNotFound) => "`ampora admin policies list` shows all policies",
+            Some(Code::SourceConflict | Code::SourceNotFound) => "`ampora admin sources list` shows all sources",
             Some(Code::SecretMissing) => "`ampora secrets put NAME` stores a secret",
             Some(Code::SecretNotFound) => "`ampora secrets list` shows all secrets",
             Some(Code::SecretHost) => "`ampora secrets show NAME` shows the hosts of a secret",
@@ -125,7 +132,8 @@ impl fmt::Display for Refusal {
         } else {
             write!(f, "{}: {}", escape(title), escape(&self.problem.detail))?;
         }
-        for error in &self.problem.errors {
+        self.problem.policies.iter().skip(1).try_for_each(|it| write!(f, "\n{}", escape(&it.to_string())))?;
+        for error in self.problem.errors.iter().filter(|_| self.problem.policies.is_empty()) {
             let location = location(error);
             if location.is_empty() && error.detail == self.problem.detail {
                 continue;

@@ -12,7 +12,7 @@ use ampora_api_types::client::Reply;
 use ampora_api_types::endpoint::Endpoint;
 use ampora_api_types::groups::{GroupVersion, LIFT_QUARANTINE, Lift, SHOW_GROUP};
 use ampora_api_types::rollouts::{
-    CANCEL_ROLLOUT, LIST_ROLLOUTS, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutCounts,
+    CANCEL_ROLLOUT, LIST_ROLLOUTS, NO_AGENT, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutCounts,
     RolloutList, RolloutListQuery, RolloutState, SHOW_ROLLOUT,
 };
 use clap::Subcommand;
@@ -259,6 +259,27 @@ pub(super) async fn show(context: &CommandContext, id: &str, watch: WatchArgs) -
     }
     let ended = watch::show_until(context, DETAILS, fetch, |rollout| rollout.ended_at.is_some()).await?;
     ended.as_ref().and_then(failure_text).map_or(Ok(()), |text| Err(CliError::Failed(text)))
+}
+
+/// Follows a rollout until it ends, stops, or has no agent to go to. Returns how it fell short, if it did.
+pub(super) async fn follow(context: &CommandContext, id: &str) -> Result<Option<String>, CliError> {
+    // Behind a load balancer, the call may reach a node that does not know the rollout yet.
+    let fetch = async || context.client.call(SHOW_ROLLOUT.at([id]).consistent()).await;
+    let is_final = |it: &Rollout| {
+        let is_idle = it.counts.agents == 0 && it.reason.as_deref() == Some(NO_AGENT);
+        it.ended_at.is_some() || matches!(it.state, RolloutState::Paused | RolloutState::RollingBack) || is_idle
+    };
+    let last = watch::show_until(context, DETAILS, fetch, is_final).await?;
+    let last = last.ok_or_else(|| ClientError::Interrupted(": the rollouts go on".to_owned()))?;
+    if last.ended_at.is_some() {
+        return Ok(failure_text(&last));
+    } else if last.state == RolloutState::Paused {
+        return Ok(Some(format!("the rollout of {} is paused", title(&last))));
+    } else if last.state == RolloutState::RollingBack {
+        return Ok(Some(format!("{} is being rolled back", title(&last))));
+    }
+    print_note(&format!("warning: {} has not been tried, because {NO_AGENT}", title(&last)));
+    Ok(None)
 }
 
 /// Names the revision of a rollout, such as `prod revision 7`.

@@ -27,7 +27,7 @@ use crate::{ChangeError, hidden};
 pub(super) struct AddedVersion {
     /// The index of its entry in the changes of the result.
     position: usize,
-    name: Arc<str>,
+    pub(super) name: Arc<str>,
     number: u32,
     files: Files,
     /// Whether the version takes a group back, so that errors do not refuse it.

@@ -11,7 +11,7 @@ use crate::approval::approval_name;
 use crate::groups::{pace_name, telemetry_name};
 
 /// Describes the creation or update of an object. `revision` is its current revision, or 0 for a new object.
-pub(super) fn planned_put(kind: PlannedKind, name: &Arc<str>, revision: u64) -> PlannedChange {
+pub fn planned_put(kind: PlannedKind, name: &Arc<str>, revision: u64) -> PlannedChange {
     PlannedChange {
         action: if revision == 0 { PlannedAction::Create } else { PlannedAction::Update },
         affected: 0,
@@ -24,7 +24,7 @@ pub(super) fn planned_put(kind: PlannedKind, name: &Arc<str>, revision: u64) -> 
 }
 
 /// Describes the deletion of an object.
-pub(super) fn planned_deletion(kind: PlannedKind, name: &Arc<str>, revision: u64) -> PlannedChange {
+pub fn planned_deletion(kind: PlannedKind, name: &Arc<str>, revision: u64) -> PlannedChange {
     PlannedChange { action: PlannedAction::Delete, ..planned_put(kind, name, revision) }
 }
 

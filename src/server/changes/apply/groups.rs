@@ -3,13 +3,13 @@
 //! `apply` may run every minute, so it must not undo what a gate, an operator or another cluster has done since the
 //! last commit. Such a group is skipped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_api_types::apply::{PlannedKind, SkippedGroup};
 use ampora_api_types::groups as rest;
-use ampora_fleet::proposal::{Assign, Edit, PutGroup};
-use ampora_fleet::records::{Group, Pace, ReleaseRef};
+use ampora_fleet::proposal::{Assign, Claim, Declaration, Edit, PutGroup};
+use ampora_fleet::records::{Group, ObjectKind, Pace, ReleaseRef};
 use ampora_fleet::state::Fleet;
 
 use super::differences::{group_differences, planned_deletion, planned_put};
@@ -147,7 +147,32 @@ impl Planner<'_> {
             let (name, revision) = (Arc::clone(&group.name), Some(group.revision));
             request.change.edits.push(Edit::DeleteGroup { name, revision });
         }
+        request.change.edits.extend(self.declaration(groups, deleted, renames).map(Edit::Declare));
         self.context.plan(self.before, request).await
+    }
+
+    /// Returns what the source owns after the change, unless nothing changes.
+    fn declaration(
+        &self,
+        groups: &[DeclaredGroup],
+        deleted: &[Arc<Group>],
+        renames: &BTreeMap<Arc<str>, Arc<Group>>,
+    ) -> Option<Declaration> {
+        let written: BTreeSet<_> = groups.iter().map(|it| ObjectKind::Group.named(Arc::clone(&it.put.name))).collect();
+        let added: BTreeSet<_> =
+            self.added.iter().map(|it| ObjectKind::Configuration.named(Arc::clone(&it.name))).collect();
+        let skipped: BTreeSet<_> = self.result.skipped.iter().map(|it| &it.group).chain(renames.keys()).collect();
+        let claims = self.listed.iter().map(|object| {
+            let differs = object.kind == ObjectKind::Group && skipped.contains(&object.name);
+            let is_written = written.contains(object) || added.contains(object);
+            (object.clone(), if differs { Claim::Differs } else { Claim::Matches }, is_written)
+        });
+        let kinds = [ObjectKind::Configuration, ObjectKind::Group];
+        let mut declaration = self.source?.declare(&self.before.fleet, &kinds, claims.collect());
+        declaration
+            .claims
+            .extend(deleted.iter().map(|it| (ObjectKind::Group.named(Arc::clone(&it.name)), Claim::Unlisted)));
+        (!declaration.claims.is_empty()).then_some(declaration)
     }
 }
 

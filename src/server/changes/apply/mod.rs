@@ -10,11 +10,14 @@ use std::collections::BTreeSet;
 
 use ampora_api_types::apply::{ApplyRequest, ApplyResult, PlannedKind};
 use ampora_api_types::changes::ChangeQuery;
+use ampora_fleet::records::{Object, ObjectKind};
 use ampora_raft::View;
 use futures_util::future::BoxFuture;
 
 pub(crate) use self::differences::group_differences;
+pub use self::differences::{planned_deletion, planned_put};
 pub use self::prune::prune_configurations;
+use crate::sources::NamedSource;
 use crate::{ChangeContext, ChangeError, Planned, RequestedChange, hidden};
 
 /// A declared state while it is compared with the fleet.
@@ -33,6 +36,9 @@ struct Planner<'a> {
     added: Vec<configurations::AddedVersion>,
     /// Whether a declared file or variable was used without its secrets.
     has_hidden: bool,
+    source: Option<&'a NamedSource>,
+    /// The names of the declared configurations and groups.
+    listed: BTreeSet<Object>,
 }
 
 /// Plans a declared state. Returns the change, and its description without the effect. The description also lists the
@@ -45,6 +51,7 @@ pub fn plan<'a>(
     view: &'a View,
     mut declared: ApplyRequest,
     query: &'a ChangeQuery,
+    source: Option<&'a NamedSource>,
 ) -> BoxFuture<'a, Result<(Planned, ApplyResult), ChangeError>> {
     Box::pin(async move {
         let mut planner = Planner {
@@ -56,29 +63,37 @@ pub fn plan<'a>(
             merged: merged_configurations(&declared),
             added: Vec::new(),
             has_hidden: false,
+            source,
+            listed: listed_objects(&declared),
         };
         planner.request.refuses_errors = !declared.allow_errors;
         planner.resolve_pinned(&mut declared).await?;
-        let listed_configurations: BTreeSet<_> = declared.configurations.keys().cloned().collect();
         let listed_groups: BTreeSet<_> = declared.groups.keys().cloned().collect();
         for (name, version) in declared.configurations {
             let added = planner.add_version(&name, version, declared.allow_errors).await;
             planner.result.unchanged += usize::from(!added.map_err(locate_error(PlannedKind::Configuration, &name))?);
         }
         let groups = planner.compare_groups(declared.groups).await?;
-        let deleted = if declared.prune { planner.unlisted_groups(&listed_groups) } else { Vec::new() };
+        let deleted = if declared.prune { planner.unlisted_groups() } else { Vec::new() };
         let planned = planner.plan_groups(groups, &deleted).await;
         let mut planned = planned.map_err(|error| locate_in_groups(&listed_groups, error))?;
         planner.judge_settings(&planned.after.fleet, declared.allow_errors).await?;
         if declared.prune {
-            planner.check_assigned_are_listed(&planned.after.fleet, &listed_configurations)?;
-            prune_configurations(&planned.after.fleet, &listed_configurations, &mut planner.result);
+            planner.check_assigned_are_listed(&planned.after.fleet)?;
+            prune_configurations(&planned.after.fleet, source, &planner.listed, &mut planner.result);
         }
         if planner.has_hidden && !planned.effect.notes.iter().any(|note| note == hidden::NOTE) {
             planned.effect.notes.push(hidden::NOTE.to_owned());
         }
         Ok((planned, planner.result))
     })
+}
+
+/// Returns the configurations and groups of a request, without the versions that groups pin.
+pub fn listed_objects(declared: &ApplyRequest) -> BTreeSet<Object> {
+    let configurations = declared.configurations.keys().filter(|name| !name.contains('@'));
+    let groups = declared.groups.keys().map(|name| ObjectKind::Group.named(&**name));
+    configurations.map(|name| ObjectKind::Configuration.named(&**name)).chain(groups).collect()
 }
 
 /// Returns the names of the parts in a request, and of the configurations to which they are added.

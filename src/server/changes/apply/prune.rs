@@ -1,59 +1,89 @@
 //! Finds the groups and configurations that a declared state does not list.
 //!
-//! A declared state covers only the objects of the caller's team, or those without a team if the caller has none.
+//! A declared state covers the objects of its source. Without a source, it covers those that no source owns, and that
+//! belong to the caller's team, or to none if the caller has none.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_api_types::apply::{ApplyResult, PlannedKind, SkippedGroup};
-use ampora_fleet::records::Group;
+use ampora_fleet::records::{Group, Object, ObjectKind};
 use ampora_fleet::state::Fleet;
 
 use super::Planner;
 use super::differences::planned_deletion;
 use crate::ChangeError;
+use crate::sources::NamedSource;
 
 impl Planner<'_> {
     /// Returns the groups to delete. A group to which another cluster is rolling out is skipped.
-    pub(super) fn unlisted_groups(&mut self, listed: &BTreeSet<String>) -> Vec<Arc<Group>> {
-        let mut deleted = Vec::new();
-        for group in covered_groups(&self.before.fleet).filter(|group| !listed.contains(&*group.name)) {
-            match self.foreign_rollout(&group.name) {
-                Some(reason) => self.result.skipped.push(SkippedGroup { group: Arc::clone(&group.name), reason }),
-                None => deleted.push(Arc::clone(group)),
+    pub(super) fn unlisted_groups(&mut self) -> Vec<Arc<Group>> {
+        let (fleet, mut deleted) = (&self.before.fleet, Vec::new());
+        for group in fleet.groups(None) {
+            if is_pruned(
+                fleet,
+                self.source,
+                &self.listed,
+                &ObjectKind::Group.named(Arc::clone(&group.name)),
+                group.team.as_ref(),
+            ) {
+                match self.foreign_rollout(&group.name) {
+                    Some(reason) => self.result.skipped.push(SkippedGroup { group: Arc::clone(&group.name), reason }),
+                    None => deleted.push(Arc::clone(group)),
+                }
             }
         }
         deleted
     }
 
-    /// Refuses a declared group whose configuration or part is not listed. `after` has only listed and skipped groups.
-    pub(super) fn check_assigned_are_listed(
-        &self,
-        after: &Fleet,
-        listed: &BTreeSet<String>,
-    ) -> Result<(), ChangeError> {
+    /// Refuses a declared group whose configuration or part would be pruned.
+    pub(super) fn check_assigned_are_listed(&self, after: &Fleet) -> Result<(), ChangeError> {
         let skipped: BTreeSet<_> = self.result.skipped.iter().map(|skipped| &skipped.group).collect();
-        for group in covered_groups(after).filter(|group| !skipped.contains(&group.name)) {
+        let declared = self.listed.iter().filter(|it| it.kind == ObjectKind::Group && !skipped.contains(&it.name));
+        for group in declared.filter_map(|it| after.group(&it.name)) {
             let used = group.assigned.iter().flat_map(|release| release.versions());
-            let mut used = used.filter(|(name, ..)| after.configuration(name).is_some_and(|it| it.team == group.team));
-            if let Some((unlisted, ..)) = used.find(|(name, ..)| !listed.contains(&***name)) {
-                let (configuration, group) = (Arc::clone(unlisted), Arc::clone(&group.name));
-                return Err(ChangeError::PrunesAssigned { configuration, group });
+            for stored in used.filter_map(|(name, ..)| after.configuration(name)) {
+                let object = ObjectKind::Configuration.named(Arc::clone(&stored.name));
+                if is_pruned(after, self.source, &self.listed, &object, stored.team.as_ref()) {
+                    return Err(ChangeError::PrunesAssigned {
+                        configuration: object.name,
+                        group: Arc::clone(&group.name),
+                    });
+                }
             }
         }
         Ok(())
     }
 }
 
-fn covered_groups(fleet: &Fleet) -> impl Iterator<Item = &Arc<Group>> {
-    fleet.groups(None).filter(|group| group.team.as_ref() == fleet.scope())
+/// Returns `true` if pruning covers an object of `team`, and the object is not listed.
+fn is_pruned(
+    fleet: &Fleet,
+    source: Option<&NamedSource>,
+    listed: &BTreeSet<Object>,
+    object: &Object,
+    team: Option<&Arc<str>>,
+) -> bool {
+    !listed.contains(object)
+        && match (source, fleet.source_of(object)) {
+            (Some(own), Some(owner)) => (&own.name, fleet.scope()) == (&owner.name, owner.team.as_ref()),
+            (None, None) => team == fleet.scope(),
+            (Some(_), None) | (None, Some(_)) => false,
+        }
 }
 
 /// Adds the deletion of each configuration that is not `listed` to `result`, or a warning if a group still needs it.
-pub fn prune_configurations(fleet: &Fleet, listed: &BTreeSet<String>, result: &mut ApplyResult) {
-    let covered = fleet.configurations(None).filter(|stored| stored.team.as_ref() == fleet.scope());
-    for stored in covered.filter(|stored| !listed.contains(&*stored.name)) {
+pub fn prune_configurations(
+    fleet: &Fleet,
+    source: Option<&NamedSource>,
+    listed: &BTreeSet<Object>,
+    result: &mut ApplyResult,
+) {
+    for stored in fleet.configurations(None) {
         let name = &stored.name;
+        if !is_pruned(fleet, source, listed, &ObjectKind::Configuration.named(Arc::clone(name)), stored.team.as_ref()) {
+            continue;
+        }
         match stored.versions.iter().find_map(|version| fleet.group_needing(&stored.reference_to(version))) {
             Some(group) => {
                 result.warnings.push(format!("the configuration {name} is kept while group {group} needs it"))

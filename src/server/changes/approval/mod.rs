@@ -24,6 +24,7 @@ pub(crate) use self::routes::{NewRoutes, new_routes};
 use crate::content::{Additions, Values, describe};
 use crate::effect::Comparison;
 use crate::planning::measure;
+use crate::policies::judge_change;
 use crate::render::Renderer;
 use crate::{ChangeContext, ChangeError, Planned, rules};
 
@@ -76,6 +77,7 @@ impl ChangeContext<'_> {
             let switches = switches(&comparison, &impact, true);
             let additions = describe(self.bodies, &comparison, &switches, &no_files, Values::Shown, &mut effect).await;
             rules::describe(&mut renderer, &comparison, switches.keys(), false, &mut effect).await;
+            effect.policies = judge_change(self, &comparison, (&impact, &additions), &no_files).await?;
             // The warnings of the checks depend on nothing that can change while the request is open.
             let warnings: Vec<_> = stored.notes.iter().filter(|note| !effect.notes.contains(note)).cloned().collect();
             effect.notes.extend(warnings);
@@ -131,10 +133,11 @@ fn encode(mut description: Description) -> String {
     text
 }
 
-/// Returns the switches to describe. An approver must also see the new release of a group that gives it to no agent yet.
-pub(crate) fn switches(comparison: &Comparison<'_>, impact: &Impact, needs_approval: bool) -> BTreeMap<Switch, usize> {
+/// Returns the switches to describe. An approver or a policy must also see the new release of a group that gives it to
+/// no agent yet.
+pub(crate) fn switches(comparison: &Comparison<'_>, impact: &Impact, is_reviewed: bool) -> BTreeMap<Switch, usize> {
     let mut switches = impact.switches.clone();
-    for name in comparison.groups.iter().filter(|_| needs_approval) {
+    for name in comparison.groups.iter().filter(|_| is_reviewed) {
         // A new group is compared with the one from which most of its agents come.
         let arrivals = impact.moved.iter().filter(|((_, to), _)| to.as_ref() == Some(name));
         let source = arrivals.max_by_key(|(_, agents)| **agents).and_then(|((from, _), _)| from.as_ref());

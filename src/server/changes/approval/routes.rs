@@ -10,15 +10,12 @@ use ampora_base::tasks::heavy;
 use ampora_collector::composition::{Composition, CompositionError, Layer};
 use ampora_collector::destinations::{Route, Routes, routes};
 use ampora_collector::parts::MergeError;
-use ampora_fleet::records::{Approval, FileRules, Group, Part, Release, TemporaryPart};
-use ampora_fleet::selector::Selector;
+use ampora_fleet::records::{Approval, FileRules, Group};
 use ampora_ids::ConfigHash;
 
 use crate::effect::Comparison;
+use crate::possible::{self, Step};
 use crate::render::Renderer;
-
-/// The maximum number of combinations of one group. A group with more needs approval for all new files.
-const COMBINATIONS_MAX: usize = 512;
 
 /// The routes that a change adds to each protected group with new files. A group whose files cannot be read is missing.
 pub(crate) type NewRoutes = BTreeMap<Arc<str>, BTreeSet<Route>>;
@@ -39,46 +36,6 @@ pub(crate) async fn new_routes(renderer: &mut Renderer<'_>, comparison: &Compari
     found
 }
 
-/// The selectors that an agent matches, and the temporary parts that it has at one moment.
-#[derive(Clone, Default)]
-struct Combination<'a> {
-    selectors: Vec<&'a Selector>,
-    temporary: Vec<&'a TemporaryPart>,
-}
-
-impl<'a> Combination<'a> {
-    /// Returns all combinations, apart from those with selectors that exclude each other; `None` if there are too many.
-    fn all(releases: &[&'a Release], temporary: &'a [Arc<TemporaryPart>]) -> Option<Vec<Self>> {
-        let parts = releases.iter().flat_map(|it| it.reference.parts()).chain(temporary.iter().map(|it| &it.part));
-        let selectors: BTreeMap<_, _> = parts.flat_map(|part| &part.selector).map(|it| (&it.source, it)).collect();
-        let mut all = vec![Self::default()];
-        for selector in selectors.into_values() {
-            let possible = all.iter().filter(|it| it.selectors.iter().all(|other| other.may_overlap(selector)));
-            let mut added: Vec<_> = possible.cloned().collect();
-            added.iter_mut().for_each(|it| it.selectors.push(selector));
-            all.extend(added);
-            (all.len() <= COMBINATIONS_MAX).then_some(())?;
-        }
-        for part in temporary {
-            let mut added: Vec<_> = all.iter().filter(|it| it.has(&part.part)).cloned().collect();
-            added.iter_mut().for_each(|it| it.temporary.push(part));
-            all.extend(added);
-            (all.len() <= COMBINATIONS_MAX).then_some(())?;
-        }
-        Some(all)
-    }
-
-    fn has(&self, part: &Part) -> bool {
-        part.selector.as_ref().is_none_or(|selector| self.selectors.contains(&selector))
-    }
-
-    fn layers(&self, release: &Release, is_included: impl Fn(&TemporaryPart) -> bool) -> Vec<Layer> {
-        let mut layers = Layer::of_release(release, |_, part| self.has(part));
-        layers.extend(self.temporary.iter().filter(|it| is_included(it)).map(|it| Layer::of_temporary(it)));
-        layers
-    }
-}
-
 /// Reads the routes of each list of layers once, because groups often share them.
 struct Reader<'a, 'r> {
     renderer: &'a mut Renderer<'r>,
@@ -94,10 +51,7 @@ impl Reader<'_, '_> {
         for (index, reference) in new.releases().enumerate() {
             let release = comparison.after.release(reference.id)?;
             let earlier = if index == 0 { assigned } else { Some(release) };
-            let releases: Vec<_> = earlier.into_iter().chain([release]).map(Arc::as_ref).collect();
-            for combination in Combination::all(&releases, &new.temporary)? {
-                let wanted = combination.layers(release, |_| true);
-                let had = earlier.map(|earlier| combination.layers(earlier, |part| old.has_granted(part)));
+            for Step { had, wanted } in possible::steps(earlier.map(|it| (old, &**it)), (new, release))? {
                 if had.as_ref() == Some(&wanted) {
                     continue;
                 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::secrets as rest;
-use ampora_fleet::proposal::{Edit, PutSecret};
+use ampora_fleet::proposal::{Declaration, Edit, PutSecret};
 use ampora_fleet::records::{Group, ReleaseRef};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::SECRET_BYTES_MAX;
@@ -29,6 +29,10 @@ const SECRETS_MAX: usize = 100;
 pub struct SecretRequest {
     secrets: Vec<NamedSecret>,
     query: ChangeQuery,
+    /// The source of the request, if `apply` makes it.
+    pub source: Option<Arc<str>>,
+    /// Whether a value that was revoked is refused. A directory may still hold it.
+    pub refuses_revoked: bool,
 }
 
 /// The request for one secret.
@@ -46,7 +50,12 @@ impl SecretRequest {
     /// # Errors
     /// Fails if the value or a host is not valid. The error does not quote the value.
     pub fn one(name: Arc<str>, body: rest::PutSecret, query: ChangeQuery) -> Result<Self, ChangeError> {
-        Ok(Self { secrets: vec![NamedSecret::new(name, body, String::new())?], query })
+        Ok(Self {
+            secrets: vec![NamedSecret::new(name, body, String::new())?],
+            query,
+            source: None,
+            refuses_revoked: false,
+        })
     }
 
     /// Validates a request for several secrets.
@@ -57,11 +66,11 @@ impl SecretRequest {
         if !(1..=SECRETS_MAX).contains(&body.secrets.len()) {
             return Err(ChangeError::invalid("/secrets", format!("a request can change 1 to {SECRETS_MAX} secrets")));
         }
-        let secrets = body
-            .secrets
-            .into_iter()
-            .map(|(name, body)| NamedSecret::new(validate_name(&name, "/secrets")?, body, format!("/secrets/{name}")));
-        Ok(Self { secrets: secrets.collect::<Result<_, _>>()?, query })
+        let secrets = body.secrets.into_iter().map(|(key, body)| {
+            let name = body.team.as_ref().and_then(|team| key.strip_prefix(&format!("{team}/"))).unwrap_or(&key);
+            NamedSecret::new(validate_name(name, "/secrets")?, body, format!("/secrets/{}", key.replace('/', "~1")))
+        });
+        Ok(Self { secrets: secrets.collect::<Result<_, _>>()?, query, source: None, refuses_revoked: false })
     }
 
     /// Iterates over the team, if the request names it, and the name of each secret.
@@ -109,6 +118,10 @@ impl SecretRequest {
         if self.secrets.len() > 1 && !fleet.has_level_2() {
             return Err(ChangeError::NeedsUpgrade);
         }
+        if let Some(secret) = self.secrets.iter().find(|it| self.refuses_revoked && it.is_revoked(context, fleet)) {
+            let detail = format!("this value of the secret {} was revoked: put the new one in its place", secret.name);
+            return Err(ChangeError::invalid(format!("{}/value", secret.pointer), detail));
+        }
         let puts = self.secrets.iter().map(|it| it.to_put(context, fleet)).collect::<Result<Vec<_>, _>>()?;
         // For each group, its secrets that are given a value or revoked, and whether one of them needs a new release.
         let mut users = BTreeMap::<_, (&Group, Vec<_>, bool)>::new();
@@ -129,7 +142,10 @@ impl SecretRequest {
                 renewals.extend(names.into_iter().map(renewal));
             }
         }
-        RequestedChange::new(puts.iter().cloned().map(Edit::PutSecret).chain(renewals).collect(), &self.query)
+        let declared =
+            self.source.clone().map(|source| Edit::Declare(Declaration { source, ..Declaration::default() }));
+        let edits = puts.iter().cloned().map(Edit::PutSecret).chain(renewals).chain(declared);
+        RequestedChange::new(edits.collect(), &self.query)
     }
 }
 
@@ -158,6 +174,14 @@ impl NamedSecret {
             Some(_) | None => return Ok(Self { name, body, pointer }),
         };
         Err(ChangeError::invalid(format!("{pointer}/value"), detail))
+    }
+
+    /// Returns `true` if the value is a revoked one, and has not been stored again. A viewer's dry run must not tell.
+    fn is_revoked(&self, context: &ChangeContext<'_>, fleet: &Fleet) -> bool {
+        let team = self.body.team.as_ref().or(fleet.scope());
+        let values = fleet.secret_values().filter(|it| !context.hides_secrets && it.is_of(team, &self.name));
+        let same = values.filter(|it| context.secrets.open(it).as_deref() == self.body.value.as_deref());
+        same.max_by_key(|it| it.version).is_some_and(|it| it.is_revoked)
     }
 
     /// Returns the edit, which has a value only if that is new.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Delivery, Delta, MAX_DESTINATIONS, OTHER_DESTINATIONS, PerSignal, Signal, Sum, Sums};
+use ampora_flow::{Delivery, Delta, MAX_DESTINATIONS, OTHER_DESTINATIONS, PerSignal, Rates, Signal, Sum, Sums};
 use ampora_ids::InstanceUid;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
@@ -100,6 +100,12 @@ impl Figures {
     /// Returns the sums of one group, if it has reporting agents.
     pub(crate) fn of_group(&self, group: &str) -> Option<&PerSignal<Sum>> {
         self.sums.groups().get(group).map(|sums| &sums.signals)
+    }
+
+    /// Returns `true` if agents of a group report an exporter to a destination, and that it has no data for it.
+    pub fn is_idle(&self, group: &str, destination: &str) -> bool {
+        let sums = self.sums.groups().get(group).and_then(|sums| sums.destinations.get(destination));
+        sums.is_some_and(|sums| sums.iter().all(|(_, sum)| sum.rates == Rates::default() && sum.queue_share <= 0.0))
     }
 
     /// Returns whether no further destination gets a name.

@@ -7,6 +7,7 @@ mod agents;
 mod census;
 mod cluster;
 mod data;
+mod drift;
 mod recorder;
 mod rollouts;
 mod watches;
@@ -77,6 +78,7 @@ impl Symptoms {
         all.extend(agents::lost(&scene));
         all.extend(agents::ailing(&scene));
         all.extend(cluster::refusals(&scene));
+        all.extend(drift::drifted(&scene));
         Self { all, is_partial: !board.missing.is_empty() }
     }
 

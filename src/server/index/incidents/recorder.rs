@@ -81,7 +81,7 @@ impl Recorder {
 fn wait_ms(incident: &Incident, is_partial: bool) -> Option<u64> {
     let patience_ms = (u64::from(incident.relapses) * PATIENCE_MS).min(RELAPSE_MS);
     match IncidentKind::from(&*incident.symptom.kind) {
-        IncidentKind::RolloutStopped | IncidentKind::NodeDown => Some(0),
+        IncidentKind::RolloutStopped | IncidentKind::NodeDown | IncidentKind::Drift => Some(0),
         IncidentKind::DataLoss | IncidentKind::Refused if is_partial => None,
         IncidentKind::DataLoss => Some(LOSS_OVER_MS + patience_ms),
         _ => Some(TROUBLE_OVER_MS + patience_ms),

@@ -44,7 +44,7 @@ impl Fleet {
                 }
                 // A version reaches a group only by an edit of that group. Steering adds no release.
                 Edit::CreateVersion(_) | Edit::DeleteSecret { .. } | Edit::Steer { .. } | Edit::PauseAll => {}
-                Edit::Explain(_) | Edit::SetSilence { .. } => {}
+                Edit::Explain(_) | Edit::SetSilence { .. } | Edit::Declare(_) | Edit::NoteViolations(_) => {}
             }
         }
         for name in edited {
@@ -113,10 +113,10 @@ pub(super) fn objection(group: &Group, cause: ObjectionCause) -> Option<Objectio
 
 /// Returns `true` if a group is assigned the release that it had before its latest one.
 fn goes_back_one_release(before: &Fleet, after: &Fleet, name: &str) -> bool {
-    before.group(name).zip(after.group(name).and_then(|new| new.assigned.as_ref())).is_some_and(|(old, target)| {
-        let earlier = if old.next().is_some() { &old.settled } else { &old.previous };
-        earlier.as_ref().is_some_and(|earlier| earlier.id == target.id)
-    })
+    before
+        .group(name)
+        .zip(after.group(name).and_then(|new| new.assigned.as_ref()))
+        .is_some_and(|(old, target)| old.release_before().is_some_and(|earlier| earlier.id == target.id))
 }
 
 /// Returns `true` if two states of a group differ at most in temporary parts that end earlier.
@@ -140,6 +140,11 @@ impl Group {
         let mut temporary = self.temporary.iter().flat_map(|it| it.part.source.secrets.values());
         self.releases().any(|release| release.secret_values().any(|used| used == id))
             || temporary.any(|used| *used == Some(id))
+    }
+
+    /// Returns the release that the group had before its latest one.
+    pub fn release_before(&self) -> Option<&ReleaseRef> {
+        if self.next().is_some() { self.settled.as_ref() } else { self.previous.as_ref() }
     }
 
     /// Iterates over the releases that the group gives out, or can return to without approval.

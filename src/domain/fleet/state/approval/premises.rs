@@ -3,14 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use serde::Serialize;
-use sha2::{Digest, Sha256};
-
 use crate::proposal::{Change, CreateVersion, Edit, PutGroup, PutSecret, SetLabels};
 use crate::records::{AgentRecord, Group, Membership, Premises, ReleaseRef};
 use crate::state::Fleet;
 use crate::state::limits::DESCRIPTION_BYTES_MAX;
-use crate::state::serializer::serialize;
+use crate::state::serializer::Digester;
 use crate::state::sizes::encoded_bytes;
 
 impl Change {
@@ -22,7 +19,8 @@ impl Change {
         for edit in &self.edits {
             match edit {
                 // Agents come and go, and a comment may name the commit from which `apply` runs.
-                Edit::Arrive(_) | Edit::Explain(_) => {}
+                Edit::Arrive(_) | Edit::Explain(_) | Edit::NoteViolations(_) => {}
+                Edit::Declare(it) => digest.add(&it.source),
                 Edit::CreateVersion(it) => digest.add(&CreateVersion { comment: "".into(), ..it.clone() }),
                 Edit::PutSecret(it) => digest.add(&PutSecret { value: None, ..it.clone() }),
                 Edit::PutGroup(it) => digest.add(&PutGroup { revision: None, ..it.clone() }),
@@ -141,19 +139,5 @@ impl Fleet {
             }
         }
         digest.finish()
-    }
-}
-
-/// Hashes a series of values.
-#[derive(Default)]
-struct Digester(Vec<u8>);
-
-impl Digester {
-    fn add(&mut self, value: &impl Serialize) {
-        serialize(value, &mut self.0);
-    }
-
-    fn finish(self) -> [u8; 32] {
-        Sha256::digest(self.0).into()
     }
 }

@@ -16,7 +16,7 @@ pub(crate) mod stage_edits;
 mod steer;
 mod teams;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_flow::Signal;
@@ -28,7 +28,9 @@ pub use steer::RolloutCommand;
 use self::roll_out::Intent;
 use super::audit::{AuditedChange, Json};
 use super::context::{Context, check_length};
-use super::limits::{DETAIL_BYTES_MAX, EDITS_MAX, GROUPS_MAX, KEY_BYTES_MAX, SILENCE_SECONDS_MAX};
+use super::limits::{
+    AUDITED_VIOLATIONS_MAX, DETAIL_BYTES_MAX, EDITS_MAX, GROUPS_MAX, KEY_BYTES_MAX, SILENCE_SECONDS_MAX,
+};
 use super::{Fleet, limit_reached};
 use crate::outcome::{Changed, Rejection};
 use crate::proposal::{Command, ProposerKind};
@@ -47,12 +49,15 @@ struct Session<'a> {
     /// The `silence_seconds` of the groups that are put.
     silences: BTreeMap<&'a str, u32>,
     explanation: Explanation,
+    /// See [`Edit::NoteViolations`].
+    violations: &'a [(Arc<str>, Arc<str>)],
 }
 
 impl<'a> Session<'a> {
     /// Gathers the edits that only add something to others.
     fn new(change: &'a Change, before: &'a Fleet, edits: &[&'a Edit]) -> Result<Self, Rejection> {
         let (mut arrivals, mut silences, mut explanation) = (BTreeMap::new(), BTreeMap::new(), Explanation::default());
+        let mut violations = &[][..];
         for edit in edits {
             if let Edit::Arrive(arrival) = edit {
                 arrivals.insert(&*arrival.group, arrival);
@@ -62,10 +67,14 @@ impl<'a> Session<'a> {
                 check_length(&given.comment, DETAIL_BYTES_MAX, "comment")?;
                 check_length(given.commit.as_deref().unwrap_or_default(), KEY_BYTES_MAX, "commit")?;
                 explanation = given.clone();
+            } else if let Edit::NoteViolations(given) = edit {
+                violations = &given[..given.len().min(AUDITED_VIOLATIONS_MAX)];
+                let mut names = violations.iter().flat_map(|(group, policy)| [group, policy]);
+                names.try_for_each(|name| check_length(name, KEY_BYTES_MAX, "name"))?;
             }
         }
         let renewals = renew_secret::by_group(edits);
-        Ok(Self { change, before, intents: BTreeMap::new(), arrivals, renewals, silences, explanation })
+        Ok(Self { change, before, intents: BTreeMap::new(), arrivals, renewals, silences, explanation, violations })
     }
 }
 
@@ -141,6 +150,10 @@ impl Fleet {
             self.staged_edits.clear(cx);
         }
         self.audit_change(cx, &session, &changed, is_effective)?;
+        if let Some(Edit::Declare(declaration)) = edits.iter().find(|edit| matches!(edit, Edit::Declare(_))) {
+            self.append_audit_record(cx);
+            self.declare(cx, declaration)?;
+        }
         Ok(self.summarize(before, &edits))
     }
 
@@ -162,6 +175,13 @@ impl Fleet {
             let Explanation { comment, commit } = &session.explanation;
             let after = Json::object([("comment", Json::from(comment)), ("commit", Json::or_null(commit.as_ref()))]);
             cx.audit_in(team.as_ref(), AuditAction::ChangeComment, &changed.join(", "), Json::Null, after);
+            self.append_audit_record(cx);
+        }
+        if self.audit() != before.audit() && !session.violations.is_empty() {
+            let broken = session.violations.iter().map(|(group, policy)| Json::Text(format!("{group}: {policy}")));
+            let groups: BTreeSet<_> = session.violations.iter().map(|(group, _)| &**group).collect();
+            let (target, after) = (Vec::from_iter(groups).join(", "), [("policies", Json::List(broken.collect()))]);
+            cx.audit_in(team.as_ref(), AuditAction::ChangePolicies, &target, Json::Null, Json::object(after));
             self.append_audit_record(cx);
         }
         if let Some(drop) = change.expected_drop.filter(|_| is_effective) {
@@ -231,7 +251,7 @@ impl Fleet {
                 session.intents.entry(Arc::clone(&arrival.group)).or_default();
                 Ok(())
             }
-            Edit::Explain(_) | Edit::SetSilence { .. } => Ok(()),
+            Edit::Explain(_) | Edit::SetSilence { .. } | Edit::Declare(_) | Edit::NoteViolations(_) => Ok(()),
         }
     }
 
@@ -256,7 +276,9 @@ impl Fleet {
             | Edit::PauseAll
             | Edit::Arrive(_)
             | Edit::Explain(_)
-            | Edit::SetSilence { .. } => None,
+            | Edit::SetSilence { .. }
+            | Edit::Declare(_)
+            | Edit::NoteViolations(_) => None,
         });
         subject.unwrap_or(Changed { group: None, created: false, rollout: None })
     }

@@ -6,7 +6,7 @@ use ampora_ids::{ConfigHash, ReleaseId, RolloutId};
 use serde::{Deserialize, Serialize};
 
 use super::{PutSecret, RolloutCommand, SetLabels};
-use crate::proposal::{CreateVersion, Proposal};
+use crate::proposal::{CreateVersion, Declaration, Proposal};
 use crate::records::{Approval, ExpectedDrop, Explanation, Pace, Part, Source, StagedPlan, TemporaryPart, Variables};
 use crate::selector::Selector;
 
@@ -96,7 +96,7 @@ pub enum Edit {
         /// The secret.
         secret: Arc<str>,
     },
-    /// Says why the other edits are made. It needs feature level 2, like the next one.
+    /// Says why the other edits are made. It needs feature level 2, like those that follow.
     Explain(Explanation),
     /// Adds [`silence_seconds`](crate::records::Group::silence_seconds) to the [`PutGroup`] of the same change.
     SetSilence {
@@ -105,6 +105,11 @@ pub enum Edit {
         /// The time, at most [`crate::state::limits::SILENCE_SECONDS_MAX`].
         seconds: u32,
     },
+    /// Says from which source the other edits come.
+    Declare(Declaration),
+    /// Names the groups that break policies after the change, each with such a policy, for the audit. There are at most
+    /// [`crate::state::limits::AUDITED_VIOLATIONS_MAX`].
+    NoteViolations(Vec<(Arc<str>, Arc<str>)>),
 }
 
 /// Creates or changes a group. Omitted fields keep their values. If nothing changes, the revision stays the same.

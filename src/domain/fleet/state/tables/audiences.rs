@@ -48,6 +48,7 @@ macro_rules! audiences {
 audiences! {
     Team: it => Audience::Team(&it.name),
     AgentRecord: it => Audience::private(it.team()),
+    ApplySource: it => Audience::private(it.team.as_ref()),
     ChangeRequest: it => Audience::private(it.team.as_ref()),
     Credential: it => Audience::private(team_in(&it.labels)),
     Dispatch: it => Audience::private(it.team.as_ref()),
@@ -65,8 +66,9 @@ audiences! {
     Secret: it => Audience::private(it.team.as_ref()),
     Token: it => Audience::private(it.team.as_ref()),
 
-    // A team uses configurations without a team, and its agents may be members of a group without one.
+    // A team uses configurations and obeys policies without a team, and its agents may be members of a group without one.
     Configuration: it => Audience::shared(it.team.as_ref()),
+    Policy: it => Audience::shared(it.team.as_ref()),
     Quarantines: it => Audience::shared(it.team()),
     Release: it => Audience::shared(it.reference.team.as_ref()),
 

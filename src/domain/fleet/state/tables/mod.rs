@@ -119,6 +119,10 @@ declare::tables! {
     64 revisions: Keyless<Revision> as Revision(key: Arc<str>), parts: 8;
     /// An incident.
     65 incidents: Table<Incident> as Incident(id: u64), parts: 4;
+    /// A policy.
+    66 policies: Table<Policy> as Policy(name: Arc<str>), parts: 3, user_data: "policies";
+    /// A source, under [`ApplySource::key`].
+    67 sources: Keyless<ApplySource> as Source(key: Arc<str>), parts: 61;
 }
 
 /// Describes the rows of one table.

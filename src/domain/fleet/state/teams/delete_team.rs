@@ -59,6 +59,8 @@ fn first_possession(fleet: &Fleet, team: &Arc<str>) -> Option<&'static str> {
         ("role bindings", own.role_bindings(None).next().is_some()),
         ("notifications", own.notifications(None).next().is_some()),
         ("enrollment rules", own.enrollment_rules(None).next().is_some()),
+        ("policies", own.policies(None).any(|it| it.team.is_some())),
+        ("sources", own.sources(None).next().is_some()),
         ("a place in the `teams` of a group", fleet.groups(None).any(|group| group.teams.contains(team))),
     ];
     kinds.into_iter().find(|(_, exists)| *exists).map(|(what, _)| what)

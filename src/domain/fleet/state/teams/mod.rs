@@ -10,7 +10,7 @@ use super::context::Context;
 use super::dispatches::mark_deliveries::finished;
 use super::{Fleet, limit_reached};
 use crate::outcome::Rejection;
-use crate::records::{AgentRecord, DeliveryState, RolloutHistory, Team};
+use crate::records::{AgentRecord, DeliveryState, Group, RolloutHistory, Team};
 
 impl Fleet {
     /// Returns the fleet as a team sees it, in constant time. Every method of the result ignores the other records, and
@@ -27,6 +27,11 @@ impl Fleet {
         let mut fleet = self.clone();
         fleet.set_scope(None);
         fleet
+    }
+
+    /// Returns a group that agents of the team can be members of, even if it belongs to no team.
+    pub fn followed_group(&self, name: &Arc<str>) -> Option<&Arc<Group>> {
+        self.groups.follow(name)
     }
 
     /// Returns the team to which the fleet is [narrowed](Self::narrowed).

@@ -35,6 +35,7 @@ impl Permit<'_> {
             Proposal::StageBody(_)
             | Proposal::StageEdits(_)
             | Proposal::SignInPerson(_)
+            | Proposal::DeleteSource(_)
             | Proposal::CreateToken(_)
             | Proposal::CreateEnrollmentToken(_) => Ok(()),
             Proposal::Change(change) => self.change(change),
@@ -71,6 +72,11 @@ impl Permit<'_> {
             Proposal::DeleteNotification(it) => {
                 require(own.notification(&it.name).is_some(), || Rejection::UnknownNotification(Arc::clone(&it.name)))
             }
+            Proposal::PutPolicy(it) => self.writable_policy(&it.policy.name),
+            Proposal::DeletePolicy(it) => {
+                require(own.policy(&it.name).is_some(), || Rejection::UnknownPolicy(Arc::clone(&it.name)))?;
+                self.writable_policy(&it.name)
+            }
             Proposal::DeleteEnrollmentToken(it) => token(own.enrollment_token(&it.id).is_some(), &it.id),
             // The first secret or notification of the cluster creates the key.
             Proposal::PutKeyring(_) if own.keyring().key.is_none() => Ok(()),
@@ -100,7 +106,7 @@ impl Permit<'_> {
             // These edits look only inside the proposer's team.
             Edit::PutSecret(_) | Edit::DeleteSecret { .. } | Edit::PauseAll | Edit::Arrive(_) => Ok(()),
             // These only add to other edits.
-            Edit::Explain(_) | Edit::SetSilence { .. } => Ok(()),
+            Edit::Explain(_) | Edit::SetSilence { .. } | Edit::Declare(_) | Edit::NoteViolations(_) => Ok(()),
         }
     }
 
@@ -128,6 +134,14 @@ impl Permit<'_> {
 
     fn configuration(&self, name: &Arc<str>) -> Result<(), Rejection> {
         require(self.own.configuration(name).is_some(), || Rejection::UnknownConfiguration(Arc::clone(name)))
+    }
+
+    /// Accepts a policy of the team, and a free name.
+    fn writable_policy(&self, name: &Arc<str>) -> Result<(), Rejection> {
+        match self.own.policy(name) {
+            Some(visible) => require(visible.team.is_some(), || Rejection::OutsideTeam),
+            None => require(self.whole.policy(name).is_none(), || Rejection::NameTaken(Arc::clone(name))),
+        }
     }
 
     /// Accepts a configuration of the team, and a free name.

@@ -6,6 +6,7 @@
 pub(super) mod changes;
 mod cluster;
 mod notifications;
+mod policies;
 mod secrets;
 
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
@@ -304,6 +305,7 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
         3 => changes::rollouts().boxed(),
         2 => tokens().boxed(),
         1 => secrets::proposals().boxed(),
+        2 => policies::proposals().boxed(),
         1 => people::proposals().boxed(),
         1 => notifications::proposals().boxed(),
         4 => cluster::proposals().boxed(),

@@ -1,30 +1,39 @@
-//! `POST /apply`: makes configurations and groups match a declared state.
+//! `POST /apply`: makes the cluster match a declared state.
 //!
-//! All new versions and all edits of groups are one change. Pruned configurations are deleted after it, because a
-//! deletion can take several entries.
+//! All new versions and all edits of groups are one change, and all new values of secrets another before it. The objects of
+//! administrators and pruned configurations take entries of their own. The whole request is rehearsed before the first.
 
+mod objects;
+mod run;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use ampora_api_types::apply::{APPLY, ApplyRequest, ApplyResult, PlannedAction, PlannedChange, PlannedKind};
 use ampora_api_types::changes::ChangeQuery;
-use ampora_changes::apply::{plan, prune_configurations};
-use ampora_changes::{ChangeContext, Planned};
+use ampora_api_types::secrets::PutSecrets;
+use ampora_changes::apply::{listed_objects, plan, prune_configurations};
+use ampora_changes::names::validate_name;
+use ampora_changes::secrets::SecretRequest;
+use ampora_changes::sources::NamedSource;
+use ampora_changes::{ChangeContext, ChangeError, Planned};
+use ampora_fleet::records::{ObjectKind, Role};
+use ampora_fleet::state::Fleet;
 use axum::Json;
 use axum::extract::{Request, State};
 use serde_json::json;
 
+use self::objects::Phase;
+use self::run::Run;
 use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::{QueryParams, WriteRequest};
-use crate::http::idempotency;
 use crate::http::problem::{Code, Problem};
 use crate::http::route::Route;
-use crate::http::run_change::{NotMade, Plannable, Ran, run_change};
-use crate::resources::configurations::delete_configuration;
+use crate::http::run_change::{NotMade, Plannable};
 use crate::resources::secret_guessing::{authorize_change, group_selectors};
+use crate::resources::secrets::key::prepare_to_encrypt;
 
 /// The multiplier for the usual limit on request bodies. This request holds many versions, so it may have 8 MiB.
 const BODY_LIMIT_FACTOR: usize = 4;
@@ -33,11 +42,12 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::change(APPLY, apply)
             .description(
-                "The new versions and all edits of groups take effect together or not at all, and `max_affected` \
-                 limits them together. Pruning deletes only objects of the caller's team, or without a team if the \
-                 caller has none. Pruned configurations are deleted afterwards. A group is skipped if its \
-                 declared revision is blocked or was withdrawn, or if another cluster is rolling out to it. The \
-                 body is limited to 8 MiB. Locations of errors count files in the order of their names.",
+                "The whole request is tried before anything changes. The new versions and all edits of groups take \
+                 effect together or not at all, and `max_affected` limits them together. Secrets and the objects of \
+                 administrators are written before them; notifications and pruned configurations afterwards. In a \
+                 cluster without groups, policies come last too. A group is skipped if its declared revision is \
+                 blocked or was withdrawn, or if another cluster is rolling out to it. The body is limited to 8 MiB. \
+                 Locations of errors count files in the order of their names.",
             )
             .example(json!({
                 "configurations": {"edge": {"files": [{"body": "receivers: {otlp: {}}\n"}]}},
@@ -59,7 +69,10 @@ pub(super) fn routes() -> Vec<Route> {
                 Code::ReservedKey,
                 Code::GateExceeded,
                 Code::RolloutOpen,
+                Code::SecretsKeyMissing,
+                Code::SourceConflict,
                 Code::StageEmpty,
+                Code::TeamNotFound,
                 Code::TooManyAffected,
                 Code::PartsConflict,
                 Code::SecretHost,
@@ -77,37 +90,88 @@ async fn apply(
     request: Request,
 ) -> Result<Json<ApplyResult>, NotMade> {
     let bytes_max = BODY_LIMIT_FACTOR * api.settings.limits.body_bytes;
-    let write = WriteRequest::receive(request, &api, bytes_max).await?;
+    let mut write = WriteRequest::receive(request, &api, bytes_max).await?;
     let state: ApplyRequest = write.json()?;
-    if state.prune && state.configurations.is_empty() && state.groups.is_empty() {
+    if state.prune && state.configurations.is_empty() && state.groups.is_empty() && !has_other_objects(&state) {
         let detail = "nothing is listed, so pruning would delete everything";
         return Err(Problem::at(Code::ValidationFailed, "/prune", detail).into());
     }
     let selectors = state.groups.iter().flat_map(|(name, group)| group_selectors(group, &format!("/groups/{name}")));
     let selectors = selectors.collect();
     authorize_change(&api, selectors, write.caller.role).await?;
-    let query = query.with_emergency(state.emergency.clone());
-    let declared = Declared { query: query.with_plan_overrides(state.now.clone(), state.replaces.clone()), state };
-    let (effect, result) = match run_change(&api, &write, &declared, declared.query.is_dry_run()).await? {
-        Ran::Tried(planned, result) => (planned.effect, ApplyResult { dry_run: true, ..result }),
-        Ran::Made(made) => {
-            let result = made.report.unwrap_or_else(|| declared.left_to_prune(&api));
-            (made.effect, delete_pruned(&api, &write, result).await?)
-        }
-    };
-    Ok(Json(ApplyResult { affected: effect.changed, disconnected: effect.offline, effect, ..result }))
+    let declared = Declared::new(&api.backend.view().fleet, state, query, write.caller.role)?;
+    if declared.query.is_dry_run() {
+        let result = Run { api: &api, write: &write, declared: &declared }.rehearse().await?;
+        declared.check_planned(&result)?;
+        return Ok(Json(ApplyResult { dry_run: true, ..result }));
+    }
+    let mut notifications = declared.state.notifications.values();
+    if declared.secrets.is_some() || notifications.any(|it| it.url.is_some() || it.signing_secret.is_some()) {
+        prepare_to_encrypt(&api, &mut write).await?;
+    }
+    Ok(Json(Run { api: &api, write: &write, declared: &declared }.perform().await?))
+}
+
+/// Returns `true` if a request lists objects that only an administrator may change.
+fn has_other_objects(state: &ApplyRequest) -> bool {
+    let ApplyRequest { teams, policies, role_bindings, enrollment_rules, notifications, .. } = state;
+    teams.len() + policies.len() + role_bindings.len() + enrollment_rules.len() + notifications.len() > 0
 }
 
 /// A request to reach a declared state.
 struct Declared {
     state: ApplyRequest,
     query: ChangeQuery,
+    source: Option<NamedSource>,
+    secrets: Option<SecretRequest>,
+    role: Role,
+    /// Whether the cluster has no groups. It is then rebuilt with the violations that the exported one had.
+    is_rebuild: bool,
 }
 
 impl Declared {
+    fn new(fleet: &Fleet, state: ApplyRequest, query: ChangeQuery, role: Role) -> Result<Self, ChangeError> {
+        let query = query.with_emergency(state.emergency.clone());
+        let query = query.with_plan_overrides(state.now.clone(), state.replaces.clone());
+        let name = state.source.as_deref().map(|name| validate_name(name, "/source")).transpose()?;
+        if name.is_some() && !fleet.has_level_2() {
+            return Err(ChangeError::NeedsUpgrade);
+        }
+        let body = (!state.secrets.is_empty()).then(|| PutSecrets { secrets: state.secrets.clone() });
+        let mut secrets = body.map(|body| SecretRequest::several(body, query.clone())).transpose()?;
+        secrets.iter_mut().for_each(|secrets| (secrets.source, secrets.refuses_revoked) = (name.clone(), true));
+        let commit = query.commit.as_deref().map(str::trim).filter(|commit| !commit.is_empty()).map(Arc::from);
+        let is_rebuild = fleet.scope().is_none() && fleet.groups(None).next().is_none();
+        Ok(Self { source: name.map(|name| NamedSource { name, commit }), state, query, secrets, role, is_rebuild })
+    }
+
+    /// Returns `true` if the request may change more than configurations and groups.
+    fn has_several_steps(&self, fleet: &Fleet) -> bool {
+        let mut owned = self.source.iter().flat_map(|source| source.objects(fleet));
+        self.secrets.is_some()
+            || has_other_objects(&self.state)
+            || owned.any(|(object, _)| !matches!(object.kind, ObjectKind::Configuration | ObjectKind::Group))
+    }
+
+    fn phase_of(&self, kind: ObjectKind) -> Phase {
+        // A notification can name a group.
+        let is_late = kind == ObjectKind::Notification || kind == ObjectKind::Policy && self.is_rebuild;
+        if is_late { Phase::After } else { Phase::Before }
+    }
+
     /// Returns `true` if the request has no list of planned changes, or the list has this one.
     fn allows(&self, change: &PlannedChange) -> bool {
-        self.state.planned.as_ref().is_none_or(|ids| ids.contains(&change.id))
+        // A new value of a secret gives its groups another `revision`, which no plan can foresee.
+        let is_unforeseeable = change.kind == PlannedKind::Group && self.secrets.is_some();
+        let is_planned =
+            |id: &String| *id == change.id || is_unforeseeable && id.starts_with(&format!("group/{}/", change.name));
+        change.kind == PlannedKind::Source || self.state.planned.as_ref().is_none_or(|ids| ids.iter().any(is_planned))
+    }
+
+    fn check_planned(&self, result: &ApplyResult) -> Result<(), Problem> {
+        let Some(change) = result.changes.iter().find(|change| !self.allows(change)) else { return Ok(()) };
+        let detail = format!("the {} {} was changed after the plan was made", change.kind, change.name);
+        Err(Problem::new(Code::PreconditionFailed, detail))
     }
 
     /// Returns the deletions that an interrupted request with the same idempotency key has left undone. Without a
@@ -115,19 +179,20 @@ impl Declared {
     fn left_to_prune(&self, api: &Api) -> ApplyResult {
         let mut result = ApplyResult::default();
         if self.state.prune && self.state.planned.is_some() {
-            let listed: BTreeSet<_> = self.state.configurations.keys().cloned().collect();
-            prune_configurations(&api.backend.view().fleet, &listed, &mut result);
+            prune_configurations(
+                &api.backend.view().fleet,
+                self.source.as_ref(),
+                &listed_objects(&self.state),
+                &mut result,
+            );
             result.changes.retain(|change| self.allows(change));
         }
         result
     }
-}
 
-impl Plannable for Declared {
-    type Report = ApplyResult;
-
-    async fn plan(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, ApplyResult), Problem> {
-        let (planned, mut result) = plan(context, view, self.state.clone(), &self.query).await?;
+    /// Plans the change of the configurations and groups.
+    async fn plan_groups(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, ApplyResult), Problem> {
+        let (planned, mut result) = plan(context, view, self.state.clone(), &self.query, self.source.as_ref()).await?;
         // A configuration that was still needed in the dry run may be free by now. The next request deletes it.
         result.changes.retain(|change| {
             let was_needed = is_pruned_configuration(change) && !self.allows(change);
@@ -135,40 +200,19 @@ impl Plannable for Declared {
             result.warnings.extend(was_needed.then(|| format!("the configuration {name} is kept, as planned")));
             !was_needed
         });
-        if let Some(change) = result.changes.iter().find(|change| !self.allows(change)) {
-            let detail = format!("the {} {} was changed after the plan was made", change.kind, change.name);
-            return Err(Problem::new(Code::PreconditionFailed, detail));
-        }
         Ok((planned, result))
+    }
+}
+
+impl Plannable for Declared {
+    type Report = ApplyResult;
+
+    async fn plan(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, ApplyResult), Problem> {
+        let (planned, result) = self.plan_groups(context, view).await?;
+        self.check_planned(&result).map(|()| (planned, result))
     }
 }
 
 fn is_pruned_configuration(change: &PlannedChange) -> bool {
     change.kind == PlannedKind::Configuration && change.action == PlannedAction::Delete
-}
-
-/// Deletes the configurations that `result` lists. One that a group has begun to need is kept, with a warning.
-async fn delete_pruned(api: &Api, request: &WriteRequest, mut result: ApplyResult) -> Result<ApplyResult, Problem> {
-    for change in std::mem::take(&mut result.changes) {
-        if is_pruned_configuration(&change) {
-            let mut write = request.clone();
-            let key = request.origin.idempotency.as_ref();
-            write.origin.idempotency = key.map(|key| idempotency::key_for_step(key, &change.id));
-            match delete_configuration(api, &write, &change.name).await {
-                Err(problem) if problem.code() == Code::ConfigurationInUse => {
-                    result.warnings.push(format!("the configuration {} is kept: {}", change.name, problem.detail()));
-                    continue;
-                }
-                // Other codes would tell the caller that nothing has changed.
-                Err(problem) if problem.code() != Code::ConfigurationNotFound => {
-                    let detail =
-                        format!("all is applied, but pruning stopped at {}: {}", change.name, problem.detail());
-                    return Err(Problem::new(Code::OutcomeUnknown, detail));
-                }
-                Ok(()) | Err(_) => {}
-            }
-        }
-        result.changes.push(change);
-    }
-    Ok(result)
 }

@@ -1,6 +1,7 @@
 //! Tests of `POST /apply`. `tests/cli/directory.rs` covers files and their errors.
 
 mod protections;
+mod sources;
 mod viewers;
 
 use ampora_fleet::proposal::Step;

@@ -18,7 +18,7 @@ use axum::extract::State;
 use serde_json::json;
 
 use crate::Api;
-use crate::http::approval::{approver, may_withdraw, request_body, reviewed_body, state_name};
+use crate::http::approval::{approver, check_policies, may_withdraw, request_body, reviewed_body, state_name};
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest, invalid_parameter};
 use crate::http::paging::PageRequest;
 use crate::http::problem::{Code, Problem};
@@ -54,7 +54,7 @@ fn routes() -> Vec<Route> {
                  the stored change is made. If something on which it depends has changed, the request is outdated.",
             )
             .optional_body()
-            .errors(&[Code::OwnChange, Code::PersonRequired]),
+            .errors(&[Code::OwnChange, Code::PersonRequired, Code::PolicyDenied]),
         answering(Route::write(REJECT_CHANGE_REQUEST, OPERATOR, reject), "Logs must stay in the EU")
             .description("Until the request expires or is withdrawn, repeating its change opens no other."),
         answering(Route::write(WITHDRAW_CHANGE_REQUEST, OPERATOR, withdraw), "Wrong group")
@@ -123,6 +123,9 @@ async fn decide(
     // Another node may have opened the request a moment ago.
     api.backend.read_barrier().await?;
     let answer = answer(&*api.change_request(id)?, &comment)?;
+    if matches!(answer, Answer::Approve(_)) {
+        check_policies(api, &*api.change_request(id)?).await?;
+    }
     let wanted = answer.ending();
     let ending = write.propose(api, DecideRequest { id, answer, comment }).await?;
     let body = request_body(api, &*api.change_request(id)?, &write.caller)?;

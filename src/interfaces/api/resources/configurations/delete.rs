@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use ampora_changes::sources;
 use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::DeleteConfiguration;
+use ampora_fleet::records::ObjectKind;
 use axum::extract::State;
 use http::StatusCode;
 
@@ -20,6 +22,9 @@ pub(super) async fn delete(
     PathParams(name): PathParams<String>,
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
+    if let Some(warning) = sources::warning(&api.backend.view().fleet, &ObjectKind::Configuration.named(&*name)) {
+        return Err(Problem::new(Code::SourceConflict, format!("{warning}: remove it from the directory instead")));
+    }
     delete_configuration(&api, &write, &name.into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }

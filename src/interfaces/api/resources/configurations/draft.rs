@@ -2,6 +2,7 @@
 //! that this check uses.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use ampora_api_types::checks::{CheckScope, CheckedConfiguration};
 use ampora_api_types::paging::NoQuery;
@@ -10,6 +11,7 @@ use ampora_changes::components::{ComponentSurvey, survey_group, survey_selected}
 use ampora_changes::drafts::Draft;
 use ampora_changes::files::run_collector_checks;
 use ampora_changes::names::parse_selector;
+use ampora_changes::policies::violations_of_draft;
 use ampora_changes::settings::{escalate_for_group, escalate_for_selected};
 use ampora_collector::check::{FINDINGS_MAX, Unchecked, undefined_secrets, undefined_variables};
 use ampora_collector::files::{CheckedFiles, describe_finding, holds_for_part};
@@ -45,6 +47,15 @@ pub(super) async fn check_draft(
     let unknown = undefined_secrets(&files, |name| secrets.contains(name));
     let unknown = unknown.take(FINDINGS_MAX.saturating_sub(report.findings.len()));
     report.findings.extend(unknown.map(|found| describe_finding(&files, found)));
+    let group = scope.group.as_ref().and_then(|name| view.fleet.group(name)).map(Arc::as_ref);
+    let configuration = scope.configuration.as_deref().unwrap_or_default();
+    let draft = Draft { configuration, files: &files, hides_secrets: reader.caller.role == Role::Viewer };
+    if view.fleet.policies(None).next().is_some() && report.findings.iter().all(|it| it.rule != "invalid_yaml") {
+        let violations = violations_of_draft(&api, &view.fleet, group, draft).await?;
+        report.findings.extend(violations.iter().map(|it| ampora_policy::finding(it, &files, group.is_some())));
+        report.findings.sort_by_key(|finding| finding.severity.clone());
+        report.findings.truncate(FINDINGS_MAX);
+    }
     let survey = match (scope.group, scope.selector) {
         (None, None) => ComponentSurvey::default(),
         (Some(name), None) => {

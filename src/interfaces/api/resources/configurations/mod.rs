@@ -25,6 +25,7 @@ use ampora_base::tasks::heavy;
 use ampora_changes::files::{reject_redacted, validate_files};
 use ampora_changes::names::validate_name;
 use ampora_changes::settings::escalate_for_users;
+use ampora_changes::sources;
 use ampora_changes::versions::{
     Upload, file_metadata, find_configuration, find_version, hash_files, read_files, synopsis,
 };
@@ -32,7 +33,7 @@ use ampora_collector::files::holds_for_part;
 use ampora_collector::variables;
 use ampora_fleet::outcome::StoredVersion;
 use ampora_fleet::proposal::{CreateVersion, NoteVersionRead};
-use ampora_fleet::records::{Configuration, Release, Role, Version};
+use ampora_fleet::records::{Configuration, ObjectKind, Release, Role, Version};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_index::index::AgentIndex;
@@ -51,7 +52,7 @@ use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::http::paging::{PageRequest, name_contains};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::read_error;
-use crate::http::run_change::stage_files;
+use crate::http::run_change::{comment_required, stage_files};
 use crate::http::{auth, precondition};
 
 /// `GET /configurations`.
@@ -228,7 +229,12 @@ async fn create(
     reject_redacted(&api, &api.backend.view().fleet, &name, &files).await?;
     let current_newest = api.backend.view().fleet.configuration(&name).map(|existing| existing.newest.into());
     let expected_newest = precondition::expected_revision(&write.headers, current_newest)?;
-    let hash = hash_files(&api.backend.view().fleet, &files);
+    let (fleet, object) = (api.backend.view().fleet, ObjectKind::Configuration.named(Arc::clone(&name)));
+    let hash = hash_files(&fleet, &files);
+    let is_newest = fleet.configuration(&name).and_then(|it| it.versions.last()).is_some_and(|it| it.hash == hash);
+    if let Some(warning) = sources::warning(&fleet, &object).filter(|_| comment.trim().is_empty() && !is_newest) {
+        return Err(comment_required("/comment", &warning));
+    }
     stage_files(&api, &write, hash, &files).await?;
     let version = CreateVersion {
         configuration: Arc::clone(&name),

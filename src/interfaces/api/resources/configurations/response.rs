@@ -7,7 +7,8 @@ use ampora_api_types::configurations::{
     self as rest, ConfigurationSummary, ConfigurationUser, CreatedVersion, FileWithBody, VersionWithFiles,
 };
 use ampora_changes::revisions::version_failures;
-use ampora_fleet::records::{Configuration, Role, Version};
+use ampora_changes::sources::ownership;
+use ampora_fleet::records::{Configuration, ObjectKind, Role, Version};
 use ampora_fleet::state::Fleet;
 use ampora_proto::config;
 use ampora_time::timestamp::rfc3339;
@@ -54,6 +55,7 @@ pub(super) fn configuration_body(
     let ConfigurationSummary { failures, hash, name, newest, team, updated_at, updated_by, versions_count, .. } =
         configuration_summary(fleet, configuration, Vec::new());
     rest::Configuration {
+        source: ownership(fleet, &ObjectKind::Configuration.named(configuration.name.clone())),
         applied_index,
         r#continue,
         failures,

@@ -91,7 +91,7 @@ fn check_and_delete_routes() -> Vec<Route> {
              the name is reused, version numbers restart at 1.",
             )
             .returns(204, "The resource was deleted")
-            .errors(&[Code::ConfigurationInUse, Code::ConfigurationNotFound]),
+            .errors(&[Code::ConfigurationInUse, Code::ConfigurationNotFound, Code::SourceConflict]),
     ]
 }
 

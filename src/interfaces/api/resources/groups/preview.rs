@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use ampora_api_types::changes::Effect;
-use ampora_api_types::groups::{GroupPreview, PREVIEW_GROUP, PreviewQuery};
+use ampora_api_types::group_preview::GroupPreview;
+use ampora_api_types::groups::{PREVIEW_GROUP, PreviewQuery};
 use ampora_changes::groups::parse_version;
 use ampora_changes::names::{parse_group_selector, validate_name};
 use ampora_changes::preview::{Preview, PreviewPage};

@@ -1,11 +1,14 @@
 //! The API representation of groups.
 
+use std::sync::Arc;
+
 use ampora_api_types::groups::{self as rest, GroupVersion, GroupWindow, Quarantine, RunningVersion};
 use ampora_changes::approval::approval_name;
 use ampora_changes::groups::{group_revision, pace_name, telemetry_name};
 use ampora_changes::members::MemberCounts;
 use ampora_changes::parts::parts_body;
-use ampora_fleet::records::{Group, Quarantined, ReleaseRef, Role, Rollout, RolloutPlan, Variables};
+use ampora_changes::sources::ownership;
+use ampora_fleet::records::{Group, ObjectKind, Quarantined, ReleaseRef, Role, Rollout, RolloutPlan, Variables};
 use ampora_fleet::state::Fleet;
 use ampora_time::timestamp::rfc3339;
 
@@ -55,6 +58,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         selector: group.selector.source.clone(),
         settled: group.settled.as_ref().map(revision),
         silence_seconds: group.silence_seconds(),
+        source: ownership(fleet, &ObjectKind::Group.named(Arc::clone(&group.name))),
         taken_by: None,
         team: group.team.clone(),
         teams: group.teams.clone(),

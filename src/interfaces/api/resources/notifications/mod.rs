@@ -157,6 +157,25 @@ async fn test(
     Ok(Json(NotificationTest { delivered: sent.is_ok(), error: sent.err().map(|error| error.to_string()) }))
 }
 
+/// Validates a notification of `apply`, whose omitted fields have their defaults. Returns `None` if the cluster has no
+/// secrets key yet, which only a dry run finds.
+pub(crate) fn declare(
+    api: &Api,
+    fleet: &Fleet,
+    name: Arc<str>,
+    body: rest::PutNotification,
+) -> Result<Option<PutNotification>, Problem> {
+    let (mut edit, replaces) = (Edit::parse(api, body)?, fleet.notification(&name).map(|stored| stored.revision));
+    edit.format.get_or_insert(MessageFormat::Json);
+    edit.kinds.get_or_insert_with(|| vec!["*".into()]);
+    edit.group.get_or_insert_default();
+    if replaces.is_none() && edit.signing_key.as_ref().is_none_or(Option::is_none) {
+        edit.signing_key = Some(Some(Credential::new_signing_secret().0));
+    }
+    let settings = fleet.keyring().key.is_some().then(|| edit.into_settings(api, fleet, &name)).transpose()?;
+    Ok(settings.map(|settings| PutNotification { name, replaces, settings }))
+}
+
 /// The valid fields of a request. `None` keeps a setting.
 struct Edit {
     url: Option<Credential>,

@@ -101,7 +101,7 @@ pub(super) async fn complete(
             let detail = format!("the rule {name} belongs to another issuer: choose another name for this cluster");
             return Err(Problem::at(Code::InvalidParameter, "/query/cluster", detail));
         }
-        notes.extend(issuer.is_none().then_some(NO_ISSUER_NOTE));
+        notes.splice(..0, issuer.is_none().then_some(NO_ISSUER_NOTE));
         onboarding.rule = issuer.map(|issuer| rule(api, name, role, &issuer, keys, labels));
     }
     onboarding.note = (!notes.is_empty()).then(|| notes.join(" "));

@@ -106,7 +106,11 @@ async fn delete(
 }
 
 /// Refuses a binding that strangers could match, and one that could never match.
-fn validate(name: Arc<str>, form: NewRoleBinding, provider: Option<&RelyingParty>) -> Result<RoleBinding, Problem> {
+pub(crate) fn validate(
+    name: Arc<str>,
+    form: NewRoleBinding,
+    provider: Option<&RelyingParty>,
+) -> Result<RoleBinding, Problem> {
     let NewRoleBinding { audience, claims, issuer, role, team } = form;
     let issuer = issuer.or_else(|| Some(provider?.issuer.as_str().into()));
     let issuer = issuer.ok_or_else(|| invalid("/issuer", "name an issuer, because `oidc.issuer` is not set"))?;

@@ -196,7 +196,7 @@ fn explain_obstacle(record: &Rollout, obstacle: Obstacle) -> &'static str {
     let is_in_stage = record.staged_plan().is_some() && !record.stages.is_empty() && record.settled_at.is_none();
     match obstacle {
         Obstacle::NoAgent if is_in_stage => "no agent of the stage is connected",
-        Obstacle::NoAgent => "no agent that can run the version is connected",
+        Obstacle::NoAgent => rest::NO_AGENT,
         Obstacle::CannotRender => "the version cannot be rendered for the agents that are next (config=cannot_render)",
         Obstacle::NoWorkingAgent if is_in_stage => "no agent of the stage runs the version in good health",
         Obstacle::NoWorkingAgent => "no agent runs the version in good health",

@@ -238,7 +238,12 @@ async fn create(
     let result = context.client.call(PUT_GROUP.at([name]).at_revision(Some(0)).body(&group)).await;
     // The approval of a change request creates the group.
     let is_requested = matches!(result, Err(ClientError::Call(CallError::NeedsApproval(_))));
-    let finish = if is_requested { String::new() } else { format!("; finish with: {}", group_command(name, selector)) };
+    let is_denied = result.as_ref().is_err_and(|error| error.is_refused_with(Code::PolicyDenied));
+    let finish = if is_requested || is_denied {
+        String::new()
+    } else {
+        format!("; finish with: {}", group_command(name, selector))
+    };
     made.push(format!("{name}@1{finish}"));
     context.show(&result?, groups::CREATED)
 }

@@ -102,6 +102,7 @@ fn versions_are_listed_with_their_size_and_comment() {
         r#continue: None,
         hash: None,
         name: "edge".into(),
+        source: None,
         newest: 3,
         updated_at: None,
         updated_by: None,

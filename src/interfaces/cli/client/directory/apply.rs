@@ -1,51 +1,64 @@
-//! `ampora apply`: makes the cluster's configurations and groups match the files in a directory.
+//! `ampora apply`: makes the cluster match the files in a directory.
 //!
 //! A dry run first returns the necessary changes and their diffs. The command prints them, makes exactly these changes,
-//! all or none, and prints their effect.
+//! and prints their effect.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use ampora_api_types::apply::{APPLY, ApplyRequest, ApplyResult, PlannedChange, PlannedKind, SkippedGroup};
 use ampora_api_types::changes::{ChangeQuery, Effect};
-use ampora_api_types::client::CallError;
-use ampora_api_types::configurations::NewVersion;
+use ampora_api_types::client::{CallError, Reply};
 use ampora_api_types::problem::ProblemDetail;
-use ampora_proto::config::BODY_BYTES_MAX;
 use clap::builder::NonEmptyStringValueParser;
-use serde_json::json;
+use serde_json::Value;
 
-use super::group_file::{self, GroupFile};
-use super::layout::{self, CONFIGURATIONS, GROUPS, Layout};
-use super::{content_types, error_at, invalid, parse_directory};
+use super::layout::{CONFIGURATIONS, GROUPS, Layout};
+use super::reading::{Reading, violation_text};
+use super::{error_at, group_file, invalid, parse_directory};
 use crate::args::ConnectionArgs;
-use crate::client::CommandContext;
+use crate::client::args::parse_name;
 use crate::client::cells::cell;
 use crate::client::change::{DropArgs, EffectArgs, OverrideArgs};
-use crate::client::change_requests;
-use crate::client::configs::upload;
 use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
 use crate::client::error::ClientError;
 use crate::client::output::{Renderers, print_note, warn_of_no_effect};
 use crate::client::text::{agents_text, counted, escape};
+use crate::client::times::parse_seconds;
+use crate::client::{CommandContext, change_requests, rollouts};
 use crate::{CliError, print};
 
-/// The node's request size limit. The client checks it first, because the node aborts a larger upload before the client
-/// can read the error response.
-const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The most change requests that one directory can need: one for its secrets, and one for the rest.
+const REQUESTS_MAX: usize = 2;
 
 /// Arguments of `apply`.
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("comment", |arg| arg.help("Comment on new versions, for approvers and the timeline")))]
 pub struct ApplyArgs {
-    /// Directory with the folders `configurations` and `groups`
+    /// Directory with folders such as `configurations`, `groups` and `policies`
     #[arg(short = 'f', long = "from", value_name = "DIR", value_parser = parse_directory)]
-    directory: PathBuf,
-    /// Delete the configurations and groups that have no file
+    pub(super) directory: PathBuf,
+    /// Name of the source, which owns the objects from now on; edits by hand then show as drift
+    #[arg(long, value_name = "NAME", value_parser = parse_name)]
+    pub(super) source: Option<String>,
+    /// Delete the source's objects that have no file; without --source, all such groups and configurations of no source
     #[arg(long)]
     prune: bool,
     /// Commit that the directory comes from; the new revisions record it
     #[arg(long, value_name = "SHA", value_parser = NonEmptyStringValueParser::new())]
     commit: Option<String>,
+    /// Store each file of this directory as the secret of its name; a folder holds those of a team
+    #[arg(long, value_name = "DIR")]
+    secrets: Option<PathBuf>,
+    /// Follow the rollouts; fail if one does not succeed, or if a group is skipped
+    #[arg(long, conflicts_with = "dry_run")]
+    watch: bool,
+    /// With --dry-run: fail if anything would change, or if a group is skipped
+    #[arg(long, requires = "dry_run")]
+    exit_code: bool,
+    /// Keep applying the directory at this interval, such as 60s
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
+    #[arg(conflicts_with_all = ["watch", "wait", "exit_code", "now", "replaces", "emergency"])]
+    pub(in crate::client) every: Option<u64>,
     #[command(flatten)]
     effect: EffectArgs,
     #[command(flatten)]
@@ -75,21 +88,78 @@ const RESULT: Renderers<ApplyResult> = Renderers {
     names: |result| result.changes.iter().map(|change| format!("{}/{}", change.kind, change.name)).collect(),
 };
 
-pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) -> Result<(), CliError> {
-    let layout = Layout::read(&args.directory)?;
-    for path in layout::unread(&args.directory) {
-        let reason = format!("only {CONFIGURATIONS}/, {GROUPS}/ and {} are read", content_types::FILE_NAME);
-        warn_of_no_effect(&path.display().to_string(), &reason);
+impl ApplyArgs {
+    /// Reads a directory, and completes its request by the options.
+    pub(super) fn read(&self, directory: &Path) -> Result<Reading, CliError> {
+        let mut reading = Reading::of(directory, self.secrets.as_deref())?;
+        for version in reading.request.configurations.values_mut() {
+            (version.comment, version.allow_empty) =
+                (self.effect.comment.clone().unwrap_or_default(), self.allow_empty);
+        }
+        reading.request = ApplyRequest {
+            source: self.source.clone(),
+            prune: self.prune,
+            allow_errors: self.allow_errors,
+            expected_drop: self.drop.expected_drop(),
+            now: self.overrides.now.clone(),
+            replaces: self.overrides.replaces(),
+            ..reading.request
+        };
+        reading.commit.clone_from(&self.commit);
+        Ok(reading)
     }
-    let mut body = request_body(&layout, &args)?;
+}
+
+pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) -> Result<(), CliError> {
+    let reading = args.read(&args.directory)?;
+    let mut result = apply(context, &args, &reading, &mut None).await;
+    for _ in 0..REQUESTS_MAX {
+        match result {
+            Err(CliError::Client(ClientError::Call(CallError::NeedsApproval(request)))) if args.wait || args.watch => {
+                change_requests::wait(context, *request).await?;
+                // Whatever follows the approved change has yet to be done.
+                result = apply(context, &args, &reading, &mut None).await;
+            }
+            _ => break,
+        }
+    }
+    let result = result?;
+    if args.exit_code && (has_work(&result) || !result.skipped.is_empty()) {
+        return Err(CliError::Failed("the cluster differs from the directory".to_owned()));
+    } else if !args.watch {
+        return Ok(());
+    }
+    let mut failures: Vec<_> =
+        result.skipped.iter().map(|it| format!("group {} was skipped", cell(&it.group))).collect();
+    for id in &result.rollouts {
+        failures.extend(rollouts::follow(context, id).await?);
+    }
+    if failures.is_empty() { Ok(()) } else { Err(CliError::Failed(failures.join("\n"))) }
+}
+
+fn has_work(plan: &ApplyResult) -> bool {
+    !plan.changes.is_empty() || !plan.withdrawn.is_empty()
+}
+
+/// Plans and applies a reading. `shown` is the plan that was printed last, and is not printed again.
+pub(super) async fn apply(
+    context: &CommandContext,
+    args: &ApplyArgs,
+    Reading { layout, request, commit, unused }: &Reading,
+    shown: &mut Option<Value>,
+) -> Result<ApplyResult, CliError> {
     // Leave out `--max-affected`, so that even an effect that exceeds the limit is printed.
-    let dry_run_call = APPLY.call().query(&ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() }).body(&body);
-    let mut plan = context.client.call(dry_run_call).await.map_err(|error| with_source_paths(error, &layout))?;
-    let refusal = check_plan(&plan.body, &args).err();
-    let is_applied = !args.effect.dry_run && refusal.is_none() && !plan.body.changes.is_empty();
-    if context.output.is_human_readable() {
-        print(&plan_text(&plan.body, &layout, if is_applied { Run::Real } else { Run::Dry }))?;
-    } else {
+    let query = ChangeQuery { dry_run: Some(true), comment: args.effect.comment.clone(), ..ChangeQuery::default() };
+    let plan = context.client.call(APPLY.call().query(&query).body(request)).await;
+    let is_new =
+        plan.as_ref().map_or(shown.is_none(), |plan| shown.replace(plan.json.clone()).as_ref() != Some(&plan.json));
+    unused.iter().filter(|_| is_new).for_each(|(input, reason)| warn_of_no_effect(input, reason));
+    let mut plan: Reply<ApplyResult> = plan.map_err(|error| with_source_paths(error, layout))?;
+    let refusal = check_plan(&plan.body, layout, args).err();
+    let is_applied = !args.effect.dry_run && refusal.is_none() && has_work(&plan.body);
+    if is_new && context.output.is_human_readable() {
+        print(&plan_text(&plan.body, layout, if is_applied { Run::Real } else { Run::Dry }))?;
+    } else if is_new {
         plan.body.skipped.iter().for_each(|skipped| print_note(&skipped_line(skipped)));
     }
     if let Some(error) = refusal {
@@ -98,25 +168,32 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) ->
     if !is_applied {
         plan.body.dry_run = args.effect.dry_run;
         plan.json["dry_run"] = args.effect.dry_run.into();
-        return context.show(&plan, RESULT);
+        return if is_new { context.show(&plan, RESULT) } else { Ok(()) }.map(|()| plan.body);
     }
     // With these ids, the node rejects the request if it needs any change that was not printed.
-    body.planned = Some(plan.body.changes.iter().map(|change| change.id.clone()).collect());
-    let query = ChangeQuery { commit: args.commit, ..args.effect.query() };
-    let response = match context.client.call(APPLY.call().query(&query).body(&body)).await {
-        Err(ClientError::Call(CallError::NeedsApproval(request))) if args.wait => {
-            return change_requests::wait(context, *request).await;
-        }
-        result => result?,
-    };
+    let planned = Some(plan.body.changes.iter().map(|change| change.id.clone()).collect());
+    let query = ChangeQuery { commit: commit.clone(), ..args.effect.query() };
+    let response =
+        context.client.call(APPLY.call().query(&query).body(&ApplyRequest { planned, ..request.clone() })).await?;
+    *shown = None;
     if context.output.is_human_readable() {
-        print(&effect::text(&response.body.effect, Run::Real))?;
+        print(&effects_text(&response.body, Run::Real))?;
     }
-    context.show(&response, RESULT)
+    context.show(&response, RESULT).map(|()| response.body)
+}
+
+/// Formats the effect of the secrets, and that of the configurations and groups.
+fn effects_text(result: &ApplyResult, run: Run) -> String {
+    let is_of_groups = |change: &PlannedChange| matches!(change.kind, PlannedKind::Configuration | PlannedKind::Group);
+    // Even without changes, a note may say that something was not compared.
+    let has_effect = result.changes.iter().any(is_of_groups)
+        || Effect { sentences: Vec::new(), ..result.effect.clone() } != Effect::default();
+    effect::optional_text(result.secrets_effect.as_ref(), run)
+        + &effect::optional_text(has_effect.then_some(&result.effect), run)
 }
 
 /// Refuses a plan that affects too many agents, or that deletes all groups by mistake.
-fn check_plan(plan: &ApplyResult, args: &ApplyArgs) -> Result<(), CliError> {
+fn check_plan(plan: &ApplyResult, layout: &Layout, args: &ApplyArgs) -> Result<(), CliError> {
     let affected = plan.effect.changed + plan.effect.unmanaged;
     if let Some(max) = args.effect.max_affected.filter(|max| affected > *max) {
         return Err(CliError::Failed(format!(
@@ -124,57 +201,16 @@ fn check_plan(plan: &ApplyResult, args: &ApplyArgs) -> Result<(), CliError> {
             agents_text(affected)
         )));
     }
-    let groups_dir = args.directory.join(GROUPS);
+    let groups_dir = layout.directory.join(GROUPS);
     // Without this folder, the only possible change to a group is its deletion by `--prune`.
-    if !groups_dir.is_dir() && plan.changes.iter().any(|change| change.kind == PlannedKind::Group) {
+    if !groups_dir.is_dir()
+        && layout.groups.is_empty()
+        && plan.changes.iter().any(|change| change.kind == PlannedKind::Group)
+    {
         let message = "the folder is missing: to delete all groups, create it empty";
         return Err(invalid(&groups_dir, message).into());
     }
     Ok(())
-}
-
-fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<ApplyRequest, ClientError> {
-    if layout.configurations.is_empty() && layout.groups.is_empty() {
-        let message = format!("there are no files in {CONFIGURATIONS}/ or {GROUPS}/");
-        return Err(invalid(&args.directory, message));
-    }
-    let mut request = ApplyRequest {
-        prune: args.prune,
-        allow_errors: args.allow_errors,
-        expected_drop: args.drop.expected_drop(),
-        now: args.overrides.now.clone(),
-        replaces: args.overrides.replaces(),
-        ..ApplyRequest::default()
-    };
-    let types = content_types::read(&args.directory, layout)?;
-    let mut request_bytes = 0;
-    for (name, paths) in &layout.configurations {
-        let (mut files, mut version_bytes) = (Vec::new(), 0);
-        for (file_name, path) in &paths.files {
-            let bytes = upload::read(path)?;
-            version_bytes += bytes.len();
-            if version_bytes > BODY_BYTES_MAX {
-                return Err(invalid(&paths.path, format!("a version must not exceed {BODY_BYTES_MAX} bytes")));
-            }
-            let listed_type = types.get(content_types::relative(&args.directory, path));
-            files.push(upload::new_file(file_name, path, &bytes, listed_type.map(String::as_str)));
-        }
-        let comment = args.effect.comment.clone().unwrap_or_default();
-        let version = NewVersion { files, comment, allow_empty: args.allow_empty, team: None };
-        request_bytes += json!(version).to_string().len();
-        if request_bytes > REQUEST_BYTES_MAX {
-            return Err(invalid(&args.directory, format!("the files exceed {REQUEST_BYTES_MAX} bytes as JSON")));
-        }
-        request.configurations.insert(name.clone(), version);
-    }
-    for (name, path) in &layout.groups {
-        let file = GroupFile::read(path)?;
-        if file.has_unused_pace() {
-            warn_of_no_effect(&format!("`pace` in {}", path.display()), "the group follows its plan");
-        }
-        request.groups.insert(name.clone(), file.into_request());
-    }
-    Ok(request)
 }
 
 /// Rewrites an error so that it points to the source files instead of the request body.
@@ -182,7 +218,8 @@ fn with_source_paths(error: ClientError, layout: &Layout) -> ClientError {
     let ClientError::Refused(crate::client::problem::Refusal { problem, .. }) = &error else {
         return error;
     };
-    let lines: Vec<_> = problem.errors.iter().filter_map(|error| field_error_text(error, layout)).collect();
+    let mut lines: Vec<_> = problem.errors.iter().filter_map(|error| field_error_text(error, layout)).collect();
+    lines.extend(problem.policies.iter().map(|violation| violation_text(violation, layout)));
     if lines.is_empty() {
         return error;
     }
@@ -212,6 +249,14 @@ fn field_error_text(error: &ProblemDetail, layout: &Layout) -> Option<String> {
             let path = layout.groups.get(name)?;
             (path, fields.first().map(|field| group_file::position(path, field)))
         }
+        [kind, name, ref fields @ ..] => {
+            let path = layout.objects.get(&*kind.replace('_', "-"))?.get(name)?;
+            let position = fields.first().map(|field| group_file::position(path, field));
+            // The node counts lines and columns within an expression.
+            let within =
+                error.line.zip(error.column).map(|(line, column)| format!("line {line}, column {column} of it: "));
+            return Some(error_at(path, position, within.unwrap_or_default() + &error.detail));
+        }
         _ => return None,
     };
     Some(error_at(path, position, &error.detail))
@@ -223,16 +268,15 @@ fn plan_text(plan: &ApplyResult, layout: &Layout, run: Run) -> String {
     let ApplyResult { changes, skipped, unchanged, effect, .. } = plan;
     let mut lines: Vec<_> = changes.iter().flat_map(|change| change_lines(change, layout)).collect();
     lines.extend(skipped.iter().map(skipped_line));
+    lines.extend(plan.withdrawn.iter().map(|id| format!("withdraw change request {}", cell(id))));
     lines.extend(plan.warnings.iter().map(|warning| format!("warning: {}", cell(warning))));
     let skipped = if skipped.is_empty() { String::new() } else { format!(", {} skipped", skipped.len()) };
     lines.push(match changes.len() {
         0 => format!("nothing to change: {unchanged} unchanged{skipped}"),
         count => format!("{}, {unchanged} unchanged{skipped}", counted(count as u64, "change", "changes")),
     });
-    // Even without changes, a note may say that something was not compared.
-    let has_effect = !changes.is_empty() || Effect { sentences: Vec::new(), ..effect.clone() } != Effect::default();
     let effect = match run {
-        Run::Dry => effect::optional_text(has_effect.then_some(effect), run),
+        Run::Dry => effects_text(plan, run),
         Run::Real => effect::diffs_text(effect),
     };
     lines.join("\n") + "\n" + &effect
@@ -244,7 +288,8 @@ fn skipped_line(SkippedGroup { group, reason }: &SkippedGroup) -> String {
 
 /// Formats one change, followed by its details and the problems that the node found in its files.
 fn change_lines(change: &PlannedChange, layout: &Layout) -> Vec<String> {
-    let [action, kind, name] = [change.action.as_str(), change.kind.as_str(), &change.name].map(cell);
+    let [action, kind, name] =
+        [change.action.as_str(), &change.kind.as_str().replace('_', " "), &change.name].map(cell);
     let mut lines = vec![match change.affected {
         0 => format!("{action} {kind} {name}"),
         agents => format!("{action} {kind} {name} (another configuration for {})", agents_text(agents)),

@@ -1,5 +1,6 @@
 //! `ampora export`: writes all groups, the versions that they pin, and the newest version of each configuration to a
-//! directory for `ampora apply`. A directory holds the objects of the caller's team, or those without a team.
+//! directory for `ampora apply`. Those of other teams than the caller's go to the teams' folders. An administrator also gets
+//! the other objects that a directory can hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -10,15 +11,16 @@ use std::sync::Arc;
 use ampora_api_types::configurations::{FileWithBody, LIST_CONFIGURATIONS, SHOW_VERSION, VersionQuery};
 use ampora_api_types::groups::{Group, LIST_GROUPS};
 use ampora_api_types::session::SHOW_SESSION;
+use ampora_api_types::tokens::Role;
 use ampora_collector::secrets::plain_secret_variables;
 use ampora_redact::Certainty;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::content_types::{self, ContentTypes};
 use super::group_file::GroupFile;
-use super::layout::{self, CONFIGURATIONS, EXTENSIONS, GROUPS, Layout, UNNAMED_STEM};
-use super::{error_at, invalid, parse_directory};
+use super::layout::{self, CONFIGURATIONS, EXTENSIONS, GROUPS, Layout, TEAMS, UNNAMED_STEM};
+use super::{error_at, invalid, objects, parse_directory};
 use crate::CliError;
 use crate::args::ConnectionArgs;
 use crate::client::configs::{file_bytes, raw_files, upload};
@@ -75,19 +77,18 @@ struct Export<'a> {
     content_types: ContentTypes,
     /// The versions that the files of groups pin, as the name of the configuration and a number.
     pinned: BTreeSet<(String, u32)>,
+    /// The team whose objects are at the top of the directory.
+    own_team: Option<Arc<str>>,
 }
 
 pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -> Result<(), CliError> {
     let client = &context.client;
-    let team = client.call(SHOW_SESSION.call()).await?.body.team;
+    let session = client.call(SHOW_SESSION.call()).await?.body;
     let mut groups = client.list(LIST_GROUPS.call(), None).await?.body.items;
     let mut configurations = client.list(LIST_CONFIGURATIONS.call(), None).await?.body.items;
-    let visible = groups.len() + configurations.len();
-    groups.retain(|group| group.team == team);
-    configurations.retain(|configuration| configuration.team == team);
-    if team.is_none() && groups.len() + configurations.len() < visible {
-        print_note("the groups and configurations of teams are left out: export each team with a token of its own");
-    }
+    // A team can only read the objects without a team.
+    groups.retain(|group| session.team.is_none() || group.team == session.team);
+    configurations.retain(|configuration| session.team.is_none() || configuration.team == session.team);
     let directory = &*args.directory;
     fs::create_dir_all(directory).map_err(write_error(directory))?;
     let mut export = Export {
@@ -96,13 +97,15 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -
         desired: BTreeMap::new(),
         content_types: ContentTypes::new(),
         pinned: BTreeSet::new(),
+        own_team: session.team.clone(),
     };
-    let mut newest_versions = BTreeMap::new();
+    let (mut newest_versions, mut teams) = (BTreeMap::new(), BTreeMap::new());
     let raw = VersionQuery { raw: Some(true), hash: None };
     for configuration in configurations {
         let name = export.validated_name(&configuration.name)?;
         let version = client.call(SHOW_VERSION.at([&name, "newest"]).query(&raw)).await?.body;
-        export.add_configuration(&name, &version.files)?;
+        export.add_configuration(&name, configuration.team.as_ref(), &version.files)?;
+        teams.insert(name.clone(), configuration.team);
         newest_versions.insert(name, version.version);
     }
     for group in &groups {
@@ -115,9 +118,17 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -
         std::mem::take(&mut export.pinned).into_iter().filter(|it| newest_versions.contains_key(&it.0))
     {
         let version = client.call(SHOW_VERSION.at([&name, &number.to_string()]).query(&raw)).await?.body;
-        export.add_configuration(&format!("{name}@{number}"), &version.files)?;
+        export.add_configuration(&format!("{name}@{number}"), teams[&name].as_ref(), &version.files)?;
     }
     export.add_content_types()?;
+    if session.role == Role::Admin {
+        for (folder, name, object) in objects::fetch(client, session.team.as_ref()).await? {
+            export.add_object(folder, &name, object)?;
+        }
+    } else {
+        // The caller cannot tell whether these files are outdated.
+        export.existing.objects.clear();
+    }
     let result =
         ExportResult { configurations: newest_versions.len(), groups: groups.len(), ..export.write(args.force)? };
     context.show(&result.into(), RESULT)
@@ -142,9 +153,34 @@ impl Export<'_> {
         args::parse_name(name).map_err(|error| invalid(self.directory, error))
     }
 
+    /// Returns the folder with the configurations and groups of a team.
+    fn home_of(&self, team: Option<&Arc<str>>) -> Result<PathBuf, ClientError> {
+        Ok(match team.filter(|_| team != self.own_team.as_ref()) {
+            Some(team) => self.directory.join(TEAMS).join(self.validated_name(team)?),
+            None => self.directory.to_owned(),
+        })
+    }
+
+    /// Adds the file of an administrator's object. An unchanged one keeps its comments and layout.
+    fn add_object(&mut self, folder: &'static str, name: &str, object: Value) -> Result<(), ClientError> {
+        let name = self.validated_name(name)?;
+        let existing = self.existing.objects.get(folder).and_then(|paths| paths.get(&name));
+        let path = existing.cloned().unwrap_or_else(|| self.directory.join(folder).join(format!("{name}.yaml")));
+        let old = existing.and_then(|path| objects::read(folder, path));
+        let object = objects::with_credentials(folder, &name, object, old.as_ref());
+        let bytes = if old.as_ref() == Some(&object) { upload::read(&path)? } else { encode(&path, &object)? };
+        self.desired.insert(path, bytes);
+        Ok(())
+    }
+
     /// Adds the files of a configuration's version to the desired files.
-    fn add_configuration(&mut self, name: &str, files: &[FileWithBody]) -> Result<(), ClientError> {
-        let folder = self.directory.join(CONFIGURATIONS).join(name);
+    fn add_configuration(
+        &mut self,
+        name: &str,
+        team: Option<&Arc<str>>,
+        files: &[FileWithBody],
+    ) -> Result<(), ClientError> {
+        let folder = self.home_of(team)?.join(CONFIGURATIONS).join(name);
         if files.is_empty() {
             return Err(invalid(&folder, "a version without files cannot be exported"));
         }
@@ -180,8 +216,9 @@ impl Export<'_> {
     /// each configuration.
     fn add_group(&mut self, group: &Group, newest_versions: &BTreeMap<String, u32>) -> Result<PathBuf, ClientError> {
         let name = self.validated_name(&group.name)?;
-        let existing = self.existing.groups.get(&name);
-        let path = existing.cloned().unwrap_or_else(|| self.directory.join(GROUPS).join(format!("{name}.yaml")));
+        let folder = self.home_of(group.team.as_ref())?.join(GROUPS);
+        let existing = self.existing.groups.get(&name).filter(|path| path.starts_with(&folder));
+        let path = existing.cloned().unwrap_or_else(|| folder.join(format!("{name}.yaml")));
         let old_file = existing.and_then(|path| GroupFile::read(path).ok());
         let file = GroupFile::of(group, old_file.as_ref(), |name, number| newest_versions.get(name) == Some(&number));
         for (name, number) in file.pinned() {
@@ -190,10 +227,8 @@ impl Export<'_> {
         let bytes = if old_file.as_ref() == Some(&file) {
             // The group is unchanged, so keep the file's comments and layout.
             upload::read(&path)?
-        } else if path.extension().is_some_and(|extension| extension == "json") {
-            format!("{:#}\n", json!(file)).into_bytes()
         } else {
-            yaml_serde::to_string(&file).map_err(|error| invalid(&path, error))?.into_bytes()
+            encode(&path, &file)?
         };
         self.desired.insert(path.clone(), bytes);
         Ok(path)
@@ -254,6 +289,14 @@ impl Export<'_> {
         let removed: Vec<_> = obsolete.into_iter().map(text).collect();
         Ok(ExportResult { written, removed, ..ExportResult::default() })
     }
+}
+
+/// Writes an object in the format that its path implies.
+fn encode(path: &Path, object: &impl Serialize) -> Result<Vec<u8>, ClientError> {
+    if path.extension().is_some_and(|extension| extension == "json") {
+        return Ok(format!("{:#}\n", json!(object)).into_bytes());
+    }
+    Ok(yaml_serde::to_string(object).map_err(|error| invalid(path, error))?.into_bytes())
 }
 
 /// Replaces a file atomically with one that only its owner can read.

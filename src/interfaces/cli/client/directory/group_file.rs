@@ -156,7 +156,7 @@ impl GroupFile {
     }
 
     /// Converts the file into a part of the request of `apply`.
-    pub(super) fn into_request(self) -> PutGroup {
+    pub(super) fn into_request(self, team: Option<Arc<str>>) -> PutGroup {
         let variables = self.variables.into_iter().map(|(name, value)| (name.into(), value.unwrap_or_default().into()));
         PutGroup {
             selector: Some(self.selector),
@@ -171,6 +171,7 @@ impl GroupFile {
             telemetry: Some(self.telemetry),
             addresses: Some(self.addresses),
             silence_seconds: self.silence_seconds,
+            team,
             teams: Some(self.teams),
             variables: Some(variables.collect()),
             max_affected: self.max_affected,

@@ -1,10 +1,11 @@
-//! Maps the paths below a directory to configurations and groups.
+//! Maps the paths below a directory to the objects that they define.
 //!
 //! A file with an unexpected name is an error. If it were skipped, a typo in a file name would make `--prune` delete
 //! the configuration or group that the file defines.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::{fs, io};
 
 use ampora_proto::config::FILES_MAX;
@@ -16,6 +17,14 @@ use crate::client::input::read_error;
 
 pub(super) const CONFIGURATIONS: &str = "configurations";
 pub(super) const GROUPS: &str = "groups";
+pub(super) const POLICIES: &str = "policies";
+/// The folder with a file for each team, and with a folder for its configurations and groups.
+pub(super) const TEAMS: &str = "teams";
+pub(super) const ROLE_BINDINGS: &str = "role-bindings";
+pub(super) const ENROLLMENT_RULES: &str = "enrollment-rules";
+pub(super) const NOTIFICATIONS: &str = "notifications";
+/// The folders of the objects that only an administrator can change.
+pub(super) const ADMIN_FOLDERS: [&str; 5] = [POLICIES, TEAMS, ROLE_BINDINGS, ENROLLMENT_RULES, NOTIFICATIONS];
 
 /// In a configuration's folder, the file with this stem (such as `_.yaml`) is sent to agents as an unnamed file.
 pub(super) const UNNAMED_STEM: &str = "_";
@@ -27,11 +36,16 @@ const GROUP_EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 const ENTRIES_MAX: usize = 4 * FILES_MAX;
 
 /// Paths, keyed by the name of the configuration, group or file.
-type Paths = BTreeMap<String, PathBuf>;
+pub(super) type Paths = BTreeMap<String, PathBuf>;
 
-/// The configuration files and group files found in a directory.
+/// The files found in a directory.
 #[derive(Debug)]
 pub(super) struct Layout {
+    pub(super) directory: PathBuf,
+    /// The files in each of the [`ADMIN_FOLDERS`].
+    pub(super) objects: BTreeMap<&'static str, Paths>,
+    /// The folders of teams.
+    teams: Paths,
     /// The newest versions by `NAME`, and the versions that groups pin by `NAME@VERSION`.
     pub(super) configurations: BTreeMap<String, ConfigurationPaths>,
     pub(super) groups: Paths,
@@ -52,8 +66,23 @@ impl Layout {
     /// Finds the files below `directory`, without reading their content.
     pub(super) fn read(directory: &Path) -> Result<Layout, ClientError> {
         let root = directory.canonicalize().map_err(read_error(directory))?;
+        if !root.is_dir() {
+            return Err(invalid(directory, "this is a file: name the directory that has the folder `groups`"));
+        }
+        let (mut objects, mut teams) = (BTreeMap::new(), Paths::new());
+        for folder in ADMIN_FOLDERS {
+            let found = list_objects(&root, &directory.join(folder), &GROUP_EXTENSIONS)?.into_iter();
+            let (folders, files): (Vec<_>, _) = found.partition(|(_, path)| folder == TEAMS && path.is_dir());
+            teams.extend(folders);
+            objects.insert(folder, collect_unique(files)?);
+        }
+        let in_all_teams = |folder: &str, extensions| {
+            let bases = [directory].into_iter().chain(teams.values().map(PathBuf::as_path));
+            let found = bases.map(|base| list_objects(&root, &base.join(folder), extensions));
+            collect_unique(found.collect::<Result<Vec<_>, _>>()?.concat())
+        };
         let mut configurations = BTreeMap::new();
-        for (name, path) in list_objects(&root, &directory.join(CONFIGURATIONS), &EXTENSIONS)? {
+        for (name, path) in in_all_teams(CONFIGURATIONS, &EXTENSIONS[..])? {
             args::parse_version_name(&name).map_err(|error| invalid(&path, error))?;
             let files = if path.is_dir() {
                 list_files_recursively(&root, &path)?
@@ -65,8 +94,8 @@ impl Layout {
                 configurations.insert(name, ConfigurationPaths { path, files });
             }
         }
-        let groups = list_objects(&root, &directory.join(GROUPS), &GROUP_EXTENSIONS)?;
-        for (name, path) in &groups {
+        let groups = in_all_teams(GROUPS, &GROUP_EXTENSIONS[..])?;
+        for (name, path) in groups.iter().chain(objects.values().flatten()).chain(&teams) {
             args::parse_name(name).map_err(|error| invalid(path, error))?;
         }
         let content_types =
@@ -74,7 +103,19 @@ impl Layout {
         if let Some(path) = &content_types {
             check_inside(&root, path)?;
         }
-        Ok(Layout { configurations, groups, content_types })
+        Ok(Layout { directory: directory.to_owned(), objects, teams, configurations, groups, content_types })
+    }
+
+    /// Returns the team in whose folder a path is.
+    pub(super) fn team_of(&self, path: &Path) -> Option<Arc<str>> {
+        self.teams.iter().find(|(_, folder)| path.starts_with(folder)).map(|(name, _)| name.as_str().into())
+    }
+
+    /// Returns the other entries of the directory that look like definitions: YAML and JSON files, and folders with such.
+    pub(super) fn unread(&self) -> Vec<PathBuf> {
+        let own = [&ADMIN_FOLDERS[..], &[content_types::FILE_NAME]].concat();
+        let of_teams = self.teams.values().flat_map(|folder| unread(folder, &[]));
+        unread(&self.directory, &own).into_iter().chain(of_teams).collect()
     }
 
     /// Returns the paths of the files of all configurations.
@@ -84,12 +125,15 @@ impl Layout {
 
     /// Returns the paths of all files.
     pub(super) fn files(&self) -> impl Iterator<Item = &PathBuf> {
-        self.configuration_files().chain(self.groups.values()).chain(&self.content_types)
+        self.configuration_files()
+            .chain(self.groups.values())
+            .chain(self.objects.values().flat_map(Paths::values))
+            .chain(&self.content_types)
     }
 }
 
-/// Returns the other entries of `directory` that look like definitions: YAML and JSON files, and folders with such.
-pub(super) fn unread(directory: &Path) -> Vec<PathBuf> {
+/// Returns the definitions in `directory`, apart from its configurations, its groups and the entries `known`.
+fn unread(directory: &Path, known: &[&str]) -> Vec<PathBuf> {
     let visible = |folder: &Path| {
         let entries = fs::read_dir(folder).into_iter().flatten().flatten().take(ENTRIES_MAX);
         let named = entries.map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path()));
@@ -98,7 +142,7 @@ pub(super) fn unread(directory: &Path) -> Vec<PathBuf> {
     let is_definition = |name: &String| stem(name, &GROUP_EXTENSIONS).is_some();
     let mut entries = visible(directory);
     entries.retain(|name, path| {
-        ![CONFIGURATIONS, GROUPS, content_types::FILE_NAME].contains(&name.as_str())
+        ![CONFIGURATIONS, GROUPS].iter().chain(known).any(|it| it == name)
             && (is_definition(name) || visible(path).keys().any(is_definition))
     });
     entries.into_values().collect()
@@ -121,10 +165,15 @@ fn stem<'a>(name: &'a str, extensions: &[&str]) -> Option<&'a str> {
     extensions.contains(&extension).then_some(stem)
 }
 
-/// Lists the configurations or groups in `folder`, keyed by name.
-fn list_objects(root: &Path, folder: &Path, extensions: &[&str]) -> Result<Paths, ClientError> {
+/// Lists the files of a folder that holds only policies, by name.
+pub(super) fn policies_in(folder: &Path) -> Result<Paths, ClientError> {
+    collect_unique(list_objects(&folder.canonicalize().map_err(read_error(folder))?, folder, &GROUP_EXTENSIONS)?)
+}
+
+/// Lists the objects in `folder` with their names.
+fn list_objects(root: &Path, folder: &Path, extensions: &[&str]) -> Result<Vec<(String, PathBuf)>, ClientError> {
     if folder.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
-        return Ok(Paths::new());
+        return Ok(Vec::new());
     }
     let mut paths = Vec::new();
     for (name, path) in list_entries(root, folder)? {
@@ -136,7 +185,7 @@ fn list_objects(root: &Path, folder: &Path, extensions: &[&str]) -> Result<Paths
             return Err(invalid(&path, format!("expected one of the extensions {}", extensions.join(", "))));
         }
     }
-    collect_unique(paths)
+    Ok(paths)
 }
 
 /// Lists the files of a configuration by their path relative to its folder.

@@ -1,10 +1,14 @@
-//! `ampora apply` and `ampora export`: read and write configurations and groups as a directory of files.
+//! `ampora apply` and `ampora export`: read and write a cluster's objects as a directory of files.
 
 pub(super) mod apply;
 mod content_types;
+pub(super) mod every;
 pub(super) mod export;
 mod group_file;
 mod layout;
+mod objects;
+pub(super) mod offline;
+mod reading;
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,8 @@
 //! Implements `ampora groups delete`, and the old spellings `preview` and `revert`.
 
 use ampora_api_types::changes::{ChangeQuery, Effect};
-use ampora_api_types::groups::{DELETE_GROUP, DeleteDryRun, GroupPreview, PREVIEW_GROUP, PreviewQuery};
+use ampora_api_types::group_preview::GroupPreview;
+use ampora_api_types::groups::{DELETE_GROUP, DeleteDryRun, PREVIEW_GROUP, PreviewQuery};
 use ampora_api_types::rollouts::RolloutState;
 
 use super::{FileArgs, empty, warnings_text};

@@ -156,6 +156,7 @@ pub(in crate::client) fn version(name: &str, version: u32) -> GroupVersion {
 
 fn group() -> Group {
     Group {
+        source: None,
         parts: Vec::new(),
         addresses: Vec::new(),
         telemetry: Telemetry::Off,

@@ -128,7 +128,7 @@ async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     let common = PutSecret { value: None, hosts, revoke_old: args.revoke_old, team: args.team.team };
     let query = args.overrides.query(&args.effect);
     if let Some(directory) = &args.from {
-        let values = read_directory(directory)?.into_iter();
+        let values = read_directory(directory, false)?.into_iter();
         let secrets = values.map(|(name, value)| (name, PutSecret { value: Some(value), ..common.clone() })).collect();
         let call = PUT_SECRETS.call().query(&query).body(&PutSecrets { secrets });
         return context.show(&context.client.call(call).await?, SEVERAL);
@@ -139,7 +139,8 @@ async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
 }
 
 /// Reads one value from each file of a directory. Hidden entries are left out, such as those of a Kubernetes volume.
-fn read_directory(directory: &Path) -> Result<BTreeMap<String, String>, CliError> {
+/// With `has_teams`, the values in a folder are returned as `FOLDER/NAME`.
+pub(super) fn read_directory(directory: &Path, has_teams: bool) -> Result<BTreeMap<String, String>, CliError> {
     let mut values = BTreeMap::new();
     for entry in fs::read_dir(directory).map_err(input::read_error(directory))? {
         let entry = entry.map_err(input::read_error(directory))?;
@@ -148,7 +149,13 @@ fn read_directory(directory: &Path) -> Result<BTreeMap<String, String>, CliError
             continue;
         }
         let refusal = |reason: &str| ClientError::Usage(format!("{} cannot be a secret: {reason}", path.display()));
-        if !path.is_file() {
+        if has_teams && path.is_dir() {
+            let team = parse_name(&name).map_err(|reason| refusal(&reason))?;
+            values.extend(
+                read_directory(&path, false)?.into_iter().map(|(name, value)| (format!("{team}/{name}"), value)),
+            );
+            continue;
+        } else if !path.is_file() {
             return Err(refusal("it is not a regular file").into());
         }
         values.insert(parse_name(&name).map_err(|reason| refusal(&reason))?, read_value(&path)?);

@@ -121,6 +121,8 @@ fn edit() -> impl Strategy<Value = Edit> {
         1 => Just(Edit::PauseAll),
         1 => (name(), any::<u32>()).prop_map(|(group, seconds)| Edit::SetSilence { group, seconds }),
         1 => text().prop_map(|comment| Edit::Explain(crate::records::Explanation { comment, commit: None })),
+        1 => super::policies::declaration(),
+        1 => vec((name(), text()), 0..3).prop_map(Edit::NoteViolations),
         2 => arrival.prop_map(Edit::Arrive),
     ].boxed()
 }

@@ -1,0 +1,196 @@
+//! Reads from a component's settings where it connects or listens, and whether it uses and verifies TLS. Flow, approval,
+//! the hosts of secrets, the check and policies all rely on this module.
+
+pub(crate) mod settings;
+#[cfg(test)]
+mod tests;
+
+use std::net::IpAddr;
+
+use self::settings::{LOCAL_EXPORTERS, Role, TLS_SCHEMES};
+use crate::address::{Address, resolver};
+use crate::check::walk;
+use crate::components::ComponentKind;
+use crate::tree::{SourceRange, YamlNode};
+
+/// The endings of the maps whose entries describe data. A key such as `host` names no endpoint there.
+const DATA_MAPS: [&str; 6] = ["attributes", "attrs", "labels", "metadata", "tags", "_mapping"];
+
+/// The maps that can hold an address or the settings of TLS, so that a reference in their place hides those.
+const CONNECTION_MAPS: &str = "api auth client connection dns grpc http k8s logs metrics otlp profiles protocol \
+    resolver static tls traces";
+
+/// The protection of a connection, from the weakest to the strongest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Security {
+    /// The connection has no TLS.
+    Clear,
+    /// The settings do not tell, or a reference decides.
+    Unknown,
+    /// The connection has TLS, but accepts any certificate.
+    Unverified,
+    /// The connection has TLS, and the certificate is verified.
+    Verified,
+}
+
+/// An address at which a component connects or listens. A proxy and a chosen DNS server count too.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Endpoint {
+    /// The host, which may have references. It is empty if the address is not known.
+    pub host: String,
+    /// The port, if it is known.
+    pub port: Option<u16>,
+    /// Whether the address is certainly on the collector's own host.
+    pub is_loopback: bool,
+    /// The protection.
+    pub security: Security,
+    /// The position of the address.
+    pub(crate) location: SourceRange,
+    /// The setting that decides `security`, with its keys within the component.
+    pub(crate) cause: (Vec<String>, SourceRange),
+}
+
+/// A setting and its keys within its component.
+type Setting<'a> = (Vec<&'a str>, &'a YamlNode);
+
+/// The settings of one component that concern its connections.
+struct Reader<'a> {
+    kind: ComponentKind,
+    type_name: &'a str,
+    settings: &'a YamlNode,
+    /// The settings that switch TLS or its verification off, or may do so.
+    switches: Vec<Setting<'a>>,
+}
+
+/// Returns the endpoints of a component. An exporter that sends one of its `signals` to an address which its settings do
+/// not state has an endpoint with an empty host.
+pub(crate) fn of(kind: ComponentKind, type_name: &str, settings: &YamlNode, signals: &[&str]) -> Vec<Endpoint> {
+    let is_exporter = kind == ComponentKind::Exporter;
+    if is_exporter && LOCAL_EXPORTERS.contains(&type_name) {
+        return Vec::new();
+    }
+    let mut reader = Reader { kind, type_name, settings, switches: Vec::new() };
+    let (mut addresses, mut proxies, mut hiding) = (Vec::new(), Vec::new(), None);
+    walk(settings, &mut Vec::new(), &mut |path, node| {
+        let lower: Vec<_> = path.iter().map(|key| key.to_ascii_lowercase()).collect();
+        let Some((key, parents)) = lower.split_last().filter(|_| !node.is_null()) else { return };
+        if parents.iter().any(|key| key == "headers" || DATA_MAPS.iter().any(|ending| key.ends_with(ending))) {
+            return;
+        }
+        let is_hidden_map = node.text().is_some_and(|text| text.contains("${"))
+            && CONNECTION_MAPS.split_whitespace().any(|it| it == key);
+        let is_discovery = is_exporter && key != "k8s" && settings::is_discovery(key);
+        hiding = hiding.or((is_hidden_map || is_discovery).then_some(node));
+        match Role::of(&lower) {
+            _ if node.text().is_none_or(str::is_empty) => {}
+            _ if settings::weakens_tls(key) && !settings::is_false(node) => reader.switches.push((path.to_vec(), node)),
+            Role::Proxy => proxies.push((path.to_vec(), node)),
+            Role::Endpoint => addresses.push((path.to_vec(), node)),
+            Role::Name | Role::AddressPart | Role::Other => {
+                addresses.extend(settings::is_destination(path).then(|| (path.to_vec(), node)));
+            }
+        }
+    });
+    let mut found: Vec<_> = addresses.iter().map(|it| reader.endpoint(it, it.1.text().unwrap_or_default())).collect();
+    let stated = signals.iter().filter(|_| is_exporter).map(|signal| settings::addresses(type_name, settings, signal));
+    match stated.min_by_key(Vec::len).as_deref() {
+        Some([]) => hiding = hiding.or(Some(settings)),
+        Some([Some(default)]) if found.is_empty() => found.push(reader.endpoint(&(Vec::new(), settings), default)),
+        Some(_) | None => {}
+    }
+    // A proxy passes TLS through, so it sees no more than the weakest connection shows.
+    let security = found.iter().map(|it| it.security).min().unwrap_or(Security::Unknown);
+    let resolvers = addresses.iter().filter_map(|it| Some((it, resolver(it.1.text()?)?)));
+    let proxies = proxies.iter().filter_map(|it| Some((it, it.1.text()?.to_owned())));
+    found.extend(proxies.chain(resolvers).map(|(it, address)| Endpoint { security, ..reader.endpoint(it, &address) }));
+    found.extend(hiding.map(|node| Endpoint::unknown(&(Vec::new(), node))));
+    found
+}
+
+/// Returns the endpoints to which the settings of `service::telemetry` push a collector's own logs, metrics and traces.
+pub(crate) fn of_own_telemetry(settings: &YamlNode) -> Vec<Endpoint> {
+    const WAY: [&str; 9] =
+        ["logs", "metrics", "traces", "processors", "readers", "batch", "simple", "periodic", "exporter"];
+    let mut found = Vec::new();
+    walk(settings, &mut Vec::new(), &mut |path, node| {
+        let hides_exporter =
+            node.text().is_some_and(|text| text.contains("${")) && path.iter().all(|it| WAY.contains(it));
+        if hides_exporter || matches!(path, [.., "exporter", key] if !["console", "prometheus"].contains(key)) {
+            found.extend(of(ComponentKind::Exporter, "otlphttp", node, &["logs"]));
+        }
+    });
+    found
+}
+
+impl Endpoint {
+    fn unknown(setting: &Setting<'_>) -> Self {
+        let (location, security) = (setting.1.location, Security::Unknown);
+        Self { host: String::new(), port: None, is_loopback: false, security, location, cause: cause(setting) }
+    }
+}
+
+fn cause((path, node): &Setting<'_>) -> (Vec<String>, SourceRange) {
+    (path.iter().map(|key| (*key).to_owned()).collect(), node.location)
+}
+
+impl Reader<'_> {
+    fn endpoint(&self, setting: &Setting<'_>, text: &str) -> Endpoint {
+        let (unknown, is_exporter) = (Endpoint::unknown(setting), self.kind == ComponentKind::Exporter);
+        if text.starts_with("unix:/") {
+            return Endpoint { host: "localhost".to_owned(), is_loopback: true, security: Security::Clear, ..unknown };
+        }
+        let port = settings::default_port(self.type_name, self.settings, &setting.0).filter(|_| is_exporter);
+        let everywhere = text.starts_with(':').then(|| format!("0.0.0.0{text}"));
+        let Some(address) = Address::parse(everywhere.as_deref().unwrap_or(text), port) else { return unknown };
+        let (security, switch) = self.security(&setting.0, &address);
+        let host = if address.may_name_other_host { "${…}" } else { address.host.trim_matches(['[', ']']) };
+        // A client that dials the unspecified address reaches its own host.
+        let is_local = |ip: IpAddr| ip.is_loopback() || is_exporter && ip.is_unspecified();
+        Endpoint {
+            is_loopback: host == "localhost" || host.parse().is_ok_and(is_local),
+            host: host.to_owned(),
+            port: address.port.and_then(|port| port.parse().ok()),
+            security,
+            cause: cause(switch.unwrap_or(setting)),
+            ..unknown
+        }
+    }
+
+    /// Returns the protection of the address at `path`, and the switch that limits it.
+    fn security(&self, path: &[&str], address: &Address) -> (Security, Option<&Setting<'_>>) {
+        let scheme = address.scheme.as_deref();
+        let is_tls_scheme = scheme.is_some_and(|scheme| TLS_SCHEMES.contains(&scheme));
+        let enclosing = (0..path.len()).filter_map(|length| self.settings.at(&path[..length]));
+        let mut blocks = enclosing.flat_map(|map| [map.get("tls"), map.at(&["auth", "tls"])]).flatten();
+        let is_grpc = settings::has_tls_by_default(self.kind.section(), self.type_name);
+        let unswitched = match scheme {
+            _ if self.settings.get("network").is_some_and(|it| it.text() != Some("tcp")) => Security::Clear,
+            _ if is_tls_scheme => Security::Verified,
+            Some("http" | "ws") => Security::Clear,
+            _ if is_grpc => Security::Verified,
+            Some(_) => Security::Unknown,
+            // The value of the reference may begin with `http://`.
+            None if address.host.starts_with('$') && self.type_name != "kafka" => Security::Unknown,
+            None if blocks.any(|tls| !tls.entries().is_empty()) => Security::Verified,
+            None if self.type_name == "kafka" => Security::Clear,
+            None => Security::Unknown,
+        };
+        let effect = |(path, node): &Setting<'_>| {
+            let siblings = path.split_last().and_then(|(_, parents)| self.settings.at(parents));
+            // The value of a reference may be empty.
+            let mut authorities = ["ca_file", "ca_pem"]
+                .into_iter()
+                .filter_map(|key| siblings?.get(key).filter(|it| !it.is_null())?.text());
+            let has_authority = authorities.any(|text| !text.is_empty() && !text.starts_with('$'));
+            match path.last() {
+                // The scheme `https` and a certificate authority both override `insecure`.
+                Some(&"insecure") if is_tls_scheme || has_authority => Security::Verified,
+                _ if node.text().is_some_and(|text| text.contains("${")) => Security::Unknown,
+                Some(&"insecure") => Security::Clear,
+                Some(_) | None => Security::Unverified,
+            }
+        };
+        let weakest = self.switches.iter().map(|it| (effect(it), Some(it))).min_by_key(|(security, _)| *security);
+        weakest.filter(|(security, _)| *security <= unswitched).unwrap_or((unswitched, None))
+    }
+}

@@ -1,0 +1,94 @@
+//! Sources: the directories that `apply` keeps the fleet in line with, and the objects that each owns. See
+//! `docs/adr/2026-12-25-applying-a-directory.md`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use ampora_time::WallTime;
+use serde::{Deserialize, Serialize};
+
+/// A source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ApplySource {
+    /// The name, which is unique within the team.
+    pub name: Arc<str>,
+    /// The team that applies it.
+    pub team: Option<Arc<str>>,
+    /// The last commit that changed one of its objects.
+    pub commit: Option<Arc<str>>,
+    /// Wall time of that change.
+    pub applied_at: WallTime,
+    /// The actor that made it.
+    pub applied_by: Arc<str>,
+    /// The objects that it owns.
+    pub objects: BTreeMap<Object, Listing>,
+    /// The team of each of these that has one. The source does not own a later object of that name in another team.
+    pub teams: BTreeMap<Object, Arc<str>>,
+}
+
+impl ApplySource {
+    /// Returns the key of a source's row. No name has a slash.
+    pub fn key(team: Option<&Arc<str>>, name: &str) -> Arc<str> {
+        format!("{}/{name}", team.map_or("", |team| team)).into()
+    }
+}
+
+/// Something that a directory can define.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Object {
+    /// The kind.
+    pub kind: ObjectKind,
+    /// The name.
+    pub name: Arc<str>,
+}
+
+/// The kind of an [`Object`]. New variants must be added at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the names describe the variants")]
+pub enum ObjectKind {
+    Configuration,
+    Group,
+    Policy,
+    Team,
+    RoleBinding,
+    EnrollmentRule,
+    Notification,
+}
+
+impl ObjectKind {
+    /// Returns the object of this kind with a name.
+    pub fn named(self, name: impl Into<Arc<str>>) -> Object {
+        Object { kind: self, name: name.into() }
+    }
+
+    /// Returns the name of the kind in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Configuration => "configuration",
+            Self::Group => "group",
+            Self::Policy => "policy",
+            Self::Team => "team",
+            Self::RoleBinding => "role_binding",
+            Self::EnrollmentRule => "enrollment_rule",
+            Self::Notification => "notification",
+        }
+    }
+}
+
+/// Writes the kind and the name, such as `role binding deploy`.
+impl fmt::Display for Object {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.kind.as_str().replace('_', " "), self.name)
+    }
+}
+
+/// The claim of a source to an object. New variants must be added at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Listing {
+    /// The directory defines the object, which had this [digest](crate::state::Fleet::declared_digest) when it last
+    /// matched.
+    Listed([u8; 16]),
+    /// The directory no longer defines the object. Pruning deletes it, and another source may take it.
+    Unlisted,
+}

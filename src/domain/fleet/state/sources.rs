@@ -1,0 +1,214 @@
+//! Records which objects a source owns, and finds those that have drifted from it.
+//!
+//! Drift is not recorded. A source has the digest that each object had when it matched, so any other edit shows, and
+//! undoing that edit ends the drift.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::audit::Json;
+use super::context::{Context, check_length};
+use super::limits::{KEY_BYTES_MAX, SOURCE_BYTES_MAX, SOURCES_MAX};
+use super::serializer::Digester;
+use super::sizes::encoded_bytes;
+use super::{Fleet, limit_reached};
+use crate::outcome::Rejection;
+use crate::proposal::{Change, Command, Edit, ProposerKind};
+use crate::records::{ApplySource, AuditAction, Group, Listing, Object, ObjectKind};
+
+/// States that a change comes from a source of the proposer's team, and what that source then owns.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Declaration {
+    /// The name of the source.
+    pub source: Arc<str>,
+    /// The commit. It is recorded only with a claim.
+    pub commit: Option<Arc<str>>,
+    /// The objects whose marks change.
+    pub claims: Vec<(Object, Claim)>,
+}
+
+/// The place of an object in a directory. New variants must be added at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Claim {
+    /// The directory defines the object as the change leaves it.
+    Matches,
+    /// The directory defines the object in another way, which was not applied.
+    Differs,
+    /// The directory does not define the object.
+    Unlisted,
+}
+
+/// Removes a source of the proposer's team. Its objects stay, and belong to no source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteSource {
+    /// The name.
+    pub name: Arc<str>,
+    /// The team; `None` for that of the proposer.
+    pub team: Option<Arc<str>>,
+}
+
+impl Command for DeleteSource {
+    const PROPOSER: ProposerKind = ProposerKind::Operator;
+    const LEVEL: u16 = 2;
+    type Output = ();
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
+        check_length(&self.name, KEY_BYTES_MAX, "name of a source")?;
+        let team = fleet.owner_of_new(cx, self.team.as_ref())?;
+        let removed = fleet.sources.remove(cx, &ApplySource::key(team.as_ref(), &self.name));
+        let removed = removed.ok_or_else(|| Rejection::UnknownSource(Arc::clone(&self.name)))?;
+        cx.audit_in(team.as_ref(), AuditAction::SourceDelete, &self.name, Json::from(&*removed), Json::Null);
+        Ok(())
+    }
+}
+
+impl Change {
+    /// Returns the name of the source from which the change comes.
+    pub fn source(&self) -> Option<&Arc<str>> {
+        self.edits.iter().find_map(|edit| if let Edit::Declare(it) = edit { Some(&it.source) } else { None })
+    }
+}
+
+impl Fleet {
+    /// Returns a source.
+    pub fn source(&self, team: Option<&Arc<str>>, name: &str) -> Option<&Arc<ApplySource>> {
+        self.sources.get(&ApplySource::key(team, name))
+    }
+
+    /// Iterates over the sources whose [keys](ApplySource::key) sort after `after`, or over all.
+    pub fn sources(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<ApplySource>> + use<'_> {
+        self.sources.after(after.map(Arc::from))
+    }
+
+    /// Returns the source that owns an existing object, even if it belongs to no team and the fleet is narrowed.
+    pub fn source_of(&self, object: &Object) -> Option<Arc<ApplySource>> {
+        let whole = self.whole();
+        whole.sources.values().find(|source| whole.is_owned_by(source, object)).cloned()
+    }
+
+    /// Returns `true` if an object exists, and a source owns it.
+    pub fn is_owned_by(&self, source: &ApplySource, object: &Object) -> bool {
+        source.objects.contains_key(object)
+            && self.declared(object).is_some_and(|(_, team)| team == source.teams.get(object))
+    }
+
+    /// Returns `true` if an object is no longer as its source has left it.
+    pub fn has_drifted(&self, source: &ApplySource, object: &Object) -> bool {
+        let is_compared = matches!(object.kind, ObjectKind::Configuration | ObjectKind::Group);
+        matches!(source.objects.get(object), Some(Listing::Listed(digest))
+            if is_compared && self.declared_digest(source.team.as_ref(), object) != Some(*digest))
+    }
+
+    /// Returns a digest of all that a directory says about a configuration or a group, and a constant for other objects.
+    /// Returns `None` if the object does not exist, or if a source of `team` cannot own it.
+    pub fn declared_digest(&self, team: Option<&Arc<str>>, object: &Object) -> Option<[u8; 16]> {
+        self.declared(object).filter(|(_, owner)| team.is_none() || team == *owner).map(|(digest, _)| digest)
+    }
+
+    /// Returns the digest and the team of an existing object.
+    fn declared(&self, Object { kind, name }: &Object) -> Option<([u8; 16], Option<&Arc<str>>)> {
+        let mut digest = Digester::default();
+        let owner = match kind {
+            ObjectKind::Configuration => {
+                let configuration = self.configuration(name)?;
+                digest.add(&configuration.versions.last().map(|newest| newest.hash));
+                configuration.team.as_ref()
+            }
+            ObjectKind::Group => self.group(name).inspect(|group| add_group(&mut digest, group))?.team.as_ref(),
+            ObjectKind::Policy => self.policy(name)?.team.as_ref(),
+            ObjectKind::Notification => self.notification(name)?.settings.team.as_ref(),
+            ObjectKind::Team => self.team(name).map(|_| None)?,
+            ObjectKind::RoleBinding => self.role_binding(name).map(|_| None)?,
+            ObjectKind::EnrollmentRule => self.enrollment_rule(name).map(|_| None)?,
+        };
+        Some((*digest.finish().first_chunk()?, owner))
+    }
+
+    /// Applies a declaration to this copy of the fleet, after the other edits of its change.
+    pub(super) fn declare(&mut self, cx: &mut Context<'_>, declaration: &Declaration) -> Result<(), Rejection> {
+        let Declaration { source: name, commit, claims } = declaration;
+        check_length(name, KEY_BYTES_MAX, "name of a source")?;
+        check_length(commit.as_deref().unwrap_or_default(), KEY_BYTES_MAX, "commit")?;
+        let team = cx.team.cloned();
+        let (key, stored) = (ApplySource::key(team.as_ref(), name), self.source(team.as_ref(), name).cloned());
+        let (mut objects, mut teams) =
+            stored.as_ref().map(|it| (it.objects.clone(), it.teams.clone())).unwrap_or_default();
+        for (object, claim) in claims {
+            let is_claimed =
+                *claim != Claim::Unlisted || stored.as_ref().is_some_and(|it| self.is_owned_by(it, object));
+            let digest = self.declared_digest(team.as_ref(), object).filter(|_| is_claimed);
+            teams.remove(object);
+            teams.extend(digest.and_then(|_| Some((object.clone(), Arc::clone(self.declared(object)?.1?)))));
+            match (claim, digest) {
+                (_, None) => drop(objects.remove(object)),
+                (Claim::Unlisted, _) => drop(objects.entry(object.clone()).and_modify(|it| *it = Listing::Unlisted)),
+                (Claim::Differs, _) if matches!(objects.get(object), Some(Listing::Listed(_))) => {}
+                (Claim::Differs, _) => drop(objects.insert(object.clone(), Listing::Listed([0; 16]))),
+                (Claim::Matches, Some(digest)) => drop(objects.insert(object.clone(), Listing::Listed(digest))),
+            }
+        }
+        if stored.as_ref().map_or(objects.is_empty(), |stored| stored.objects == objects && stored.teams == teams) {
+            return Ok(());
+        } else if stored.is_none() && self.sources(None).filter(|it| it.team == team).count() >= SOURCES_MAX {
+            return Err(limit_reached("sources", SOURCES_MAX));
+        }
+        self.take_from_other_sources(cx, &key, &objects)?;
+        let (name, commit, applied_by) = (Arc::clone(name), commit.clone(), Arc::clone(cx.actor));
+        let source = ApplySource { name, team, commit, applied_at: cx.wall_time, applied_by, objects, teams };
+        if encoded_bytes(&source) > SOURCE_BYTES_MAX {
+            return Err(limit_reached("bytes in the names of a source's objects", SOURCE_BYTES_MAX));
+        }
+        let (before, after) = (Json::or_null(stored.as_deref()), Json::from(&source));
+        cx.audit_in(source.team.as_ref(), AuditAction::SourceApply, &source.name, before, after);
+        self.sources.put(cx, key, source);
+        self.append_audit_record(cx);
+        Ok(())
+    }
+
+    /// Removes `objects` from all sources but that with `key`. Fails if one of them still lists such an object.
+    fn take_from_other_sources(
+        &mut self,
+        cx: &mut Context<'_>,
+        key: &Arc<str>,
+        objects: &BTreeMap<Object, Listing>,
+    ) -> Result<(), Rejection> {
+        let whole = self.whole();
+        for (other_key, other) in whole.sources.iter().filter(|(other_key, _)| *other_key != key) {
+            let mut shared = other.objects.iter().filter(|(object, _)| objects.contains_key(object)).peekable();
+            if shared.peek().is_none() {
+                continue;
+            }
+            if let Some((object, _)) =
+                shared.find(|(object, mark)| **mark != Listing::Unlisted && whole.is_owned_by(other, object))
+            {
+                return Err(Rejection::OwnedBySource(object.to_string().into(), Arc::clone(&other.name)));
+            }
+            let mut other = ApplySource::clone(other);
+            other.objects.retain(|object, _| !objects.contains_key(object));
+            other.teams.retain(|object, _| !objects.contains_key(object));
+            self.sources.put(cx, Arc::clone(other_key), other);
+        }
+        Ok(())
+    }
+}
+
+/// Adds what the file of a group defines. The values of secrets and temporary parts are left out.
+fn add_group(digest: &mut Digester, group: &Group) {
+    let Group { selector, teams, priority, pace, plan, approval, variables, telemetry, addresses, .. } = group;
+    digest.add(&(&selector.source, teams, priority, pace, plan, approval, variables, telemetry, addresses));
+    digest.add(&group.silence_seconds());
+    for release in group.assigned.iter() {
+        release.versions().for_each(|(name, _, files)| digest.add(&(name, files)));
+        release.parts().iter().for_each(|it| digest.add(&(it.selector.as_ref().map(|it| &it.source), it.overrides)));
+    }
+}
+
+impl From<&ApplySource> for Json {
+    fn from(source: &ApplySource) -> Self {
+        let objects = u32::try_from(source.objects.len()).unwrap_or(u32::MAX);
+        Self::object([("commit", Self::or_null(source.commit.as_ref())), ("objects", Self::from(objects))])
+            .with_team(source.team.as_ref())
+    }
+}

@@ -1,0 +1,339 @@
+//! Parses an expression, and evaluates it within a budget.
+//!
+//! The interpreter can limit only the number of iterations, and a few of those can build a value of any size. So every
+//! read of a variable is wrapped in a call that charges the size of the value. No operator or function takes more than
+//! linear time, apart from `matches`, which is replaced.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+
+use ampora_collector::inventory::misspelling;
+use ampora_fleet::state::limits::EXPRESSION_BYTES_MAX;
+use cel::common::ast::operators::{INDEX, LOGICAL_AND};
+use cel::common::ast::{CallExpr, EntryExpr, Expr, LiteralValue};
+use cel::common::types::{CelBool, CelInt, CelString, DYN_TYPE, INT_TYPE, STRING_TYPE};
+use cel::common::value::{CowVal, Val};
+use cel::context::VariableResolver;
+use cel::{Context, Env, ExecutionError, IdedExpr};
+use regex::bytes::{Regex, RegexBuilder};
+
+use crate::values::size;
+
+/// The names of the variables, by their index in [`Variables`].
+const VARIABLES: [&str; 4] = ["group", "change", "components", "config"];
+/// The names that stand for types, and the namespace of optional values.
+const TYPES: &str = "bool bytes double int list map null_type optional optional_type string type uint";
+
+/// The deepest nesting. It keeps the interpreter within the stack of any thread.
+const DEPTH_MAX: u16 = 24;
+/// The stack of the parser, which needs about 150 kB for each level of nesting unless it is optimized.
+const PARSER_STACK_BYTES: usize = 32 * 1024 * 1024;
+/// The most that one evaluation may read; see [`size`].
+const BUDGET: usize = 1_000_000;
+/// How often an evaluation may read its variables without leaving less for the next. All evaluations of an expression
+/// thus take time in proportion to the judged files.
+const READINGS_FREE: usize = 64;
+/// The cost of matching one byte with a regular expression.
+const MATCHED_BYTE_COST: usize = 8;
+/// The maximum size of a compiled regular expression.
+const PATTERN_BYTES_MAX: usize = 32 * 1024;
+
+/// The names of the functions that are added to an expression. No expression can spell them.
+const CHARGE: &str = "@charge";
+const MATCHES: &str = "@matches";
+
+/// A mistake in an expression.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}, column {column}: {message}")]
+pub struct SyntaxError {
+    /// The line, starting at 1.
+    pub line: usize,
+    /// The column, starting at 1.
+    pub column: usize,
+    /// The description.
+    pub message: String,
+}
+
+impl SyntaxError {
+    /// Returns a mistake that has no particular position.
+    pub(crate) fn of_all(message: impl Display) -> Self {
+        Self { line: 1, column: 1, message: message.to_string() }
+    }
+}
+
+/// The result of an evaluation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Holds,
+    Broken,
+    /// The evaluation has failed. The reason contains no value of a variable.
+    Failed(String),
+}
+
+/// The values of `group`, `change`, `components` and `config`.
+#[derive(Default)]
+pub(crate) struct Variables<'a>(pub(crate) [Option<&'a dyn Val>; 4]);
+
+impl VariableResolver for Variables<'_> {
+    fn resolve<'b>(&'b self, variable: &str) -> Option<CowVal<'b, 'b>> {
+        Some(CowVal::Borrowed(self.0[VARIABLES.iter().position(|name| *name == variable)?]?))
+    }
+}
+
+/// One of the conditions that an expression joins with `&&`. A group can break one and keep the others.
+pub(crate) struct Clause {
+    expr: IdedExpr,
+    /// How often it names each variable.
+    reads: [usize; 4],
+    /// Whether it has the form `components.all(c, …)` and sees nothing else of the files, so that it holds if it holds for
+    /// each component alone.
+    pub(crate) is_per_component: bool,
+}
+
+impl Clause {
+    pub(crate) fn reads(&self, variable: &str) -> bool {
+        VARIABLES.iter().zip(self.reads).any(|(name, count)| *name == variable && count > 0)
+    }
+
+    pub(crate) fn reads_files(&self) -> bool {
+        self.reads("components") || self.reads("config")
+    }
+}
+
+/// A parsed expression with the rest of its budget.
+pub(crate) struct Expression {
+    pub(crate) clauses: Vec<Clause>,
+    text: Arc<str>,
+    env: Arc<Env>,
+    /// The budget is exhausted at 0.
+    left: Arc<AtomicUsize>,
+}
+
+fn charge(left: &AtomicUsize, units: usize) -> Result<(), ExecutionError> {
+    let rest = left.load(Ordering::Relaxed).saturating_sub(units);
+    left.store(rest, Ordering::Relaxed);
+    if rest == 0 { Err(ExecutionError::Interrupted) } else { Ok(()) }
+}
+
+impl Expression {
+    /// Parses the condition of a policy.
+    pub(crate) fn of_policy(text: &str) -> Result<Self, SyntaxError> {
+        Self::parse(text, &VARIABLES)
+    }
+
+    /// Parses the condition that selects the groups of a policy.
+    pub(crate) fn of_groups(text: &str) -> Result<Self, SyntaxError> {
+        Self::parse(text, &VARIABLES[..1])
+    }
+
+    fn parse(text: &str, variables: &[&str]) -> Result<Self, SyntaxError> {
+        if text.len() > EXPRESSION_BYTES_MAX {
+            return Err(SyntaxError::of_all(format!("an expression can have {EXPRESSION_BYTES_MAX} bytes")));
+        }
+        thread::scope(|scope| {
+            let parser = thread::Builder::new().stack_size(PARSER_STACK_BYTES);
+            let parser =
+                parser.spawn_scoped(scope, || Self::parse_here(text, variables)).map_err(SyntaxError::of_all)?;
+            parser.join().map_err(|_| SyntaxError::of_all("the expression cannot be read"))?
+        })
+    }
+
+    fn parse_here(text: &str, variables: &[&str]) -> Result<Self, SyntaxError> {
+        let mut env = Env::stdlib().with_optional_support(true);
+        let parsed = env.parser().max_recursion_depth(DEPTH_MAX).parse_with_source_info(text);
+        let (root, source) = parsed.map_err(|mut errors| {
+            let first = errors.errors.drain(..).next().map(|it| (it.pos, it.msg)).unwrap_or_default();
+            let [line, column] = [first.0.0, first.0.1].map(|it| usize::try_from(it).unwrap_or(0).max(1));
+            // The parser goes on to list its tokens, or to print its own types.
+            let message = match first.1.split(" expecting {").next().unwrap_or_default() {
+                text if text.contains("ParseError") => "the expression is nested too deeply",
+                text => text,
+            };
+            SyntaxError { line, column, message: message.replace("'<EOF>'", "at the end") }
+        })?;
+        let mut rewriter = Rewriter::new(&env, variables);
+        let (mut pending, mut clauses) = (vec![root], Vec::new());
+        while let Some(mut expr) = pending.pop() {
+            if let Expr::Call(call) = &mut expr.expr
+                && call.func_name == LOGICAL_AND
+            {
+                pending.extend(call.args.drain(..).rev());
+                continue;
+            }
+            let is_all = matches!(&expr.expr, Expr::Comprehension(it)
+                if it.iter_range.expr == Expr::Ident("components".to_owned())
+                    && matches!(&it.loop_step.expr, Expr::Call(step) if step.func_name == LOGICAL_AND));
+            rewriter.rewrite_clause(&mut expr).map_err(|(id, message)| {
+                let before =
+                    source.offset_for(id).and_then(|(start, _)| text.get(..start as usize)).unwrap_or_default();
+                let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
+                SyntaxError { line: before.matches('\n').count() + 1, column, message }
+            })?;
+            let reads = std::mem::take(&mut rewriter.reads);
+            clauses.push(Clause { expr, reads, is_per_component: is_all && reads[2..] == [1, 0] });
+        }
+        let (patterns, left) = (rewriter.patterns, Arc::new(AtomicUsize::new(BUDGET)));
+        add_functions(&mut env, &left, patterns).map_err(SyntaxError::of_all)?;
+        Ok(Self { clauses, text: text.into(), env: Arc::new(env), left })
+    }
+
+    /// Evaluates one of the clauses. `input` is the [`size`] of the variables.
+    pub(crate) fn evaluate(&self, clause: &Clause, variables: &Variables<'_>, input: usize) -> Verdict {
+        let allowance = READINGS_FREE.saturating_mul(input + self.text.len() / 32);
+        self.left.store(self.left.load(Ordering::Relaxed).saturating_add(allowance).min(BUDGET), Ordering::Relaxed);
+        // An iteration may build every literal of the expression.
+        let is_exhausted = || charge(&self.left, 1 + self.text.len() / 32).is_err();
+        let mut context = Context::with_env(Arc::clone(&self.env));
+        context.set_variable_resolver(variables);
+        context.set_interrupt(&is_exhausted);
+        let reason = match context.resolve(&clause.expr) {
+            _ if self.left.load(Ordering::Relaxed) == 0 => "the expression is too costly".to_owned(),
+            Ok(cel::Value::Bool(holds)) => return if holds { Verdict::Holds } else { Verdict::Broken },
+            Ok(_) => "the result is neither true nor false".to_owned(),
+            Err(ExecutionError::NoSuchKey(key)) if self.text.contains(&**key) => format!("there is no key {key}"),
+            Err(ExecutionError::NoSuchKey(_)) => "a key is missing".to_owned(),
+            Err(error @ (ExecutionError::NoSuchOverload(_) | ExecutionError::UnexpectedType { .. })) => {
+                error.to_string()
+            }
+            Err(_) => "a value does not suit its operator or function".to_owned(),
+        };
+        Verdict::Failed(reason)
+    }
+}
+
+fn add_functions(env: &mut Env, left: &Arc<AtomicUsize>, patterns: Vec<Regex>) -> Result<(), cel::DeclarationError> {
+    let [for_reads, for_matches] = [left, left].map(Arc::clone);
+    env.add_overload_with(CHARGE, CHARGE, vec![DYN_TYPE], move |mut args| {
+        let value = args.pop().ok_or(ExecutionError::MissingArgumentOrTarget)?;
+        charge(&for_reads, size(value.as_ref())).map(|()| value)
+    })?;
+    env.add_overload_with(MATCHES, "matches", vec![STRING_TYPE, INT_TYPE], move |args| {
+        let text = args.first().and_then(|it| it.as_ref().downcast_ref::<CelString<'_>>());
+        let index = args.last().and_then(|it| usize::try_from(**it.as_ref().downcast_ref::<CelInt>()?).ok());
+        let (text, pattern) =
+            text.zip(index.and_then(|it| patterns.get(it))).ok_or(ExecutionError::MissingArgumentOrTarget)?;
+        charge(&for_matches, MATCHED_BYTE_COST * text.len())?;
+        Ok(CowVal::owned(CelBool::from(pattern.is_match(text.as_bytes()))))
+    })
+}
+
+/// The id of the node that has a mistake, and the mistake.
+type Mistake = (u64, String);
+
+/// Checks the names in an expression, and adds the calls that charge its budget.
+struct Rewriter<'a> {
+    env: &'a Env,
+    variables: &'a [&'a str],
+    /// The variables of the enclosing loops.
+    bound: Vec<String>,
+    reads: [usize; 4],
+    patterns: Vec<Regex>,
+    /// The fields that the clause selects, and its texts with the ids of their nodes.
+    fields: Vec<String>,
+    texts: Vec<(u64, String)>,
+}
+
+impl<'a> Rewriter<'a> {
+    fn new(env: &'a Env, variables: &'a [&'a str]) -> Self {
+        let (bound, patterns, fields, texts) = Default::default();
+        Self { env, variables, bound, reads: [0; 4], patterns, fields, texts }
+    }
+
+    /// Also refuses a kind or type that no component can have, because a policy that forbids it would never be broken.
+    fn rewrite_clause(&mut self, clause: &mut IdedExpr) -> Result<(), Mistake> {
+        self.rewrite(clause)?;
+        let fields = std::mem::take(&mut self.fields);
+        let mut mistakes = self.texts.drain(..).filter_map(|(id, text)| {
+            let (field, spelling) = misspelling(&text).filter(|(field, _)| fields.iter().any(|it| it == field))?;
+            Some((id, format!("policies see the {field} {text} as {spelling}")))
+        });
+        mistakes.next().map_or(Ok(()), Err)
+    }
+
+    fn rewrite(&mut self, node: &mut IdedExpr) -> Result<(), Mistake> {
+        if self.rewrite_within(node)? {
+            let call = CallExpr { func_name: CHARGE.to_owned(), target: None, args: vec![std::mem::take(node)] };
+            node.expr = Expr::Call(call);
+        }
+        Ok(())
+    }
+
+    /// Rewrites the operands of a node. Returns `true` if the node reads a variable or a part of one.
+    fn rewrite_within(&mut self, IdedExpr { id, expr }: &mut IdedExpr) -> Result<bool, Mistake> {
+        match expr {
+            Expr::Ident(name) => return self.is_variable(name).ok_or_else(|| (*id, self.unknown(name))),
+            Expr::Select(select) => {
+                self.fields.push(select.field.clone());
+                return Ok(self.rewrite_within(&mut select.operand)? && !select.test);
+            }
+            Expr::Call(call) => match &mut call.args[..] {
+                [container, index] if call.func_name == INDEX => {
+                    return self.rewrite(index).and_then(|()| self.rewrite_within(container));
+                }
+                _ => self.rewrite_call(*id, call)?,
+            },
+            Expr::Comprehension(it) => {
+                [&mut it.iter_range, &mut it.accu_init].into_iter().try_for_each(|node| self.rewrite(node))?;
+                self.bound.extend([it.iter_var.clone(), it.accu_var.clone()]);
+                [&mut it.loop_cond, &mut it.loop_step, &mut it.result]
+                    .into_iter()
+                    .try_for_each(|node| self.rewrite(node))?;
+                self.bound.truncate(self.bound.len() - 2);
+            }
+            Expr::List(list) => list.elements.iter_mut().try_for_each(|node| self.rewrite(node))?,
+            Expr::Map(map) => {
+                for entry in &mut map.entries {
+                    if let EntryExpr::MapEntry(entry) = &mut entry.expr {
+                        [&mut entry.key, &mut entry.value].into_iter().try_for_each(|node| self.rewrite(node))?;
+                    }
+                }
+            }
+            Expr::Literal(LiteralValue::String(text)) => self.texts.push((*id, (**text).to_owned())),
+            Expr::Literal(_) => {}
+            Expr::Struct(_) | Expr::Unspecified => return Err((*id, "there is no such type".to_owned())),
+        }
+        Ok(false)
+    }
+
+    fn rewrite_call(&mut self, id: u64, call: &mut CallExpr) -> Result<(), Mistake> {
+        call.target.iter_mut().map(|it| &mut **it).chain(&mut call.args).try_for_each(|node| self.rewrite(node))?;
+        let name = &*call.func_name;
+        if name != "matches" {
+            let is_operator = !name.starts_with(|first: char| first.is_ascii_alphabetic());
+            let is_known = |name: &str| self.env.function(name).is_some();
+            let exists = is_operator || is_known(name) || is_known(&format!("optional.{name}"));
+            return if exists { Ok(()) } else { Err((id, format!("there is no function {name}"))) };
+        }
+        call.args.splice(..0, call.target.take().map(|target| *target));
+        let [_, IdedExpr { id, expr: Expr::Literal(literal @ LiteralValue::String(_)) }] = &mut call.args[..] else {
+            return Err((id, "the pattern of matches must be a text in quotes".to_owned()));
+        };
+        let index = LiteralValue::Int(CelInt::from(i64::try_from(self.patterns.len()).unwrap_or(i64::MAX)));
+        if let LiteralValue::String(pattern) = std::mem::replace(literal, index) {
+            let mut builder = RegexBuilder::new(&pattern);
+            let compiled = builder.unicode(false).size_limit(PATTERN_BYTES_MAX).build();
+            self.patterns.push(compiled.map_err(|_| (*id, "the pattern is not valid, or too large".to_owned()))?);
+        }
+        MATCHES.clone_into(&mut call.func_name);
+        Ok(())
+    }
+
+    /// Returns whether a name stands for data that has to be charged; `None` if it is unknown.
+    fn is_variable(&mut self, name: &str) -> Option<bool> {
+        if self.bound.iter().any(|it| it == name) {
+            // A macro builds its result in place, from values that were charged.
+            return Some(!name.starts_with('@'));
+        }
+        let Some(index) = self.variables.iter().position(|it| *it == name) else {
+            return TYPES.split(' ').any(|it| it == name).then_some(false);
+        };
+        self.reads[index] += 1;
+        Some(true)
+    }
+
+    fn unknown(&self, name: &str) -> String {
+        format!("there is no variable {name}; this expression sees {}", self.variables.join(", "))
+    }
+}

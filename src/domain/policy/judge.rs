@@ -1,0 +1,299 @@
+//! Finds the policies that a group breaks, tells new violations from those that it has already, and blames a line.
+
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
+use std::mem::discriminant;
+use std::sync::{Arc, OnceLock};
+
+use ampora_api_types::checks::Severity;
+use ampora_api_types::policies::Violation;
+use ampora_collector::files::{check_files, holds_for_part};
+use ampora_collector::inventory::{self, Entry, Inventory};
+use ampora_collector::parts::{Merged, Origin};
+use ampora_collector::template::Place;
+use ampora_fleet::records::{Policy, PolicyMode};
+use ampora_fleet::selector::Selector;
+use serde_json::{Value, json};
+
+use crate::expression::{Expression, Verdict};
+use crate::scope::{Scope, Setting, Test};
+use crate::{change_value, mode_name};
+
+/// The maximum number of entries, and of settings in one, that are tried to find the line of a violation.
+const SUSPECTS_MAX: usize = 256;
+
+/// Some policies. Each is parsed when a group first needs it, and has one budget for all groups.
+pub struct Judge {
+    rules: Vec<Rule>,
+}
+
+struct Rule {
+    policy: Arc<Policy>,
+    /// The condition and the selection of groups. Another version may have stored what this one cannot parse.
+    parsed: OnceLock<Result<(Expression, Option<Expression>), String>>,
+}
+
+/// The facts about a group apart from its files.
+#[derive(Clone, Debug, Default)]
+pub struct Facts {
+    /// The name of the group.
+    pub name: Arc<str>,
+    /// The team, whose policies apply beside those without a team.
+    pub team: Option<Arc<str>>,
+    /// The variable `group`. Without it, the conditions that read it are left out.
+    pub group: Option<Value>,
+    /// The variable `change`, likewise.
+    pub change: Option<Value>,
+    /// The variable `group` before the change. Without it, every violation is new.
+    pub earlier: Option<Value>,
+    /// Whether the change leaves all files as they are, so that those which cannot be judged are an old violation.
+    pub keeps_files: bool,
+}
+
+/// The files that some members of a group get.
+#[derive(Clone, Debug)]
+pub enum Files {
+    /// The group has no configuration, so the conditions that read files are left out.
+    None,
+    /// The files cannot be judged, for this reason.
+    Unknown(String),
+    /// The files, with their variables filled in.
+    Merged(Merged),
+}
+
+/// The judgment of one group.
+pub struct Case<'a> {
+    name: Arc<str>,
+    setting: Setting,
+    earlier: Option<Setting>,
+    keeps_files: bool,
+    /// The policies that apply, by their numbers, each with whether it applied before the change.
+    applying: Vec<(usize, &'a Policy, &'a Expression, bool)>,
+    /// The worst violation of each policy, with whether it is new.
+    found: BTreeMap<usize, (bool, Violation)>,
+    /// The names of the policies that read a variable which is not given.
+    pub unjudged: Vec<Arc<str>>,
+}
+
+/// The inventories of some files, or the reason why they have none.
+type Reading = Result<Vec<Inventory>, String>;
+
+impl Files {
+    /// The files of a group whose parts allow too many combinations.
+    #[must_use]
+    pub fn too_many() -> Self {
+        let max = Selector::SETS_MAX;
+        Self::Unknown(format!(
+            "the parts allow more than {max} combinations; give them selectors that exclude each other"
+        ))
+    }
+
+    fn read(&self) -> Reading {
+        match self {
+            Self::None => Ok(Vec::new()),
+            Self::Unknown(reason) => Err(reason.clone()),
+            Self::Merged(merged) => inventory::of(&merged.files)
+                .ok_or_else(|| "the files are not a collector's, or are ambiguous".to_owned()),
+        }
+    }
+
+    /// Returns `true` if no collector starts with these files, because they need another part.
+    fn are_incomplete(&self) -> bool {
+        let Self::Merged(merged) = self else { return false };
+        let findings = check_files(&merged.files).report.findings;
+        findings
+            .iter()
+            .any(|it| !holds_for_part(it) && (it.severity == Severity::Error || it.rule == "missing_setting"))
+    }
+}
+
+impl Judge {
+    /// Creates a judge.
+    pub fn new(policies: impl IntoIterator<Item = Arc<Policy>>) -> Self {
+        Self { rules: policies.into_iter().map(|policy| Rule { policy, parsed: OnceLock::new() }).collect() }
+    }
+
+    /// Begins the judgment of a group.
+    #[must_use]
+    pub fn case(&self, facts: &Facts) -> Case<'_> {
+        let no_change = change_value(0, Some(Default::default()));
+        let mut case = Case {
+            name: Arc::clone(&facts.name),
+            setting: Setting::new(facts.group.as_ref(), facts.change.as_ref()),
+            earlier: facts.earlier.as_ref().map(|group| Setting::new(Some(group), Some(&no_change))),
+            keeps_files: facts.keeps_files,
+            applying: Vec::new(),
+            found: BTreeMap::new(),
+            unjudged: Vec::new(),
+        };
+        let reaches = |(_, rule): &(usize, &Rule)| rule.policy.team.is_none() || rule.policy.team == facts.team;
+        for (number, Rule { policy, parsed }) in self.rules.iter().enumerate().filter(reaches) {
+            let parse = || {
+                Ok((
+                    Expression::of_policy(&policy.expression)?,
+                    policy.groups.as_deref().map(Expression::of_groups).transpose()?,
+                ))
+            };
+            match parsed.get_or_init(|| parse().map_err(|error: crate::SyntaxError| error.to_string())) {
+                Ok((expression, groups)) => case.add_policy(number, policy, expression, groups.as_ref()),
+                Err(reason) => case.record(number, policy, true, &Verdict::Failed(reason.clone()), None),
+            }
+        }
+        case
+    }
+}
+
+impl<'a> Case<'a> {
+    fn add_policy(
+        &mut self,
+        number: usize,
+        policy: &'a Policy,
+        expression: &'a Expression,
+        groups: Option<&Expression>,
+    ) {
+        let selects = |setting: &Setting| {
+            let verdicts =
+                groups.iter().flat_map(|it| it.clauses.iter().map(|clause| setting.evaluate(it, clause, [None; 2])));
+            verdicts
+                .filter(|it| *it != Verdict::Holds)
+                .min_by_key(|it| *it != Verdict::Broken)
+                .unwrap_or(Verdict::Holds)
+        };
+        let lacks_input = |it: &Expression| it.clauses.iter().any(|clause| self.setting.lacks_input_of(clause));
+        let cannot_select = groups.is_some_and(lacks_input);
+        let selection = if cannot_select { Verdict::Broken } else { selects(&self.setting) };
+        if cannot_select || selection == Verdict::Holds && lacks_input(expression) {
+            self.unjudged.push(Arc::clone(&policy.name));
+        }
+        match selection {
+            Verdict::Broken => {}
+            Verdict::Failed(_) => self.record(number, policy, true, &selection, None),
+            Verdict::Holds => {
+                let applied = self.earlier.as_ref().is_some_and(|earlier| selects(earlier) == Verdict::Holds);
+                self.applying.push((number, policy, expression, applied));
+            }
+        }
+    }
+
+    /// Returns `true` if judging further files cannot change the result.
+    #[must_use]
+    pub fn is_decided(&self) -> bool {
+        self.applying.iter().all(|(number, ..)| self.found.get(number).is_some_and(|(is_new, _)| *is_new))
+    }
+
+    /// Judges the files of one combination of parts. `had` returns the files that the same members have without the
+    /// change. Unless `is_in_use` is set, files with which no collector would start are not blamed.
+    pub fn judge(&mut self, files: &Files, had: impl FnOnce() -> Files, is_in_use: bool) {
+        // Incomplete files may have been excused, so completing them must not make their violations old ones.
+        let baseline = || Some(had()).filter(|had| !had.are_incomplete() || files.are_incomplete());
+        let (new, old) = (LazyCell::new(|| files.read()), LazyCell::new(|| baseline().unwrap_or(Files::None).read()));
+        let is_excused = LazyCell::new(|| !is_in_use && files.are_incomplete());
+        let scopes = LazyCell::new(|| Vec::from_iter(new.iter().flatten().map(|it| Scope::whole(&self.setting, it))));
+        let mut broken = Vec::new();
+        for &(number, policy, expression, applied) in &self.applying {
+            // A violation is worth its line only if it is the first, or the first new one.
+            let mut known = self.found.get(&number).map(|(is_new, _)| *is_new);
+            let earlier = self.earlier.as_ref().filter(|_| applied);
+            for (index, clause) in
+                expression.clauses.iter().enumerate().filter(|(_, it)| !self.setting.lacks_input_of(it))
+            {
+                let test = Test { id: (number, index), expression, clause };
+                let mut note = |is_new, verdict, blame: &dyn Fn() -> Option<Place>| {
+                    if known < Some(is_new) {
+                        known = Some(is_new);
+                        broken.push((number, policy, is_new, verdict, blame()));
+                    }
+                };
+                if !clause.reads_files() {
+                    let [verdict, before] =
+                        [Some(&self.setting), earlier].map(|it| Some(it?.evaluate(expression, clause, [None; 2])));
+                    if let Some(verdict) = verdict.filter(|it| *it != Verdict::Holds) {
+                        note(before.is_none_or(|it| it == Verdict::Holds), verdict, &|| None);
+                    }
+                } else if let Err(reason) = &*new {
+                    note(earlier.is_none() || !self.keeps_files, Verdict::Failed(reason.clone()), &|| None);
+                } else {
+                    for scope in &*scopes {
+                        let verdict = scope.evaluate(test);
+                        if verdict != Verdict::Holds && !*is_excused {
+                            let before = earlier.and_then(|it| {
+                                Some((it, old.iter().flatten().find(|old| old.name == scope.inventory.name)?))
+                            });
+                            let (is_new, suspects) = compare(test, scope, before);
+                            note(is_new, verdict, &|| blame(test, scope, &suspects));
+                        }
+                    }
+                }
+            }
+        }
+        drop(scopes);
+        for (number, policy, is_new, verdict, place) in broken {
+            let origin = if let Files::Merged(merged) = files { place.map(|it| merged.origin(&it)) } else { None };
+            self.record(number, policy, is_new, &verdict, origin);
+        }
+    }
+
+    fn record(&mut self, number: usize, policy: &Policy, is_new: bool, verdict: &Verdict, origin: Option<Origin>) {
+        let violation = Violation {
+            name: Arc::clone(&policy.name),
+            mode: mode_name(policy.mode),
+            group: Arc::clone(&self.name),
+            message: ampora_redact::shared(&policy.message),
+            denies: is_new && policy.mode == PolicyMode::Deny,
+            line: origin.as_ref().map(|it| it.line),
+            file: origin.as_ref().map(|it| ampora_redact::shared(&it.file)),
+            source: origin.map(|it| it.source),
+            error: if let Verdict::Failed(reason) = verdict { Some(reason.clone()) } else { None },
+        };
+        self.found.insert(number, (is_new, violation));
+    }
+
+    /// Returns one violation for each policy that the group breaks: a new one, if there is any.
+    #[must_use]
+    pub fn violations(self) -> Vec<Violation> {
+        self.found.into_values().map(|(_, violation)| violation).collect()
+    }
+}
+
+/// Returns whether the violation of a clause is new, and the entries of which one may be to blame.
+fn compare<'a>(test: Test<'_>, new: &Scope<'a>, before: Option<(&Setting, &Inventory)>) -> (bool, Vec<&'a Entry>) {
+    let entries = &new.inventory.entries;
+    let Some((setting, old)) = before else { return (true, entries.iter().collect()) };
+    let by_path: BTreeMap<_, _> = old.entries.iter().map(|entry| (&entry.path, entry)).collect();
+    let (kept, changed): (Vec<_>, Vec<_>) =
+        entries.iter().partition(|entry| by_path.get(&entry.path).is_some_and(|old| old.is_like(entry)));
+    let is_new = Scope::whole(setting, old).evaluate(test) == Verdict::Holds
+        || !new.inventory.knows_components && !changed.is_empty()
+        || break_by_themselves(test, new, changed.clone(), &new.only(Vec::new()).evaluate(test));
+    (is_new, [changed, kept].concat())
+}
+
+/// Returns `true` if some entries break a clause in another way than files without any entry, whose verdict is `of_none`.
+fn break_by_themselves(test: Test<'_>, scope: &Scope<'_>, entries: Vec<&Entry>, of_none: &Verdict) -> bool {
+    let verdict = scope.only(entries).evaluate(test);
+    verdict != Verdict::Holds && discriminant(&verdict) != discriminant(of_none)
+}
+
+/// Finds the first entry that breaks a clause by itself. Returns the line of the setting without which it would not, or
+/// else that of the endpoint which breaks the clause, or else that of the entry.
+fn blame(test: Test<'_>, scope: &Scope<'_>, suspects: &[&Entry]) -> Option<Place> {
+    let of_none = scope.only(Vec::new()).evaluate(test);
+    let mut suspects = suspects.iter().take(SUSPECTS_MAX);
+    let entry = suspects.find(|entry| break_by_themselves(test, scope, vec![entry], &of_none))?;
+    // An expression may fail without the setting that it reads.
+    let with_all = discriminant(&scope.only(vec![entry]).evaluate(test));
+    let mends = |(_, without): &(Place, Entry)| discriminant(&scope.only(vec![without]).evaluate(test)) != with_all;
+    let setting = entry.without_each_setting().take(SUSPECTS_MAX).find(mends).map(|(place, _)| place);
+    let endpoint = || {
+        let component = entry.component().filter(|_| !test.clause.reads("config"))?;
+        let holds_with = |endpoints: Value| {
+            let mut component = component.clone();
+            component["endpoints"] = endpoints;
+            scope.setting.evaluate_with(test.expression, test.clause, component) == Verdict::Holds
+        };
+        let endpoints = component["endpoints"].as_array().filter(|_| holds_with(json!([])))?;
+        let mut placed = endpoints.iter().zip(entry.endpoint_places()).take(SUSPECTS_MAX);
+        placed.find(|(endpoint, _)| !holds_with(json!([endpoint]))).map(|(_, place)| place)
+    };
+    setting.or_else(endpoint).or_else(|| Some(entry.place.clone()))
+}

@@ -1,0 +1,82 @@
+//! Judges the files of groups by policies, which are written in CEL. All functions are pure, and every evaluation has a
+//! budget. `docs/reference/policies.md` has the variables, and `docs/adr/2026-12-29-policies.md` the reasons.
+
+mod expression;
+mod judge;
+mod scope;
+#[cfg(test)]
+mod tests;
+mod values;
+
+use std::sync::LazyLock;
+
+use ampora_api_types::checks::{Finding, Severity};
+use ampora_api_types::policies::{self as rest, LibraryPolicy, NewPolicy, Violation};
+use ampora_fleet::records::{Policy, PolicyMode};
+use ampora_fleet::state::limits::DETAIL_BYTES_MAX;
+
+use self::expression::Expression;
+pub use self::expression::SyntaxError;
+pub use self::judge::{Case, Facts, Files, Judge};
+pub use self::values::{change_value, described_group, group_value};
+
+/// The policies that come with Ampora.
+pub static LIBRARY: LazyLock<Vec<LibraryPolicy>> =
+    LazyLock::new(|| yaml_serde::from_str(include_str!("library.yaml")).expect("a test parses the library"));
+
+/// Checks a request, and returns its policy.
+///
+/// # Errors
+/// Returns the name of the first field that is not valid, and its mistake.
+pub fn parse(name: &str, request: NewPolicy) -> Result<Policy, (&'static str, SyntaxError)> {
+    let NewPolicy { expression, message, mode, groups, team } = request;
+    if message.trim().is_empty() || message.len() > DETAIL_BYTES_MAX {
+        return Err(("message", SyntaxError::of_all(format!("the message must have 1 to {DETAIL_BYTES_MAX} bytes"))));
+    }
+    Expression::of_policy(&expression).map_err(|error| ("expression", error))?;
+    groups.as_deref().map(Expression::of_groups).transpose().map_err(|error| ("groups", error))?;
+    let mode = match mode {
+        rest::PolicyMode::Deny => PolicyMode::Deny,
+        rest::PolicyMode::Warn => PolicyMode::Warn,
+        rest::PolicyMode::Audit => PolicyMode::Audit,
+    };
+    Ok(Policy { name: name.into(), team, expression, message, mode, groups })
+}
+
+/// Returns the name of a mode in the API.
+#[must_use]
+pub fn mode_name(mode: PolicyMode) -> rest::PolicyMode {
+    match mode {
+        PolicyMode::Deny => rest::PolicyMode::Deny,
+        PolicyMode::Warn => rest::PolicyMode::Warn,
+        PolicyMode::Audit => rest::PolicyMode::Audit,
+    }
+}
+
+/// Turns a violation into a finding in `files`, which have an empty `source`. It marks the whole line, or the first one if
+/// another version is to blame. Unless `can_deny` is set, it is no error.
+#[must_use]
+pub fn finding(violation: &Violation, files: &ampora_proto::config::Files, can_deny: bool) -> Finding {
+    let is_own = violation.source.as_deref() == Some("");
+    let file = files.iter().find(|file| !is_own || violation.file.as_deref() == Some(&file.name));
+    let line = violation.line.filter(|_| is_own).unwrap_or(1);
+    let body = file.map(|file| String::from_utf8_lossy(&file.body)).unwrap_or_default();
+    let text = body.lines().nth(line.saturating_sub(1)).unwrap_or_default().trim_end();
+    let place = violation.place().filter(|_| !is_own).map(|place| format!(" on {place}")).unwrap_or_default();
+    let severity = match violation.mode {
+        rest::PolicyMode::Deny if violation.denies && can_deny => Severity::Error,
+        rest::PolicyMode::Deny | rest::PolicyMode::Warn => Severity::Warning,
+        rest::PolicyMode::Audit => Severity::Info,
+    };
+    Finding {
+        column: text.chars().take_while(|letter| letter.is_whitespace()).count() + 1,
+        end_column: text.chars().count() + 1,
+        end_line: line,
+        file: file.map(|file| file.name.clone()).unwrap_or_default(),
+        line,
+        message: format!("the policy {} is broken{place}: {}", violation.name, violation.reason()),
+        path: String::new(),
+        rule: "policy".to_owned(),
+        severity,
+    }
+}

@@ -1,0 +1,154 @@
+//! Evaluates a clause on the entries of one collector's files, or on some of them.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use ampora_collector::inventory::{Entry, Inventory};
+use serde_json::Value;
+
+use crate::expression::{Clause, Expression, Variables, Verdict};
+use crate::values::{Data, data, list, size};
+
+/// A value with its [`size`].
+pub(crate) struct Measured(Data, usize);
+
+impl Measured {
+    pub(crate) fn of(value: &Value) -> Self {
+        Self::new(data(value))
+    }
+
+    fn new(data: Data) -> Self {
+        let size = size(&*data);
+        Self(data, size)
+    }
+}
+
+/// A component, which most combinations of a group's parts have in common.
+struct Component {
+    entry: Entry,
+    value: Value,
+    /// A list with only this component.
+    alone: Measured,
+    /// The verdicts on it alone, by the numbers of the policy and of the clause.
+    verdicts: RefCell<BTreeMap<(usize, usize), Verdict>>,
+}
+
+/// The variables that do not depend on files, and the components that have been judged with them.
+pub(crate) struct Setting {
+    group: Option<Measured>,
+    change: Option<Measured>,
+    components: RefCell<BTreeMap<Vec<String>, Vec<Rc<Component>>>>,
+}
+
+/// The most forms of one component that are remembered.
+const FORMS_MAX: usize = 16;
+
+impl Setting {
+    pub(crate) fn new(group: Option<&Value>, change: Option<&Value>) -> Self {
+        Self { group: group.map(Measured::of), change: change.map(Measured::of), components: RefCell::default() }
+    }
+
+    /// Returns `true` if a clause reads a variable that is not given.
+    pub(crate) fn lacks_input_of(&self, clause: &Clause) -> bool {
+        clause.reads("group") && self.group.is_none() || clause.reads("change") && self.change.is_none()
+    }
+
+    /// Evaluates a clause with these values of `components` and `config`.
+    pub(crate) fn evaluate(&self, expression: &Expression, clause: &Clause, files: [Option<&Measured>; 2]) -> Verdict {
+        let all = [self.group.as_ref(), self.change.as_ref(), files[0], files[1]];
+        let input = all.iter().flatten().map(|it| it.1).sum();
+        expression.evaluate(clause, &Variables(all.map(|it| it.map(|it| &*it.0))), input)
+    }
+
+    /// Evaluates a clause for one component that no file has.
+    pub(crate) fn evaluate_with(&self, expression: &Expression, clause: &Clause, component: Value) -> Verdict {
+        self.evaluate(expression, clause, [Some(&Measured::of(&Value::Array(vec![component]))), None])
+    }
+
+    fn component(&self, entry: &Entry) -> Option<Rc<Component>> {
+        let mut known = self.components.borrow_mut();
+        if let Some(same) = known.get(&entry.path).and_then(|forms| forms.iter().find(|it| it.entry.is_like(entry))) {
+            return Some(Rc::clone(same));
+        }
+        let value = entry.component()?;
+        let alone = Measured::new(list(vec![data(&value)]));
+        let component = Rc::new(Component { entry: entry.clone(), value, alone, verdicts: RefCell::default() });
+        let forms = known.entry(entry.path.clone()).or_default();
+        forms.extend((forms.len() < FORMS_MAX).then(|| Rc::clone(&component)));
+        Some(component)
+    }
+}
+
+/// One clause of one policy.
+#[derive(Clone, Copy)]
+pub(crate) struct Test<'a> {
+    /// The numbers of the policy and of the clause.
+    pub(crate) id: (usize, usize),
+    pub(crate) expression: &'a Expression,
+    pub(crate) clause: &'a Clause,
+}
+
+/// Some entries of an inventory. Their values are built when a clause first reads them.
+pub(crate) struct Scope<'a> {
+    pub(crate) setting: &'a Setting,
+    pub(crate) inventory: &'a Inventory,
+    entries: Vec<&'a Entry>,
+    components: OnceCell<Vec<Rc<Component>>>,
+    list: OnceCell<Measured>,
+    config: OnceCell<Measured>,
+}
+
+impl<'a> Scope<'a> {
+    pub(crate) fn whole(setting: &'a Setting, inventory: &'a Inventory) -> Self {
+        let entries = inventory.entries.iter().collect();
+        Self {
+            setting,
+            inventory,
+            entries,
+            components: OnceCell::new(),
+            list: OnceCell::new(),
+            config: OnceCell::new(),
+        }
+    }
+
+    /// Returns the scope in which the files have only these entries.
+    pub(crate) fn only<'b>(&'b self, entries: Vec<&'b Entry>) -> Scope<'b> {
+        let (setting, inventory) = (self.setting, self.inventory);
+        Scope {
+            setting,
+            inventory,
+            entries,
+            components: OnceCell::new(),
+            list: OnceCell::new(),
+            config: OnceCell::new(),
+        }
+    }
+
+    pub(crate) fn evaluate(&self, Test { id, expression, clause }: Test<'_>) -> Verdict {
+        if clause.reads("components") && !self.inventory.knows_components {
+            return Verdict::Failed("a reference or a malformed list decides which components are in use".to_owned());
+        }
+        let components = || {
+            let in_use = self.entries.iter().filter(|entry| entry.is_component());
+            self.components.get_or_init(|| in_use.filter_map(|entry| self.setting.component(entry)).collect())
+        };
+        if clause.is_per_component {
+            let verdicts = components().iter().map(|it| {
+                let evaluate = || self.setting.evaluate(expression, clause, [Some(&it.alone), None]);
+                it.verdicts.borrow_mut().entry(id).or_insert_with(evaluate).clone()
+            });
+            // As in CEL, a false result absorbs errors.
+            let negative = verdicts.filter(|verdict| *verdict != Verdict::Holds);
+            return negative.min_by_key(|verdict| *verdict != Verdict::Broken).unwrap_or(Verdict::Holds);
+        }
+        let all = || Measured::new(list(components().iter().map(|it| data(&it.value)).collect()));
+        let config = || Measured::of(&self.inventory.config(self.entries.iter().copied()));
+        let list = clause.reads("components").then(|| self.list.get_or_init(all));
+        self.setting.evaluate(
+            expression,
+            clause,
+            [list, clause.reads("config").then(|| self.config.get_or_init(config))],
+        )
+    }
+}

@@ -1,0 +1,204 @@
+//! Tests the policies of the library, the rule for violations that a group has already, and the limits of expressions.
+
+use std::sync::Arc;
+
+use ampora_collector::parts::{self, Part};
+use ampora_fleet::records::FileRules;
+use ampora_proto::config::File;
+
+use super::*;
+
+const GOOD: &str = "\
+receivers:
+  otlp: {protocols: {grpc: }}
+processors:
+  memory_limiter: {check_interval: 1s, limit_mib: 100}
+exporters:
+  otlphttp:
+    endpoint: https://otlp.example.com
+    compression: gzip
+service:
+  pipelines:
+    logs: {receivers: [otlp], processors: [memory_limiter], exporters: [otlphttp]}
+";
+
+/// A part that adds an exporter without TLS on its line 3.
+const CLEAR_PART: &str = "\
+exporters:
+  otlphttp/second:
+    endpoint: http://second.example.com
+service: {pipelines: {logs: {exporters: [otlphttp/second]}}}
+";
+
+fn request(expression: &str) -> NewPolicy {
+    NewPolicy {
+        expression: expression.into(),
+        message: "No.".into(),
+        mode: rest::PolicyMode::Deny,
+        groups: None,
+        team: None,
+    }
+}
+
+fn shipped(name: &str) -> NewPolicy {
+    let allowed = [".example.com", "receiver/otlp", "memory_limiter", "otlp_http"].map(str::to_owned);
+    LIBRARY.iter().find(|it| &*it.name == name).unwrap().with_allowed(&allowed)
+}
+
+/// Merges the configuration `edge` with parts that are named `part`.
+fn merged(texts: &[&str]) -> Files {
+    let file = |text: &&str| File { name: String::new(), content_type: String::new(), body: (*text).to_owned().into() };
+    let all: Vec<_> = texts.iter().map(|it| ampora_proto::config::Files::new(vec![file(it)]).unwrap()).collect();
+    let part = |files| Part { name: "part", files, overrides: false, rules: FileRules::LATEST };
+    Files::Merged(parts::merge("edge", &all[0], &Vec::from_iter(all[1..].iter().map(part))).unwrap())
+}
+
+fn facts() -> Facts {
+    let group = Some(described_group(["prod", "", "env=prod", "none", "slow-start"]));
+    let change = Some(change_value(3, Some([vec![], vec![], vec![]])));
+    Facts { name: "prod".into(), team: None, earlier: group.clone(), group, change, keeps_files: false }
+}
+
+/// Judges the change of a group's files from `had` to `wanted`.
+fn judged(policy: NewPolicy, facts: &Facts, had: &[&str], wanted: &[&str]) -> Option<Violation> {
+    let judge = Judge::new([Arc::new(parse("rule", policy).unwrap())]);
+    let mut case = judge.case(facts);
+    case.judge(&merged(wanted), || merged(had), true);
+    case.violations().pop()
+}
+
+fn error_of(expression: &str) -> Option<String> {
+    judged(request(expression), &facts(), &[GOOD], &[GOOD])?.error
+}
+
+#[test]
+fn each_policy_of_the_library_accepts_good_files_and_blames_the_line_of_a_bad_edit() {
+    for policy in &*LIBRARY {
+        assert_eq!(judged(shipped(&policy.name), &facts(), &[GOOD], &[GOOD]), None);
+    }
+    for (name, old, new, line) in [
+        ("verified-tls", "https:", "http:", 7),
+        ("verified-tls", "compression: gzip", "tls: {insecure_skip_verify: true}", 8),
+        ("verified-tls", "https://otlp.example.com", "${env:URL}", 7),
+        (
+            "verified-tls",
+            "service:",
+            "service:\n  telemetry: {logs: {processors: [{batch: {exporter: {otlp: {endpoint: 'http://a'}}}}]}}",
+            10,
+        ),
+        ("verified-tls", "service:", "service:\n  telemetry: {metrics: {readers: '${file:readers.yaml}'}}", 10),
+        ("allowed-destinations", "example.com", "example.com.evil.net", 7),
+        ("allowed-destinations", "otlp.example", "${env:HOST}.example", 7),
+        ("allowed-destinations", "compression: gzip", "proxy_url: http://evil.net", 8),
+        ("allowed-components", "memory_limiter", "batch", 4),
+        ("no-plain-secrets", "compression: gzip", "headers: {authorization: Bearer hunter22hunter22}", 8),
+        ("memory-limiter-first", "processors: [memory_limiter], ", "", 11),
+    ] {
+        let violation = judged(shipped(name), &facts(), &[GOOD], &[&GOOD.replace(old, new)]).expect(new);
+        assert_eq!((violation.denies, violation.line, violation.error), (true, Some(line), None), "{name}: {new}");
+    }
+    let stored = GOOD.replace("compression: gzip", "headers: {authorization: 'Bearer ${ampora:secret.key}'}");
+    assert_eq!(judged(shipped("no-plain-secrets"), &facts(), &[GOOD], &[&stored]), None);
+}
+
+#[test]
+fn only_an_idle_destination_may_be_removed() {
+    for (idle, is_broken) in [(vec![], true), (vec!["a:443"], false)] {
+        let facts = Facts { change: Some(change_value(3, Some([vec![], vec!["a:443"], idle]))), ..facts() };
+        assert_eq!(judged(shipped("keep-destinations"), &facts, &[GOOD], &[GOOD]).is_some(), is_broken);
+    }
+}
+
+#[test]
+fn an_old_violation_only_warns_unless_the_changed_components_break_the_policy_too() {
+    let (clear, policy) = (GOOD.replace("https:", "http:"), || shipped("verified-tls"));
+    let denies = |facts: &Facts, wanted: &[&str]| judged(policy(), facts, &[&clear], wanted).unwrap().denies;
+    assert!(!denies(&facts(), &[&clear.replace("limit_mib: 100", "limit_mib: 200")]));
+    assert!(denies(&facts(), &[&clear.replace("otlp.example.com", "other.example.com")]));
+    assert!(denies(&Facts { earlier: None, ..facts() }, &[&clear]));
+    let in_part = judged(policy(), &facts(), &[&clear], &[&clear, CLEAR_PART]).unwrap();
+    assert_eq!((in_part.denies, in_part.place().unwrap()), (true, "line 3 in part".to_owned()));
+}
+
+#[test]
+fn breaking_one_condition_does_not_excuse_the_next() {
+    let policy = || request("has(config.connectors) && size(config.exporters) == 1");
+    assert!(!judged(policy(), &facts(), &[GOOD], &[GOOD]).unwrap().denies);
+    assert!(judged(policy(), &facts(), &[GOOD], &[GOOD, CLEAR_PART]).unwrap().denies);
+}
+
+#[test]
+fn completing_files_does_not_make_their_violation_an_old_one() {
+    let clear = GOOD.replace("https:", "http:");
+    let incomplete = clear.replace("receivers: [otlp]", "receivers: [otlp, nop]");
+    assert!(judged(shipped("verified-tls"), &facts(), &[&incomplete], &[&clear]).unwrap().denies);
+}
+
+#[test]
+fn files_that_cannot_be_judged_deny_only_a_change_of_files() {
+    for keeps_files in [true, false] {
+        let violation = judged(shipped("verified-tls"), &Facts { keeps_files, ..facts() }, &["a: 1"], &["a: 1"]);
+        assert_eq!(violation.unwrap().denies, !keeps_files);
+    }
+}
+
+#[test]
+fn an_expression_of_any_depth_is_evaluated_or_refused() {
+    for (open, close) in [("(", ")"), ("[", "][0]"), ("[1].all(i, ", ")"), ("!(", ")")] {
+        let nested = |depth: &usize| request(&(open.repeat(*depth) + "true" + &close.repeat(*depth)));
+        let deepest = (1..200).take_while(|depth| parse("rule", nested(depth)).is_ok()).last().unwrap();
+        assert!((8..199).contains(&deepest), "{open}: {deepest}");
+        assert_eq!(judged(nested(&deepest), &facts(), &[GOOD], &[GOOD]).and_then(|it| it.error), None);
+    }
+}
+
+#[test]
+fn components_that_cannot_be_known_break_a_policy() {
+    for hidden in [GOOD.replace("[otlphttp]", "'${env:EXPORTERS}'"), "${file:other.yaml}".to_owned()] {
+        let violation = judged(shipped("verified-tls"), &facts(), &[GOOD], &[&hidden]).unwrap();
+        assert!(violation.denies && violation.error.is_some(), "{violation:?}");
+    }
+}
+
+#[test]
+fn a_policy_applies_to_the_groups_that_it_selects_in_its_team() {
+    let applies = |groups: &str, team: Option<&str>| {
+        let policy = NewPolicy { groups: Some(groups.into()), team: team.map(Into::into), ..request("false") };
+        judged(policy, &facts(), &[GOOD], &[GOOD]).is_some()
+    };
+    assert!(applies("group.name.matches('^pro')", None));
+    assert!(applies("group.missing", None));
+    assert!(!applies("group.name == 'dev'", None));
+    assert!(!applies("true", Some("pay")));
+}
+
+#[test]
+fn a_mistake_is_refused_with_its_position() {
+    for (expression, position, words) in [
+        ("true &&\n  component.all(c, true)", (2, 3), "there is no variable component"),
+        ("components.all(c, d.kind == '')", (1, 19), "there is no variable d"),
+        ("group.name.matches(group.team)", (1, 19), "in quotes"),
+        ("group.name.shout()", (1, 17), "there is no function shout"),
+        ("components.all(c, c.type != 'filelog')", (1, 29), "the type filelog as file_log"),
+        ("components.all(c, c.kind != 'exporters')", (1, 29), "as exporter"),
+        ("1 +* 2", (1, 4), ""),
+        (&"true && ".repeat(600), (1, 1), "4096 bytes"),
+    ] {
+        let (field, error) = parse("rule", request(expression)).unwrap_err();
+        assert_eq!((field, (error.line, error.column)), ("expression", position), "{error}");
+        assert!(error.message.contains(words), "{error}");
+    }
+    let groups = Some("size(components) > 0".into());
+    assert_eq!(parse("rule", NewPolicy { groups, ..request("true") }).unwrap_err().0, "groups");
+}
+
+#[test]
+fn an_expression_that_fails_or_costs_too_much_is_a_violation() {
+    assert_eq!(error_of("config.connectors == {}").unwrap(), "there is no key connectors");
+    assert_eq!(error_of("size(components)").unwrap(), "the result is neither true nor false");
+    let loops = "[0,1,2,3,4,5,6,7,8,9].all(i, ".repeat(8) + "true" + &")".repeat(8);
+    let copies = "[config]".to_owned() + &".map(x, [x,x,x,x,x,x,x,x,x,x])".repeat(8) + " != []";
+    for costly in [loops, copies] {
+        assert_eq!(error_of(&format!("{costly} || true")).unwrap(), "the expression is too costly");
+    }
+}

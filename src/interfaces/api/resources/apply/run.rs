@@ -1,0 +1,275 @@
+//! Rehearses a declared state on a copy of the fleet, and then reaches it step by step.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_api_types::apply::{ApplyResult, PlannedChange, PlannedKind, SkippedGroup};
+use ampora_changes::apply::planned_put;
+use ampora_changes::policies::present_violations;
+use ampora_changes::secrets::outdated_secrets;
+use ampora_changes::{ChangeContext, Planned};
+use ampora_fleet::proposal::{Answer, Change, DecideRequest, DeleteConfiguration, Edit, Proposal};
+use ampora_fleet::records::{ChangeRequest, Group, Role};
+use ampora_fleet::state::Fleet;
+use ampora_ids::ChangeRequestId;
+
+use super::objects::{self, Phase, Steps};
+use super::{Declared, is_pruned_configuration};
+use crate::Api;
+use crate::http::backend::View;
+use crate::http::extract::WriteRequest;
+use crate::http::idempotency;
+use crate::http::problem::{Code, Problem};
+use crate::http::run_change::{NotMade, Ran, run_change};
+use crate::resources::configurations::delete_configuration;
+
+/// The comment on a request that is withdrawn.
+const NO_LONGER_ASKED: &str = "the directory no longer asks for this change";
+
+/// One request of `apply` while it is answered.
+pub(super) struct Run<'a> {
+    pub(super) api: &'a Api,
+    pub(super) write: &'a WriteRequest,
+    pub(super) declared: &'a Declared,
+}
+
+impl Run<'_> {
+    /// Returns what the request would do.
+    pub(super) async fn rehearse(&self) -> Result<ApplyResult, Problem> {
+        let context = self.api.change_context_for(self.write.step_origin(), self.write.caller.role);
+        let (start, mut others, mut wanted) = (self.api.backend.view(), ApplyResult::default(), Vec::new());
+        let mut next = |planned: &Planned| {
+            wanted.extend(planned.account(Vec::new()).map(|account| account.fingerprint));
+            View { applied_index: planned.after.applied_index + 1, fleet: planned.after.fleet.clone() }
+        };
+        let (mut view, before) = self.plan_objects(&context, start.clone(), Phase::Before, &mut others).await?;
+        if let Some(secrets) = &self.declared.secrets {
+            let planned = secrets.plan(&context, &view).await.map_err(Problem::from)?;
+            note_secrets(&view.fleet, &planned, secrets.names(), &mut others);
+            view = next(&planned);
+        }
+        let (planned, result) = self.declared.plan_groups(&context, &view).await?;
+        view = next(&planned);
+        for pruned in result.changes.iter().filter(|change| is_pruned_configuration(change)) {
+            let deletion = DeleteConfiguration { name: Arc::clone(&pruned.name) };
+            view = context.apply_to_copy(&view, &deletion.into())?.0;
+        }
+        let (view, after) = self.plan_objects(&context, view, Phase::After, &mut others).await?;
+        let saved = objects::saved_policies(&others.changes);
+        let saved = saved.into_iter().filter_map(|name| view.fleet.policy(name)).cloned();
+        let saved = saved.filter(|_| !context.hides_secrets).collect();
+        let violations =
+            present_violations(self.api, &planned.new_files, &view.fleet, saved, view.fleet.groups(None).collect())
+                .await?;
+        others.warnings.extend(violations.iter().map(ToString::to_string));
+        let mut result = join(others, ApplyResult { effect: planned.effect, ..result });
+        if !context.hides_secrets {
+            let has_marks = !(before.is_empty() && after.is_empty() && planned.change.edits.is_empty());
+            if let Some(source) = self.declared.source.as_ref().filter(|_| has_marks && result.changes.is_empty()) {
+                let exists = start.fleet.source(start.fleet.scope(), &source.name).is_some();
+                let details = vec!["only the list of the objects that it owns changes".to_owned()];
+                result
+                    .changes
+                    .push(PlannedChange { details, ..planned_put(PlannedKind::Source, &source.name, exists.into()) });
+            }
+            self.note_requests(&start.fleet, |request| wanted.contains(&request.account.fingerprint), &mut result);
+        }
+        self.note_groups(&view.fleet, &mut result);
+        result.rollouts.retain(|_| result.changes.is_empty());
+        Ok(result)
+    }
+
+    /// Makes the changes. If some need approval, the others are still made, and the error has the first request.
+    pub(super) async fn perform(&self) -> Result<ApplyResult, NotMade> {
+        let (mut others, mut requests) = (ApplyResult::default(), Vec::new());
+        if self.declared.has_several_steps(&self.api.backend.view().fleet) {
+            self.api.backend.read_barrier().await?;
+            let rehearsed = self.rehearse().await?;
+            self.declared.check_planned(&rehearsed)?;
+            if let Some(change) =
+                rehearsed.changes.iter().find(|it| objects::needs_admin(it) && self.declared.role < Role::Admin)
+            {
+                let detail = format!("only an administrator can {} the {} {}", change.action, change.kind, change.name);
+                return Err(Problem::new(Code::Forbidden, detail).into());
+            }
+            self.write_objects(Phase::Before, &mut others).await?;
+            if let Some(secrets) = self.declared.secrets.as_ref().filter(|_| rehearsed.secrets_effect.is_some()) {
+                match run_change(self.api, &self.step("secrets"), secrets, false).await {
+                    Ok(Ran::Made(made)) => others.secrets_effect = Some(made.effect),
+                    Ok(Ran::Tried(..)) => {}
+                    Err(NotMade::Requested(request)) => requests.push(request),
+                    Err(failed) => return Err(failed),
+                }
+            }
+            let secrets = rehearsed.changes.into_iter().filter(|change| change.kind == PlannedKind::Secret);
+            let (listed, count) = (self.declared.state.secrets.len(), others.changes.len());
+            others.changes.extend(secrets);
+            others.unchanged += listed - (others.changes.len() - count);
+        }
+        let mut result = ApplyResult::default();
+        match run_change(self.api, self.write, self.declared, false).await {
+            Ok(Ran::Made(made)) => {
+                let report = made.report.unwrap_or_else(|| self.declared.left_to_prune(self.api));
+                result = self.delete_pruned(ApplyResult { effect: made.effect, ..report }).await?;
+                self.write_objects(Phase::After, &mut others).await?;
+            }
+            Ok(Ran::Tried(..)) => {}
+            Err(NotMade::Requested(request)) => requests.push(request),
+            Err(failed) => return Err(failed),
+        }
+        let (mut result, fleet) = (join(others, result), self.api.backend.view().fleet);
+        self.note_requests(&fleet, |open| requests.iter().any(|it| it.id == open.id.to_string()), &mut result);
+        for id in result.withdrawn.iter().filter_map(|id| id.parse().ok()).map(ChangeRequestId) {
+            let decision = DecideRequest { id, answer: Answer::Withdraw, comment: NO_LONGER_ASKED.into() };
+            match self.write.submit_audited_step(self.api, decision.into()).await {
+                Err(problem) if problem.code() == Code::ChangeRequestClosed => {}
+                submitted => submitted?,
+            }
+        }
+        self.note_groups(&fleet, &mut result);
+        requests.into_iter().next().map_or(Ok(result), |first| Err(NotMade::Requested(first)))
+    }
+
+    async fn plan_objects(
+        &self,
+        context: &ChangeContext<'_>,
+        view: View,
+        phase: Phase,
+        result: &mut ApplyResult,
+    ) -> Result<(View, Vec<Proposal>), Problem> {
+        let mut steps = Steps { api: self.api, declared: self.declared, context, view, proposals: Vec::new(), result };
+        steps.add(phase).await?;
+        Ok((steps.view, steps.proposals))
+    }
+
+    async fn write_objects(&self, phase: Phase, result: &mut ApplyResult) -> Result<(), Problem> {
+        let context = self.api.change_context(self.write.step_origin());
+        let (_, proposals) = self.plan_objects(&context, self.api.backend.view(), phase, result).await?;
+        // Someone may have changed an object since the rehearsal found it as declared.
+        if self.declared.role < Role::Admin && result.changes.iter().any(objects::needs_admin) {
+            return Err(Problem::new(Code::Forbidden, "only an administrator can change these objects"));
+        }
+        for proposal in proposals {
+            self.write.submit_audited_step(self.api, proposal).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the request with an idempotency key for one of its steps.
+    fn step(&self, name: &str) -> WriteRequest {
+        let mut write = self.write.clone();
+        write.origin.idempotency =
+            self.write.origin.idempotency.as_ref().map(|key| idempotency::key_for_step(key, name));
+        write
+    }
+
+    /// Deletes the configurations that `result` lists. One that a group has begun to need is kept, with a warning.
+    async fn delete_pruned(&self, mut result: ApplyResult) -> Result<ApplyResult, Problem> {
+        for change in std::mem::take(&mut result.changes) {
+            if is_pruned_configuration(&change) {
+                match delete_configuration(self.api, &self.step(&change.id), &change.name).await {
+                    Err(problem) if problem.code() == Code::ConfigurationInUse => {
+                        result.warnings.push(format!(
+                            "the configuration {} is kept: {}",
+                            change.name,
+                            problem.detail()
+                        ));
+                        continue;
+                    }
+                    // Other codes would tell the caller that nothing has changed.
+                    Err(problem) if problem.code() != Code::ConfigurationNotFound => {
+                        let detail =
+                            format!("all is applied, but pruning stopped at {}: {}", change.name, problem.detail());
+                        return Err(Problem::new(Code::OutcomeUnknown, detail));
+                    }
+                    Ok(()) | Err(_) => {}
+                }
+            }
+            result.changes.push(change);
+        }
+        Ok(result)
+    }
+
+    /// Lists the source's open requests that are not wanted. Without a source, warns of the caller's own for listed groups.
+    fn note_requests(&self, fleet: &Fleet, is_wanted: impl Fn(&ChangeRequest) -> bool, result: &mut ApplyResult) {
+        let source = self.declared.source.as_ref().map(|source| &source.name);
+        for request in fleet.open_requests(self.api.deadline_time()).filter(|request| !is_wanted(request)) {
+            let (id, requester) = (request.id, &request.requester);
+            if requester.team.as_ref() != fleet.scope() || request.change.as_ref().and_then(Change::source) != source {
+                continue;
+            } else if source.is_some() {
+                result.withdrawn.push(id.to_string());
+            } else if requester.actor == self.write.caller.actor
+                && request.groups.iter().any(|group| self.declared.state.groups.contains_key(&**group))
+            {
+                result.warnings.push(format!(
+                    "your change request {id} can still be approved, although the directory does not ask for it: run \
+                     `ampora rollouts withdraw {id}`, or apply with --source"
+                ));
+            }
+        }
+    }
+
+    /// Lists the rollouts of the groups that the request concerns, and skips those that have gone back from a secret's value.
+    fn note_groups(&self, fleet: &Fleet, result: &mut ApplyResult) {
+        let secrets = Vec::from_iter(self.declared.secrets.iter().flat_map(|secrets| secrets.names()));
+        let users = secrets.iter().flat_map(|(team, name)| fleet.groups_using(team.or(fleet.scope()), name));
+        let listed = self.declared.state.groups.keys().filter_map(|name| fleet.group(name));
+        let groups: BTreeMap<_, &Group> =
+            listed.map(Arc::as_ref).chain(users.map(|it| &**it)).map(|it| (&it.name, it)).collect();
+        let effects = result.secrets_effect.iter().chain([&result.effect]);
+        let started: BTreeSet<_> = effects.flat_map(|effect| &effect.starts).map(|it| &it.group).collect();
+        for (name, group) in groups {
+            let under_way =
+                fleet.open_rollout(name).filter(|open| open.is_active() && !open.is_revert).map(|open| open.id);
+            result
+                .rollouts
+                .extend(under_way.or(group.rollout.filter(|_| started.contains(name))).map(|id| id.to_string()));
+            let is_listed = |name: &Arc<str>| secrets.iter().any(|(_, listed)| *listed == name);
+            let is_skipped = result.skipped.iter().any(|skipped| skipped.group == *name);
+            if let Some(secret) = outdated_secrets(fleet, group).find(|it| !is_skipped && is_listed(&it.name)) {
+                let reason = format!("the value of the secret {} was rolled back; change it", secret.name);
+                result.skipped.push(SkippedGroup { group: Arc::clone(name), reason });
+            }
+        }
+    }
+}
+
+/// Adds the secrets that a planned change alters to `result`, and counts the others.
+fn note_secrets<'a>(
+    before: &Fleet,
+    planned: &Planned,
+    names: impl Iterator<Item = (Option<&'a Arc<str>>, &'a Arc<str>)>,
+    result: &mut ApplyResult,
+) {
+    let (after, count) = (&planned.after.fleet, result.changes.len());
+    for (team, name) in names {
+        let [old, new] = [before, after].map(|fleet| {
+            fleet.secret(team.or(fleet.scope()), name).and_then(|secret| fleet.secret_value(secret.value))
+        });
+        if old == new {
+            result.unchanged += 1;
+        } else {
+            result.changes.push(planned_put(PlannedKind::Secret, name, old.is_some().into()));
+        }
+    }
+    let renews = planned.change.edits.iter().any(|edit| matches!(edit, Edit::RenewSecret { .. }));
+    result.secrets_effect = (renews || result.changes.len() > count).then(|| planned.effect.clone());
+}
+
+/// Adds the outcome for other objects to that for configurations and groups.
+fn join(mut others: ApplyResult, mut own: ApplyResult) -> ApplyResult {
+    others.changes.append(&mut own.changes);
+    others.warnings.append(&mut own.warnings);
+    let ApplyResult { changes, warnings, secrets_effect, unchanged, .. } = others;
+    let (affected, disconnected) = (own.effect.changed, own.effect.offline);
+    ApplyResult {
+        changes,
+        warnings,
+        secrets_effect,
+        unchanged: unchanged + own.unchanged,
+        affected,
+        disconnected,
+        ..own
+    }
+}

@@ -1,0 +1,146 @@
+//! `ampora configs check --policies`: judges files, or all groups of a directory, by policies, without a server.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use ampora_api_types::groups::PutGroup;
+use ampora_api_types::policies::{NewPolicy, Violation};
+use ampora_collector::parts::{self, MergeError, Part};
+use ampora_collector::variables;
+use ampora_fleet::records::FileRules;
+use ampora_fleet::selector::Selector;
+use ampora_policy::{Facts, Files as Judged, Judge, described_group};
+use ampora_proto::config::{File, Files};
+
+use super::layout::{self, Layout, POLICIES, Paths};
+use super::reading::{Reading, read_all, violation_text};
+use super::{error_at, group_file, invalid};
+use crate::CliError;
+use crate::client::configs::upload;
+use crate::client::error::ClientError;
+
+/// The result of judging.
+#[derive(Default, serde::Serialize)]
+pub(in crate::client) struct Judgment {
+    pub(in crate::client) violations: Vec<Violation>,
+    /// Each violation of a group as a line with the path of its file.
+    #[serde(skip)]
+    pub(in crate::client) lines: Vec<String>,
+    /// The groups and policies that need the cluster, each as a phrase.
+    pub(in crate::client) not_checked: BTreeSet<String>,
+}
+
+impl Judgment {
+    fn add(&mut self, judge: &Judge, facts: &Facts, combinations: impl Iterator<Item = (Judged, bool)>) {
+        let mut case = judge.case(facts);
+        combinations.for_each(|(files, is_in_use)| case.judge(&files, || Judged::None, is_in_use));
+        let needed = if facts.group.is_some() { "a change" } else { "a group or a change" };
+        self.not_checked.extend(case.unjudged.iter().map(|name| format!("the policy {name}, which reads {needed}")));
+        self.violations.extend(case.violations());
+    }
+}
+
+/// Judges the files of one collector. `directory` has the policies, or a folder `policies` with them.
+pub(in crate::client) fn judge_files(directory: &Path, files: &Files) -> Result<Judgment, ClientError> {
+    let folder = Some(directory.join(POLICIES)).filter(|folder| folder.is_dir());
+    let paths = layout::policies_in(folder.as_deref().unwrap_or(directory))?;
+    let policies: BTreeMap<_, NewPolicy> = read_all(&paths, "a policy")?;
+    let mut judgment = Judgment::default();
+    let of_teams = policies.iter().filter(|(_, policy)| policy.team.is_some());
+    judgment.not_checked.extend(of_teams.map(|(name, _)| format!("the policy {name}, which belongs to a team")));
+    let merged = parts::merge("", files, &[]).map_or(Judged::None, Judged::Merged);
+    judgment.add(&parse(directory, policies, &paths)?, &Facts::default(), [(merged, true)].into_iter());
+    Ok(judgment)
+}
+
+/// Judges each group of a directory of `apply`, which may also be named by its folder `policies`.
+pub(in crate::client) fn judge_groups(directory: &Path) -> Result<Judgment, CliError> {
+    let directory = if directory.ends_with(POLICIES) { &directory.join("..") } else { directory };
+    let Reading { layout, request, .. } = Reading::of(directory, None)?;
+    let (judge, mut judgment) = (parse(directory, request.policies, &layout.objects[POLICIES])?, Judgment::default());
+    for (name, group) in &request.groups {
+        let plan =
+            group.plan.iter().flatten().map(|_| "staged").chain(group.pace.as_ref().map(|it| it.as_str())).next();
+        let approval = group.approval.as_ref().map_or("none", |approval| approval.as_str());
+        let [team, selector, plan] =
+            [group.team.as_deref(), group.selector.as_deref(), plan].map(Option::unwrap_or_default);
+        let value = Some(described_group([name, team, selector, approval, plan]));
+        let facts = Facts { name: name.as_str().into(), team: group.team.clone(), group: value, ..Facts::default() };
+        match read_layers(&layout, group, &layout.groups[name])? {
+            Some(layers) => judgment.add(&judge, &facts, combinations(&layers).into_iter()),
+            None => {
+                judgment.not_checked.insert(format!("the group {name}, whose files are not all in the directory"));
+            }
+        }
+    }
+    judgment.lines = judgment.violations.iter().map(|violation| violation_text(violation, &layout)).collect();
+    Ok(judgment)
+}
+
+fn parse(directory: &Path, policies: BTreeMap<String, NewPolicy>, paths: &Paths) -> Result<Judge, ClientError> {
+    if policies.is_empty() {
+        return Err(invalid(directory, "there are no policies"));
+    }
+    let parsed = policies.into_iter().map(|(name, policy)| {
+        ampora_policy::parse(&name, policy).map(Arc::new).map_err(|(field, error)| {
+            let position = group_file::position(&paths[&name], field);
+            ClientError::InvalidFiles(error_at(&paths[&name], Some(position), format!("{field}, {error}")))
+        })
+    });
+    Ok(Judge::new(parsed.collect::<Result<Vec<_>, _>>()?))
+}
+
+/// The configuration or a part of a group, with its variables filled in.
+struct Layer {
+    name: String,
+    files: Files,
+    selector: Option<Selector>,
+    overrides: bool,
+}
+
+/// Reads the configuration and the parts of the group at `path`. Returns `None` if the directory lacks one of them.
+fn read_layers(layout: &Layout, group: &PutGroup, path: &Path) -> Result<Option<Vec<Layer>>, ClientError> {
+    let own = group.configuration.iter().flatten().map(|it| (&it.name, it.version, None, false));
+    let parts = group.parts.iter().flatten().map(|it| (&it.name, it.version, it.selector.as_deref(), it.r#override));
+    let (values, mut layers) = (group.variables.clone().unwrap_or_default(), Vec::new());
+    for (name, version, selector, overrides) in own.chain(parts) {
+        let name = version.map_or_else(|| name.clone(), |number| format!("{name}@{number}"));
+        let Some(paths) = layout.configurations.get(&name) else { return Ok(None) };
+        let read = paths.files.iter().map(|(name, path)| {
+            let body = upload::read(path)?;
+            Ok(File {
+                name: name.clone(),
+                content_type: upload::content_type(name, path, &body).to_owned(),
+                body: body.into(),
+            })
+        });
+        let files =
+            Files::new(read.collect::<Result<_, ClientError>>()?).map_err(|error| invalid(&paths.path, error))?;
+        let files = variables::render(&files, &values, FileRules::LATEST);
+        let files = files.map_err(|error| invalid(path, format!("in {name}, {error}")))?;
+        let selector = selector.map(Selector::parse).transpose().map_err(|error| invalid(path, error))?;
+        layers.push(Layer { name, files, selector, overrides });
+    }
+    Ok(Some(layers))
+}
+
+/// Merges each possible combination of some layers. Only the one with all of them counts as in use.
+fn combinations(layers: &[Layer]) -> Vec<(Judged, bool)> {
+    let Some(sets) = Selector::possible_sets(layers.iter().flat_map(|layer| &layer.selector)) else {
+        return vec![(Judged::too_many(), true)];
+    };
+    let merge = |matched: Vec<&Selector>| {
+        let included = layers.iter().filter(|layer| layer.selector.as_ref().is_none_or(|own| matched.contains(&own)));
+        let rules = FileRules::LATEST;
+        let all: Vec<_> =
+            included.map(|it| Part { name: &it.name, files: &it.files, overrides: it.overrides, rules }).collect();
+        let files = match all.split_first().map(|(base, parts)| parts::merge(base.name, base.files, parts)) {
+            Some(Ok(merged)) => Judged::Merged(merged),
+            None | Some(Err(MergeError::Conflict { .. })) => Judged::None,
+            Some(Err(error)) => Judged::Unknown(error.to_string()),
+        };
+        (files, all.len() == layers.len())
+    };
+    sets.into_iter().map(merge).collect()
+}

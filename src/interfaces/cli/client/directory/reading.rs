@@ -1,0 +1,139 @@
+//! Reads a directory into the request of `apply`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use ampora_api_types::apply::ApplyRequest;
+use ampora_api_types::configurations::NewVersion;
+use ampora_api_types::notifications::PutNotification;
+use ampora_api_types::policies::Violation;
+use ampora_api_types::secrets::PutSecret;
+use ampora_proto::config::BODY_BYTES_MAX;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use super::group_file::GroupFile;
+use super::layout::{
+    CONFIGURATIONS, ENROLLMENT_RULES, GROUPS, Layout, NOTIFICATIONS, POLICIES, Paths, ROLE_BINDINGS, TEAMS,
+};
+use super::{content_types, error_at, invalid, read_yaml};
+use crate::CliError;
+use crate::client::cells::cell;
+use crate::client::configs::upload;
+use crate::client::error::ClientError;
+use crate::client::secrets;
+
+/// The node's request size limit. The client checks it first, because the node aborts a larger upload before the client
+/// can read the error response.
+const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// The content of a directory at one moment.
+pub(super) struct Reading {
+    pub(super) layout: Layout,
+    pub(super) request: ApplyRequest,
+    /// The commit from which the directory comes, if it is known.
+    pub(super) commit: Option<String>,
+    /// The files and fields that have no effect, each with the reason.
+    pub(super) unused: Vec<(String, &'static str)>,
+}
+
+impl Reading {
+    /// Reads a directory, and the values in the directory of `secrets`.
+    pub(super) fn of(directory: &Path, secrets: Option<&Path>) -> Result<Self, CliError> {
+        let layout = Layout::read(directory)?;
+        if layout.files().all(|path| Some(path) == layout.content_types.as_ref()) {
+            return Err(invalid(directory, format!("there are no files in {CONFIGURATIONS}/ or {GROUPS}/")).into());
+        }
+        let unread =
+            layout.unread().into_iter().map(|path| (path.display().to_string(), "apply reads no such file or folder"));
+        let mut unused: Vec<_> = unread.collect();
+        let mut request = ApplyRequest {
+            configurations: read_configurations(&layout)?,
+            teams: read_all(&layout.objects[TEAMS], "a team")?,
+            policies: read_all(&layout.objects[POLICIES], "a policy")?,
+            role_bindings: read_all(&layout.objects[ROLE_BINDINGS], "a role binding")?,
+            enrollment_rules: read_all(&layout.objects[ENROLLMENT_RULES], "an enrollment rule")?,
+            notifications: read_all(&layout.objects[NOTIFICATIONS], "a notification")?,
+            ..ApplyRequest::default()
+        };
+        for (name, path) in &layout.groups {
+            let file = GroupFile::read(path)?;
+            unused.extend(
+                file.has_unused_pace().then(|| (format!("`pace` in {}", path.display()), "the group follows its plan")),
+            );
+            request.groups.insert(name.clone(), file.into_request(layout.team_of(path)));
+        }
+        let mut values =
+            secrets.map(|directory| secrets::read_directory(directory, true)).transpose()?.unwrap_or_default();
+        fill_in_notifications(&mut request.notifications, &mut values);
+        for (key, value) in values {
+            let team = key.split_once('/').map(|(team, _)| team.into());
+            request.secrets.insert(key, PutSecret { value: Some(value), team, ..PutSecret::default() });
+        }
+        Ok(Self { layout, request, commit: None, unused })
+    }
+}
+
+/// Reads one object from each file. `what` names such an object in messages.
+pub(super) fn read_all<T: DeserializeOwned>(paths: &Paths, what: &str) -> Result<BTreeMap<String, T>, ClientError> {
+    paths.iter().map(|(name, path)| Ok((name.clone(), read_yaml(path, what)?))).collect()
+}
+
+fn read_configurations(layout: &Layout) -> Result<BTreeMap<String, NewVersion>, ClientError> {
+    let (directory, mut versions, mut request_bytes) = (&layout.directory, BTreeMap::new(), 0);
+    let types = content_types::read(directory, layout)?;
+    for (name, paths) in &layout.configurations {
+        let (mut files, mut version_bytes) = (Vec::new(), 0);
+        for (file_name, path) in &paths.files {
+            let bytes = upload::read(path)?;
+            version_bytes += bytes.len();
+            if version_bytes > BODY_BYTES_MAX {
+                return Err(invalid(&paths.path, format!("a version must not exceed {BODY_BYTES_MAX} bytes")));
+            }
+            let listed_type = types.get(content_types::relative(directory, path));
+            files.push(upload::new_file(file_name, path, &bytes, listed_type.map(String::as_str)));
+        }
+        let version =
+            NewVersion { files, comment: String::new(), allow_empty: false, team: layout.team_of(&paths.path) };
+        request_bytes += json!(version).to_string().len();
+        if request_bytes > REQUEST_BYTES_MAX {
+            return Err(invalid(directory, format!("the files exceed {REQUEST_BYTES_MAX} bytes as JSON")));
+        }
+        versions.insert(name.clone(), version);
+    }
+    Ok(versions)
+}
+
+/// Replaces each URL and signing secret of the form `${ampora:secret.NAME}` with that value, or with nothing. The values are
+/// taken out of `values`, because any configuration could use a stored secret.
+fn fill_in_notifications(notifications: &mut BTreeMap<String, PutNotification>, values: &mut BTreeMap<String, String>) {
+    let mut used = BTreeSet::new();
+    let mut resolve = |text: Option<String>| {
+        let Some(name) = text.as_ref()?.strip_prefix("${ampora:secret.").and_then(|rest| rest.strip_suffix('}')) else {
+            return text;
+        };
+        used.insert(name.to_owned());
+        values.get(name).cloned()
+    };
+    for notification in notifications.values_mut() {
+        notification.url = resolve(notification.url.take());
+        notification.signing_secret = resolve(notification.signing_secret.take().flatten()).map(Some);
+    }
+    values.retain(|name, _| !used.contains(name));
+}
+
+/// Formats a violation with the path of the file that is to blame, or else with that of its group.
+pub(super) fn violation_text(violation: &Violation, layout: &Layout) -> String {
+    let Violation { group, name, source, file, line, .. } = violation;
+    let blamed = source.as_deref().and_then(|version| {
+        let pinned = layout.configurations.get(version);
+        let paths = pinned.or_else(|| layout.configurations.get(version.split('@').next()?))?;
+        Some((paths.files.get(file.as_deref()?)?, Some(((*line)? as u64, 1))))
+    });
+    match blamed {
+        Some((path, position)) => {
+            error_at(path, position, format!("{group} breaks the policy {name}: {}", violation.reason()))
+        }
+        None => layout.groups.get(&**group).map_or_else(|| cell(violation), |path| error_at(path, None, violation)),
+    }
+}

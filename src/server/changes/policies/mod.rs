@@ -1,0 +1,127 @@
+//! Judges changes, groups and drafts by the policies. The crate `policy` evaluates them; this module chooses the files.
+
+mod of_change;
+mod reader;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_api_types::policies::Violation;
+use ampora_collector::composition::Layer;
+use ampora_fleet::records::{Group, Policy, Release, ReleaseRef, Source};
+use ampora_fleet::state::Fleet;
+use ampora_ids::ConfigHash;
+use ampora_policy::{Facts, group_value};
+use ampora_proto::config::Files;
+use ampora_rollouts::impact::PartSet;
+use futures_util::future::BoxFuture;
+
+pub(crate) use self::of_change::{audit_edit, judge_change};
+use self::reader::{Dossier, Reader};
+use crate::drafts::{Draft, JUDGED_MAX};
+use crate::in_use::{Members, layers_of};
+use crate::possible::{self, Step};
+use crate::{Bodies, ChangeError, hidden};
+
+/// Returns the violations of some policies by the revisions that some groups run or are rolling out. None of them denies
+/// anything. `new_files` holds the versions that are not stored yet.
+///
+/// # Errors
+/// Fails if the files cannot be read.
+pub fn present_violations<'a>(
+    bodies: &'a dyn Bodies,
+    new_files: &'a BTreeMap<ConfigHash, Files>,
+    fleet: &'a Fleet,
+    policies: Vec<Arc<Policy>>,
+    groups: Vec<&'a Arc<Group>>,
+) -> BoxFuture<'a, Result<Vec<Violation>, ChangeError>> {
+    Box::pin(async move {
+        let (mut reader, mut found) = (Reader::new(bodies, new_files, policies, false), Vec::new());
+        for group in groups {
+            if reader.reaches(group) {
+                let mut dossier = Dossier::new(facts(group));
+                if let Some(release) = fleet.target_release(group).and_then(|it| stored(fleet, it)) {
+                    dossier.add(possible::steps(None, (group, &release)), &in_use(fleet, group, &release).await);
+                }
+                found.extend(reader.judge(dossier).await?.into_iter().map(|it| Violation { denies: false, ..it }));
+            }
+        }
+        Ok(found)
+    })
+}
+
+/// Returns the violations that a group would have if the draft `files` took the place of a configuration or part, or of
+/// all its files if it has none of that name.
+///
+/// Without a group, the conditions on groups are left out. Violations in the draft have an empty `source`.
+///
+/// # Errors
+/// Fails if the other files cannot be read.
+pub fn violations_of_draft<'a>(
+    bodies: &'a dyn Bodies,
+    fleet: &'a Fleet,
+    group: Option<&'a Group>,
+    draft: Draft<'a>,
+) -> BoxFuture<'a, Result<Vec<Violation>, ChangeError>> {
+    Box::pin(async move {
+        let hash = hidden::hash(fleet, draft.files);
+        let new_files = BTreeMap::from([(hash, draft.files.clone())]);
+        let mut reader = Reader::new(bodies, &new_files, fleet.policies(None).cloned().collect(), draft.hides_secrets);
+        let of_team = Facts { team: fleet.scope().cloned(), ..Facts::default() };
+        let mut dossier =
+            Dossier::new(group.map_or(of_team, |it| Facts { earlier: Some(group_value(it)), ..facts(it) }));
+        let source = Source { rules: fleet.file_rules(), ..Source::fixed(hash, hash) };
+        let variables = group.map(|group| group.variables.clone()).unwrap_or_default();
+        let own = Layer { name: String::new(), source, variables, overrides: false };
+        let is_replaced = |layer: &Layer| layer.name.split('@').next() == Some(draft.configuration);
+        let mut steps = Vec::new();
+        if let Some((group, release)) = group.and_then(|it| Some((it, stored(fleet, fleet.target_release(it)?)?))) {
+            for had in in_use(fleet, group, &release).await.into_iter().filter(|it| it.iter().any(is_replaced)) {
+                let layer = |it: &Layer| {
+                    if is_replaced(it) { Layer { overrides: it.overrides, ..own.clone() } } else { it.clone() }
+                };
+                steps.push(Step { wanted: had.iter().map(layer).collect(), had: Some(had) });
+            }
+        }
+        steps.truncate(JUDGED_MAX);
+        steps.extend(steps.is_empty().then(|| Step { had: None, wanted: vec![own] }));
+        // A draft may still lack what another part adds, so no combination counts as one in use.
+        dossier.add(Some(steps), &[]);
+        reader.judge(dossier).await
+    })
+}
+
+fn facts(group: &Group) -> Facts {
+    Facts {
+        name: Arc::clone(&group.name),
+        team: group.team.clone(),
+        group: Some(group_value(group)),
+        ..Facts::default()
+    }
+}
+
+/// Returns a release under the names that it has in its group. Another group may have stored the same files.
+fn stored(fleet: &Fleet, reference: &ReleaseRef) -> Option<Release> {
+    Some(Release { reference: reference.clone(), variables: fleet.release(reference.id)?.variables.clone() })
+}
+
+/// Returns the layers that members have of a release, or will have.
+///
+/// Without members, these are the layers of one with every part.
+async fn in_use(fleet: &Fleet, group: &Group, release: &Release) -> Vec<Vec<Layer>> {
+    let (parts, temporary) = (release.reference.parts(), &group.temporary);
+    let is_selective = parts.iter().chain(temporary.iter().map(|it| &it.part)).any(|part| part.selector.is_some());
+    let mut combinations = Vec::new();
+    if is_selective {
+        combinations.extend(Members::of(fleet, &group.name, &release.reference, temporary).await.combinations);
+    }
+    if combinations.is_empty() {
+        let all = |count| std::iter::repeat_n(true, count).collect::<PartSet>();
+        combinations.push((all(parts.len()), all(temporary.len())));
+    }
+    // A temporary part ends without a change.
+    let none = || std::iter::repeat_n(false, temporary.len()).collect::<PartSet>();
+    let later: Vec<_> = combinations.iter().map(|(parts, _)| (*parts, none())).collect();
+    combinations.extend(later.into_iter().filter(|_| !temporary.is_empty()));
+    combinations.into_iter().map(|combination| layers_of(release, temporary, combination)).collect()
+}

@@ -1,0 +1,138 @@
+//! Judges a change by its outcome: the files that each group gives out, and the agents that move.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_api_types::policies::Violation;
+use ampora_collector::composition::Layer;
+use ampora_fleet::proposal::Edit;
+use ampora_fleet::records::{AgentRecord, Group, Release};
+use ampora_fleet::state::limits::AUDITED_VIOLATIONS_MAX;
+use ampora_ids::ConfigHash;
+use ampora_policy::{Facts, change_value, group_value};
+use ampora_proto::config::Files;
+use ampora_rollouts::impact::Impact;
+
+use super::reader::{Dossier, Reader};
+use super::{facts, in_use, stored};
+use crate::content::Additions;
+use crate::effect::Comparison;
+use crate::possible::{self, Step};
+use crate::{ChangeContext, ChangeError};
+
+/// Returns the policies that the changed groups break, those that deny the change first. Nothing is judged that only
+/// returns to the revision just before, or only has new values of secrets.
+pub(crate) async fn judge_change(
+    context: &ChangeContext<'_>,
+    comparison: &Comparison<'_>,
+    (impact, additions): (&Impact, &Additions),
+    new_files: &BTreeMap<ConfigHash, Files>,
+) -> Result<Vec<Violation>, ChangeError> {
+    let Comparison { before, after, .. } = *comparison;
+    let mut reader =
+        Reader::new(context.bodies, new_files, after.policies(None).cloned().collect(), context.hides_secrets);
+    let entered: BTreeSet<_> = impact.moved.keys().filter_map(|(_, to)| to.as_ref()).collect();
+    let labelled: Vec<_> = after.changed_agents(before).into_iter().filter_map(|uid| after.agent(uid)).collect();
+    let homes = labelled.iter().filter_map(|agent| Some(&after.group_of(agent)?.name));
+    let names: BTreeSet<_> = comparison.groups.iter().chain(entered.iter().copied()).chain(homes).collect();
+    let mut found = Vec::new();
+    for group in names.into_iter().filter_map(|name| after.followed_group(name)) {
+        if !reader.reaches(group) {
+            continue;
+        }
+        // A group has no violation for the agents that move in.
+        let old = before.followed_group(&group.name).filter(|_| !entered.contains(&group.name)).map(Arc::as_ref);
+        let change = Some(change(context, &group.name, impact, additions));
+        let facts = Facts { change, earlier: old.map(group_value), ..facts(group) };
+        let is_edited = facts.earlier != facts.group;
+        let mut dossier = Dossier::new(facts);
+        let has_steps = if labelled.is_empty() {
+            add_steps_of_group(&mut dossier, comparison, (old, group), is_edited).await
+        } else {
+            let steps = labelled.iter().flat_map(|agent| steps_of_agent(comparison, group, agent, old.is_some()));
+            let steps: Vec<_> = steps.filter(|step| !keeps_files(step)).collect();
+            let wanted = Vec::from_iter(steps.iter().map(|step| step.wanted.clone()));
+            dossier.add(Some(steps), &wanted);
+            !wanted.is_empty()
+        };
+        if has_steps || is_edited {
+            found.extend(reader.judge(dossier).await?);
+        }
+    }
+    found.sort_by_key(|violation| !violation.denies);
+    Ok(found)
+}
+
+/// Returns the edit with which the audit records violations that were let through.
+pub(crate) fn audit_edit(violations: &[Violation]) -> Option<Edit> {
+    let names = violations.iter().take(AUDITED_VIOLATIONS_MAX).map(|it| (Arc::clone(&it.group), Arc::clone(&it.name)));
+    (!violations.is_empty()).then(|| Edit::NoteViolations(names.collect()))
+}
+
+/// Returns the variable `change` for a group.
+fn change(context: &ChangeContext<'_>, group: &Arc<str>, impact: &Impact, additions: &Additions) -> serde_json::Value {
+    let [added, removed] = [0, 1].map(|side| {
+        Vec::from_iter(additions.by_group.get(group).into_iter().flat_map(|sides| &sides[side]).map(String::as_str))
+    });
+    let idle = removed.iter().copied().filter(|address| context.flow.figures.is_idle(group, address)).collect();
+    let agents = impact.changed_by_group.get(group).copied().unwrap_or(0);
+    change_value(agents, (!additions.unread.contains(group)).then_some([added, removed, idle]))
+}
+
+/// Adds the combinations of each release that a group gives out or can return to. Returns `true` if any has new files.
+async fn add_steps_of_group(
+    dossier: &mut Dossier,
+    comparison: &Comparison<'_>,
+    (old, new): (Option<&Group>, &Group),
+    is_edited: bool,
+) -> bool {
+    let Comparison { before, after, .. } = *comparison;
+    let Some(target) = after.target_release(new).and_then(|it| stored(after, it)) else { return false };
+    // The settled release is the one just before a blocked one, and before one that is being rolled out.
+    let goes_back = old.and_then(Group::release_before).is_some_and(|it| it.id == target.reference.id);
+    let had = old.and_then(|old| stored(before, before.target_release(old)?));
+    let had = if goes_back { Some(&target) } else { had.as_ref() };
+    let has_new_parts = old.is_some_and(|old| !new.temporary.iter().all(|part| old.has_granted(part)));
+    // A temporary part is also merged into the releases that agents still have, or return to.
+    let others = new.releases().filter(|_| has_new_parts);
+    // An agent that moves in may get the settled release first.
+    let others = others.chain(new.settled.iter().filter(|_| old.is_none())).filter(|it| it.id != target.reference.id);
+    let others: Vec<_> = others.filter_map(|it| stored(after, it)).collect();
+    dossier.facts.keeps_files = !has_new_parts && had.is_some_and(|had| has_same_parts(had, &target));
+    if dossier.facts.keeps_files && !is_edited {
+        return false;
+    }
+    for (had, release) in [(had, &target)].into_iter().chain(others.iter().map(|it| (Some(it), it))) {
+        dossier.add(possible::steps(old.zip(had), (new, release)), &in_use(after, new, release).await);
+    }
+    true
+}
+
+/// Returns `true` if two releases give every agent the same files, apart from the values of secrets.
+fn has_same_parts(old: &Release, new: &Release) -> bool {
+    let [old_selectors, selectors] = [old, new].map(|it| it.reference.parts().iter().map(|part| &part.selector));
+    let [had, wanted] = [old, new].map(|release| Layer::of_release(release, |_, _| true));
+    old_selectors.eq(selectors) && keeps_files(&Step { had: Some(had), wanted })
+}
+
+fn keeps_files(Step { had, wanted }: &Step) -> bool {
+    let key = |layer: &Layer| (layer.source.hash, layer.overrides, layer.source.rules);
+    had.as_ref().is_some_and(|had| had.iter().map(key).eq(wanted.iter().map(key)))
+}
+
+/// Returns the steps of an agent that gets other labels, for each release that it may get in its group.
+fn steps_of_agent(comparison: &Comparison<'_>, group: &Group, agent: &AgentRecord, stays: bool) -> Vec<Step> {
+    let Comparison { before, after, .. } = *comparison;
+    let releases = after.target_release(group).into_iter().chain(&group.settled).filter_map(|it| stored(after, it));
+    let mut steps = Vec::new();
+    for (release, with_temporary) in releases.flat_map(|release| [(release.clone(), false), (release, true)]) {
+        let layers = |agent: &AgentRecord| {
+            let mut layers = Layer::of_release(&release, |_, part| part.applies_to(agent));
+            let temporary = group.temporary.iter().filter(|it| with_temporary && it.part.applies_to(agent));
+            layers.extend(temporary.map(|it| Layer::of_temporary(it)));
+            layers
+        };
+        steps.push(Step { had: before.agent(agent.uid).filter(|_| stays).map(|it| layers(it)), wanted: layers(agent) });
+    }
+    steps
+}

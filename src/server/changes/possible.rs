@@ -1,0 +1,40 @@
+//! Lists every combination of parts that an agent could have, whether a member has it now or not. Approval and policies
+//! judge all of them, because an agent can enroll or change its labels without any change of its group.
+
+use ampora_collector::composition::Layer;
+use ampora_fleet::records::{Group, Part, Release, TemporaryPart};
+use ampora_fleet::selector::Selector;
+
+/// The layers that one possible agent has without a change, and with it.
+#[derive(Clone)]
+pub(crate) struct Step {
+    /// `None` if there is no earlier release.
+    pub(crate) had: Option<Vec<Layer>>,
+    pub(crate) wanted: Vec<Layer>,
+}
+
+/// Returns the steps from an earlier form of a group with one of its releases to a later one. Returns `None` if there are
+/// more than [`Selector::SETS_MAX`].
+pub(crate) fn steps(earlier: Option<(&Group, &Release)>, (group, release): (&Group, &Release)) -> Option<Vec<Step>> {
+    let releases = earlier.map(|(_, release)| release).into_iter().chain([release]);
+    let parts = releases.flat_map(|it| it.reference.parts()).chain(group.temporary.iter().map(|it| &it.part));
+    let has = |matched: &[&Selector], part: &Part| part.selector.as_ref().is_none_or(|own| matched.contains(&own));
+    // Each agent has the selectors that it matches, and the temporary parts that it has at one moment.
+    let sets = Selector::possible_sets(parts.flat_map(|part| &part.selector))?;
+    let mut agents: Vec<_> = sets.into_iter().map(|matched| (matched, Vec::<&TemporaryPart>::new())).collect();
+    for part in &group.temporary {
+        let mut added: Vec<_> = agents.iter().filter(|(matched, _)| has(matched, &part.part)).cloned().collect();
+        added.iter_mut().for_each(|(_, temporary)| temporary.push(part));
+        agents.extend(added);
+        (agents.len() <= Selector::SETS_MAX).then_some(())?;
+    }
+    let steps = agents.iter().map(|(matched, temporary)| {
+        let layers = |(group, release): (&Group, &Release)| {
+            let mut layers = Layer::of_release(release, |_, part| has(matched, part));
+            layers.extend(temporary.iter().filter(|it| group.has_granted(it)).map(|it| Layer::of_temporary(it)));
+            layers
+        };
+        Step { had: earlier.map(layers), wanted: layers((group, release)) }
+    });
+    Some(steps.collect())
+}

@@ -1,0 +1,107 @@
+//! Decides what a source owns after `apply`, and which other changes edit its objects by hand.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_api_types::changes::Effect;
+use ampora_api_types::sources::{Ownership, SyncState};
+use ampora_fleet::proposal::{Claim, Declaration, Edit, PutGroup};
+use ampora_fleet::records::{Listing, Object, ObjectKind};
+use ampora_fleet::state::Fleet;
+use ampora_time::timestamp::rfc3339;
+
+use crate::RequestedChange;
+use crate::effect::Comparison;
+
+/// The maximum number of objects that an effect names as edited by hand.
+const NOTES_MAX: usize = 5;
+
+/// The source of a request, which belongs to the team to which the fleet is narrowed.
+#[derive(Clone, Debug)]
+pub struct NamedSource {
+    /// The name.
+    pub name: Arc<str>,
+    /// The commit of the request.
+    pub commit: Option<Arc<str>>,
+}
+
+impl NamedSource {
+    /// Iterates over the objects that the source owns, which need not exist.
+    pub fn objects<'a>(&self, fleet: &'a Fleet) -> impl Iterator<Item = (&'a Object, &'a Listing)> + use<'a> {
+        fleet.source(fleet.scope(), &self.name).into_iter().flat_map(|source| &source.objects)
+    }
+
+    /// Returns the existing objects that the source owns and that are not `listed`.
+    pub fn unlisted<'a>(&self, fleet: &'a Fleet, is_listed: impl Fn(&Object) -> bool) -> Vec<&'a Object> {
+        let objects = self.objects(fleet).map(|(object, _)| object);
+        let stored = fleet.source(fleet.scope(), &self.name);
+        objects.filter(|it| !is_listed(it) && stored.is_some_and(|source| fleet.is_owned_by(source, it))).collect()
+    }
+
+    /// Returns the declaration that brings the marks of some `kinds` in line with a directory. `listed` has its objects,
+    /// each with whether the same change writes it. The declaration has no claims if nothing changes.
+    pub fn declare(&self, fleet: &Fleet, kinds: &[ObjectKind], listed: Vec<(Object, Claim, bool)>) -> Declaration {
+        let (team, stored) = (fleet.scope(), fleet.source(fleet.scope(), &self.name));
+        let names: BTreeSet<_> = listed.iter().map(|(object, ..)| object).collect();
+        // The mark of a pruned object goes, so that the source does not own a later one of that name.
+        let unlisted = self.objects(fleet).filter(|(object, mark)| match mark {
+            Listing::Listed(_) => kinds.contains(&object.kind) && !names.contains(object),
+            Listing::Unlisted => stored.is_none_or(|source| !fleet.is_owned_by(source, object)),
+        });
+        let mut claims: Vec<_> = unlisted.map(|(object, _)| (object.clone(), Claim::Unlisted)).collect();
+        for (object, claim, is_written) in listed {
+            let is_marked =
+                match (stored.and_then(|source| source.objects.get(&object)), fleet.declared_digest(team, &object)) {
+                    (Some(Listing::Listed(marked)), Some(digest)) => *marked == digest || claim == Claim::Differs,
+                    (mark, digest) => mark.is_none() && digest.is_none(),
+                };
+            claims.extend((is_written || !is_marked).then_some((object, claim)));
+        }
+        Declaration { source: Arc::clone(&self.name), commit: self.commit.clone(), claims }
+    }
+}
+
+/// Describes the source that owns a group or a configuration.
+pub fn ownership(fleet: &Fleet, object: &Object) -> Option<Ownership> {
+    let source = fleet.source_of(object)?;
+    let group = fleet.group(&object.name).filter(|_| object.kind == ObjectKind::Group);
+    let state = if source.objects.get(object) == Some(&Listing::Unlisted) {
+        SyncState::Unlisted
+    } else if group.is_some_and(|group| fleet.assigned_quarantine(group).is_some()) {
+        SyncState::Blocked
+    } else if fleet.has_drifted(&source, object) {
+        SyncState::Drifted
+    } else {
+        SyncState::InSync
+    };
+    let (name, commit) = (Arc::clone(&source.name), source.commit.as_ref().map(ampora_redact::shared));
+    Some(Ownership { name, commit, applied_at: rfc3339(source.applied_at), state })
+}
+
+/// Returns the sentence for someone who edits an object by hand; `None` if no source lists the object.
+pub fn warning(fleet: &Fleet, object: &Object) -> Option<String> {
+    let source = fleet.source_of(object).filter(|source| source.objects.get(object) != Some(&Listing::Unlisted))?;
+    Some(format!("the source {} owns the {object}, so its next `apply` undoes an edit by hand", source.name))
+}
+
+/// Notes the objects of a source that a change edits by hand. Going back and pausing are no such edits.
+pub(crate) fn note_hand_edits(comparison: &Comparison<'_>, request: &RequestedChange, effect: &mut Effect) {
+    let Comparison { before, after, change, .. } = *comparison;
+    let (mut edited, mut has_comment) = (Vec::new(), !request.explanation.comment.is_empty());
+    for edit in &change.edits {
+        if let Edit::PutGroup(PutGroup { name, .. }) | Edit::DeleteGroup { name, .. } = edit {
+            edited.push(ObjectKind::Group.named(Arc::clone(name)));
+        } else if let Edit::CreateVersion(version) = edit {
+            edited.push(ObjectKind::Configuration.named(Arc::clone(&version.configuration)));
+            has_comment |= !version.comment.is_empty();
+        }
+    }
+    // `apply` with a source is refused if another source lists one of its objects.
+    edited
+        .retain(|it| change.source().is_none() && before.declared_digest(None, it) != after.declared_digest(None, it));
+    let notes: Vec<_> = edited.iter().filter_map(|object| warning(before, object)).take(NOTES_MAX).collect();
+    // The operator of another cluster cannot know of this one's sources.
+    let has_reason = has_comment || change.now.is_some() || change.emergency.is_some() || change.cluster.is_some();
+    effect.needs_comment = !notes.is_empty() && !has_reason;
+    effect.notes.splice(..0, notes);
+}
