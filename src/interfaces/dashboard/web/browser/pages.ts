@@ -101,6 +101,7 @@ export const VIEWS: Record<string, View> = {
   cluster: { path: '/admin/cluster', text: 'Consensus' },
   admin: { path: '/admin', text: 'Signed in as' },
   enrollment: { path: '/admin/enrollment', text: 'Enrollment rules' },
+  policies: { path: '/admin/policies', text: 'Ready to install' },
   'role-binding': { path: '/admin/role-bindings', act: clicks('New binding'), text: 'A caller must have them all' },
   'add-agents': { path: '/', act: clicks('Add agents'), text: 'Waiting for the first agent' },
   search: {

@@ -46,9 +46,11 @@ export const ApprovalNote = ({ effect }: { effect?: Effect }) =>
     </Note>
   )
 
-export const CommentField = ({ effect, options, onChange }: Props) => (
+export const CommentField = ({ effect, options, isNeeded, onChange }: Props & { isNeeded: boolean }) => (
   <TextInput
     aria-label="Comment"
+    aria-required={isNeeded}
+    description={isNeeded && 'This change needs a comment, because a source owns what it edits.'}
     placeholder={`Why? Your comment appears in the ${effect?.approval?.length ? 'change request' : 'timeline'}.`}
     maxLength={COMMENT_MAX}
     value={options.comment ?? ''}

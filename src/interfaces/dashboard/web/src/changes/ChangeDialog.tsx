@@ -18,6 +18,7 @@ import { EffectView } from './EffectView'
 import { ExpectedDropFields } from './ExpectedDropFields'
 import { optionsText, PlanOptions } from './PlanOptions'
 import { useChange } from './use-change'
+import { RefusalReason } from './Violations'
 import classes from './ChangeDialog.module.css'
 
 interface Props<T extends { effect?: Effect }> {
@@ -98,7 +99,7 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
         {mutation.error && <Failure title="Nothing was changed" error={mutation.error} />}
         <Footer
           isNeeded={Boolean(blockedBy || props.expectedDrop)}
-          chosen={optionsText(effect, all, sending.isRequest)}
+          chosen={sending.lacks ?? optionsText(effect, all, sending.isRequest)}
           options={
             <>
               {props.options?.(preview)}
@@ -189,7 +190,7 @@ function Refusal({ problem, onAllowMissing, onRetry }: RefusalProps) {
   const title = problem.isTemporary ? 'The effect could not be computed' : 'This change cannot be made'
   return (
     <Note tone="bad" title={title} actions={remedy}>
-      <span role="alert">{problem.message}</span>
+      <RefusalReason problem={problem} />
     </Note>
   )
 }

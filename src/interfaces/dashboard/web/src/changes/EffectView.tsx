@@ -4,6 +4,7 @@ import { UnifiedDiff } from '~/diff/Diff'
 import { effectLines, type EffectLine } from '~/domain/effect'
 import { Coded } from '~/ui/Coded'
 import { ToneIcon } from '~/ui/ToneIcon'
+import { Violations } from './Violations'
 import classes from './EffectView.module.css'
 
 /** The effect of a change in words, followed by its diff. Those of several groups are folded. */
@@ -11,6 +12,12 @@ export const EffectView = ({ effect }: { effect: Effect }) => (
   <div className={classes.effect}>
     <Lines label="Effect" lines={effectLines({ ...effect, notes: [] })} />
     <Lines label="Warnings" lines={effectLines({ ...effect, sentences: [] })} />
+    {effect.policies && (
+      <div className={classes.lines}>
+        <span aria-hidden>Policies</span>
+        <Violations items={effect.policies} />
+      </div>
+    )}
     {effect.diffs.map((diff, index) =>
       effect.diffs.length === 1 ? (
         <UnifiedDiff key={index} text={diff.text} place={diff.group} />

@@ -4,6 +4,7 @@ import { useNavigate } from '@tanstack/react-router'
 import { useState } from 'react'
 import { changeRequestQuery } from '~/api/change-requests'
 import { isChangeRequest, type ApprovalOptions, type Change, type ChangeOptions } from '~/api/changes'
+import { ApiError } from '~/api/client'
 import type { Effect } from '~/api/types'
 import { CommentField, SkipApproval } from './ApprovalFields'
 
@@ -33,6 +34,10 @@ export function useSend<T extends { effect?: Effect }>(
     },
     onError,
   })
+  // A source may have become the owner since the dry run.
+  const wasRefused = mutation.error instanceof ApiError && mutation.error.code === 'comment_required'
+  const needsComment = Boolean(effect?.needs_comment) || wasRefused
+  const lacksComment = needsComment && !approval.comment ? 'Write a comment first.' : undefined
   return {
     mutation,
     /** Whether sending only asks for approval. */
@@ -40,8 +45,8 @@ export function useSend<T extends { effect?: Effect }>(
     /** The label of the button, given its usual one. */
     verbOr: (verb: string) => (isRequest ? 'Request approval' : verb),
     /** A sentence that says what the fields still need. */
-    lacks: emergency === '' ? 'Give a reason for skipping the approval.' : undefined,
-    commentField: <CommentField effect={effect} options={chosen} onChange={choose} />,
+    lacks: emergency === '' ? 'Give a reason for skipping the approval.' : lacksComment,
+    commentField: <CommentField effect={effect} options={chosen} isNeeded={needsComment} onChange={choose} />,
     skipFields: <SkipApproval effect={effect} options={chosen} onChange={choose} />,
   }
 }

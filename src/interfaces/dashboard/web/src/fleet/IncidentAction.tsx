@@ -14,7 +14,7 @@ const RollBackButton = lazy(() => import('~/changes/RollBackButton'))
 type Target = Pick<LinkProps, 'to' | 'params' | 'search'> & { label: string }
 
 /** Returns the page on which a person can act on an incident. */
-function targetOf({ kind, group, rollout, filter, signals }: Incident, isOpenRollout: boolean): Target {
+function targetOf({ kind, group, groups, rollout, filter, signals }: Incident, isOpenRollout: boolean): Target {
   if (rollout && isOpenRollout) return { label: 'Show rollout', to: '/rollouts/$id', params: { id: rollout } }
   if (['no_quorum', 'node_down'].includes(kind))
     return { label: 'Show cluster', to: '/admin/$subject', params: { subject: 'cluster' } }
@@ -22,6 +22,10 @@ function targetOf({ kind, group, rollout, filter, signals }: Incident, isOpenRol
     return { label: 'Show flow', to: '/flow', search: { focus: group ?? undefined, signal: signals[0] } }
   if (group && (!filter || kind === 'rollout_stopped' || kind === 'agents_blocked'))
     return { label: 'Review', to: '/groups/$name', params: { name: group } }
+  if (kind === 'drift')
+    return groups.length
+      ? { label: 'Show groups', to: '/groups' }
+      : { label: 'Show configurations', to: '/configurations' }
   return { label: 'Show agents', to: '/agents', search: { filter: filter ?? undefined } }
 }
 

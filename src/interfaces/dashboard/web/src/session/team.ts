@@ -17,8 +17,8 @@ export function useCanOpenGroup() {
     Boolean(name && (!team || groups?.some((group) => group.name === name)))
 }
 
-/** Returns the reason why the user cannot change a configuration, if its team is that reason. */
-export function useSharedReason(configuration: { team?: string } | undefined) {
+/** Returns the reason why the user cannot change a configuration or a policy, if its team is that reason. */
+export function useSharedReason(item: { team?: string | null } | undefined) {
   const team = useTeam()
-  return team && configuration && !configuration.team ? 'All teams share it, so no team can change it.' : undefined
+  return team && item && !item.team ? 'All teams share it, so no team can change it.' : undefined
 }

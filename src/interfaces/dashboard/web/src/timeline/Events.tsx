@@ -67,6 +67,7 @@ const ICONS: Record<string, Icon> = {
 
 /** The actions that get a colour. */
 const TONES: Record<string, Tone> = {
+  'change.policies': 'warn',
   'group.quarantined': 'warn',
   'incident.closed': 'ok',
   'node.down': 'bad',

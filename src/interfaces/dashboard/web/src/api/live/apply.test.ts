@@ -45,6 +45,7 @@ it('refetches once for many events, and not while a request is pending', async (
     'configurations list',
     'configurations one',
     'groups',
+    'policies',
     'secrets',
     'timeline',
   ])

@@ -8,7 +8,15 @@ import type { LiveEvent } from './protocol'
 /** The queries that an event invalidates, by the prefix of its kind. */
 const INVALIDATED_BY: Record<string, QueryKey[]> = {
   configuration: [['configurations'], ['timeline']],
-  group: [['groups'], ['agents'], ['configurations', 'list'], ['configurations', 'one'], ['secrets'], ['timeline']],
+  group: [
+    ['groups'],
+    ['agents'],
+    ['configurations', 'list'],
+    ['configurations', 'one'],
+    ['secrets'],
+    ['policies'],
+    ['timeline'],
+  ],
   watch: [['agents']],
   region: [SCOPE ? [] : ['regions']],
   rollout: [['rollouts'], ['groups'], ['configurations', 'list'], ['configurations', 'one'], ['timeline']],

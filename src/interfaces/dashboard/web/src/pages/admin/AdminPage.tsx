@@ -19,6 +19,7 @@ import { EnrollmentRules } from './EnrollmentRules'
 import { EnrollmentTokens } from './EnrollmentTokens'
 import { Notifications } from './Notifications'
 import { People } from './People'
+import { Policies, PolicyLibrary } from './Policies'
 import { RoleBindings } from './RoleBindings'
 import { Teams } from './Teams'
 import { ThisBrowser } from './ThisBrowser'
@@ -42,6 +43,7 @@ function useSubjects(): Record<string, Subject> {
       enrollment: { label: 'Enrollment', sections: isWhole ? [EnrollmentTokens, EnrollmentRules] : [EnrollmentTokens] },
       notifications: { label: 'Notifications', sections: [Notifications] },
     }),
+    policies: { label: 'Policies', sections: [Policies, PolicyLibrary] },
     ...(isWhole && { cluster: { label: 'Cluster', sections: [ClusterTab] } }),
   }
 }

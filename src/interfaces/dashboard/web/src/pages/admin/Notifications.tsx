@@ -75,7 +75,7 @@ function List({ rows }: { rows: ReactNode[] }) {
   if (!rows.length)
     return (
       <p className={classes.none}>
-        None yet. A notification posts messages about rollouts, change requests, lost data and lost nodes.
+        None yet. A notification posts messages about rollouts, change requests, policies, lost data and lost nodes.
       </p>
     )
   return (

@@ -1,4 +1,5 @@
 import type { ChangeRequest } from '~/api/types'
+import { Violations } from '~/changes/Violations'
 import { noteLines } from '~/domain/effect'
 import { sentence } from '~/domain/format'
 import type { Tone } from '~/domain/tones'
@@ -8,12 +9,13 @@ import { TimeLeft } from '~/ui/Time'
 import { ToneIcon } from '~/ui/ToneIcon'
 import classes from './ChangeRequestPage.module.css'
 
-function checksOf({ effect: { notes = [], failures, destinations, starts } }: ChangeRequest): [Tone, string][] {
+function checksOf({ effect }: ChangeRequest): [Tone, string][] {
+  const { notes = [], failures, policies, destinations, starts } = effect
   const checks = noteLines({ notes, starts }).map(({ tone, text }): [Tone, string] => [tone, text])
   // The node refuses such a change before it becomes a request.
   if (starts.length) checks.push(['ok', 'The dry run found no missing variable or secret.'])
   if (starts.some(({ to }) => to.parts?.length)) checks.push(['ok', 'The dry run found no conflict between parts.'])
-  if (!notes.length && !failures) checks.push(['ok', 'The dry run gave no warning.'])
+  if (!notes.length && !failures && !policies) checks.push(['ok', 'The dry run gave no warning.'])
   if (destinations.added.length) checks.push(['off', 'Not checked: whether the new destinations answer.'])
   return checks
 }
@@ -26,6 +28,13 @@ export function Review({ request }: { request: ChangeRequest }) {
       <Section title="Reason" aside={`by ${requested_by}`}>
         <p className={classes.reason}>{comment || <span className="quiet">None was given.</span>}</p>
       </Section>
+      {effect.policies && (
+        <Section title="Policies">
+          <div className={classes.changes}>
+            <Violations items={effect.policies} />
+          </div>
+        </Section>
+      )}
       <Section title="Checks">
         <ul className={classes.lines}>
           {checksOf(request).map(([tone, text]) => (

@@ -4,13 +4,14 @@ import { deleteConfiguration } from '~/api/configurations'
 import { ConfirmDialog } from '~/dialogs/ConfirmDialog'
 import { RoleButton } from '~/session/RoleButton'
 
-/** Deletes a configuration that no group uses. */
-export function DeleteButton({ name, isUsed }: { name: string; isUsed: boolean }) {
+/** Deletes a configuration that no group uses, and that no source lists. */
+export function DeleteButton({ name, isUsed, owner }: { name: string; isUsed: boolean; owner?: string }) {
   const [isOpen, dialog] = useDisclosure(false)
   const navigate = useNavigate()
+  const why = isUsed ? 'Groups use it.' : owner && `The source ${owner} owns it. Remove it from that directory.`
   return (
     <>
-      <RoleButton needs="operator" why={isUsed ? 'Groups use it.' : undefined} onClick={dialog.open}>
+      <RoleButton needs="operator" why={why} onClick={dialog.open}>
         Delete…
       </RoleButton>
       {isOpen && (

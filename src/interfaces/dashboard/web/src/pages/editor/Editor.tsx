@@ -133,7 +133,7 @@ export function Editor({ name, base, newest, original }: Props) {
             newest={newest}
             files={files}
             isChanged={files.some(({ body }, index) => body !== original[index]?.body)}
-            errors={check.data?.findings.filter(({ severity }) => severity === 'error').length ?? 0}
+            errors={check.data?.findings.filter(({ severity }) => severity === 'error') ?? []}
           />
           {/* The findings come last, because their height changes while the user reaches for the button. */}
           <Checks result={check.data} problem={check.error?.message} onShow={show} />

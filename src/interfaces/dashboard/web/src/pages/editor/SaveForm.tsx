@@ -4,8 +4,9 @@ import { useBlocker, useNavigate, useSearch } from '@tanstack/react-router'
 import { useState } from 'react'
 import { configurationQuery, createConfiguration, saveVersion } from '~/api/configurations'
 import { useRefresh } from '~/api/refresh'
-import type { File } from '~/api/types'
+import type { File, Finding } from '~/api/types'
 import { plural } from '~/domain/format'
+import { ownerOf } from '~/domain/sources'
 import { RoleButton } from '~/session/RoleButton'
 import { useSharedReason } from '~/session/team'
 import { Failure } from '~/ui/Failure'
@@ -18,7 +19,7 @@ interface Props {
   newest: number
   files: File[]
   isChanged: boolean
-  errors: number
+  errors: Finding[]
 }
 
 export function SaveForm({ name, base, newest, files, isChanged, errors }: Props) {
@@ -41,7 +42,11 @@ export function SaveForm({ name, base, newest, files, isChanged, errors }: Props
     shouldBlockFn: () => isDraft && !confirm('Leave without saving? The draft is lost.'),
     enableBeforeUnload: () => isDraft,
   })
-  const missing = shared ?? (!isChanged && base ? 'Nothing has changed.' : undefined)
+  const owner = ownerOf(stored?.source)
+  const missing =
+    shared ??
+    (!isChanged && base ? 'Nothing has changed.' : undefined) ??
+    (owner && !comment.trim() ? 'Write a comment first.' : undefined)
 
   return (
     <form
@@ -53,6 +58,7 @@ export function SaveForm({ name, base, newest, files, isChanged, errors }: Props
     >
       <TextInput
         label="What changed?"
+        description={owner && `The source ${owner} owns this configuration, and its next apply undoes your edit.`}
         placeholder="Sample 5 % instead of 10 %"
         maxLength={500}
         value={comment}
@@ -75,9 +81,14 @@ export function SaveForm({ name, base, newest, files, isChanged, errors }: Props
         Save version {newest + 1}
       </RoleButton>
       {missing && <p className="quiet">{missing}</p>}
-      {!missing && errors > 0 && (
-        <p className={classes.errors}>With {plural(errors, 'error')} in it, collectors will refuse this version.</p>
-      )}
+      {!missing && errors.length > 0 && <p className={classes.errors}>{refusalText(errors)}</p>}
     </form>
   )
+}
+
+function refusalText(errors: Finding[]) {
+  const faults = errors.filter(({ rule }) => rule !== 'policy').length
+  return faults
+    ? `With ${plural(faults, 'error')} in it, collectors will refuse this version.`
+    : 'A policy will deny the rollout of this version.'
 }

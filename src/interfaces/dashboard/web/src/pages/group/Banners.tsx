@@ -1,11 +1,13 @@
 import { useDisclosure } from '@mantine/hooks'
 import { useInfiniteQuery, useQuery } from '@tanstack/react-query'
 import { changeRequestsQuery } from '~/api/change-requests'
+import { policiesQuery } from '~/api/policies'
 import { rolloutQuery, startRollout } from '~/api/rollouts'
 import { SCOPE } from '~/api/scope'
 import type { Group, Rollout } from '~/api/types'
 import { BlockedNote } from '~/changes/BlockedNote'
 import { ChangeDialog } from '~/changes/ChangeDialog'
+import { Violations } from '~/changes/Violations'
 import { capitalize, leading, plural, revisionName, sentence } from '~/domain/format'
 import { blockOf, runningVersion } from '~/domain/group'
 import { concernsGroup, severityTone, type OpenIncident } from '~/domain/incidents'
@@ -40,6 +42,7 @@ export function Banners({ group }: { group: Group }) {
       {isRolloutBad && rolloutNote}
       {block && <BlockedNote group={group} block={block} />}
       {notesOf('warn')}
+      {!SCOPE && <PolicyNote group={group.name} />}
       {!isRolloutBad && rolloutNote}
       {!SCOPE && <RequestNotes group={group.name} />}
       <HeldNote group={group} />
@@ -54,11 +57,22 @@ const IncidentNote = ({ incident }: { incident: OpenIncident }) => (
   <Note
     tone={severityTone(incident)}
     title={<Coded text={incident.title} />}
-    actions={incident.kind !== 'agents_blocked' && <IncidentAction incident={incident} />}
+    actions={!['agents_blocked', 'drift'].includes(incident.kind) && <IncidentAction incident={incident} />}
   >
     <Coded text={incident.detail} />
   </Note>
 )
+
+function PolicyNote({ group }: { group: string }) {
+  const broken = useQuery(policiesQuery(group)).data?.flatMap(({ violations }) => violations)
+  if (!broken?.length) return null
+  const tone = broken.every(({ mode }) => mode === 'audit') ? 'off' : 'warn'
+  return (
+    <Note tone={tone} title={`The group breaks ${plural(broken.length, 'policy', 'policies')}`}>
+      <Violations items={broken} of="group" />
+    </Note>
+  )
+}
 
 function RequestNotes({ group }: { group: string }) {
   return useInfiniteQuery(changeRequestsQuery({ group, state: 'open' })).data?.map(({ id, title, requested_by }) => (

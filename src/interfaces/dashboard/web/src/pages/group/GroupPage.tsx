@@ -6,6 +6,7 @@ import { IS_ALL, SCOPE } from '~/api/scope'
 import type { Group } from '~/api/types'
 import { APPROVALS } from '~/domain/approval'
 import { teamText } from '~/domain/group'
+import { OwnedBy } from '~/fleet/OwnedBy'
 import columns from '~/ui/Columns.module.css'
 import { Empty } from '~/ui/Empty'
 import { LinkButton } from '~/ui/LinkButton'
@@ -53,7 +54,7 @@ const GroupDetails = ({ group }: { group: Group }) => (
     title={`${group.name}${SCOPE ? ` in ${SCOPE}` : ''}`}
     above={ABOVE}
     lead={
-      <span className={classes.lead}>
+      <div className={classes.lead}>
         {group.selector === '*' ? <span>Every agent that no other group matches</span> : <code>{group.selector}</code>}
         <span>priority {group.priority}</span>
         {teamText(group) && <span>{teamText(group)}</span>}
@@ -61,7 +62,8 @@ const GroupDetails = ({ group }: { group: Group }) => (
         <span>
           changed <Clock at={group.changed_at} /> by {group.changed_by}
         </span>
-      </span>
+        <OwnedBy source={group.source} />
+      </div>
     }
     actions={<GroupActions group={group} />}
   >

@@ -9,6 +9,7 @@ import { openRolloutQuery, rolloutPreviewQuery } from '~/api/rollouts'
 import type { ExpectedDrop, NewRollout } from '~/api/types'
 import { EffectView } from '~/changes/EffectView'
 import { ExpectedDropFields } from '~/changes/ExpectedDropFields'
+import { RefusalReason } from '~/changes/Violations'
 import { LOCAL_ZONE } from '~/domain/format'
 import { FailureNote } from '~/parts/Failures'
 import { draftOf, parseDraft, rejectedFields, type FieldsProps, type PlanDraft } from '~/plan/draft'
@@ -101,7 +102,7 @@ export function PlanPage() {
         <div className={classes.footer}>
           {problem && (
             <Note tone="bad" title="This rollout cannot start" actions={remedy}>
-              <span role="alert">{problem.message}</span>
+              <RefusalReason problem={problem} />
             </Note>
           )}
           <StartForm

@@ -1,0 +1,20 @@
+import type { Ownership } from '~/api/types'
+import { exactTime } from '~/domain/format'
+import { syncView } from '~/domain/sources'
+import { Status } from '~/ui/Status'
+
+/** The source that owns a group or a configuration, with its commit and whether the two agree. */
+export const OwnedBy = ({ source }: { source?: Ownership }) =>
+  source && (
+    <p>
+      From source {source.name}
+      {source.commit && (
+        <>
+          {' at '}
+          <code title={`${source.commit}, applied ${exactTime(source.applied_at)}`}>{source.commit.slice(0, 7)}</code>
+        </>
+      )}
+      &emsp;
+      <Status view={syncView(source)} />
+    </p>
+  )
