@@ -78,6 +78,9 @@ fn impossible_values_are_refused_with_a_reason() {
         ("monitoring.rules.enabled=true", "select the job"),
         ("monitoring.serviceMonitor.enabled=true,admin.tlsSecret=a", "IP addresses"),
         ("monitoring.serviceMonitor.enabled=true,config.metrics.auth=token", "refuses scrapes"),
+        ("apply.git.repository=a", "apply.tokenSecret is required"),
+        ("apply.git.repository=a,apply.configMaps.groups=a", "one directory"),
+        ("apply.configMaps.groups=a,admin.tlsSecret=a", "apply.url is required"),
         ("config.node.id=1", "each pod needs its own"),
         ("config.opamp.listen=a", "the chart derives it"),
         ("config.metrics.listen=a", "use the admin listener"),
@@ -144,6 +147,28 @@ fn traffic_and_policies_reach_the_pods() {
         assert!(selects(&selector["matchLabels"], pod));
     }
     assert_eq!(pod["spec"]["terminationGracePeriodSeconds"], 75);
+}
+
+#[test]
+fn the_pod_that_applies_a_directory_has_its_files_and_serves_no_traffic() {
+    let maps = format!("{MINIMAL},apply.tokenSecret=ci,apply.configMaps.groups=a,apply.configMaps.teams/pay/groups=b");
+    for (values, from, mounts) in [
+        (EVERYTHING, "--from=/fleet/current/prod", &["/fleet", "/run/ampora/ca", "/run/ampora/values"][..]),
+        (&maps, "--from=/fleet", &["/fleet/groups", "/fleet/teams/pay/groups"]),
+    ] {
+        let release = Release::render(values);
+        let pod = &release.find("Deployment", "prod-ampora-apply").unwrap()["spec"]["template"];
+        let container = &pod["spec"]["containers"][0];
+        assert_eq!(container["args"][1], from);
+        let mounted = items(&container["volumeMounts"]).iter();
+        let mounted =
+            mounted.filter(|mount| items(&pod["spec"]["volumes"]).iter().any(|it| it["name"] == mount["name"]));
+        assert_eq!(Vec::from_iter(mounted.map(|mount| text(&mount["mountPath"]))), mounts);
+        assert!(!selects(&release.find("Service", "prod-ampora-admin").unwrap()["spec"]["selector"], pod));
+        let allowed = release.spec("NetworkPolicy")["ingress"][1]["from"].as_array();
+        assert!(allowed.is_none_or(|peers| selects(&peers[1]["podSelector"]["matchLabels"], pod)));
+    }
+    assert!(Release::render(MINIMAL).find("Deployment", "prod-ampora-apply").is_none());
 }
 
 #[test]

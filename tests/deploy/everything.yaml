@@ -30,3 +30,6 @@ monitoring:
   serviceMonitor: {enabled: true, tlsConfig: {serverName: ampora.example.com}, tokenSecret: scraper}
   rules: {enabled: true, memoryBytes: 7000000000}
   dashboard: {enabled: true}
+apply:
+  {tokenSecret: ci, url: "https://ampora.example.com", caSecret: authority, valuesSecret: keys,
+   git: {repository: "https://git.example.com/fleet", path: prod, existingSecret: git}}

@@ -85,6 +85,31 @@ secretsKey:
 oidc:
   existingSecret: ""
 
+# A pod that keeps applying a directory, as docs/guides/git.md describes. Set either `git.repository` or `configMaps`.
+apply:
+  # A Secret with an API token under the key `token`: an operator's, or an administrator's for policies and teams.
+  tokenSecret: ""
+  # Required with `admin.tlsSecret`: an address that the certificate names. Defaults to the service for administrators.
+  url: ""
+  # A Secret with a private authority for `url` under the key `ca.crt`.
+  caSecret: ""
+  args: [--source=fleet, --every=60s, --prune]
+  # A Secret whose keys are stored as secrets.
+  valuesSecret: ""
+  git:
+    repository: ""
+    ref: main
+    # The directory within the repository.
+    path: .
+    # A Secret with further variables of git-sync, such as GITSYNC_USERNAME and GITSYNC_PASSWORD.
+    existingSecret: ""
+    image: registry.k8s.io/git-sync/git-sync:v4.4.2
+  # The ConfigMap for each folder, such as {groups: fleet-groups, configurations: fleet-configurations}.
+  configMaps: {}
+  resources:
+    requests: {cpu: 10m, memory: 64Mi}
+    limits: {memory: 512Mi}
+
 # Further keys of docs/reference/settings.md by section, such as `log: {level: debug}`.
 config: {}
 

@@ -9,6 +9,12 @@ app.kubernetes.io/name: ampora
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
+{{/* The services must not select the pod that applies a directory. */}}
+{{- define "ampora.applySelector" -}}
+app.kubernetes.io/name: ampora-apply
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end -}}
+
 {{- define "ampora.labels" -}}
 {{ include "ampora.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}

@@ -29,6 +29,16 @@
 {{- if and (dig "oidc" "issuer" "" .config) (not (include "ampora.host" .admin)) (not (dig "admin" "public_url" "" .config)) -}}
   {{- $problems = append $problems "config.oidc.issuer needs admin.ingress, admin.httpRoute or config.admin.public_url: the provider sends people back there" -}}
 {{- end -}}
+{{- if and .apply.git.repository .apply.configMaps -}}
+  {{- $problems = append $problems "set either apply.git.repository or apply.configMaps: the pod applies one directory" -}}
+{{- else if or .apply.git.repository .apply.configMaps -}}
+  {{- if not .apply.tokenSecret -}}
+    {{- $problems = append $problems "apply.tokenSecret is required: create a token with `ampora admin tokens create`" -}}
+  {{- end -}}
+  {{- if and .admin.tlsSecret (not .apply.url) -}}
+    {{- $problems = append $problems "apply.url is required with admin.tlsSecret: the certificate must name its host" -}}
+  {{- end -}}
+{{- end -}}
 {{- range $label, $_ := include "ampora.labels" $ | fromYaml -}}
   {{- if hasKey $.Values.podLabels $label -}}
     {{- $problems = append $problems (printf "podLabels cannot set %s: the chart sets it" $label) -}}

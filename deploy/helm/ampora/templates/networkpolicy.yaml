@@ -18,7 +18,7 @@ spec:
       {{- end }}
     - ports: [{port: 4321}]
       {{- with .Values.networkPolicy.adminFrom }}
-      from: {{ toJson . }}
+      from: {{ dict "matchLabels" (include "ampora.applySelector" $ | fromYaml) | dict "podSelector" | append . | toJson }}
       {{- end }}
     - ports: [{port: 4322}]
       from:
