@@ -17,6 +17,7 @@ mod incidents;
 mod nodes;
 mod operator;
 mod parts;
+mod policies;
 mod probe;
 mod process;
 mod returning;
@@ -55,6 +56,8 @@ enum Benchmark {
     Failover(failover::Failover),
     /// Compares the cost of a rollout of parts and labels with that of one plain file.
     Parts(parts::Parts),
+    /// Measures what policies add to a change, and the cost of applying an unchanged directory.
+    Policies(policies::Policies),
     /// How long does it take to request the full state of all agents after the server was killed?
     Returning(returning::Returning),
     /// Measures the cost of misbehaving clients and their effect on other agents.
@@ -95,6 +98,7 @@ async fn main() -> anyhow::Result<()> {
         Benchmark::Scale(scale) => scale.run().await?,
         Benchmark::Failover(failover) => failover.run().await?,
         Benchmark::Parts(parts) => parts.run().await?,
+        Benchmark::Policies(policies) => policies.run().await?,
         Benchmark::Returning(returning) => returning.run().await?,
         Benchmark::Storm(storm) => storm.run().await?,
         Benchmark::Fleet(fleet) => fleet.run().await?,
