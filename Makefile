@@ -20,7 +20,7 @@ QUICK_INTEROP := interop::contact::a_supervisor_reports_its_state interop::confi
 HEAVY_TESTS := real_postgres:: history::outages:: crash::disk::
 # System tests that `nightly` runs and `test-all` leaves out.
 # docs/internals/testing.md lists the bugs that only these tests catch.
-NIGHTLY_TESTS := nightly:: crash::power_cuts:: interop::schemathesis:: interop::all_at_once:: interop::bridge:: \
+NIGHTLY_TESTS := nightly:: crash::power_cuts:: interop::schemathesis:: interop::all_at_once:: interop::bridge:: interop::git:: \
 	::reconnects_after_a_shutdown_of_the_server and_started_over_http is_not_offered_again_over_http \
 	a_supervisor_connects_by_https history::outages::frozen history::outages::locked
 

@@ -23,6 +23,7 @@ mod documented;
 mod enrollment;
 mod extension;
 mod failover;
+mod git;
 mod legacy;
 mod libraries;
 mod library;

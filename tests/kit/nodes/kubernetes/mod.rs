@@ -30,7 +30,8 @@ pub struct Kubernetes {
 impl Kubernetes {
     /// Installs the servers if necessary, starts them, and waits until the namespace `default` exists.
     pub fn start() -> Self {
-        let programs = Output::of(&mut Command::new(source("tests/kit/nodes/kubernetes/install.sh"))).succeeded();
+        let packages = ["kubernetes-server=1.34.3", "etcd=3.4.16"];
+        let programs = Output::of(Command::new(source("tests/kit/conda.sh")).args(packages)).succeeded();
         let dir = TempDir::with_prefix("kubernetes-").unwrap();
         let start = |name: &str, options: &str| {
             let program = format!("{}/{name}", programs.trim());
