@@ -15,6 +15,10 @@ it('an earlier choice stands in the middle of its hour', () => {
   expect([printed(shown), isLive]).toEqual([['02:42', '03:42'], false])
 })
 
+it('a choice at the left edge stays live when the next minute begins', () => {
+  expect(timesIn({ since: at('13:32'), until: at('13:52'), range: '1h' }, NOW + 1).isLive).toBe(true)
+})
+
 it('a text that is no time is ignored', () => {
   expect(timesIn({ since: 'soon', end: '' }, NOW)).toMatchObject({ chosen: undefined, isLive: true })
 })

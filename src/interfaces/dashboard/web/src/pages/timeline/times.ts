@@ -27,8 +27,10 @@ export function timesIn(search: { since?: string; until?: string; range?: string
   const range =
     RANGES.find(({ key }) => key === search.range) ?? RANGES.find((one) => one.length >= length) ?? RANGES[3]
   const chosen = since || until ? { from: since ?? until! - range.length, to: until ?? now } : undefined
-  const centred =
-    chosen && chosen.from < now - range.length ? Math.max(chosen.to, (chosen.from + chosen.to + range.length) / 2) : now
+  const middle = chosen ? (chosen.from + chosen.to) / 2 : now
+  // A choice at the left edge of the chart must not move the chart when the next minute begins.
+  const isEarlier = chosen && (search.range ? middle : chosen.from) < now - range.length
+  const centred = isEarlier ? Math.max(chosen.to, middle + range.length / 2) : now
   const to = Math.min(now, parsed(search.end) ?? centred)
   return { range, chosen, shown: { from: to - range.length, to }, isLive: to === now }
 }
