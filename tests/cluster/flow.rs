@@ -237,8 +237,12 @@ fn a_shared_token_sends_metrics_only_for_its_own_agents_that_cannot_be_asked() {
     }
     assert!((cluster[2].metric("ampora_flow_exports_total{outcome=\"auth\"}") - 5.0).abs() < 0.5);
 
-    for name in ["exporter-down-1", "exporter-down-2"] {
+    for (sent, name) in [(1.0, "exporter-down-1"), (2.0, "exporter-down-2")] {
         assert_eq!(export("/v1/metrics", &own, alone.uid, name), 200);
+        // Two exports that are forwarded at once can overtake each other.
+        eventually("the owner has the export", || {
+            cluster[1].metric("ampora_flow_exports_total{outcome=\"used\"}") >= sent
+        });
     }
     let flow = flow_until(&cluster[3], None, |flow| flow.agents.losing == 1 && flow.missing_nodes.is_empty());
     assert_eq!((flow.agents.reporting, &*flow.destinations[0].name), (1, "backend.example.com:443"), "{flow:#?}");
