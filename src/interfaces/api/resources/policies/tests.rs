@@ -194,7 +194,8 @@ async fn agents_do_not_move_into_a_group_whose_repair_is_not_complete() {
     let everyone = json!({"selector": "*", "priority": 9});
     site.denied("PUT /groups/legacy", everyone.clone()).await;
     site.app.open_to_all("legacy", 1);
-    site.settle("legacy", json!({})).await;
+    site.app.answer_offers(&site.agents[1..], ConfigStatus::Applied, "");
+    site.app.take_step("legacy", Step::Settle);
     site.app.set_group("legacy", everyone).await;
 }
 

@@ -139,8 +139,8 @@ async fn plant(app: &TestApp, name: &'static str, agent: u128) -> Objects {
     report(app, uid, name);
     let put = async |path: &str, body| send(app, name, Method::PUT, path, body).await;
     let post = async |path: &str, body| send(app, name, Method::POST, path, body).await;
-    put(&format!("/policies/{name}"), json!({"expression": "false", "message": name, "mode": "warn"})).await;
     put(&format!("/notifications/{name}"), json!({"url": "https://chat.example/hook"})).await;
+    put(&format!("/policies/{name}"), json!({"expression": "false", "message": name, "mode": "warn"})).await;
     let binding = json!({
         "issuer": "https://ci.example", "audience": name, "claims": {"project_id": name}, "role": "viewer", "team": name,
     });

@@ -153,7 +153,7 @@ async fn the_notification_of_a_team_gets_only_its_events() {
     };
     let (ours, all) = (backlog(OURS), backlog(&format!("{MARK}-of-no-team")));
     assert!(ours.contains(&("rollout.started", Some(OURS))) && ours.contains(&("data_loss", Some(OURS))), "{ours:?}");
-    assert!(ours.iter().all(|(_, group)| *group == Some(OURS)), "{ours:?}");
+    assert!(ours.iter().all(|(kind, group)| *group == Some(OURS) || *kind == "policy.saved"), "{ours:?}");
     assert_eq!(all.len(), 2 * ours.len() + 1);
 
     let put = |token: &str, body| {
