@@ -6,7 +6,7 @@ use ampora_api_types::apply::{APPLY, ApplyRequest};
 use ampora_api_types::groups::{Part, PutGroup, SHOW_GROUP};
 use ampora_api_types::policies::{PUT_POLICY, SHOW_POLICY_LIBRARY};
 use ampora_base::observability::names::RAFT_LAST_LOG_INDEX;
-use ampora_simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
+use ampora_simulate::{Profile, SimulatedFleet, SimulationPlan};
 use ampora_test_kit::requests;
 use clap::Args;
 use serde_json::{Value, json};
@@ -81,7 +81,7 @@ impl Policies {
         let running =
             |number| PutGroup { allow_missing: true, ..requests::assigning_at_once(&format!("base-{number}"), "*") };
         server.call(requests::put_group("all", &PutGroup { parts: Some(parts), ..running(CHANGES) })).await?;
-        let (no_progress, mut fleets): (ProgressCallback, _) = (Box::new(|_| {}), Vec::new());
+        let mut fleets = Vec::new();
         for number in 0..COMBINATIONS {
             let plan = SimulationPlan {
                 urls: vec![server.agents.clone()],
@@ -97,15 +97,15 @@ impl Policies {
                 own_metrics: None,
                 seed: number as u64,
             };
-            let mut fleet = SimulatedFleet::start(plan).await?;
-            fleet.run(None, &no_progress).await;
-            fleets.push(fleet);
+            fleets.push(SimulatedFleet::start(plan).await?);
         }
         let has_all = async || server.call(SHOW_GROUP.at(["all"])).await.is_ok_and(|it| it.confirmed == COMBINATIONS);
         WAIT.until_async("all agents confirm", has_all).await?;
         install(&server, policies).await?;
         server.wait_until_quiet().await?;
-        Ok(server.time_request(CHANGES, |number| requests::put_group("all", &running(number)).request).await?[0])
+        let times = server.time_request(CHANGES, |number| requests::put_group("all", &running(number)).request).await?;
+        drop(fleets);
+        Ok(times[0])
     }
 }
 
