@@ -100,29 +100,18 @@ pub(crate) struct Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
+    fn new(setting: &'a Setting, inventory: &'a Inventory, entries: Vec<&'a Entry>) -> Self {
+        let (components, list, config) = Default::default();
+        Self { setting, inventory, entries, components, list, config }
+    }
+
     pub(crate) fn whole(setting: &'a Setting, inventory: &'a Inventory) -> Self {
-        let entries = inventory.entries.iter().collect();
-        Self {
-            setting,
-            inventory,
-            entries,
-            components: OnceCell::new(),
-            list: OnceCell::new(),
-            config: OnceCell::new(),
-        }
+        Self::new(setting, inventory, inventory.entries.iter().collect())
     }
 
     /// Returns the scope in which the files have only these entries.
     pub(crate) fn only<'b>(&'b self, entries: Vec<&'b Entry>) -> Scope<'b> {
-        let (setting, inventory) = (self.setting, self.inventory);
-        Scope {
-            setting,
-            inventory,
-            entries,
-            components: OnceCell::new(),
-            list: OnceCell::new(),
-            config: OnceCell::new(),
-        }
+        Scope::new(self.setting, self.inventory, entries)
     }
 
     pub(crate) fn evaluate(&self, Test { id, expression, clause }: Test<'_>) -> Verdict {
