@@ -23,7 +23,7 @@ pub(super) struct Count {
     pub(super) connected: usize,
 }
 
-/// What the agents of a group do about sending their metrics unasked. The agent that does the most decides.
+/// The extent to which the agents of a group send their metrics unasked. The highest value of any agent counts.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Unasked {
     /// No agent would send them.

@@ -139,7 +139,7 @@ async fn describe(
 ) -> Result<Vec<rest::Policy>, Problem> {
     let groups = only.map_or_else(|| fleet.groups(None).collect(), |group| vec![group]);
     let violations = present_violations(api, &BTreeMap::new(), fleet, policies.clone(), groups).await?;
-    // Whoever may write a policy needs its exact text.
+    // An administrator needs the exact text to edit a policy.
     let shown = |text: &Arc<str>| if role == Role::Admin { Arc::clone(text) } else { ampora_redact::shared(text) };
     let described = policies.iter().map(|policy| rest::Policy {
         name: Arc::clone(&policy.name),
