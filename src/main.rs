@@ -20,8 +20,13 @@ use ampora_cli::{ProcessContext, args};
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
+    let arguments: Vec<_> = std::env::args_os().collect();
+    if let Some(error) = ampora_replay::sandbox::launch_if_asked(&arguments) {
+        let _ = writeln!(std::io::stderr(), "{error}");
+        return ExitCode::FAILURE;
+    }
     let server = LocalServer { dashboard: Dashboard(ampora_dashboard::FILES) };
-    let Err(error) = ampora_cli::run(args::parse(std::env::args_os().collect()), &process_context(), &server) else {
+    let Err(error) = ampora_cli::run(args::parse(arguments), &process_context(), &server) else {
         return ExitCode::SUCCESS;
     };
     let code = error.exit_code();

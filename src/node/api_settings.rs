@@ -7,6 +7,7 @@ use ampora_api::http::hosts::Hosts;
 use ampora_api::http::settings::RelyingParty;
 use ampora_base::config::{Auth, Config};
 use ampora_notifications::Sender;
+use ampora_replay::Collectors;
 
 pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> ampora_api::http::settings::Settings {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
@@ -29,6 +30,7 @@ pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> ampora_api:
         opamp_url: config.opamp.public_url.clone().filter(|_| config.opamp.advertise.is_none()),
         opamp_tls: config.opamp.tls.is_configured(),
         sender: Sender::new(config),
+        collectors: Collectors::new(config.replay.collectors.iter().map(Into::into).collect()).into(),
         dashboard,
         ..ampora_api::http::settings::Settings::default()
     }

@@ -18,7 +18,7 @@ use ampora_duties::backup::BackupDuty;
 use ampora_duties::leases::{self, LeaseGuard};
 use ampora_duties::retention::exported::ExportProgress;
 use ampora_duties::retention::{audit, fleet, postgres, tokens};
-use ampora_duties::{deliveries, export, incidents, notifications, rollout};
+use ampora_duties::{deliveries, export, incidents, notifications, rollout, samples};
 use ampora_history::postgres::PostgresHandle;
 use ampora_notifications::Sender;
 use ampora_storage::store::Store;
@@ -62,9 +62,11 @@ pub(super) fn start(
     duties
 }
 
-/// Starts the search for symptoms, which reads the index of the API. The drain waits for it, because it saves a file.
+/// Starts the tasks that read through the API: the choice of taps, and the search for symptoms. The drain waits for
+/// that search, because it saves a file.
 pub(super) fn start_watching(config: &Config, server: &AgentServer, api: ampora_api::Api) {
     let (tasks, data_dir) = (&server.node.tasks, config.node.data_dir.clone());
+    tasks.spawn(samples::watch(server.flow.clone(), api.clone(), tasks.stopping()));
     let index: incidents::IndexSource = Box::new(move || Box::pin(api.clone().index_for_symptoms()));
     tasks.spawn(incidents::watch(server.flow.clone(), index, data_dir, tasks.stopping()));
 }

@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use ampora_fleet::records::{
-    AgentRecord, FileRules, LabelUse, Part, Release, Source, TemporaryPart, UsedSecrets, Variables,
+    AgentRecord, FileRules, LabelUse, Part, Release, Source, TapShape, TemporaryPart, UsedSecrets, Variables,
 };
 use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
 
+use crate::generated::{self, Generated};
 use crate::parts::{self, MergeError, Merged, Origin};
 use crate::secrets::{self, Form, HostError, SecretUse, Untraceable};
 use crate::template::{Place, Problem, Template, ValueError, ValueKind};
@@ -69,7 +70,7 @@ pub fn source(template: ConfigHash, hash: ConfigHash, filled: &Template, secrets
         *labels.entry(&*reference.name).or_insert(true) &= reference.has_default;
     }
     let labels = labels.into_iter().map(|(key, has_default)| LabelUse { key: Arc::from(key), has_default });
-    Source { template, hash, labels: labels.collect(), secrets, rules: filled.rules() }
+    Source { template, hash, labels: labels.collect(), secrets, rules: filled.rules(), counts_volume: false }
 }
 
 /// The reason why files cannot be made. It never contains a value.
@@ -110,10 +111,19 @@ impl Composition {
     /// # Errors
     /// Fails if a variable cannot be filled in, or if the layers cannot be merged.
     pub fn new(layers: &[(Layer, Files)]) -> Result<Self, CompositionError> {
-        Self::compose(layers, false)
+        Self::compose(layers, false, Generated::default())
     }
 
-    fn compose(layers: &[(Layer, Files)], is_lenient: bool) -> Result<Self, CompositionError> {
+    /// Like [`Self::new`], with the components that Ampora adds to an offer.
+    ///
+    /// # Errors
+    /// See [`Self::new`].
+    pub fn offered(layers: &[(Layer, Files)], tap: Option<TapShape>) -> Result<Self, CompositionError> {
+        let volume = layers.first().is_some_and(|(layer, _)| layer.source.counts_volume);
+        Self::compose(layers, false, Generated { volume, tap })
+    }
+
+    fn compose(layers: &[(Layer, Files)], is_lenient: bool, generated: Generated) -> Result<Self, CompositionError> {
         let mut filled = Vec::new();
         for (layer @ Layer { name, variables, source, .. }, files) in layers {
             let files =
@@ -124,11 +134,16 @@ impl Composition {
             filled.push((layer, files));
         }
         let all: Vec<_> = filled.iter().map(|(layer, files)| layer.as_part(files)).collect();
-        let merged = match all.split_first() {
+        let mut merged = match all.split_first() {
             Some((base, parts)) if is_lenient => parts::merge_leniently(base.name, base.files, parts)?,
             Some((base, parts)) => parts::merge(base.name, base.files, parts)?,
             None => parts::merge("", &Files::default(), &[])?,
         };
+        let added = (generated != Generated::default()).then(|| generated::part(&merged.files, generated)).flatten();
+        if let Some((files, (base, parts))) = added.as_ref().zip(all.split_first()) {
+            let added = parts::Part { name: "Ampora's own part", files, overrides: true, rules: FileRules::Second };
+            merged = parts::merge(base.name, base.files, &[parts, &[added]].concat())?;
+        }
         // A temporary part may have later rules than the release, and must not change how that is filled in.
         let mut sources = layers.iter().map(|(layer, _)| &layer.source);
         let rules = sources.find(|source| !source.is_fixed()).map_or(FileRules::First, |source| source.rules);
@@ -142,7 +157,7 @@ impl Composition {
     /// # Errors
     /// Fails if a variable cannot be filled in, or if a layer is not a collector's YAML.
     pub fn lenient(layers: &[(Layer, Files)]) -> Result<Self, CompositionError> {
-        Self::compose(layers, true)
+        Self::compose(layers, true, Generated::default())
     }
 
     /// Returns the result of the merge.

@@ -12,11 +12,12 @@ use ampora_proto::config::Files;
 pub use self::routes::{Route, Routes, routes};
 use crate::check::{self, SourceFile};
 use crate::endpoints::settings::{LOCAL_EXPORTERS, addresses};
+use crate::generated::Prefix;
 use crate::own_metrics::{self, Obstacle};
 use crate::references::{self, ValueKind};
 use crate::topology::Topology;
 use crate::tree::YamlNode;
-use crate::{bridge, synopsis, yaml};
+use crate::{bridge, pipelines, synopsis, yaml};
 
 /// The maximum number of addresses, and of exporters without one, that are listed for a configuration.
 const LISTED_MAX: usize = 256;
@@ -81,6 +82,8 @@ pub struct Outlets {
     pub obstacle: Option<Obstacle>,
     /// The pipelines before the exporters.
     pub topology: Topology,
+    /// Tells the components that Ampora may have added to the files.
+    pub generated: Prefix,
 }
 
 impl Outlets {
@@ -94,21 +97,28 @@ impl Outlets {
 /// Returns the outlets of a collector's files. Takes time in proportion to their size.
 #[must_use]
 pub fn outlets(files: &Files) -> Outlets {
-    let readable = files.iter().filter(|file| synopsis::parse(&file.body).is_some());
-    let sources: Vec<_> = readable.map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
-    let Some(root) = check::merged(&sources) else { return Outlets::default() };
+    let Some(root) = merged(files) else { return Outlets::default() };
     let (obstacle, topology) = (own_metrics::obstacle(&root).map(|(_, it)| it), Topology::of(&root));
-    let mut outlets = Outlets { exporters: BTreeMap::new(), obstacle, topology };
-    let exporters = components(&root, "exporters");
+    let mut outlets = Outlets { exporters: BTreeMap::new(), obstacle, topology, generated: Prefix::of(&root) };
     for (id, signal) in Destinations::default().used_exporters(&root).into_iter().take(LISTED_MAX) {
-        let kind = id.split('/').next().unwrap_or_default();
-        let settings = exporters.get(&id).filter(|_| !LOCAL_EXPORTERS.contains(&kind));
-        let first = settings.and_then(|settings| addresses(kind, settings, signal).into_iter().flatten().next());
-        if let Some(address) = first.filter(|address| address.len() <= TEXT_BYTES_MAX) {
-            outlets.exporters.entry(id).or_default().insert(signal, ampora_redact::text(&address).into());
+        if let Some(address) = first_address(&root, &id, signal) {
+            outlets.exporters.entry(id).or_default().insert(signal, address);
         }
     }
     outlets
+}
+
+/// Merges the files that a collector can read.
+pub(crate) fn merged(files: &Files) -> Option<YamlNode> {
+    let readable = files.iter().filter(|file| synopsis::parse(&file.body).is_some());
+    check::merged(&Vec::from_iter(readable.map(|file| SourceFile { name: &file.name, body: &file.body })))
+}
+
+/// Returns the first address to which an exporter sends a signal, without credentials.
+pub(crate) fn first_address(root: &YamlNode, id: &str, signal: &str) -> Option<Arc<str>> {
+    let kind = id.split('/').next().filter(|kind| !LOCAL_EXPORTERS.contains(kind))?;
+    let first = addresses(kind, pipelines::settings(root, "exporters", id)?, signal).into_iter().flatten().next();
+    first.filter(|address| address.len() <= TEXT_BYTES_MAX).map(|address| ampora_redact::text(&address).into())
 }
 
 impl Destinations {

@@ -9,6 +9,8 @@ use crate::tree::{SourceRange, YamlNode};
 
 /// Stands for the URL to which the agent sends its metrics.
 const URL: &str = "${env:AMPORA_METRICS_URL}";
+/// Stands for the URL below which the components that Ampora adds send.
+pub(crate) const BASE_URL: &str = "${env:AMPORA_TELEMETRY_URL}";
 /// Stands for the agent's credential.
 pub const CREDENTIAL: &str = "${env:AMPORA_METRICS_CREDENTIAL}";
 
@@ -23,10 +25,10 @@ fn ampora_reader() -> String {
     )
 }
 
-/// Replaces `URL` and [`CREDENTIAL`] in a file.
+/// Replaces `URL`, `BASE_URL` and [`CREDENTIAL`] in a file.
 #[must_use]
-pub fn complete(text: &str, url: &str, credential: &str) -> String {
-    text.replace(URL, url).replace(CREDENTIAL, credential)
+pub fn complete(text: &str, base_url: &str, credential: &str) -> String {
+    text.replace(URL, &format!("{base_url}/v1/metrics")).replace(BASE_URL, base_url).replace(CREDENTIAL, credential)
 }
 
 /// Returns a sentence that says why these files defeat the offer of own metrics and how to change that, if they do.
@@ -104,7 +106,7 @@ mod tests {
         let report = check::check(&[SourceFile { name: "", body: text.as_bytes() }]);
         let rules: Vec<_> = report.findings.iter().map(|finding| finding.rule).collect();
         assert!(!["own_metrics", "plain_secret", "invalid_yaml"].iter().any(|it| rules.contains(it)), "{rules:?}");
-        let completed = complete(&text, "http://a/v1/metrics", "key");
+        let completed = complete(&text, "http://a", "key");
         assert!(completed.contains("endpoint: \"http://a/v1/metrics\"") && completed.contains("\"Bearer key\""));
     }
 }

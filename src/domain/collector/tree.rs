@@ -203,6 +203,13 @@ impl YamlNode {
         path.iter().try_fold(self, |node, key| node.get(key))
     }
 
+    /// Calls `visit` with each scalar in or below the node, apart from keys.
+    pub(super) fn for_each_text(&self, visit: &mut impl FnMut(&str)) {
+        self.text().into_iter().for_each(&mut *visit);
+        let children = self.items().iter().chain(self.entries().iter().map(|(_, value)| value));
+        children.for_each(|child| child.for_each_text(visit));
+    }
+
     /// Returns the memory in bytes that the node and its content take.
     fn size(&self) -> usize {
         let content = match &self.value {

@@ -3,6 +3,7 @@
 //! A committed entry always has an outcome. A rejection is an outcome too, not an error. New variants must be added at
 //! the end, because outcomes are stored with idempotency keys.
 
+mod batch;
 mod enrollment;
 mod regions;
 
@@ -10,9 +11,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::batch::OpOutcome;
 pub use self::enrollment::EnrollmentRefusal;
 pub use self::regions::RegionRejection;
-use crate::records::{Dispatch, Ending, EnrollmentToken, Group, SessionRecord, Token, Version};
+use crate::records::{Dispatch, Ending, EnrollmentToken, Group, Token, Version};
 pub use crate::state::approval::ApprovalRejection;
 use ampora_ids::{ChangeRequestId, ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, RolloutId};
 
@@ -195,32 +197,6 @@ impl Outcome {
         self.check()?;
         T::from_outcome(self).ok_or(Rejection::KeyReused)
     }
-}
-
-/// The result of one operation in a node's batch.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum OpOutcome {
-    /// A claim was granted.
-    Granted {
-        /// The new fence.
-        fence: Fence,
-        /// The last sequence number of the previous session, if it ended cleanly.
-        last_sequence: Option<u64>,
-        /// Whether the record was created.
-        created: bool,
-    },
-    /// A live node owns the session.
-    Conflict(SessionRecord),
-    /// The release or report took effect, or there was nothing to change.
-    Done,
-    /// The node does not own the session.
-    NotOwner,
-    /// The cluster has reached its limit of agents.
-    AgentLimit,
-    /// The record would exceed its size limit.
-    TooLarge,
-    /// The agent was rejected because of its enrollment token or credential.
-    NotEnrolled(EnrollmentRefusal),
 }
 
 /// Why an entry was rejected. Each reason maps to one stable error code of the REST API.
@@ -494,4 +470,7 @@ pub enum Rejection {
     /// Another source defines the object. Holds the kind and name of the object, and the name of that source.
     #[error("the {0} belongs to the source {1}: first apply that source without it, or delete that source")]
     OwnedBySource(Arc<str>, Arc<str>),
+    /// The sample does not exist.
+    #[error("there is no sample {0}: samples are deleted after an hour")]
+    UnknownSample(Arc<str>),
 }

@@ -21,7 +21,7 @@ pub use crate::state::agents::note_silence::SilenceNote;
 pub use crate::state::approval::decide_request::Answer;
 pub use crate::state::backups::note_snapshot::SnapshotStep;
 pub use crate::state::changes::{
-    Arrival, Assign, Edit, PutGroup, PutSecret, Rendered, RolloutCommand, SetLabels, Start,
+    Arrival, Assign, Edit, Observe, PutGroup, PutSecret, Rendered, RolloutCommand, SetLabels, Start,
 };
 pub use crate::state::credentials::issue_credential::EnrollmentGrant;
 pub use crate::state::dispatches::mark_deliveries::{Mark, MarkTo};
@@ -30,6 +30,7 @@ pub use crate::state::groups::move_overlays::EndedPart;
 pub use crate::state::incidents::IncidentStep;
 pub use crate::state::regions::change_region::RegionStep;
 pub use crate::state::rollouts::move_rollouts::{RolloutMove, Step};
+pub use crate::state::samples::{SampleStep, SampleUse};
 pub use crate::state::sources::{Claim, Declaration};
 use crate::state::{Context, Fleet};
 use ampora_ids::TraceContext;
@@ -258,6 +259,9 @@ proposals! {
     PutPolicy(PutPolicy) in policies,
     DeletePolicy(DeletePolicy) in policies,
     DeleteSource(DeleteSource) in sources,
+    TakeSample(TakeSample) in samples,
+    UseSample(UseSample) in samples,
+    MoveSamples(MoveSamples) in samples,
 }
 
 impl Proposal {

@@ -19,15 +19,17 @@ mod series;
 mod signal;
 mod silence;
 mod sums;
+mod tap;
 #[cfg(test)]
 mod testing;
 mod track;
+pub mod volume;
 mod wiring;
 
 pub use self::{
     decode::{
-        DecodeError, Level, LogLine, MAX_LINE_BYTES, MAX_LINES, MAX_REQUEST_BYTES, decode_instance_id, decode_logs,
-        decode_metrics,
+        DecodeError, Level, LogLine, MAX_LINE_BYTES, MAX_LINES, MAX_REQUEST_BYTES, ServiceCount, decode_counts,
+        decode_instance_id, decode_logs, decode_metrics,
     },
     gate::{Canary, Change, Difference, Evidence, Figures, Judgment, SignalFigures, Verdict, verdict},
     hour::AgentPoint,
@@ -38,6 +40,7 @@ pub use self::{
     signal::{Counts, Outcomes, PerSignal, Rates, Signal},
     silence::{Activity, SourceWatch},
     sums::{GroupSums, MAX_DESTINATIONS, OTHER_DESTINATIONS, Sum, Sums},
+    tap::{MAX_POINTS, POINTS_HEADER, TAPS_PATH, TapPoint, VOLUME_PATH},
     track::Track,
     wiring::{TAIL_SAMPLER, Wiring},
 };

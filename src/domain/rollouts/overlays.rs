@@ -1,4 +1,4 @@
-//! Plans how temporary parts come and go: by slow start, and apart from any rollout.
+//! Plans how temporary parts and taps come and go: by slow start, and apart from any rollout.
 //!
 //! In each group, one agent changes first. Each further batch is twice as large, and starts once the agents of the last
 //! one work. The batches are kept only in memory; another node that takes over begins with one agent again.
@@ -29,9 +29,9 @@ struct Batch {
     started_at: FleetTime,
 }
 
-/// Returns `true` if a group or an agent has temporary parts, so that there may be something to plan.
+/// Returns `true` if a group or an agent has temporary parts or taps, so that there may be something to plan.
 pub fn are_in_use(fleet: &Fleet) -> bool {
-    fleet.agents_with_overlay().next().is_some() || fleet.groups(None).any(|group| !group.temporary.is_empty())
+    fleet.agents_with_overlay().next().is_some() || fleet.groups(None).any(|it| it.samples || !it.temporary.is_empty())
 }
 
 impl OverlayPlanner {
@@ -53,7 +53,7 @@ impl OverlayPlanner {
             let overlay = agent.rollout_history.overlay.as_ref();
             if is_reachable(fleet, agent) && overlay.is_none_or(|overlay| overlay.failure.is_none()) {
                 waiting.entry(fleet.group_of(agent).map(|group| Arc::clone(&group.name))).or_default().push(agent);
-            } else if overlay.is_some_and(|overlay| !overlay.parts.is_empty()) && agents.len() < BATCH_MAX {
+            } else if overlay.is_some_and(|overlay| !overlay.is_empty()) && agents.len() < BATCH_MAX {
                 // No collector restarts for this. An absent agent that has no parts gets them when it is back.
                 agents.push(agent.uid);
             }

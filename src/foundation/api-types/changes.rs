@@ -9,6 +9,7 @@ use uuid::Uuid;
 use crate::change_requests::Objection;
 use crate::groups::GroupVersion;
 use crate::policies::Violation;
+use crate::replays::ChangeReplay;
 use crate::revisions::VersionFailure;
 use crate::rollouts::{RolloutPlan, RolloutState};
 use crate::sentences::Sentence;
@@ -94,13 +95,17 @@ pub struct Effect {
     /// The policies that the changed groups break. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub policies: Vec<Violation>,
+    /// The replays on the newest samples of up to three groups. Only a change request has them, and the dry run of a
+    /// caller who may read those samples.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replays: Vec<ChangeReplay>,
     /// Whether the change needs a `comment`, because a source owns what it edits. A note names the source.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_comment: bool,
     /// The reasons why the change needs approval. Omitted if it needs none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approval: Vec<Objection>,
-    /// The effect in words, apart from `diffs`, `notes`, `policies` and `approval`. Version 0.3.0 omits it.
+    /// The effect in words, apart from `diffs`, `notes`, `policies`, `replays` and `approval`. Version 0.3.0 omits it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sentences: Vec<Sentence>,
 }

@@ -33,10 +33,17 @@ closed_enum! {
 }
 
 closed_enum! {
-    /// Whether the collectors of a group send their own metrics to Ampora.
+    /// Whether the collectors of a group send their own metrics to Ampora, or their volume, or samples.
     Telemetry {
         On = "on",
         Off = "off",
+    }
+}
+
+#[expect(clippy::derivable_impls, reason = "the macro takes no attribute")]
+impl Default for Telemetry {
+    fn default() -> Self {
+        Self::Off
     }
 }
 

@@ -136,6 +136,14 @@ pub struct PutGroup {
     /// rolled out like a new version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub telemetry: Option<Telemetry>,
+    /// Whether the members count their records by service. It needs `telemetry`, which it switches on unless the request
+    /// names that. New groups default to `off`. A change is rolled out like a new version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub volume: Option<Telemetry>,
+    /// Whether up to three members get taps, through which records can reach Ampora. Only an administrator can switch
+    /// it on. New groups default to `off`. A change restarts those collectors, and takes no revision.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub samples: Option<Telemetry>,
     /// Replaces the hosts by which other collectors reach this group, each as `HOST` or `HOST:PORT`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub addresses: Option<Vec<Arc<str>>>,
@@ -306,6 +314,12 @@ pub struct Group {
     pub taken_by: Option<Vec<GroupAgents>>,
     /// Whether the members are asked for their own metrics.
     pub telemetry: Telemetry,
+    /// Whether the members count their records by service.
+    #[serde(default)]
+    pub volume: Telemetry,
+    /// Whether members get taps for samples.
+    #[serde(default)]
+    pub samples: Telemetry,
     /// The values for `${ampora:NAME}`. Viewers see only the names.
     #[schema(value_type = BTreeMap<String, String>)]
     pub variables: BTreeMap<Arc<str>, Arc<str>>,

@@ -206,11 +206,17 @@ codes! {
     RegionReadOnly = "region_read_only", FORBIDDEN, false, "the region allows no changes";
     /// The region gave no valid answer in time; `detail` gives the cause and the start of the outage.
     RegionUnreachable = "region_unreachable", BAD_GATEWAY, true, "the region cannot be reached";
+    /// The collector refuses the files of a replay, or has exceeded its time or memory.
+    ReplayFailed = "replay_failed", UNPROCESSABLE_ENTITY, false, "the replay has failed";
+    /// The node has no collector in `replay.collectors`, or no sandbox for it. The command line can replay instead.
+    ReplayUnavailable = "replay_unavailable", CONFLICT, false, "this node cannot replay";
     /// The body did not arrive in time.
     RequestTimeout = "request_timeout", REQUEST_TIMEOUT, true, "the request did not arrive in time";
     /// The selector of a group uses a key that is reserved for filters, such as `state`. Write `reported.KEY` or
     /// `server.KEY` for a label of that name.
     ReservedKey = "reserved_key", UNPROCESSABLE_ENTITY, false, "the key is reserved for filters";
+    /// The sample needs temporary taps, and the request lacks `allow_restarts`. The detail names the cost.
+    RestartsNeeded = "restarts_needed", CONFLICT, false, "the sample would restart collectors";
     /// The group has no revision with this number. The detail names the nearest.
     RevisionNotFound = "revision_not_found", NOT_FOUND, false, "no such revision";
     /// No role binding has this name.
@@ -228,6 +234,12 @@ codes! {
     RolloutSettled = "rollout_settled", CONFLICT, false, "the rollout has reached every agent";
     /// The rollout may already have offered the version to agents. It can be rolled back, but not cancelled.
     RolloutStarted = "rollout_started", CONFLICT, false, "the rollout has started";
+    /// The node that had the records of the sample has restarted, or does not answer.
+    SampleLost = "sample_lost", CONFLICT, false, "the records of the sample are lost";
+    /// No sample has this ID. A sample is deleted after an hour.
+    SampleNotFound = "sample_not_found", NOT_FOUND, false, "no such sample";
+    /// Samples are off in the group, or none of its members can have a tap for the signal.
+    SampleUnavailable = "sample_unavailable", CONFLICT, false, "no sample can be taken";
     /// A component holds a secret, and could send it to a host that the secret does not allow, or without verified TLS.
     SecretHost = "secret_host", UNPROCESSABLE_ENTITY, false, "a secret could reach another host";
     /// A group uses the secret, or its open rollout may return to it.

@@ -7,6 +7,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::groups::GroupVersion;
 use crate::rollouts::RolloutState;
+use crate::volume::RevisionVolume;
 
 endpoints! {
     /// List a group's revisions, newest first
@@ -23,7 +24,7 @@ pub struct RevisionList {
     pub items: Vec<Revision>,
 }
 
-/// Everything that a group runs: a version, its parts, the values of variables and secrets, and whether flow is on.
+/// Everything that a group runs: a version, its parts, the values of variables and secrets, and whether flow and volume are on.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Revision {
     pub number: u32,
@@ -48,6 +49,9 @@ pub struct Revision {
     pub unavailable: Option<String>,
     /// The version and its parts.
     pub configuration: GroupVersion,
+    /// The volume before and after its latest rollout. It needs volume to be on, and comes a minute after the rollout.
+    #[serde(default)]
+    pub volume: Option<RevisionVolume>,
 }
 
 /// The query of `GET /groups/{name}/revisions/diff`.

@@ -13,6 +13,7 @@ use ampora_base::tasks::heavy;
 use ampora_collector::components::{Component, ComponentKind};
 use ampora_collector::composition::Layer;
 use ampora_collector::files::check_files;
+use ampora_collector::generated::required_for_volume;
 use ampora_collector::parts;
 use ampora_fleet::records::{AgentRecord, Group, Release};
 use ampora_fleet::selector::Selector;
@@ -223,7 +224,11 @@ fn requirements(layers: &[(Layer, Files)], in_use: BTreeSet<Combination>) -> BTr
         let included: Vec<_> = included.map(|(_, (layer, files))| layer.as_part(files)).collect();
         // No agent gets files that cannot be merged.
         let Ok(merged) = parts::merge_leniently(&base.name, files, &included) else { continue };
-        for component in check_files(&merged.files).required.into_iter().take(REQUIRED_TYPES_MAX) {
+        let mut required = check_files(&merged.files).required;
+        let counters =
+            required_for_volume().into_iter().filter(|it| base.source.counts_volume && !required.contains(it));
+        required.extend(counters.collect::<Vec<_>>());
+        for component in required.into_iter().take(REQUIRED_TYPES_MAX) {
             match users.iter_mut().find(|(known, _)| *known == component) {
                 Some((_, sets)) => sets.push(own),
                 None => users.push((component, vec![own])),
@@ -244,7 +249,7 @@ async fn without_values(
     mut missing: Vec<MissingComponent>,
     stored: Vec<Files>,
 ) -> Result<Vec<MissingComponent>, ChangeError> {
-    let mut written = Vec::new();
+    let mut written = Vec::from(required_for_volume());
     for files in stored {
         written.extend(run_collector_checks(files).await?.required);
     }

@@ -78,7 +78,12 @@ impl<'a> Comparison<'a> {
         let wall_time = self.before.agreed_wall_time(context.fleet_time).unwrap_or(context.wall_time);
         let groups = self.groups.iter().filter_map(|name| self.after.group(name));
         let notes = groups.flat_map(|group| {
-            [self.quarantine_note(group), self.variables_note(context, group), self.secrets_note(group)]
+            [
+                self.quarantine_note(group),
+                self.variables_note(context, group),
+                self.secrets_note(group),
+                self.taps_note(group),
+            ]
         });
         let notes =
             notes.chain(self.started.iter().flat_map(|rollout| [self.retry_note(rollout), telemetry_note(rollout)]));
@@ -133,6 +138,22 @@ impl<'a> Comparison<'a> {
             }));
         }
         notes
+    }
+
+    /// Tells what it means for collectors and their records that samples are switched.
+    fn taps_note(&self, group: &Group) -> Option<String> {
+        let (name, old) = (&group.name, self.before.group(&group.name));
+        let (had_taps, had_volume) = old.map_or((false, false), |old| (old.samples, old.volume));
+        let measures = "with volume, Ampora reads some records all the time, and keeps only their sizes";
+        match (had_taps, group.samples) {
+            (false, true) => Some(format!(
+                "samples are switched on in {name}: up to three collectors restart, and their records can reach Ampora{}",
+                if group.volume { format!("; {measures}") } else { String::new() },
+            )),
+            (true, false) => Some(format!("samples are switched off in {name}: its tapped collectors restart")),
+            (true, true) => (group.volume && !had_volume).then(|| format!("{name} has taps; {measures}")),
+            (false, false) => None,
+        }
     }
 
     fn quarantine_note(&self, group: &Group) -> Option<String> {

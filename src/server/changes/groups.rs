@@ -9,7 +9,7 @@ use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups::{self as rest, GroupVersion};
 use ampora_api_types::rollouts;
 use ampora_collector::variables;
-use ampora_fleet::proposal::{Assign, Edit, PutGroup};
+use ampora_fleet::proposal::{Assign, Edit, Observe, PutGroup};
 use ampora_fleet::records::{Group, Pace, ReleaseRef, RolloutPlan, Variables};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::SILENCE_SECONDS_MAX;
@@ -48,7 +48,11 @@ pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -
     };
     let approval = request.approval.as_ref().map(parse_approval).transpose()?;
     let (priority, variables) = (request.priority, request.variables);
-    let telemetry = request.telemetry.map(|switch| switch == Telemetry::On);
+    let has_volume = request.volume == Some(Telemetry::On);
+    let telemetry = request.telemetry.map(|switch| switch == Telemetry::On).or(has_volume.then_some(true));
+    if has_volume && telemetry == Some(false) {
+        return Err(ChangeError::invalid("/volume", "volume needs flow, so telemetry must be on too"));
+    }
     let addresses = request.addresses.map(|it| normalize_addresses(it, "/addresses")).transpose()?;
     Ok(PutGroup {
         name,
@@ -88,7 +92,7 @@ pub(crate) fn normalize_addresses(addresses: Vec<Arc<str>>, pointer: &str) -> Re
     Ok(distinct.into_iter().collect())
 }
 
-/// Returns the name of the switch for telemetry in the API.
+/// Returns the name of the switch for telemetry, volume or samples in the API.
 pub fn telemetry_name(is_on: bool) -> Telemetry {
     if is_on { Telemetry::On } else { Telemetry::Off }
 }
@@ -158,6 +162,25 @@ pub fn silence_edit(fleet: &Fleet, group: &Arc<str>, seconds: Option<u32>) -> Re
         Some(seconds) if fleet.has_level_2() => Ok(Some(Edit::SetSilence { group: Arc::clone(group), seconds })),
         None | Some(Group::SILENCE_SECONDS) => Ok(None),
         Some(_) => Err(ChangeError::NeedsUpgrade),
+    }
+}
+
+/// Returns the edit that gives a group which is put these switches, unless it needs none.
+///
+/// # Errors
+/// Fails if one is on, and the cluster cannot store it yet.
+pub fn observe_edit(
+    fleet: &Fleet,
+    group: &Arc<str>,
+    [volume, samples]: [Option<Telemetry>; 2],
+) -> Result<Option<Edit>, ChangeError> {
+    let [volume, samples] = [volume, samples].map(|switch| switch.map(|it| it == Telemetry::On));
+    if fleet.has_level_2() {
+        Ok(volume.or(samples).map(|_| Edit::Observe(Observe { group: Arc::clone(group), volume, samples })))
+    } else if [volume, samples].contains(&Some(true)) {
+        Err(ChangeError::NeedsUpgrade)
+    } else {
+        Ok(None)
     }
 }
 

@@ -30,6 +30,7 @@ mod possible;
 pub mod preview;
 mod quarantines;
 mod render;
+pub mod replays;
 mod request;
 mod restarts;
 pub mod revisions;
@@ -39,6 +40,7 @@ pub mod scan;
 pub mod secrets;
 pub mod settings;
 pub mod sources;
+pub mod taps;
 pub mod versions;
 
 pub use self::context::{Bodies, ChangeContext};

@@ -11,3 +11,4 @@ pub mod leases;
 pub mod notifications;
 pub mod retention;
 pub mod rollout;
+pub mod samples;

@@ -170,6 +170,10 @@ pub enum ExportKind {
     Metrics,
     /// Its own log.
     Logs,
+    /// A batch of its records, from a tap.
+    Tap,
+    /// The counts of its records.
+    Volume,
 }
 
 /// The party that sends an export.
@@ -179,6 +183,8 @@ pub struct Exporter {
     pub origin: ExportOrigin,
     /// The party that is charged for the export.
     pub quota_key: QuotaKey,
+    /// The value of [`ampora_flow::POINTS_HEADER`].
+    pub points: Option<http::HeaderValue>,
 }
 
 /// The agents that an export may come from.
@@ -267,6 +273,11 @@ pub trait AgentHandler: Send + Sync + 'static {
 
     /// Returns the sender of an export, or `None` if the request has no valid credential.
     fn exporter(&self, client: IpAddr, headers: &HeaderMap) -> Option<Exporter>;
+
+    /// Returns `false`, and counts the export, if its body need not be read.
+    fn wants(&self, _sender: &Exporter, _kind: ExportKind) -> bool {
+        true
+    }
 
     /// Takes an uncompressed export of an agent's own telemetry, without waiting for anything.
     ///

@@ -45,6 +45,7 @@ pub(super) struct OpampListener<A> {
     pub(super) limits: OpampLimits,
     pub(super) budget: MemoryBudget,
     pub(super) export_budget: ExportLimit,
+    pub(super) tap_budget: ExportLimit,
     /// The polls in progress on HTTP/2 connections.
     pub(super) multiplexed_polls: SharedLimit,
     /// The requests for a credential that are in progress.
@@ -78,6 +79,7 @@ impl<A: AgentHandler> OpampListener<A> {
             connections: SharedLimit::new(limits.connections_max, SHARE_PERCENT),
             telemetry_connections: ExportLimit::of_connections(limits.telemetry_connections_max),
             export_budget: ExportLimit::of_memory(&teams),
+            tap_budget: ExportLimit::of_taps(),
             teams,
             credential_requests: issuance::limit(),
             takes_certificates: !acceptor.is_plaintext() && config.opamp.tls.client_ca_file.is_none(),

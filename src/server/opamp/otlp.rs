@@ -1,4 +1,4 @@
-//! Receives the own metrics and logs of collectors by OTLP/HTTP.
+//! Receives the own metrics and logs of collectors, their counts and the batches of their taps, by OTLP/HTTP.
 //!
 //! A collector sends a last export while it shuts down, after it has closed its receivers. It repeats the export after
 //! 429 or 503 and waits for a slow answer, until its supervisor declares the next configuration failed. This module
@@ -13,6 +13,7 @@ use ampora_base::entropy;
 use ampora_base::net::limits::{ActiveTeams, QuotaKey, SharePermit, SharedLimit};
 use ampora_base::observability::exports::{ExportOutcome, count_exports};
 use ampora_fleet::records::Principal;
+use ampora_flow::{TAPS_PATH, VOLUME_PATH};
 use bytes::{Bytes, BytesMut};
 use http::header::CONNECTION;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
@@ -26,6 +27,9 @@ use super::{reply, route};
 
 /// The maximum size of an export, before and after decompression. Own metrics take less than 20 kB.
 const EXPORT_BYTES_MAX: usize = 1024 * 1024;
+
+/// The maximum size of a tap's batch. At an exit, that is a batch of the real pipeline, of which only a part is decoded.
+const TAP_BYTES_MAX: usize = 12 * 1024 * 1024;
 
 /// Exports up to this size are decoded on the thread that has read them.
 const INLINE_BYTES_MAX: usize = 64 * 1024;
@@ -41,6 +45,9 @@ const SHARE_PERCENT: usize = 90;
 
 /// One agent's share of [`BUDGET_BYTES`].
 const AGENT_BUDGET_PERCENT: usize = 5;
+
+/// One agent's share of the memory for the batches of taps, which is as large again. The largest batch must fit twice.
+const AGENT_TAPS_PERCENT: usize = 40;
 
 /// One agent's share of `opamp.max_telemetry_connections`.
 const AGENT_CONNECTIONS_PERCENT: usize = 1;
@@ -68,6 +75,11 @@ impl ExportLimit {
         let limit = Self::new(BUDGET_BYTES, AGENT_BUDGET_PERCENT);
         limit.by_quota_key.divide_among(teams, TEAM_BYTES_MIN);
         limit
+    }
+
+    /// Creates the limit of the memory for the batches of taps, so that they cannot crowd out the evidence of gates.
+    pub(super) fn of_taps() -> Self {
+        Self::new(BUDGET_BYTES, AGENT_TAPS_PERCENT)
     }
 
     /// Creates the limit of the connections that stay open for exports.
@@ -147,7 +159,9 @@ impl Refusal {
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 "the body has to be application/x-protobuf, uncompressed or with gzip",
             ),
-            Self::TooLarge => (ExportOutcome::Oversize, StatusCode::PAYLOAD_TOO_LARGE, "the export exceeds 1 MiB"),
+            Self::TooLarge => {
+                (ExportOutcome::Oversize, StatusCode::PAYLOAD_TOO_LARGE, "the export exceeds 1 MiB, or 12 for a tap")
+            }
             Self::TooSlow => (ExportOutcome::Malformed, StatusCode::REQUEST_TIMEOUT, "the body took too long"),
             Self::Malformed => (ExportOutcome::Malformed, StatusCode::BAD_REQUEST, "the body is not a valid export"),
         };
@@ -161,6 +175,8 @@ pub(super) fn kind_at(path: &str) -> Option<ExportKind> {
     match path {
         "/v1/metrics" => Some(ExportKind::Metrics),
         "/v1/logs" => Some(ExportKind::Logs),
+        TAPS_PATH => Some(ExportKind::Tap),
+        VOLUME_PATH => Some(ExportKind::Volume),
         _ => None,
     }
 }
@@ -176,8 +192,13 @@ pub(super) async fn respond<A: AgentHandler>(
     let Some(sender) = connection.shared.handler.exporter(client, request.headers()) else {
         return Refusal::Unauthorized.into_response(false);
     };
+    if !connection.shared.handler.wants(&sender, kind) {
+        // A client that has announced its body with `Expect` would still send it on a connection that stays open.
+        return success(false);
+    }
     let may_stay_open = connection.admit_exports(&sender);
-    let received = match connection.shared.export_budget.take(&sender, REQUEST_BYTES) {
+    let budget = if kind == ExportKind::Tap { &connection.shared.tap_budget } else { &connection.shared.export_budget };
+    let received = match budget.take(&sender, REQUEST_BYTES) {
         Some(charge) => receive(&connection.shared, sender, kind, charge, request).await,
         None => Err(Refusal::Overloaded),
     };
@@ -210,7 +231,8 @@ async fn receive<A: AgentHandler>(
     }
     let headers = request.headers();
     let coding = coding::of_request(headers).filter(|_| route::is_protobuf(headers)).ok_or(Refusal::WrongType)?;
-    let reading = tokio::time::timeout(BODY_TIMEOUT, read_body(request.into_body(), &mut charge));
+    let bytes_max = if kind == ExportKind::Tap { TAP_BYTES_MAX } else { EXPORT_BYTES_MAX };
+    let reading = tokio::time::timeout(BODY_TIMEOUT, read_body(request.into_body(), bytes_max, &mut charge));
     let body = reading.await.map_err(|_| Refusal::TooSlow)??;
     let listener = Arc::clone(shared);
     let decode = move |limit: usize| {
@@ -229,25 +251,25 @@ async fn receive<A: AgentHandler>(
         })
     };
     match decode(INLINE_BYTES_MAX) {
-        Err(Refusal::TooLarge) => charge.add(EXPORT_BYTES_MAX)?,
+        Err(Refusal::TooLarge) => charge.add(bytes_max)?,
         small => return small,
     }
     // The job owns the charge, because it runs to its end even if the client disconnects.
     let decoding = shared.tasks.spawn_blocking(move || {
         let _charge = charge;
-        decode(EXPORT_BYTES_MAX)
+        decode(bytes_max)
     });
     decoding.await.unwrap_or(Err(Refusal::Overloaded))
 }
 
-async fn read_body(mut body: Incoming, charge: &mut ExportPermit) -> Result<Bytes, Refusal> {
-    if body.size_hint().lower() > EXPORT_BYTES_MAX as u64 {
+async fn read_body(mut body: Incoming, bytes_max: usize, charge: &mut ExportPermit) -> Result<Bytes, Refusal> {
+    if body.size_hint().lower() > bytes_max as u64 {
         return Err(Refusal::TooLarge);
     }
     let mut joined = BytesMut::new();
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame.map_err(|_| Refusal::Malformed)?.into_data() else { continue };
-        if joined.len() + data.len() > EXPORT_BYTES_MAX {
+        if joined.len() + data.len() > bytes_max {
             return Err(Refusal::TooLarge);
         }
         charge.add(data.len())?;
@@ -264,7 +286,7 @@ mod tests {
 
     fn sender(team: &str, token: u128, agent: u128) -> Exporter {
         let quota_key = QuotaKey::account(token.to_string()).in_team(Some(team.into()).filter(|_| !team.is_empty()));
-        Exporter { origin: ExportOrigin::Asked(InstanceUid::from_u128(agent)), quota_key }
+        Exporter { origin: ExportOrigin::Asked(InstanceUid::from_u128(agent)), quota_key, points: None }
     }
 
     #[test]

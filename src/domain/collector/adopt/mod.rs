@@ -4,6 +4,7 @@
 //! original, or has a warning or a gap that says where it may differ.
 
 mod defaults;
+mod generated;
 mod host;
 mod secrets;
 mod setting;
@@ -85,6 +86,7 @@ pub fn adopt(
         let root = yaml::read(text.as_bytes()).ok().and_then(|_| SettingValue::parse(&text));
         let text = match root.filter(|root| root.get(&["service"]).is_some()) {
             Some(mut root) => {
+                generated::remove(&mut root);
                 if let Some(url) = telemetry_url {
                     supervisor::remove_offered_telemetry(&mut root, url);
                 }

@@ -14,7 +14,7 @@ use crate::tree::{YamlNode, YamlValue};
 const STAND_IN: &str = "${env:AMPORA_STAND_IN:-1}";
 
 /// Writes a node as YAML. `environment` has the names of the given environment variables.
-pub(super) fn write(node: &YamlNode, environment: &BTreeSet<String>) -> String {
+pub(crate) fn write(node: &YamlNode, environment: &BTreeSet<String>) -> String {
     match &node.value {
         YamlValue::Text(_) if node.is_null() => "null".to_owned(),
         YamlValue::Text(text) if let Some(tag) = node.tag => {
@@ -37,7 +37,7 @@ pub(super) fn write(node: &YamlNode, environment: &BTreeSet<String>) -> String {
 }
 
 /// Returns whether a stand-in replaces a reference in the node or below it.
-pub(super) fn has_stand_ins(node: &YamlNode, environment: &BTreeSet<String>) -> bool {
+pub(crate) fn has_stand_ins(node: &YamlNode, environment: &BTreeSet<String>) -> bool {
     write(node, environment).contains(STAND_IN)
 }
 

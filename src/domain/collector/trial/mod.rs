@@ -5,7 +5,7 @@
 //! asks for another run, until the collector has read the whole document.
 
 mod complaints;
-mod document;
+pub(crate) mod document;
 #[cfg(test)]
 mod tests;
 

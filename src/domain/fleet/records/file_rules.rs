@@ -49,8 +49,11 @@ impl ReleaseRef {
     }
 }
 
+/// The bit in the number of the rules that stands for [`Source::counts_volume`].
+const COUNTS_VOLUME: u8 = 64;
+
 /// The stored form of a [`Source`]. It has no flag that could announce a new field, so later rules are a further label
-/// without a key, whose flag holds their number. An older program refuses that byte.
+/// without a key, whose flag holds their number, plus [`COUNTS_VOLUME`]. An older program refuses that byte.
 #[derive(Serialize, Deserialize)]
 pub(super) struct StoredSource {
     template: ConfigHash,
@@ -60,9 +63,10 @@ pub(super) struct StoredSource {
 }
 
 impl From<Source> for StoredSource {
-    fn from(Source { template, hash, labels, secrets, rules }: Source) -> Self {
+    fn from(Source { template, hash, labels, secrets, rules, counts_volume }: Source) -> Self {
         let labels = labels.into_iter().map(|label| (label.key, u8::from(label.has_default)));
-        let rules = (rules != FileRules::First).then(|| (Arc::default(), rules as u8));
+        let number = rules as u8 | if counts_volume { COUNTS_VOLUME } else { 0 };
+        let rules = (number > 1).then(|| (Arc::default(), number));
         Self { template, hash, labels: labels.chain(rules).collect(), secrets }
     }
 }
@@ -72,8 +76,9 @@ impl TryFrom<StoredSource> for Source {
 
     fn try_from(StoredSource { template, hash, mut labels, secrets }: StoredSource) -> Result<Self, Self::Error> {
         let number = labels.pop_if(|(_, flag)| *flag > 1).map_or(1, |(_, number)| number);
-        let rules = FileRules::numbered(number).filter(|_| labels.iter().all(|(_, flag)| *flag <= 1));
+        let rules = FileRules::numbered(number & !COUNTS_VOLUME).filter(|_| labels.iter().all(|(_, flag)| *flag <= 1));
         let labels = labels.into_iter().map(|(key, flag)| LabelUse { key, has_default: flag == 1 }).collect();
-        Ok(Self { template, hash, labels, secrets, rules: rules.ok_or("a later version has written this record")? })
+        let rules = rules.ok_or("a later version has written this record")?;
+        Ok(Self { template, hash, labels, secrets, rules, counts_volume: number & COUNTS_VOLUME != 0 })
     }
 }

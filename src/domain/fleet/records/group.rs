@@ -65,13 +65,17 @@ pub struct Group {
     pub changed_by: Arc<str>,
     /// The time for which a steady source may stop, unless it is the default; see [`Self::silence_seconds`].
     pub own_silence_seconds: Option<u32>,
+    /// Whether the assigned release, and later ones, count records by service. It needs `telemetry`.
+    pub volume: bool,
+    /// Whether some members get taps. It belongs to no release, so that going back cannot switch it on.
+    pub samples: bool,
 }
 
 grown_layout!(Group:
     [name, team, teams, selector, priority, pace, plan, approval, variables] telemetry
     [addresses, assigned, temporary, settled, previous, withdrawn, admission, rollout, created_at, revision, changed_at,
         changed_by]
-    + [own_silence_seconds]
+    + [own_silence_seconds, volume, samples]
 );
 
 impl Group {

@@ -49,6 +49,7 @@ mod role_binding;
 mod rollout;
 mod rollout_history;
 mod rollout_plan;
+mod sample;
 mod secret;
 mod silence;
 mod synopsis;
@@ -111,6 +112,7 @@ pub use rollout::{
 };
 pub use rollout_history::{Attempt, BadHealth, Failure, RolloutHistory};
 pub use rollout_plan::{ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};
+pub use sample::{GroupTaps, RevisionVolume, Sample, Tap, TapShape, VolumeFigure};
 pub use secret::{EncryptedValue, Keyring, Sealed, Secret, SecretValue, UsedSecrets};
 pub use silence::Silence;
 pub use synopsis::{PipelineSet, Synopsis};

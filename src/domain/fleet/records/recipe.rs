@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::file_rules::StoredSource;
-use super::{AgentRecord, FileRules, HashKey, ReleaseRef, UsedSecrets, Variables};
+use super::grown::grown_layout;
+use super::{AgentRecord, FileRules, HashKey, ReleaseRef, Tap, TapShape, UsedSecrets, Variables};
 use crate::selector::Selector;
 
 /// The inputs of a release whose files differ between agents, or are merged from parts.
@@ -39,6 +40,8 @@ pub struct Source {
     pub secrets: UsedSecrets,
     /// The rules by which the files are filled in and merged.
     pub rules: FileRules,
+    /// Whether the components that count records are added to the merged files. Only the base of a recipe sets it.
+    pub counts_volume: bool,
 }
 
 /// A label whose value goes into the files.
@@ -76,8 +79,8 @@ pub struct TemporaryPart {
     pub until: WallTime,
 }
 
-/// The temporary parts that one agent has been given. They are merged into whichever release the agent runs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The temporary parts and the tap that one agent has been given. They are merged into whichever release the agent runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Overlay {
     /// See [`Recipe::key`].
     pub key: HashKey,
@@ -91,7 +94,11 @@ pub struct Overlay {
     pub was_failing: bool,
     /// The [hashes](Source::hash) of the temporary parts in the files that the agent was sent last.
     pub sent: Vec<ConfigHash>,
+    /// The tap. It comes, goes and takes the blame like a part, but only the offer shows it.
+    pub tap: Option<Tap>,
 }
+
+grown_layout!(Overlay: [key, parts, failure] was_failing [sent] + [tap]);
 
 /// An offer that the agent's node could not make, because its parts conflict or a value is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,7 +112,8 @@ pub struct Unrenderable {
 impl Source {
     /// Describes files that need no further value.
     pub fn fixed(template: ConfigHash, hash: ConfigHash) -> Self {
-        Self { template, hash, labels: Vec::new(), secrets: UsedSecrets::new(), rules: FileRules::First }
+        let (labels, secrets) = (Vec::new(), UsedSecrets::new());
+        Self { template, hash, labels, secrets, rules: FileRules::First, counts_volume: false }
     }
 
     /// Returns `true` if the files need no further value.
@@ -121,6 +129,9 @@ impl Source {
         }
         if self.rules != FileRules::First {
             digest.update([self.rules as u8]);
+        }
+        if self.counts_volume {
+            digest.update("volume");
         }
     }
 }
@@ -158,6 +169,11 @@ impl Recipe {
 }
 
 impl Overlay {
+    /// Returns `true` if the overlay has neither a part nor a tap.
+    pub fn is_empty(&self) -> bool {
+        self.parts.is_empty() && self.tap.is_none()
+    }
+
     /// Returns the parts that apply to the agent.
     pub fn active(&self) -> &[Arc<TemporaryPart>] {
         if self.failure.is_some() { &[] } else { &self.parts }
@@ -173,6 +189,16 @@ impl AgentRecord {
     /// Returns the temporary parts that are merged into the agent's files.
     pub fn temporary_parts(&self) -> &[Arc<TemporaryPart>] {
         self.rollout_history.overlay.as_ref().map_or(&[], |overlay| overlay.active())
+    }
+
+    /// Returns the tap that is added to the agent's files.
+    pub fn tap(&self) -> Option<Tap> {
+        self.rollout_history.overlay.as_ref().filter(|overlay| overlay.failure.is_none())?.tap
+    }
+
+    /// Returns `true` if a temporary part or a tap is added to the agent's files.
+    pub fn has_active_overlay(&self) -> bool {
+        self.rollout_history.overlay.as_ref().is_some_and(|overlay| overlay.failure.is_none() && !overlay.is_empty())
     }
 
     /// Returns the hash under which the agent is offered a release. It changes only with the agent's own inputs: the
@@ -196,7 +222,7 @@ impl AgentRecord {
             return release.hash;
         };
         let (base, mut parts) = (release.base(), self.parts_of(release).peekable());
-        if base.is_fixed() && parts.peek().is_none() {
+        if base.is_fixed() && parts.peek().is_none() && !base.counts_volume && self.tap().is_none() {
             return base.hash;
         }
         let has_secrets = has_values && self.secrets_of(release).next().is_some();
@@ -209,6 +235,13 @@ impl AgentRecord {
                 // Only a label that the agent cannot choose may decide where a secret goes.
                 digest.update([u8::from(has_secrets && self.has_server_label(&label.key))]);
             }
+        }
+        if let Some(Tap { shape, credential_tag, .. }) = self.tap() {
+            digest.update(credential_tag);
+            digest.update(match shape {
+                TapShape::Standing => [0, 0],
+                TapShape::Temporary { signal, has_forward } => [1 + signal as u8, has_forward.into()],
+            });
         }
         ConfigHash(digest.finalize().into())
     }

@@ -10,7 +10,7 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::{AgentRecord, ConfigKind, FileRules, Gate, HashKey, Part, Recipe, Source, Synopsis};
+use super::{AgentRecord, ConfigKind, Gate, HashKey, Part, Recipe, Source, Synopsis};
 
 /// Part of a supervisor's error when its collector has exited.
 pub const EXITED_MARKER: &str = "exited unexpectedly";
@@ -79,7 +79,7 @@ impl ReleaseRef {
         if !parts.is_empty() && self.synopsis.kind == ConfigKind::Other {
             self.synopsis.kind = ConfigKind::Collector;
         }
-        let (hash, recipe) = if base.is_fixed() && parts.is_empty() && base.rules == FileRules::First {
+        let (hash, recipe) = if base == Source::fixed(base.template, base.hash) && parts.is_empty() {
             (base.hash, None)
         } else {
             let recipe = Recipe { key: key.for_offers(), base, parts };
@@ -119,6 +119,21 @@ impl ReleaseRef {
     #[must_use]
     pub fn with_telemetry(self, telemetry: bool) -> Self {
         Self { telemetry, ..self }.identified()
+    }
+
+    /// Returns `true` if the agents of the release count their records by service.
+    pub fn counts_volume(&self) -> bool {
+        self.recipe.as_ref().is_some_and(|recipe| recipe.base.counts_volume)
+    }
+
+    /// Returns the release that has the same files, with or without counting. `key` is that of the cluster.
+    #[must_use]
+    pub fn with_volume(self, counts_volume: bool, key: HashKey) -> Self {
+        if self.counts_volume() == counts_volume {
+            return self;
+        }
+        let (base, parts) = (Source { counts_volume, ..self.base().into_owned() }, self.parts().to_vec());
+        self.made_of(base, parts, key)
     }
 
     /// Returns the release that has the same files, for the groups of a team.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::{Part, Release, ReleaseRef};
+use super::{Part, Release, ReleaseRef, RevisionVolume};
 
 /// The maximum number of differences that a summary names.
 const NAMED_MAX: usize = 3;
@@ -31,6 +31,8 @@ pub struct Revision {
     pub by: Arc<str>,
     /// What the actor said about the change.
     pub explanation: Explanation,
+    /// The volume of the group around its latest rollout, if the group counted it.
+    pub volume: Option<RevisionVolume>,
 }
 
 /// An operator's words about a change.
@@ -75,6 +77,8 @@ impl Release {
             found.extend(renewed.into_iter().map(|name| format!("changed secret {name}")));
             let switch = if new.telemetry { "switched flow on" } else { "switched flow off" };
             found.extend((old.telemetry != new.telemetry).then(|| switch.to_owned()));
+            let switch = if new.counts_volume() { "switched volume on" } else { "switched volume off" };
+            found.extend((old.counts_volume() != new.counts_volume()).then(|| switch.to_owned()));
         }
         let rest = found.len().saturating_sub(NAMED_MAX);
         found.truncate(NAMED_MAX);

@@ -465,3 +465,27 @@ pub const SOURCES_MAX: usize = 32;
 
 /// The maximum encoded size of a source. It fits at least 2 900 objects.
 pub const SOURCE_BYTES_MAX: usize = 240 * 1024;
+
+/// The maximum number of standing taps of a group, and of the taps of one sample.
+pub const TAPS_MAX: usize = 3;
+
+/// The maximum number of samples. Each takes up to 4 MiB on one node.
+pub const SAMPLES_MAX: usize = 64;
+
+/// The maximum number of samples of one team.
+pub const TEAM_SAMPLES_MAX: usize = 16;
+
+/// The maximum number of samples of one group.
+pub const GROUP_SAMPLES_MAX: usize = 4;
+
+/// The maximum number of records in a sample.
+pub const SAMPLE_RECORDS_MAX: u32 = 20_000;
+
+/// The maximum time for which the taps of a sample are open.
+pub const SAMPLE_SECONDS_MAX: u32 = 300;
+
+/// The time after which a sample is deleted.
+pub const SAMPLE_LIFETIME_MS: u64 = 3_600_000;
+
+/// The maximum number of steps in one `MoveSamples`.
+pub const SAMPLE_STEPS_MAX: usize = 16;

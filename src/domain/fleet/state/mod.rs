@@ -42,6 +42,7 @@ mod read;
 pub(crate) mod regions;
 pub(crate) mod retention;
 pub(crate) mod rollouts;
+pub(crate) mod samples;
 pub(crate) mod secrets;
 mod serializer;
 pub mod sizes;
@@ -119,7 +120,7 @@ struct Derived {
     staged: Index<(u64, ConfigHash)>,
     /// The number of agents that have each release, or have it as their rollback target. Unused releases are omitted.
     release_users: Lookup<ReleaseId, u32>,
-    /// Agents whose overlay has parts.
+    /// Agents whose overlay has parts or a tap.
     with_overlay: Index<InstanceUid>,
     /// API tokens by deadline.
     token_expiry: Index<(DeadlineTime, Arc<str>)>,

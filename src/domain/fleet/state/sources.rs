@@ -198,7 +198,7 @@ impl Fleet {
 fn add_group(digest: &mut Digester, group: &Group) {
     let Group { selector, teams, priority, pace, plan, approval, variables, telemetry, addresses, .. } = group;
     digest.add(&(&selector.source, teams, priority, pace, plan, approval, variables, telemetry, addresses));
-    digest.add(&group.silence_seconds());
+    digest.add(&(group.silence_seconds(), group.volume, group.samples));
     for release in group.assigned.iter() {
         release.versions().for_each(|(name, _, files)| digest.add(&(name, files)));
         release.parts().iter().for_each(|it| digest.add(&(it.selector.as_ref().map(|it| &it.source), it.overrides)));

@@ -85,6 +85,7 @@ impl Fleet {
             return;
         };
         self.derived.groups.remove(&old);
+        self.end_samples(cx, name);
         cx.effect(Effect::GroupChanged { name: Arc::clone(name) });
     }
 

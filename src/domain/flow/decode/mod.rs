@@ -1,5 +1,6 @@
 //! Decodes the OTLP/HTTP protobuf requests in which collectors send their own metrics and logs.
 
+mod counts;
 mod logs;
 mod metrics;
 mod otlp;
@@ -9,6 +10,7 @@ mod tests;
 use std::fmt;
 
 pub use self::{
+    counts::{ServiceCount, decode_counts},
     logs::{Level, LogLine, MAX_LINE_BYTES, MAX_LINES, decode_logs},
     metrics::decode_metrics,
     otlp::decode_instance_id,

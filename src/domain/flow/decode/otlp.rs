@@ -108,9 +108,14 @@ pub(super) struct AnyValue {
 /// Fails if the request is malformed.
 pub fn decode_instance_id(body: Bytes) -> Result<Option<Bytes>, DecodeError> {
     let Ok([resource]) = <[Bytes; 1]>::try_from(Request::decode(body)?.resources) else { return Ok(None) };
-    for attribute in Resource::decode(Parent::decode(resource)?.origin)?.attributes {
+    resource_attribute(Parent::decode(resource)?.origin, "service.instance.id")
+}
+
+/// Returns the text of an attribute of an encoded `Resource`.
+pub(super) fn resource_attribute(resource: Bytes, name: &str) -> Result<Option<Bytes>, DecodeError> {
+    for attribute in Resource::decode(resource)?.attributes {
         let KeyValue { key, value } = KeyValue::decode(attribute)?;
-        if key == "service.instance.id" {
+        if key == name {
             return Ok(value.map(|value| value.string_value));
         }
     }

@@ -19,6 +19,8 @@ pub enum ExportOutcome {
     NoOwner,
     /// Answered with 200, and dropped because the agent is not asked for it.
     Unwanted,
+    /// Answered with 200 before its body was read, because its tap is closed.
+    Closed,
     /// Refused for its credential.
     Auth,
     /// Refused for its size.

@@ -17,6 +17,7 @@ pub(crate) mod precondition;
 pub mod problem;
 pub(crate) mod refusal_log;
 pub(crate) mod reject;
+pub(crate) mod replay;
 pub(crate) mod request_layer;
 pub(crate) mod request_span;
 pub(crate) mod resource;

@@ -70,6 +70,7 @@ impl From<Rejection> for Problem {
             Rejection::SecretRevoked(_) => Code::SecretRevoked,
             Rejection::UnknownEnrollmentRule(_) => Code::EnrollmentRuleNotFound,
             Rejection::UnknownPolicy(_) => Code::PolicyNotFound,
+            Rejection::UnknownSample(_) => Code::SampleNotFound,
             Rejection::UnknownSource(_) => Code::SourceNotFound,
             Rejection::OwnedBySource(..) => Code::SourceConflict,
             Rejection::UnknownTeam(_) => Code::TeamNotFound,

@@ -19,6 +19,7 @@ use super::approval::request_body;
 use super::backend::View;
 use super::extract::WriteRequest;
 use super::problem::{Code, Problem};
+use super::replay::replay_change;
 use crate::Api;
 
 /// How often a change is planned before the caller is asked to retry. Only a change through another node, or one that
@@ -123,7 +124,9 @@ pub(crate) async fn run_change<P: Plannable>(
         let (local, is_foreign) = (context(), write.calling_cluster.is_some());
         let context =
             ChangeContext { hides_secrets: local.hides_secrets || is_foreign, chooses_versions: is_foreign, ..local };
-        let (planned, report) = request.plan(&context, &api.backend.view()).await?;
+        let view = api.backend.view();
+        let (mut planned, report) = request.plan(&context, &view).await?;
+        planned.effect.replays = replay_change(api, write, &view.fleet, &planned).await;
         return Ok(Ran::Tried(Box::new(planned), report));
     }
     if let Some(earlier) = replay(api, write, &api.backend.view())? {
@@ -187,20 +190,28 @@ fn answer<R>(
 }
 
 /// Stages the files and edits of a change, and then proposes the change or the request for its approval.
-async fn propose(api: &Api, write: &WriteRequest, view: &View, planned: Planned) -> Result<Outcome, Problem> {
+async fn propose(api: &Api, write: &WriteRequest, view: &View, mut planned: Planned) -> Result<Outcome, Problem> {
+    if write.caller.role < Role::Admin && !planned.after.fleet.starts_samples(&view.fleet).is_empty() {
+        return Err(Problem::at(Code::Forbidden, "/samples", "only an administrator can switch samples on"));
+    }
     if planned.change.emergency.is_some() && write.caller.role < Role::Admin {
         return Err(Problem::at(Code::Forbidden, "/emergency", "only an administrator can declare an emergency"));
     }
     if planned.effect.needs_comment {
         return Err(comment_required("/query/comment", planned.effect.notes.first().map_or("", String::as_str)));
     }
-    let account = planned.account(write.caller.named.iter().map(|name| name.text().clone()).collect());
+    let named: Vec<_> = write.caller.named.iter().map(|name| name.text().clone()).collect();
+    let mut account = planned.account(named.clone());
     if let Some(account) = &account {
         // `apply` may run every minute, and must not write to the log each time.
         let team = write.caller.team.as_ref();
         if let Some(existing) = view.fleet.repeated_request(account.fingerprint, team, api.deadline_time()) {
             return Ok(Outcome::Requested(existing.id));
         }
+    }
+    if account.is_some() {
+        planned.effect.replays = replay_change(api, write, &view.fleet, &planned).await;
+        account = planned.account(named);
     }
     for (hash, files) in &planned.new_files {
         stage_files(api, write, *hash, files).await?;

@@ -7,6 +7,7 @@ use ampora_base::config::Config;
 use ampora_notifications::Sender;
 use ampora_oidc::OwnCluster;
 pub use ampora_oidc::RelyingParty;
+use ampora_replay::Collectors;
 
 use crate::Dashboard;
 use crate::http::hosts::Hosts;
@@ -52,6 +53,8 @@ pub struct Settings {
     pub opamp_tls: bool,
     /// Checks the URLs of notifications, and sends their test messages.
     pub sender: Sender,
+    /// `replay.collectors`.
+    pub collectors: Arc<Collectors>,
     /// The files served at `/`.
     pub dashboard: Dashboard,
     /// Limits of one listener.
@@ -80,6 +83,7 @@ impl Default for Settings {
             opamp_url: None,
             opamp_tls: false,
             sender: Sender::new(&Config::default()),
+            collectors: Arc::default(),
             dashboard: Dashboard::default(),
             limits: Limits::default(),
         }

@@ -76,7 +76,11 @@ impl Backend for TeamBackend {
         match &mut question {
             Question::Selection { uids, .. } => uids.retain(is_own),
             Question::Agent(uid) | Question::Log { uid, .. } if is_own(uid) => {}
-            Question::Agent(_) | Question::Log { .. } => return Box::pin(ready(None)),
+            Question::Volume { windows, .. } => windows.retain(|group, _| fleet.group(group).is_some()),
+            Question::Batches(id) if fleet.sample(id).is_some() => {}
+            // The answer has figures by id, and a handler looks up only the ids of the team's samples.
+            Question::Samples => {}
+            Question::Agent(_) | Question::Log { .. } | Question::Batches(_) => return Box::pin(ready(None)),
         }
         self.whole.ask_owner(owner, question)
     }

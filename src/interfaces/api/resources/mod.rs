@@ -26,6 +26,7 @@ pub(crate) mod probes;
 pub(crate) mod regions;
 pub(crate) mod role_bindings;
 pub(crate) mod rollouts;
+pub(crate) mod samples;
 pub(crate) mod secret_guessing;
 pub(crate) mod secrets;
 pub(crate) mod session;
@@ -42,6 +43,7 @@ pub(crate) const ALL: &[Resource] = &[
     agents::RESOURCE,
     configurations::RESOURCE,
     groups::RESOURCE,
+    samples::RESOURCE,
     secrets::RESOURCE,
     policies::RESOURCE,
     sources::RESOURCE,

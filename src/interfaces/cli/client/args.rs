@@ -7,8 +7,8 @@ use clap::{Args, Subcommand};
 use super::{
     admin::AdminCommand, agents::AgentsCommand, cluster::ClusterCommand, configs::ConfigsCommand,
     dashboard::DashboardArgs, directory::apply::ApplyArgs, directory::export::ExportArgs, dispatch::DispatchCommand,
-    flow::FlowArgs, groups::GroupsCommand, rollouts::RolloutsCommand, secrets::SecretsCommand, timeline::TimelineArgs,
-    times::parse_time,
+    flow::FlowArgs, groups::GroupsCommand, rollouts::RolloutsCommand, samples::SamplesCommand, secrets::SecretsCommand,
+    timeline::TimelineArgs, times::parse_time,
 };
 use crate::args::ConnectionArgs;
 
@@ -22,15 +22,20 @@ pub enum ClientCommand {
     Dashboard(DashboardArgs),
     /// List, inspect, add and restart agents
     Agents(ResourceArgs<AgentsCommand>),
-    /// Show data's routes and losses
+    /// Show data's routes, volume and losses
     #[command(after_help = "\
 Rates are spans, metric points or log records per second. Only groups with `--observe flow` report them.
 
 Examples:
   ampora flow --watch
+  ampora flow --by service
   ampora flow --filter group=edge --since 24h
   ampora flow --since 03:00 --until 03:30")]
     Flow(FlowArgs),
+    /// Take real records, and replay changes
+    // After `samples replay`, `--config` names the configuration to try.
+    #[command(mut_arg("config", |arg| arg.global(false)))]
+    Samples(ResourceArgs<SamplesCommand>),
     /// Show what happened when
     #[command(after_help = "\
 Times are in UTC. Sign-ins and reads are listed only with --kind access.
@@ -41,7 +46,7 @@ Examples:
   ampora timeline --agent web-1 --since 24h
   ampora timeline --since 2026-12-01 --limit 10000 -o csv")]
     Timeline(TimelineArgs),
-    /// Store and check configurations
+    /// Store, check and test configurations
     Configs(ResourceArgs<ConfigsCommand>),
     /// Choose agents and what they run
     // After `groups put`, `--config` names the configuration to assign.
@@ -92,6 +97,7 @@ impl ClientCommand {
             Self::Dashboard(args) => &mut args.connection,
             Self::Agents(resource) => &mut resource.connection,
             Self::Flow(args) => &mut args.connection,
+            Self::Samples(resource) => &mut resource.connection,
             Self::Configs(resource) => &mut resource.connection,
             Self::Groups(resource) => &mut resource.connection,
             Self::Secrets(resource) => &mut resource.connection,

@@ -3,6 +3,7 @@
 mod diff;
 pub(super) mod new;
 mod rollout;
+pub(super) mod test;
 pub(super) mod upload;
 
 use std::path::PathBuf;
@@ -56,6 +57,17 @@ Examples:
   ampora configs check base.yaml site.yaml --group prod
   ampora configs check --with ./otelcol-contrib --all-groups")]
     Check(CollectorArgs),
+    /// Run saved samples through their configurations, and compare the result with the expected output
+    #[command(after_help = "\
+Works offline. Each NAME.jsonl below DIR is a sample, and NAME.expected.jsonl has its expected output.
+In a directory of `apply`, a sample runs through the group that its folder names, or that it was taken from.
+Elsewhere, it runs through NAME.yaml.
+
+Examples:
+  ampora samples save 3f9a02c1 fleet/tests/checkout.jsonl
+  ampora configs test fleet --update
+  ampora configs test fleet --collector ./otelcol-contrib --junit results.xml")]
+    Test(test::TestArgs),
     /// List configurations
     List(ListArgs),
     /// Show a version with its files; the newest one when no version is named
@@ -180,7 +192,7 @@ pub(super) async fn run(context: &CommandContext, command: ConfigsCommand) -> Re
             watch::show(context, args.watch, renderers, fetch).await
         }
         // The check may need no node, so `client::run` handles it before it connects.
-        ConfigsCommand::Check(_) => Ok(()),
+        ConfigsCommand::Check(_) | ConfigsCommand::Test(_) => Ok(()),
         ConfigsCommand::Show(args) => show(context, args).await,
         ConfigsCommand::Versions(args) => {
             let reply = client.pages(SHOW_CONFIGURATION.at([&args.name]), "versions", args.limit.limit).await?;

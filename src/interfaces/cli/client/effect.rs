@@ -2,8 +2,9 @@
 
 use ampora_api_types::changes::{Effect, GroupDiff};
 use ampora_api_types::policies::{PolicyMode, Violation};
+use ampora_api_types::replays::ChangeReplay;
 
-use super::cells::cell;
+use super::cells::{cell, joined};
 use super::text::escape_lines;
 
 /// The last line of every dry run.
@@ -25,10 +26,21 @@ pub(super) fn text(effect: &Effect, run: Run) -> String {
         sentences.iter().map(|it| cell(if run == Run::Dry { &it.conditional } else { &it.text })).collect();
     lines.extend(effect.notes.iter().map(|note| format!("note: {}", cell(note))));
     lines.extend(effect.policies.iter().map(violation_line));
+    lines.extend(effect.replays.iter().flat_map(replay_lines));
     let verdict = if run == Run::Dry { "needs approval" } else { "made without approval" };
     lines.extend(effect.approval.iter().map(|objection| format!("{verdict}: {}", cell(&objection.text))));
     let diffs = if run == Run::Dry { diffs_text(effect) } else { String::new() };
     diffs + &lines.join("\n") + "\n"
+}
+
+/// Formats the replay of a change, and the option that would declare what it drops.
+fn replay_lines(ChangeReplay { group, sample, summary, expected_drop, .. }: &ChangeReplay) -> Vec<String> {
+    let option = expected_drop.map(|drop| {
+        let shares = [("traces", drop.traces), ("metrics", drop.metrics), ("logs", drop.logs)].into_iter();
+        let shares = shares.filter_map(|(signal, percent)| Some(format!("{signal}={}", percent?)));
+        format!("  if that drop is meant, add --expect-drop {}", joined(shares, ","))
+    });
+    [cell(format!("replay of sample {sample} from {group}: {summary}"))].into_iter().chain(option).collect()
 }
 
 /// Formats a violation of a policy, beginning with its consequence.

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 
 use ampora_api_types::change_requests::Approval;
 use ampora_api_types::client::Reply;
+use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups::{Group, GroupList, GroupVersion, LIST_GROUPS, Quarantine, SHOW_GROUP};
 use ampora_api_types::rollouts::RolloutPlan;
 use clap::Subcommand;
@@ -200,6 +201,8 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     lines.extend(group.plan.as_ref().map_or_else(|| vec![("plan", cell(&group.pace))], plan::lines));
     lines.extend((group.approval != Approval::None).then(|| ("approval", cell(&group.approval))));
     lines.push(("flow", cell(group.telemetry)));
+    let switches = [("volume", group.volume), ("samples", group.samples)];
+    lines.extend(switches.into_iter().filter(|(_, it)| *it == Telemetry::On).map(|(name, it)| (name, cell(it))));
     lines.push((
         "silence",
         match group.silence_seconds {

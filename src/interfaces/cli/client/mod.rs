@@ -21,6 +21,7 @@ use self::{
     connect::ClientSettings,
     http::Client,
     output::{Output, Renderers},
+    samples::SamplesCommand,
 };
 use super::{
     CliError, ProcessContext,
@@ -69,6 +70,7 @@ mod problem;
 mod regions;
 mod role_bindings;
 mod rollouts;
+mod samples;
 mod secrets;
 mod sources;
 mod status;
@@ -182,6 +184,14 @@ pub(super) fn run(
     if let ClientCommand::Configs(ResourceArgs { command: ConfigsCommand::Check(args), .. }) = command {
         return check::run(args, connection, process);
     }
+    if let ClientCommand::Configs(ResourceArgs { command: ConfigsCommand::Test(args), .. }) = &command {
+        return configs::test::run(args, output, process);
+    }
+    if let ClientCommand::Samples(ResourceArgs { command: SamplesCommand::Replay(args), .. }) = &command
+        && !args.needs_node()
+    {
+        return build_runtime()?.block_on(samples::replay::run(None, output, args));
+    }
     if let ClientCommand::Cluster(ResourceArgs { command: ClusterCommand::Migrate, .. }) = command {
         return migrate::migrate(&super::sources(source_args_only(connection)?, process));
     }
@@ -262,6 +272,7 @@ fn execute(command: ClientCommand, context: &CommandContext) -> LocalBoxFuture<'
         ClientCommand::Dashboard(args) => Box::pin(dashboard::run(context, args.open)),
         ClientCommand::Agents(resource) => Box::pin(agents::run(context, resource.command)),
         ClientCommand::Flow(args) => Box::pin(flow::run(context, args)),
+        ClientCommand::Samples(resource) => Box::pin(samples::run(context, resource.command)),
         ClientCommand::Configs(resource) => Box::pin(configs::run(context, resource.command)),
         ClientCommand::Groups(resource) => Box::pin(groups::run(context, resource.command)),
         ClientCommand::Secrets(resource) => Box::pin(secrets::run(context, resource.command)),

@@ -163,6 +163,10 @@ impl AgentHandler for AgentEndpoint {
         authentication::exporter(&self.server.node, client, headers)
     }
 
+    fn wants(&self, sender: &Exporter, kind: ExportKind) -> bool {
+        kind != ExportKind::Tap || flow::is_tap_open(&self.server.flow, sender)
+    }
+
     fn export(&self, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), BadExport> {
         flow::take(&self.server.flow, sender, kind, credential::erase(body))
     }

@@ -67,12 +67,14 @@ pub(super) async fn drive(flow: &Arc<Flow>, stop: &CancellationToken) {
 async fn exchange(flow: &Arc<Flow>, fleet: Fleet, was_in_use: bool) -> bool {
     let (fleet_time, own) = (flow.node.consensus.fleet_time(), Some(flow.node.id));
     flow.logs.retain(|uid| fleet.log_stream(uid, fleet_time).is_some() && intake::owner(&fleet, uid) == own);
+    flow.samples.sweep(&flow.node, &fleet);
     // Agents go on reporting while a rollout switches telemetry off, and some report without being asked.
     let has_telemetry = !flow.board().standings.is_empty()
         || fleet.groups(None).any(|it| it.telemetry || it.settled.as_ref().is_some_and(|it| it.telemetry));
     let summing = {
         let (flow, fleet) = (Arc::clone(flow), fleet.clone());
         heavy(move || {
+            flow.volume.sweep(&fleet, flow.node.clock.wall_time());
             let (digest, mut sightings) = tracks::sweep(&flow, &fleet, has_telemetry);
             sightings.refusals = flow.node.refusals.current(flow.node.clock.wall_time());
             let (digest, sightings) = (Arc::new(digest), Arc::new(sightings));

@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::messages::{self, Message, Reply};
-use super::{Flow, tracks};
+use super::{Flow, taps, tracks, volume};
 use crate::node::LocalNode;
 use crate::reports::scrub::Scrub;
 
@@ -64,7 +64,7 @@ pub(super) struct Intake {
     /// The work of decoding. It is apart from that of messages, so that a rollout cannot blind its own data gate.
     work: SharedWork,
     teams: ActiveTeams,
-    /// The limits by node, and by whether they are for lines. A node that hangs thus holds up only its own agents.
+    /// The limits by node, and by whether they are for lines and batches. A node that hangs thus holds up only its own agents.
     in_flight: Mutex<BTreeMap<(NodeId, bool), SharedLimit>>,
 }
 
@@ -89,9 +89,15 @@ impl Intake {
     }
 
     /// Takes room for an export on its way to another node, or counts the export as dropped.
-    fn room_to(&self, node: NodeId, kind: ExportKind, quota_key: &QuotaKey, bytes: usize) -> Option<SharePermit> {
+    pub(super) fn room_to(
+        &self,
+        node: NodeId,
+        kind: ExportKind,
+        quota_key: &QuotaKey,
+        bytes: usize,
+    ) -> Option<SharePermit> {
         let mut in_flight = self.in_flight.lock();
-        let limit = in_flight.entry((node, kind == ExportKind::Logs));
+        let limit = in_flight.entry((node, kind != ExportKind::Metrics));
         let permit =
             limit.or_insert_with(|| memory_limit(IN_FLIGHT_BYTES, &self.teams)).take_many(quota_key.clone(), bytes);
         if permit.is_none() {
@@ -119,7 +125,7 @@ pub(crate) fn take(flow: &Arc<Flow>, sender: &Exporter, kind: ExportKind, body: 
     }
     let uid = match &sender.origin {
         ExportOrigin::Asked(uid) => *uid,
-        ExportOrigin::Unasked { .. } if kind == ExportKind::Logs => return Err(BadExport::OtherAgent),
+        ExportOrigin::Unasked { .. } if kind != ExportKind::Metrics => return Err(BadExport::OtherAgent),
         ExportOrigin::Unasked { principal, .. } => named_agent(&flow.node, principal.as_ref(), &body)?,
     };
     match kind {
@@ -134,6 +140,8 @@ pub(crate) fn take(flow: &Arc<Flow>, sender: &Exporter, kind: ExportKind, body: 
                 }
             }
         },
+        ExportKind::Tap => taps::take(flow, sender, uid, &body)?,
+        ExportKind::Volume => volume::take(flow, sender, uid, body)?,
         ExportKind::Logs => {
             take_lines(flow, uid, &sender.quota_key, decode_logs(body).map_err(|_| BadExport::Malformed)?)
         }
@@ -235,13 +243,13 @@ pub(super) fn by_owner<T>(
 }
 
 /// Sends a message in the background, if it has any export. Each of those has one of the `permits`.
-fn forward(flow: &Arc<Flow>, node: NodeId, message: Message, permits: Vec<SharePermit>) {
+pub(super) fn forward(flow: &Arc<Flow>, node: NodeId, message: Message, permits: Vec<SharePermit>) {
     if permits.is_empty() {
         return;
     }
     let (sender, stop) = (Arc::clone(flow), flow.node.tasks.stopping());
     flow.node.tasks.spawn(async move {
-        let reply = stop.run_until_cancelled(messages::send(&sender, node, &message)).await;
+        let reply = stop.run_until_cancelled(messages::call(&sender, node, message)).await;
         if !matches!(reply, Some(Some(Reply::Taken))) {
             count_exports(ExportOutcome::NoOwner, permits.len());
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ampora_base::tasks::heavy;
 use ampora_cluster::peer::{PeerAnswer, PeerCall};
-use ampora_flow::{Evidence, LogLine, Sample, Series};
+use ampora_flow::{Evidence, LogLine, Sample, Series, TapPoint};
 use ampora_ids::{InstanceUid, NodeId};
 use ampora_index::flow::{Answer, Digest, Question, Sightings, Subject};
 use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::{Flow, archive, intake, tracks};
+use super::{Flow, archive, intake, samples, tracks};
 
 /// The time that another node has to reply.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -39,6 +39,8 @@ pub enum Message {
     Series(Option<Subject>),
     /// The sightings of the sender. It needs feature level 2.
     Sightings(Arc<Sightings>),
+    /// An encoded request for the sample with this id, which the receiver keeps. It needs feature level 2.
+    Tapped(Arc<str>, TapPoint, Bytes),
 }
 
 /// The reply to a [`Message`]. New variants belong at the end.
@@ -80,6 +82,7 @@ async fn handle(flow: &Arc<Flow>, from: NodeId, message: Message) -> Option<Repl
         Message::Lines(uid, lines) => flow.logs.append(uid, lines, flow.node.clock.wall_time()),
         Message::Digest(digest) => flow.digests.insert(from, digest, flow.node.clock.boot_time()),
         Message::Sightings(sightings) => flow.sightings.insert(from, sightings, flow.node.clock.boot_time()),
+        Message::Tapped(id, point, request) => samples::add(flow, id, point, request).await,
         Message::Question(question) => return answer(flow, question).await.map(Reply::Answer),
         Message::Evidence(agents) => {
             let of = |(uid, since)| (uid, tracks::evidence(flow, uid, since));
@@ -94,6 +97,12 @@ async fn answer(flow: &Arc<Flow>, question: Question) -> Option<Answer> {
     match question {
         Question::Agent(uid) => Some(Answer::Agent(tracks::agent_figures(flow, uid).await.map(Box::new))),
         Question::Log { uid, after } => Some(Answer::Log(flow.logs.page(uid, after))),
+        Question::Samples => Some(Answer::Samples(flow.samples.figures(&flow.node))),
+        Question::Batches(id) => Some(Answer::Batches(flow.samples.batches(&id))),
+        Question::Volume { windows, now } => {
+            let flow = Arc::clone(flow);
+            heavy(move || flow.volume.answer(windows, now, flow.node.clock.wall_time())).await.ok()
+        }
         Question::Selection { uids, with_hour } => {
             let flow = Arc::clone(flow);
             let (figures, hour) = heavy(move || tracks::sum(&flow, &uids, with_hour)).await.ok()?;
@@ -103,7 +112,7 @@ async fn answer(flow: &Arc<Flow>, question: Question) -> Option<Answer> {
 }
 
 /// Sends a message to any node, including this one.
-async fn call(flow: &Arc<Flow>, node: NodeId, message: Message) -> Option<Reply> {
+pub(super) async fn call(flow: &Arc<Flow>, node: NodeId, message: Message) -> Option<Reply> {
     if node == flow.node.id { handle(flow, node, message).await } else { send(flow, node, &message).await }
 }
 

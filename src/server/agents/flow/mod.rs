@@ -11,11 +11,15 @@ mod messages;
 mod names;
 mod outlets;
 mod queues;
+mod samples;
 mod state;
+mod taps;
 mod tracks;
+mod volume;
 
 pub(crate) use self::intake::take;
 pub use self::messages::{Message, Reply, ask, evidence, serve};
 pub use self::outlets::difference;
 pub use self::state::{Flow, drive};
+pub(crate) use self::taps::is_tap_open;
 pub(crate) use self::tracks::note_offer;

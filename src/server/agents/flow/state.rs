@@ -15,7 +15,9 @@ use super::digests::{self, Latest};
 use super::intake::{self, Intake};
 use super::logs::Logs;
 use super::outlets::OutletCache;
+use super::samples::Samples;
 use super::tracks::Tracks;
+use super::volume::Volume;
 use crate::node::LocalNode;
 use crate::reports::Reports;
 use crate::sessions::Sessions;
@@ -33,6 +35,8 @@ pub struct Flow {
     pub(super) tracks: Tracks,
     pub(super) outlets: OutletCache,
     pub(super) logs: Logs,
+    pub(super) samples: Samples,
+    pub(super) volume: Volume,
     pub(super) digests: Latest<Digest>,
     pub(super) sightings: Latest<Sightings>,
     /// What this node last found to be wrong. The task that finds it needs the index, and so runs elsewhere.
@@ -55,6 +59,8 @@ impl Flow {
             tracks: Tracks::default(),
             outlets: OutletCache::default(),
             logs: Logs::default(),
+            samples: Samples::default(),
+            volume: Volume::new(sessions.node.clock.wall_time()),
             digests: Latest::default(),
             sightings: Latest::default(),
             symptoms: RwLock::default(),

@@ -46,12 +46,13 @@ pub(crate) fn exporter(node: &LocalNode, client: IpAddr, headers: &HeaderMap) ->
     if let Some(offered) = bearer_token(headers).filter(|text| text.starts_with(credential::PREFIX)) {
         let uid = credential::verify(fleet, offered, needs_token)?;
         let quota_key = fleet.quota_key(Some(uid), None, Some(client));
-        return Some(Exporter { origin: ExportOrigin::Asked(uid), quota_key });
+        let points = headers.get(ampora_flow::POINTS_HEADER).cloned();
+        return Some(Exporter { origin: ExportOrigin::Asked(uid), quota_key, points });
     }
     let principal = needs_token.then(|| principal_of(fleet, headers, None)).transpose().ok()?;
     let agent = principal.as_ref().and_then(Principal::identity).map(|identity| identity.agent);
     let quota_key = fleet.quota_key(agent, principal.as_ref(), Some(client));
-    Some(Exporter { origin: ExportOrigin::Unasked { principal, client }, quota_key })
+    Some(Exporter { origin: ExportOrigin::Unasked { principal, client }, quota_key, points: None })
 }
 
 /// Returns the principal of a request.

@@ -11,7 +11,7 @@ use ampora_base::tasks::heavy;
 use ampora_collector::composition::{Composition, CompositionError, Layer};
 use ampora_collector::template::ValueKind;
 use ampora_collector::variables;
-use ampora_fleet::records::{AgentRecord, HashKey, Release, ReleaseRef};
+use ampora_fleet::records::{AgentRecord, HashKey, Release, ReleaseRef, TapShape};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_proto::config::{self, Files, decode_files};
@@ -123,7 +123,8 @@ impl OfferCache {
         }
         let shared_load = self.loading.lock().entry(combination).or_default().clone();
         let load = || async {
-            let loaded = load(Layer::of_agent(release, agent), (combination == hash).then_some(hash), consensus).await;
+            let (layers, tap) = (Layer::of_agent(release, agent), agent.tap().map(|tap| tap.shape));
+            let loaded = load(layers, tap, (combination == hash).then_some(hash), consensus).await;
             if let Ok(prepared) = &loaded {
                 self.cached.lock().insert(combination, prepared.clone());
             }
@@ -180,6 +181,7 @@ fn find_release<'a>(fleet: &'a Fleet, agent: &AgentRecord, hash: ConfigHash) -> 
 /// Prepares a combination. `shared_hash` is the hash of the offer, if all agents with the combination have the same.
 async fn load(
     layers: Vec<Layer>,
+    tap: Option<TapShape>,
     shared_hash: Option<ConfigHash>,
     consensus: &Consensus,
 ) -> Result<Prepared, OfferError> {
@@ -192,7 +194,7 @@ async fn load(
     let first = layers.first().map_or(ConfigHash([0; 32]), |(layer, _)| layer.source.template);
     let prepare = move || {
         layers.iter().try_for_each(|(layer, files)| verify(layer, files, key))?;
-        Ok(match (Composition::new(&layers), shared_hash) {
+        Ok(match (Composition::offered(&layers, tap), shared_hash) {
             (Ok(it), Some(hash)) if it.template().references().is_empty() => {
                 Prepared::Encoded(encode_offer(it.template().files(), hash.0))
             }

@@ -110,27 +110,24 @@ impl Destination {
         Some(Arc::new(TelemetryOffer { url: Arc::clone(&self.url), credential_tag, has_logs }))
     }
 
-    /// Completes the reader for Ampora in an encoded offer of files; see [`own_metrics`]. `None` if they have none.
+    /// Fills in the URL and the credential of the reader, the taps and the counters in an encoded offer of files; see
+    /// [`own_metrics`]. `None` if they have none.
     pub(crate) fn complete_reader(&self, offer: &Bytes) -> Option<Bytes> {
         memmem::find(offer, own_metrics::CREDENTIAL.as_bytes())?;
         let mut message = wire::ServerToAgent::decode(offer.clone()).ok()?;
         let maps = message.remote_config.iter_mut().filter_map(|remote| remote.config.as_mut());
         for file in maps.flat_map(|map| map.config_map.values_mut()) {
             if let Ok(text) = std::str::from_utf8(&file.body) {
-                file.body = own_metrics::complete(text, &self.endpoint("metrics"), &self.credential).into();
+                file.body = own_metrics::complete(text, &self.url, &self.credential).into();
             }
         }
         Some(message.encode_to_vec().into())
     }
 
-    fn endpoint(&self, signal: &str) -> String {
-        format!("{}/v1/{signal}", self.url)
-    }
-
     fn settings(&self, signal: &str) -> wire::TelemetryConnectionSettings {
         let header = wire::Header { key: "Authorization".to_owned(), value: format!("Bearer {}", self.credential) };
         wire::TelemetryConnectionSettings {
-            destination_endpoint: self.endpoint(signal),
+            destination_endpoint: format!("{}/v1/{signal}", self.url),
             headers: Some(wire::Headers { headers: vec![header] }),
             ..Default::default()
         }

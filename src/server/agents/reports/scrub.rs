@@ -178,11 +178,21 @@ impl Scrub {
         self.replace(text, 0);
     }
 
+    /// Returns `true` if the agent may have a value that this node would not find.
+    pub(crate) fn withholds(&self) -> bool {
+        self.withholds
+    }
+
     /// Drops the destinations that may have a value. The owner of the agent then takes them from the configuration.
     pub(crate) fn sample(&self, sample: &mut Sample) {
         for reading in &mut sample.readings {
-            reading.destination.take_if(|it| self.withholds || self.without_values(it.as_bytes(), 0).is_some());
+            reading.destination.take_if(|it| self.must_hide(it.as_bytes()));
         }
+    }
+
+    /// Returns `true` if a name may have a value.
+    pub(crate) fn must_hide(&self, name: &[u8]) -> bool {
+        self.withholds || self.without_values(name, 0).is_some()
     }
 
     /// Cleans every text in a message. The message is taken apart, so that a new field cannot be overlooked.

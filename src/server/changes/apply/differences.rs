@@ -90,13 +90,15 @@ fn part_list(group: Option<&Group>) -> String {
     parts.reduce(|list, part| format!("{list}; {part}")).unwrap_or_else(|| "none".to_owned())
 }
 
-fn optional_settings(group: Option<&Group>) -> [(&'static str, String); 5] {
+fn optional_settings(group: Option<&Group>) -> [(&'static str, String); 7] {
     let list = |items: Option<&[Arc<str>]>| {
         items.filter(|items| !items.is_empty()).map_or_else(|| "none".to_owned(), |items| items.join(", "))
     };
     [
         ("approval", approval_name(group.map(|group| group.approval).unwrap_or_default()).to_string()),
         ("telemetry", telemetry_name(group.is_some_and(|group| group.telemetry)).to_string()),
+        ("volume", telemetry_name(group.is_some_and(|group| group.volume)).to_string()),
+        ("samples", telemetry_name(group.is_some_and(|group| group.samples)).to_string()),
         ("silence_seconds", group.map_or(Group::SILENCE_SECONDS, Group::silence_seconds).to_string()),
         ("addresses", list(group.map(|group| &*group.addresses))),
         ("teams", list(group.map(|group| &*group.teams))),

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_api_types::apply::{PlannedKind, SkippedGroup};
+use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups as rest;
 use ampora_fleet::proposal::{Assign, Claim, Declaration, Edit, PutGroup};
 use ampora_fleet::records::{Group, ObjectKind, Pace, ReleaseRef};
@@ -14,7 +15,7 @@ use ampora_fleet::state::Fleet;
 
 use super::differences::{group_differences, planned_deletion, planned_put};
 use super::{Planner, locate_error};
-use crate::groups::{group_revision, silence_edit, to_edit};
+use crate::groups::{group_revision, observe_edit, silence_edit, telemetry_name, to_edit};
 use crate::names::validate_name;
 use crate::parts::DeclaredParts;
 use crate::render::Renderer;
@@ -25,7 +26,8 @@ pub(super) struct DeclaredGroup {
     put: PutGroup,
     parts: DeclaredParts,
     release: Option<ReleaseRef>,
-    silence: Option<Edit>,
+    /// The edits that add settings to `put`.
+    additions: Vec<Edit>,
 }
 
 impl Planner<'_> {
@@ -42,12 +44,12 @@ impl Planner<'_> {
             let safeguards =
                 Safeguards { max_affected: form.max_affected, on_missing: OnMissing::of(form.allow_missing) };
             let parts = declared_parts(form.parts.take().unwrap_or_default()).map_err(locate())?;
-            let seconds = form.silence_seconds.unwrap_or(Group::SILENCE_SECONDS);
+            let has_volume = form.volume == Some(Telemetry::On);
+            let additions = additions(fleet, &name.as_str().into(), &form).map_err(locate())?;
             let mut put = declared_edit(fleet, &name, form).map_err(locate())?;
-            let keeps_silence = fleet.group(&name).map_or(Group::SILENCE_SECONDS, |it| it.silence_seconds()) == seconds;
-            let silence = silence_edit(fleet, &put.name, (!keeps_silence).then_some(seconds)).map_err(locate())?;
             self.has_hidden |= self.context.hides_secrets && put.variables.as_ref().is_some_and(|it| !it.is_empty());
-            let release = renderer.render_put(&mut put, Some(&parts)).await.map_err(locate())?.map(|it| it.version);
+            let release = renderer.render_put(&mut put, Some(&parts)).await.map_err(locate())?;
+            let release = release.map(|it| it.version.with_volume(has_volume, fleet.meta().hash_key));
             let group = Arc::clone(&put.name);
             self.request.group_safeguards.insert(Arc::clone(&group), safeguards);
             let stored = fleet.group(&name);
@@ -56,7 +58,7 @@ impl Planner<'_> {
             if let Some(reason) = stored.zip(release.as_ref()).and_then(|(it, release)| withheld(fleet, it, release)) {
                 self.result.skipped.push(SkippedGroup { group, reason });
             } else if !is_replaced
-                && keeps_silence
+                && additions.is_empty()
                 && stored.is_some_and(|stored| is_unchanged(stored, &put, release.as_ref()))
             {
                 // An emergency in one group must not hurry the scheduled rollouts of all others.
@@ -73,7 +75,7 @@ impl Planner<'_> {
             } else if let Some(reason) = self.foreign_rollout(&name) {
                 self.result.skipped.push(SkippedGroup { group, reason });
             } else {
-                differing.push(DeclaredGroup { put, parts, release, silence });
+                differing.push(DeclaredGroup { put, parts, release, additions });
             }
             tokio::task::consume_budget().await;
         }
@@ -130,8 +132,8 @@ impl Planner<'_> {
         renames: &BTreeMap<Arc<str>, Arc<Group>>,
     ) -> Result<Planned, ChangeError> {
         let mut request = self.request.clone();
-        for DeclaredGroup { put, parts, silence, .. } in groups {
-            request.change.edits.extend(silence.clone());
+        for DeclaredGroup { put, parts, additions, .. } in groups {
+            request.change.edits.extend(additions.clone());
             request.parts.extend((!renames.contains_key(&put.name)).then(|| (Arc::clone(&put.name), parts.clone())));
             request.change.edits.push(Edit::PutGroup(match renames.get(&put.name) {
                 Some(old) => PutGroup {
@@ -217,6 +219,17 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
         put.assign = Assign::Nothing;
     }
     Ok(put)
+}
+
+/// Returns the edits for the declared settings that an edit of version 0.3.0 lacks, as far as they differ.
+fn additions(fleet: &Fleet, name: &Arc<str>, form: &rest::PutGroup) -> Result<Vec<Edit>, ChangeError> {
+    let stored = fleet.group(name);
+    let seconds = Some(form.silence_seconds.unwrap_or(Group::SILENCE_SECONDS));
+    let seconds = seconds.filter(|it| *it != stored.map_or(Group::SILENCE_SECONDS, |group| group.silence_seconds()));
+    let present = stored.map_or([false; 2], |group| [group.volume, group.samples]).map(telemetry_name);
+    let declared = [form.volume, form.samples].map(Option::unwrap_or_default);
+    let switches = declared.map(|switch| Some(switch).filter(|_| declared != present));
+    Ok(silence_edit(fleet, name, seconds)?.into_iter().chain(observe_edit(fleet, name, switches)?).collect())
 }
 
 /// Returns `true` if a declared edit, which assigns `release`, would leave the group as it is.

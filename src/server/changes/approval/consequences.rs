@@ -37,10 +37,11 @@ pub(super) fn of(
     routes: &NewRoutes,
     label_hosts: &LabelHosts,
 ) -> (String, Vec<Consequence>) {
-    let mut all = Vec::new();
+    let (mut all, tapped) = (Vec::new(), comparison.after.starts_samples(comparison.before));
     let kinds = [
         (ConsequenceKind::Destination, label_hosts.iter().map(yielded_hosts).collect()),
-        (ConsequenceKind::Destination, destinations(effect, additions, routes)),
+        (ConsequenceKind::Destination, tapped.iter().map(taps).collect()),
+        (ConsequenceKind::Destination, destinations(effect, additions, routes, &tapped)),
         (ConsequenceKind::Protection, protections(comparison, effect)),
         (ConsequenceKind::Secret, secrets(comparison, routes)),
         (ConsequenceKind::Move, moves(effect)),
@@ -72,12 +73,20 @@ pub(super) fn of(
 /// Sentences without their final stop, each with a further sentence or an empty text.
 type Sentences = Vec<(String, String)>;
 
-fn destinations(effect: &Effect, additions: &Additions, routes: &NewRoutes) -> Sentences {
+fn taps(group: &Arc<str>) -> (String, String) {
+    let detail = "Up to three agents get taps. The operators of the group can then read their records, masked.";
+    (format!("Agents of {group} may send records to Ampora"), detail.to_owned())
+}
+
+fn destinations(effect: &Effect, additions: &Additions, routes: &NewRoutes, tapped: &[Arc<str>]) -> Sentences {
     let added = effect.destinations.added.iter().map(|address| {
         let (agents, signals) = additions.by_address.get(address).cloned().unwrap_or_default();
         (format!("{} will send {} to {address}", senders(agents), data(&signals)), "The host is new to them.".into())
     });
     let unread = objecting(effect, &ObjectionCause::Destination).filter(|group| !routes.contains_key(*group));
+    let unread = unread.filter(|group| {
+        effect.starts.iter().any(|it| *it.group == ***group) || !tapped.iter().any(|it| **it == ***group)
+    });
     let unread =
         unread.map(|group| (format!("Agents of {group} may send data to a new place"), READ_THE_DIFF.to_owned()));
     let rerouted = routes.iter().flat_map(|(group, routes)| other_routes(group, routes, &effect.destinations.added));

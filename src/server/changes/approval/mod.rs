@@ -71,7 +71,11 @@ impl ChangeContext<'_> {
             let (after, _) = self.apply_to_copy(view, &change.clone().into())?;
             let (comparison, no_files) = (Comparison::new(&view.fleet, &after.fleet, change), BTreeMap::new());
             let (impact, ..) = measure(&comparison, &after.fleet, None).await;
-            let mut effect = Effect { approval: stored.approval.clone(), ..comparison.effect(self, &impact) };
+            let mut effect = Effect {
+                approval: stored.approval.clone(),
+                replays: stored.replays.clone(),
+                ..comparison.effect(self, &impact)
+            };
             let mut renderer = Renderer::new(self, &after.fleet, &no_files);
             let routes = new_routes(&mut renderer, &comparison).await;
             let switches = switches(&comparison, &impact, true);

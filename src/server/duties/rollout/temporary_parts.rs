@@ -1,4 +1,4 @@
-//! Finds the agents that must get or lose temporary parts, and proposes the moves that the planner derives for them.
+//! Finds the agents that must get or lose temporary parts or taps, and proposes the moves that the planner derives for them.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +22,8 @@ pub(super) async fn find_outdated(fleet: &Fleet) -> Vec<&AgentRecord> {
     }
     let mut selectors = Vec::new();
     for group in fleet.groups(None) {
+        let tapped = fleet.taps_of(group).filter_map(|tap| fleet.agent(tap.agent));
+        outdated.extend(tapped.filter(|it| !fleet.has_due_parts(it)).map(|it| (it.uid, &**it)));
         selectors.extend(group.temporary.iter().map(|it| it.part.selector.as_ref().unwrap_or(&group.selector)));
     }
     let (mut after, mut has_more) = (None, !selectors.is_empty());

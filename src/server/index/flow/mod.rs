@@ -9,6 +9,7 @@ mod questions;
 mod sightings;
 mod standing;
 mod tiers;
+pub mod volume;
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::archive::{Archive, Subject};
 pub use self::figures::{Figures, FlowKey, NO_GROUP, SharedLoss, Traffic};
-pub use self::questions::{AgentFigures, Answer, HourSums, LogPage, Question};
+pub use self::questions::{AgentFigures, Answer, HourSums, LogPage, PointFigures, Question};
 pub use self::sightings::{Refusal, Sightings, Source, SourceRate};
 pub use self::standing::{Standing, Standings};
 pub use self::tiers::Tiers;

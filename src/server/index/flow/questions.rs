@@ -1,10 +1,14 @@
-//! The questions about agents that only their owner can answer.
+//! The questions that only one node can answer, such as the owner of an agent.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use ampora_flow::{AgentPoint, LogLine, Report, Signal};
+use ampora_api_types::samples::SensitiveKind;
+use ampora_flow::volume::{Tallies, Window};
+use ampora_flow::{AgentPoint, LogLine, Report, Signal, TapPoint};
 use ampora_ids::InstanceUid;
 use ampora_time::WallTime;
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{Figures, Standing};
@@ -28,6 +32,17 @@ pub enum Question {
         /// The number of the last line that the caller has.
         after: u64,
     },
+    /// Asks the node of samples for [`Answer::Samples`]. It needs feature level 2, like the next two.
+    Samples,
+    /// Asks the node of a sample for [`Answer::Batches`].
+    Batches(Arc<str>),
+    /// Asks for [`Answer::Volume`].
+    Volume {
+        /// The groups to sum, each with its window.
+        windows: BTreeMap<Arc<str>, Window>,
+        /// The time by the clock of the asker.
+        now: WallTime,
+    },
 }
 
 /// The answer to a [`Question`].
@@ -39,6 +54,23 @@ pub enum Answer {
     Selection(Box<Figures>, HourSums),
     /// The lines of a collector's own log.
     Log(LogPage),
+    /// The figures of the samples that the node has, by id.
+    Samples(BTreeMap<Arc<str>, BTreeMap<TapPoint, PointFigures>>),
+    /// The encoded requests of a sample in the order of their arrival; `None` if the node does not have it.
+    Batches(Option<Vec<(TapPoint, Bytes)>>),
+    /// The counts that have reached the node, and whether it has those of all windows in full.
+    Volume(Tallies, bool),
+}
+
+/// The records of a sample from one point.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct PointFigures {
+    /// Their number.
+    pub records: u64,
+    /// Their size.
+    pub bytes: u64,
+    /// At an exit, the number of records with each kind of personal data or secret.
+    pub sensitive: BTreeMap<SensitiveKind, u64>,
 }
 
 /// The figures of one agent.

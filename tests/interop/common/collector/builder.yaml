@@ -1,4 +1,4 @@
-# A collector with components that many people use, for the nightly tests. It leaves out those that need the libraries of
+# A collector with components that many people use. Samples are replayed in it. It leaves out those that need the libraries of
 # Kubernetes, Prometheus or a cloud, which take long to compile. build.sh treats this file like ../../collector/builder.yaml.
 dist:
   name: otelcol
@@ -22,6 +22,7 @@ receivers:
 
 processors:
   - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/processor/attributesprocessor v0.164.1
+  - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/processor/cumulativetodeltaprocessor v0.164.1
   - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/processor/filterprocessor v0.164.1
   - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/processor/groupbyattrsprocessor v0.164.1
   - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/processor/probabilisticsamplerprocessor v0.164.1
@@ -40,6 +41,8 @@ exporters:
 
 connectors:
   - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/connector/countconnector v0.164.1
+  - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/connector/failoverconnector v0.146.0
+  - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/connector/routingconnector v0.163.0
   - gomod: go.opentelemetry.io/collector/connector/forwardconnector v0.164.0
 
 providers:

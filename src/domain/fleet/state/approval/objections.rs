@@ -44,7 +44,11 @@ impl Fleet {
                 }
                 // A version reaches a group only by an edit of that group. Steering adds no release.
                 Edit::CreateVersion(_) | Edit::DeleteSecret { .. } | Edit::Steer { .. } | Edit::PauseAll => {}
-                Edit::Explain(_) | Edit::SetSilence { .. } | Edit::Declare(_) | Edit::NoteViolations(_) => {}
+                Edit::Explain(_)
+                | Edit::SetSilence { .. }
+                | Edit::Declare(_)
+                | Edit::NoteViolations(_)
+                | Edit::Observe(_) => {}
             }
         }
         for name in edited {
@@ -72,11 +76,12 @@ impl Fleet {
         let had = |secret: (&Arc<str>, _)| old.assigned.iter().flat_map(ReleaseRef::secrets).any(|it| it == secret);
         let has_new_secret = new.assigned.iter().flat_map(ReleaseRef::secrets).any(|secret| !had(secret));
         let may_reroute = self.has_other_files(old, new) && !change.keeps_destinations.contains(&new.name);
+        let gets_taps = new.samples && !old.samples;
         let all = [
             (ObjectionCause::Weakening, new.approval < old.approval),
             (ObjectionCause::Members, may_lose_members),
             (ObjectionCause::Secret, has_new_secret),
-            (ObjectionCause::Destination, old.approval == Approval::Destinations && may_reroute),
+            (ObjectionCause::Destination, old.approval == Approval::Destinations && may_reroute || gets_taps),
         ];
         let mut causes: Vec<_> = all.into_iter().filter(|(_, applies)| *applies).map(|(cause, _)| cause).collect();
         // Without a release, nothing could take an ended part from a host that was forgotten meanwhile.
@@ -119,12 +124,13 @@ fn goes_back_one_release(before: &Fleet, after: &Fleet, name: &str) -> bool {
         .is_some_and(|(old, target)| old.release_before().is_some_and(|earlier| earlier.id == target.id))
 }
 
-/// Returns `true` if two states of a group differ at most in temporary parts that end earlier.
+/// Returns `true` if two states of a group differ at most in temporary parts that end earlier, and in taps that end.
 fn at_most_ends_parts(old: &Group, new: &Group) -> bool {
     let Group { revision, changed_at, .. } = *new;
     let (temporary, changed_by) = (new.temporary.clone(), Arc::clone(&new.changed_by));
     new.temporary.iter().all(|it| old.has_granted(it))
-        && *new == Group { temporary, revision, changed_at, changed_by, ..old.clone() }
+        && *new
+            == Group { temporary, revision, changed_at, changed_by, samples: old.samples && new.samples, ..old.clone() }
 }
 
 impl TemporaryPart {

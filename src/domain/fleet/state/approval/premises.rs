@@ -31,6 +31,7 @@ impl Change {
                 | Edit::Steer { .. }
                 | Edit::PauseAll
                 | Edit::SetSilence { .. }
+                | Edit::Observe(_)
                 | Edit::DeleteSecret { .. }
                 | Edit::RenewSecret { .. } => digest.add(edit),
             }

@@ -109,7 +109,8 @@ impl RequestChange {
             },
             account: self.account.clone(),
             groups,
-            needs_admin: premises.agents.iter().any(|labels| changes_team(labels.agent)),
+            needs_admin: premises.agents.iter().any(|labels| changes_team(labels.agent))
+                || !after.starts_samples(fleet).is_empty(),
             change: Some(change),
             premises,
             requested_at: cx.wall_time,

@@ -34,6 +34,8 @@ impl From<&Group> for Json {
         if let Self::Object(fields) = &mut object {
             fields.extend(approval.map(|name| ("approval", Self::from(name))));
             fields.extend(group.own_silence_seconds.map(|seconds| ("silence_seconds", Self::from(seconds))));
+            let switches = [("samples", group.samples), ("volume", group.volume)];
+            fields.extend(switches.into_iter().filter(|(_, is_on)| *is_on).map(|(name, _)| (name, Self::from(true))));
         }
         let object = object.with_team(group.team.as_ref()).with_list("teams", group.teams.iter().map(Self::from));
         object.with_list("temporary_parts", group.temporary.iter().map(|part| Self::from(&**part)))

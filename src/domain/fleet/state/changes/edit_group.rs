@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::roll_out::Cause;
-use super::{Assign, Edit, PutGroup, Session};
+use super::{Assign, Edit, Observe, PutGroup, Session};
 use crate::effect::Effect;
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
@@ -14,6 +14,9 @@ use crate::state::context::{Context, check_length, check_selector_size};
 use crate::state::limits::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, KEY_BYTES_MAX};
 use crate::state::teams::check_same_team;
 use crate::state::{Fleet, check_variables_size, limit_reached};
+
+/// Whether a release has flow on, and whether it has volume on.
+type Switches = (bool, bool);
 
 impl Fleet {
     /// Finds the groups that may be renamed ones: all their agents come from one group, which the change deletes.
@@ -64,15 +67,15 @@ impl Fleet {
         group.plan = put.plan.clone().unwrap_or(group.plan);
         group.approval = put.approval.unwrap_or(group.approval);
         group.variables = put.variables.clone().unwrap_or(group.variables);
-        group.telemetry = put.telemetry.unwrap_or(group.telemetry);
+        observe(&mut group, put.telemetry, session.observed.get(&*put.name).copied());
         group.addresses = put.addresses.clone().unwrap_or(group.addresses);
         if let Some(&seconds) = session.silences.get(&*put.name) {
             group.own_silence_seconds = (seconds != Group::SILENCE_SECONDS).then_some(seconds);
         }
         intent.has_new_plan = stored.as_ref().is_some_and(|old| (old.pace, &old.plan) != (group.pace, &group.plan));
-        let is_switched = group.assigned.as_ref().is_some_and(|assigned| assigned.telemetry != group.telemetry);
-        if put.assign != Assign::Keep || is_switched {
-            let release = self.store_release(cx, &group, &put.assign, group.telemetry)?;
+        let switches = (group.telemetry, group.volume);
+        if put.assign != Assign::Keep || group.assigned.as_ref().is_some_and(|it| switches_of(it) != switches) {
+            let release = self.store_release(cx, &group, &put.assign, switches)?;
             if group.assigned.as_ref().map(|it| it.id) != release.as_ref().map(|it| it.id) {
                 intent.cause = Cause::Assigned;
                 group.withdrawn = None;
@@ -90,6 +93,9 @@ impl Fleet {
         } else if stored.as_deref() == Some(&group) {
             return Ok(());
         }
+        if !group.samples && stored.is_some_and(|old| old.samples) {
+            self.end_samples(cx, &put.name);
+        }
         let action = if put.start.is_some() { AuditAction::RolloutStart } else { AuditAction::GroupPut };
         self.store_edited_group(cx, action, group);
         Ok(())
@@ -101,7 +107,7 @@ impl Fleet {
         cx: &mut Context<'_>,
         group: &Group,
         assign: &Assign,
-        telemetry: bool,
+        (telemetry, volume): Switches,
     ) -> Result<Option<ReleaseRef>, Rejection> {
         let (reference, variables) = match assign {
             Assign::Nothing => return Ok(None),
@@ -129,6 +135,7 @@ impl Fleet {
             }
         };
         let reference = reference.in_team(group.team.clone()).with_telemetry(telemetry);
+        let reference = reference.with_volume(volume, self.meta.hash_key);
         if group.assigned.as_ref() != Some(&reference) {
             self.put_release(cx, Release { reference: reference.clone(), variables })?;
         }
@@ -160,7 +167,7 @@ impl Fleet {
     ) -> Result<(), Rejection> {
         let nothing_to_revert = || Rejection::NothingToRevert(Arc::clone(name));
         let mut group = self.group_at_revision(name, revision)?;
-        let named = to.map(|to| self.store_release(cx, &group, to, self.earlier_telemetry(&group, to)));
+        let named = to.map(|to| self.store_release(cx, &group, to, self.earlier_switches(&group, to)));
         let named = named.map(|stored| stored?.ok_or_else(nothing_to_revert)).transpose()?;
         let leads_to =
             |release: Option<&ReleaseRef>| named.as_ref().is_none_or(|it| release.is_some_and(|r| r.id == it.id));
@@ -193,18 +200,21 @@ impl Fleet {
         Ok(())
     }
 
-    /// Returns the telemetry with which a group ran the version `to` before its latest change, or else the current one.
-    fn earlier_telemetry(&self, group: &Group, to: &Assign) -> bool {
+    /// Returns the switches with which a group ran the version `to` before its latest change, or else the current ones.
+    fn earlier_switches(&self, group: &Group, to: &Assign) -> Switches {
         if let Assign::Revision(number) = to {
-            return self.revision(&group.name, *number).is_some_and(|it| it.release.reference.telemetry);
+            return self
+                .revision(&group.name, *number)
+                .map(|it| switches_of(&it.release.reference))
+                .unwrap_or_default();
         }
         let from = self.open_rollout(&group.name).and_then(|open| open.from.as_ref());
         let mut earlier = from.into_iter().chain(&group.previous);
         let Assign::Version { configuration, version, .. } = to else {
-            return group.telemetry;
+            return (group.telemetry, group.volume);
         };
         let named = earlier.find(|it| *configuration == it.configuration && *version == Some(it.version));
-        named.map_or(group.telemetry, |release| release.telemetry)
+        named.map_or((group.telemetry, group.volume), switches_of)
     }
 
     /// Replaces the assigned release by an earlier one. Variables in which the two differ get their earlier values,
@@ -223,7 +233,7 @@ impl Fleet {
         // After several steps back, the files of `apply` still declare the release that was withdrawn first.
         let first = group.withdrawn.filter(|first| target.as_ref().is_none_or(|target| target.id != *first));
         group.withdrawn = first.or(group.assigned.as_ref().map(|assigned| assigned.id));
-        group.telemetry = target.as_ref().map_or(group.telemetry, |target| target.telemetry);
+        (group.telemetry, group.volume) = target.as_ref().map_or((group.telemetry, group.volume), switches_of);
         assign(group, target);
         group.previous = None;
     }
@@ -310,7 +320,20 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
         changed_at: cx.wall_time,
         changed_by: Arc::clone(cx.actor),
         own_silence_seconds: None,
+        volume: renamed.is_some_and(|old| old.volume),
+        samples: false,
     }
+}
+
+/// Sets the switches for flow, volume and samples that an edit names.
+fn observe(group: &mut Group, telemetry: Option<bool>, others: Option<&Observe>) {
+    group.telemetry = telemetry.unwrap_or(group.telemetry);
+    group.volume = others.and_then(|it| it.volume).unwrap_or(group.volume) && group.telemetry;
+    group.samples = others.and_then(|it| it.samples).unwrap_or(group.samples);
+}
+
+fn switches_of(release: &ReleaseRef) -> Switches {
+    (release.telemetry, release.counts_volume())
 }
 
 /// Sets the assigned release. A group without one has no settled release either.

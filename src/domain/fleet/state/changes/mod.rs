@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use ampora_flow::Signal;
 pub use edit_secret::PutSecret;
-pub use request::{Arrival, Assign, Change, Edit, PutGroup, Rendered, Start};
+pub use request::{Arrival, Assign, Change, Edit, Observe, PutGroup, Rendered, Start};
 pub use set_labels::SetLabels;
 pub use steer::RolloutCommand;
 
@@ -48,6 +48,7 @@ struct Session<'a> {
     renewals: BTreeMap<&'a str, Vec<&'a Arc<str>>>,
     /// The `silence_seconds` of the groups that are put.
     silences: BTreeMap<&'a str, u32>,
+    observed: BTreeMap<&'a str, &'a Observe>,
     explanation: Explanation,
     /// See [`Edit::NoteViolations`].
     violations: &'a [(Arc<str>, Arc<str>)],
@@ -57,12 +58,14 @@ impl<'a> Session<'a> {
     /// Gathers the edits that only add something to others.
     fn new(change: &'a Change, before: &'a Fleet, edits: &[&'a Edit]) -> Result<Self, Rejection> {
         let (mut arrivals, mut silences, mut explanation) = (BTreeMap::new(), BTreeMap::new(), Explanation::default());
-        let mut violations = &[][..];
+        let (mut violations, mut observed) = (&[][..], BTreeMap::new());
         for edit in edits {
             if let Edit::Arrive(arrival) = edit {
                 arrivals.insert(&*arrival.group, arrival);
             } else if let Edit::SetSilence { group, seconds } = edit {
                 silences.insert(&**group, SILENCE_SECONDS_MAX.min(*seconds));
+            } else if let Edit::Observe(switches) = edit {
+                observed.insert(&*switches.group, switches);
             } else if let Edit::Explain(given) = edit {
                 check_length(&given.comment, DETAIL_BYTES_MAX, "comment")?;
                 check_length(given.commit.as_deref().unwrap_or_default(), KEY_BYTES_MAX, "commit")?;
@@ -74,7 +77,8 @@ impl<'a> Session<'a> {
             }
         }
         let renewals = renew_secret::by_group(edits);
-        Ok(Self { change, before, intents: BTreeMap::new(), arrivals, renewals, silences, explanation, violations })
+        let intents = BTreeMap::new();
+        Ok(Self { change, before, intents, arrivals, renewals, silences, observed, explanation, violations })
     }
 }
 
@@ -251,7 +255,11 @@ impl Fleet {
                 session.intents.entry(Arc::clone(&arrival.group)).or_default();
                 Ok(())
             }
-            Edit::Explain(_) | Edit::SetSilence { .. } | Edit::Declare(_) | Edit::NoteViolations(_) => Ok(()),
+            Edit::Explain(_)
+            | Edit::SetSilence { .. }
+            | Edit::Declare(_)
+            | Edit::NoteViolations(_)
+            | Edit::Observe(_) => Ok(()),
         }
     }
 
@@ -278,7 +286,8 @@ impl Fleet {
             | Edit::Explain(_)
             | Edit::SetSilence { .. }
             | Edit::Declare(_)
-            | Edit::NoteViolations(_) => None,
+            | Edit::NoteViolations(_)
+            | Edit::Observe(_) => None,
         });
         subject.unwrap_or(Changed { group: None, created: false, rollout: None })
     }

@@ -95,7 +95,7 @@ impl Fleet {
             self.put_release(cx, withdrawn)?;
         }
 
-        group.telemetry = kept.telemetry;
+        (group.telemetry, group.volume) = (kept.telemetry, kept.counts_volume());
         assign(&mut group, Some(renewed.reference.clone()));
         self.put_release(cx, renewed)?;
         session.intents.entry(Arc::clone(name)).or_default().cause = Cause::Assigned;

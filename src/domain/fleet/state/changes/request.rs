@@ -110,6 +110,19 @@ pub enum Edit {
     /// Names the groups that break policies after the change, each with such a policy, for the audit. There are at most
     /// [`crate::state::limits::AUDITED_VIOLATIONS_MAX`].
     NoteViolations(Vec<(Arc<str>, Arc<str>)>),
+    /// Adds the switches for volume and samples to the [`PutGroup`] of the same change.
+    Observe(Observe),
+}
+
+/// The switches of a group that version 0.3.0 lacks. Omitted ones keep their values.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Observe {
+    /// The group.
+    pub group: Arc<str>,
+    /// See [`crate::records::Group::volume`]. A switch changes the assigned release, like one of telemetry.
+    pub volume: Option<bool>,
+    /// See [`crate::records::Group::samples`]. The proposer checks that only an administrator switches it on.
+    pub samples: Option<bool>,
 }
 
 /// Creates or changes a group. Omitted fields keep their values. If nothing changes, the revision stays the same.

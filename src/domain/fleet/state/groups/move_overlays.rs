@@ -74,11 +74,14 @@ impl Fleet {
         due
     }
 
-    /// Returns `true` if the overlay of an agent has just the parts that are [due](Self::due_parts).
+    /// Returns `true` if the overlay of an agent has just the parts that are [due](Self::due_parts), and its due tap.
     pub fn has_due_parts(&self, agent: &AgentRecord) -> bool {
         let (held, due) =
             (agent.rollout_history.overlay.as_ref().map_or(&[][..], |it| &it.parts), self.due_parts(agent));
-        held.len() == due.len() && held.iter().zip(due).all(|(held, due)| held.part.adds_same_as(&due.part))
+        let tap = agent.rollout_history.overlay.as_ref().and_then(|it| it.tap);
+        tap == self.due_tap(agent)
+            && held.len() == due.len()
+            && held.iter().zip(due).all(|(held, due)| held.part.adds_same_as(&due.part))
     }
 
     /// Returns `true` if an agent has refused the files that it should run, and its temporary parts are not the cause.
@@ -87,7 +90,7 @@ impl Fleet {
             || self.desired(agent).version.is_some_and(|release| agent.has_refused(&release) && !agent.runs(&release))
     }
 
-    /// Iterates over the agents whose overlay has parts, in the order of their UIDs.
+    /// Iterates over the agents whose overlay has parts or a tap, in the order of their UIDs.
     pub fn agents_with_overlay(&self) -> impl Iterator<Item = &Arc<AgentRecord>> {
         (&self.derived.with_overlay).into_iter().filter_map(|uid| self.agents.get(uid))
     }
@@ -116,13 +119,14 @@ impl Fleet {
         let rollout_history = Arc::make_mut(&mut agent.rollout_history);
         let (key, was_failing) = (self.meta.hash_key.for_offers(), self.is_failing(&before));
         let sent = before.rollout_history.overlay.as_ref().map(|old| old.sent.clone()).unwrap_or_default();
-        rollout_history.overlay = Some(Arc::new(Overlay { key, parts, failure: None, was_failing, sent }));
+        let tap = self.due_tap(&before);
+        rollout_history.overlay = Some(Arc::new(Overlay { key, parts, failure: None, was_failing, sent, tap }));
         if let Some(attempt) = &mut rollout_history.attempt {
             attempt.bad_health.expects_restart = true;
         }
         // An earlier failure with the same parts must not count against this attempt.
-        let has_parts = !agent.temporary_parts().is_empty();
-        if has_parts && self.desired(&agent).version.is_some_and(|release| agent.has_refused(&release)) {
+        if agent.has_active_overlay() && self.desired(&agent).version.is_some_and(|release| agent.has_refused(&release))
+        {
             (agent.config.failed_hash, agent.config.error) = (None, Arc::default());
         }
         self.follow_overlay(&mut agent);
@@ -132,7 +136,7 @@ impl Fleet {
     /// Withdraws the temporary parts from an agent that has failed with `error`. They take the blame before the release
     /// does: if the release is at fault, it fails again without them. Returns `false` if the agent has none.
     pub(in crate::state) fn blame_overlay(agent: &mut AgentRecord, error: Arc<str>) -> bool {
-        let has_parts = !agent.temporary_parts().is_empty();
+        let has_parts = agent.has_active_overlay();
         if has_parts && let Some(overlay) = &mut Arc::make_mut(&mut agent.rollout_history).overlay {
             Arc::make_mut(overlay).failure = Some(error);
         }
@@ -154,7 +158,7 @@ impl Fleet {
             let followed = Overlay { was_failing: overlay.was_failing && !is_confirmed, sent, ..(*overlay).clone() };
             Arc::make_mut(&mut agent.rollout_history).overlay = Some(Arc::new(followed));
         }
-        if overlay.parts.is_empty() && is_confirmed {
+        if overlay.is_empty() && is_confirmed {
             Arc::make_mut(&mut agent.rollout_history).overlay = None;
         } else if agent.has_refused(&release) {
             let error = Arc::clone(&agent.config.error);

@@ -145,8 +145,7 @@ impl Derived {
     /// Counts the agents that have each release, or have it as their rollback target, and lists those with temporary
     /// parts.
     pub(in crate::state) fn index_rollout_history(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
-        let has_parts =
-            |agent: &&AgentRecord| agent.rollout_history.overlay.as_ref().is_some_and(|it| !it.parts.is_empty());
+        let has_parts = |agent: &&AgentRecord| agent.rollout_history.overlay.as_ref().is_some_and(|it| !it.is_empty());
         if let Some(old) = old.filter(has_parts) {
             self.with_overlay.remove_cow(&old.uid);
         }

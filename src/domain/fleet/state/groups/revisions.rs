@@ -114,6 +114,7 @@ impl Fleet {
             created_at: cx.wall_time,
             by: Arc::clone(cx.actor),
             explanation: Explanation::default(),
+            volume: None,
         })
     }
 

@@ -63,6 +63,7 @@ audiences! {
     Revision: it => Audience::private(it.release.reference.team.as_ref()),
     RoleBinding: it => Audience::private(it.team.as_ref()),
     Rollout: it => Audience::private(it.to.team.as_ref()),
+    Sample: it => Audience::private(it.team.as_ref()),
     Secret: it => Audience::private(it.team.as_ref()),
     Token: it => Audience::private(it.team.as_ref()),
 
@@ -81,6 +82,7 @@ audiences! {
     BodyMeta: _ => Audience::AllTeams,
     BrowserSessions: _ => Audience::AllTeams,
     Delivery: _ => Audience::AllTeams,
+    GroupTaps: _ => Audience::AllTeams,
     IdempotencyRow: _ => Audience::AllTeams,
     LogStream: _ => Audience::AllTeams,
     SecretValue: _ => Audience::AllTeams,

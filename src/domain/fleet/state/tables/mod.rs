@@ -123,6 +123,10 @@ declare::tables! {
     66 policies: Table<Policy> as Policy(name: Arc<str>), parts: 3, user_data: "policies";
     /// A source, under [`ApplySource::key`].
     67 sources: Keyless<ApplySource> as Source(key: Arc<str>), parts: 61;
+    /// The standing taps of a group.
+    68 taps: Table<GroupTaps> as Taps(group: Arc<str>), parts: 1;
+    /// A sample, without its records.
+    69 samples: Table<Sample> as Sample(id: Arc<str>), parts: 1, on_restore: clear;
 }
 
 /// Describes the rows of one table.

@@ -53,6 +53,10 @@ impl Permit<'_> {
             Proposal::RevokeAgents(it) => it.agents.iter().try_for_each(|uid| self.agent_or_credential(*uid)),
             Proposal::ResetCredential(it) => self.agent_or_credential(it.agent),
             Proposal::StreamLogs(it) => self.agent(it.agent),
+            Proposal::TakeSample(it) => self.group(&it.group),
+            Proposal::UseSample(it) => {
+                require(own.sample(&it.id).is_some(), || Rejection::UnknownSample(Arc::clone(&it.id)))
+            }
             Proposal::CreateDispatch(it) => match it.target {
                 Target::Agent(uid) => self.agent(uid),
                 Target::Selector(_) | Target::Bulk(_) => Ok(()),
@@ -106,7 +110,11 @@ impl Permit<'_> {
             // These edits look only inside the proposer's team.
             Edit::PutSecret(_) | Edit::DeleteSecret { .. } | Edit::PauseAll | Edit::Arrive(_) => Ok(()),
             // These only add to other edits.
-            Edit::Explain(_) | Edit::SetSilence { .. } | Edit::Declare(_) | Edit::NoteViolations(_) => Ok(()),
+            Edit::Explain(_)
+            | Edit::SetSilence { .. }
+            | Edit::Declare(_)
+            | Edit::NoteViolations(_)
+            | Edit::Observe(_) => Ok(()),
         }
     }
 

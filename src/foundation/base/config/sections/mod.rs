@@ -8,6 +8,7 @@ mod node;
 mod notifications;
 mod oidc;
 mod opamp;
+mod replay;
 mod secrets;
 
 use std::sync::LazyLock;
@@ -21,6 +22,7 @@ pub use self::{
     notifications::NotificationsSection,
     oidc::{OidcSection, check_issuer, is_protected},
     opamp::{Auth, OpampSection, USUAL_HEARTBEAT_INTERVAL},
+    replay::ReplaySection,
     secrets::SecretsSection,
 };
 use super::key::{ConfigKey, section};
@@ -62,6 +64,8 @@ section! {
         secrets: SecretsSection => SecretsSection::keys();
         /// Keys under `notifications`.
         notifications: NotificationsSection => NotificationsSection::keys();
+        /// Keys under `replay`.
+        replay: ReplaySection => ReplaySection::keys();
         /// Keys under `log`.
         log: LogSection => LogSection::keys();
     }

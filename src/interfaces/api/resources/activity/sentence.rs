@@ -9,10 +9,12 @@ use ampora_fleet::records::AuditAction;
 use serde_json::Value;
 
 /// The settings of a group, in the order in which a change of them is worth telling.
-const GROUP_SETTINGS: [(&str, &str); 8] = [
+const GROUP_SETTINGS: [(&str, &str); 10] = [
     ("selector", "changed who belongs to"),
     ("temporary_parts", "changed the temporary parts of"),
     ("telemetry", "switched the flow of"),
+    ("volume", "switched the volume of"),
+    ("samples", "switched the samples of"),
     ("silence_seconds", "changed the allowed silence of"),
     ("approval", "changed the approval setting of"),
     ("priority", "changed the priority of"),

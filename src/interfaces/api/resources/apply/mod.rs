@@ -101,7 +101,7 @@ async fn apply(
     authorize_change(&api, selectors, write.caller.role).await?;
     let declared = Declared::new(&api.backend.view().fleet, state, query, write.caller.role)?;
     if declared.query.is_dry_run() {
-        let result = Run { api: &api, write: &write, declared: &declared }.rehearse().await?;
+        let result = Run { api: &api, write: &write, declared: &declared }.rehearse(true).await?;
         declared.check_planned(&result)?;
         return Ok(Json(ApplyResult { dry_run: true, ..result }));
     }

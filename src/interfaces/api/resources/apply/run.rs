@@ -20,6 +20,7 @@ use crate::http::backend::View;
 use crate::http::extract::WriteRequest;
 use crate::http::idempotency;
 use crate::http::problem::{Code, Problem};
+use crate::http::replay::replay_change;
 use crate::http::run_change::{NotMade, Ran, run_change};
 use crate::resources::configurations::delete_configuration;
 
@@ -34,8 +35,8 @@ pub(super) struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Returns what the request would do.
-    pub(super) async fn rehearse(&self) -> Result<ApplyResult, Problem> {
+    /// Returns what the request would do, with the replays of its groups if `with_replays` is set.
+    pub(super) async fn rehearse(&self, with_replays: bool) -> Result<ApplyResult, Problem> {
         let context = self.api.change_context_for(self.write.step_origin(), self.write.caller.role);
         let (start, mut others, mut wanted) = (self.api.backend.view(), ApplyResult::default(), Vec::new());
         let mut next = |planned: &Planned| {
@@ -48,7 +49,10 @@ impl Run<'_> {
             note_secrets(&view.fleet, &planned, secrets.names(), &mut others);
             view = next(&planned);
         }
-        let (planned, result) = self.declared.plan_groups(&context, &view).await?;
+        let (mut planned, result) = self.declared.plan_groups(&context, &view).await?;
+        if with_replays {
+            planned.effect.replays = replay_change(self.api, self.write, &view.fleet, &planned).await;
+        }
         view = next(&planned);
         for pruned in result.changes.iter().filter(|change| is_pruned_configuration(change)) {
             let deletion = DeleteConfiguration { name: Arc::clone(&pruned.name) };
@@ -84,7 +88,7 @@ impl Run<'_> {
         let (mut others, mut requests) = (ApplyResult::default(), Vec::new());
         if self.declared.has_several_steps(&self.api.backend.view().fleet) {
             self.api.backend.read_barrier().await?;
-            let rehearsed = self.rehearse().await?;
+            let rehearsed = self.rehearse(false).await?;
             self.declared.check_planned(&rehearsed)?;
             if let Some(change) =
                 rehearsed.changes.iter().find(|it| objects::needs_admin(it) && self.declared.role < Role::Admin)

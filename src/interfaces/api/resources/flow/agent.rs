@@ -39,10 +39,12 @@ pub(super) async fn flow(
         !matches!(agent.flow, Standing::Off | Standing::Silent(SilenceCause::Offline | SilenceCause::NoCapability));
     let figures = match agent.owner.filter(|_| is_asked) {
         None => None,
-        Some(owner) => match ask(&api, owner, Question::Agent(agent.uid)).await? {
-            Answer::Agent(figures) => figures,
-            Answer::Selection(..) | Answer::Log(_) => return Err(owner_unavailable()),
-        },
+        Some(owner) => {
+            let Answer::Agent(figures) = ask(&api, owner, Question::Agent(agent.uid)).await? else {
+                return Err(owner_unavailable());
+            };
+            figures
+        }
     };
     let standing = if is_asked { Standing::Silent(SilenceCause::Starting) } else { agent.flow };
     let figures =
@@ -159,11 +161,11 @@ pub(super) async fn logs(
     let stream = fleet.log_stream(agent.uid, api.backend.now().fleet_time);
     let page = match agent.owner.filter(|_| stream.is_some()) {
         None => LogPage::default(),
-        Some(owner) => match ask(&api, owner, Question::Log { uid: agent.uid, after: query.after.unwrap_or(0) }).await?
-        {
-            Answer::Log(page) => page,
-            Answer::Agent(_) | Answer::Selection(..) => return Err(owner_unavailable()),
-        },
+        Some(owner) => {
+            let question = Question::Log { uid: agent.uid, after: query.after.unwrap_or(0) };
+            let Answer::Log(page) = ask(&api, owner, question).await? else { return Err(owner_unavailable()) };
+            page
+        }
     };
     let items = page.lines.into_iter().map(|(seq, line)| LogLine {
         seq,

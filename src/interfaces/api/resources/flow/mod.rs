@@ -4,8 +4,10 @@ mod agent;
 mod fleet;
 mod overview;
 pub(super) mod values;
+pub(super) mod volume;
 
 use ampora_api_types::flow::{SHOW_AGENT_FLOW, SHOW_AGENT_LOGS, SHOW_FLOW};
+use ampora_api_types::volume::SHOW_VOLUME;
 use ampora_ids::NodeId;
 use ampora_index::flow::{Answer, Question};
 
@@ -23,6 +25,10 @@ pub(super) fn routes() -> Vec<Route> {
             )
             .returns(200, "The flow")
             .errors(&[Code::Forbidden, Code::InvalidSelector]),
+        Route::new(SHOW_VOLUME, VIEWER, volume::show)
+            .description("Collectors send their counts once a minute. The nodes keep them for some minutes, in memory.")
+            .returns(200, "The volume")
+            .errors(&[Code::GroupNotFound]),
         Route::new(SHOW_AGENT_FLOW, VIEWER, agent::flow)
             .across_regions(AcrossRegions::Object)
             .description("Rates are items per second. Only the agent's owner has them, in its memory.")

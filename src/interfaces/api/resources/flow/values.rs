@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::flow::{FlowPoint, Rates, Signal, SignalRates, SilenceCause, VersionMarker};
+use ampora_api_types::flow::{FlowPoint, Rates, SignalRates, SilenceCause, VersionMarker};
 use ampora_changes::groups::group_revision;
 use ampora_fleet::records::{ReleaseRef, Rollout, RolloutState};
 use ampora_fleet::state::Fleet;
@@ -12,17 +12,10 @@ use ampora_time::timestamp::rfc3339;
 
 /// The length of the series of an agent, and of other series by default.
 pub(super) const HOUR_MS: u64 = 3_600_000;
+pub(crate) use ampora_samples::signal_name;
 
 /// The step of series that come from the tracks of agents.
 pub(super) const MINUTE_SECONDS: u32 = 60;
-
-pub(crate) fn signal_name(signal: ampora_flow::Signal) -> Signal {
-    match signal {
-        ampora_flow::Signal::Traces => Signal::Traces,
-        ampora_flow::Signal::Metrics => Signal::Metrics,
-        ampora_flow::Signal::Logs => Signal::Logs,
-    }
-}
 
 /// Keeps four significant digits, so that a small loss is never rounded to zero and a long series stays short.
 pub(super) fn rounded(value: f64) -> f64 {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::groups::{self as rest, DeleteDryRun, Lift, PutGroup, RevertQuery};
-use ampora_changes::groups::{parse_version, silence_edit, to_edit};
+use ampora_changes::groups::{observe_edit, parse_version, silence_edit, to_edit};
 use ampora_changes::names::validate_name;
 use ampora_changes::parts::DeclaredParts;
 use ampora_changes::{OnMissing, RequestedChange};
@@ -38,10 +38,13 @@ pub(super) async fn put(
     let query = query.with_emergency(body.emergency.take());
     let (on_missing, expected_drop) = (OnMissing::of(body.allow_missing), body.expected_drop);
     let parts = body.parts.take().map(DeclaredParts::of).transpose()?;
-    let silence = silence_edit(&api.backend.view().fleet, &name, body.silence_seconds)?;
+    let fleet = api.backend.view().fleet;
+    let additions =
+        [silence_edit(&fleet, &name, body.silence_seconds)?, observe_edit(&fleet, &name, [body.volume, body.samples])?];
     let put = to_edit(body, Arc::clone(&name), expected_revision(&api, &write, &name)?)?;
-    let mut request = RequestedChange::new(silence.into_iter().chain([Edit::PutGroup(put)]).collect(), &query)?
-        .expecting(expected_drop)?;
+    let mut request =
+        RequestedChange::new(additions.into_iter().flatten().chain([Edit::PutGroup(put)]).collect(), &query)?
+            .expecting(expected_drop)?;
     request.safeguards.on_missing = on_missing;
     request.parts.extend(parts.map(|parts| (Arc::clone(&name), parts)));
     Ok(group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)

@@ -24,6 +24,8 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
     let body = rest::Group {
         addresses: group.addresses.clone(),
         telemetry: telemetry_name(group.telemetry),
+        volume: telemetry_name(group.volume),
+        samples: telemetry_name(group.samples),
         affected: counts.affected,
         applied_index: None,
         changed_at: rfc3339(group.changed_at),

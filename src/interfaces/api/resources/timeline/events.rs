@@ -35,7 +35,7 @@ pub(super) fn is_comment(record: &AuditRecord) -> bool {
 
 fn kind_of(action: &str) -> EventKind {
     match action.split_once('.').unwrap_or_default() {
-        ("session", _) | (_, "read_raw" | "read") => EventKind::Access,
+        ("session", _) | ("sample", "save" | "save_raw") | (_, "read_raw" | "read") => EventKind::Access,
         ("rollout" | "part", _) | (_, "quarantine") if action != "rollout.start" => EventKind::Rollout,
         ("agent" | "dispatch", _) => EventKind::Agent,
         ("node" | "leader" | "cluster" | "feature_level" | "join_token" | "backup" | "snapshot" | "region", _) => {

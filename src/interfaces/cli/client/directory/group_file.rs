@@ -42,8 +42,12 @@ pub(super) struct GroupFile {
     plan: Option<GroupPlan>,
     #[serde(skip_serializing_if = "Option::is_none")]
     approval: Option<Approval>,
-    #[serde(default = "off", skip_serializing_if = "is_off")]
+    #[serde(default, skip_serializing_if = "is_off")]
     telemetry: Telemetry,
+    #[serde(default, skip_serializing_if = "is_off")]
+    volume: Telemetry,
+    #[serde(default, skip_serializing_if = "is_off")]
+    samples: Telemetry,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     addresses: Vec<Arc<str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -68,10 +72,6 @@ struct AssignedVersion {
 
 fn slow_start() -> Pace {
     Pace::SlowStart
-}
-
-fn off() -> Telemetry {
-    Telemetry::Off
 }
 
 fn is_off(telemetry: &Telemetry) -> bool {
@@ -130,6 +130,8 @@ impl GroupFile {
             plan: group.plan.clone().map(without_defaults),
             approval: Some(group.approval.clone()).filter(|approval| *approval != Approval::None),
             telemetry: group.telemetry,
+            volume: group.volume,
+            samples: group.samples,
             addresses: group.addresses.clone(),
             silence_seconds: Some(group.silence_seconds).filter(|seconds| *seconds != default_silence_seconds()),
             variables: group
@@ -169,6 +171,9 @@ impl GroupFile {
             plan: Some(self.plan),
             approval: self.approval,
             telemetry: Some(self.telemetry),
+            // A node of version 0.3.0 refuses these fields, and `apply` takes their absence for `off`.
+            volume: Some(self.volume).filter(|switch| !is_off(switch)),
+            samples: Some(self.samples).filter(|switch| !is_off(switch)),
             addresses: Some(self.addresses),
             silence_seconds: self.silence_seconds,
             team,

@@ -1,10 +1,10 @@
-//! `ampora configs check --policies`: judges files, or all groups of a directory, by policies, without a server.
+//! Reads the groups of a directory without a server: for `ampora configs test`, and to judge them by policies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use ampora_api_types::groups::PutGroup;
+use ampora_api_types::groups::{Assignment, PutGroup};
 use ampora_api_types::policies::{NewPolicy, Violation};
 use ampora_collector::parts::{self, MergeError, Part};
 use ampora_collector::variables;
@@ -78,6 +78,37 @@ pub(in crate::client) fn judge_groups(directory: &Path) -> Result<Judgment, CliE
     Ok(judgment)
 }
 
+/// Merges the first of `names` that is a group or a configuration in a directory of `apply`, or else its only one.
+/// The parts of a group that have a selector are left out. Returns `None` if there is no such object.
+pub(in crate::client) fn merged_files(
+    directory: &Path,
+    names: &[&str],
+) -> Result<Option<(String, Files)>, ClientError> {
+    if ![layout::CONFIGURATIONS, layout::TEAMS].iter().any(|folder| directory.join(folder).is_dir()) {
+        return Ok(None);
+    }
+    let layout = Layout::read(directory)?;
+    let all: Vec<_> =
+        if layout.groups.is_empty() { layout.configurations.keys().collect() } else { layout.groups.keys().collect() };
+    let known =
+        names.iter().find(|name| layout.groups.contains_key(**name) || layout.configurations.contains_key(**name));
+    let Some(name) = known.copied().or(all.first().filter(|_| all.len() == 1).map(|name| name.as_str())) else {
+        return Ok(None);
+    };
+    let (group, path) = match layout.groups.get(name) {
+        Some(path) => (group_file::GroupFile::read(path)?.into_request(None), path.as_path()),
+        None => {
+            let configuration = Some(Some(Assignment { name: name.to_owned(), version: None }));
+            (PutGroup { configuration, ..PutGroup::default() }, directory)
+        }
+    };
+    let layers = read_layers(&layout, &group, path)?.filter(|layers| !layers.is_empty());
+    let layers = layers.ok_or_else(|| invalid(path, "the directory does not have all files of the group"))?;
+    let all = Vec::from_iter(layers.iter().filter(|layer| layer.selector.is_none()).map(Layer::as_part));
+    let merged = parts::merge(all[0].name, all[0].files, &all[1..]).map_err(|error| invalid(path, error))?;
+    Ok(Some((name.to_owned(), merged.files)))
+}
+
 fn parse(directory: &Path, policies: BTreeMap<String, NewPolicy>, paths: &Paths) -> Result<Judge, ClientError> {
     if policies.is_empty() {
         return Err(invalid(directory, "there are no policies"));
@@ -97,6 +128,12 @@ struct Layer {
     files: Files,
     selector: Option<Selector>,
     overrides: bool,
+}
+
+impl Layer {
+    fn as_part(&self) -> Part<'_> {
+        Part { name: &self.name, files: &self.files, overrides: self.overrides, rules: FileRules::LATEST }
+    }
 }
 
 /// Reads the configuration and the parts of the group at `path`. Returns `None` if the directory lacks one of them.
@@ -132,9 +169,7 @@ fn combinations(layers: &[Layer]) -> Vec<(Judged, bool)> {
     };
     let merge = |matched: Vec<&Selector>| {
         let included = layers.iter().filter(|layer| layer.selector.as_ref().is_none_or(|own| matched.contains(&own)));
-        let rules = FileRules::LATEST;
-        let all: Vec<_> =
-            included.map(|it| Part { name: &it.name, files: &it.files, overrides: it.overrides, rules }).collect();
+        let all: Vec<_> = included.map(Layer::as_part).collect();
         let files = match all.split_first().map(|(base, parts)| parts::merge(base.name, base.files, parts)) {
             Some(Ok(merged)) => Judged::Merged(merged),
             None | Some(Err(MergeError::Conflict { .. })) => Judged::None,

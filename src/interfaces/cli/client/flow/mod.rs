@@ -3,12 +3,14 @@
 pub(super) mod numbers;
 #[cfg(test)]
 pub(super) mod tests;
+mod volume;
 
 use ampora_api_types::flow::{DestinationFlow, FleetFlow, FlowAgents, FlowQuery, SHOW_FLOW, Signal, SilentAgents};
 use ampora_api_types::sentences::enumerated;
+use ampora_api_types::volume::{SHOW_VOLUME, VolumeBy, VolumeQuery};
 
 use self::numbers::{active, delivered, rate, rate_of, share, with_rates};
-use super::args::{WatchArgs, one_of};
+use super::args::{WatchArgs, one_of, parse_name};
 use super::cells::{age, cell, joined, optional};
 use super::output::Renderers;
 use super::regions::scope::missing_regions_lines;
@@ -28,6 +30,9 @@ pub struct FlowArgs {
     /// Only the destinations of this signal
     #[arg(long, value_parser = one_of(Signal::ALL, Signal::as_str))]
     signal: Option<Signal>,
+    /// Show records and bytes by service or by destination; --filter can then only name one group
+    #[arg(long, value_parser = one_of(VolumeBy::ALL, VolumeBy::as_str), conflicts_with = "since")]
+    by: Option<VolumeBy>,
     /// Show the mean rates since this time, at most 7 days ago: an age (24h), a time or date in UTC, or RFC 3339
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     since: Option<String>,
@@ -50,6 +55,13 @@ const VIEW: Renderers<FleetFlow> =
     Renderers { text, names: |flow| flow.destinations.iter().map(|destination| cell(&destination.name)).collect() };
 
 pub(super) async fn run(context: &CommandContext, args: FlowArgs) -> Result<(), CliError> {
+    if args.by.is_some() {
+        let group = args.filter.map(|filter| filter.strip_prefix("group=").and_then(|name| parse_name(name).ok()));
+        let group =
+            group.map(|name| name.ok_or(CliError::Usage("with --by, the filter must be group=NAME"))).transpose()?;
+        let call = SHOW_VOLUME.call().query(&VolumeQuery { by: args.by, group, signal: args.signal });
+        return watch::show(context, args.watch, volume::VIEW, async || context.client.call(call.clone()).await).await;
+    }
     let query = FlowQuery { filter: args.filter, signal: args.signal, since: args.since, until: args.until };
     watch::show(context, args.watch, VIEW, async || context.client.call(SHOW_FLOW.call().query(&query)).await).await
 }

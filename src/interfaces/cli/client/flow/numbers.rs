@@ -25,6 +25,12 @@ pub(in crate::client) fn delivered(sent: f64, unconfirmed: f64) -> String {
     }
 }
 
+/// Formats the size of records with at most three digits, such as `640 kB`.
+pub(in crate::client) fn bytes(bytes: f64) -> String {
+    let number = scaled(bytes.round());
+    if number.contains(' ') { format!("{number}B") } else { format!("{} B", bytes.round()) }
+}
+
 /// Formats the memory of a process, such as `203 MiB`.
 pub(in crate::client) fn size(bytes: u64) -> String {
     format!("{} MiB", bytes.div_ceil(1 << 20))

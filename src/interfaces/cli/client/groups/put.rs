@@ -35,6 +35,9 @@ const SETTINGS: [&str; 12] = [
     "teams",
 ];
 
+/// The values of `--observe`.
+const OBSERVED: [&str; 3] = ["flow", "volume", "samples"];
+
 /// Arguments of `groups put`.
 #[derive(Debug, clap::Args)]
 pub struct PutArgs {
@@ -54,11 +57,11 @@ pub struct PutArgs {
     parts: parts::PartArgs,
     #[command(flatten)]
     variables: variables::VariableArgs,
-    /// Switch on flow, which `ampora flow` and the data gate need. This is rolled out like a version; it restarts the
-    /// collectors, and closes their port 8888
-    #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = ["flow"], hide_possible_values = true)]
+    /// Switch on flow, volume or samples. Flow, which the data gate and volume need, restarts the collectors and closes
+    /// their port 8888. Samples need an administrator, and restart three collectors
+    #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = OBSERVED, hide_possible_values = true)]
     observe: Vec<String>,
-    /// Remove config, part.NAME, var.NAME, observe.flow, plan, address or admit; may be repeated
+    /// Remove config, part.NAME, var.NAME, observe.NAME, plan, address or admit; may be repeated
     #[arg(long, value_name = "WHAT", value_delimiter = ',', value_parser = parse_unset)]
     unset: Vec<Unset>,
     #[command(flatten)]
@@ -124,7 +127,8 @@ struct FormerArgs {
 enum Unset {
     Config,
     Plan,
-    Flow,
+    /// One of [`OBSERVED`], or all.
+    Observe(Option<String>),
     Address,
     Admit,
     Part(String),
@@ -135,12 +139,17 @@ fn parse_unset(text: &str) -> Result<Unset, String> {
     Ok(match (text, text.split_once('.')) {
         ("config", _) => Unset::Config,
         ("plan", _) => Unset::Plan,
-        ("observe" | "observe.flow", _) => Unset::Flow,
+        ("observe", _) => Unset::Observe(None),
+        (_, Some(("observe", name))) if OBSERVED.contains(&name) => Unset::Observe(Some(name.to_owned())),
         ("address", _) => Unset::Address,
         ("admit", _) => Unset::Admit,
         (_, Some(("part", name))) => Unset::Part(parse_name(name)?),
         (_, Some(("var", name))) if !name.is_empty() => Unset::Variable(name.to_owned()),
-        _ => return Err("expected config, part.NAME, var.NAME, observe.flow, plan, address or admit".to_owned()),
+        _ => {
+            return Err(
+                "expected config, part.NAME, var.NAME, observe.flow|volume|samples, plan, address or admit".to_owned()
+            );
+        }
     })
 }
 
@@ -163,7 +172,7 @@ impl PutArgs {
             match unset {
                 Unset::Config => former.no_config = true,
                 Unset::Plan => former.no_plan = true,
-                Unset::Flow => former.telemetry = Some(Telemetry::Off),
+                Unset::Observe(_) => {}
                 Unset::Address => former.no_address = true,
                 Unset::Admit => former.no_admit = true,
                 Unset::Part(name) => self.parts.unset.push(name.clone()),
@@ -176,7 +185,19 @@ impl PutArgs {
             Some(Plan::File(path)) => (None, Some(Some(read_yaml(&path, "a plan")?))),
             None => (None, None),
         };
-        let flow = (!self.observe.is_empty() || former.telemetry == Some(Telemetry::On)).then_some(Telemetry::On);
+        let switch = |name: &str, former: Option<Telemetry>| {
+            let is_on = self.observe.iter().any(|it| it == name) || former == Some(Telemetry::On);
+            let is_unset = self
+                .unset
+                .iter()
+                .any(|it| matches!(it, Unset::Observe(own) if own.as_ref().is_none_or(|it| it == name)));
+            setting(
+                "observe",
+                is_on.then_some(Telemetry::On),
+                is_unset || former == Some(Telemetry::Off),
+                Telemetry::Off,
+            )
+        };
         let list = |items: &[Arc<str>]| (!items.is_empty()).then(|| items.to_vec());
         let body = PutGroup {
             selector: self.selector.clone(),
@@ -185,7 +206,9 @@ impl PutArgs {
             pace: pace.or(former.pace.as_deref().map(Pace::from)),
             approval: self.approval.as_deref().map(Approval::from),
             plan: setting("plan", plan, former.no_plan, None)?,
-            telemetry: setting("observe", flow, former.telemetry == Some(Telemetry::Off), Telemetry::Off)?,
+            telemetry: switch("flow", former.telemetry)?,
+            volume: switch("volume", None)?,
+            samples: switch("samples", None)?,
             addresses: setting("address", list(&self.addresses), former.no_address, Vec::new())?,
             teams: setting("admit", list(&self.teams), former.no_admit, Vec::new())?,
             // The node rejects a time that is too long, and names the limit.
@@ -251,7 +274,7 @@ pub(super) fn is_unchanged(before: &Group, after: &Group) -> bool {
         && before.pace == after.pace
         && before.plan == after.plan
         && before.approval == after.approval
-        && before.telemetry == after.telemetry
+        && (before.telemetry, before.volume, before.samples) == (after.telemetry, after.volume, after.samples)
         && before.silence_seconds == after.silence_seconds
         && before.addresses == after.addresses
         && before.teams == after.teams

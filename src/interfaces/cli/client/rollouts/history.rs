@@ -3,11 +3,13 @@
 use ampora_api_types::revisions::{
     DIFF_REVISIONS, LIST_REVISIONS, Revision, RevisionDiff, RevisionDiffQuery, RevisionList,
 };
+use ampora_api_types::volume::RevisionVolume;
 
 use crate::CliError;
 use crate::client::CommandContext;
 use crate::client::args::parse_name;
 use crate::client::cells::{cell, clock_time, optional, spaced};
+use crate::client::flow::numbers::{bytes, rate};
 use crate::client::output::Renderers;
 use crate::client::table::Table;
 use crate::client::text::escape_lines;
@@ -37,13 +39,24 @@ const LIST: Renderers<RevisionList> = Renderers {
         let notes = list.items.iter().flat_map(|it| {
             let note = |what, reason: &String| format!("revision {} {what}: {}\n", it.number, cell(reason));
             let blocked = it.blocked.as_ref().map(|reason| note("is blocked", reason));
-            blocked.into_iter().chain(it.unavailable.as_ref().map(|reason| note("is not available", reason)))
+            let volume = it.volume.as_ref().map(|volume| note("sends", &volume_text(volume)).replacen(": ", " ", 1));
+            blocked
+                .into_iter()
+                .chain(it.unavailable.as_ref().map(|reason| note("is not available", reason)))
+                .chain(volume)
         });
         let empty = "no revisions: the group has run nothing, or `ampora cluster finalize-upgrade` is still due";
         table.render(empty) + &notes.collect::<String>()
     },
     names: |list| list.items.iter().map(|it| cell(it.number)).collect(),
 };
+
+fn volume_text(RevisionVolume { measure, summary, before, after }: &RevisionVolume) -> String {
+    let sizes = before.bytes_per_second.zip(after.bytes_per_second);
+    let sizes = sizes.map(|(before, after)| format!("{}/s → {}/s as {measure}, ", bytes(before), bytes(after)));
+    let [before, after] = [before, after].map(|rates| rate(rates.records_per_second));
+    format!("{summary} ({}{before} → {after} records)", sizes.unwrap_or_default())
+}
 
 const DIFF: Renderers<RevisionDiff> = Renderers {
     text: |diff, _| {

@@ -29,6 +29,7 @@ fn source() -> impl Strategy<Value = Source> {
     (config_hash(), config_hash(), option::weighted(0.3, label)).prop_map(|(template, hash, label)| Source {
         secrets: Default::default(),
         rules: Default::default(),
+        counts_volume: false,
         template,
         hash,
         labels: Vec::from_iter(label),
@@ -119,6 +120,7 @@ fn edit() -> impl Strategy<Value = Edit> {
         2 => (name(), revision()).prop_map(|(name, revision)| Edit::Lift { name, revision }),
         3 => (number(), command).prop_map(|(id, command)| Edit::Steer { rollout: RolloutId(id), command }),
         1 => Just(Edit::PauseAll),
+        2 => (name(), any::<[Option<bool>; 2]>()).prop_map(|(group, [volume, samples])| Edit::Observe(Observe { group, volume, samples })),
         1 => (name(), any::<u32>()).prop_map(|(group, seconds)| Edit::SetSilence { group, seconds }),
         1 => text().prop_map(|comment| Edit::Explain(crate::records::Explanation { comment, commit: None })),
         1 => super::policies::declaration(),

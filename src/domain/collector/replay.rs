@@ -1,0 +1,305 @@
+//! Rewires a configuration for a replay: a listener replaces the receivers of each pipeline, and a sink gets the records
+//! after each step.
+//!
+//! The document has only processors and connectors of listed types, which read no file and open no connection. It has no
+//! reference that a collector would look up.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_flow::Signal;
+use ampora_proto::config::Files;
+use serde_json::{Value, json};
+
+use crate::destinations;
+use crate::pipelines::{self, Pipeline, type_of};
+use crate::tree::YamlNode;
+use crate::trial::document;
+
+/// The value of every secret in a replay, and of labels that are not known.
+pub const PLACEHOLDER: &str = "ampora-placeholder";
+
+/// The most steps in all pipelines. The sink gets a copy of the sample for each.
+const STEPS_MAX: usize = 128;
+
+/// The types whose result depends only on each request.
+const EXACT: [&str; 16] = [
+    "attributes",
+    "count",
+    "exceptions",
+    "filter",
+    "forward",
+    "groupbyattrs",
+    "metricsgeneration",
+    "metricstransform",
+    "probabilisticsampler",
+    "redaction",
+    "resource",
+    "routing",
+    "span",
+    "sum",
+    "transform",
+    "unroll",
+];
+
+/// The types whose result also depends on earlier requests or on time.
+const STATEFUL: [&str; 10] = [
+    "cumulativetodelta",
+    "deltatocumulative",
+    "deltatorate",
+    "groupbytrace",
+    "interval",
+    "logdedup",
+    "metricstarttime",
+    "servicegraph",
+    "spanmetrics",
+    "tailsampling",
+];
+
+/// The texts in settings that make a step approximate, each with the reason.
+const DOUBTS: [(&[&str], &str); 3] = [
+    (&[PLACEHOLDER], "a placeholder stands for a secret or a label in its settings"),
+    (
+        &["from_context", "request[", "otelcol.client", "otelcol.grpc"],
+        "it reads the headers of a request, which a sample lacks",
+    ),
+    (&[".flags", "(flags", "\"flags ", " flags "], "it reads `flags`, in which the replay numbers the records"),
+];
+
+/// The components of the collector that replays.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Build {
+    /// Its version.
+    pub version: String,
+    /// The names of its types, by section and by the spelling that holds for all versions.
+    types: BTreeMap<(String, String), String>,
+}
+
+impl Build {
+    /// Reads the output of `otelcol components`.
+    ///
+    /// # Errors
+    /// Fails with the reason if the text is something else, or if the collector lacks a component that every replay needs.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let root = crate::synopsis::parse(text.as_bytes());
+        let version = root.as_ref().and_then(|root| root.at(&["buildinfo", "version"])?.text());
+        let (root, version) = root.as_ref().zip(version).ok_or("it does not list its components like a collector")?;
+        let mut build = Self { version: version.to_owned(), ..Self::default() };
+        for (section, list) in root.entries().iter().filter_map(|(key, list)| Some((key.text()?, list))) {
+            let names = list.items().iter().filter_map(|item| item.get("name")?.text());
+            build.types.extend(names.map(|name| ((section.to_owned(), type_of(name)), name.to_owned())));
+        }
+        let needed = [("receivers", "otlp"), ("exporters", "otlphttp"), ("connectors", "forward")];
+        match needed.into_iter().find(|(section, name)| build.name_of(section, name).is_none()) {
+            Some((section, name)) => Err(format!("it lacks `{name}` among its {section}")),
+            None => Ok(build),
+        }
+    }
+
+    fn name_of(&self, section: &str, id: &str) -> Option<&String> {
+        self.types.get(&(section.to_owned(), type_of(id)))
+    }
+}
+
+/// The treatment of a processor or connector.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Treatment {
+    /// It runs as on an agent.
+    Exact,
+    /// It runs, but an agent may get another result, for this reason.
+    Approximate(String),
+    /// It is left out, and does not alter records.
+    Transparent,
+    /// It is left out for this reason, and may alter records.
+    Skipped(String),
+}
+
+/// A processor in a pipeline, or a connector.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Step {
+    /// Its ID.
+    pub id: String,
+    /// Its type, in the spelling without underscores.
+    pub kind: String,
+    /// Its treatment.
+    pub treatment: Treatment,
+    /// Its settings as they are replayed, in the flow style of YAML.
+    pub settings: String,
+    /// The texts in its settings.
+    pub texts: Vec<String>,
+}
+
+impl Step {
+    /// Returns `true` if the collector runs the step.
+    pub fn runs(&self) -> bool {
+        matches!(self.treatment, Treatment::Exact | Treatment::Approximate(_))
+    }
+
+    fn new(root: &YamlNode, section: &str, id: &str, build: &Build) -> Self {
+        let (kind, node) = (type_of(id), pipelines::settings(root, section, id));
+        let settings = node.map_or_else(|| "null".to_owned(), |node| document::write(node, &BTreeSet::new()));
+        let mut texts = Vec::new();
+        node.inspect(|node| node.for_each_text(&mut |text| texts.push(text.to_owned())));
+        let is_from_host = |text: &String| {
+            text.starts_with("${")
+                && text.contains(':')
+                && !["${env:", "${ampora:"].iter().any(|it| text.starts_with(it))
+        };
+        let doubt = DOUBTS.into_iter().find(|(signs, _)| signs.iter().any(|sign| settings.contains(sign)));
+        let skipped = |reason: &str| Treatment::Skipped(reason.to_owned());
+        let approximate = |reason: &str| Treatment::Approximate(reason.to_owned());
+        let treatment = match doubt {
+            _ if pipelines::is_transparent(id) => Treatment::Transparent,
+            _ if pipelines::is_host_bound(id) => skipped("it asks its host or the network"),
+            _ if !EXACT.contains(&&*kind) && !STATEFUL.contains(&&*kind) => skipped("Ampora does not replay its type"),
+            _ if build.name_of(section, id).is_none() => skipped("the collector of the replay lacks its type"),
+            _ if texts.iter().any(is_from_host) => skipped("it takes settings from a file or URL of its host"),
+            _ if STATEFUL.contains(&&*kind) => approximate("it keeps state, and a sample has gaps and parts of traces"),
+            Some((_, reason)) => approximate(reason),
+            None if node.is_some_and(|node| document::has_stand_ins(node, &BTreeSet::new())) => {
+                approximate("the value 1 stands for a reference in its settings")
+            }
+            None => Treatment::Exact,
+        };
+        Self { id: id.to_owned(), kind, treatment, settings, texts }
+    }
+}
+
+/// A pipeline in a replay.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lane {
+    /// Its ID.
+    pub id: String,
+    /// Its signal.
+    pub signal: Signal,
+    /// The IDs of its receivers, including connectors.
+    pub receivers: Vec<String>,
+    /// Its processors.
+    pub steps: Vec<Step>,
+    /// The number of leading steps that a record from a tap has passed already.
+    pub tapped_after: usize,
+    /// The IDs of its exporters, including connectors, each with its address.
+    pub exporters: Vec<(String, Option<Arc<str>>)>,
+}
+
+/// The reason why files cannot be replayed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PlanError {
+    /// The files are for another kind of agent, or a reference stands for pipelines or components.
+    #[error("the files do not spell out the pipelines of a collector")]
+    NoPipelines,
+    /// The pipelines have too many steps.
+    #[error("the pipelines have more than {STEPS_MAX} processors")]
+    TooLarge,
+}
+
+/// The replay of one configuration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// The pipelines.
+    pub lanes: Vec<Lane>,
+    /// The connectors that the pipelines use. One that does not run counts as an exporter.
+    pub connectors: BTreeMap<String, Step>,
+    /// The name of the exporter for OTLP/HTTP.
+    exporter: String,
+}
+
+impl Plan {
+    /// Plans the replay of merged files.
+    ///
+    /// # Errors
+    /// See [`PlanError`].
+    pub fn new(files: &Files, build: &Build) -> Result<Self, PlanError> {
+        let root = destinations::merged(files).ok_or(PlanError::NoPipelines)?;
+        let all = pipelines::read(&root).filter(|all| !all.is_empty()).ok_or(PlanError::NoPipelines)?;
+        if all.iter().map(|pipeline| pipeline.processors.len()).sum::<usize>() > STEPS_MAX {
+            return Err(PlanError::TooLarge);
+        }
+        let ends = all.iter().flat_map(|pipeline| pipeline.receivers.iter().chain(&pipeline.exporters));
+        let connectors: BTreeSet<_> = ends.filter(|id| pipelines::is_connector(&root, id)).collect();
+        let connectors = connectors.into_iter().map(|id| (id.clone(), Step::new(&root, "connectors", id, build)));
+        let lane = |pipeline: &Pipeline| Lane {
+            id: pipeline.id.clone(),
+            signal: pipeline.signal,
+            receivers: pipeline.receivers.clone(),
+            steps: pipeline.processors.iter().map(|id| Step::new(&root, "processors", id, build)).collect(),
+            tapped_after: pipeline.host_bound_lead(),
+            exporters: Vec::from_iter(
+                pipeline
+                    .exporters
+                    .iter()
+                    .map(|id| (id.clone(), destinations::first_address(&root, id, pipeline.signal.name()))),
+            ),
+        };
+        let exporter = build.name_of("exporters", "otlphttp").cloned().unwrap_or_default();
+        Ok(Self { lanes: all.iter().map(lane).collect(), connectors: connectors.collect(), exporter })
+    }
+
+    /// Returns `true` if an ID is that of a connector which runs.
+    pub fn connects(&self, id: &str) -> bool {
+        self.connectors.get(id).is_some_and(Step::runs)
+    }
+
+    /// Returns the indices of the lanes that get a batch from one of these receivers, or else from one of their types.
+    /// Without any receiver, they are all lanes of the signal that have a receiver.
+    pub fn route(&self, signal: Signal, receivers: &[Arc<str>]) -> Vec<usize> {
+        let matching = |is_meant: &dyn Fn(&str) -> bool| {
+            let is_fed =
+                |lane: &Lane| lane.receivers.iter().any(|id| !self.connectors.contains_key(id) && is_meant(id));
+            let lanes = self.lanes.iter().zip(0..).filter(|(lane, _)| lane.signal == signal && is_fed(lane));
+            Some(Vec::from_iter(lanes.map(|(_, index)| index))).filter(|found| !found.is_empty())
+        };
+        let by_id = matching(&|id| receivers.is_empty() || receivers.iter().any(|own| **own == *id));
+        by_id.or_else(|| matching(&|id| receivers.iter().any(|own| type_of(own) == type_of(id)))).unwrap_or_default()
+    }
+
+    /// Writes the configuration. Lane `n` listens on `ports[n]`, and sends its records after `k` steps to `SINK/n/k`, if
+    /// the last of those steps runs. It sends them before its first step only if a connector feeds it.
+    pub fn document(&self, ports: &[u16], sink: &str) -> String {
+        let mut root = json!({"receivers": {}, "exporters": {}, "service": {"telemetry": {
+            "metrics": {"level": "none"},
+            "logs": {"encoding": "json", "sampling": {"enabled": false}, "disable_stacktrace": true},
+        }}});
+        let mut connectors: BTreeMap<_, _> =
+            self.connectors.values().filter(|it| it.runs()).map(|it| (it.id.clone(), it.settings.as_str())).collect();
+        for ((index, lane), port) in self.lanes.iter().enumerate().zip(ports) {
+            let listener = format!("otlp/replay-{index}");
+            root["receivers"][&listener] = json!({"protocols": {"http": {"endpoint": format!("127.0.0.1:{port}")}}});
+            let feeders = lane.receivers.iter().filter(|id| self.connects(id)).cloned();
+            let (mut name, mut receivers) = (lane.id.clone(), Vec::from_iter([listener].into_iter().chain(feeders)));
+            let running = lane.steps.iter().zip(1..).filter(|(step, _)| step.runs());
+            let mut pieces: Vec<_> = running.map(|(step, passed)| (Some(&step.id), passed)).collect();
+            if receivers.len() > 1 || pieces.is_empty() {
+                pieces.insert(0, (None, 0));
+            }
+            for (position, (step, passed)) in pieces.iter().enumerate() {
+                let (exporter, next) =
+                    (format!("{}/replay-{index}-{passed}", self.exporter), format!("replay-{index}-{passed}"));
+                root["exporters"][&exporter] = json!({
+                    format!("{}_endpoint", lane.signal): format!("{sink}/{index}/{passed}"),
+                    "compression": "none",
+                    "retry_on_failure": {"enabled": false},
+                    "sending_queue": {"enabled": false},
+                });
+                let onward: Vec<_> = if position + 1 < pieces.len() {
+                    connectors.insert(format!("forward/{next}"), "{}");
+                    vec![format!("forward/{next}")]
+                } else {
+                    lane.exporters.iter().map(|(id, _)| id.clone()).filter(|id| self.connects(id)).collect()
+                };
+                let exporters = [&[exporter], &onward[..]].concat();
+                root["service"]["pipelines"][&name] =
+                    json!({"receivers": receivers, "processors": Vec::from_iter(step), "exporters": exporters});
+                (name, receivers) = (format!("{}/{next}", lane.signal), onward);
+            }
+        }
+        let steps = self.lanes.iter().flat_map(|lane| &lane.steps).filter(|step| step.runs());
+        let processors = steps.map(|step| (step.id.clone(), step.settings.as_str())).collect();
+        let section = |all: &BTreeMap<String, &str>| {
+            Vec::from_iter(all.iter().map(|(id, settings)| format!("{}: {settings}", Value::from(id.as_str()))))
+                .join(", ")
+        };
+        let (processors, connectors, rest) = (section(&processors), section(&connectors), root.to_string());
+        format!("{{\"processors\": {{{processors}}}, \"connectors\": {{{connectors}}}, {}\n", &rest[1..])
+    }
+}

@@ -1,0 +1,106 @@
+//! Taps and samples. These records say who has opened which taps until when; no record of a sample enters the fleet.
+//!
+//! See `docs/adr/2026-12-30-samples.md`.
+
+use std::sync::Arc;
+
+use ampora_flow::Signal;
+use ampora_ids::{BodyHash, InstanceUid, NodeId, ReleaseId, RolloutId};
+use ampora_time::{FleetTime, WallTime};
+use serde::{Deserialize, Serialize};
+
+/// The components that are added to the files of one agent, so that it offers some of its records to Ampora.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tap {
+    /// The agent.
+    pub agent: InstanceUid,
+    /// The list of components for which the tap was chosen. A collector with another list loses the tap.
+    pub components: BodyHash,
+    /// The form of the tap.
+    pub shape: TapShape,
+    /// Changes with the agent's credentials, because the files of the tap contain one. It is not secret.
+    pub credential_tag: [u8; 4],
+}
+
+/// The form of a tap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TapShape {
+    /// Offers one batch of each signal every few seconds, at little cost.
+    Standing,
+    /// Offers all records of one signal, for the time of one sample.
+    Temporary {
+        /// The signal.
+        signal: Signal,
+        /// Whether the collector has the connector `forward`, without which only its receivers can be tapped.
+        has_forward: bool,
+    },
+}
+
+/// The standing taps of a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupTaps {
+    /// The name of the group.
+    pub group: Arc<str>,
+    /// At most [`crate::state::limits::TAPS_MAX`].
+    pub taps: Vec<Tap>,
+    /// The release on which a tap has failed, with the agent's error. No agent gets a tap while that release is settled.
+    pub failure: Option<(ReleaseId, Arc<str>)>,
+}
+
+/// The facts about a sample. Its records are only in the memory of its `node`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sample {
+    /// The id.
+    pub id: Arc<str>,
+    /// The group.
+    pub group: Arc<str>,
+    /// The team of the group.
+    pub team: Option<Arc<str>>,
+    /// The signal.
+    pub signal: Signal,
+    /// The taps that are opened, at most [`crate::state::limits::TAPS_MAX`].
+    pub taps: Vec<Tap>,
+    /// The node that keeps the records.
+    pub node: NodeId,
+    /// The number of records at which the taps close.
+    pub wanted: u32,
+    /// The time after which they close at the latest.
+    pub seconds: u32,
+    /// Whether they have yet to be closed.
+    pub is_open: bool,
+    /// Fleet time at which they were opened.
+    pub opened_at: FleetTime,
+    /// The same instant as wall time, for display.
+    pub taken_at: WallTime,
+    /// The actor that opened them.
+    pub taken_by: Arc<str>,
+}
+
+impl Sample {
+    /// Returns `true` if records may still enter the sample at the fleet time `now`.
+    pub fn takes_records(&self, now: FleetTime) -> bool {
+        self.is_open && now < self.opened_at + u64::from(self.seconds) * 1000
+    }
+}
+
+/// The volume of a group over all its signals and destinations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeFigure {
+    /// The records in an hour.
+    pub records: u64,
+    /// Their bytes; `None` unless taps have measured them.
+    pub bytes: Option<u64>,
+    /// The length of the time from which the figure comes.
+    pub minutes: u32,
+}
+
+/// The volume around the latest rollout of a revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevisionVolume {
+    /// The rollout.
+    pub rollout: RolloutId,
+    /// The volume before the rollout started.
+    pub before: VolumeFigure,
+    /// The volume after it had reached all agents; `None` until a minute later.
+    pub after: Option<VolumeFigure>,
+}

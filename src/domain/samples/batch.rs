@@ -1,0 +1,275 @@
+//! Batches: requests of OTLP. A batch is never split or merged, because its records share resources that a statement
+//! may write to.
+
+use std::sync::Arc;
+
+use ampora_flow::Signal;
+use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value};
+use opentelemetry_proto::tonic::logs::v1::LogsData;
+use opentelemetry_proto::tonic::metrics::v1::{Exemplar, Metric, MetricsData, metric};
+use opentelemetry_proto::tonic::resource::v1::Resource;
+use opentelemetry_proto::tonic::trace::v1::{Span, TracesData};
+use prost::Message;
+
+use crate::record::{Context, Item, Record};
+use crate::wire::{self, Room};
+
+/// The lowest bit of a record's `flags` that holds its number in a replay. OTLP defines the bits below it.
+pub(crate) const NUMBER_SHIFT: u32 = 10;
+
+/// A request of one signal.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Batch {
+    pub(crate) data: Data,
+    /// The IDs of the receivers that it may have come from; empty if they are not known.
+    pub receivers: Vec<Arc<str>>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Data {
+    Traces(TracesData),
+    Metrics(MetricsData),
+    Logs(LogsData),
+}
+
+/// The reason why a request cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BatchError {
+    /// It is not OTLP.
+    #[error("the request is not OTLP in protobuf")]
+    Malformed,
+    /// Its resources and scopes alone exceed the limit.
+    #[error("the request is too large")]
+    TooLarge,
+}
+
+/// Changes a text, which is the value of the attribute with the given key, if it has one.
+type Edit<'a> = dyn FnMut(&str, &mut String) + 'a;
+
+impl Batch {
+    /// Decodes a request.
+    ///
+    /// # Errors
+    /// Fails if it is malformed.
+    pub fn decode(signal: Signal, request: &[u8]) -> Result<Self, BatchError> {
+        let data = match signal {
+            Signal::Traces => TracesData::decode(request).map(Data::Traces),
+            Signal::Metrics => MetricsData::decode(request).map(Data::Metrics),
+            Signal::Logs => LogsData::decode(request).map(Data::Logs),
+        };
+        Ok(Self { data: data.map_err(|_| BatchError::Malformed)?, receivers: Vec::new() })
+    }
+
+    /// Decodes the first records of a request: at most `records`, with about `bytes` in all.
+    ///
+    /// # Errors
+    /// Fails if it is malformed, or if more than twice `bytes` would remain.
+    pub fn decode_first(signal: Signal, request: &[u8], records: usize, bytes: usize) -> Result<Self, BatchError> {
+        let first = wire::first_records(signal, request, Room { records, bytes }).map_err(|_| BatchError::Malformed)?;
+        if first.len() > 2 * bytes { Err(BatchError::TooLarge) } else { Self::decode(signal, &first) }
+    }
+
+    /// Returns the request as protobuf.
+    pub fn encode(&self) -> Vec<u8> {
+        match &self.data {
+            Data::Traces(data) => data.encode_to_vec(),
+            Data::Metrics(data) => data.encode_to_vec(),
+            Data::Logs(data) => data.encode_to_vec(),
+        }
+    }
+
+    /// Returns the signal.
+    pub fn signal(&self) -> Signal {
+        match self.data {
+            Data::Traces(_) => Signal::Traces,
+            Data::Metrics(_) => Signal::Metrics,
+            Data::Logs(_) => Signal::Logs,
+        }
+    }
+
+    /// Gives the records the numbers after `last`, and advances it.
+    pub(crate) fn number(&mut self, last: &mut u32) {
+        self.for_each_flags(&mut |flags| {
+            *last += 1;
+            *flags = *flags & ((1 << NUMBER_SHIFT) - 1) | *last << NUMBER_SHIFT;
+        });
+    }
+
+    fn for_each_flags(&mut self, visit: &mut dyn FnMut(&mut u32)) {
+        match &mut self.data {
+            Data::Traces(data) => {
+                let scopes = data.resource_spans.iter_mut().flat_map(|it| &mut it.scope_spans);
+                scopes.flat_map(|it| &mut it.spans).for_each(|span| visit(&mut span.flags));
+            }
+            Data::Logs(data) => {
+                let scopes = data.resource_logs.iter_mut().flat_map(|it| &mut it.scope_logs);
+                scopes.flat_map(|it| &mut it.log_records).for_each(|log| visit(&mut log.flags));
+            }
+            Data::Metrics(data) => {
+                let scopes = data.resource_metrics.iter_mut().flat_map(|it| &mut it.scope_metrics);
+                for metric in scopes.flat_map(|it| &mut it.metrics) {
+                    for_each_point(metric, &mut |flags, _, _| visit(flags));
+                }
+            }
+        }
+    }
+
+    /// Calls `edit` with every text that can hold the data of a customer.
+    pub fn edit_texts(&mut self, edit: &mut Edit<'_>) {
+        match &mut self.data {
+            Data::Traces(data) => {
+                for parent in &mut data.resource_spans {
+                    edit_origin(&mut parent.resource, parent.scope_spans.iter_mut().map(|it| &mut it.scope), edit);
+                    parent.scope_spans.iter_mut().flat_map(|it| &mut it.spans).for_each(|span| edit_span(span, edit));
+                }
+            }
+            Data::Logs(data) => {
+                for parent in &mut data.resource_logs {
+                    edit_origin(&mut parent.resource, parent.scope_logs.iter_mut().map(|it| &mut it.scope), edit);
+                    for log in parent.scope_logs.iter_mut().flat_map(|it| &mut it.log_records) {
+                        log.body.iter_mut().for_each(|body| edit_value("", body, edit));
+                        [&mut log.event_name, &mut log.severity_text].into_iter().for_each(|text| edit("", text));
+                        edit_attributes(&mut log.attributes, edit);
+                    }
+                }
+            }
+            Data::Metrics(data) => {
+                for parent in &mut data.resource_metrics {
+                    edit_origin(&mut parent.resource, parent.scope_metrics.iter_mut().map(|it| &mut it.scope), edit);
+                    for metric in parent.scope_metrics.iter_mut().flat_map(|it| &mut it.metrics) {
+                        [&mut metric.name, &mut metric.description].into_iter().for_each(|text| edit("", text));
+                        edit_attributes(&mut metric.metadata, edit);
+                        for_each_point(metric, &mut |_, attributes, exemplars| {
+                            edit_attributes(attributes, edit);
+                            exemplars.iter_mut().for_each(|it| edit_attributes(&mut it.filtered_attributes, edit));
+                        });
+                    }
+                }
+            }
+        }
+    }
+
+    /// Takes the batch apart. The bytes of each resource, scope and metric are divided among its records.
+    pub fn into_records(self) -> Vec<Record> {
+        let mut records = Vec::new();
+        let mut add = |resource: Option<Resource>, url: String, scopes: Vec<Scope>| {
+            let (first, resource) = (records.len(), resource.unwrap_or_default());
+            let shared = framed(framed(resource.encoded_len()) + url.len());
+            let resource = Context::sorted(resource);
+            for (scope, schema_url, items) in scopes {
+                let (first, scope) = (records.len(), scope.unwrap_or_default());
+                let shared = framed(framed(scope.encoded_len()) + schema_url.len());
+                let context = Context::new(&resource, scope);
+                items.into_iter().for_each(|item| item.add_to(&context, &mut records));
+                share(&mut records[first..], shared);
+            }
+            share(&mut records[first..], shared);
+        };
+        macro_rules! add_all {
+            ($resources:expr, $scopes:ident, $items:ident, $wrap:expr) => {
+                for parent in $resources {
+                    let scopes = parent.$scopes.into_iter();
+                    let scopes = scopes.map(|it| (it.scope, it.schema_url, it.$items.into_iter().map($wrap).collect()));
+                    add(parent.resource, parent.schema_url, scopes.collect());
+                }
+            };
+        }
+        match self.data {
+            Data::Traces(data) => add_all!(data.resource_spans, scope_spans, spans, Item::Span),
+            Data::Metrics(data) => add_all!(data.resource_metrics, scope_metrics, metrics, Item::Metric),
+            Data::Logs(data) => add_all!(data.resource_logs, scope_logs, log_records, Item::Log),
+        }
+        records
+    }
+}
+
+/// A scope with its schema URL and its items.
+type Scope = (Option<InstrumentationScope>, String, Vec<Item>);
+
+/// Returns the size of a nested message with its tag and its length.
+pub(crate) fn framed(bytes: usize) -> usize {
+    1 + prost::length_delimiter_len(bytes) + bytes
+}
+
+/// Divides some bytes among records.
+pub(crate) fn share(records: &mut [Record], bytes: usize) {
+    let count = records.len();
+    for (index, record) in records.iter_mut().enumerate() {
+        record.bytes += ((bytes + index) / count) as u64;
+    }
+}
+
+/// Takes the flags, the attributes and the exemplars of a point.
+type VisitPoint<'a> = dyn FnMut(&mut u32, &mut Vec<KeyValue>, &mut [Exemplar]) + 'a;
+
+pub(crate) fn for_each_point(metric: &mut Metric, visit: &mut VisitPoint<'_>) {
+    macro_rules! each {
+        ($data:expr) => {
+            $data.data_points.iter_mut().for_each(|it| visit(&mut it.flags, &mut it.attributes, &mut it.exemplars))
+        };
+    }
+    match &mut metric.data {
+        Some(metric::Data::Gauge(data)) => each!(data),
+        Some(metric::Data::Sum(data)) => each!(data),
+        Some(metric::Data::Histogram(data)) => each!(data),
+        Some(metric::Data::ExponentialHistogram(data)) => each!(data),
+        Some(metric::Data::Summary(data)) => {
+            data.data_points.iter_mut().for_each(|it| visit(&mut it.flags, &mut it.attributes, &mut []));
+        }
+        None => {}
+    }
+}
+
+fn edit_origin<'a>(
+    resource: &mut Option<Resource>,
+    scopes: impl Iterator<Item = &'a mut Option<InstrumentationScope>>,
+    edit: &mut Edit<'_>,
+) {
+    resource.iter_mut().for_each(|resource| edit_attributes(&mut resource.attributes, edit));
+    for scope in scopes.flatten() {
+        edit("", &mut scope.name);
+        edit_attributes(&mut scope.attributes, edit);
+    }
+}
+
+fn edit_span(span: &mut Span, edit: &mut Edit<'_>) {
+    [&mut span.name, &mut span.trace_state].into_iter().for_each(|text| edit("", text));
+    span.status.iter_mut().for_each(|status| edit("", &mut status.message));
+    edit_attributes(&mut span.attributes, edit);
+    for event in &mut span.events {
+        edit("", &mut event.name);
+        edit_attributes(&mut event.attributes, edit);
+    }
+    for link in &mut span.links {
+        edit("", &mut link.trace_state);
+        edit_attributes(&mut link.attributes, edit);
+    }
+}
+
+fn edit_attributes(attributes: &mut [KeyValue], edit: &mut Edit<'_>) {
+    for KeyValue { key, value, .. } in attributes {
+        edit("", key);
+        value.iter_mut().for_each(|value| edit_value(key, value, edit));
+    }
+}
+
+/// The recursion is bounded, because both decoders limit the depth.
+fn edit_value(key: &str, value: &mut AnyValue, edit: &mut Edit<'_>) {
+    let original = match &mut value.value {
+        Some(any_value::Value::StringValue(text)) => return edit(key, text),
+        Some(any_value::Value::ArrayValue(it)) => return it.values.iter_mut().for_each(|it| edit_value(key, it, edit)),
+        Some(any_value::Value::KvlistValue(it)) => return edit_attributes(&mut it.values, edit),
+        Some(any_value::Value::IntValue(number)) => number.to_string(),
+        Some(any_value::Value::BytesValue(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
+        Some(_) | None => return,
+    };
+    let mut text = original.clone();
+    edit(key, &mut text);
+    if text != original {
+        value.value = Some(match (&value.value, text.parse()) {
+            (Some(any_value::Value::IntValue(_)), Ok(number)) => any_value::Value::IntValue(number),
+            (Some(any_value::Value::BytesValue(_)), _) => any_value::Value::BytesValue(text.into_bytes()),
+            _ => any_value::Value::StringValue(text),
+        });
+    }
+}

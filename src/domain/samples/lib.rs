@@ -1,0 +1,35 @@
+//! The rules for real records: reading and masking them, and comparing what two configurations make of them. This crate
+//! has no I/O.
+//!
+//! A [`Batch`] is one request of OTLP. A replay [numbers](Input) the records of some batches, runs them through a
+//! collector, and gathers what each step passes on in a [`Run`]. A [`Comparison`] matches the records by their numbers.
+//! See `docs/adr/2026-12-30-samples.md`.
+
+mod batch;
+pub mod expected;
+mod lines;
+mod matching;
+mod record;
+mod report;
+mod run;
+pub mod savings;
+pub mod sensitive;
+#[cfg(test)]
+mod testing;
+mod wire;
+
+pub use self::batch::{Batch, BatchError};
+pub use self::lines::{LineError, SampleFile};
+pub use self::record::Record;
+pub use self::report::{Comparison, UnknownFocus, percent_text};
+pub use self::run::{Failure, Input, Run};
+
+/// Returns the name of a signal in the API.
+pub fn signal_name(signal: ampora_flow::Signal) -> ampora_api_types::flow::Signal {
+    use ampora_api_types::flow::Signal as Name;
+    match signal {
+        ampora_flow::Signal::Traces => Name::Traces,
+        ampora_flow::Signal::Metrics => Name::Metrics,
+        ampora_flow::Signal::Logs => Name::Logs,
+    }
+}

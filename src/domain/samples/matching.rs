@@ -1,0 +1,110 @@
+//! Matches two sets of records by their numbers.
+//!
+//! A copy repeats a number, an aggregate keeps that of one member, and a new record has 0. Among the records with one
+//! number, the equal ones are matched first, and the others in the order of their fields.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ampora_api_types::replays::{Outcome, OutcomeCounts};
+use serde_json::Value;
+
+use crate::Record;
+
+/// One record on both sides.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Pair<'a> {
+    pub(crate) outcome: Outcome,
+    pub(crate) before: Option<&'a Record>,
+    pub(crate) after: Option<&'a Record>,
+}
+
+impl<'a> Pair<'a> {
+    fn new(before: Option<&'a Record>, after: Option<&'a Record>, ignored: &BTreeSet<String>) -> Self {
+        let outcome = match (before, after) {
+            (Some(before), Some(after)) if before.is_same(after, ignored) => Outcome::Kept,
+            (Some(_), Some(_)) => Outcome::Changed,
+            (Some(_), None) => Outcome::Dropped,
+            (None, _) => Outcome::Added,
+        };
+        Self { outcome, before, after }
+    }
+
+    /// Returns the record if it is dropped.
+    pub(crate) fn dropped(&self) -> Option<&'a Record> {
+        self.before.filter(|_| self.outcome == Outcome::Dropped)
+    }
+
+    /// Returns the fields in which a changed record differs.
+    pub(crate) fn differences(&self, ignored: &BTreeSet<String>) -> BTreeMap<String, [Option<Value>; 2]> {
+        let both = self.before.zip(self.after).filter(|_| self.outcome == Outcome::Changed);
+        both.map(|(before, after)| before.differences(after, ignored)).unwrap_or_default()
+    }
+}
+
+/// Returns the pairs in the order of their numbers. The `ignored` fields make no difference.
+pub(crate) fn pairs<'a>(before: &[&'a Record], after: &[&'a Record], ignored: &BTreeSet<String>) -> Vec<Pair<'a>> {
+    let mut by_number = BTreeMap::<u32, [Vec<&Record>; 2]>::new();
+    for (side, records) in [before, after].into_iter().enumerate() {
+        records.iter().for_each(|record| by_number.entry(record.number).or_default()[side].push(record));
+    }
+    let mut pairs = Vec::new();
+    for mut sides in by_number.into_values() {
+        if sides.iter().any(|side| side.len() > 1) {
+            sides = take_equal(sides, ignored, &mut pairs);
+        }
+        let [before, after] = &sides;
+        let at = |index| Pair::new(before.get(index).copied(), after.get(index).copied(), ignored);
+        pairs.extend((0..before.len().max(after.len())).map(at));
+    }
+    pairs
+}
+
+/// Adds the pairs of equal records to `pairs`, and returns the other records.
+fn take_equal<'a>(
+    sides: [Vec<&'a Record>; 2],
+    ignored: &BTreeSet<String>,
+    pairs: &mut Vec<Pair<'a>>,
+) -> [Vec<&'a Record>; 2] {
+    let mut by_content = BTreeMap::<String, [Vec<&Record>; 2]>::new();
+    for (side, records) in sides.into_iter().enumerate() {
+        for record in records {
+            let fields = record.fields().into_iter().filter(|(name, _)| !ignored.contains(name));
+            by_content.entry(Value::Object(fields.collect()).to_string()).or_default()[side].push(record);
+        }
+    }
+    let mut rest = [Vec::new(), Vec::new()];
+    for [before, after] in by_content.into_values() {
+        let equal = before.iter().zip(&after);
+        pairs.extend(equal.map(|(old, new)| Pair { outcome: Outcome::Kept, before: Some(old), after: Some(new) }));
+        rest[0].extend(before.iter().skip(after.len()));
+        rest[1].extend(after.iter().skip(before.len()));
+    }
+    rest
+}
+
+pub(crate) fn count<'a, 'b: 'a>(pairs: impl IntoIterator<Item = &'a Pair<'b>>) -> OutcomeCounts {
+    let mut counts = OutcomeCounts::default();
+    for pair in pairs {
+        *match pair.outcome {
+            Outcome::Kept => &mut counts.kept,
+            Outcome::Changed => &mut counts.changed,
+            Outcome::Dropped => &mut counts.dropped,
+            Outcome::Added => &mut counts.added,
+        } += 1;
+        counts.bytes_before += pair.before.map_or(0, |record| record.bytes);
+        counts.bytes_after += pair.after.map_or(0, |record| record.bytes);
+    }
+    counts
+}
+
+/// Adds up counts.
+pub(crate) fn sum(all: impl Iterator<Item = OutcomeCounts>) -> OutcomeCounts {
+    all.fold(OutcomeCounts::default(), |sum, it| OutcomeCounts {
+        kept: sum.kept + it.kept,
+        changed: sum.changed + it.changed,
+        dropped: sum.dropped + it.dropped,
+        added: sum.added + it.added,
+        bytes_before: sum.bytes_before + it.bytes_before,
+        bytes_after: sum.bytes_after + it.bytes_after,
+    })
+}

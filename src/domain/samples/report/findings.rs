@@ -1,0 +1,176 @@
+//! Finds probable mistakes in a replay. Every text that may quote a record is masked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+use ampora_api_types::replays::{FieldChange, Outcome, ReplayFinding, ReplayFindingKind as Kind};
+use ampora_api_types::samples::SensitiveKind;
+use ampora_api_types::sentences::enumerated;
+use ampora_collector::replay::Step;
+use regex::{Regex, RegexBuilder};
+
+use super::words::{figure, records};
+use super::{Comparison, Delivery, StepPairs, detail, step_pairs};
+use crate::matching::Pair;
+use crate::{Failure, Record, Run, record, sensitive};
+
+/// The most findings of a replay.
+const FINDINGS_MAX: usize = 50;
+
+/// The most patterns of one step that are tried.
+const PATTERNS_MAX: usize = 32;
+
+/// The types whose purpose is to drop or alter some records.
+const SELECTIVE: [&str; 5] = ["attributes", "filter", "redaction", "resource", "transform"];
+
+/// Finds the pattern in a statement that replaces text, as a string of OTTL.
+static REPLACEMENT: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern = r#"(?:replace_pattern\([^,]+|replace_all_patterns\([^,]+,\s*"\w+"),\s*("(?:[^"\\]|\\.)*")"#;
+    Regex::new(pattern).expect("the pattern is valid")
+});
+
+pub(super) fn of(comparison: &Comparison, steps: &StepPairs<'_>, deliveries: &[Delivery<'_>]) -> Vec<ReplayFinding> {
+    let mut findings = of_steps(&comparison.new, steps);
+    if let Some(old) = comparison.old.as_ref().filter(|_| !findings.is_empty()) {
+        let earlier = of_steps(old, &step_pairs(old));
+        let is_known = |new: &ReplayFinding| earlier.iter().any(|old| old.text == new.text);
+        findings.iter_mut().for_each(|finding| finding.known = is_known(finding));
+    }
+    for delivery in deliveries {
+        findings.extend(sensitive_findings(delivery, comparison.old.is_some()));
+        if comparison.old.is_some() {
+            findings.extend(renames(delivery, &comparison.varying));
+        }
+    }
+    let order = [Kind::NoTraceId, Kind::DropsAll, Kind::DropsErrors, Kind::Failure, Kind::Sensitive, Kind::NoMatch];
+    findings.sort_by_key(|it| (it.known, order.iter().position(|kind| *kind == it.kind).unwrap_or(order.len())));
+    findings.truncate(FINDINGS_MAX);
+    findings
+}
+
+fn finding(kind: Kind, component: &str, text: String, detail: &str) -> ReplayFinding {
+    ReplayFinding { kind, component: component.to_owned(), text, detail: sensitive::masked("", detail), known: false }
+}
+
+fn of_steps(run: &Run, steps: &StepPairs<'_>) -> Vec<ReplayFinding> {
+    // A processor that several pipelines share is judged by all its records.
+    let mut by_id = BTreeMap::<_, (&Step, Vec<Pair<'_>>)>::new();
+    for ((lane, position), pairs) in steps {
+        let step = &run.plan.lanes[*lane].steps[*position];
+        by_id.entry(&step.id).or_insert((step, Vec::new())).1.extend(pairs);
+    }
+    let mut findings: Vec<_> = run.failures.iter().map(failure).collect();
+    for (step, pairs) in by_id.into_values().filter(|(step, pairs)| step.runs() && !pairs.is_empty()) {
+        findings.extend(drops(step, &pairs));
+        let is_idle = SELECTIVE.contains(&&*step.kind) && pairs.iter().all(|pair| pair.outcome == Outcome::Kept);
+        let all = records(pairs.iter().filter(|pair| pair.before.is_some()).count() as u64);
+        if is_idle && run.failures.iter().all(|failure| failure.component != step.id) {
+            let verb = if step.kind == "filter" { "drops" } else { "changes" };
+            let text = format!("{} {verb} none of the {all}", step.id);
+            findings.push(finding(
+                Kind::NoMatch,
+                &step.id,
+                text,
+                "The sample may lack the records that it is meant for.",
+            ));
+        } else if step.kind == "transform" {
+            for pattern in unmatched_patterns(step, &pairs) {
+                let text = format!("the pattern {pattern} of {} matches none of the {all}", step.id);
+                findings.push(finding(Kind::NoMatch, &step.id, text, ""));
+            }
+        }
+    }
+    findings
+}
+
+fn failure(Failure { component, statement, error, count }: &Failure) -> ReplayFinding {
+    if statement.is_empty() {
+        let batches = if *count == 1 { "batch".to_owned() } else { "batches".to_owned() };
+        let text = format!("{component} fails, and loses {} whole {batches}", figure(*count));
+        return finding(Kind::Failure, component, text, error);
+    }
+    let text = format!("a statement of {component} fails on {}, which pass on", records(*count));
+    finding(Kind::Failure, component, text, &format!("{statement}: {error}"))
+}
+
+fn drops(step: &Step, pairs: &[Pair<'_>]) -> Option<ReplayFinding> {
+    // Returns the number of dropped records with a property, and that of all with it.
+    let among = |has_it: fn(&Record) -> bool| {
+        let all = pairs.iter().filter(|pair| pair.before.is_some_and(has_it));
+        (all.clone().filter_map(Pair::dropped).count() as u64, all.count() as u64)
+    };
+    let (id, [untraced, all, errors]) =
+        (&step.id, [Record::lacks_trace_id, |_: &Record| true, Record::is_error].map(among));
+    let is_whole = |(dropped, all): (u64, u64)| dropped == all && all >= 5;
+    if step.kind == "probabilisticsampler" && is_whole(untraced) {
+        let text = format!("{id} drops all {} without a trace ID", records(untraced.0));
+        Some(finding(
+            Kind::NoTraceId,
+            id,
+            text,
+            "With `fail_closed: false`, it keeps the records that it cannot sample.",
+        ))
+    } else if is_whole(all) && pairs.iter().all(|pair| pair.after.is_none()) {
+        Some(finding(Kind::DropsAll, id, format!("{id} drops all {}", records(all.0)), ""))
+    } else {
+        let text = format!("{id} drops {} of {} errors", figure(errors.0), figure(errors.1));
+        (errors.0 > 0).then(|| finding(Kind::DropsErrors, id, text, ""))
+    }
+}
+
+/// Returns the patterns of a step's replacements that match no name and no value before or after it. Go and Rust have
+/// nearly the same syntax, and a pattern that cannot be compiled here is not judged.
+fn unmatched_patterns<'a>(step: &'a Step, pairs: &[Pair<'_>]) -> Vec<&'a str> {
+    let written = step.texts.iter().flat_map(|text| REPLACEMENT.captures_iter(text)).filter_map(|it| it.get(1));
+    let compiled = written.take(PATTERNS_MAX).filter(|it| !it.as_str().contains("${")).filter_map(|written| {
+        let pattern = serde_json::from_str::<String>(written.as_str()).ok()?.replace("$$", "$");
+        Some((written.as_str(), RegexBuilder::new(&pattern).size_limit(1 << 20).build().ok()?))
+    });
+    let mut unmatched: Vec<_> = compiled.collect();
+    for record in pairs.iter().flat_map(|pair| pair.before.into_iter().chain(pair.after)) {
+        if unmatched.is_empty() {
+            break;
+        }
+        for (name, value) in record.fields() {
+            let texts = [name.split_once('.').map_or("", |(_, key)| key), &record::text(&value)];
+            unmatched.retain(|(_, pattern)| !texts.iter().any(|text| pattern.is_match(text)));
+        }
+    }
+    unmatched.into_iter().map(|(written, _)| written).collect()
+}
+
+fn sensitive_findings(Delivery { exit: (id, _), address, pairs }: &Delivery<'_>, has_old: bool) -> Vec<ReplayFinding> {
+    let delivered = || pairs.iter().filter_map(|pair| Some((pair.before, pair.after?)));
+    let describe = |kind: &SensitiveKind| {
+        let with_it: Vec<_> = delivered().filter(|(_, after)| after.sensitive().contains(kind)).collect();
+        let services = with_it.iter().map(|(_, after)| after.service().to_owned()).filter(|name| !name.is_empty());
+        let fields = with_it.iter().flat_map(|(_, after)| after.sensitive_fields()).filter(|(_, own)| own == kind);
+        let [services, fields] = [services.collect(), fields.map(|(name, _)| name).collect()].map(some_of);
+        let origin = if services.is_empty() { services } else { format!(", in records from {services}") };
+        let (place, article) =
+            (address.as_deref().unwrap_or(id), if *kind == SensitiveKind::EmailAddress { "an" } else { "a" });
+        let (count, all, noun) =
+            (figure(with_it.len() as u64), records(delivered().count() as u64), sensitive::noun(kind));
+        let text = format!(
+            "{count} of {all} {} {place} with {article} {noun}",
+            if with_it.len() == 1 { "reaches" } else { "reach" }
+        );
+        let known = has_old && with_it.iter().all(|(before, _)| before.is_some_and(|it| it.sensitive().contains(kind)));
+        ReplayFinding { known, ..finding(Kind::Sensitive, id, text, &format!("It is in {fields}{origin}.")) }
+    };
+    delivered().flat_map(|(_, after)| after.sensitive()).collect::<BTreeSet<_>>().into_iter().map(describe).collect()
+}
+
+fn some_of(names: BTreeSet<String>) -> String {
+    let rest = (names.len() > 3).then(|| format!("{} more", names.len() - 3));
+    enumerated(&Vec::from_iter(names.into_iter().take(3).chain(rest)))
+}
+
+fn renames(delivery: &Delivery<'_>, varying: &BTreeSet<String>) -> impl Iterator<Item = ReplayFinding> {
+    let effects = detail::field_effects(&delivery.pairs, varying).into_iter();
+    effects.filter(|effect| effect.change == FieldChange::Renamed).map(|effect| {
+        let text =
+            format!("{} is called {} in {}", effect.field, effect.to.unwrap_or_default(), records(effect.records));
+        finding(Kind::Renamed, &delivery.exit.0, text, "Queries and alerts that use the old name no longer find them.")
+    })
+}

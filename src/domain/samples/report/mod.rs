@@ -1,0 +1,241 @@
+//! Reports what a configuration does to a sample, step by step, and what it delivers differently from another.
+
+mod detail;
+mod findings;
+#[cfg(test)]
+mod tests;
+mod words;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_api_types::data_gate::ExpectedDrop;
+use ampora_api_types::replays::{
+    EarlierStep, ExporterOutcome, Outcome, Replay, ReplayFocus, ReplayedPipeline, ReplayedStep, StepFidelity,
+    StepRemark,
+};
+use ampora_api_types::samples::MEASURE;
+use ampora_api_types::sentences::enumerated;
+use ampora_collector::replay::{Lane, Treatment};
+use ampora_flow::Signal;
+
+pub use self::words::percent_text;
+use crate::matching::{self, Pair};
+use crate::run::Exit;
+use crate::{Record, Run, sensitive, signal_name};
+
+/// The runs of one replay.
+#[derive(Debug)]
+pub struct Comparison {
+    /// The files that are tried.
+    pub new: Run,
+    /// The files that they are compared with. Without those, they are compared with the sample.
+    pub old: Option<Arc<Run>>,
+    /// The fields that differ in every run, and so are not compared between the two.
+    pub varying: BTreeSet<String>,
+    /// The version of the collector.
+    pub collector: String,
+}
+
+/// The focus of a request names nothing in the replay.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the sample passes no processor or exporter {0}; it passes {1}")]
+pub struct UnknownFocus(String, String);
+
+/// The records of one exporter on both sides.
+struct Delivery<'a> {
+    exit: Exit,
+    address: Option<Arc<str>>,
+    pairs: Vec<Pair<'a>>,
+}
+
+/// The pairs of each step, by the index of its lane and its own.
+type StepPairs<'a> = BTreeMap<(usize, usize), Vec<Pair<'a>>>;
+
+impl Comparison {
+    /// Returns `true` if a record that both sides deliver differs, so that the cause might be a varying field.
+    pub fn has_changed_records(&self) -> bool {
+        self.deliveries().iter().flat_map(|it| &it.pairs).any(|pair| pair.outcome == Outcome::Changed)
+    }
+
+    /// Returns the report. With a focus, it includes masked records.
+    ///
+    /// # Errors
+    /// Fails if the focus names nothing that the sample passes.
+    pub fn report(&self, focus: Option<&ReplayFocus>) -> Result<Replay, UnknownFocus> {
+        let (deliveries, steps) = (self.deliveries(), step_pairs(&self.new));
+        let exporters: Vec<_> = deliveries.iter().map(outcome).collect();
+        let [skipped, approximate] = remarks(&self.new);
+        let findings = findings::of(self, &steps, &deliveries);
+        let mut replay = Replay {
+            summary: String::new(),
+            config: self.new.name.clone(),
+            against: self.old.as_ref().map(|old| old.name.clone()),
+            collector: self.collector.clone(),
+            measure: MEASURE.to_owned(),
+            expected_drop: expected_drop(&exporters).filter(|_| self.old.is_some()),
+            exporters,
+            pipelines: self.new.used_lanes().into_iter().map(|index| self.pipeline(index, &steps)).collect(),
+            skipped,
+            approximate,
+            findings,
+            notes: self.notes(),
+            detail: focus.map(|focus| detail::of(self, &steps, &deliveries, focus)).transpose()?.flatten(),
+        };
+        replay.summary = words::summary(&replay);
+        Ok(replay)
+    }
+
+    fn deliveries(&self) -> Vec<Delivery<'_>> {
+        let (new, mut old) = (self.new.exits(), self.old.as_ref().map(|old| old.exits()));
+        let mut deliveries = Vec::new();
+        for (exit, (address, after)) in &new {
+            let before = match &mut old {
+                None => self.new.input.records().filter(|record| record.signal() == exit.1).collect(),
+                Some(old) => {
+                    // An exporter may have got another name.
+                    let mut removed = old.iter().filter(|(other, _)| other.1 == exit.1 && !new.contains_key(*other));
+                    let former = removed.find(|(_, (theirs, _))| address.is_some() && theirs == address);
+                    let key = former.filter(|_| !old.contains_key(exit)).map_or(exit, |(key, _)| key).clone();
+                    old.remove(&key).unwrap_or_default().1
+                }
+            };
+            let pairs = matching::pairs(&before, after, &self.varying);
+            deliveries.push(Delivery { exit: exit.clone(), address: address.clone(), pairs });
+        }
+        for (exit, (address, before)) in old.into_iter().flatten() {
+            deliveries.push(Delivery { exit, address, pairs: matching::pairs(&before, &[], &self.varying) });
+        }
+        deliveries
+    }
+
+    fn pipeline(&self, index: usize, steps: &StepPairs<'_>) -> ReplayedPipeline {
+        let (lane, entering) = (&self.new.plan.lanes[index], self.new.after(index, 0));
+        let step = |position: usize| {
+            let id = &lane.steps[position].id;
+            ReplayedStep {
+                id: id.clone(),
+                fidelity: match treatment(lane, position) {
+                    Treatment::Exact => StepFidelity::Replayed,
+                    Treatment::Approximate(_) => StepFidelity::Approximate,
+                    Treatment::Transparent | Treatment::Skipped(_) => StepFidelity::NotReplayed,
+                },
+                counts: matching::count(&steps[&(index, position)]),
+                failures: self.new.failures.iter().filter(|it| it.component == *id).map(|it| it.count).sum(),
+                against: self.old.as_ref().map(|old| earlier_step(old, lane, position)),
+            }
+        };
+        ReplayedPipeline {
+            id: lane.id.clone(),
+            signal: signal_name(lane.signal).into(),
+            receivers: lane.receivers.clone(),
+            records: entering.len() as u64,
+            bytes: entering.iter().map(|record| record.bytes).sum(),
+            services: entering.iter().map(|record| record.service()).collect::<BTreeSet<_>>().len(),
+            steps: (0..lane.steps.len()).map(step).collect(),
+            exporters: lane.exporters.iter().map(|(id, _)| id.clone()).collect(),
+        }
+    }
+
+    fn notes(&self) -> Vec<String> {
+        let unrouted = self.new.input.batches().filter(|it| self.new.plan.route(it.signal(), &it.receivers).is_empty());
+        let mut notes = BTreeSet::from_iter(unrouted.map(|batch| {
+            let receiver = batch.receivers.first().map(|id| format!(" from {id}")).unwrap_or_default();
+            format!("No pipeline of {} receives {}{receiver}.", self.new.name, batch.signal())
+        }));
+        let fields: Vec<_> = self.varying.iter().take(10).map(|name| sensitive::masked("", name)).collect();
+        notes.extend((!fields.is_empty()).then(|| {
+            format!("The replay does not compare {}, whose values differ in every run.", enumerated(&fields))
+        }));
+        notes.into_iter().collect()
+    }
+}
+
+fn outcome(Delivery { exit: (id, signal), address, pairs }: &Delivery<'_>) -> ExporterOutcome {
+    let errors = pairs.iter().filter(|pair| pair.before.is_some_and(Record::is_error));
+    let is_new = |pair: &&Pair<'_>| {
+        let known = |after: &Record| pair.before.is_some_and(|before| after.sensitive().is_subset(before.sensitive()));
+        pair.outcome != Outcome::Kept && pair.after.is_some_and(|after| !after.sensitive().is_empty() && !known(after))
+    };
+    ExporterOutcome {
+        id: id.clone(),
+        signal: signal_name(*signal).into(),
+        destination: address.clone(),
+        counts: matching::count(pairs),
+        errors: errors.clone().count() as u64,
+        errors_dropped: errors.filter_map(Pair::dropped).count() as u64,
+        sensitive: sensitive::count(pairs.iter().filter_map(|pair| pair.after)),
+        newly_sensitive: pairs.iter().filter(is_new).count() as u64,
+    }
+}
+
+fn step_pairs(run: &Run) -> StepPairs<'_> {
+    let (mut all, none) = (StepPairs::new(), BTreeSet::new());
+    for index in run.used_lanes() {
+        for position in 0..run.plan.lanes[index].steps.len() {
+            let pairs = matching::pairs(&run.after(index, position), &run.after(index, position + 1), &none);
+            all.insert((index, position), pairs);
+        }
+    }
+    all
+}
+
+/// Returns the treatment of a step, which is approximate if it lacks the result of an earlier one.
+fn treatment(lane: &Lane, position: usize) -> Treatment {
+    let mut earlier = lane.steps[..position].iter().skip(lane.tapped_after);
+    match (&lane.steps[position].treatment, earlier.find(|step| matches!(step.treatment, Treatment::Skipped(_)))) {
+        (Treatment::Exact, Some(skipped)) => {
+            Treatment::Approximate(format!("it follows {}, which was skipped", skipped.id))
+        }
+        (Treatment::Skipped(reason), _) if position < lane.tapped_after => {
+            Treatment::Skipped(format!("{reason}; a sample from a tap has passed it already"))
+        }
+        (own, _) => own.clone(),
+    }
+}
+
+/// Returns the skipped and the approximate steps of the lanes that records enter.
+fn remarks(run: &Run) -> [Vec<StepRemark>; 2] {
+    let mut lists = [Vec::new(), Vec::new()];
+    for lane in run.used_lanes().into_iter().map(|index| &run.plan.lanes[index]) {
+        let steps = lane.steps.iter().zip(0..).map(|(step, position)| (&step.id, treatment(lane, position)));
+        let connectors = lane.exporters.iter().filter_map(|(id, _)| run.plan.connectors.get(id));
+        for (id, treatment) in steps.chain(connectors.map(|it| (&it.id, it.treatment.clone()))) {
+            let (list, reason): (&mut Vec<StepRemark>, _) = match treatment {
+                Treatment::Skipped(reason) => (&mut lists[0], reason),
+                Treatment::Approximate(reason) => (&mut lists[1], reason),
+                Treatment::Exact | Treatment::Transparent => continue,
+            };
+            if list.iter().all(|known| known.id != *id) {
+                list.push(StepRemark { id: id.clone(), reason });
+            }
+        }
+    }
+    lists
+}
+
+/// Returns the figures of the old files after the same step, or after the last earlier one that they have.
+fn earlier_step(old: &Run, lane: &Lane, position: usize) -> EarlierStep {
+    let Some(index) = old.plan.lanes.iter().position(|other| other.id == lane.id) else {
+        return EarlierStep { new: true, edited: false, records: 0, bytes: 0 };
+    };
+    let (steps, step) = (&old.plan.lanes[index].steps, &lane.steps[position]);
+    let shared = lane.steps[..=position].iter().rev().find_map(|own| steps.iter().position(|it| it.id == own.id));
+    let (records, same) = (old.after(index, shared.map_or(0, |at| at + 1)), steps.iter().find(|it| it.id == step.id));
+    EarlierStep {
+        new: same.is_none(),
+        edited: same.is_some_and(|same| same.settings != step.settings),
+        records: records.len() as u64,
+        bytes: records.iter().map(|record| record.bytes).sum(),
+    }
+}
+
+fn expected_drop(exporters: &[ExporterOutcome]) -> Option<ExpectedDrop> {
+    let [traces, metrics, logs] = Signal::ALL.map(|signal| {
+        let counts =
+            matching::sum(exporters.iter().filter(|it| it.signal == signal_name(signal).into()).map(|it| it.counts));
+        let lost = counts.before().checked_sub(counts.after()).filter(|lost| *lost > 0)?;
+        u32::try_from((100 * lost).div_ceil(counts.before())).ok()
+    });
+    Some(ExpectedDrop { traces, metrics, logs }).filter(|drop| *drop != ExpectedDrop::default())
+}

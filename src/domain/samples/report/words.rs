@@ -1,0 +1,75 @@
+//! The verdict of a replay in one line. It has only counts, because change requests store it.
+
+use ampora_api_types::replays::{Replay, ReplayFindingKind};
+use ampora_api_types::sentences::{enumerated, number};
+
+use crate::matching;
+
+pub(super) fn summary(replay: &Replay) -> String {
+    let (counts, name) = (matching::sum(replay.exporters.iter().map(|it| it.counts)), &replay.config);
+    let all = match &replay.against {
+        Some(old) => format!("the {} that {old} delivers", records(counts.before())),
+        None => format!("the {}", records(counts.before())),
+    };
+    let mut deeds = Vec::new();
+    for (verb, count) in [("drops", counts.dropped), ("changes", counts.changed)].into_iter().filter(|it| it.1 > 0) {
+        let of_all = if deeds.is_empty() { format!(" of {all}") } else { String::new() };
+        let errors = if verb == "drops" { errors(replay) } else { String::new() };
+        deeds.push(format!("{verb} {}{of_all}{errors}", figure(count)));
+    }
+    deeds.extend((counts.added > 0).then(|| format!("adds {}", records(counts.added))));
+    let mut clauses = vec![match &replay.against {
+        _ if deeds.is_empty() && counts.kept == 0 => format!("{name} delivers no record of the sample"),
+        Some(old) if deeds.is_empty() => format!("{name} delivers the same {} as {old}", records(counts.kept)),
+        None if deeds.is_empty() => format!("{name} delivers {all} unchanged"),
+        _ => {
+            let bytes = percent_text(counts.bytes_before as f64, counts.bytes_after as f64);
+            deeds.extend(bytes.map(|change| format!("sends {change} bytes")));
+            format!("{name} {}", enumerated(&deeds))
+        }
+    }];
+    clauses.extend(warnings(replay));
+    clauses.join("; ")
+}
+
+fn errors(replay: &Replay) -> String {
+    let sum = |of: fn(&ampora_api_types::replays::ExporterOutcome) -> u64| replay.exporters.iter().map(of).sum::<u64>();
+    match (sum(|it| it.errors_dropped), sum(|it| it.errors)) {
+        (_, 0) => String::new(),
+        (0, 1) => " (not the one error)".to_owned(),
+        (0, all) => format!(" (none of the {} errors)", figure(all)),
+        (dropped, all) => format!(" (including {} of {} errors)", figure(dropped), figure(all)),
+    }
+}
+
+fn warnings(replay: &Replay) -> impl Iterator<Item = String> {
+    let with = |kind: ReplayFindingKind, what: &str| {
+        let mut ids: Vec<_> =
+            replay.findings.iter().filter(|it| it.kind == kind && !it.known).map(|it| &it.component).collect();
+        ids.dedup();
+        (!ids.is_empty()).then(|| format!("{what} {}", enumerated(&ids)))
+    };
+    let skipped: Vec<_> = replay.skipped.iter().map(|step| &step.id).collect();
+    let reached: Vec<_> = replay.exporters.iter().filter(|it| !it.sensitive.is_empty()).map(|it| &it.id).collect();
+    let all = [
+        with(ReplayFindingKind::Failure, "a statement fails in"),
+        with(ReplayFindingKind::NoMatch, "a pattern or condition matches nothing in"),
+        (!reached.is_empty()).then(|| format!("personal data or secrets reach {}", enumerated(&reached))),
+        (!skipped.is_empty()).then(|| format!("the replay skipped {}", enumerated(&skipped))),
+    ];
+    all.into_iter().flatten()
+}
+
+/// Returns a change such as `31 % fewer`; `None` if it rounds to nothing, or if there was nothing before.
+pub fn percent_text(before: f64, after: f64) -> Option<String> {
+    let percent = (100.0 * (after - before).abs() / before).round();
+    (before > 0.0 && percent >= 1.0).then(|| format!("{percent} % {}", if after < before { "fewer" } else { "more" }))
+}
+
+pub(super) fn figure(count: u64) -> String {
+    number(usize::try_from(count).unwrap_or(usize::MAX))
+}
+
+pub(super) fn records(count: u64) -> String {
+    format!("{} {}", figure(count), if count == 1 { "record" } else { "records" })
+}

@@ -1,0 +1,130 @@
+//! The input of a replay, and what one collector has made of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_collector::replay::Plan;
+use ampora_flow::Signal;
+
+use crate::{Batch, BatchError, Record};
+
+/// Numbered batches.
+#[derive(Debug, Default)]
+pub struct Input {
+    batches: Vec<(Batch, Vec<Record>)>,
+}
+
+impl Input {
+    /// The most records in a replay.
+    pub const RECORDS_MAX: usize = 50_000;
+
+    /// Numbers the records from 1.
+    pub fn new(batches: Vec<Batch>) -> Self {
+        let mut last = 0;
+        let numbered = batches.into_iter().map(|mut batch| {
+            batch.number(&mut last);
+            let records = batch.clone().into_records();
+            (batch, records)
+        });
+        Self { batches: numbered.collect() }
+    }
+
+    /// Iterates over the numbered batches.
+    pub fn batches(&self) -> impl Iterator<Item = &Batch> {
+        self.batches.iter().map(|(batch, _)| batch)
+    }
+
+    /// Iterates over all records.
+    pub fn records(&self) -> impl Iterator<Item = &Record> {
+        self.batches.iter().flat_map(|(_, records)| records)
+    }
+}
+
+/// A statement or condition that has failed, as the collector's log has it. The texts may quote records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// The ID of the processor or connector.
+    pub component: String,
+    /// The statement or condition; empty if the component has refused whole batches.
+    pub statement: String,
+    /// The first error.
+    pub error: String,
+    /// The number of failures.
+    pub count: u64,
+}
+
+/// An exporter and a signal.
+pub(crate) type Exit = (String, Signal);
+
+/// The records after each step of one configuration.
+#[derive(Debug)]
+pub struct Run {
+    /// The name of the configuration.
+    pub name: String,
+    pub(crate) plan: Plan,
+    pub(crate) input: Arc<Input>,
+    pub(crate) failures: Vec<Failure>,
+    /// The records that the sink has got, by the index of their lane and the number of steps that they have passed.
+    points: BTreeMap<(usize, usize), Vec<Record>>,
+}
+
+impl Run {
+    /// Decodes the requests that the sink has got, each with its lane and its number of steps.
+    ///
+    /// # Errors
+    /// Fails if a request is malformed.
+    pub fn new(
+        (name, plan, input): (String, Plan, Arc<Input>),
+        requests: Vec<((usize, usize), impl AsRef<[u8]>)>,
+        failures: Vec<Failure>,
+    ) -> Result<Self, BatchError> {
+        let mut points = BTreeMap::<_, Vec<_>>::new();
+        for (point, request) in requests {
+            let signal = plan.lanes.get(point.0).ok_or(BatchError::Malformed)?.signal;
+            points.entry(point).or_default().extend(Batch::decode(signal, request.as_ref())?.into_records());
+        }
+        Ok(Self { name, plan, input, failures, points })
+    }
+
+    /// Returns the records of a lane after some of its steps.
+    pub(crate) fn after(&self, index: usize, passed: usize) -> Vec<&Record> {
+        let lane = &self.plan.lanes[index];
+        let passed = lane.steps[..passed].iter().rposition(|step| step.runs()).map_or(0, |last| last + 1);
+        if passed > 0 || lane.receivers.iter().any(|id| self.plan.connects(id)) {
+            return self.points.get(&(index, passed)).into_iter().flatten().collect();
+        }
+        let batches = self.input.batches.iter();
+        let routed = batches.filter(|(batch, _)| self.plan.route(batch.signal(), &batch.receivers).contains(&index));
+        routed.flat_map(|(_, records)| records).collect()
+    }
+
+    /// Returns the indices of the lanes that records enter.
+    pub(crate) fn used_lanes(&self) -> BTreeSet<usize> {
+        (0..self.plan.lanes.len()).filter(|index| !self.after(*index, 0).is_empty()).collect()
+    }
+
+    /// Returns the address and the records of each exporter of those lanes.
+    pub(crate) fn exits(&self) -> BTreeMap<Exit, (Option<Arc<str>>, Vec<&Record>)> {
+        let mut exits = BTreeMap::<_, (_, Vec<_>)>::new();
+        for index in self.used_lanes() {
+            let lane = &self.plan.lanes[index];
+            let ends = lane.exporters.iter().filter(|(id, _)| !self.plan.connects(id));
+            for (id, address) in ends.filter(|(id, _)| id.split('/').next() != Some("nop")) {
+                let exit = exits.entry((id.clone(), lane.signal)).or_insert_with(|| (address.clone(), Vec::new()));
+                exit.1.extend(self.after(index, lane.steps.len()));
+            }
+        }
+        exits
+    }
+
+    /// Returns the fields that differ between this run and another of the same files, such as the results of `Now()`.
+    pub fn varying_fields(&self, again: &Self) -> BTreeSet<String> {
+        let (mut theirs, mut fields, none) = (again.exits(), BTreeSet::new(), BTreeSet::new());
+        for (exit, (_, own)) in self.exits() {
+            for pair in crate::matching::pairs(&own, &theirs.remove(&exit).unwrap_or_default().1, &none) {
+                fields.extend(pair.differences(&none).into_keys());
+            }
+        }
+        fields
+    }
+}

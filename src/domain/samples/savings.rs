@@ -1,0 +1,232 @@
+//! Proposes parts that would save many of the bytes which a run delivers. No part is meant to drop an error.
+//!
+//! A part adds one processor to the end of the pipelines that deliver, so the proposals come from the delivered records.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ampora_api_types::replays::{Replay, Saving, SavingKind};
+use ampora_flow::Signal;
+use serde_json::Value;
+
+use crate::record::{Fields, LEVELS, text};
+use crate::{Record, Run, matching, sensitive};
+
+/// The most proposals. Each costs a replay.
+const PROPOSALS_MAX: usize = 6;
+
+/// The most proposals of one kind.
+const PER_KIND_MAX: usize = 2;
+
+/// The least share of the bytes that a proposal must save, in percent.
+const PERCENT_MIN: u64 = 2;
+
+/// The number of the lowest levels that a part may drop: up to `Info`.
+const DROPPED_LEVELS: usize = 3;
+
+/// The attributes that name the route of a request.
+const ROUTE_KEYS: [&str; 3] = ["http.route", "url.path", "http.target"];
+
+/// The shortest and the longest beginning of a message that a part names.
+const MESSAGE_CHARS: std::ops::RangeInclusive<usize> = 12..=60;
+
+/// A part that has yet to be replayed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Proposal {
+    kind: SavingKind,
+    /// A name for the part.
+    pub name: String,
+    title: String,
+    /// The part as YAML.
+    pub part: String,
+}
+
+/// The data that a proposal drops.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Target {
+    /// The logs of a service up to a level.
+    Level(String, usize),
+    /// The records with this value of a route's attribute.
+    Route(&'static str, String),
+    /// The logs of a service that begin with this text, or the spans or metrics with this name.
+    Message(String, String),
+    /// A field, such as `attributes.log.file.path`.
+    Attribute(String),
+}
+
+/// Returns the proposals, the largest first.
+pub fn propose(run: &Run) -> Vec<Proposal> {
+    let (mut saved, mut total) = (BTreeMap::<_, u64>::new(), 0);
+    for record in run.exits().into_values().flat_map(|(_, records)| records) {
+        total += record.bytes;
+        for (target, bytes) in targets(record, &record.fields()) {
+            *saved.entry((target, record.signal())).or_default() += bytes;
+        }
+    }
+    let mut ranked: Vec<_> = saved.into_iter().filter(|(_, bytes)| 100 * bytes >= PERCENT_MIN * total).collect();
+    ranked.sort_by_key(|(_, bytes)| Reverse(*bytes));
+    let (mut proposals, mut sizes) = (Vec::<Proposal>::new(), BTreeSet::new());
+    for ((target, signal), bytes) in ranked.into_iter().filter(|((target, _), _)| target.is_harmless()) {
+        let proposal = target.proposal(run, signal);
+        let is_new = proposals.iter().all(|other| other.name != proposal.name);
+        // Two targets of exactly one size are the same records.
+        if is_new
+            && proposals.iter().filter(|it| it.kind == proposal.kind).count() < PER_KIND_MAX
+            && sizes.insert(bytes)
+        {
+            proposals.push(proposal);
+        }
+    }
+    proposals.truncate(PROPOSALS_MAX);
+    proposals
+}
+
+/// Returns the targets to which a record belongs, each with the bytes that it would save.
+fn targets(record: &Record, fields: &Fields) -> Vec<(Target, u64)> {
+    // Points that lose an attribute may collide, and a resource's attributes are counted once for each batch.
+    let attributes =
+        fields.iter().filter(|(name, _)| name.starts_with("attributes.") && record.signal() != Signal::Metrics);
+    let mut found: Vec<_> = attributes
+        .map(|(name, value)| (Target::Attribute(name.clone()), (name.len() + text(value).len()) as u64))
+        .collect();
+    if record.is_error() {
+        return found;
+    }
+    let (service, text_of) = (record.service().to_owned(), |name: &str| fields.get(name).and_then(Value::as_str));
+    let level =
+        record.level().filter(|level| *level < DROPPED_LEVELS).map(|level| Target::Level(service.clone(), level));
+    let route =
+        ROUTE_KEYS.into_iter().find_map(|key| Some(Target::Route(key, text_of(&format!("attributes.{key}"))?.into())));
+    let beginning =
+        text_of("body").map(|body| body.chars().take_while(|it| !it.is_ascii_digit()).take(*MESSAGE_CHARS.end()));
+    let beginning = beginning.map(String::from_iter).filter(|text| MESSAGE_CHARS.contains(&text.chars().count()));
+    let message = beginning.or_else(|| text_of("name").map(str::to_owned)).map(|text| Target::Message(service, text));
+    let route = route.filter(|_| record.signal() != Signal::Metrics);
+    found.extend([level, route, message].into_iter().flatten().map(|target| (target, record.bytes)));
+    found
+}
+
+impl Target {
+    fn kind(&self) -> SavingKind {
+        match self {
+            Self::Level(..) => SavingKind::Level,
+            Self::Route(..) => SavingKind::Route,
+            Self::Message(..) => SavingKind::Message,
+            Self::Attribute(_) => SavingKind::Attribute,
+        }
+    }
+
+    /// Returns `false` if a part would hold a sensitive text, or one that a collector would read as a reference.
+    fn is_harmless(&self) -> bool {
+        let texts = match self {
+            Self::Level(text, _) | Self::Route(_, text) | Self::Attribute(text) => [text, text],
+            Self::Message(service, text) => [service, text],
+        };
+        let is_plain =
+            |text: &str| text.len() <= 200 && !text.contains(|it: char| it == '$' || it == '@' || it.is_control());
+        texts.into_iter().all(|text| is_plain(text) && sensitive::kinds("", text).next().is_none())
+    }
+
+    /// Returns the words of the part's name, its title, and its condition or statement in OTTL.
+    fn describe(&self, signal: Signal) -> (String, String, String) {
+        let quoted = |text: &str| Value::from(text).to_string();
+        let (records, no_error) = match signal {
+            Signal::Traces => ("spans", " and status.code != STATUS_CODE_ERROR"),
+            Signal::Metrics => ("metric", ""),
+            Signal::Logs => (
+                "logs",
+                r#" and severity_number < SEVERITY_NUMBER_ERROR and not IsMatch(severity_text, "(?i)^(err|fatal|crit|alert|emerg|panic)")"#,
+            ),
+        };
+        let of = |service: &str| match service {
+            "" => (" without a service".to_owned(), r#"resource.attributes["service.name"] == nil"#.to_owned()),
+            name => (format!(" of {name}"), format!(r#"resource.attributes["service.name"] == {}"#, quoted(name))),
+        };
+        match self {
+            Self::Level(service, level) => {
+                let ((whose, from), [name, next]) =
+                    (of(service), [*level, level + 1].map(|it| LEVELS[it].to_uppercase()));
+                let condition = format!(
+                    "{from} and severity_number >= SEVERITY_NUMBER_{name} and severity_number < SEVERITY_NUMBER_{next}"
+                );
+                (format!("{name} {service}"), format!("Drop the {} logs{whose}", name.to_lowercase()), condition)
+            }
+            Self::Route(key, route) => {
+                let condition = format!("attributes[{}] == {}{no_error}", quoted(key), quoted(route));
+                (format!("route {route}"), format!("Drop the {records} of the route {route}"), condition)
+            }
+            Self::Message(service, text) if signal == Signal::Logs => {
+                let ((whose, from), pattern) = (of(service), quoted(&format!("^{}", escape(text))));
+                let title = format!("Drop the logs{whose} that begin with {}", quoted(text.trim_end()));
+                (text.clone(), title, format!("{from} and IsMatch(body, {pattern}){no_error}"))
+            }
+            Self::Message(service, name) => {
+                let (whose, from) = of(service);
+                (
+                    name.clone(),
+                    format!("Drop the {records} {}{whose}", quoted(name)),
+                    format!("{from} and name == {}{no_error}", quoted(name)),
+                )
+            }
+            Self::Attribute(field) => {
+                let key = field.trim_start_matches("attributes.");
+                (
+                    key.to_owned(),
+                    format!("Drop the attribute {key}"),
+                    format!("delete_key(attributes, {})", quoted(key)),
+                )
+            }
+        }
+    }
+
+    fn proposal(&self, run: &Run, signal: Signal) -> Proposal {
+        let (words, title, ottl) = self.describe(signal);
+        let words = words.split(|it: char| !it.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+        let mut name = ["drop"].into_iter().chain(words.take(4)).collect::<Vec<_>>().join("-").to_lowercase();
+        name.truncate(60);
+        let (item, singular, context) = match signal {
+            Signal::Traces => ("span", "trace", "span"),
+            Signal::Metrics => ("metric", "metric", "metric"),
+            Signal::Logs => ("log_record", "log", "log"),
+        };
+        let line = format!("- '{}'", ottl.replace('\'', "''"));
+        let (id, settings) = if self.kind() == SavingKind::Attribute {
+            let settings =
+                format!("{singular}_statements:\n      - context: {context}\n        statements:\n          {line}");
+            (format!("transform/{name}"), settings)
+        } else {
+            (format!("filter/{name}"), format!("{signal}:\n      {item}:\n        {line}"))
+        };
+        let mut part =
+            format!("processors:\n  {id}:\n    error_mode: ignore\n    {settings}\nservice:\n  pipelines:\n");
+        for lane in run.used_lanes().into_iter().map(|index| &run.plan.lanes[index]) {
+            if lane.signal == signal && lane.exporters.iter().any(|(id, _)| !run.plan.connects(id)) {
+                // A part places its processor beside one that it names, and `batch` should stay last.
+                let list = match lane.steps.last() {
+                    Some(last) if last.kind == "batch" => format!("{id}, {}", last.id),
+                    Some(last) => format!("{}, {id}", last.id),
+                    None => id.clone(),
+                };
+                part += &format!("    {}:\n      processors: [{list}]\n", lane.id);
+            }
+        }
+        Proposal { kind: self.kind(), name, title, part }
+    }
+}
+
+/// Escapes a text for a regular expression of Go.
+fn escape(text: &str) -> String {
+    text.chars().flat_map(|it| r"\.+*?()|[]{}^".contains(it).then_some('\\').into_iter().chain([it])).collect()
+}
+
+impl Proposal {
+    /// Returns the saving that the replay of the part has shown, unless it has shown none.
+    pub fn confirmed(self, replay: Replay) -> Option<Saving> {
+        let Self { kind, name, title, part } = self;
+        let counts = matching::sum(replay.exporters.iter().map(|exporter| exporter.counts));
+        let errors_dropped = replay.exporters.iter().map(|exporter| exporter.errors_dropped).sum();
+        let Replay { summary, expected_drop, .. } = replay;
+        let saving = Saving { kind, name, title, part, summary, counts, errors_dropped, expected_drop };
+        (counts.bytes_after < counts.bytes_before).then_some(saving)
+    }
+}

@@ -1,0 +1,176 @@
+//! Fetches the records of a sample from its node, and replays them in this node's collector.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_api_types::replays::{ChangeReplay, Replay, ReplayFocus};
+use ampora_base::tasks::heavy;
+use ampora_changes::replays::{Stack, find_group};
+use ampora_changes::{Bodies, Planned};
+use ampora_fleet::proposal::{SampleUse, UseSample};
+use ampora_fleet::records::{Role, Sample};
+use ampora_fleet::state::Fleet;
+use ampora_flow::{Signal, TapPoint};
+use ampora_index::flow::{Answer, Question};
+use ampora_replay::{Collector, ReplayError, Subject};
+use ampora_samples::{Batch, Input};
+use futures_util::future::{OptionFuture, join_all};
+use tokio::sync::SemaphorePermit;
+
+use super::extract::WriteRequest;
+use super::problem::{Code, Problem};
+use crate::Api;
+
+/// The most samples on which one change is replayed.
+const CHANGE_REPLAYS_MAX: usize = 3;
+
+/// The time after which a change does without a replay.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(6);
+
+impl From<ReplayError> for Problem {
+    fn from(error: ReplayError) -> Problem {
+        if let ReplayError::Unavailable(reason) = error {
+            let remedy = "`ampora samples replay SAMPLE --collector PATH` replays on your own machine";
+            return Problem::new(Code::ReplayUnavailable, format_args!("{reason}; {remedy}"));
+        }
+        Problem::new(Code::ReplayFailed, error)
+    }
+}
+
+impl Api {
+    /// Returns the batches of a sample from the points that `is_wanted` accepts. The caller has audited the read.
+    pub(crate) async fn batches(
+        &self,
+        sample: &Sample,
+        is_wanted: impl Fn(&TapPoint) -> bool + Send + 'static,
+    ) -> Result<Vec<Batch>, Problem> {
+        let answer = self.backend.ask_owner(sample.node, Question::Batches(Arc::clone(&sample.id))).await;
+        let Some(Answer::Batches(Some(requests))) = answer else {
+            let detail = "the node that had the records has restarted or does not answer: take a new sample";
+            return Err(Problem::new(Code::SampleLost, detail));
+        };
+        run(move || {
+            let decoded = requests.into_iter().filter(|(point, _)| is_wanted(point)).filter_map(|(point, request)| {
+                let mut batch = Batch::decode(point.signal, &request).ok()?;
+                batch.receivers = point.components;
+                Some(batch)
+            });
+            decoded.collect()
+        })
+        .await
+    }
+
+    /// Waits for a turn, and returns it with the collector for the agents of a sample, and with the sample's records.
+    pub(crate) async fn begin_replay(
+        &self,
+        sample: &Sample,
+        stack: &Stack,
+    ) -> Result<(SemaphorePermit<'_>, &Collector, Arc<Input>), Problem> {
+        let collectors = &self.settings.collectors;
+        let turn =
+            collectors.turn().await.ok_or_else(|| Problem::new(Code::Overloaded, "too many replays are running"))?;
+        let collector = collectors.choose(stack.collector_version()).await?;
+        let batches = self.batches(sample, |point| !point.is_exit()).await?;
+        Ok((turn, collector, run(move || Arc::new(Input::new(batches))).await?))
+    }
+
+    /// Replays a sample on `new`, and compares the result with that of `old`, or else with the sample.
+    pub(crate) async fn replay(
+        &self,
+        sample: &Sample,
+        (new, old): (&Stack, Option<&Stack>),
+        focus: Option<ReplayFocus>,
+    ) -> Result<Replay, Problem> {
+        let (subject, against) = (subject(new).await?, OptionFuture::from(old.map(subject)).await.transpose()?);
+        let (_turn, collector, input) = self.begin_replay(sample, new).await?;
+        let comparison = collector.compare(&input, &subject, against.as_ref()).await?;
+        let replay = run(move || comparison.report(focus.as_ref())).await?;
+        let mut replay =
+            replay.map_err(|error| Problem::at(Code::ValidationFailed, "/focus/component", error.to_string()))?;
+        let other = new.collector_version().filter(|version| *version != replay.collector);
+        replay.notes.extend(other.map(|version| {
+            format!(
+                "The replay ran in collector {}, but the agents have {}.",
+                replay.collector,
+                ampora_redact::text(version)
+            )
+        }));
+        Ok(replay)
+    }
+}
+
+/// Merges the layers of a replay.
+pub(crate) async fn subject(stack: &Stack) -> Result<Subject, Problem> {
+    Ok(Subject { name: stack.name.clone(), files: stack.merge().await? })
+}
+
+/// Works on records, on a thread for CPU-heavy work.
+pub(crate) async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
+    heavy(work).await.map_err(|_| Problem::new(Code::Internal, "the records could not be read"))
+}
+
+/// Replays a planned change on the newest samples of the groups whose files it changes, if the caller may read those.
+/// It never fails: a replay without a result says why.
+pub(crate) async fn replay_change(
+    api: &Api,
+    write: &WriteRequest,
+    before: &Fleet,
+    planned: &Planned,
+) -> Vec<ChangeReplay> {
+    if write.caller.role < Role::Operator || write.calling_cluster.is_some() {
+        return Vec::new();
+    }
+    let (after, mut replays) = (&planned.after.fleet, Vec::new());
+    let now = api.backend.now().fleet_time;
+    for name in after.changed_groups(before) {
+        let Some((old, new)) = before.group(&name).zip(after.group(&name)) else { continue };
+        let has_same_inputs = old.assigned.as_ref().zip(new.assigned.as_ref()).is_none_or(|(a, b)| a.has_inputs_of(b));
+        for signal in Signal::ALL.into_iter().filter(|_| !has_same_inputs || old.temporary != new.temporary) {
+            let own = before.samples().filter(|sample| sample.group == name && sample.signal == signal);
+            let newest = own.max_by_key(|sample| (!sample.takes_records(now), sample.opened_at));
+            replays.extend(newest.map(|sample| replay_group(api, write, before, planned, sample)));
+        }
+    }
+    replays.truncate(CHANGE_REPLAYS_MAX);
+    join_all(replays).await
+}
+
+async fn replay_group(
+    api: &Api,
+    write: &WriteRequest,
+    before: &Fleet,
+    planned: &Planned,
+    sample: &Sample,
+) -> ChangeReplay {
+    let replaying = async {
+        let (after, bodies) = (&planned.after.fleet, (api as &dyn Bodies, &planned.new_files));
+        let [old, new] = [find_group(before, &sample.group)?, find_group(after, &sample.group)?];
+        let old = Stack::of(bodies, before, (old, None), &sample.taps).await?;
+        api.settings.collectors.choose(old.collector_version()).await?;
+        let new = Stack::of(bodies, after, (new, new.assigned.as_ref()), &sample.taps).await?;
+        write
+            .submit_audited_step(api, UseSample { id: Arc::clone(&sample.id), purpose: SampleUse::Read }.into())
+            .await?;
+        api.replay(sample, (&new, Some(&old)), None).await
+    };
+    let (group, id) = (Arc::clone(&sample.group), Arc::clone(&sample.id));
+    let empty = |summary: &str, warns| ChangeReplay {
+        group: Arc::clone(&group),
+        sample: Arc::clone(&id),
+        summary: summary.to_owned(),
+        warns,
+        exporters: Vec::new(),
+        expected_drop: None,
+    };
+    match tokio::time::timeout(CHANGE_TIMEOUT, replaying).await {
+        Ok(Ok(Replay { summary, findings, exporters, expected_drop, .. })) => {
+            ChangeReplay { exporters, expected_drop, ..empty(&summary, findings.iter().any(|finding| !finding.known)) }
+        }
+        // The reason may quote the values of variables, and every viewer reads a change request.
+        Ok(Err(problem)) if [Code::ReplayFailed, Code::ValidationFailed].contains(&problem.code()) => {
+            empty("the replay has failed; `ampora samples replay` shows why", true)
+        }
+        Ok(Err(problem)) => empty(&format!("the change was not replayed: {}", problem.detail()), false),
+        Err(_) => empty("the change was not replayed, because that took too long", false),
+    }
+}

@@ -1,0 +1,88 @@
+//! Reads the records of a sample, and exports them as a file.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_api_types::samples::{MergedConfig, NewSampleExport, RecordList, RecordQuery, SampleExport};
+use ampora_changes::replays::{Stack, find_group};
+use ampora_fleet::proposal::{SampleUse, UseSample};
+use ampora_fleet::records::Role;
+use ampora_fleet::state::limits::SAMPLE_RECORDS_MAX;
+use ampora_flow::TapPoint;
+use ampora_samples::{Input, Record, SampleFile, sensitive};
+use axum::Json;
+use axum::extract::State;
+
+use super::find;
+use crate::Api;
+use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
+use crate::http::problem::{Code, Problem};
+use crate::http::replay::run;
+
+const COUNT_DEFAULT: usize = 200;
+
+/// The most configurations in an export: the two sides of a replay.
+const CONFIGS_MAX: usize = 2;
+
+pub(super) async fn list(
+    State(api): State<Api>,
+    PathParams(id): PathParams<String>,
+    QueryParams(query): QueryParams<RecordQuery>,
+    read: ReadRequest,
+) -> Result<Json<RecordList>, Problem> {
+    let RecordQuery { exporter, sensitive, after, count } = query;
+    let count = count.unwrap_or(COUNT_DEFAULT);
+    if !(1..=SAMPLE_RECORDS_MAX as usize).contains(&count) {
+        let detail = format!("count must be from 1 to {SAMPLE_RECORDS_MAX}");
+        return Err(Problem::at(Code::InvalidParameter, "/query/count", detail));
+    }
+    let sample = find(&api, &id).await?;
+    read.audit(&api, UseSample { id: Arc::clone(&sample.id), purpose: SampleUse::Read }).await?;
+    let is_wanted = move |point: &TapPoint| match &exporter {
+        None => !point.is_exit(),
+        Some(exporter) => point.is_exit() && point.components.iter().any(|id| **id == *exporter),
+    };
+    let batches = api.batches(&sample, is_wanted).await?;
+    let page = run(move || {
+        let input = Input::new(batches);
+        let later = input.records().filter(|record| record.number > after.unwrap_or(0));
+        let matching: Vec<_> = later.filter(|it| sensitive != Some(true) || !it.sensitive().is_empty()).collect();
+        RecordList { total: matching.len(), items: matching.into_iter().take(count).map(Record::shown).collect() }
+    });
+    Ok(Json(page.await?))
+}
+
+pub(super) async fn export(
+    State(api): State<Api>,
+    PathParams(id): PathParams<String>,
+    write: WriteRequest,
+) -> Result<Json<SampleExport>, Problem> {
+    let NewSampleExport { raw, configs: wanted } = write.json()?;
+    if raw && write.caller.role < Role::Admin {
+        return Err(Problem::at(Code::Forbidden, "/raw", "only an administrator can download records unmasked"));
+    } else if wanted.len() > CONFIGS_MAX {
+        return Err(Problem::at(
+            Code::ValidationFailed,
+            "/configs",
+            format!("name at most {CONFIGS_MAX} configurations"),
+        ));
+    }
+    let (sample, fleet, mut configs) = (find(&api, &id).await?, api.backend.view().fleet, Vec::new());
+    for config in wanted {
+        let running = (&**find_group(&fleet, &sample.group)?, None);
+        let stack = Stack::of((&api, &BTreeMap::new()), &fleet, running, &sample.taps).await?;
+        let stack = stack.changed(&api, &fleet, config).await?;
+        let files = stack.merge().await?;
+        let files = files.iter().map(|file| (file.name.clone(), String::from_utf8_lossy(&file.body).into_owned()));
+        configs.push(MergedConfig { name: stack.name, files: files.collect() });
+    }
+    let purpose = if raw { SampleUse::SaveRaw } else { SampleUse::Save };
+    write.submit_audited_step(&api, UseSample { id: Arc::clone(&sample.id), purpose }.into()).await?;
+    let batches = api.batches(&sample, |point| !point.is_exit()).await?;
+    let mut file = SampleFile { group: Some(Arc::clone(&sample.group)), batches };
+    let lines = run(move || {
+        file.batches.iter_mut().filter(|_| !raw).for_each(sensitive::disguise);
+        file.to_lines()
+    });
+    Ok(Json(SampleExport { lines: lines.await?, configs }))
+}

@@ -1,0 +1,72 @@
+//! Replays a sample on the files of a request, or on the parts that would save the most.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_api_types::paging::NoQuery;
+use ampora_api_types::replays::{NewReplay, Replay, SavingList};
+use ampora_api_types::samples::MEASURE;
+use ampora_changes::replays::{Stack, find_group};
+use ampora_fleet::proposal::{SampleUse, UseSample};
+use ampora_fleet::records::Sample;
+use ampora_proto::config::{File, Files};
+use axum::Json;
+use axum::extract::State;
+
+use super::find;
+use crate::Api;
+use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
+use crate::http::problem::Problem;
+use crate::http::replay::{run, subject};
+
+async fn running(api: &Api, sample: &Sample) -> Result<Stack, Problem> {
+    let fleet = api.backend.view().fleet;
+    Ok(Stack::of((api, &BTreeMap::new()), &fleet, (find_group(&fleet, &sample.group)?, None), &sample.taps).await?)
+}
+
+pub(super) async fn replay(
+    State(api): State<Api>,
+    PathParams(id): PathParams<String>,
+    write: WriteRequest,
+) -> Result<Json<Replay>, Problem> {
+    let NewReplay { config, against, focus } = write.json()?;
+    let sample = find(&api, &id).await?;
+    // The audit comes first, so that this node has every version that was acknowledged before.
+    write.submit_audited_step(&api, UseSample { id: Arc::clone(&sample.id), purpose: SampleUse::Read }.into()).await?;
+    let (running, fleet, mut old) = (running(&api, &sample).await?, api.backend.view().fleet, None);
+    if config.is_some() || against.is_some() {
+        let changed = running.changed(&api, &fleet, against.unwrap_or_default()).await;
+        old = Some(changed.map_err(|error| Problem::from(error).within("/against"))?);
+    }
+    let new = running
+        .changed(&api, &fleet, config.unwrap_or_default())
+        .await
+        .map_err(|error| Problem::from(error).within("/config"))?;
+    Ok(Json(api.replay(&sample, (&new, old.as_ref()), focus).await?))
+}
+
+pub(super) async fn savings(
+    State(api): State<Api>,
+    PathParams(id): PathParams<String>,
+    QueryParams(NoQuery {}): QueryParams<NoQuery>,
+    read: ReadRequest,
+) -> Result<Json<SavingList>, Problem> {
+    let sample = find(&api, &id).await?;
+    read.audit(&api, UseSample { id: Arc::clone(&sample.id), purpose: SampleUse::Read }).await?;
+    let stack = running(&api, &sample).await?;
+    let (files, (_turn, collector, input)) = (subject(&stack).await?, api.begin_replay(&sample, &stack).await?);
+    let with_part = |name: String, part: String| {
+        let file = File { name: String::new(), content_type: "text/yaml".to_owned(), body: part.into() };
+        let stack = Files::new(vec![file]).map(|files| stack.with(name, files, None));
+        async move { subject(&stack.ok()?).await.ok() }
+    };
+    let tried = collector.try_savings(&input, &files, with_part).await?;
+    let savings = run(move || {
+        let confirmed = tried.into_iter().filter_map(|(proposal, tried)| proposal.confirmed(tried.report(None).ok()?));
+        confirmed.collect::<Vec<_>>()
+    });
+    let mut items = savings.await?;
+    items.sort_by_key(|saving| Reverse(saving.counts.bytes_before - saving.counts.bytes_after));
+    Ok(Json(SavingList { measure: MEASURE.to_owned(), items }))
+}

@@ -1,0 +1,209 @@
+//! `ampora samples replay`: asks a node for a replay, or runs it in a collector on this machine.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use ampora_api_types::client::Reply;
+use ampora_api_types::configurations::{SHOW_VERSION, VersionQuery};
+use ampora_api_types::replays::{NewReplay, Outcome, REPLAY_SAMPLE, ReplayConfig, ReplayFocus};
+use ampora_api_types::samples::{EXPORT_SAMPLE, NewSampleExport};
+use ampora_collector::parts::{self, Part};
+use ampora_fleet::records::FileRules;
+use ampora_proto::config::{File, Files};
+use ampora_replay::{Collector, Launcher, ReplayError, Subject};
+use ampora_samples::{Input, SampleFile};
+use ampora_time::WallTime;
+use http::StatusCode;
+
+use super::report;
+use crate::client::args::parse_version_name;
+use crate::client::configs::upload;
+use crate::client::error::ClientError;
+use crate::client::output::Output;
+use crate::client::text::escape;
+use crate::client::{CommandContext, input};
+use crate::{CliError, ProcessContext};
+
+/// The largest file of a sample.
+const SAMPLE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+/// The names under which collectors are installed, the largest distribution first.
+const COLLECTOR_NAMES: [&str; 3] = ["otelcol-contrib", "otelcol-k8s", "otelcol"];
+
+/// Arguments of `samples replay`.
+#[derive(Debug, clap::Args)]
+pub struct ReplayArgs {
+    /// Sample, or a file of OTLP JSON lines
+    sample: String,
+    /// Configuration to try [default: what the group runs, step by step]
+    #[arg(long = "config", id = "tried", value_name = "NAME[@V]|FILE")]
+    config: Option<String>,
+    /// Add --config as a further part
+    #[arg(long, requires = "tried")]
+    part: bool,
+    /// Configuration to compare with [default: what the group runs, or for a file the sample itself]
+    #[arg(long, value_name = "NAME[@V]|FILE")]
+    against: Option<String>,
+    /// Replay in this collector instead of on the node; a sample from a node is then masked first
+    #[arg(long, value_name = "PATH")]
+    collector: Option<PathBuf>,
+    /// Show at most this many records that differ
+    #[arg(long, value_name = "N", default_value_t = 5)]
+    limit: usize,
+}
+
+impl ReplayArgs {
+    /// Returns `true` unless the sample and the configurations are all files.
+    pub(in crate::client) fn needs_node(&self) -> bool {
+        ![&self.sample].into_iter().chain(&self.config).chain(&self.against).all(|name| is_file(name))
+    }
+}
+
+/// Returns `true` for an existing file, and for a text that can only be meant as one.
+fn is_file(name: &str) -> bool {
+    let has_extension = [".yaml", ".yml", ".json", ".jsonl"].iter().any(|it| name.ends_with(it));
+    Path::new(name).is_file() || has_extension || name.contains('/')
+}
+
+impl From<ReplayError> for CliError {
+    fn from(error: ReplayError) -> Self {
+        Self::Failed(escape(&error.to_string()).into_owned())
+    }
+}
+
+/// Returns the first collector on the `PATH`.
+pub(in crate::client) fn find_collector(process: &ProcessContext) -> Option<PathBuf> {
+    let folders = || std::env::split_paths(process.environment.get("PATH").map_or("", String::as_str));
+    COLLECTOR_NAMES.iter().flat_map(|name| folders().map(move |folder| folder.join(name))).find(|path| path.is_file())
+}
+
+/// Opens a collector on this machine. It runs in a sandbox if the system has one.
+pub(in crate::client) async fn open_collector(program: PathBuf) -> Result<Collector, CliError> {
+    Ok(Collector::open(Launcher::of_this_program(false).map_err(ReplayError::from)?, program).await?)
+}
+
+/// Reads the file of a sample.
+pub(in crate::client) fn read_sample(path: &Path) -> Result<(Option<Arc<str>>, Arc<Input>), ClientError> {
+    parse_sample(&path.display().to_string(), &input::read_text(path, SAMPLE_BYTES_MAX)?)
+}
+
+fn parse_sample(name: &str, text: &str) -> Result<(Option<Arc<str>>, Arc<Input>), ClientError> {
+    let invalid = |message: String| ClientError::InvalidFiles(escape(&format!("{name}: {message}")).into_owned());
+    let SampleFile { group, batches } = SampleFile::parse(text).map_err(|error| invalid(error.to_string()))?;
+    let input = Input::new(batches);
+    match input.records().count() {
+        0 => Err(invalid("the sample has no records".to_owned())),
+        count if count > Input::RECORDS_MAX => {
+            Err(invalid(format!("the sample has more than {} records", Input::RECORDS_MAX)))
+        }
+        _ => Ok((group, Arc::new(input))),
+    }
+}
+
+/// Returns files with these names and bodies.
+pub(in crate::client) fn subject(
+    name: String,
+    bodies: impl IntoIterator<Item = (String, Vec<u8>)>,
+) -> Result<Subject, ClientError> {
+    let files =
+        bodies.into_iter().map(|(name, body)| File { name, content_type: "text/yaml".to_owned(), body: body.into() });
+    let invalid = |message: String| ClientError::InvalidFiles(escape(&format!("{name}: {message}")).into_owned());
+    let files = Files::new(files.collect()).map_err(|error| invalid(error.to_string()))?;
+    files
+        .iter()
+        .try_for_each(|file| ampora_collector::yaml::read(&file.body).map(drop))
+        .map_err(|it| invalid(it.to_string()))?;
+    Ok(Subject { name, files })
+}
+
+pub(in crate::client) async fn run(
+    context: Option<&CommandContext>,
+    output: Output,
+    args: &ReplayArgs,
+) -> Result<(), CliError> {
+    let outcomes = vec![Outcome::Dropped, Outcome::Changed, Outcome::Added];
+    let focus = ReplayFocus { outcomes, count: Some(args.limit), ..ReplayFocus::default() };
+    let (program, node) = (args.collector.clone(), context.filter(|_| !is_file(&args.sample)));
+    let reply = match (program, node) {
+        (None, None) => return Err(CliError::Usage("a sample in a file needs --collector")),
+        (None, Some(context)) => {
+            let [config, against] = requested(args)?;
+            context
+                .client
+                .call(REPLAY_SAMPLE.at([&args.sample]).body(&NewReplay { config, against, focus: Some(focus) }))
+                .await?
+        }
+        (Some(program), node) => {
+            let preparing = async {
+                match node {
+                    Some(context) => download(context, args).await,
+                    None => read_locally(context, args).await,
+                }
+            };
+            let (collector, prepared) = tokio::join!(open_collector(program), preparing);
+            let (input, new, old) = prepared?;
+            let comparison = collector?.compare(&input, &new, old.as_ref()).await?;
+            let body = comparison.report(Some(&focus)).map_err(|error| CliError::Failed(error.to_string()))?;
+            Reply { status: StatusCode::OK, json: serde_json::json!(body), body }
+        }
+    };
+    output.show(&reply, report::REPLAY, WallTime::ZERO)
+}
+
+/// Returns `--config` and `--against` as a node takes them.
+fn requested(args: &ReplayArgs) -> Result<[Option<ReplayConfig>; 2], ClientError> {
+    let config = |text: &String, part: bool| {
+        if is_file(text) {
+            let file = upload::new_file("", Path::new(text), &upload::read(Path::new(text))?, Some("text/yaml"));
+            return Ok(ReplayConfig { files: Some(vec![file]), part, ..ReplayConfig::default() });
+        }
+        let named = parse_version_name(text).map_err(ClientError::Usage)?;
+        Ok::<_, ClientError>(ReplayConfig { name: Some(named.name.into()), version: named.version, files: None, part })
+    };
+    Ok([
+        args.config.as_ref().map(|it| config(it, args.part)).transpose()?,
+        args.against.as_ref().map(|it| config(it, false)).transpose()?,
+    ])
+}
+
+/// The records, the files to try, and those to compare with.
+type Prepared = (Arc<Input>, Subject, Option<Subject>);
+
+async fn download(context: &CommandContext, args: &ReplayArgs) -> Result<Prepared, CliError> {
+    let [config, against] = requested(args)?;
+    let against = against.or_else(|| config.as_ref().map(|_| ReplayConfig::default()));
+    let request =
+        NewSampleExport { raw: false, configs: [config.unwrap_or_default()].into_iter().chain(against).collect() };
+    let export = context.client.call(EXPORT_SAMPLE.at([&args.sample]).body(&request)).await?.body;
+    let merged = export.configs.into_iter();
+    let mut subjects = merged.map(|it| subject(it.name, it.files.into_iter().map(|(name, body)| (name, body.into()))));
+    let new = subjects.next().ok_or_else(|| CliError::Failed("the node has sent no files".to_owned()))??;
+    Ok((parse_sample(&args.sample, &export.lines)?.1, new, subjects.next().transpose()?))
+}
+
+async fn read_locally(context: Option<&CommandContext>, args: &ReplayArgs) -> Result<Prepared, CliError> {
+    let name = args.config.as_ref().ok_or(CliError::Usage("a sample in a file needs --config"))?;
+    let (mut new, mut old) = (read_config(context, name).await?, None);
+    if let Some(name) = &args.against {
+        old = Some(read_config(context, name).await?);
+    }
+    if args.part {
+        let base = old.as_ref().ok_or(CliError::Usage("with a sample in a file, --part needs --against"))?;
+        let part = Part { name: &new.name, files: &new.files, overrides: false, rules: FileRules::LATEST };
+        let merged = parts::merge(&base.name, &base.files, &[part]);
+        new.files = merged.map_err(|error| CliError::Failed(escape(&error.to_string()).into_owned()))?.files;
+    }
+    Ok((read_sample(Path::new(&args.sample))?.1, new, old))
+}
+
+async fn read_config(context: Option<&CommandContext>, name: &str) -> Result<Subject, ClientError> {
+    let Some(context) = context.filter(|_| !is_file(name)) else {
+        return subject(name.to_owned(), [(String::new(), upload::read(Path::new(name))?)]);
+    };
+    let named = parse_version_name(name).map_err(ClientError::Usage)?;
+    let number = named.version.map_or_else(|| "newest".to_owned(), |number| number.to_string());
+    let call =
+        SHOW_VERSION.at([&named.name, &number]).query(&VersionQuery { raw: Some(true), ..VersionQuery::default() });
+    let files = context.client.call(call).await?.body.files.into_iter();
+    subject(name.to_owned(), files.map(|file| (file.name.to_string(), file.body.unwrap_or_default().into())))
+}

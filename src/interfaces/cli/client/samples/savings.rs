@@ -1,0 +1,50 @@
+//! `ampora samples savings`: lists the parts that would save the most bytes of a sample, or prints one.
+
+use ampora_api_types::replays::{LIST_SAVINGS, Saving, SavingList};
+
+use super::report::size_change;
+use crate::client::CommandContext;
+use crate::client::cells::{cell, joined};
+use crate::client::error::ClientError;
+use crate::client::flow::numbers::share;
+use crate::client::output::Renderers;
+use crate::client::table::Table;
+use crate::client::text::escape_lines;
+use crate::{CliError, print};
+
+/// Arguments of `samples savings`.
+#[derive(Debug, clap::Args)]
+pub struct SavingsArgs {
+    /// Sample
+    id: String,
+    /// Print the part of this saving
+    name: Option<String>,
+}
+
+const LIST: Renderers<SavingList> = Renderers {
+    text: |list, options| {
+        let saved = |it: &Saving| 1.0 - it.counts.bytes_after as f64 / it.counts.bytes_before as f64;
+        let table = Table::new(&list.items, options)
+            .column("NAME", |saving| &saving.name)
+            .column("SAVES", |saving| share(saved(saving)))
+            .wide("BYTES", |saving| size_change(saving.counts))
+            .column("DROPS", |saving| format!("{} of {}", saving.counts.dropped, saving.counts.before()))
+            .column("ERRORS DROPPED", |saving| saving.errors_dropped)
+            .column("PART", |saving| &saving.title);
+        let scope = format!(
+            "Each part was replayed. Savings are shares of the bytes as {}, and may overlap.\n",
+            cell(&list.measure)
+        );
+        table.render("no level, route, message or attribute has 2 % of the bytes")
+            + if list.items.is_empty() { "" } else { &scope }
+    },
+    names: |list| list.items.iter().map(|saving| cell(&saving.name)).collect(),
+};
+
+pub(super) async fn run(context: &CommandContext, SavingsArgs { id, name }: SavingsArgs) -> Result<(), CliError> {
+    let reply = context.client.call(LIST_SAVINGS.at([&id])).await?;
+    let Some(name) = name else { return context.show(&reply, LIST) };
+    let items = &reply.body.items;
+    let unknown = || ClientError::Usage(format!("choose one of {}", joined(items.iter().map(|it| &it.name), ", ")));
+    print(&escape_lines(&items.iter().find(|saving| saving.name == name).ok_or_else(unknown)?.part))
+}

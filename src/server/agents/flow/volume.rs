@@ -1,0 +1,96 @@
+//! The counts and the sizes of records that have reached this node. See [`ampora_flow::volume`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_base::observability::exports::{ExportOutcome, count_exports};
+use ampora_fleet::records::AgentRecord;
+use ampora_fleet::state::Fleet;
+use ampora_flow::volume::{Ledger, OTHER, Place, Size, Window};
+use ampora_flow::{MAX_NAME_BYTES, TapPoint, decode_counts};
+use ampora_ids::InstanceUid;
+use ampora_index::flow::Answer;
+use ampora_opamp::{BadExport, Exporter};
+use ampora_samples::Batch;
+use ampora_time::WallTime;
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::{Flow, taps};
+use crate::reports::scrub::Scrub;
+
+#[derive(Debug)]
+pub(super) struct Volume {
+    ledger: Mutex<Ledger>,
+    /// The start of this node, before which it has no counts.
+    since: WallTime,
+}
+
+impl Volume {
+    pub(super) fn new(now: WallTime) -> Self {
+        Self { ledger: Mutex::default(), since: now }
+    }
+
+    pub(super) fn sweep(&self, fleet: &Fleet, now: WallTime) {
+        self.ledger.lock().sweep(now, |name| fleet.group(name).is_some_and(|group| group.volume));
+    }
+
+    /// Sums the windows of an asker whose clock shows `theirs`.
+    pub(super) fn answer(&self, mut windows: BTreeMap<Arc<str>, Window>, theirs: WallTime, now: WallTime) -> Answer {
+        windows.values_mut().for_each(|window| *window = window.shifted(theirs, now));
+        let is_complete = windows.values().all(|window| window.is_covered(self.since, now));
+        Answer::Volume(self.ledger.lock().tallies(&windows), is_complete)
+    }
+
+    pub(super) fn lacks_sizes(&self, fleet: &Fleet, agent: &AgentRecord, point: &TapPoint, now: WallTime) -> bool {
+        places(fleet, agent, point).any(|place| self.ledger.lock().lacks_sizes(place, now))
+    }
+
+    /// Notes the sizes of the records in a batch from an exit, and nothing else of them.
+    pub(super) fn measure(&self, fleet: &Fleet, agent: &AgentRecord, point: &TapPoint, batch: Batch, now: WallTime) {
+        let places: Vec<_> = places(fleet, agent, point).collect();
+        let records = if places.is_empty() { Vec::new() } else { batch.into_records() };
+        for place in places {
+            let sizes = records.iter().map(|it| (name(it.service().as_bytes()), Size { records: 1, bytes: it.bytes }));
+            self.ledger.lock().measure(place, sizes, now);
+        }
+    }
+}
+
+/// Returns the places of the records that pass a point of an agent, if its group has volume on.
+fn places<'a>(fleet: &'a Fleet, agent: &'a AgentRecord, point: &'a TapPoint) -> impl Iterator<Item = Place<'a>> {
+    let group = fleet.group_of(agent).filter(|group| group.volume);
+    let place =
+        move |destination| Some(Place { team: agent.team(), group: &group?.name, signal: point.signal, destination });
+    point.destinations.iter().filter_map(place)
+}
+
+/// Returns the name of a service, if it can be shown as one.
+fn name(bytes: &[u8]) -> &str {
+    str::from_utf8(bytes)
+        .ok()
+        .filter(|it| it.len() <= MAX_NAME_BYTES && !it.contains(char::is_control))
+        .unwrap_or(OTHER)
+}
+
+/// Adds an export of counts.
+pub(super) fn take(flow: &Flow, sender: &Exporter, uid: InstanceUid, body: Bytes) -> Result<(), BadExport> {
+    let points = taps::points(sender).ok_or(BadExport::Malformed)?;
+    let (fleet, now) = (&flow.node.consensus.view().fleet, flow.node.clock.wall_time());
+    let Some(agent) = fleet.agent(uid).filter(|agent| fleet.group_of(agent).is_some_and(|group| group.volume)) else {
+        count_exports(ExportOutcome::Unwanted, 1);
+        return Ok(());
+    };
+    let mut counts = decode_counts(body).map_err(|_| BadExport::Malformed)?;
+    if let Some(scrub) = Scrub::of(&flow.sessions, uid) {
+        counts.iter_mut().filter(|it| scrub.must_hide(&it.service)).for_each(|it| it.service = OTHER.into());
+    }
+    for (index, point) in points.iter().enumerate() {
+        for place in places(fleet, agent, point) {
+            let own = counts.iter().filter(|count| count.point == index);
+            flow.volume.ledger.lock().count(place, own.map(|count| (name(&count.service), count.records)), now);
+        }
+    }
+    count_exports(ExportOutcome::Used, 1);
+    Ok(())
+}

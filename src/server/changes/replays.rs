@@ -1,0 +1,143 @@
+//! Merges the files that a sample is replayed on: those of its group, or a change of them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_api_types::replays::ReplayConfig;
+use ampora_base::tasks::heavy;
+use ampora_collector::composition::{Composition, Layer};
+use ampora_collector::replay::PLACEHOLDER;
+use ampora_collector::template::ValueKind;
+use ampora_fleet::outcome::Rejection;
+use ampora_fleet::records::{AgentRecord, Group, Part, ReleaseRef, Source, Tap};
+use ampora_fleet::state::Fleet;
+use ampora_ids::ConfigHash;
+use ampora_proto::config::Files;
+use futures_util::future::BoxFuture;
+
+use crate::groups::revision_name;
+use crate::versions::{decode_files, find_configuration, find_version, read_files};
+use crate::{Bodies, ChangeError};
+
+/// The layers of a group as one of its tapped agents gets them.
+#[derive(Clone, Debug)]
+pub struct Stack {
+    /// The name in a report, such as `revision 7`.
+    pub name: String,
+    layers: Vec<(Layer, Files)>,
+    /// The agent whose labels are filled in. It may be gone by now.
+    agent: Option<Arc<AgentRecord>>,
+    /// The layer that further files get, without its name.
+    blank: Layer,
+}
+
+impl Stack {
+    /// Reads the layers of a release of a group, or with `None` those that the group runs. `new_files` are not
+    /// stored yet.
+    ///
+    /// # Errors
+    /// Fails if the group has no configuration, or its files cannot be read.
+    pub fn of<'a>(
+        (bodies, new_files): (&'a dyn Bodies, &'a BTreeMap<ConfigHash, Files>),
+        fleet: &'a Fleet,
+        (group, release): (&'a Group, Option<&'a ReleaseRef>),
+        taps: &'a [Tap],
+    ) -> BoxFuture<'a, Result<Self, ChangeError>> {
+        Box::pin(async move {
+            let reference = release.or(group.settled.as_ref()).or(group.assigned.as_ref());
+            let stored = reference.and_then(|reference| fleet.release(reference.id));
+            let none = || ChangeError::invalid("/config", format!("the group {} has no configuration", group.name));
+            let release = stored.ok_or_else(none)?;
+            let agent = taps.iter().find_map(|tap| fleet.agent(tap.agent)).cloned();
+            let applies = |part: &Part| agent.as_ref().map_or(part.selector.is_none(), |agent| part.applies_to(agent));
+            let mut wanted = Layer::of_release(release, |_, part| applies(part));
+            wanted.extend(group.temporary.iter().filter(|it| applies(&it.part)).map(|it| Layer::of_temporary(it)));
+            let mut layers = Vec::new();
+            for layer in wanted {
+                let files = match new_files.get(&layer.source.template) {
+                    Some(files) => files.clone(),
+                    None => read_files(bodies, layer.source.template).await?,
+                };
+                layers.push((layer, files));
+            }
+            let source =
+                Source { rules: fleet.file_rules(), ..Source::fixed(ConfigHash([0; 32]), ConfigHash([0; 32])) };
+            let blank = Layer { name: String::new(), source, variables: group.variables.clone(), overrides: false };
+            Ok(Self { name: revision_name(fleet, &group.name, &release.reference), layers, agent, blank })
+        })
+    }
+
+    /// Returns the layers with the change that a request names.
+    ///
+    /// # Errors
+    /// Fails if the version does not exist, or the files are not valid.
+    pub fn changed<'a>(
+        &'a self,
+        bodies: &'a dyn Bodies,
+        fleet: &'a Fleet,
+        config: ReplayConfig,
+    ) -> BoxFuture<'a, Result<Self, ChangeError>> {
+        Box::pin(async move {
+            let (name, files) = match (config.files, &config.name, config.version) {
+                (Some(_), _, Some(_)) => {
+                    return Err(ChangeError::invalid("/version", "files and a version exclude each other"));
+                }
+                (Some(files), ..) => ("the draft".to_owned(), decode_files(files)?),
+                (None, Some(name), number) => {
+                    let version = find_version(find_configuration(fleet, name)?, number)?;
+                    (format!("{name}@{}", version.number), read_files(bodies, version.hash).await?)
+                }
+                (None, None, None) if !config.part => return Ok(self.clone()),
+                (None, None, _) => {
+                    return Err(ChangeError::invalid("/name", "name a configuration, or give its files"));
+                }
+            };
+            let is_named = |(layer, _): &(Layer, Files)| layer.name.split('@').next() == config.name.as_deref();
+            let position = self.layers.iter().position(is_named).or((!config.part).then_some(0));
+            Ok(self.with(name, files, position))
+        })
+    }
+
+    /// Returns the layers with other files at a position, or else with a further part.
+    #[must_use]
+    pub fn with(&self, name: String, files: Files, position: Option<usize>) -> Self {
+        let (mut changed, layer) = (Self { name: name.clone(), ..self.clone() }, Layer { name, ..self.blank.clone() });
+        match position.and_then(|position| changed.layers.get_mut(position)) {
+            Some(replaced) => *replaced = (Layer { overrides: replaced.0.overrides, ..layer }, files),
+            None => changed.layers.push((layer, files)),
+        }
+        changed
+    }
+
+    /// Returns the version of the agent's collector.
+    pub fn collector_version(&self) -> Option<&str> {
+        self.agent.as_ref().map(|agent| &*agent.description.agent_version).filter(|version| !version.is_empty())
+    }
+
+    /// Merges the layers. A placeholder stands for every secret.
+    ///
+    /// # Errors
+    /// Fails if they conflict, or lack a variable.
+    pub async fn merge(&self) -> Result<Files, ChangeError> {
+        let stack = self.clone();
+        heavy(move || stack.merge_blocking()).await.map_err(ChangeError::unchecked)?
+    }
+
+    fn merge_blocking(&self) -> Result<Files, ChangeError> {
+        let composition = Composition::new(&self.layers).map_err(|error| ChangeError::invalid("/files", error))?;
+        let filled = composition.fill(|kind, name| match (kind, &self.agent) {
+            (ValueKind::Label, Some(agent)) => agent.label(name).flatten(),
+            _ => Some(PLACEHOLDER),
+        });
+        // A reference that remains gets a stand-in in the replay.
+        Ok(filled.unwrap_or_else(|_| composition.template().files().clone()))
+    }
+}
+
+/// Returns a group by its name.
+///
+/// # Errors
+/// Fails if it does not exist.
+pub fn find_group<'a>(fleet: &'a Fleet, name: &str) -> Result<&'a Arc<Group>, ChangeError> {
+    Ok(fleet.group(name).ok_or_else(|| Rejection::UnknownGroup(name.into()))?)
+}

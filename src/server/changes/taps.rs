@@ -1,0 +1,135 @@
+//! Chooses the agents that get taps.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_collector::generated::tap_shape;
+use ampora_fleet::records::{AgentRecord, ConfigKind, Group, GroupTaps, Tap, TapShape};
+use ampora_fleet::state::Fleet;
+use ampora_fleet::state::limits::{DETAIL_BYTES_MAX, TAPS_MAX};
+use ampora_flow::Signal;
+use ampora_ids::{BodyHash, InstanceUid};
+use ampora_time::FleetTime;
+use futures_util::future::BoxFuture;
+use serde_json::json;
+
+use crate::Bodies;
+use crate::scan::AgentScan;
+
+/// The most lists of components that are read for one choice. The agents of one build share theirs.
+const LISTS_MAX: usize = 16;
+
+/// The time within which one list must be read.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The time for which an absent agent keeps its standing tap. Each replacement restarts another collector.
+const ABSENCE_MS: u64 = 120_000;
+
+/// The search for taps in one group.
+pub struct TapSearch<'a> {
+    /// The stored bodies.
+    pub bodies: &'a dyn Bodies,
+    /// The fleet.
+    pub fleet: &'a Fleet,
+    /// The group.
+    pub group: &'a Group,
+    /// The agents whose queue a restart would discard.
+    pub stuck: &'a BTreeSet<InstanceUid>,
+}
+
+impl<'a> TapSearch<'a> {
+    /// Returns up to `count` taps for working members that `is_wanted` accepts. With a signal, they are temporary taps for
+    /// it, and otherwise standing ones.
+    pub fn find(
+        &'a self,
+        signal: Option<Signal>,
+        count: usize,
+        is_wanted: impl Fn(InstanceUid) -> bool + Send + 'a,
+    ) -> BoxFuture<'a, Vec<Tap>> {
+        Box::pin(async move {
+            let (mut found, mut shapes) = (Vec::new(), BTreeMap::<BodyHash, Option<TapShape>>::new());
+            let mut scan = AgentScan::new(self.fleet.search(Some(&self.group.selector)));
+            while found.len() < count
+                && let Some(agents) = scan.next().await
+            {
+                for agent in agents {
+                    let is_due = found.len() < count && is_wanted(agent.uid) && self.works(agent);
+                    let Some(components) = agent.components.filter(|_| is_due) else { continue };
+                    if shapes.len() < LISTS_MAX && !shapes.contains_key(&components) {
+                        let list =
+                            tokio::time::timeout(READ_TIMEOUT, self.bodies.components(components, agent.body_node));
+                        let list = list.await.ok().and_then(Result::ok).flatten();
+                        shapes.insert(components, list.and_then(|list| tap_shape(&list, signal)));
+                    }
+                    let shape = shapes.get(&components).copied().flatten();
+                    let credential_tag = credential_tag(self.fleet, agent.uid);
+                    found.extend(shape.map(|shape| Tap { agent: agent.uid, components, shape, credential_tag }));
+                }
+            }
+            found
+        })
+    }
+
+    /// Returns the standing taps that the group should have. They stay where they are for as long as they work.
+    pub fn standing(&'a self, now: FleetTime) -> BoxFuture<'a, GroupTaps> {
+        Box::pin(async move {
+            let (fleet, group) = (self.fleet, self.group);
+            let stored = fleet.group_taps(&group.name);
+            let mut row = GroupTaps {
+                group: Arc::clone(&group.name),
+                taps: Vec::new(),
+                failure: stored.and_then(|row| row.failure.clone()),
+            };
+            let earlier: Vec<Tap> = stored.map(|row| row.taps.clone()).unwrap_or_default();
+            for tap in &earlier {
+                let Some(agent) = fleet.agent(tap.agent).filter(|agent| self.keeps(agent, tap, now)) else { continue };
+                let overlay = agent.rollout_history.overlay.as_ref().filter(|overlay| overlay.tap == Some(*tap));
+                match overlay.and_then(|overlay| Some((overlay.failure.as_ref()?, overlay.was_failing))) {
+                    None => row.taps.push(Tap { credential_tag: credential_tag(fleet, tap.agent), ..*tap }),
+                    Some((_, true)) => {}
+                    Some((error, false)) => {
+                        let error = &error[..error.floor_char_boundary(DETAIL_BYTES_MAX)];
+                        row.failure = fleet.desired(agent).version.map(|release| (release.id, error.into()));
+                    }
+                }
+            }
+            row.failure.take_if(|(failed, _)| group.assigned.iter().chain(&group.settled).all(|it| it.id != *failed));
+            if row.failure.as_ref().is_none_or(|(failed, _)| group.settled.as_ref().is_some_and(|it| it.id != *failed))
+            {
+                let is_new = move |uid| earlier.iter().all(|tap| tap.agent != uid);
+                row.taps.extend(self.find(None, TAPS_MAX - row.taps.len(), is_new).await);
+            }
+            row
+        })
+    }
+
+    fn is_member(&self, agent: &AgentRecord) -> bool {
+        self.fleet.group_of(agent).is_some_and(|own| own.name == self.group.name)
+    }
+
+    fn works(&self, agent: &AgentRecord) -> bool {
+        let runs_collector = || {
+            let release = self.fleet.desired(agent).version;
+            release.is_some_and(|it| it.synopsis.kind == ConfigKind::Collector && agent.runs(&it))
+        };
+        self.fleet.session_valid(agent)
+            && agent.accepts_config()
+            && !agent.is_unhealthy()
+            && !self.stuck.contains(&agent.uid)
+            && self.is_member(agent)
+            && runs_collector()
+    }
+
+    fn keeps(&self, agent: &AgentRecord, tap: &Tap, now: FleetTime) -> bool {
+        let is_gone = agent.released().is_some_and(|released| now.ms_since(released.at) > ABSENCE_MS);
+        !is_gone && agent.components == Some(tap.components) && self.is_member(agent)
+    }
+}
+
+/// Returns bytes that change with the proofs from which the credential of an agent's tap is made.
+fn credential_tag(fleet: &Fleet, uid: InstanceUid) -> [u8; 4] {
+    let own: Vec<_> = fleet.credential(uid).into_iter().flat_map(|credential| credential.proofs()).collect();
+    let proofs = json!([own, fleet.enrollment(uid).map(|enrollment| &enrollment.token)]);
+    fleet.meta().hash_key.telemetry_code(uid, &proofs.to_string()).first_chunk().copied().unwrap_or_default()
+}

@@ -1,0 +1,127 @@
+//! Keeps the standing taps on working agents, closes and deletes samples, and notes the volume around rollouts.
+//!
+//! The task runs on every node, and acts on the one that has the `rollout` duty. Its steps are harmless if two nodes make
+//! them, so it needs no lease of its own.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_agents::flow::{self, Flow};
+use ampora_changes::Bodies;
+use ampora_changes::taps::TapSearch;
+use ampora_cluster::origin;
+use ampora_fleet::proposal::{MoveSamples, SampleStep};
+use ampora_fleet::records::{Group, RevisionVolume, VolumeFigure};
+use ampora_fleet::state::Fleet;
+use ampora_fleet::state::limits::{SAMPLE_LIFETIME_MS, SAMPLE_STEPS_MAX};
+use ampora_flow::volume::Window;
+use ampora_index::flow::volume;
+use ampora_time::FleetTime;
+use tokio_util::sync::CancellationToken;
+
+use crate::leases;
+
+/// The shortest and the longest pause between two rounds.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+const PAUSE_MAX: Duration = Duration::from_secs(20);
+
+/// The pause after a round, as a multiple of its time. A group whose members can have no tap is searched in full.
+const PAUSE_FACTOR: u32 = 50;
+
+/// The time between two looks at the volume.
+const VOLUME_PERIOD_MS: u64 = 5_000;
+
+/// The time after the start of a rollout within which the nodes still have the volume from before.
+const BEFORE_MS: u64 = 120_000;
+
+/// The time after a rollout within which its bytes are still awaited. Without standing taps, they need a sample.
+const AFTER_MS: u64 = 3_600_000;
+
+/// Runs until `stop` is cancelled.
+pub async fn watch(flow: Arc<Flow>, bodies: impl Bodies, stop: CancellationToken) {
+    let (node, mut pause) = (&flow.node, PAUSE_MIN);
+    let mut volume_due_at = node.clock.boot_time();
+    while stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_some() {
+        let (fleet, began_at) = (node.consensus.view().fleet.clone(), node.clock.boot_time());
+        if fleet.lease(leases::ROLLOUT).is_none_or(|lease| lease.node != node.id) {
+            continue;
+        }
+        let is_volume_due = began_at >= volume_due_at;
+        volume_due_at = if is_volume_due { began_at + VOLUME_PERIOD_MS } else { volume_due_at };
+        let Some(steps) = stop.run_until_cancelled(due_steps(&flow, &bodies, &fleet, is_volume_due)).await else {
+            return;
+        };
+        let took = Duration::from_millis(node.clock.boot_time().ms_since(began_at));
+        pause = took.saturating_mul(PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+        for steps in steps.chunks(SAMPLE_STEPS_MAX) {
+            let proposing = node.consensus.propose(origin::of_node(node.id), MoveSamples { steps: steps.to_vec() });
+            match stop.run_until_cancelled(proposing).await {
+                Some(Ok(Err(rejection))) => tracing::error!(%rejection, "the steps of samples were rejected"),
+                Some(Err(error)) => tracing::debug!(%error, "cannot commit the steps of samples"),
+                Some(Ok(Ok(()))) | None => {}
+            }
+        }
+    }
+}
+
+async fn due_steps(flow: &Arc<Flow>, bodies: &dyn Bodies, fleet: &Fleet, with_volume: bool) -> Vec<SampleStep> {
+    let (now, stuck) = (flow.node.consensus.fleet_time(), Arc::clone(&flow.board().standings.stuck));
+    let mut steps = Vec::new();
+    for sample in fleet.samples() {
+        if now >= sample.opened_at + SAMPLE_LIFETIME_MS {
+            steps.push(SampleStep::Remove(Arc::clone(&sample.id)));
+        } else if sample.is_open && !sample.takes_records(now) {
+            steps.push(SampleStep::Close(Arc::clone(&sample.id)));
+        }
+    }
+    for group in fleet.groups(None).filter(|group| group.samples || group.volume).collect::<Vec<_>>() {
+        if group.samples {
+            let row = TapSearch { bodies, fleet, group, stuck: &stuck }.standing(now).await;
+            let is_new = fleet.group_taps(&group.name).map_or(!row.taps.is_empty(), |stored| **stored != row);
+            steps.extend(is_new.then_some(SampleStep::SetTaps(row)));
+        }
+        if group.volume && with_volume {
+            steps.extend(volume_step(flow, fleet, group, now).await);
+        }
+    }
+    steps
+}
+
+/// Notes the volume before the latest rollout of a group, and then that after it, each time that another minute is known.
+async fn volume_step(flow: &Arc<Flow>, fleet: &Fleet, group: &Group, now: FleetTime) -> Option<SampleStep> {
+    let rollout = fleet.rollout(group.rollout?).filter(|it| !it.is_withdrawn() && !it.is_revert)?;
+    let revision = fleet.revision_of(&group.name, rollout.to.id)?;
+    let wall_time = flow.node.clock.wall_time();
+    let noted = match revision.volume.filter(|noted| noted.rollout == rollout.id) {
+        None if wall_time.ms_since(rollout.started_at) < BEFORE_MS => {
+            let before = figure(flow, fleet, group, volume::window(fleet, group, rollout.started_at)?, false).await?;
+            RevisionVolume { rollout: rollout.id, before, after: None }
+        }
+        None => return None,
+        Some(noted) => {
+            let settled_ms = Some(now.ms_since(rollout.settled_at?)).filter(|ms| *ms < AFTER_MS)?;
+            let window = Window::between(wall_time - settled_ms, wall_time)?;
+            let quality = |figure: VolumeFigure| (figure.bytes.is_some(), figure.minutes);
+            let known = noted.after.map(quality);
+            let best = (noted.before.bytes.is_some() || known.is_some_and(|it| it.0), window.minutes);
+            known.is_none_or(|known| known < best).then_some(())?;
+            let after = figure(flow, fleet, group, window, true).await.filter(|after| Some(quality(*after)) > known)?;
+            RevisionVolume { after: Some(after), ..noted }
+        }
+    };
+    Some(SampleStep::NoteVolume(Arc::clone(&group.name), revision.number, noted))
+}
+
+/// Returns the volume of a group, unless the counts of a node are missing.
+async fn figure(
+    flow: &Arc<Flow>,
+    fleet: &Fleet,
+    group: &Group,
+    window: Window,
+    is_after: bool,
+) -> Option<VolumeFigure> {
+    let (windows, now) = ([(Arc::clone(&group.name), window)].into(), flow.node.clock.wall_time());
+    let (tallies, missing) =
+        volume::gather(fleet, &windows, now, |node, question| flow::ask(flow, node, question)).await;
+    missing.is_empty().then(|| volume::figure(&tallies, window, is_after))
+}

@@ -1,0 +1,59 @@
+//! Sums the volume that all nodes have counted. See [`ampora_flow::volume`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_fleet::records::{Group, VolumeFigure};
+use ampora_fleet::state::Fleet;
+use ampora_flow::volume::{self, Tallies, Window};
+use ampora_ids::NodeId;
+use ampora_time::WallTime;
+use futures_util::future::join_all;
+
+use super::{Answer, Question};
+
+/// Returns the latest window before `now` in which a group has counted, and no rollout has started. A collector that
+/// restarts sends its counts early, which would distort the rate.
+pub fn window(fleet: &Fleet, group: &Group, now: WallTime) -> Option<Window> {
+    let mut to = now;
+    for rollout in fleet.rollouts(None).filter(|it| it.group == group.name && it.started_at < now) {
+        if !rollout.to.counts_volume() {
+            return Window::between(rollout.changed_at, to).filter(|_| rollout.is_withdrawn());
+        } else if let Some(window) = Window::between(rollout.started_at, to) {
+            return Some(window);
+        }
+        to = rollout.started_at;
+    }
+    Window::between(group.created_at, to).filter(|_| to == now)
+}
+
+/// Asks all nodes for their counts. Also returns the nodes that lack some, or that do not answer.
+pub async fn gather<F: Future<Output = Option<Answer>>>(
+    fleet: &Fleet,
+    windows: &BTreeMap<Arc<str>, Window>,
+    now: WallTime,
+    ask: impl Fn(NodeId, Question) -> F,
+) -> (Tallies, Vec<NodeId>) {
+    let (live, dead): (Vec<_>, Vec<_>) =
+        fleet.nodes().map(|node| (node.id, node.live)).partition(|(_, is_live)| *is_live);
+    let calls: Vec<_> =
+        live.iter().map(|(node, _)| ask(*node, Question::Volume { windows: windows.clone(), now })).collect();
+    let (mut sum, mut missing) = (Tallies::new(), Vec::from_iter(dead.into_iter().map(|(node, _)| node)));
+    for ((node, _), answer) in live.into_iter().zip(join_all(calls).await) {
+        missing.extend((!matches!(answer, Some(Answer::Volume(_, true)))).then_some(node));
+        if let Some(Answer::Volume(tallies, _)) = answer {
+            volume::merge(&mut sum, tallies);
+        }
+    }
+    (sum, missing)
+}
+
+/// Returns the volume of one group. With `needs_new_sizes`, sizes from before the window give no bytes.
+#[expect(clippy::cast_possible_truncation, reason = "the conversion saturates")]
+pub fn figure(tallies: &Tallies, window: Window, needs_new_sizes: bool) -> VolumeFigure {
+    let rates: Vec<_> = tallies.values().flat_map(|services| volume::rates(services, window)).collect();
+    let bytes = rates.iter().map(|(_, rate)| rate.bytes.filter(|_| !(needs_new_sizes && rate.is_old))).sum();
+    let hourly = |per_second: f64| (3600.0 * per_second).round() as u64;
+    let records = hourly(rates.iter().map(|(_, rate)| rate.records).sum());
+    VolumeFigure { records, bytes: Option::map(bytes, hourly), minutes: window.minutes }
+}

@@ -1,0 +1,212 @@
+//! Replays samples in a real collector, for the command line and for a node.
+//!
+//! The collector runs in a [sandbox], and reads its configuration from a pipe. The records reach it, and come back, over
+//! loopback, so neither is ever in a file. See `docs/adr/2026-12-30-samples.md`.
+
+mod exchange;
+mod log;
+mod process;
+pub mod sandbox;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use ampora_base::tasks::heavy;
+use ampora_collector::replay::{Build, Plan, PlanError};
+use ampora_proto::config::Files;
+use ampora_samples::savings::{self, Proposal};
+use ampora_samples::{Comparison, Input, Run};
+use futures_util::future::{OptionFuture, join};
+use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
+
+use self::process::{Process, TIME_LIMIT};
+pub use self::sandbox::Launcher;
+
+/// The number of replays that a node runs at once. Each has up to two collectors.
+const CONCURRENT_REPLAYS: usize = 2;
+
+/// The number of attempts to start a collector, whose ports another program may take first.
+const STARTS_MAX: usize = 3;
+
+/// The reason why a replay has no result. Only [`Self::Refused`] may quote the configuration, and none quotes a record.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReplayError {
+    /// There is no collector that can replay, or no sandbox.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The files with this name cannot be rewired.
+    #[error("{0} cannot be replayed: {1}")]
+    Plan(String, PlanError),
+    /// The collector does not start with the files that have this name.
+    #[error("the collector refuses {0}: {1}")]
+    Refused(String, String),
+    /// The collector has exceeded its time.
+    #[error("the replay was stopped, because it took more than {} s", TIME_LIMIT.as_secs())]
+    TooSlow,
+    /// The collector has exceeded its memory, or has sent too much.
+    #[error("the replay was stopped, because it needs more than {} MiB", sandbox::MEMORY_BYTES >> 20)]
+    TooLarge,
+    /// Something else has gone wrong.
+    #[error("the replay has failed: {0}")]
+    Failed(String),
+}
+
+impl From<std::io::Error> for ReplayError {
+    fn from(error: std::io::Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+/// Merged files with the name by which a report refers to them.
+#[derive(Clone, Debug)]
+pub struct Subject {
+    /// The name, such as `edge@8`.
+    pub name: String,
+    /// The files.
+    pub files: Files,
+}
+
+/// The program of a collector that can replay.
+#[derive(Clone, Debug)]
+pub struct Collector {
+    launcher: Launcher,
+    program: PathBuf,
+    build: Build,
+}
+
+impl Collector {
+    /// Asks a program for its components.
+    ///
+    /// # Errors
+    /// Fails if it is no collector, lacks a component that replays need, or cannot be confined.
+    pub async fn open(launcher: Launcher, program: PathBuf) -> Result<Self, ReplayError> {
+        let listing = async { Process::start(&launcher, &program, &[], "components")?.output().await };
+        let listing = tokio::time::timeout(TIME_LIMIT, listing).await.unwrap_or(Err("it does not answer".to_owned()));
+        let unusable = |reason| ReplayError::Unavailable(format!("{} cannot replay: {reason}", program.display()));
+        let build = listing.and_then(|text| Build::parse(&text)).map_err(unusable)?;
+        Ok(Self { launcher, program, build })
+    }
+
+    /// Returns its version.
+    pub fn version(&self) -> &str {
+        &self.build.version
+    }
+
+    /// Runs a sample through some files.
+    ///
+    /// # Errors
+    /// See [`ReplayError`].
+    pub async fn run(&self, input: &Arc<Input>, subject: &Subject) -> Result<Run, ReplayError> {
+        let (files, build, name) = (subject.files.clone(), self.build.clone(), subject.name.clone());
+        let plan = heavy(move || Plan::new(&files, &build)).await?.map_err(|it| ReplayError::Plan(name.clone(), it))?;
+        let mut starts = 0;
+        let (requests, failures) = loop {
+            starts += 1;
+            match tokio::time::timeout(TIME_LIMIT, exchange::run(self, &name, &plan, input)).await {
+                Ok(Err(ReplayError::Refused(_, why)))
+                    if starts < STARTS_MAX && why.contains("address already in use") => {}
+                ended => break ended.unwrap_or(Err(ReplayError::TooSlow))?,
+            }
+        };
+        let input = Arc::clone(input);
+        let decoded = heavy(move || Run::new((name, plan, input), requests, failures)).await?;
+        decoded.map_err(|error| ReplayError::Failed(error.to_string()))
+    }
+
+    /// Runs a sample through `new`, and through `old` if it is given.
+    ///
+    /// # Errors
+    /// See [`ReplayError`].
+    pub async fn compare(
+        &self,
+        input: &Arc<Input>,
+        new: &Subject,
+        old: Option<&Subject>,
+    ) -> Result<Comparison, ReplayError> {
+        let (new_run, old_run) =
+            join(self.run(input, new), OptionFuture::from(old.map(|it| self.run(input, it)))).await;
+        let mut comparison = self.comparison(new_run?, old_run.transpose()?.map(Arc::new));
+        if let Some((subject, first)) = old.zip(comparison.old.clone()) {
+            let is_due;
+            (is_due, comparison) = heavy(move || (comparison.has_changed_records(), comparison)).await?;
+            if is_due {
+                let again = self.run(input, subject).await?;
+                comparison.varying = heavy(move || first.varying_fields(&again)).await?;
+            }
+        }
+        Ok(comparison)
+    }
+
+    /// Proposes savings for the files `running`, and replays each with the files that `with_part` returns for its name
+    /// and its part.
+    ///
+    /// # Errors
+    /// Fails if `running` cannot be replayed. A proposal that cannot is left out.
+    pub async fn try_savings<F: Future<Output = Option<Subject>>>(
+        &self,
+        input: &Arc<Input>,
+        running: &Subject,
+        with_part: impl Fn(String, String) -> F,
+    ) -> Result<Vec<(Proposal, Comparison)>, ReplayError> {
+        let (first, again) = join(self.run(input, running), self.run(input, running)).await;
+        let (first, again, mut tried) = (Arc::new(first?), again?, Vec::new());
+        let old = Arc::clone(&first);
+        let (proposals, varying) = heavy(move || (savings::propose(&first), first.varying_fields(&again))).await?;
+        for proposal in proposals {
+            let Some(subject) = with_part(proposal.name.clone(), proposal.part.clone()).await else { continue };
+            if let Ok(run) = self.run(input, &subject).await {
+                let comparison = self.comparison(run, Some(Arc::clone(&old)));
+                tried.push((proposal, Comparison { varying: varying.clone(), ..comparison }));
+            }
+        }
+        Ok(tried)
+    }
+
+    fn comparison(&self, new: Run, old: Option<Arc<Run>>) -> Comparison {
+        Comparison { new, old, varying: BTreeSet::new(), collector: self.version().to_owned() }
+    }
+}
+
+/// The collectors of a node: `replay.collectors`.
+#[derive(Debug)]
+pub struct Collectors {
+    programs: Vec<PathBuf>,
+    opened: OnceCell<Vec<Collector>>,
+    turns: Semaphore,
+}
+
+impl Default for Collectors {
+    fn default() -> Self {
+        Self::new(Vec::new())
+    }
+}
+
+impl Collectors {
+    /// Remembers the programs. None runs until it is needed.
+    pub fn new(programs: Vec<PathBuf>) -> Self {
+        Self { programs, opened: OnceCell::new(), turns: Semaphore::new(CONCURRENT_REPLAYS) }
+    }
+
+    /// Returns the collector with this version, or else the first.
+    ///
+    /// # Errors
+    /// Fails if there is none, or if one cannot replay in a sandbox.
+    pub async fn choose(&self, version: Option<&str>) -> Result<&Collector, ReplayError> {
+        let open = || async {
+            let mut opened = Vec::new();
+            for program in &self.programs {
+                opened.push(Collector::open(Launcher::of_this_program(true)?, program.clone()).await?);
+            }
+            Ok::<_, ReplayError>(opened)
+        };
+        let opened = self.opened.get_or_try_init(open).await?;
+        let chosen = opened.iter().find(|it| Some(it.version()) == version).or(opened.first());
+        chosen.ok_or_else(|| ReplayError::Unavailable("this node has no collector in `replay.collectors`".to_owned()))
+    }
+
+    /// Waits for a turn to replay, in the order of the calls. Returns `None` if that takes too long.
+    pub async fn turn(&self) -> Option<SemaphorePermit<'_>> {
+        tokio::time::timeout(TIME_LIMIT, self.turns.acquire()).await.ok()?.ok()
+    }
+}
