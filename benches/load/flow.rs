@@ -1,17 +1,21 @@
 //! Measures the cost of agents that export their own metrics, and the time that `GET /flow` takes.
 //!
 //! The same agents first run without telemetry, and the results are the differences. They share few connections, so
-//! that the cost of connections is left out.
+//! that the cost of connections is left out. With `--services`, a third phase adds the counts of volume.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_api_types::flow::{SHOW_FLOW, Telemetry};
-use ampora_api_types::groups::PutGroup;
+use ampora_api_types::groups::{Pace, PutGroup};
+use ampora_api_types::volume::SHOW_VOLUME;
 use ampora_base::clock::SystemClock;
+use ampora_flow::volume::INTERVAL_SECONDS;
+use ampora_flow::{POINTS_HEADER, VOLUME_PATH};
 use ampora_proto::capabilities::agent::{ACCEPTS_REMOTE_CONFIG, REPORTS_OWN_METRICS, REPORTS_STATUS};
 use ampora_proto::wire;
+use ampora_simulate::encode_counts;
 use ampora_test_kit::{Stopwatch, requests, source};
 use ampora_time::Clock;
 use anyhow::{Context, ensure};
@@ -41,6 +45,9 @@ const CALLS: usize = 200;
 /// The value of all item counters in the captured export.
 const CAPTURED_ITEMS: u64 = 600;
 
+/// The exit at which all agents count.
+const POINTS: &str = r#"[{"signal":"logs","components":["otlphttp"],"destinations":["logs.example.com:443"]}]"#;
+
 /// The credentials that agents were offered, by instance uid.
 type Credentials = Arc<Mutex<BTreeMap<Bytes, String>>>;
 
@@ -53,6 +60,9 @@ pub(crate) struct Flow {
     /// Number of exports of each agent, one a minute. The first is not measured
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(2..))]
     exports: u32,
+    /// Then switch volume on, and let each agent also send its counts for this many services
+    #[arg(long)]
+    services: Option<usize>,
 }
 
 impl Flow {
@@ -82,28 +92,66 @@ impl Flow {
         server.wait_until_quiet().await?;
         let credentials: Vec<_> = credentials.lock().await.values().cloned().collect();
         ensure!(credentials.len() == self.agents, "only {} agents were asked for their metrics", credentials.len());
-        let exports = Exports {
-            url: format!("http://{}/v1/metrics", server.agents_address()?),
+        let mut exports = Exports {
+            url: format!("http://{}", server.agents_address()?),
             captured: std::fs::read(source("src/domain/flow/fixtures/three-pipelines.bin"))?,
             started_ms: (SystemClock.wall_time() - 60_000).as_ms(),
             http: reqwest::Client::new(),
+            counts: None,
         };
-        exports.round(&credentials, 1).await?;
-        let (cpu_before, entries_before) = (server.cpu_seconds()?, server.metric("ampora_raft_applied_index").await?);
-        let stopwatch = Stopwatch::now();
-        for round in 2..=self.exports {
-            exports.round(&credentials, round.into()).await?;
-        }
-        let share = (server.cpu_seconds()? - cpu_before) / stopwatch.elapsed().as_secs_f64();
-        let entries = server.metric("ampora_raft_applied_index").await? - entries_before;
-        Ok(json!({
+        let (share, entries) = self.rounds(server, &exports, &credentials, 1).await?;
+        let mut results = json!({
             "agents": self.agents,
             "reporting": server.call(SHOW_FLOW.call()).await?.agents.reporting,
             "processor_share": share - idle_share,
             "bytes_per_agent": server.memory().saturating_sub(idle_bytes) / self.agents.max(1) as u64,
-            "log_entries_per_minute": entries / f64::from(self.exports - 1),
+            "log_entries_per_minute": entries,
             "flow_p95_ms": flow_p95(server).await?.as_secs_f64() * 1000.0,
-        }))
+        });
+        let Some(services) = self.services else { return Ok(results) };
+
+        let volume = PutGroup { volume: Some(Telemetry::On), pace: Some(Pace::AllAtOnce), ..PutGroup::default() };
+        server.call(requests::put_group("all", &volume)).await?;
+        server.wait_until_quiet().await?;
+        let names = Vec::from_iter((0..services).map(|number| format!("service-{number}")));
+        exports.counts = Some(
+            encode_counts(
+                names.iter().map(|name| (0, &**name, INTERVAL_SECONDS.cast_signed())),
+                SystemClock.wall_time(),
+            )
+            .into(),
+        );
+        let (with_volume, entries) = self.rounds(server, &exports, &credentials, self.exports + 1).await?;
+        let rows = server.call(SHOW_VOLUME.call()).await?.items;
+        ensure!(rows.len() == services, "the volume has {} rows", rows.len());
+        // Each agent counts one record per second for each service.
+        let counted = rows.iter().map(|row| row.records_per_second).sum::<f64>() / (services * self.agents) as f64;
+        results["volume"] = json!({
+            "processor_share": with_volume - idle_share,
+            "ratio": (with_volume - idle_share) / (share - idle_share),
+            "log_entries_per_minute": entries,
+            "counted_share": counted,
+        });
+        Ok(results)
+    }
+
+    /// Sends the rounds from `first` on. Returns the server's share of a processor, and its log entries per minute.
+    async fn rounds(
+        &self,
+        server: &Server,
+        exports: &Exports,
+        credentials: &[String],
+        first: u32,
+    ) -> anyhow::Result<(f64, f64)> {
+        exports.round(credentials, first.into()).await?;
+        let (cpu_before, entries_before) = (server.cpu_seconds()?, server.metric("ampora_raft_applied_index").await?);
+        let stopwatch = Stopwatch::now();
+        for round in first + 1..first + self.exports {
+            exports.round(credentials, round.into()).await?;
+        }
+        let share = (server.cpu_seconds()? - cpu_before) / stopwatch.elapsed().as_secs_f64();
+        let entries = server.metric("ampora_raft_applied_index").await? - entries_before;
+        Ok((share, entries / f64::from(self.exports - 1)))
     }
 }
 
@@ -143,6 +191,8 @@ struct Exports {
     /// The start of all collectors.
     started_ms: u64,
     http: reqwest::Client,
+    /// The export of volume. Those of a whole minute follow each of them.
+    counts: Option<Bytes>,
 }
 
 impl Exports {
@@ -153,13 +203,14 @@ impl Exports {
         let lanes = credentials.chunks(credentials.len().div_ceil(EXPORTERS).max(1)).map(async |credentials| {
             for (index, credential) in credentials.iter().enumerate() {
                 tokio::time::sleep_until(began + INTERVAL.mul_f64(index as f64 / credentials.len() as f64)).await;
-                let request = self.http.post(&self.url).header("authorization", credential);
-                request
-                    .header("content-type", "application/x-protobuf")
-                    .body(body.clone())
-                    .send()
-                    .await?
-                    .error_for_status()?;
+                let post = |path: &str, body: &Bytes| {
+                    let request = self.http.post(format!("{}{path}", self.url)).header("authorization", credential);
+                    request.header("content-type", "application/x-protobuf").body(body.clone())
+                };
+                post("/v1/metrics", &body).send().await?.error_for_status()?;
+                for counts in self.counts.iter().cycle().take(usize::try_from(60 / INTERVAL_SECONDS)?) {
+                    post(VOLUME_PATH, counts).header(POINTS_HEADER, POINTS).send().await?.error_for_status()?;
+                }
             }
             anyhow::Ok(())
         });

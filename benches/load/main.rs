@@ -5,6 +5,7 @@
 mod assign;
 mod churn;
 mod cluster;
+mod collector;
 mod credentials;
 mod events;
 mod failover;
@@ -20,11 +21,13 @@ mod parts;
 mod policies;
 mod probe;
 mod process;
+mod replay;
 mod returning;
 mod rolling;
 mod scale;
 mod shares;
 mod storm;
+mod taps;
 mod teams;
 mod throughput;
 
@@ -78,6 +81,10 @@ enum Benchmark {
     Credentials(credentials::Credentials),
     /// Measures the cost of agents that export their own metrics, and the time that `GET /flow` takes.
     Flow(flow::Flow),
+    /// Compares a replay through two revisions with one start and run of the collector.
+    Replay(replay::Replay),
+    /// Measures the processor time that standing taps and counters cost a collector.
+    Taps(taps::Taps),
     /// Measures clusters of different sizes under the same load.
     Nodes(nodes::ClusterSizes),
     /// Upgrades three nodes one by one under load. Fails if operators or agents notice.
@@ -89,8 +96,14 @@ enum Benchmark {
     Fill(fleet::Fill),
 }
 
+fn main() -> anyhow::Result<()> {
+    // A replay starts this program again, to become its collector.
+    let failed_launch = ampora_replay::sandbox::launch_if_asked(&Vec::from_iter(std::env::args_os()));
+    failed_launch.map_or_else(measure, |error| Err(error.into()))
+}
+
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+async fn measure() -> anyhow::Result<()> {
     let results = match Arguments::parse().benchmark {
         Benchmark::Idle(idle) => idle.run().await?,
         Benchmark::Throughput(throughput) => throughput.run().await?,
@@ -109,6 +122,8 @@ async fn main() -> anyhow::Result<()> {
         Benchmark::Incidents(incidents) => incidents.run().await?,
         Benchmark::Credentials(credentials) => credentials.run().await?,
         Benchmark::Flow(flow) => flow.run().await?,
+        Benchmark::Replay(replay) => replay.run().await?,
+        Benchmark::Taps(taps) => taps.run().await?,
         Benchmark::Nodes(sizes) => sizes.run().await?,
         Benchmark::Upgrade(upgrade) => upgrade.run().await?,
         Benchmark::Replace(replace) => replace.run().await?,

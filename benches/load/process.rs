@@ -205,13 +205,7 @@ impl Server {
 
     /// Returns the processor time so far, in seconds.
     pub(crate) fn cpu_seconds(&self) -> anyhow::Result<f64> {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.process().pid()))?;
-        let after_name = stat.rsplit(')').next().unwrap_or_default();
-        let fields: Vec<&str> = after_name.split_whitespace().collect();
-        let ticks =
-            |index: usize| -> anyhow::Result<f64> { Ok(fields.get(index).context("too few fields in stat")?.parse()?) };
-        // utime and stime are fields 14 and 15, which are the 12th and 13th fields after the process name
-        Ok((ticks(11)? + ticks(12)?) / TICKS_PER_SECOND)
+        cpu_seconds(self.process().pid())
     }
 
     /// Makes a call once, without an idempotency key, so that its duration is that of one plain request.
@@ -256,6 +250,17 @@ impl Server {
         let url = format!("{}{}", client.base_url(), request.target());
         Ok(self.http.get(url).bearer_auth(token).send().await?.error_for_status()?)
     }
+}
+
+/// Returns the processor time of a process so far, in seconds.
+pub(crate) fn cpu_seconds(pid: u32) -> anyhow::Result<f64> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    let after_name = stat.rsplit(')').next().unwrap_or_default();
+    let fields: Vec<&str> = after_name.split_whitespace().collect();
+    let ticks =
+        |index: usize| -> anyhow::Result<f64> { Ok(fields.get(index).context("too few fields in stat")?.parse()?) };
+    // utime and stime are fields 14 and 15, which are the 12th and 13th fields after the process name
+    Ok((ticks(11)? + ticks(12)?) / TICKS_PER_SECOND)
 }
 
 /// Returns a program that is limited to one processor if `core` is given.

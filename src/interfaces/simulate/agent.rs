@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::behavior::{Agent, Reaction};
 use super::config::{contains, pipeline_names};
-use super::message::{Sender, encode_frame, single_file};
+use super::message::{Sender, encode_frame, key_value, single_file};
 use super::plan::{BAD_MARKER, Profile, SimulationPlan};
 
 /// The capabilities of a simulated agent, modeled on a supervisor.
@@ -22,6 +22,18 @@ const CAPABILITIES: u64 = bits::REPORTS_STATUS
 
 /// The error of each exporter of an agent with [`Profile::Degraded`].
 const EXPORT_ERROR: &str = "rpc error: code = Unavailable desc = connection refused";
+
+/// The components of an agent with [`Profile::Tappable`], by kind.
+const COMPONENTS: [(&str, &[&str]); 5] = [
+    ("receivers", &["filelog", "hostmetrics", "otlp", "prometheus"]),
+    ("processors", &["attributes", "batch", "filter", "memory_limiter", "probabilistic_sampler", "transform"]),
+    ("exporters", &["debug", "nop", "otlp", "otlphttp", "prometheusremotewrite"]),
+    ("extensions", &["file_storage", "health_check", "opamp"]),
+    ("connectors", &["count", "failover", "forward"]),
+];
+
+/// The version of those components. Only a `failover` of this version gets a standing tap.
+const COMPONENTS_VERSION: &str = "v0.146.0";
 
 /// One agent.
 #[derive(Debug)]
@@ -42,8 +54,9 @@ impl SimulatedAgent {
     pub(super) fn new(plan: &SimulationPlan, number: usize, wall_time: WallTime) -> Self {
         let mut effective_body = format!("# agent {number}\n").into_bytes();
         effective_body.resize(plan.effective_bytes.max(effective_body.len()), b'#');
+        let reports_components = if plan.profile == Profile::Tappable { bits::REPORTS_AVAILABLE_COMPONENTS } else { 0 };
         Self {
-            sender: Sender::new(plan, number, CAPABILITIES),
+            sender: Sender::new(plan, number, CAPABILITIES | reports_components),
             effective_body: Bytes::from(effective_body),
             config_hash: Bytes::new(),
             failure: None,
@@ -70,6 +83,7 @@ impl SimulatedAgent {
                 (_, true) => wire::RemoteConfigStatuses::Failed,
                 (_, false) => wire::RemoteConfigStatuses::Applied,
             })),
+            available_components: (plan.profile == Profile::Tappable).then(components),
             ..self.sender.next_message()
         };
         encode_frame(&message)
@@ -162,6 +176,20 @@ impl SimulatedAgent {
     }
 }
 
+/// Returns the report of [`COMPONENTS`].
+fn components() -> wire::AvailableComponents {
+    let kinds = COMPONENTS.map(|(section, names)| {
+        let kind = section.trim_end_matches('s');
+        let components = names.iter().map(|&name| {
+            let module = format!("github.com/open-telemetry/opentelemetry-collector-contrib/{kind}/{name}{kind}");
+            let metadata = vec![key_value("code.namespace", &format!("{module} {COMPONENTS_VERSION}"))];
+            (name.to_owned(), wire::ComponentDetails { metadata, ..Default::default() })
+        });
+        (section.to_owned(), wire::ComponentDetails { sub_component_map: components.collect(), ..Default::default() })
+    });
+    wire::AvailableComponents { components: kinds.into(), hash: COMPONENTS_VERSION.into() }
+}
+
 /// Returns the error for a file with [`BAD_MARKER`], or with memory limits that a collector refuses.
 fn refusal(body: &[u8]) -> Option<String> {
     if contains(body, BAD_MARKER) {
@@ -196,7 +224,8 @@ impl Agent for SimulatedAgent {
             | Profile::Refusing
             | Profile::Breaking
             | Profile::Silent
-            | Profile::Degraded => {}
+            | Profile::Degraded
+            | Profile::Tappable => {}
             Profile::Chatty => {
                 let text = format!("queue {}", self.round % 97);
                 message.health = Some(self.health(true, &text, ""));

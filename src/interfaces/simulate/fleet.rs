@@ -151,7 +151,7 @@ async fn open_sockets(
             None => Box::new(SimulatedAgent::new(&plan, number, SystemClock.wall_time())),
         });
         let agents = SocketAgents::new(agents.map(|agent| match &exports {
-            Some(exports) => exports.attach(agent, &tasks),
+            Some(exports) => exports.attach(agent, plan.profile, &tasks),
             None => agent,
         }));
         tasks.spawn(socket::keep_connected(

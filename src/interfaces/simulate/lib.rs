@@ -16,3 +16,4 @@ mod telemetry;
 pub use fleet::{ProgressCallback, SimulatedFleet};
 pub use plan::{BAD_MARKER, OwnMetrics, PlanError, Profile, SimulationPlan};
 pub use stats::SimulationSummary;
+pub use telemetry::{encode_counts, made_up_logs};

@@ -30,6 +30,9 @@ pub enum Profile {
     Silent,
     /// As idle, but it is unhealthy, because its exporters cannot connect.
     Degraded,
+    /// As idle, but it reports the components for taps and volume. With own metrics, it feeds both with made-up logs.
+    #[value(skip)]
+    Tappable,
 }
 
 /// The marker of a bad configuration for [`Profile::Refusing`] and similar profiles.

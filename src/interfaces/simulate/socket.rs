@@ -365,7 +365,8 @@ fn period(plan: &SimulationPlan) -> Duration {
         | Profile::Refusing
         | Profile::Breaking
         | Profile::Silent
-        | Profile::Degraded => plan.heartbeat,
+        | Profile::Degraded
+        | Profile::Tappable => plan.heartbeat,
         Profile::Chatty => Duration::from_secs(1),
         Profile::CrashLooping => Duration::from_secs(5),
     }

@@ -1,4 +1,4 @@
-//! Posts the own metrics and logs of simulated collectors over OTLP/HTTP.
+//! Posts the own metrics and logs, the tapped batches and the counts of simulated collectors over OTLP/HTTP.
 
 use std::io;
 use std::sync::Arc;
@@ -13,11 +13,13 @@ use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 use url::Url;
 
+use super::metrics::Metrics;
 use super::pipelines::PipelineCache;
 use super::process::Process;
+use super::taps::TAP_INTERVAL;
 use super::{Launch, ReportingAgent, Target};
 use crate::behavior::Agent;
-use crate::plan::OwnMetrics;
+use crate::plan::{OwnMetrics, Profile};
 use crate::stats::{RunStats, increment};
 
 /// The time between the end of a collector's process and the start of the next.
@@ -51,8 +53,11 @@ impl Exports {
     }
 
     /// Gives an agent a collector, which runs until `tasks` stop.
-    pub(crate) fn attach(self: &Arc<Self>, agent: Box<dyn Agent>, tasks: &Tasks) -> Box<dyn Agent> {
+    pub(crate) fn attach(self: &Arc<Self>, agent: Box<dyn Agent>, profile: Profile, tasks: &Tasks) -> Box<dyn Agent> {
         let (launch, launches) = watch::channel(Launch::default());
+        if profile == Profile::Tappable {
+            tasks.spawn(tasks.stopping().run_until_cancelled_owned(self.clone().feed_added(launches.clone())));
+        }
         tasks.spawn(tasks.stopping().run_until_cancelled_owned(self.clone().run(launches)));
         Box::new(ReportingAgent { agent, cache: self.cache.clone(), launch })
     }
@@ -82,6 +87,20 @@ impl Exports {
                 self.post(launch.logs.as_ref(), "/v1/logs", || process.failure_log(now)).await;
             }
             tokio::time::sleep(RESTART_TIME).await;
+        }
+    }
+
+    /// Sends what the taps and counters of the running process have gathered.
+    async fn feed_added(self: Arc<Self>, launches: watch::Receiver<Launch>) {
+        let mut since = SystemClock.wall_time();
+        while launches.has_changed().is_ok() {
+            tokio::time::sleep(TAP_INTERVAL).await;
+            let launch = launches.borrow().clone();
+            let traffic = Metrics { settings: self.settings, started: since, now: SystemClock.wall_time() };
+            for exporter in &launch.added {
+                self.post(Some(&exporter.target), "", || exporter.request(&launch.pipelines, &traffic)).await;
+            }
+            since = traffic.now;
         }
     }
 

@@ -124,12 +124,12 @@ impl Metrics {
         scope
     }
 
-    fn seconds(&self) -> f64 {
+    pub(super) fn seconds(&self) -> f64 {
         self.now.ms_since(self.started) as f64 / 1000.0
     }
 
     /// Returns a share of the items of a signal that have arrived in the last seconds.
-    fn items(&self, signal: usize, share: f64, seconds: f64) -> f64 {
+    pub(super) fn items(&self, signal: usize, share: f64, seconds: f64) -> f64 {
         let now = self.now.as_ms() as f64 / 1000.0;
         let wave_integral = |period: f64| {
             let sine = |time: f64| (TAU * time / period + signal as f64).sin();

@@ -1,4 +1,4 @@
-//! The own metrics and logs of simulated collectors.
+//! The own metrics and logs of simulated collectors, and what their taps and counters send.
 //!
 //! An agent obeys an offer of own telemetry as the stock supervisor does. A changed offer, a new configuration and a
 //! restart each end the collector's process, which exports once more, and start one that counts from zero. The
@@ -9,6 +9,8 @@ mod metrics;
 mod otlp;
 mod pipelines;
 mod process;
+mod records;
+mod taps;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +23,8 @@ use uuid::Uuid;
 
 pub(super) use self::exports::Exports;
 use self::pipelines::{PipelineCache, Pipelines};
+pub use self::records::{encode_counts, made_up_logs};
+use self::taps::AddedExporter;
 use super::behavior::{Agent, Reaction};
 use super::plan::{Profile, SimulationPlan};
 
@@ -31,6 +35,8 @@ struct Launch {
     pipelines: Arc<Pipelines>,
     metrics: Option<Target>,
     logs: Option<Target>,
+    /// They hold the agent's credential, so agents cannot share them as they share their pipelines.
+    added: Vec<AddedExporter>,
 }
 
 /// The parts of an offer that a supervisor uses.
@@ -79,6 +85,9 @@ impl Agent for ReportingAgent {
             let mut restarts = reaction.restarted;
             if let Some(config) = config.filter(|_| reaction.reconfigured) {
                 launch.pipelines = self.cache.pipelines(&config);
+                if plan.profile == Profile::Tappable {
+                    launch.added = AddedExporter::all_in(&config);
+                }
                 restarts = true;
             }
             if let Some((metrics, logs)) = targets {

@@ -69,6 +69,7 @@ pub(super) struct Points {
     pub(super) is_monotonic: bool,
 }
 
+pub(super) const AGGREGATION_TEMPORALITY_DELTA: i32 = 1;
 pub(super) const AGGREGATION_TEMPORALITY_CUMULATIVE: i32 = 2;
 
 #[derive(Message)]
@@ -91,6 +92,8 @@ pub(super) struct LogRecord {
     pub(super) time_unix_nano: u64,
     #[prost(int32, tag = "2")]
     pub(super) severity_number: i32,
+    #[prost(string, tag = "3")]
+    pub(super) severity_text: String,
     #[prost(message, optional, tag = "5")]
     pub(super) body: Option<AnyValue>,
     #[prost(message, repeated, tag = "6")]
@@ -103,12 +106,16 @@ pub(super) const SEVERITY_ERROR: i32 = 17;
 impl ScopeItems {
     /// Collects the items of one package of the collector, such as `service`.
     pub(super) fn new(package: &str, items: impl IntoIterator<Item = impl Message>) -> Self {
-        let scope = Scope { name: format!("go.opentelemetry.io/collector/{package}") };
-        Self { scope, items: items.into_iter().map(|item| item.encode_to_vec()).collect() }
+        Self::named(format!("go.opentelemetry.io/collector/{package}"), items)
+    }
+
+    /// Collects the items of any scope.
+    pub(super) fn named(name: String, items: impl IntoIterator<Item = impl Message>) -> Self {
+        Self { scope: Scope { name }, items: items.into_iter().map(|item| item.encode_to_vec()).collect() }
     }
 }
 
-/// Encodes a request. Scopes without items are left out.
+/// Encodes a request. Scopes without items are left out. Concatenated requests are one with several resources.
 pub(super) fn encode_request(attributes: Vec<KeyValue>, mut scopes: Vec<ScopeItems>) -> Vec<u8> {
     scopes.retain(|scope| !scope.items.is_empty());
     Request { resource: ResourceItems { resource: Resource { attributes }, scopes } }.encode_to_vec()

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use url::Url;
 
+use super::records::{Cleaning, PERCENT_WITHOUT_HEALTH_CHECKS};
 use crate::config::{contains, merge_files};
 use crate::plan::LOSS_MARKER;
 
@@ -25,6 +26,7 @@ pub(super) struct Pipelines {
     /// The incoming and the outgoing share. `batch` counts neither.
     pub(super) processors: BTreeMap<Key, (f64, f64)>,
     pub(super) exporters: BTreeMap<Key, Exporter>,
+    pub(super) cleaning: Cleaning,
 }
 
 #[derive(Debug)]
@@ -63,7 +65,11 @@ impl Pipelines {
                 let mut share = receiver_share * ids(&config, &lists["receivers"]).count() as f64;
                 for id in ids(&config, &lists["processors"]).filter(|id| kind(id) != "batch") {
                     let (incoming, outgoing) = found.processors.entry((index, id.to_owned())).or_default();
-                    let kept_percent = config["processors"][id]["sampling_percentage"].as_f64().unwrap_or(100.0);
+                    let settings = &config["processors"][id];
+                    let mut kept_percent = settings["sampling_percentage"].as_f64().unwrap_or(100.0);
+                    if signal == "logs" && found.cleaning.note(kind(id), settings) {
+                        kept_percent = PERCENT_WITHOUT_HEALTH_CHECKS;
+                    }
                     *incoming += share;
                     share *= kept_percent.clamp(0.0, 100.0) / 100.0;
                     *outgoing += share;

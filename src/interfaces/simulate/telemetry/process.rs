@@ -79,5 +79,6 @@ impl<'a> Process<'a> {
 }
 
 fn line(at: WallTime, severity_number: i32, text: &str, attributes: Vec<KeyValue>) -> LogRecord {
-    LogRecord { time_unix_nano: otlp::unix_nano(at), severity_number, body: key_value("", text).value, attributes }
+    let (time_unix_nano, body) = (otlp::unix_nano(at), key_value("", text).value);
+    LogRecord { time_unix_nano, severity_number, body, attributes, ..LogRecord::default() }
 }

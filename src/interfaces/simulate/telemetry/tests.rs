@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use ampora_flow::{Cause, Level, Report, Signal, State, Track, decode_logs, decode_metrics};
+use ampora_flow::{Cause, Level, Report, Signal, State, Track, decode_counts, decode_logs, decode_metrics};
 
+use super::metrics::Metrics;
 use super::process::Process;
 use super::*;
 use crate::agent::SimulatedAgent;
@@ -95,6 +96,30 @@ fn an_invalid_host_and_the_marker_lose_data() {
     let healthy = Process::new(&launch, steady([20; 3]), START);
     assert_eq!(healthy.failure_log(START), None);
     assert_eq!(decode_logs(healthy.startup_log().into()).unwrap().len(), 3);
+}
+
+#[test]
+fn taps_and_counts_agree_with_the_flow() {
+    let body = r#"
+processors: {filter: {logs: {log_record: ['attributes["http.route"] == "/healthz"']}}}
+exporters:
+  otlphttp/ampora-0:
+    logs_endpoint: http://a/v1/taps
+    headers: {Ampora-Points: '[{"signal": "logs", "components": ["otlp"]}]'}
+  otlphttp/ampora-1:
+    logs_endpoint: http://a/v1/taps
+    headers: &exit {Ampora-Points: '[{"signal": "logs", "components": ["otlp"], "destinations": ["b:443"]}]'}
+  otlphttp/ampora-volume: {metrics_endpoint: 'http://a/v1/volume', headers: *exit}
+service: {pipelines: {logs: {receivers: [otlp], processors: [filter], exporters: [otlp]}}}
+"#;
+    let (pipelines, now) = (launch(body).pipelines, START + 10_000);
+    let traffic = Metrics { settings: steady([0, 0, 100]), started: START, now };
+    let requests = AddedExporter::all_in(&config(body)).into_iter().map(|it| it.request(&pipelines, &traffic).unwrap());
+    let [entrance, exit, counts] = Vec::from_iter(requests).try_into().unwrap();
+    let logs = |request: &[u8]| request.windows(10).filter(|window| window == b"http.route").count();
+    assert_eq!((logs(&entrance), logs(&exit)), (100, 88));
+    let counts: Vec<_> = decode_counts(counts.into()).unwrap().iter().map(|count| count.records).collect();
+    assert_eq!(counts, [520, 160, 130, 70]);
 }
 
 #[test]

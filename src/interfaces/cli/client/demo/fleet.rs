@@ -14,6 +14,7 @@ use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups::{Assignment, PUT_GROUP, Pace, Part, PutGroup, SHOW_GROUP};
 use ampora_api_types::rollout_plans::{NewRollout, NewStage, OnGate, StageAdvance};
 use ampora_api_types::rollouts::{LIST_ROLLOUTS, RolloutListQuery, RolloutState, START_ROLLOUT};
+use ampora_api_types::samples::{NewSample, TAKE_SAMPLE};
 use ampora_simulate::{OwnMetrics, SimulatedFleet, SimulationPlan};
 
 use super::cast::{CONFIGURATIONS, GROUPS, Group, PAYMENTS, PROD_GATEWAYS, PROD_NODES, WAREHOUSE};
@@ -60,6 +61,12 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
     edit(client, &PROD_GATEWAYS, "Lower the memory limit", "512", "64").await?;
     assign(client, &PROD_GATEWAYS, Pace::SlowStart, "Fit the gateways on smaller machines").await?;
     Ok(agents)
+}
+
+/// Opens the taps of the payment service for a sample of logs.
+pub(super) async fn take_sample(client: &Client) -> Result<(), CliError> {
+    client.call(TAKE_SAMPLE.at([PAYMENTS.name]).body(&NewSample::default())).await?;
+    Ok(())
 }
 
 /// Rolls out a version with a wrong endpoint, once the agents have reported a past that the gate can compare with.
@@ -166,12 +173,15 @@ async fn create_version(client: &Client, name: &str, comment: &str, yaml: String
 
 /// Creates or updates a group, and assigns it the newest versions of its configuration and parts.
 async fn assign(client: &Client, group: &Group, pace: Pace, comment: &str) -> Result<(), CliError> {
+    let observed = (group.name == PAYMENTS.name).then_some(Telemetry::On);
     let request = PutGroup {
         selector: Some(format!("env={}, role={}", group.env, group.role)),
         configuration: Some(Some(newest(group))),
         parts: Some(group.parts.iter().map(|&(name, _)| Part { name: name.to_owned(), ..Part::default() }).collect()),
         pace: Some(pace),
         telemetry: Some(if group.traffic.is_some() { Telemetry::On } else { Telemetry::Off }),
+        volume: observed,
+        samples: observed,
         addresses: Some(group.addresses.iter().map(|&address| address.into()).collect()),
         silence_seconds: (group.name == WAREHOUSE.name).then_some(SILENCE_SECONDS),
         ..PutGroup::default()

@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 use super::dashboard::{self, OpenArgs};
 use super::http::Client;
 use super::output::print_note;
+use super::samples::replay::find_collector;
 use super::{CommandContext, connect, output_settings};
 use crate::args::ConnectionArgs;
 use crate::{CliError, ProcessContext, Server};
@@ -42,7 +43,7 @@ pub struct DemoArgs {
     calm_seconds: u32,
 }
 
-/// Runs the demo until Ctrl-C. It ignores configuration files and the environment, so it cannot change a real node.
+/// Runs the demo until Ctrl-C. It ignores the settings in files and the environment, so it cannot change a real node.
 pub(crate) fn demo(args: DemoArgs, process: &ProcessContext, server: &dyn Server) -> Result<(), CliError> {
     restrict_umask();
     let directory = tempfile::TempDir::with_prefix("ampora-demo-").map_err(CliError::Simulate)?;
@@ -52,9 +53,13 @@ pub(crate) fn demo(args: DemoArgs, process: &ProcessContext, server: &dyn Server
         host_name: Some("demo".to_owned()),
         ..Sources::default()
     };
-    let config = config::load(&sources)?.config;
+    let mut config = config::load(&sources)?.config;
+    config.replay.collectors.extend(find_collector(process).map(|path| path.display().to_string()));
     let _logs = Logs::start(&config.log, process.stderr)?;
     print_note("Starting a node with simulated agents…");
+    if config.replay.collectors.is_empty() {
+        print_note("To replay samples, put `otelcol-contrib` on the PATH and start the demo again.");
+    }
     let (address_sender, address_receiver) = oneshot::channel();
     let node_task = server.run_node(config, address_sender);
     let fleet_task = async {
@@ -98,6 +103,8 @@ async fn run_fleet(
          command line       ampora status --data-dir {directory}\n\
          what happened      ampora timeline --data-dir {directory}\n\
          revisions          ampora rollouts history payments --data-dir {directory}\n\
+         samples            ampora samples list --data-dir {directory}\n\
+         volume             ampora flow --by service --data-dir {directory}\n\
          another link       ampora dashboard --data-dir {directory}\n\
          \n\
          A revision of the group `payments` will lose logs, and the data gate will pause its rollout.\n\
@@ -107,6 +114,9 @@ async fn run_fleet(
     ));
     dashboard::run(&context, args.open).await?;
     // By now the user may have changed the fleet, which is no reason to stop the demo.
+    if let Err(error) = fleet::take_sample(&context.client).await {
+        print_note(&format!("The sample of `payments` was not taken: {error}"));
+    }
     let loss = fleet::lose_data(&context.client, Duration::from_secs(args.calm_seconds.into()));
     if let (Err(error), ()) = tokio::join!(loss, fleet::fall_silent(&mut agents)) {
         print_note(&format!("The rollout for `payments` did not start: {error}"));

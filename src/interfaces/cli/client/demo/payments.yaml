@@ -8,6 +8,16 @@ processors:
   memory_limiter:
     check_interval: 1s
     limit_mib: 256
+  filter/health:
+    error_mode: ignore
+    logs:
+      log_record:
+        - attributes["http.route"] == "/healthz"
+  transform/clean:
+    error_mode: ignore
+    log_statements:
+      - delete_key(log.attributes, "log.file.path")
+      - replace_pattern(log.body, "[0-9]{16}", "[card]")
   batch:
     timeout: 200ms
 
@@ -29,5 +39,5 @@ service:
       exporters: [otlp/gateway]
     logs:
       receivers: [otlp]
-      processors: [memory_limiter, batch]
+      processors: [memory_limiter, filter/health, transform/clean, batch]
       exporters: [otlphttp/audit]

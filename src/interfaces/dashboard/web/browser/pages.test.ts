@@ -5,7 +5,7 @@ import { beforeAll, expect, it } from 'vitest'
 import { button, open, press, sees, showOptions } from './chromium'
 import { newTab, sharedTab } from './fixture'
 import { watchErrors } from './inspect'
-import { AmporaNode } from './node'
+import { AmporaNode, until } from './node'
 import { defects, show, VIEWS } from './pages'
 
 let node: AmporaNode
@@ -52,6 +52,15 @@ it('the overview needs less than 250 kB of scripts', async () => {
 it('the files of the demo have no marks for simulated agents', async () => {
   for (const version of ['gateway@2', 'node-agent@2'])
     expect(await node.run('configs', 'show', version)).not.toContain('simulate')
+})
+
+it('the demo has a sample, whose card numbers reach the exporter', async () => {
+  const { id } = await until('a closed sample', async () =>
+    (await node.get('/samples')).items.find((sample: { state: string }) => sample.state === 'closed'),
+  )
+  expect((await node.get(`/samples/${id}/records`)).total).toBeGreaterThan(1_000)
+  const { items } = await node.get(`/samples/${id}/records?exporter=otlphttp/audit&sensitive=true`)
+  expect(items.flatMap((record: { sensitive: string[] }) => record.sensitive)).toContain('card_number')
 })
 
 it('a group has the figures of `ampora flow` under the same names, and each destination on one line', async () => {
