@@ -26,6 +26,15 @@ env:
   AMPORA_URL: ${{ vars.AMPORA_URL }}
 
 jobs:
+  test:
+    runs-on: self-hosted
+    steps:
+      - uses: actions/checkout@v5
+      # This step needs `otelcol-contrib`, and no server.
+      - name: Run the samples in fleet/tests through the configurations
+        if: hashFiles('fleet/tests/**/*.jsonl') != ''
+        run: ampora configs test fleet
+
   preview:
     # Pull requests from forks get no JWT.
     if: github.event.pull_request.head.repo.full_name == github.repository
@@ -48,6 +57,7 @@ jobs:
 
   apply:
     if: github.event_name == 'push'
+    needs: test
     runs-on: self-hosted
     environment: production
     steps:

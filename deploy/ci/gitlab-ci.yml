@@ -6,6 +6,21 @@
 #     --claim project_id=4711
 #   ampora admin role-bindings put deploy --role operator --issuer https://gitlab.com --audience "$AMPORA_URL" \
 #     --claim project_id=4711 --claim ref_path=refs/heads/main --claim ref_protected=true --claim pipeline_source=push
+
+# Runs the samples in fleet/tests through the configurations. It needs `otelcol-contrib`, and no server.
+test:
+  stage: test
+  tags: [ampora]
+  rules:
+    - changes: ["fleet/**/*"]
+      exists: ["fleet/tests/**/*.jsonl"]
+  script:
+    - ampora configs test fleet --junit fleet-tests.xml
+  artifacts:
+    when: always
+    reports:
+      junit: fleet-tests.xml
+
 preview:
   stage: test
   tags: [ampora]

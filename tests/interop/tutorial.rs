@@ -13,7 +13,7 @@ mod nightly {
     const PAGE: &str = include_str!("../../docs/tutorial.md");
 
     /// The time that the page promises.
-    const DURATION: Duration = Duration::from_secs(15 * 60);
+    const DURATION: Duration = Duration::from_secs(25 * 60);
 
     /// Repeats the function `step` until its output has every line of standard input. Runs of spaces count as one.
     const REPEAT: &str = r#"repeat_step() {
@@ -42,7 +42,7 @@ mod nightly {
     }
 
     #[test]
-    fn the_data_gate_stops_the_broken_version_within_fifteen_minutes() {
+    fn the_data_gate_stops_the_broken_version_and_a_part_cuts_the_volume() {
         let dir = tempfile::tempdir().unwrap();
         let ports = ["4320", "11400", "11401", "11402", "11499"].map(|port| (port, free_port().to_string()));
         let script = script(&replace_all(PAGE, &ports.each_ref().map(|(old, new)| (*old, new.as_str()))));

@@ -1,4 +1,4 @@
-{{- $agentPaths := list (dig "opamp" "path" "/v1/opamp" .Values.config) "/v1/metrics" "/v1/logs" }}
+{{- $agentPaths := list (dig "opamp" "path" "/v1/opamp" .Values.config) "/v1/metrics" "/v1/logs" "/v1/volume" "/v1/taps" }}
 {{- range $listener, $paths := dict "agents" $agentPaths "admin" (list "/") }}
 {{- $ingress := (get $.Values $listener).ingress }}
 {{- if $ingress.enabled }}
