@@ -93,7 +93,7 @@ web-tools:
 	src/interfaces/dashboard/web/scripts/install.sh
 
 test-dashboard: web-tools
-	tests/interop/build.sh supervisor collector
+	tests/interop/build.sh supervisor collector collector-common
 	cargo build --locked
 	$(NPM) run check
 	$(NPM) test
@@ -145,9 +145,10 @@ NIGHTLY_FUZZ_SECONDS ?= 300
 nightly: setup-nightly test-all-build simulator $(FUZZER) $(DENY) $(if $(COLLECTOR_FILES),collector-files)
 	.ci/advisories $(DENY) --if-reachable
 	$(MAKE) hotpath-node
-	tests/interop/build.sh collector-common collector-pipelines collector-starters kafka
+	tests/interop/build.sh collector-pipelines collector-starters kafka
 	old="$${AMPORA_OLD_BUILD:-$$(.ci/last-release)}" && AMPORA_OLD_BUILD="$$old" AMPORA_KILLS=100 \
 		cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS) crash::kills::
+	REPLAY_CASES=100 cargo test --workspace --locked --test system -- a_replay_equals
 	$(NPM) run nightly
 	$(if $(KUBELET_ELSEWHERE),,$(MAKE) test-kubelet)
 	cargo test --workspace --locked --lib -- gate::false_alarms::nightly::

@@ -31,8 +31,17 @@ pub(super) fn rows() -> [Row; 3] {
     let release = Release { reference: rows::rollouts::release(3), variables: rows::rollouts::variables() };
     let (group, summary, by, created_at) =
         ("edge".into(), "added part cut".into(), "admin".into(), WallTime::from_ms(4));
-    let revision =
-        Revision { group, number: 7, parent: Some(5), release, summary, created_at, by, explanation: explanation() };
+    let revision = Revision {
+        group,
+        number: 7,
+        parent: Some(5),
+        release,
+        summary,
+        created_at,
+        by,
+        explanation: explanation(),
+        volume: Some(super::samples::VOLUME),
+    };
     [forgotten(), Row::Revision(revision.into()), Row::Incident(incident().into())]
 }
 
@@ -98,6 +107,8 @@ fn the_values_of_level_2_are_unchanged() {
         "silence",
         Group { own_silence_seconds: Some(600), ..(*rows::group(Pace::SlowStart, Admission::All)).clone() },
     );
+    check("observed", Group { volume: true, samples: true, ..(*rows::group(Pace::SlowStart, Admission::All)).clone() });
+    check("counted_and_tapped", super::samples::counted_and_tapped());
     check("subject", Subject::Incident(incident().into()));
     check(
         "policy_notices",

@@ -22,6 +22,7 @@ mod policies;
 mod proposals;
 mod regions;
 mod rows;
+mod samples;
 mod secrets;
 mod silence;
 mod teams;

@@ -245,6 +245,7 @@ fn proposals() -> Vec<Proposal> {
     samples.extend(super::credentials::proposals());
     samples.push(super::level_2::note_incidents());
     samples.extend(super::policies::proposals());
+    samples.extend(super::samples::proposals());
     samples.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
         let id = "5eb1".into();
         Proposal::NoteSnapshot(NoteSnapshot { id, step })

@@ -108,6 +108,8 @@ pub(crate) fn group(pace: Pace, admission: Admission) -> Arc<Group> {
         teams: Vec::new(),
         approval: Approval::Destinations,
         own_silence_seconds: None,
+        volume: false,
+        samples: false,
     })
 }
 
@@ -259,6 +261,7 @@ fn rows() -> Vec<Row> {
     rows.extend(super::credentials::rows());
     rows.extend(super::level_2::rows());
     rows.extend(super::policies::rows());
+    rows.extend(super::samples::rows());
     [rows, super::regions::rows(), super::secrets::rows(), super::teams::rows(), super::notifications::rows()].concat()
 }
 
@@ -354,6 +357,8 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Incident(268),
         RowKey::Policy("tls".into()),
         RowKey::Source("pay/git".into()),
+        RowKey::Taps("edge".into()),
+        RowKey::Sample("3f9a02c1".into()),
     ];
     let mut names = Vec::new();
     for key in keys {

@@ -46,11 +46,13 @@ pub(crate) enum CollectorVersion {
     Newest,
     /// Version 0.149, which is still in use.
     V0149,
-    /// The newest version with a collector that has many common components. Only nightly tests may use it, because
-    /// it takes minutes to build.
+    /// The newest version with a collector that has many common components.
     Common,
-    /// Like [`Self::Common`], with scrapers, samplers and the exporters of `tests/pipelines`.
+    /// Like [`Self::Common`], with scrapers, samplers and the exporters of `tests/pipelines`. Only nightly tests may use
+    /// it, because it takes minutes to build.
     Pipelines,
+    /// Like [`Self::Pipelines`], with the components of the starter parts instead.
+    Starters,
 }
 
 impl CollectorVersion {
@@ -59,7 +61,8 @@ impl CollectorVersion {
         match self {
             Self::Common if part == "collector" => build("collector-common").join("common"),
             Self::Pipelines if part == "collector" => build("collector-pipelines").join("pipelines"),
-            Self::Newest | Self::Common | Self::Pipelines => build(part),
+            Self::Starters if part == "collector" => build("collector-starters").join("starters"),
+            Self::Newest | Self::Common | Self::Pipelines | Self::Starters => build(part),
             Self::V0149 => build(&format!("{part}-0.149")).join("0.149"),
         }
     }
@@ -67,7 +70,7 @@ impl CollectorVersion {
     /// Returns the version that the collector reports.
     pub(crate) fn version(self) -> &'static str {
         match self {
-            Self::Newest | Self::Common | Self::Pipelines => "0.164.0",
+            Self::Newest | Self::Common | Self::Pipelines | Self::Starters => "0.164.0",
             Self::V0149 => "0.149.0",
         }
     }
@@ -76,7 +79,7 @@ impl CollectorVersion {
     /// with this setting. From 0.163 on, it refuses to start if the setting is present.
     fn capabilities(self) -> &'static str {
         match self {
-            Self::Newest | Self::Common | Self::Pipelines => "",
+            Self::Newest | Self::Common | Self::Pipelines | Self::Starters => "",
             Self::V0149 => "  reports_remote_config: true\n",
         }
     }

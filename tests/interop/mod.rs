@@ -33,6 +33,7 @@ mod onboarding;
 mod parts;
 mod recoveries;
 mod restarts;
+mod samples;
 mod schemathesis;
 mod secrets;
 mod secure;

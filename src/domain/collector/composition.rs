@@ -141,7 +141,7 @@ impl Composition {
         };
         let added = (generated != Generated::default()).then(|| generated::part(&merged.files, generated)).flatten();
         if let Some((files, (base, parts))) = added.as_ref().zip(all.split_first()) {
-            let added = parts::Part { name: "Ampora's own part", files, overrides: true, rules: FileRules::Second };
+            let added = parts::Part { name: generated::PART_NAME, files, overrides: true, rules: FileRules::Second };
             merged = parts::merge(base.name, base.files, &[parts, &[added]].concat())?;
         }
         // A temporary part may have later rules than the release, and must not change how that is filled in.

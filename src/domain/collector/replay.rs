@@ -43,7 +43,7 @@ const EXACT: [&str; 16] = [
 ];
 
 /// The types whose result also depends on earlier requests or on time.
-const STATEFUL: [&str; 10] = [
+const STATEFUL: [&str; 8] = [
     "cumulativetodelta",
     "deltatocumulative",
     "deltatorate",
@@ -51,8 +51,6 @@ const STATEFUL: [&str; 10] = [
     "interval",
     "logdedup",
     "metricstarttime",
-    "servicegraph",
-    "spanmetrics",
     "tailsampling",
 ];
 
@@ -176,8 +174,6 @@ pub struct Lane {
     pub receivers: Vec<String>,
     /// Its processors.
     pub steps: Vec<Step>,
-    /// The number of leading steps that a record from a tap has passed already.
-    pub tapped_after: usize,
     /// The IDs of its exporters, including connectors, each with its address.
     pub exporters: Vec<(String, Option<Arc<str>>)>,
 }
@@ -200,6 +196,8 @@ pub struct Plan {
     pub lanes: Vec<Lane>,
     /// The connectors that the pipelines use. One that does not run counts as an exporter.
     pub connectors: BTreeMap<String, Step>,
+    /// The receivers of the files that these are compared with. None of them can be a sample's receiver under a new name.
+    pub earlier_receivers: BTreeSet<String>,
     /// The name of the exporter for OTLP/HTTP.
     exporter: String,
 }
@@ -223,7 +221,6 @@ impl Plan {
             signal: pipeline.signal,
             receivers: pipeline.receivers.clone(),
             steps: pipeline.processors.iter().map(|id| Step::new(&root, "processors", id, build)).collect(),
-            tapped_after: pipeline.host_bound_lead(),
             exporters: Vec::from_iter(
                 pipeline
                     .exporters
@@ -232,7 +229,8 @@ impl Plan {
             ),
         };
         let exporter = build.name_of("exporters", "otlphttp").cloned().unwrap_or_default();
-        Ok(Self { lanes: all.iter().map(lane).collect(), connectors: connectors.collect(), exporter })
+        let (lanes, connectors) = (all.iter().map(lane).collect(), connectors.collect());
+        Ok(Self { lanes, connectors, earlier_receivers: BTreeSet::new(), exporter })
     }
 
     /// Returns `true` if an ID is that of a connector which runs.
@@ -240,7 +238,7 @@ impl Plan {
         self.connectors.get(id).is_some_and(Step::runs)
     }
 
-    /// Returns the indices of the lanes that get a batch from one of these receivers, or else from one of their types.
+    /// Returns the indices of the lanes that get a batch from one of these receivers, or else from a new one of their types.
     /// Without any receiver, they are all lanes of the signal that have a receiver.
     pub fn route(&self, signal: Signal, receivers: &[Arc<str>]) -> Vec<usize> {
         let matching = |is_meant: &dyn Fn(&str) -> bool| {
@@ -250,7 +248,15 @@ impl Plan {
             Some(Vec::from_iter(lanes.map(|(_, index)| index))).filter(|found| !found.is_empty())
         };
         let by_id = matching(&|id| receivers.is_empty() || receivers.iter().any(|own| **own == *id));
-        by_id.or_else(|| matching(&|id| receivers.iter().any(|own| type_of(own) == type_of(id)))).unwrap_or_default()
+        let is_renamed =
+            |id: &str| !self.earlier_receivers.contains(id) && receivers.iter().any(|own| type_of(own) == type_of(id));
+        by_id.or_else(|| matching(&is_renamed)).unwrap_or_default()
+    }
+
+    /// Returns `true` if an exporter belongs to a lane that a connector feeds.
+    pub fn lies_behind(&self, exporter: &str, connector: &str) -> bool {
+        let mut fed = self.lanes.iter().filter(|lane| lane.receivers.iter().any(|id| id == connector));
+        fed.any(|lane| lane.exporters.iter().any(|(id, _)| id == exporter))
     }
 
     /// Writes the configuration. Lane `n` listens on `ports[n]`, and sends its records after `k` steps to `SINK/n/k`, if

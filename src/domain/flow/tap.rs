@@ -30,6 +30,9 @@ pub struct TapPoint {
     /// For each exporter, its address or else its ID. An entrance has none.
     #[serde(default)]
     pub destinations: Vec<Arc<str>>,
+    /// The IDs of the processors that lie before an entrance.
+    #[serde(default)]
+    pub passed: Vec<Arc<str>>,
 }
 
 impl TapPoint {
@@ -40,7 +43,7 @@ impl TapPoint {
 
     /// Returns `true` if the lists and their names are as short as those that Ampora writes.
     pub fn is_within_limits(&self) -> bool {
-        [&self.components, &self.destinations].into_iter().all(|names| {
+        [&self.components, &self.destinations, &self.passed].into_iter().all(|names| {
             names.len() <= MAX_POINTS && names.iter().all(|name| (1..=crate::MAX_NAME_BYTES).contains(&name.len()))
         })
     }

@@ -17,12 +17,17 @@ use crate::wire::{self, Room};
 /// The lowest bit of a record's `flags` that holds its number in a replay. OTLP defines the bits below it.
 pub(crate) const NUMBER_SHIFT: u32 = 10;
 
+/// The most [repeated bytes](Batch::repeated_bytes) of a tap's batch, as a multiple of its size.
+const REPETITION_MAX: usize = 100;
+
 /// A request of one signal.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Batch {
     pub(crate) data: Data,
     /// The IDs of the receivers that it may have come from; empty if they are not known.
     pub receivers: Vec<Arc<str>>,
+    /// The IDs of the processors that it had passed when it was tapped.
+    pub passed: Vec<Arc<str>>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -38,7 +43,7 @@ pub enum BatchError {
     /// It is not OTLP.
     #[error("the request is not OTLP in protobuf")]
     Malformed,
-    /// Its resources and scopes alone exceed the limit.
+    /// Its resources and scopes are too large for its records.
     #[error("the request is too large")]
     TooLarge,
 }
@@ -57,16 +62,44 @@ impl Batch {
             Signal::Metrics => MetricsData::decode(request).map(Data::Metrics),
             Signal::Logs => LogsData::decode(request).map(Data::Logs),
         };
-        Ok(Self { data: data.map_err(|_| BatchError::Malformed)?, receivers: Vec::new() })
+        Ok(Self { data: data.map_err(|_| BatchError::Malformed)?, receivers: Vec::new(), passed: Vec::new() })
     }
 
     /// Decodes the first records of a request: at most `records`, with about `bytes` in all.
     ///
     /// # Errors
-    /// Fails if it is malformed, or if more than twice `bytes` would remain.
+    /// Fails if it is malformed, if more than twice `bytes` would remain, or if its records share too much.
     pub fn decode_first(signal: Signal, request: &[u8], records: usize, bytes: usize) -> Result<Self, BatchError> {
         let first = wire::first_records(signal, request, Room { records, bytes }).map_err(|_| BatchError::Malformed)?;
-        if first.len() > 2 * bytes { Err(BatchError::TooLarge) } else { Self::decode(signal, &first) }
+        let batch = (first.len() <= 2 * bytes).then(|| Self::decode(signal, &first)).transpose()?;
+        batch.filter(|batch| batch.repeated_bytes() <= REPETITION_MAX * first.len()).ok_or(BatchError::TooLarge)
+    }
+
+    /// Returns the size of the resources, scopes and metrics, counted once for each of their records. It bounds the work on
+    /// single records. A metric counts four times, because each point gets a copy of it.
+    pub(crate) fn repeated_bytes(&self) -> usize {
+        macro_rules! sum {
+            ($resources:expr, $scopes:ident, $items:ident, $size:expr) => {{
+                let scopes = $resources.iter().flat_map(|parent| {
+                    let resource = parent.resource.as_ref().map_or(0, Message::encoded_len);
+                    parent
+                        .$scopes
+                        .iter()
+                        .map(move |it| (resource + it.scope.as_ref().map_or(0, Message::encoded_len), it))
+                });
+                scopes.flat_map(|(shared, it)| it.$items.iter().map(move |item| $size(shared, item))).sum()
+            }};
+        }
+        let of_metric = |shared: usize, metric: &Metric| {
+            let (mut points, mut bare) = (0, metric.clone());
+            for_each_point(&mut bare, &mut |_, _, _| points += 1);
+            points * (shared + 4 * Metric { data: None, ..bare }.encoded_len())
+        };
+        match &self.data {
+            Data::Traces(data) => sum!(data.resource_spans, scope_spans, spans, |shared, _| shared),
+            Data::Metrics(data) => sum!(data.resource_metrics, scope_metrics, metrics, of_metric),
+            Data::Logs(data) => sum!(data.resource_logs, scope_logs, log_records, |shared, _| shared),
+        }
     }
 
     /// Returns the request as protobuf.
@@ -119,13 +152,15 @@ impl Batch {
         match &mut self.data {
             Data::Traces(data) => {
                 for parent in &mut data.resource_spans {
-                    edit_origin(&mut parent.resource, parent.scope_spans.iter_mut().map(|it| &mut it.scope), edit);
+                    let scopes = parent.scope_spans.iter_mut().map(|it| (&mut it.scope, &mut it.schema_url));
+                    edit_origin((&mut parent.resource, &mut parent.schema_url), scopes, edit);
                     parent.scope_spans.iter_mut().flat_map(|it| &mut it.spans).for_each(|span| edit_span(span, edit));
                 }
             }
             Data::Logs(data) => {
                 for parent in &mut data.resource_logs {
-                    edit_origin(&mut parent.resource, parent.scope_logs.iter_mut().map(|it| &mut it.scope), edit);
+                    let scopes = parent.scope_logs.iter_mut().map(|it| (&mut it.scope, &mut it.schema_url));
+                    edit_origin((&mut parent.resource, &mut parent.schema_url), scopes, edit);
                     for log in parent.scope_logs.iter_mut().flat_map(|it| &mut it.log_records) {
                         log.body.iter_mut().for_each(|body| edit_value("", body, edit));
                         [&mut log.event_name, &mut log.severity_text].into_iter().for_each(|text| edit("", text));
@@ -135,9 +170,12 @@ impl Batch {
             }
             Data::Metrics(data) => {
                 for parent in &mut data.resource_metrics {
-                    edit_origin(&mut parent.resource, parent.scope_metrics.iter_mut().map(|it| &mut it.scope), edit);
+                    let scopes = parent.scope_metrics.iter_mut().map(|it| (&mut it.scope, &mut it.schema_url));
+                    edit_origin((&mut parent.resource, &mut parent.schema_url), scopes, edit);
                     for metric in parent.scope_metrics.iter_mut().flat_map(|it| &mut it.metrics) {
-                        [&mut metric.name, &mut metric.description].into_iter().for_each(|text| edit("", text));
+                        [&mut metric.name, &mut metric.description, &mut metric.unit]
+                            .into_iter()
+                            .for_each(|text| edit("", text));
                         edit_attributes(&mut metric.metadata, edit);
                         for_each_point(metric, &mut |_, attributes, exemplars| {
                             edit_attributes(attributes, edit);
@@ -221,14 +259,17 @@ pub(crate) fn for_each_point(metric: &mut Metric, visit: &mut VisitPoint<'_>) {
 }
 
 fn edit_origin<'a>(
-    resource: &mut Option<Resource>,
-    scopes: impl Iterator<Item = &'a mut Option<InstrumentationScope>>,
+    (resource, url): (&mut Option<Resource>, &mut String),
+    scopes: impl Iterator<Item = (&'a mut Option<InstrumentationScope>, &'a mut String)>,
     edit: &mut Edit<'_>,
 ) {
     resource.iter_mut().for_each(|resource| edit_attributes(&mut resource.attributes, edit));
-    for scope in scopes.flatten() {
-        edit("", &mut scope.name);
-        edit_attributes(&mut scope.attributes, edit);
+    edit("", url);
+    for (scope, url) in scopes {
+        edit("", url);
+        let Some(InstrumentationScope { name, version, attributes, .. }) = scope else { continue };
+        [name, version].into_iter().for_each(|text| edit("", text));
+        edit_attributes(attributes, edit);
     }
 }
 

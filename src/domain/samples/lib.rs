@@ -14,8 +14,6 @@ mod report;
 mod run;
 pub mod savings;
 pub mod sensitive;
-#[cfg(test)]
-mod testing;
 mod wire;
 
 pub use self::batch::{Batch, BatchError};

@@ -1,6 +1,7 @@
 //! The file of a sample: one request of OTLP JSON on each line, as a collector's `file` exporter writes it.
 //!
-//! A line may also name its `receivers` and its `group`. OTLP tells other readers to ignore such fields.
+//! A line may also name its `receivers`, the processors that it has `passed`, and its `group`.
+//! OTLP tells other readers to ignore such fields.
 
 use std::sync::Arc;
 
@@ -35,6 +36,8 @@ struct Line {
     group: Option<Arc<str>>,
     #[serde(default)]
     receivers: Vec<Arc<str>>,
+    #[serde(default)]
+    passed: Vec<Arc<str>>,
     resource_spans: Option<Vec<ResourceSpans>>,
     resource_metrics: Option<Vec<ResourceMetrics>>,
     resource_logs: Option<Vec<ResourceLogs>>,
@@ -68,7 +71,7 @@ impl SampleFile {
                 _ => return Err(invalid("expected one of resourceLogs, resourceSpans and resourceMetrics")),
             };
             file.group = file.group.or(request.group);
-            file.batches.push(Batch { data, receivers: request.receivers });
+            file.batches.push(Batch { data, receivers: request.receivers, passed: request.passed });
         }
         Ok(file)
     }
@@ -82,6 +85,7 @@ impl SampleFile {
                 Data::Logs(data) => json!(data),
             };
             (line["group"], line["receivers"]) = (json!(self.group), json!(batch.receivers));
+            line["passed"] = json!(batch.passed);
             drop_defaults(&mut line);
             line.to_string() + "\n"
         };

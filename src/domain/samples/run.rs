@@ -8,6 +8,9 @@ use ampora_flow::Signal;
 
 use crate::{Batch, BatchError, Record};
 
+/// The most [repeated bytes](Batch::repeated_bytes) after all steps of a run.
+const REPEATED_BYTES_MAX: usize = 512 * 1024 * 1024;
+
 /// Numbered batches.
 #[derive(Debug, Default)]
 pub struct Input {
@@ -72,16 +75,18 @@ impl Run {
     /// Decodes the requests that the sink has got, each with its lane and its number of steps.
     ///
     /// # Errors
-    /// Fails if a request is malformed.
+    /// Fails if a request is malformed, or if the records share too much.
     pub fn new(
         (name, plan, input): (String, Plan, Arc<Input>),
         requests: Vec<((usize, usize), impl AsRef<[u8]>)>,
         failures: Vec<Failure>,
     ) -> Result<Self, BatchError> {
-        let mut points = BTreeMap::<_, Vec<_>>::new();
+        let (mut points, mut room) = (BTreeMap::<_, Vec<_>>::new(), REPEATED_BYTES_MAX);
         for (point, request) in requests {
             let signal = plan.lanes.get(point.0).ok_or(BatchError::Malformed)?.signal;
-            points.entry(point).or_default().extend(Batch::decode(signal, request.as_ref())?.into_records());
+            let batch = Batch::decode(signal, request.as_ref())?;
+            room = room.checked_sub(batch.repeated_bytes()).ok_or(BatchError::TooLarge)?;
+            points.entry(point).or_default().extend(batch.into_records());
         }
         Ok(Self { name, plan, input, failures, points })
     }
@@ -96,6 +101,11 @@ impl Run {
         let batches = self.input.batches.iter();
         let routed = batches.filter(|(batch, _)| self.plan.route(batch.signal(), &batch.receivers).contains(&index));
         routed.flat_map(|(_, records)| records).collect()
+    }
+
+    /// Returns `true` if the whole sample had passed a processor when it was tapped.
+    pub(crate) fn has_passed(&self, id: &str) -> bool {
+        self.input.batches().all(|batch| batch.passed.iter().any(|own| **own == *id))
     }
 
     /// Returns the indices of the lanes that records enter.

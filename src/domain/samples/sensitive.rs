@@ -53,17 +53,16 @@ fn find(key: &str, text: &str) -> Vec<(Range<usize>, SensitiveKind)> {
     if text.len() >= 4 && SECRET_KEY.is_match(key) && !is_mask(text) && text != "true" && text != "false" {
         return vec![(0..text.len(), SensitiveKind::Secret)];
     }
-    let mut found: Vec<(Range<usize>, _)> = Vec::new();
+    let mut found = BTreeMap::<usize, (Range<usize>, _)>::new();
     for (kind, rule) in RULES.iter().filter(|(_, rule)| rule.is_match(text)) {
         let matches = rule.captures_iter(text).filter_map(|groups| Some(groups.get(1)?.range()));
         for range in matches.flat_map(|range| confirmed(kind, text, range)) {
-            if found.iter().all(|(other, _)| other.end <= range.start || range.end <= other.start) {
-                found.push((range, kind.clone()));
+            if found.range(..range.end).next_back().is_none_or(|(_, (other, _))| other.end <= range.start) {
+                found.insert(range.start, (range, kind.clone()));
             }
         }
     }
-    found.sort_by_key(|(range, _)| range.start);
-    found
+    found.into_values().collect()
 }
 
 /// Returns the parts of a match that pass the checks which a pattern cannot make.

@@ -52,6 +52,8 @@ const RULES: &[Rule] = &[
     ("completions", &["output"], Always, ONE_FORMAT),
     ("configs check", CALLING, Without(&["group", "all_groups"]), NO_CALL),
     ("configs check", SETTINGS, Without(&["group", "all_groups"]), NO_SETTINGS),
+    ("configs test", CALLING, Always, NO_CALL),
+    ("configs test", SETTINGS, Always, NO_SETTINGS),
     ("context", CALLING, Always, "the command works on the saved contexts"),
     ("context", SETTINGS, Always, NO_SETTINGS),
     ("enroll", &["unit_dir"], Without(&["install"]), "only --install writes units"),

@@ -99,6 +99,8 @@ impl<'a> TapSearch<'a> {
             {
                 let is_new = move |uid| earlier.iter().all(|tap| tap.agent != uid);
                 row.taps.extend(self.find(None, TAPS_MAX - row.taps.len(), is_new).await);
+            } else {
+                row.taps.retain(|tap| fleet.agent(tap.agent).is_some_and(|agent| agent.tap().is_some()));
             }
             row
         })

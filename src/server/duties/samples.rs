@@ -94,7 +94,10 @@ async fn volume_step(flow: &Arc<Flow>, fleet: &Fleet, group: &Group, now: FleetT
     let wall_time = flow.node.clock.wall_time();
     let noted = match revision.volume.filter(|noted| noted.rollout == rollout.id) {
         None if wall_time.ms_since(rollout.started_at) < BEFORE_MS => {
-            let before = figure(flow, fleet, group, volume::window(fleet, group, rollout.started_at)?, false).await?;
+            // An earlier window would belong to an earlier revision.
+            let window =
+                volume::window(fleet, group, rollout.started_at).filter(|it| it.ends_at(rollout.started_at))?;
+            let before = figure(flow, fleet, group, window, false).await?;
             RevisionVolume { rollout: rollout.id, before, after: None }
         }
         None => return None,

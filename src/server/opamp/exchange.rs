@@ -176,6 +176,13 @@ pub enum ExportKind {
     Volume,
 }
 
+impl ExportKind {
+    /// Returns `true` if the size of the export depends on the records that pass the collector.
+    pub(crate) fn is_about_records(self) -> bool {
+        matches!(self, Self::Tap | Self::Volume)
+    }
+}
+
 /// The party that sends an export.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exporter {

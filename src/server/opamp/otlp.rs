@@ -28,7 +28,7 @@ use super::{reply, route};
 /// The maximum size of an export, before and after decompression. Own metrics take less than 20 kB.
 const EXPORT_BYTES_MAX: usize = 1024 * 1024;
 
-/// The maximum size of a tap's batch. At an exit, that is a batch of the real pipeline, of which only a part is decoded.
+/// The maximum size of a tap's batch, and of an export of counts, each of which has a copy of its resource.
 const TAP_BYTES_MAX: usize = 12 * 1024 * 1024;
 
 /// Exports up to this size are decoded on the thread that has read them.
@@ -46,7 +46,7 @@ const SHARE_PERCENT: usize = 90;
 /// One agent's share of [`BUDGET_BYTES`].
 const AGENT_BUDGET_PERCENT: usize = 5;
 
-/// One agent's share of the memory for the batches of taps, which is as large again. The largest batch must fit twice.
+/// One agent's share of the memory for taps and counts, which is as large again. The largest batch must fit twice.
 const AGENT_TAPS_PERCENT: usize = 40;
 
 /// One agent's share of `opamp.max_telemetry_connections`.
@@ -77,7 +77,7 @@ impl ExportLimit {
         limit
     }
 
-    /// Creates the limit of the memory for the batches of taps, so that they cannot crowd out the evidence of gates.
+    /// Creates the limit of the memory for taps and counts, so that they cannot crowd out the evidence of gates.
     pub(super) fn of_taps() -> Self {
         Self::new(BUDGET_BYTES, AGENT_TAPS_PERCENT)
     }
@@ -159,9 +159,11 @@ impl Refusal {
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 "the body has to be application/x-protobuf, uncompressed or with gzip",
             ),
-            Self::TooLarge => {
-                (ExportOutcome::Oversize, StatusCode::PAYLOAD_TOO_LARGE, "the export exceeds 1 MiB, or 12 for a tap")
-            }
+            Self::TooLarge => (
+                ExportOutcome::Oversize,
+                StatusCode::PAYLOAD_TOO_LARGE,
+                "the export exceeds 1 MiB, or 12 for taps and counts",
+            ),
             Self::TooSlow => (ExportOutcome::Malformed, StatusCode::REQUEST_TIMEOUT, "the body took too long"),
             Self::Malformed => (ExportOutcome::Malformed, StatusCode::BAD_REQUEST, "the body is not a valid export"),
         };
@@ -197,7 +199,7 @@ pub(super) async fn respond<A: AgentHandler>(
         return success(false);
     }
     let may_stay_open = connection.admit_exports(&sender);
-    let budget = if kind == ExportKind::Tap { &connection.shared.tap_budget } else { &connection.shared.export_budget };
+    let budget = if kind.is_about_records() { &connection.shared.tap_budget } else { &connection.shared.export_budget };
     let received = match budget.take(&sender, REQUEST_BYTES) {
         Some(charge) => receive(&connection.shared, sender, kind, charge, request).await,
         None => Err(Refusal::Overloaded),
@@ -231,7 +233,7 @@ async fn receive<A: AgentHandler>(
     }
     let headers = request.headers();
     let coding = coding::of_request(headers).filter(|_| route::is_protobuf(headers)).ok_or(Refusal::WrongType)?;
-    let bytes_max = if kind == ExportKind::Tap { TAP_BYTES_MAX } else { EXPORT_BYTES_MAX };
+    let bytes_max = if kind.is_about_records() { TAP_BYTES_MAX } else { EXPORT_BYTES_MAX };
     let reading = tokio::time::timeout(BODY_TIMEOUT, read_body(request.into_body(), bytes_max, &mut charge));
     let body = reading.await.map_err(|_| Refusal::TooSlow)??;
     let listener = Arc::clone(shared);
@@ -251,13 +253,15 @@ async fn receive<A: AgentHandler>(
         })
     };
     match decode(INLINE_BYTES_MAX) {
-        Err(Refusal::TooLarge) => charge.add(bytes_max)?,
+        Err(Refusal::TooLarge) => charge.add(EXPORT_BYTES_MAX)?,
         small => return small,
     }
     // The job owns the charge, because it runs to its end even if the client disconnects.
-    let decoding = shared.tasks.spawn_blocking(move || {
-        let _charge = charge;
-        decode(bytes_max)
+    let decoding = shared.tasks.spawn_blocking(move || match decode(EXPORT_BYTES_MAX) {
+        Err(Refusal::TooLarge) if bytes_max > EXPORT_BYTES_MAX => {
+            charge.add(bytes_max).and_then(|()| decode(bytes_max))
+        }
+        decoded => decoded,
     });
     decoding.await.unwrap_or(Err(Refusal::Overloaded))
 }

@@ -16,8 +16,8 @@ use ampora_base::tasks::heavy;
 use ampora_collector::replay::{Build, Plan, PlanError};
 use ampora_proto::config::Files;
 use ampora_samples::savings::{self, Proposal};
-use ampora_samples::{Comparison, Input, Run};
-use futures_util::future::{OptionFuture, join};
+use ampora_samples::{BatchError, Comparison, Input, Run};
+use futures_util::future::join;
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 
 use self::process::{Process, TIME_LIMIT};
@@ -98,8 +98,16 @@ impl Collector {
     /// # Errors
     /// See [`ReplayError`].
     pub async fn run(&self, input: &Arc<Input>, subject: &Subject) -> Result<Run, ReplayError> {
-        let (files, build, name) = (subject.files.clone(), self.build.clone(), subject.name.clone());
-        let plan = heavy(move || Plan::new(&files, &build)).await?.map_err(|it| ReplayError::Plan(name.clone(), it))?;
+        self.run_plan(input, self.plan(subject).await?).await
+    }
+
+    async fn plan(&self, Subject { name, files }: &Subject) -> Result<(String, Plan), ReplayError> {
+        let (files, build) = (files.clone(), self.build.clone());
+        let plan = heavy(move || Plan::new(&files, &build)).await?;
+        Ok((name.clone(), plan.map_err(|error| ReplayError::Plan(name.clone(), error))?))
+    }
+
+    async fn run_plan(&self, input: &Arc<Input>, (name, plan): (String, Plan)) -> Result<Run, ReplayError> {
         let mut starts = 0;
         let (requests, failures) = loop {
             starts += 1;
@@ -111,7 +119,10 @@ impl Collector {
         };
         let input = Arc::clone(input);
         let decoded = heavy(move || Run::new((name, plan, input), requests, failures)).await?;
-        decoded.map_err(|error| ReplayError::Failed(error.to_string()))
+        decoded.map_err(|error| match error {
+            BatchError::TooLarge => ReplayError::TooLarge,
+            BatchError::Malformed => ReplayError::Failed(error.to_string()),
+        })
     }
 
     /// Runs a sample through `new`, and through `old` if it is given.
@@ -124,16 +135,21 @@ impl Collector {
         new: &Subject,
         old: Option<&Subject>,
     ) -> Result<Comparison, ReplayError> {
-        let (new_run, old_run) =
-            join(self.run(input, new), OptionFuture::from(old.map(|it| self.run(input, it)))).await;
-        let mut comparison = self.comparison(new_run?, old_run.transpose()?.map(Arc::new));
-        if let Some((subject, first)) = old.zip(comparison.old.clone()) {
-            let is_due;
-            (is_due, comparison) = heavy(move || (comparison.has_changed_records(), comparison)).await?;
-            if is_due {
-                let again = self.run(input, subject).await?;
-                comparison.varying = heavy(move || first.varying_fields(&again)).await?;
-            }
+        let Some(old) = old else { return Ok(self.comparison(self.run(input, new).await?, None)) };
+        let (mut new, old) = (self.plan(new).await?, self.plan(old).await?);
+        new.1.earlier_receivers = old.1.lanes.iter().flat_map(|lane| lane.receivers.clone()).collect();
+        let (new_run, old_run) = join(self.run_plan(input, new.clone()), self.run_plan(input, old.clone())).await;
+        let comparison = self.comparison(new_run?, Some(Arc::new(old_run?)));
+        let (is_due, mut comparison) = heavy(move || (comparison.has_changed_records(), comparison)).await?;
+        let Some(first) = comparison.old.clone().filter(|_| is_due) else { return Ok(comparison) };
+        // Only a field that varies on both sides says nothing.
+        let again = self.run_plan(input, old).await?;
+        let varying = heavy(move || first.varying_fields(&again)).await?;
+        if !varying.is_empty() {
+            let again = self.run_plan(input, new).await?;
+            let narrow =
+                move || Comparison { varying: &varying & &comparison.new.varying_fields(&again), ..comparison };
+            comparison = heavy(narrow).await?;
         }
         Ok(comparison)
     }

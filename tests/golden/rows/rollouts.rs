@@ -55,6 +55,7 @@ fn source() -> Source {
         labels: vec![LabelUse { key: "zone".into(), has_default: true }],
         secrets: [("token".into(), Some(crate::secrets::VALUE))].into(),
         rules: Default::default(),
+        counts_volume: false,
     }
 }
 
@@ -157,6 +158,7 @@ pub(super) fn rollout_history() -> Arc<RolloutHistory> {
             failure: Some("no".into()),
             was_failing: true,
             sent: vec![hash(6)],
+            tap: None,
         })),
         unrenderable: [Unrenderable { hash: hash(4), reason: "conflict".into() }].into(),
         ..RolloutHistory::default()

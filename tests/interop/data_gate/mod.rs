@@ -2,6 +2,6 @@
 
 mod nightly;
 mod reporting;
-mod site;
+pub(super) mod site;
 mod soak;
-mod traffic;
+pub(super) mod traffic;

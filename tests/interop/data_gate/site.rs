@@ -16,11 +16,11 @@ use crate::interop::clients::{CollectorVersion, Supervisor};
 use crate::interop::testbed::TestDir;
 
 /// The only group.
-pub(super) const GROUP: &str = "everyone";
+pub(crate) const GROUP: &str = "everyone";
 
 /// The way by which the collectors reach Ampora.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Route {
+pub(crate) enum Route {
     OnlyNode,
     FirstOfThreeNodes,
     /// The shipped file for three nodes, which has no sticky sessions.
@@ -30,31 +30,33 @@ pub(super) enum Route {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Layout {
-    pub(super) route: Route,
-    pub(super) collector: CollectorVersion,
+pub(crate) struct Layout {
+    pub(crate) route: Route,
+    pub(crate) collector: CollectorVersion,
     /// The number of collectors. The first two have the label `canary=true`.
-    pub(super) collectors: usize,
+    pub(crate) collectors: usize,
     /// The interval of their own metrics.
-    pub(super) interval: Duration,
+    pub(crate) interval: Duration,
     /// The time within which a collector must have restarted. A supervisor confirms a configuration only after it.
-    pub(super) apply_timeout: Duration,
+    pub(crate) apply_timeout: Duration,
 }
 
-pub(super) struct Site {
-    pub(super) supervisors: Vec<Supervisor>,
-    pub(super) traffic: Traffic,
-    pub(super) cluster: Cluster,
-    pub(super) layout: Layout,
+pub(crate) struct Site {
+    pub(crate) supervisors: Vec<Supervisor>,
+    /// The ports of their receivers.
+    pub(crate) ports: Vec<u16>,
+    pub(crate) traffic: Traffic,
+    pub(crate) cluster: Cluster,
+    pub(crate) layout: Layout,
     /// The port of a gateway, of Prometheus or of Kafka, if a test starts one.
-    pub(super) service_port: u16,
+    pub(crate) service_port: u16,
     _proxy: Option<Process>,
-    pub(super) dir: TestDir,
+    pub(crate) dir: TestDir,
 }
 
 impl Site {
     /// Starts everything, and waits until the supervisors are connected.
-    pub(super) fn start(layout: Layout, settings: &[&str]) -> Self {
+    pub(crate) fn start(layout: Layout, settings: &[&str]) -> Self {
         let settings = [&["opamp.auth=open", "opamp.trusted_proxies=127.0.0.1"], settings].concat();
         let (mut cluster, dir) = (AMPORA.cluster_of_one(&settings), TestDir::new());
         cluster.keep_addresses(1);
@@ -70,8 +72,9 @@ impl Site {
         }
         .unzip();
         let (opamp, traffic, service_port) = (address.unwrap_or(cluster[1].opamp_addr), Traffic::start(), free_port());
-        let start_supervisor = |index| {
-            let (home, port, is_canary) = (dir.path().join(format!("agent-{index}")), free_port(), index < 2);
+        let ports: Vec<_> = (0..layout.collectors).map(|_| free_port()).collect();
+        let start_supervisor = |index: usize| {
+            let (home, port, is_canary) = (dir.path().join(format!("agent-{index}")), ports[index], index < 2);
             fs::create_dir(&home).unwrap();
             traffic.send_to(port, is_canary);
             if layout.collector == CollectorVersion::Pipelines {
@@ -82,16 +85,16 @@ impl Site {
         };
         let supervisors = (0..layout.collectors).map(start_supervisor).collect();
         cluster[1].until_agents("all supervisors are connected", |agents| agents.len() == layout.collectors);
-        Self { supervisors, traffic, cluster, layout, service_port, _proxy: proxy, dir }
+        Self { supervisors, ports, traffic, cluster, layout, service_port, _proxy: proxy, dir }
     }
 
     /// Returns a node that is running.
-    pub(super) fn node(&self) -> &Node {
+    pub(crate) fn node(&self) -> &Node {
         &self.cluster[self.cluster.other_node(0)]
     }
 
     /// Gives all collectors a new version at once, with telemetry. Returns its hash.
-    pub(super) fn deploy(&self, yaml: &str) -> String {
+    pub(crate) fn deploy(&self, yaml: &str) -> String {
         let (_, hash) = self.node().create_version("edge", yaml);
         let group = PutGroup { telemetry: Some(Telemetry::On), ..assigning_at_once("edge", "*") };
         self.node().call(&put_group(GROUP, &group));
@@ -99,7 +102,7 @@ impl Site {
     }
 
     /// Waits until all collectors are connected and healthy with this version.
-    pub(super) fn until_running(&self, hash: &str) {
+    pub(crate) fn until_running(&self, hash: &str) {
         self.node().within(2 * TIMEOUT).until_agents("all collectors run the version", |agents| {
             let is_connected = |agent: &Agent| agent.state == AgentState::Connected.into();
             agents.iter().all(|agent| is_connected(agent) && runs(agent, hash) && is_healthy(agent) == Some(true))
@@ -107,7 +110,7 @@ impl Site {
     }
 
     /// Waits until each collector's metrics show that data flows.
-    pub(super) fn until_flowing(&self) {
+    pub(crate) fn until_flowing(&self) {
         for agent in self.node().agents() {
             let show = SHOW_AGENT_FLOW.at([&agent.instance_uid.to_string()]);
             self.node().call_until(&show, "data flows", |flow| flow.state == FlowState::Flowing.into());
@@ -115,7 +118,7 @@ impl Site {
     }
 
     /// Returns the process IDs of the collectors.
-    pub(super) fn processes(&self) -> Vec<Option<u32>> {
+    pub(crate) fn processes(&self) -> Vec<Option<u32>> {
         self.supervisors.iter().map(Supervisor::collector).collect()
     }
 }

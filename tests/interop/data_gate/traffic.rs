@@ -5,7 +5,7 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -25,9 +25,12 @@ const TICK: Duration = Duration::from_millis(500);
 /// The items of each signal in a request.
 const ITEMS: u32 = 50;
 
+/// The body of every log record that an application sends.
+pub(crate) const MESSAGE: &str = "paid by zq7-customer";
+
 /// When the applications send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pattern {
+pub(crate) enum Pattern {
     Steady,
     /// For one second out of seven.
     Bursts,
@@ -37,24 +40,26 @@ pub(super) enum Pattern {
 }
 
 /// A backend and its senders. All of them stop when it is dropped.
-pub(super) struct Traffic {
+pub(crate) struct Traffic {
     /// The address of the backend. It answers 401 unless the header `x-tenant` begins with `known`.
     /// Under `/metrics`, it has a hundred series to scrape.
-    pub(super) backend: SocketAddr,
+    pub(crate) backend: SocketAddr,
     is_backend_down: Arc<AtomicBool>,
     accepted: Arc<AtomicU32>,
+    refused: Arc<AtomicU32>,
     delivered: Arc<AtomicU32>,
+    bytes: Arc<AtomicUsize>,
     pattern: watch::Sender<Pattern>,
     runtime: Runtime,
 }
 
 impl Traffic {
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let (backend, is_backend_down) = (listener.local_addr().unwrap(), Arc::new(AtomicBool::new(false)));
-        let delivered = Arc::<AtomicU32>::default();
-        let (is_down, counted) = (Arc::clone(&is_backend_down), Arc::clone(&delivered));
+        let (delivered, bytes) = (Arc::<AtomicU32>::default(), Arc::<AtomicUsize>::default());
+        let (is_down, counted, size) = (Arc::clone(&is_backend_down), Arc::clone(&delivered), Arc::clone(&bytes));
         let receive = move |headers: HeaderMap, body: Bytes| {
             let status = match headers.get("x-tenant") {
                 _ if is_down.load(Ordering::Relaxed) => StatusCode::SERVICE_UNAVAILABLE,
@@ -64,6 +69,7 @@ impl Traffic {
             let items =
                 serde_json::from_slice(&body).ok().filter(|_| status.is_success()).map_or(0, |it| items_in(&it));
             counted.fetch_add(items, Ordering::Relaxed);
+            size.fetch_add(body.len(), Ordering::Relaxed);
             std::future::ready((status, [(CONTENT_TYPE, "application/x-protobuf")]))
         };
         let series = (0..2 * ITEMS).map(|number| format!("orders{{shop=\"{number}\",digit=\"{}\"}} 1\n", number % 10));
@@ -74,16 +80,18 @@ impl Traffic {
             backend,
             is_backend_down,
             accepted: Arc::default(),
+            refused: Arc::default(),
             delivered,
+            bytes,
             pattern: watch::Sender::new(Pattern::Steady),
             runtime,
         }
     }
 
     /// Adds an application that sends to the collector at this port. It gives up a request that fails.
-    pub(super) fn send_to(&self, port: u16, is_canary: bool) {
+    pub(crate) fn send_to(&self, port: u16, is_canary: bool) {
         let (pattern, client) = (self.pattern.subscribe(), ampora_test_kit::http_client());
-        let accepted = Arc::clone(&self.accepted);
+        let (accepted, refused) = (Arc::clone(&self.accepted), Arc::clone(&self.refused));
         self.runtime.spawn(async move {
             let mut ticks = tokio::time::interval(TICK);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -97,16 +105,28 @@ impl Traffic {
                 };
                 for (signal, body) in sends.then(requests).into_iter().flatten() {
                     let request = client.post(format!("http://127.0.0.1:{port}/v1/{signal}"));
-                    if request.json(&body).send().await.is_ok_and(|response| response.status().is_success()) {
-                        accepted.fetch_add(ITEMS, Ordering::Relaxed);
-                    }
+                    let is_taken = request.json(&body).send().await.is_ok_and(|it| it.status().is_success());
+                    if is_taken { &accepted } else { &refused }.fetch_add(ITEMS, Ordering::Relaxed);
                 }
             }
         });
     }
 
+    /// Adds an application that sends the same logs to the collector at this port on every tick.
+    pub(crate) fn send_logs(&self, port: u16, logs: Value) {
+        let client = ampora_test_kit::http_client();
+        self.runtime.spawn(async move {
+            let mut ticks = tokio::time::interval(TICK);
+            loop {
+                ticks.tick().await;
+                // The port is closed while the collector restarts.
+                let _ = client.post(format!("http://127.0.0.1:{port}/v1/logs")).json(&logs).send().await;
+            }
+        });
+    }
+
     /// Adds an application that writes lines of JSON to a file.
-    pub(super) fn log_to(&self, path: &Path) {
+    pub(crate) fn log_to(&self, path: &Path) {
         let mut file = File::create(path).unwrap();
         let lines: String = (0..ITEMS).map(|number| format!("{}\n", json!({"digit": digit(number)}))).collect();
         self.runtime.spawn(async move {
@@ -118,25 +138,36 @@ impl Traffic {
     }
 
     /// Returns the number of items that the backend has taken in requests of JSON.
-    pub(super) fn delivered(&self) -> u32 {
+    pub(crate) fn delivered(&self) -> u32 {
         self.delivered.load(Ordering::Relaxed)
     }
 
     /// Returns the number of spans and log records that the collectors have accepted.
-    pub(super) fn accepted(&self) -> u32 {
+    pub(crate) fn accepted(&self) -> u32 {
         self.accepted.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_pattern(&self, pattern: Pattern) {
+    /// Returns the number of those that they have not accepted.
+    pub(crate) fn refused(&self) -> u32 {
+        self.refused.load(Ordering::Relaxed)
+    }
+
+    /// Returns the size of all bodies that the backend has got.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_pattern(&self, pattern: Pattern) {
         self.pattern.send_replace(pattern);
     }
 
-    pub(super) fn set_backend_down(&self, is_down: bool) {
+    pub(crate) fn set_backend_down(&self, is_down: bool) {
         self.is_backend_down.store(is_down, Ordering::Relaxed);
     }
 }
 
-fn items_in(request: &Value) -> u32 {
+/// Counts the spans, log records and points in a request of OTLP JSON.
+pub(crate) fn items_in(request: &Value) -> u32 {
     let count = |(key, value): (&String, &Value)| match value.as_array() {
         Some(items) if ["spans", "logRecords", "dataPoints"].contains(&&**key) => items.len().try_into().unwrap(),
         Some(parts) => parts.iter().map(items_in).sum(),
@@ -157,7 +188,7 @@ fn requests() -> [(&'static str, Value); 2] {
         let name = format!("step {}", digit(number));
         json!({"traceId": trace, "spanId": span, "name": name, "attributes": attributes("digit", digit(number))})
     };
-    let record = |number| json!({"body": {"stringValue": "paid"}, "attributes": attributes("digit", digit(number))});
+    let record = |number| json!({"body": {"stringValue": MESSAGE}, "attributes": attributes("digit", digit(number))});
     let (spans, records): (Vec<_>, Vec<_>) = (0..ITEMS).map(|number| (span(number), record(number))).unzip();
     let resource = json!({"attributes": attributes("service.name", "shop".to_owned())});
     [

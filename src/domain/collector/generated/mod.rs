@@ -3,8 +3,8 @@
 //! They are a further part, which only the offer has. Checks, policies and diffs read the files without it. Its IDs have
 //! a [prefix](Prefix) that the files do not use, so no component of an operator can pass for one of them.
 //!
-//! No added component can block or fail a pipeline: each path to Ampora starts with `batch`, which returns no error, or
-//! with `failover`, whose last level is `nop`. See `docs/adr/2026-12-30-samples.md`.
+//! No added component can block or fail a pipeline: whatever can fail lies behind `batch`, which returns no error, or
+//! behind `failover`, whose last level is `nop`. See `docs/adr/2026-12-30-samples.md`.
 
 #[cfg(test)]
 mod tests;
@@ -30,6 +30,9 @@ const TESTED_FAILOVERS: [&str; 1] =
 
 /// The most records in a batch from an entrance, and the most counts in one export.
 const BATCH_RECORDS: u32 = 500;
+
+/// The name of the part in messages.
+pub(crate) const PART_NAME: &str = "Ampora's own part";
 
 /// The tag of a list that replaces the pipeline's own. JSON has no tags, so it ends the key until the text is written.
 const OVERRIDE: &str = "!override";
@@ -69,8 +72,9 @@ impl Prefix {
 
 /// Returns the components that counting needs.
 #[must_use]
-pub fn required_for_volume() -> [Component; 3] {
-    [(ComponentKind::Connector, "count"), (ComponentKind::Processor, "batch"), (ComponentKind::Exporter, "otlphttp")]
+pub fn required_for_volume() -> [Component; 4] {
+    use ComponentKind::{Connector, Exporter, Processor};
+    [(Connector, "count"), (Connector, "forward"), (Processor, "batch"), (Exporter, "otlphttp")]
         .map(|(kind, name)| Component { kind, name: name.to_owned() })
 }
 
@@ -130,10 +134,12 @@ pub(crate) fn part(files: &Files, generated: Generated) -> Option<Files> {
 /// ask their host is an entrance itself, and is returned with it.
 fn entrances<'a>(root: &YamlNode, pipelines: &'a [Pipeline], may_cut: bool) -> Vec<(TapPoint, Option<&'a Pipeline>)> {
     let (mut found, mut covered) = (Vec::new(), BTreeSet::new());
-    let point = |signal, ids: &[String]| TapPoint {
+    let shared = |ids: &[String]| ids.iter().map(|id| id.as_str().into()).collect();
+    let point = |signal, ids: &[String], passed: &[String]| TapPoint {
         signal,
-        components: ids.iter().map(|id| id.as_str().into()).collect(),
+        components: shared(ids),
         destinations: Vec::new(),
+        passed: shared(passed),
     };
     for pipeline @ Pipeline { signal, receivers, .. } in
         pipelines.iter().filter(|it| may_cut && it.host_bound_lead() > 0)
@@ -141,13 +147,13 @@ fn entrances<'a>(root: &YamlNode, pipelines: &'a [Pipeline], may_cut: bool) -> V
         let is_free = |id: &String| !pipelines::is_connector(root, id) && !covered.contains(&(*signal, id.clone()));
         if !receivers.is_empty() && receivers.iter().all(is_free) {
             covered.extend(receivers.iter().map(|id| (*signal, id.clone())));
-            found.push((point(*signal, receivers), Some(pipeline)));
+            found.push((point(*signal, receivers, &pipeline.processors[..pipeline.host_bound_lead()]), Some(pipeline)));
         }
     }
     for Pipeline { signal, receivers, .. } in pipelines {
         for id in receivers.iter().filter(|id| !pipelines::is_connector(root, id)) {
             if covered.insert((*signal, id.clone())) {
-                found.push((point(*signal, std::slice::from_ref(id)), None));
+                found.push((point(*signal, std::slice::from_ref(id), &[]), None));
             }
         }
     }
@@ -164,7 +170,7 @@ fn exits<'a>(root: &YamlNode, pipelines: &'a [Pipeline]) -> Vec<(TapPoint, &'a P
         let address =
             |id: &str| destinations::first_address(root, id, pipeline.signal.name()).filter(|it| !it.contains('$'));
         let destinations = components.iter().map(|id| address(id).unwrap_or_else(|| Arc::clone(id))).collect();
-        (TapPoint { signal: pipeline.signal, components, destinations }, pipeline)
+        (TapPoint { signal: pipeline.signal, components, destinations, passed: Vec::new() }, pipeline)
     });
     exits.filter(|(point, _)| point.is_exit() && point.is_within_limits()).take(MAX_POINTS).collect()
 }
@@ -227,7 +233,15 @@ impl Builder {
             };
             let settings = json!({records: {index.to_string(): {}}});
             let counter = self.define("connectors", "count", index, settings);
-            self.add_exporter(pipeline, &counter);
+            let mut target = counter.clone();
+            if point.signal == Signal::Metrics {
+                // `count` refuses a request in which a metric has no points. Without a timeout, `batch` keeps nothing.
+                let name = format!("{index}-count");
+                target = self.define("connectors", "forward", &name, json!({}));
+                let shield = self.define("processors", "batch", "count", json!({"timeout": "0s"}));
+                self.pipeline(&self.id("metrics", name), &[&target], &[&shield], &[&counter]);
+            }
+            self.add_exporter(pipeline, &target);
             counters.push(counter);
         }
         let points: Vec<_> = exits.iter().map(|(point, _)| point).collect();

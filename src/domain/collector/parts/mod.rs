@@ -132,7 +132,7 @@ fn merge_all(name: &str, files: &Files, parts: &[Part<'_>], is_lenient: bool) ->
     let (configuration, mut remarks) = (name.into(), Vec::new());
     if parts.is_empty() {
         return Ok(Merged { files: files.clone(), configuration, origins: Vec::new(), remarks });
-    } else if parts.len() > PARTS_MAX {
+    } else if parts.iter().filter(|part| part.name != crate::generated::PART_NAME).count() > PARTS_MAX {
         return Err(MergeError::TooMany);
     }
     let mut names = FileNames::default();

@@ -1,8 +1,8 @@
 //! Volume: the records that leave the pipelines of each group, by destination and service.
 //!
 //! Collectors send counts since their last export, so any node can add them to its [`Ledger`], and the sum of all ledgers
-//! is the whole. A collector exports once a minute, or earlier if it has many counts. Every span of whole minutes
-//! therefore has as many minutes of its counts, which is why a [`Window`] is such a span.
+//! is the whole. A collector exports four times a minute, so a [`Window`] of whole minutes has as many minutes of its
+//! counts. One with many counts exports earlier, and a window may then have one export too many or too few.
 //!
 //! The size of records comes from the batches that taps offer at the exits.
 
@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::signal::Signal;
 
 /// The time for which a collector gathers its counts.
-pub const INTERVAL_SECONDS: u64 = 60;
+pub const INTERVAL_SECONDS: u64 = 15;
 
 /// The length of the longest window.
 pub const MINUTES_MAX: u32 = 5;
@@ -79,6 +79,11 @@ impl Window {
     /// Returns `true` if a ledger that has existed from `since` until `now` has the whole window.
     pub fn is_covered(self, since: WallTime, now: WallTime) -> bool {
         tick(since) < self.start() && tick(now) <= self.start().saturating_add(TICKS_KEPT)
+    }
+
+    /// Returns `true` if the window ends at this time.
+    pub fn ends_at(self, time: WallTime) -> bool {
+        self.end == tick(time)
     }
 
     fn start(self) -> u32 {

@@ -33,8 +33,12 @@ pub(super) fn of(comparison: &Comparison, steps: &StepPairs<'_>, deliveries: &[D
     let mut findings = of_steps(&comparison.new, steps);
     if let Some(old) = comparison.old.as_ref().filter(|_| !findings.is_empty()) {
         let earlier = of_steps(old, &step_pairs(old));
-        let is_known = |new: &ReplayFinding| earlier.iter().any(|old| old.text == new.text);
-        findings.iter_mut().for_each(|finding| finding.known = is_known(finding));
+        findings.iter_mut().for_each(|new| new.known = earlier.iter().any(|old| old.text == new.text));
+        // The failures come first. Their counts change with every step before them, but their statements do not.
+        for (finding, new) in findings.iter_mut().zip(&comparison.new.failures) {
+            let is_same = |old: &Failure| (&old.component, &old.statement) == (&new.component, &new.statement);
+            finding.known = old.failures.iter().any(|old| is_same(old) && new.count <= old.count);
+        }
     }
     for delivery in deliveries {
         findings.extend(sensitive_findings(delivery, comparison.old.is_some()));

@@ -82,31 +82,58 @@ impl Comparison {
             notes: self.notes(),
             detail: focus.map(|focus| detail::of(self, &steps, &deliveries, focus)).transpose()?.flatten(),
         };
-        replay.summary = words::summary(&replay);
+        let whole = if self.old.is_none() { vec![outcome(&self.whole())] } else { replay.exporters.clone() };
+        replay.summary = words::summary(&replay, &whole);
         Ok(replay)
     }
 
     fn deliveries(&self) -> Vec<Delivery<'_>> {
-        let (new, mut old) = (self.new.exits(), self.old.as_ref().map(|old| old.exits()));
-        let mut deliveries = Vec::new();
-        for (exit, (address, after)) in &new {
-            let before = match &mut old {
-                None => self.new.input.records().filter(|record| record.signal() == exit.1).collect(),
-                Some(old) => {
-                    // An exporter may have got another name.
-                    let mut removed = old.iter().filter(|(other, _)| other.1 == exit.1 && !new.contains_key(*other));
-                    let former = removed.find(|(_, (theirs, _))| address.is_some() && theirs == address);
-                    let key = former.filter(|_| !old.contains_key(exit)).map_or(exit, |(key, _)| key).clone();
-                    old.remove(&key).unwrap_or_default().1
-                }
+        let (new, mut deliveries) = (self.new.exits(), Vec::new());
+        let mut add = |exit, address, before: &[_], after: &[_]| {
+            deliveries.push(Delivery { exit, address, pairs: matching::pairs(before, after, &self.varying) });
+        };
+        let Some(earlier) = &self.old else {
+            for (exit, (address, after)) in new {
+                let before: Vec<_> = self.new.input.records().filter(|record| record.signal() == exit.1).collect();
+                add(exit, address, &before, &after);
+            }
+            return deliveries;
+        };
+        // A skipped connector stands for the exporters behind it. Nothing is known of one that stands for none of the
+        // other side.
+        let mut old = earlier.exits();
+        for (exit @ (id, signal), (address, after)) in &new {
+            let is_former = |(other, theirs): &(&Exit, &Option<Arc<str>>)| {
+                let is_connected = self.new.plan.lies_behind(&other.0, id) || earlier.plan.lies_behind(id, &other.0);
+                other.1 == *signal
+                    && !new.contains_key(*other)
+                    && (is_connected || address.is_some() && *theirs == address)
             };
-            let pairs = matching::pairs(&before, after, &self.varying);
-            deliveries.push(Delivery { exit: exit.clone(), address: address.clone(), pairs });
+            let former = old.iter().map(|(other, (theirs, _))| (other, theirs)).find(is_former);
+            let key = former.filter(|_| !old.contains_key(exit)).map_or(exit, |(key, _)| key).clone();
+            let before = old.remove(&key);
+            if before.is_some() || !self.new.plan.connectors.contains_key(id) {
+                add(exit.clone(), address.clone(), &before.unwrap_or_default().1, after);
+            }
         }
-        for (exit, (address, before)) in old.into_iter().flatten() {
-            deliveries.push(Delivery { exit, address, pairs: matching::pairs(&before, &[], &self.varying) });
+        for (exit, (address, before)) in old {
+            if !earlier.plan.connectors.contains_key(&exit.0) {
+                add(exit, address, &before, &[]);
+            }
         }
         deliveries
+    }
+
+    /// Compares the sample with one copy of each record that reaches any exporter.
+    fn whole(&self) -> Delivery<'_> {
+        let (before, mut numbers) = (Vec::from_iter(self.new.input.records()), BTreeSet::new());
+        let delivered = self.new.exits().into_values().flat_map(|(_, records)| records);
+        let after: Vec<_> = delivered.filter(|it| it.number == 0 || numbers.insert(it.number)).collect();
+        Delivery {
+            exit: (String::new(), Signal::Logs),
+            address: None,
+            pairs: matching::pairs(&before, &after, &self.varying),
+        }
     }
 
     fn pipeline(&self, index: usize, steps: &StepPairs<'_>) -> ReplayedPipeline {
@@ -115,7 +142,7 @@ impl Comparison {
             let id = &lane.steps[position].id;
             ReplayedStep {
                 id: id.clone(),
-                fidelity: match treatment(lane, position) {
+                fidelity: match treatment(&self.new, lane, position) {
                     Treatment::Exact => StepFidelity::Replayed,
                     Treatment::Approximate(_) => StepFidelity::Approximate,
                     Treatment::Transparent | Treatment::Skipped(_) => StepFidelity::NotReplayed,
@@ -181,14 +208,14 @@ fn step_pairs(run: &Run) -> StepPairs<'_> {
 }
 
 /// Returns the treatment of a step, which is approximate if it lacks the result of an earlier one.
-fn treatment(lane: &Lane, position: usize) -> Treatment {
-    let mut earlier = lane.steps[..position].iter().skip(lane.tapped_after);
+fn treatment(run: &Run, lane: &Lane, position: usize) -> Treatment {
+    let mut earlier = lane.steps[..position].iter().filter(|step| !run.has_passed(&step.id));
     match (&lane.steps[position].treatment, earlier.find(|step| matches!(step.treatment, Treatment::Skipped(_)))) {
         (Treatment::Exact, Some(skipped)) => {
             Treatment::Approximate(format!("it follows {}, which was skipped", skipped.id))
         }
-        (Treatment::Skipped(reason), _) if position < lane.tapped_after => {
-            Treatment::Skipped(format!("{reason}; a sample from a tap has passed it already"))
+        (Treatment::Skipped(reason), _) if run.has_passed(&lane.steps[position].id) => {
+            Treatment::Skipped(format!("{reason}; the sample has passed it already"))
         }
         (own, _) => own.clone(),
     }
@@ -198,7 +225,7 @@ fn treatment(lane: &Lane, position: usize) -> Treatment {
 fn remarks(run: &Run) -> [Vec<StepRemark>; 2] {
     let mut lists = [Vec::new(), Vec::new()];
     for lane in run.used_lanes().into_iter().map(|index| &run.plan.lanes[index]) {
-        let steps = lane.steps.iter().zip(0..).map(|(step, position)| (&step.id, treatment(lane, position)));
+        let steps = lane.steps.iter().zip(0..).map(|(step, position)| (&step.id, treatment(run, lane, position)));
         let connectors = lane.exporters.iter().filter_map(|(id, _)| run.plan.connectors.get(id));
         for (id, treatment) in steps.chain(connectors.map(|it| (&it.id, it.treatment.clone()))) {
             let (list, reason): (&mut Vec<StepRemark>, _) = match treatment {

@@ -1,12 +1,13 @@
 //! The verdict of a replay in one line. It has only counts, because change requests store it.
 
-use ampora_api_types::replays::{Replay, ReplayFindingKind};
+use ampora_api_types::replays::{ExporterOutcome, Replay, ReplayFindingKind};
 use ampora_api_types::sentences::{enumerated, number};
 
 use crate::matching;
 
-pub(super) fn summary(replay: &Replay) -> String {
-    let (counts, name) = (matching::sum(replay.exporters.iter().map(|it| it.counts)), &replay.config);
+/// The counts come from `outcomes`.
+pub(super) fn summary(replay: &Replay, outcomes: &[ExporterOutcome]) -> String {
+    let (counts, name) = (matching::sum(outcomes.iter().map(|it| it.counts)), &replay.config);
     let all = match &replay.against {
         Some(old) => format!("the {} that {old} delivers", records(counts.before())),
         None => format!("the {}", records(counts.before())),
@@ -14,7 +15,7 @@ pub(super) fn summary(replay: &Replay) -> String {
     let mut deeds = Vec::new();
     for (verb, count) in [("drops", counts.dropped), ("changes", counts.changed)].into_iter().filter(|it| it.1 > 0) {
         let of_all = if deeds.is_empty() { format!(" of {all}") } else { String::new() };
-        let errors = if verb == "drops" { errors(replay) } else { String::new() };
+        let errors = if verb == "drops" { errors(outcomes) } else { String::new() };
         deeds.push(format!("{verb} {}{of_all}{errors}", figure(count)));
     }
     deeds.extend((counts.added > 0).then(|| format!("adds {}", records(counts.added))));
@@ -32,8 +33,8 @@ pub(super) fn summary(replay: &Replay) -> String {
     clauses.join("; ")
 }
 
-fn errors(replay: &Replay) -> String {
-    let sum = |of: fn(&ampora_api_types::replays::ExporterOutcome) -> u64| replay.exporters.iter().map(of).sum::<u64>();
+fn errors(outcomes: &[ExporterOutcome]) -> String {
+    let sum = |of: fn(&ExporterOutcome) -> u64| outcomes.iter().map(of).sum::<u64>();
     match (sum(|it| it.errors_dropped), sum(|it| it.errors)) {
         (_, 0) => String::new(),
         (0, 1) => " (not the one error)".to_owned(),
@@ -49,13 +50,15 @@ fn warnings(replay: &Replay) -> impl Iterator<Item = String> {
         ids.dedup();
         (!ids.is_empty()).then(|| format!("{what} {}", enumerated(&ids)))
     };
-    let skipped: Vec<_> = replay.skipped.iter().map(|step| &step.id).collect();
+    let [skipped, approximate] =
+        [&replay.skipped, &replay.approximate].map(|steps| Vec::from_iter(steps.iter().map(|step| &step.id)));
     let reached: Vec<_> = replay.exporters.iter().filter(|it| !it.sensitive.is_empty()).map(|it| &it.id).collect();
     let all = [
         with(ReplayFindingKind::Failure, "a statement fails in"),
         with(ReplayFindingKind::NoMatch, "a pattern or condition matches nothing in"),
         (!reached.is_empty()).then(|| format!("personal data or secrets reach {}", enumerated(&reached))),
         (!skipped.is_empty()).then(|| format!("the replay skipped {}", enumerated(&skipped))),
+        (!approximate.is_empty()).then(|| format!("the replay only approximates {}", enumerated(&approximate))),
     ];
     all.into_iter().flatten()
 }

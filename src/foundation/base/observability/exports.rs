@@ -7,7 +7,7 @@ use metrics::Counter;
 use super::frames::counters;
 use super::names;
 
-/// The fate of one export of a collector's own metrics or logs.
+/// The fate of one export of a collector's own metrics, logs, counts or tap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::VariantNames)]
 #[strum(serialize_all = "snake_case")]
 pub enum ExportOutcome {

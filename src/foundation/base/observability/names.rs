@@ -152,7 +152,7 @@ declare! {
     ROLLOUT_GATE_FIRED: Counter = "ampora_rollout_gate_fired_total",
         "Rollouts that a gate paused or rolled back while this node drove them";
     FLOW_EXPORTS: Counter = "ampora_flow_exports_total",
-        "Exports of collectors' own metrics and logs, by outcome", zero(outcome: ExportOutcome::VARIANTS);
+        "Exports of collectors' own metrics, logs, counts and taps, by outcome", zero(outcome: ExportOutcome::VARIANTS);
     /// Labels: `group`, `signal`, `outcome` (`accepted`, `refused`, `filtered`, `sent`, `failed`).
     FLOW_ITEMS: Counter = "ampora_flow_items_total",
         "Items that the agents of this node handled, by group, signal and outcome";

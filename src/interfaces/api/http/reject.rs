@@ -7,6 +7,10 @@ use ampora_fleet::outcome::{ApprovalRejection, RegionRejection, Rejection};
 use crate::http::backend::{ClusterError, ProposeError};
 use crate::http::problem::{Code, Problem};
 
+fn invalid(pointer: &str, detail: impl std::fmt::Display) -> Problem {
+    Problem::at(Code::ValidationFailed, pointer, detail)
+}
+
 impl From<Rejection> for Problem {
     fn from(rejection: Rejection) -> Problem {
         let code = match &rejection {
@@ -55,9 +59,7 @@ impl From<Rejection> for Problem {
             Rejection::NoChange(_) => Code::NoChange,
             Rejection::VersionQuarantined(_) => Code::VersionQuarantined,
             Rejection::RolloutOpen { .. } => Code::RolloutOpen,
-            Rejection::InvalidPlan { pointer, detail } => {
-                return Problem::at(Code::ValidationFailed, &**pointer, detail);
-            }
+            Rejection::InvalidPlan { pointer, detail } => return invalid(pointer, detail),
             Rejection::ConfigurationInUse { .. } => Code::ConfigurationInUse,
             Rejection::UnknownRoleBinding(_) => Code::RoleBindingNotFound,
             Rejection::UnknownPerson(_) => Code::PersonNotFound,
@@ -76,8 +78,8 @@ impl From<Rejection> for Problem {
             Rejection::UnknownTeam(_) => Code::TeamNotFound,
             Rejection::TeamInUse(..) => Code::TeamInUse,
             Rejection::NameTaken(_) | Rejection::TeamNotNamed(..) | Rejection::TeamRemains(_) => Code::NameTaken,
-            Rejection::TeamIsFixed(_) => return Problem::at(Code::ValidationFailed, "/team", &rejection),
-            Rejection::GroupHasTeam(_) => return Problem::at(Code::ValidationFailed, "/teams", &rejection),
+            Rejection::TeamIsFixed(_) => return invalid("/team", &rejection),
+            Rejection::GroupHasTeam(_) => return invalid("/teams", &rejection),
         };
         Problem::new(code, rejection)
     }

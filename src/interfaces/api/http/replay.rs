@@ -52,7 +52,7 @@ impl Api {
         run(move || {
             let decoded = requests.into_iter().filter(|(point, _)| is_wanted(point)).filter_map(|(point, request)| {
                 let mut batch = Batch::decode(point.signal, &request).ok()?;
-                batch.receivers = point.components;
+                (batch.receivers, batch.passed) = (point.components, point.passed);
                 Some(batch)
             });
             decoded.collect()

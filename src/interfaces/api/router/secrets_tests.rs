@@ -112,6 +112,18 @@ fn report_secret(app: &TestApp, uid: InstanceUid, error: &str, document: &str) {
     );
 }
 
+/// Gives the group `edge` the sample `1`.
+fn open_sample(app: &TestApp) {
+    use ampora_fleet::proposal::{Change, Edit, Observe, PutGroup, SetFeatureLevel, TakeSample};
+    app.apply(SetFeatureLevel { level: ampora_fleet::state::FEATURE_LEVEL }.into());
+    let (id, group, signal, node) =
+        ("1".into(), Arc::<str>::from("edge"), ampora_flow::Signal::Logs, ampora_ids::NodeId(1));
+    let switches = Observe { group: Arc::clone(&group), volume: None, samples: Some(true) };
+    let put = PutGroup { name: Arc::clone(&group), ..PutGroup::default() };
+    app.apply(Change { edits: vec![Edit::Observe(switches), Edit::PutGroup(put)], ..Change::default() }.into());
+    app.apply(TakeSample { id, group, signal, taps: Vec::new(), node, wanted: 1, seconds: 1 }.into());
+}
+
 /// Replaces the parameters of an OpenAPI path with values that exist in the fixture.
 fn sample_path(app: &TestApp, path: &str, uid: InstanceUid) -> String {
     let view = app.memory.view();
@@ -120,7 +132,7 @@ fn sample_path(app: &TestApp, path: &str, uid: InstanceUid) -> String {
     let request = view.fleet.change_requests(None).next().unwrap().id.to_string();
     let id = if path.contains("change-requests") {
         request.as_str()
-    } else if path.contains("dispatches") {
+    } else if path.contains("dispatches") || path.contains("samples") {
         "1"
     } else if path.contains("rollouts") {
         rollout.as_str()
@@ -140,6 +152,7 @@ fn sample_path(app: &TestApp, path: &str, uid: InstanceUid) -> String {
 #[tokio::test]
 async fn no_endpoint_returns_a_secret_to_a_viewer() {
     let (app, uid) = app().await;
+    open_sample(&app);
     let document = openapi::document();
     let mut checked_count = 0;
     for (path, item) in document["paths"].as_object().unwrap() {

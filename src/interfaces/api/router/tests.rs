@@ -90,6 +90,7 @@ async fn each_route_requires_the_expected_role() {
             Role::Viewer
         } else if route.endpoint.path == "/api/v1/enrollment-tokens" && route.endpoint.method == Method::POST
             || route.endpoint.path == "/api/v1/agents/{uid}/logs"
+            || route.endpoint.path.starts_with("/api/v1/samples/{id}/")
         {
             Role::Operator
         } else if is_admin_path || changes_cluster {

@@ -37,6 +37,9 @@ exporters:
   - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/exporter/loadbalancingexporter v0.164.1
   - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/exporter/prometheusremotewriteexporter v0.164.1
 
+connectors:
+  - gomod: go.opentelemetry.io/collector/connector/forwardconnector v0.164.0
+
 providers:
   - gomod: go.opentelemetry.io/collector/confmap/provider/envprovider v1.70.0
   - gomod: go.opentelemetry.io/collector/confmap/provider/fileprovider v1.70.0

@@ -7,6 +7,7 @@ pub(super) mod changes;
 mod cluster;
 mod notifications;
 mod policies;
+mod samples;
 mod secrets;
 
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
@@ -306,6 +307,7 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
         2 => tokens().boxed(),
         1 => secrets::proposals().boxed(),
         2 => policies::proposals().boxed(),
+        2 => samples::proposals().boxed(),
         1 => people::proposals().boxed(),
         1 => notifications::proposals().boxed(),
         4 => cluster::proposals().boxed(),

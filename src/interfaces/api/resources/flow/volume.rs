@@ -9,6 +9,7 @@ use ampora_api_types::sentences::enumerated;
 use ampora_api_types::volume::{RevisionVolume, Volume, VolumeBy, VolumeQuery, VolumeRates, VolumeRow};
 use ampora_changes::replays::find_group;
 use ampora_fleet::records::{self, VolumeFigure};
+use ampora_fleet::state::Fleet;
 use ampora_flow::volume::{Rate, rates};
 use ampora_index::flow::volume;
 use ampora_samples::{percent_text, sensitive, signal_name};
@@ -63,7 +64,7 @@ pub(super) async fn show(
     }
     let idle = windows.keys().filter(|group| !counting.contains(group)).collect();
     notes.extend(note(&idle, "has sent no counts: it has no traffic, or its collectors cannot reach /v1/volume"));
-    notes.extend(note(&unmeasured, "has no sizes: they need `--observe samples`, and standing taps or a sample"));
+    notes.extend(note(&unmeasured, "lacks some sizes: they need `--observe samples`, and records at a tap"));
     let nodes: Vec<_> = missing.iter().filter_map(|id| Some(&fleet.node(*id)?.name)).collect();
     notes.extend(
         (!nodes.is_empty())
@@ -86,18 +87,17 @@ fn note(groups: &BTreeSet<&Arc<str>>, predicate: &str) -> Option<String> {
 }
 
 fn table(rows: Rows<'_>) -> Vec<VolumeRow> {
-    let row =
-        |((signal, destination, service), rates): ((Signal, _, Option<&Arc<str>>), Vec<(&Arc<str>, Rate)>)| VolumeRow {
-            service: service.cloned(),
-            destination: ampora_redact::shared(destination),
-            signal: signal.into(),
-            groups: Vec::from_iter(rates.iter().map(|(group, _)| Arc::clone(group)).collect::<BTreeSet<_>>()),
-            records_per_second: rounded(rates.iter().map(|(_, rate)| rate.records).sum()),
-            bytes_per_second: rates.iter().map(|(_, rate)| rate.bytes).sum::<Option<f64>>().map(rounded),
-            rough: rates.iter().any(|(_, rate)| rate.is_rough),
-            share: 0.0,
-        };
-    let mut items: Vec<_> = rows.into_iter().map(row).collect();
+    let rows = rows.into_iter().map(|((signal, destination, service), rates)| VolumeRow {
+        service: service.cloned(),
+        destination: ampora_redact::shared(destination),
+        signal: signal.into(),
+        groups: Vec::from_iter(rates.iter().map(|(group, _)| Arc::clone(group)).collect::<BTreeSet<_>>()),
+        records_per_second: rounded(rates.iter().map(|(_, rate)| rate.records).sum()),
+        bytes_per_second: rates.iter().map(|(_, rate)| rate.bytes).sum::<Option<f64>>().map(rounded),
+        rough: rates.iter().any(|(_, rate)| rate.is_rough),
+        share: 0.0,
+    });
+    let mut items: Vec<_> = rows.collect();
     let is_same_whole = |a: &VolumeRow, b: &VolumeRow| {
         a.service.is_none() || (&a.signal, &a.destination) == (&b.signal, &b.destination)
     };
@@ -112,8 +112,13 @@ fn table(rows: Rows<'_>) -> Vec<VolumeRow> {
     items
 }
 
-/// Returns the volume around a revision's rollout, once both sides are known.
-pub(crate) fn of_revision(noted: records::RevisionVolume) -> Option<RevisionVolume> {
+/// Returns the volume around a revision's rollout, once both sides are known. A rollout that was stopped has none,
+/// because a loss is no saving.
+pub(crate) fn of_revision(fleet: &Fleet, noted: records::RevisionVolume) -> Option<RevisionVolume> {
+    use records::RolloutState::{Paused, RolledBack, RollingBack};
+    if fleet.rollout(noted.rollout).is_some_and(|it| matches!(it.state, Paused | RollingBack | RolledBack)) {
+        return None;
+    }
     let rates = |figure: VolumeFigure| VolumeRates {
         records_per_second: rounded(figure.records as f64 / 3600.0),
         bytes_per_second: figure.bytes.map(|bytes| rounded(bytes as f64 / 3600.0)),

@@ -97,7 +97,7 @@ fn revision_body(fleet: &Fleet, group: &Group, revision: &Revision, rollouts: &[
         current: fleet.target_release(group).is_some_and(|target| target.id == release.id),
         unavailable: fleet.check_available(revision).err().map(|rejection| rejection.to_string()),
         configuration: group_revision(fleet, &group.name, release),
-        volume: revision.volume.and_then(crate::resources::flow::volume::of_revision),
+        volume: revision.volume.and_then(|noted| crate::resources::flow::volume::of_revision(fleet, noted)),
     }
 }
 

@@ -77,6 +77,8 @@ async fn group_has_all_fields_and_current_counts() {
         "warnings": [],
         "changed_at": "2023-11-14T22:13:20.000Z",
         "changed_by": "operator",
+        "volume": "off",
+        "samples": "off",
         "applied_index": group["applied_index"],
     });
     assert_eq!(group, expected);

@@ -51,11 +51,7 @@ fn routes() -> Vec<Route> {
     let reading = |route: Route| route.with_proposal_errors().errors(&[Code::SampleLost, Code::SampleNotFound]);
     let replaying =
         |route| reading(route).errors(&[Code::ReplayFailed, Code::ReplayUnavailable, Code::ValidationFailed]);
-    let with_files = |route: Route| {
-        let of_bodies =
-            [Code::PayloadTooLarge, Code::RequestTimeout, Code::UnsupportedMediaType, Code::IdempotencyKeyInvalid];
-        route.errors(&of_bodies).errors(&[Code::ConfigurationNotFound, Code::VersionNotFound])
-    };
+    let with_files = |route: Route| route.errors(&[Code::ConfigurationNotFound, Code::VersionNotFound]);
     vec![
         Route::new(LIST_SAMPLES, VIEWER, list).returns(200, "The samples"),
         Route::new(SHOW_GROUP_SAMPLES, VIEWER, of_group)
@@ -74,10 +70,10 @@ fn routes() -> Vec<Route> {
             .returns(204, "The resource was deleted")
             .errors(&[Code::SampleNotFound]),
         reading(Route::new(LIST_RECORDS, OPERATOR, records::list)).returns(200, "The records"),
-        with_files(reading(Route::new(EXPORT_SAMPLE, OPERATOR, records::export)))
+        with_files(reading(Route::write(EXPORT_SAMPLE, OPERATOR, records::export)))
             .example(json!({}))
             .returns(200, "The file"),
-        with_files(replaying(Route::new(REPLAY_SAMPLE, OPERATOR, replays::replay)))
+        with_files(replaying(Route::write(REPLAY_SAMPLE, OPERATOR, replays::replay)))
             .description("Processors can undo the masking, so a replay gives its caller the records as they are.")
             .example(json!({"config": {"name": "edge"}, "focus": {"outcomes": ["dropped"]}}))
             .returns(200, "The replay"),

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use ampora_fleet::proposal::PutToken;
+use ampora_fleet::proposal::{PutToken, SetFeatureLevel, TakeSample};
 use ampora_fleet::records::{AgentUpdate, Health, Role, Token};
 use ampora_fleet::rows::{Row, RowKey};
+use ampora_fleet::state::FEATURE_LEVEL;
 use ampora_flow::{PerSignal, Rates, Signal, Sum};
 use ampora_ids::{Fence, InstanceUid, NodeId};
 use ampora_index::flow::{Board, FlowKey, SharedLoss, Tiers, Traffic};
@@ -61,6 +62,7 @@ impl Objects {
             Some("tokens") => self.token.as_str(),
             Some("enrollment-tokens") => self.enrollment_token.as_str(),
             Some("change-requests") => self.change_request.as_str(),
+            Some("samples") => self.name,
             Some("cluster" | "people") => "1",
             _ => "{id}",
         };
@@ -102,6 +104,7 @@ impl TwoTeams {
     }
 
     pub(super) async fn with_objects(app: TestApp) -> Self {
+        app.apply(SetFeatureLevel { level: FEATURE_LEVEL }.into());
         app.upload_version(SHARED, "exporters: {debug: {verbosity: '${ampora:secret.level}'}}\n").await;
         app.add_agent(0xbad, &[("env", "prod"), ("site", MARK)]);
         app.set_group(&format!("{MARK}-of-no-team"), json!({"selector": "*"})).await;
@@ -162,6 +165,9 @@ async fn plant(app: &TestApp, name: &'static str, agent: u128) -> Objects {
         "addresses": [format!("{name}.example")], "allow_missing": true,
     });
     let rollout = put(&path, group).await["rollout"].clone();
+    put(&path, json!({"samples": "on", "allow_missing": true})).await;
+    let (id, group, signal) = (name.into(), name.into(), Signal::Logs);
+    app.apply(TakeSample { id, group, signal, taps: Vec::new(), node: NodeId(1), wanted: 1, seconds: 1 }.into());
     let dispatch = post("/dispatches", json!({"action": {"restart": {}}, "target": {"agent": uid}})).await;
     let token = post("/tokens", json!({"name": name, "role": "viewer"})).await;
     let enrollment_token = post("/enrollment-tokens", json!({"name": name})).await;

@@ -45,8 +45,7 @@ pub struct TestArgs {
     /// Write the expected output instead of comparing with it
     #[arg(long)]
     update: bool,
-    /// Also write the results to this file as JUnit XML
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", help = "Also write the results to this file as JUnit XML")]
     junit: Option<PathBuf>,
 }
 

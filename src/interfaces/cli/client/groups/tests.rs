@@ -160,6 +160,8 @@ fn group() -> Group {
         parts: Vec::new(),
         addresses: Vec::new(),
         telemetry: Telemetry::Off,
+        volume: Telemetry::Off,
+        samples: Telemetry::Off,
         affected: 2,
         applied_index: None,
         changed_at: A_MINUTE_AGO.to_owned(),

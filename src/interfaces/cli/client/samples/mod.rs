@@ -235,13 +235,14 @@ async fn take(context: &CommandContext, args: TakeArgs) -> Result<(), CliError> 
 
 /// Fails if a closed sample has nothing, and says where to look.
 fn check_taken(Reply { body: sample, .. }: &Reply<Sample>) -> Result<(), CliError> {
-    let reason = match sample.state {
-        _ if sample.records > 0 => return Ok(()),
-        SampleState::Lost => "its node has restarted or does not answer",
-        _ if sample.agents.iter().any(|it| !it.temporary && !it.installed) => {
-            "the taps are not installed yet; try again"
-        }
-        _ => "its agents have received none, or cannot reach /v1/taps at Ampora's address for agents",
+    let reason = if sample.records > 0 {
+        return Ok(());
+    } else if sample.state == SampleState::Lost {
+        "its node has restarted or does not answer"
+    } else if sample.agents.iter().any(|it| !it.temporary && !it.installed) {
+        "the taps are not installed yet; try again"
+    } else {
+        "its agents have received none, or cannot reach /v1/taps at Ampora's address for agents"
     };
     Err(CliError::Failed(format!("the sample has no records: {reason}")))
 }

@@ -6,7 +6,7 @@ use ampora_ids::ChangeRequestId;
 
 use super::*;
 use crate::proposal::{
-    Answer, Arrival, Change, DecideRequest, DeleteConfiguration, EndedPart, MoveOverlays, MoveRollouts,
+    Answer, Arrival, Change, DecideRequest, DeleteConfiguration, EndedPart, MoveOverlays, MoveRollouts, Observe,
     PutRolloutRules, Rendered, RequestChange, RolloutCommand, RolloutMove, StageEdits, Start, Step,
 };
 use crate::records::{
@@ -15,7 +15,7 @@ use crate::records::{
 };
 use crate::state::tests::changes::canary_plan;
 
-fn name() -> impl Strategy<Value = Arc<str>> {
+pub(super) fn name() -> impl Strategy<Value = Arc<str>> {
     prop_oneof![4 => Just(Arc::from("a")), 2 => Just(Arc::from("b")), 1 => text()]
 }
 
