@@ -2,7 +2,7 @@
 import { keepPreviousData, queryOptions } from '@tanstack/react-query'
 import { api, unwrap, unwrapWrite } from './client'
 import { POLLED } from './refresh'
-import type { FleetFlow } from './types'
+import type { FleetFlow, Signal } from './types'
 
 /** Each collector reports once a minute. The figures must not lag far behind the list of problems, which is live. */
 const REPORT_MS = 15_000
@@ -19,6 +19,13 @@ export const flowQuery = (query: { filter?: string; since?: string; until?: stri
     queryFn: ({ signal }) => unwrap(api.GET('/api/v1/flow', { params: { query }, signal })),
     placeholderData: keepPreviousData,
     refetchInterval: ({ state: { data } }) => (data && awaitsReports(data) ? FIRST_REPORT_MS : REPORT_MS),
+  })
+
+export const volumeQuery = (query: { by: 'service' | 'destination'; signal: Signal; group?: string }) =>
+  queryOptions({
+    queryKey: ['flow', 'volume', query],
+    queryFn: () => unwrap(api.GET('/api/v1/volume', { params: { query } })),
+    ...POLLED,
   })
 
 export const agentFlowQuery = (uid: string) =>

@@ -26,8 +26,8 @@ export function useRefresh() {
   const client = useQueryClient()
   return async (queryKey?: QueryKey) => {
     // A pending response may be older than the write. Invalidation alone would accept it for a query that has no data
-    // yet or is not shown.
-    await client.cancelQueries({ queryKey })
+    // yet or is not shown. A static query is never refetched, so its request must go on.
+    await client.cancelQueries({ queryKey, predicate: (query) => !query.isStatic() })
     await client.invalidateQueries({ queryKey })
   }
 }

@@ -4,6 +4,7 @@ import { toCsv, type Cell } from '~/domain/csv'
 import { count } from '~/domain/format'
 import { ActionButton } from '~/ui/ActionButton'
 import { Dialog } from '~/ui/Dialog'
+import { download } from '~/ui/download'
 import { Failure } from '~/ui/Failure'
 
 const ROWS_MAX = 200_000
@@ -27,10 +28,7 @@ async function save<T>({ name, list, record }: Props<T>) {
     after = page.continue ?? undefined
   } while (after)
   // Excel reads UTF-8 only after a byte order mark.
-  const href = URL.createObjectURL(new Blob(['\ufeff', toCsv(records)], { type: 'text/csv' }))
-  const download = `${name}-${new Date().toISOString().slice(0, 10)}.csv`
-  Object.assign(document.createElement('a'), { href, download }).click()
-  URL.revokeObjectURL(href)
+  download(`${name}-${new Date().toISOString().slice(0, 10)}.csv`, ['\ufeff', toCsv(records)], 'text/csv')
 }
 
 /** Saves all pages of a list as a CSV file. */

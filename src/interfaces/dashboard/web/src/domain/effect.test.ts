@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import type { Effect } from '~/api/types'
-import { effectLines, isDelayed } from './effect'
+import { dropText, effectLines, isDelayed, replayLines } from './effect'
 import { plannedTime } from './format'
 
 const NONE: Effect = {
@@ -56,4 +56,16 @@ it('counts the affected agents if the node sends no sentences', () => {
 it('counts stages as a delay, but not slow start', () => {
   expect(isDelayed({ ...NONE, starts: [{ ...START, plan: 'staged' }] })).toBe(true)
   expect(isDelayed({ ...NONE, starts: [{ ...START, plan: 'slow-start' }] })).toBe(false)
+})
+
+it('a replay names its group only among others, and keeps its drop', () => {
+  const replay = { group: 'prod', sample: '1', summary: 'revision 2 drops 5', warns: true, exporters: [] }
+  const replays = [
+    { ...replay, expected_drop: { logs: 31, traces: 0 } },
+    { ...replay, warns: false, expected_drop: null },
+  ]
+  expect(replayLines({ replays: replays.slice(1) })).toEqual([{ tone: 'ok', text: 'Revision 2 drops 5.' }])
+  const [first] = replayLines({ replays })
+  expect(first).toMatchObject({ tone: 'warn', text: 'In prod, revision 2 drops 5.' })
+  expect(dropText(first?.drop)).toBe('31 % of logs')
 })

@@ -1,11 +1,14 @@
 /** Presents the sentences in which the node describes the effect of a change. */
-import type { Effect } from '~/api/types'
-import { agents, plannedTime, sentence } from './format'
+import type { Effect, ExpectedDrop } from '~/api/types'
+import { SIGNALS } from './flow'
+import { agents, listed, plannedTime, sentence } from './format'
 import type { Tone } from './tones'
 
 export interface EffectLine {
   tone: Tone
   text: string
+  /** The drop that a replay has measured. */
+  drop?: ExpectedDrop
 }
 
 /** Every other kind of sentence is a warning. */
@@ -46,6 +49,18 @@ export function effectLines({ sentences, notes, starts, changed, offline, unmana
   const summary = `The change affects ${agents(affected)}. Reload the page for the details.`
   return [...(lines ?? [warning(summary)]), ...noteLines({ notes, starts })]
 }
+
+/** Returns the verdict of each replay. It names its group if there are several. */
+export const replayLines = ({ replays = [] }: Pick<Effect, 'replays'>): EffectLine[] =>
+  replays.map(({ group, summary, warns, expected_drop }) => ({
+    tone: warns ? 'warn' : 'ok',
+    text: sentence(replays.length > 1 ? `in ${group}, ${summary}` : summary),
+    drop: expected_drop ?? undefined,
+  }))
+
+/** Returns "31 % of logs", or nothing if no signal is dropped. */
+export const dropText = (drop?: ExpectedDrop | null) =>
+  listed(SIGNALS.filter((signal) => drop?.[signal]).map((signal) => `${drop?.[signal]} % of ${signal}`))
 
 /** Counts the agents that no plan protects from a change. */
 export const exposedBy = ({ at_once, unmanaged }: Effect) => at_once + unmanaged

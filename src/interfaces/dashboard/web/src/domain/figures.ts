@@ -43,6 +43,12 @@ export function bytes(value: Figure): string {
   return `${value / size < 10 ? rounded(value / size, 2) : Math.round(value / size)}\u00a0${unit}`
 }
 
+/** Formats an amount of telemetry with three digits, in the decimal units of bills. */
+export function dataSize(value: number): string {
+  const power = [3, 2, 1].find((one) => rounded(value, 3) >= 1_000 ** one) ?? 0
+  return `${rounded(value / 1_000 ** power, 3)}\u00a0${['B', 'kB', 'MB', 'GB'][power]}`
+}
+
 export const cores = (value: Figure) => (value == null ? UNKNOWN : String(rounded(value, 2)))
 
 /** Formats a time of day as 14:32, or as 14:32:07. */

@@ -22,6 +22,9 @@ export const ITEMS: Record<Signal, string> = { traces: 'spans', metrics: 'metric
 export const FLOW_COST =
   'Turning this on restarts each collector once and closes its port 8888. It follows the plan of the group.'
 
+export const VOLUME_COST =
+  'Turning this on restarts each collector once. It needs flow, and follows the group’s plan. Bytes need samples too.'
+
 /** A queue is worth a warning from this fill level. */
 export const QUEUE_WARNING = 0.8
 

@@ -1,5 +1,5 @@
 /** The parts of groups, and the groups that use a configuration. */
-import type { Group, Part } from '~/api/types'
+import type { File, Group, Part } from '~/api/types'
 
 /** The maximum number of parts of a group. */
 export const PARTS_MAX = 32
@@ -44,6 +44,9 @@ export function withVersion(parts: Part[], name: string, version: number): Part[
     ? parts.map((part) => (isMeant(part) ? { ...part, version } : part))
     : [...parts, { name, version }]
 }
+
+/** Guesses whether files are meant as a part. A whole configuration has receivers. */
+export const looksLikePart = (files: File[]) => !files.some(({ body }) => /^receivers:|"receivers"/m.test(body ?? ''))
 
 /** Splits `NAME@VERSION`. */
 export function parseSource(source: string) {

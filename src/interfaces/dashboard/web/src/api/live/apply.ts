@@ -13,6 +13,7 @@ const INVALIDATED_BY: Record<string, QueryKey[]> = {
     ['agents'],
     ['configurations', 'list'],
     ['configurations', 'one'],
+    ['samples'],
     ['secrets'],
     ['policies'],
     ['timeline'],

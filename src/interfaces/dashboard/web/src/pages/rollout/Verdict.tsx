@@ -2,8 +2,8 @@ import { Link } from '@tanstack/react-router'
 import { SCOPE } from '~/api/scope'
 import type { Rollout, RolloutData } from '~/api/types'
 import { isPausedByData, sentencesOf, verdictView } from '~/domain/data-gate'
-import { SIGNALS } from '~/domain/flow'
-import { listed, revisionName, versionName } from '~/domain/format'
+import { dropText } from '~/domain/effect'
+import { revisionName, versionName } from '~/domain/format'
 import { isOpen } from '~/domain/rollout'
 import { is, printFilter, type Term } from '~/filter/terms'
 import { Coded } from '~/ui/Coded'
@@ -36,10 +36,8 @@ const reachedBy = ({ group, to }: Rollout): Term[] => [
 /** The verdict of the data gate. A pass is one line. */
 export function Verdict({ rollout, data }: { rollout: Rollout; data: RolloutData }) {
   const { tone } = verdictView(data)
-  const drops = SIGNALS.flatMap((signal) =>
-    rollout.expected_drop?.[signal] ? `${rollout.expected_drop[signal]} % of ${signal}` : [],
-  )
-  const declared = drops.length ? ` The change is meant to drop ${listed(drops)}.` : ''
+  const drops = dropText(rollout.expected_drop)
+  const declared = drops ? ` The change is meant to drop ${drops}.` : ''
   if (tone === 'ok') {
     const text = <Coded text={`${data.text}${declared}`} />
     return isPausedByData(rollout) ? (
