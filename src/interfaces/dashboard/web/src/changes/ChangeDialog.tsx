@@ -14,7 +14,7 @@ import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 import { Note } from '~/ui/Note'
 import { ApprovalNote } from './ApprovalFields'
-import { EffectView } from './EffectView'
+import { EffectView, type Declaration } from './EffectView'
 import { ExpectedDropFields } from './ExpectedDropFields'
 import { optionsText, PlanOptions } from './PlanOptions'
 import { useChange } from './use-change'
@@ -85,6 +85,9 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
   }
   const failures = effect?.failures ?? props.failures
   const hasFailed = Boolean(failures?.length) && !props.goesBack
+  const declaration = props.hasDataGate
+    ? { value: expected_drop, onChange: (drop?: ExpectedDrop) => setOptions({ ...options, expected_drop: drop }) }
+    : undefined
   const label = typeof verb === 'string' ? verb : verb(preview)
   return (
     <Dialog onClose={onClose} title={typeof title === 'function' ? title(preview) : title} size={props.size ?? 680}>
@@ -93,7 +96,7 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
         {problem && <Refusal problem={problem} onAllowMissing={() => allowMissingFor(key)} onRetry={checkAgain} />}
         <FailureNote failures={failures} />
         <ApprovalNote effect={effect} />
-        {!problem && <Preview effect={effect} isChecking={isChecking} lacks={lacks} />}
+        {!problem && <Preview {...{ effect, isChecking, lacks, declaration }} />}
         {!request?.lacksComment && sending.commentField}
         <ConfirmNumber size={exposed} typed={typed} onType={setTyped} />
         {mutation.error && <Failure title="Nothing was changed" error={mutation.error} />}
@@ -106,11 +109,8 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
               {!props.goesBack && (
                 <PlanOptions effect={effect} blockedBy={blockedBy} options={options} onChange={setOptions} />
               )}
-              {props.hasDataGate && (Boolean(effect?.starts.length) || options.expected_drop || props.expectedDrop) && (
-                <ExpectedDropFields
-                  value={options.expected_drop}
-                  onChange={(expected_drop) => setOptions({ ...options, expected_drop })}
-                />
+              {declaration && (Boolean(effect?.starts.length) || options.expected_drop || props.expectedDrop) && (
+                <ExpectedDropFields {...declaration} />
               )}
               {sending.skipFields}
             </>
@@ -167,9 +167,20 @@ function Footer({ options, chosen, isNeeded, children }: FooterProps) {
   )
 }
 
-const Preview = ({ effect, isChecking, lacks }: { effect?: Effect; isChecking: boolean; lacks?: string }) => (
+interface PreviewProps {
+  effect?: Effect
+  isChecking: boolean
+  lacks?: string
+  declaration?: Declaration
+}
+
+const Preview = ({ effect, isChecking, lacks, declaration }: PreviewProps) => (
   <div className={classes.preview} aria-busy={isChecking}>
-    {effect ? <EffectView effect={effect} /> : <p role="status">{lacks ?? 'Computing the effect…'}</p>}
+    {effect ? (
+      <EffectView effect={effect} declaration={declaration} />
+    ) : (
+      <p role="status">{lacks ?? 'Computing the effect…'}</p>
+    )}
   </div>
 )
 

@@ -4,10 +4,12 @@ import { useRef, useState } from 'react'
 import { putGroup } from '~/api/groups'
 import type { Group, PutGroup } from '~/api/types'
 import { APPROVALS } from '~/domain/approval'
-import { FLOW_COST } from '~/domain/flow'
+import { FLOW_COST, VOLUME_COST } from '~/domain/flow'
 import { agents, capitalize, exactDuration, wordsOf } from '~/domain/format'
 import { redactVariables, takenText } from '~/domain/group'
 import { parsePairs, printPairs } from '~/domain/pairs'
+import { SAMPLES_COST } from '~/domain/samples'
+import { useIsAtLeast } from '~/session/permission'
 import dialog from '~/ui/Dialog.module.css'
 import { isName, NameInput } from '~/ui/NameInput'
 import { Note } from '~/ui/Note'
@@ -17,7 +19,7 @@ import { GroupTeamFields } from './GroupTeamFields'
 /** The default of a node. */
 const SILENCE_SECONDS = 300
 
-/** Creates a group, or changes its members, variables, approval and flow. */
+/** Creates a group, or changes its members, variables, approval, flow, volume and samples. */
 export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => void }) {
   // The request must fail if somebody else changes the group while the dialog is open.
   const [original] = useState(group)
@@ -30,6 +32,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
   const [isRedacted, setIsRedacted] = useState(redacted !== originalVariables)
   const variablesField = useRef<HTMLTextAreaElement>(null)
   const [telemetry, setTelemetry] = useState(original?.telemetry ?? 'on')
+  const [observed, setObserved] = useState<Observed>({})
   const [addresses, setAddresses] = useState(original?.addresses.join(', ') ?? '')
   const [approval, setApproval] = useState(original?.approval ?? 'none')
   const [silence, setSilence] = useState(original?.silence_seconds)
@@ -40,6 +43,9 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
     selector,
     priority,
     telemetry,
+    ...observed,
+    // Volume needs flow.
+    ...(telemetry === 'off' && original?.volume === 'on' && { volume: 'off' }),
     approval,
     silence_seconds: silence === original?.silence_seconds ? undefined : silence,
     addresses: wordsOf(addresses),
@@ -122,7 +128,15 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
               Show and edit the values
             </Button>
           )}
-          <FlowField value={telemetry} stored={original?.telemetry} onChange={setTelemetry} />
+          <FlowField
+            value={telemetry}
+            stored={original?.telemetry}
+            onChange={(flow) => {
+              setTelemetry(flow)
+              setObserved({ ...observed, volume: undefined })
+            }}
+          />
+          <ObserveFields value={fields} stored={original} onChange={(next) => setObserved({ ...observed, ...next })} />
           {preview && <Membership group={preview} />}
         </>
       )}
@@ -158,6 +172,39 @@ export const FlowField = ({
     onChange={(event) => onChange(event.currentTarget.checked ? 'on' : 'off')}
   />
 )
+
+type Observed = Pick<PutGroup, 'volume' | 'samples'>
+
+interface ObserveProps {
+  /** The request, which has only the switches that the user has touched. */
+  value: PutGroup
+  stored?: Group
+  onChange: (change: Observed) => void
+}
+
+function ObserveFields({ value, stored, onChange }: ObserveProps) {
+  const isAdmin = useIsAtLeast('admin')
+  const field = (name: keyof Observed, cost: string, lacks?: string) => ({
+    description: lacks ?? (stored?.[name] === 'on' ? 'Turning this off restarts the collectors that have it.' : cost),
+    disabled: Boolean(lacks),
+    checked: (value[name] ?? stored?.[name]) === 'on',
+    onChange: (event: { currentTarget: HTMLInputElement }) =>
+      onChange({ [name]: event.currentTarget.checked ? 'on' : 'off' }),
+  })
+  const mayTap = isAdmin || stored?.samples === 'on'
+  return (
+    <>
+      <Checkbox
+        label="Volume: count its records by service"
+        {...field('volume', VOLUME_COST, value.telemetry === 'on' ? undefined : 'It needs flow.')}
+      />
+      <Checkbox
+        label="Samples: take real records, and replay changes on them"
+        {...field('samples', SAMPLES_COST, mayTap ? undefined : 'Only an administrator can turn this on.')}
+      />
+    </>
+  )
+}
 
 /** The members that the group would have, and the node's warnings about it. */
 export const Membership = ({ group }: { group: Group }) => (

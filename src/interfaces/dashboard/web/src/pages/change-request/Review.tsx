@@ -1,6 +1,6 @@
 import type { ChangeRequest } from '~/api/types'
 import { Violations } from '~/changes/Violations'
-import { noteLines } from '~/domain/effect'
+import { noteLines, replayLines } from '~/domain/effect'
 import { sentence } from '~/domain/format'
 import type { Tone } from '~/domain/tones'
 import { Coded } from '~/ui/Coded'
@@ -11,11 +11,15 @@ import classes from './ChangeRequestPage.module.css'
 
 function checksOf({ effect }: ChangeRequest): [Tone, string][] {
   const { notes = [], failures, policies, destinations, starts } = effect
-  const checks = noteLines({ notes, starts }).map(({ tone, text }): [Tone, string] => [tone, text])
+  const checks = [...noteLines({ notes, starts }), ...replayLines(effect)].map(({ tone, text }): [Tone, string] => [
+    tone,
+    text,
+  ])
   // The node refuses such a change before it becomes a request.
   if (starts.length) checks.push(['ok', 'The dry run found no missing variable or secret.'])
   if (starts.some(({ to }) => to.parts?.length)) checks.push(['ok', 'The dry run found no conflict between parts.'])
-  if (!notes.length && !failures && !policies) checks.push(['ok', 'The dry run gave no warning.'])
+  if (!notes.length && !failures && !policies && !effect.replays?.some(({ warns }) => warns))
+    checks.push(['ok', 'The dry run gave no warning.'])
   if (destinations.added.length) checks.push(['off', 'Not checked: whether the new destinations answer.'])
   return checks
 }

@@ -4,6 +4,7 @@ import { useQuery } from '@tanstack/react-query'
 import { Link } from '@tanstack/react-router'
 import { useState } from 'react'
 import { flowQuery } from '~/api/flow'
+import { SCOPE } from '~/api/scope'
 import { summaryQuery } from '~/api/summary'
 import type { FleetFlow, Signal } from '~/api/types'
 import type { HeldRollout } from '~/domain/data-gate'
@@ -34,6 +35,7 @@ import { Paths } from './Paths'
 import { Silent } from './Silent'
 import { Totals } from './Totals'
 import { RANGES, useView } from './view'
+import { Volume } from './Volume'
 import classes from './FlowPage.module.css'
 
 /** Whether there are figures to show, even if they are old. */
@@ -172,6 +174,8 @@ function Signals({ flow, held, isOld }: { flow: FleetFlow; held: HeldRollout[]; 
           period={focused.period}
         />
       )}
+      {/* Volume does not leave its cluster. */}
+      {!SCOPE && <Volume signal={signal} />}
     </>
   )
 }

@@ -2,7 +2,7 @@
 import { Button } from '@mantine/core'
 import { SCOPE } from '~/api/scope'
 import type { FleetFlow, Signal } from '~/api/types'
-import { FlowButton } from '~/changes/FlowButton'
+import { ObserveButton } from '~/changes/ObserveButton'
 import { hasTraffic, ITEMS, FLOW_COST } from '~/domain/flow'
 import { exactTime, listed } from '~/domain/format'
 import { useTeam } from '~/session/team'
@@ -47,7 +47,7 @@ export function Caveats({ flow: { at, missing_nodes }, isOld }: { flow: FleetFlo
 export function NoReports({ flow }: { flow: FleetFlow }) {
   if (flow.agents.off === flow.agents.total) {
     return (
-      <Empty title="Ampora does not see your data yet" action={<FlowButton />}>
+      <Empty title="Ampora does not see your data yet" action={<ObserveButton subject="flow" />}>
         Collectors can report how much they receive, send and lose. {FLOW_COST}
       </Empty>
     )

@@ -10,7 +10,7 @@ export const RANGES = [
   { label: '7\u00a0d', since: '7d', period: 'last 7 days' },
 ] as const
 
-/** Reads and changes the signal, the range and the focus in the URL. */
+/** Reads and changes the signal, the range, the focus and the rows of volume in the URL. */
 export function useView() {
   const search = route.useSearch()
   const navigate = route.useNavigate()
@@ -19,6 +19,7 @@ export function useView() {
     range: RANGES.find(({ since }) => since === search.range) ?? RANGES[0],
     /** The name of a group or a destination. */
     focus: search.focus,
+    by: search.by === 'destination' ? ('destination' as const) : ('service' as const),
     change: (next: typeof search) =>
       void navigate({ search: (before) => ({ ...before, ...next }), replace: true, resetScroll: false }),
   }

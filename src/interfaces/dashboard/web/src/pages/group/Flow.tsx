@@ -2,7 +2,7 @@ import { useQuery } from '@tanstack/react-query'
 import { Link } from '@tanstack/react-router'
 import { flowQuery } from '~/api/flow'
 import type { FleetFlow, Group } from '~/api/types'
-import { FlowButton } from '~/changes/FlowButton'
+import { ObserveButton } from '~/changes/ObserveButton'
 import { coverageText, hasTraffic, isStale, SIGNALS, FLOW_COST } from '~/domain/flow'
 import { capitalize, listed } from '~/domain/format'
 import { is, printFilter } from '~/filter/terms'
@@ -36,7 +36,7 @@ export function Flow({ group }: { group: Group }) {
           {(flow) => <Signals name={group.name} flow={flow} />}
         </Loaded>
       ) : (
-        <Empty title="Flow is off" action={<FlowButton group={group} />}>
+        <Empty title="Flow is off" action={<ObserveButton subject="flow" group={group} />}>
           With flow, Ampora stops a rollout that loses data. {FLOW_COST}
         </Empty>
       )}

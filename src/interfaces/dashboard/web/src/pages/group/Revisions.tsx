@@ -7,6 +7,7 @@ import { rolloutQuery } from '~/api/rollouts'
 import { SCOPE } from '~/api/scope'
 import type { Group, Revision, Rollout } from '~/api/types'
 import { RollBackDialog } from '~/changes/RollBackDialog'
+import { dataSize, rate } from '~/domain/figures'
 import { count, sentence, versionName } from '~/domain/format'
 import { knownVersions } from '~/domain/group'
 import { isOpen, rolloutView } from '~/domain/rollout'
@@ -106,7 +107,7 @@ interface RowProps {
 }
 
 function Row({ revision, group, rollout, onCompare, onGoBack }: RowProps) {
-  const { number, configuration, summary, comment, commit, created_at, by } = revision
+  const { number, configuration, summary, comment, commit, created_at, by, volume } = revision
   const [label, tone] = stateOf(revision, group, rollout && isOpen(rollout) ? rollout : undefined)
   const state = tone ? (
     <Toned tone={tone}>{label}</Toned>
@@ -122,6 +123,7 @@ function Row({ revision, group, rollout, onCompare, onGoBack }: RowProps) {
           <div>
             {summary ?? configuration.revision_summary ?? versionName(configuration)}
             {comment && <p className="quiet">{comment}</p>}
+            {volume && <VolumeChange volume={volume} />}
           </div>
         </div>
       </td>
@@ -162,6 +164,20 @@ function Row({ revision, group, rollout, onCompare, onGoBack }: RowProps) {
         )}
       </td>
     </tr>
+  )
+}
+
+/** The volume of the group before and after the rollout of a revision. */
+function VolumeChange({ volume: { before, after, measure } }: { volume: NonNullable<Revision['volume']> }) {
+  const [earlier, later] = [before.bytes_per_second, after.bytes_per_second]
+  return (
+    <p className={classes.detail}>
+      Records went from {rate(before.records_per_second)} to {rate(after.records_per_second)}
+      {earlier !== null &&
+        later !== null &&
+        `, and bytes from ${dataSize(earlier)}/s to ${dataSize(later)}/s as ${measure}`}
+      .
+    </p>
   )
 }
 

@@ -48,6 +48,7 @@ export function PlanPage() {
   const target = `${group} ${configuration} ${version}`
   const { plan: usual, telemetry } = useQuery(groupsQuery()).data?.find(({ name }) => name === group) ?? {}
   const [drop, setDrop] = useState<ExpectedDrop>()
+  const declaration = telemetry === 'on' ? { value: drop, onChange: setDrop } : undefined
   const [edited, setDraft] = useState<PlanDraft>()
   const draft = edited ?? draftOf(usual, LOCAL_ZONE)
   const [allowsMissingFor, allowMissingFor] = useState<string>()
@@ -58,7 +59,7 @@ export function PlanPage() {
     start_at: startAt,
     group,
     configuration: { name: configuration, version: version ? Number(version) : undefined },
-    expected_drop: telemetry === 'on' ? drop : undefined,
+    expected_drop: declaration?.value,
     replaces: open?.id,
     allow_missing: allowsMissingFor === target,
   }
@@ -91,11 +92,11 @@ export function PlanPage() {
           <GateFields {...fields} />
           <ScheduleFields {...fields} />
         </div>
-        {telemetry === 'on' && <ExpectedDropFields value={drop} onChange={setDrop} />}
+        {declaration && <ExpectedDropFields {...declaration} />}
         {preview && (
           <Section title="Effect">
             <div className={classes.stack}>
-              <EffectView effect={preview.effect} />
+              <EffectView effect={preview.effect} declaration={declaration} />
             </div>
           </Section>
         )}
