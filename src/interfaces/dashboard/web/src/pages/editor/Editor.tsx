@@ -8,11 +8,13 @@ import { groupsQuery } from '~/api/groups'
 import type { File, Finding } from '~/api/types'
 import { PipelineGraph } from '~/collector/PipelineGraph'
 import { Diff } from '~/diff/Diff'
-import { usesOf } from '~/domain/parts'
+import { looksLikePart, usesOf } from '~/domain/parts'
 import { FailureNote, failuresOf } from '~/parts/Failures'
+import { Note } from '~/ui/Note'
 import { Page } from '~/ui/Page'
 import { Checks } from './Checks'
 import { SaveForm } from './SaveForm'
+import { Trial } from './Trial'
 import { YamlEditor } from './YamlEditor'
 import classes from './EditorPage.module.css'
 
@@ -27,7 +29,7 @@ interface Props {
   original: File[]
 }
 
-type View = 'edit' | 'pipelines' | 'changes'
+type View = 'edit' | 'pipelines' | 'changes' | 'sample'
 
 const titleOf = (file: File) => file.name || 'Main file'
 
@@ -37,11 +39,13 @@ export function Editor({ name, base, newest, original }: Props) {
   const [view, setView] = useState<View>('edit')
   const [selectedFinding, setSelectedFinding] = useState<Finding>()
   const [settled] = useDebouncedValue(files, CHECK_AFTER_MS)
-  const group = usesOf(name, useQuery(groupsQuery()).data ?? [])[0]?.group.name
+  const groups = useQuery(groupsQuery()).data ?? []
+  const group = usesOf(name, groups)[0]?.group.name
   const check = useQuery(checkQuery(name, settled, group))
   const available = useQuery(availableComponentsQuery(group)).data
   const settings = useQuery(settingsQuery()).data
   const stored = useQuery({ ...configurationQuery(name), enabled: base > 0 }).data
+  const isNewPart = !base && looksLikePart(original) && looksLikePart(files)
   const file = files[open]!
   const findings = useMemo(
     () => check.data?.findings.filter((finding) => finding.file === file.name) ?? [],
@@ -85,14 +89,21 @@ export function Editor({ name, base, newest, original }: Props) {
             { value: 'edit', label: 'Edit' },
             { value: 'pipelines', label: 'Pipelines' },
             ...(base ? [{ value: 'changes', label: 'Changes' }] : []),
+            { value: 'sample', label: 'Try on a sample' },
           ]}
         />
       }
     >
-      <div className={classes.columns}>
+      <div className={classes.columns} data-view={view}>
         <div className={classes.main}>
           <FailureNote failures={failuresOf(stored?.failures, base)} />
-          {files.length > 1 && (
+          {isNewPart && view !== 'sample' && (
+            <Note tone="busy" title="No group has this part yet">
+              The checks take it for a whole configuration, so they miss its receivers and exporters. A sample shows
+              what it does in a group.
+            </Note>
+          )}
+          {files.length > 1 && view !== 'sample' && (
             <SegmentedControl
               className={classes.files}
               aria-label="File"
@@ -117,6 +128,7 @@ export function Editor({ name, base, newest, original }: Props) {
             )}
           </div>
           {view === 'pipelines' && <PipelineGraph yaml={file.body ?? ''} />}
+          {view === 'sample' && <Trial name={name} files={files} groups={groups} />}
           {view === 'changes' && (
             <Diff
               before={original[open]?.body ?? ''}
@@ -126,14 +138,14 @@ export function Editor({ name, base, newest, original }: Props) {
             />
           )}
         </div>
-        <aside>
+        <aside hidden={view === 'sample'}>
           <SaveForm
             name={name}
             base={base}
             newest={newest}
             files={files}
             isChanged={files.some(({ body }, index) => body !== original[index]?.body)}
-            errors={check.data?.findings.filter(({ severity }) => severity === 'error') ?? []}
+            errors={check.data?.findings.filter(({ severity }) => severity === 'error' && !isNewPart) ?? []}
           />
           {/* The findings come last, because their height changes while the user reaches for the button. */}
           <Checks result={check.data} problem={check.error?.message} onShow={show} />

@@ -12,6 +12,7 @@ import { Empty } from '~/ui/Empty'
 import { LinkButton } from '~/ui/LinkButton'
 import { Loaded } from '~/ui/Loaded'
 import { Page } from '~/ui/Page'
+import { Tabs } from '~/ui/Tabs'
 import { Clock } from '~/ui/Time'
 import { Banners } from './Banners'
 import { Flow } from './Flow'
@@ -20,6 +21,8 @@ import { Members } from './Members'
 import { Parts } from './Parts'
 import { Plan } from './Plan'
 import { Revisions } from './Revisions'
+import { SampleActions, SampleLead } from './samples/Header'
+import { SamplesTab } from './samples/SamplesTab'
 import { Variables } from './Variables'
 import classes from './GroupPage.module.css'
 
@@ -49,24 +52,45 @@ export function GroupPage() {
   )
 }
 
-const GroupDetails = ({ group }: { group: Group }) => (
-  <Page
-    title={`${group.name}${SCOPE ? ` in ${SCOPE}` : ''}`}
-    above={ABOVE}
-    lead={
-      <div className={classes.lead}>
-        {group.selector === '*' ? <span>Every agent that no other group matches</span> : <code>{group.selector}</code>}
-        <span>priority {group.priority}</span>
-        {teamText(group) && <span>{teamText(group)}</span>}
-        {group.approval !== 'none' && <span>{APPROVALS[group.approval]?.label.toLowerCase()}</span>}
-        <span>
-          changed <Clock at={group.changed_at} /> by {group.changed_by}
-        </span>
-        <OwnedBy source={group.source} />
-      </div>
-    }
-    actions={<GroupActions group={group} />}
-  >
+const TABS = [
+  { key: 'overview', label: 'Overview' },
+  { key: 'samples', label: 'Samples' },
+]
+
+function GroupDetails({ group }: { group: Group }) {
+  // Samples do not leave their cluster.
+  const showsSamples = route.useSearch().tab === 'samples' && !SCOPE
+  const [Lead, Actions, Content] = showsSamples
+    ? [SampleLead, SampleActions, SamplesTab]
+    : [GroupLead, GroupActions, Overview]
+  return (
+    <Page
+      title={`${group.name}${SCOPE ? ` in ${SCOPE}` : ''}`}
+      above={ABOVE}
+      lead={<Lead group={group} />}
+      actions={<Actions group={group} />}
+    >
+      {!SCOPE && <Tabs tabs={TABS} label="Group" />}
+      <Content group={group} />
+    </Page>
+  )
+}
+
+const GroupLead = ({ group }: { group: Group }) => (
+  <div className={classes.lead}>
+    {group.selector === '*' ? <span>Every agent that no other group matches</span> : <code>{group.selector}</code>}
+    <span>priority {group.priority}</span>
+    {teamText(group) && <span>{teamText(group)}</span>}
+    {group.approval !== 'none' && <span>{APPROVALS[group.approval]?.label.toLowerCase()}</span>}
+    <span>
+      changed <Clock at={group.changed_at} /> by {group.changed_by}
+    </span>
+    <OwnedBy source={group.source} />
+  </div>
+)
+
+const Overview = ({ group }: { group: Group }) => (
+  <>
     <Banners group={group} />
     <Members group={group} />
     <div className={columns.columns}>
@@ -80,5 +104,5 @@ const GroupDetails = ({ group }: { group: Group }) => (
         <Plan group={group} />
       </div>
     </div>
-  </Page>
+  </>
 )
