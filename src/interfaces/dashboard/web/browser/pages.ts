@@ -73,6 +73,7 @@ export const VIEWS: Record<string, View> = {
   'group-blocked': { path: '/groups/prod-gateways', text: 'Revision 2 is blocked' },
   'group-compare': { path: '/groups/prod-gateways', act: clicks('Compare revision 2'), text: 'limit_mib: 512' },
   group: { path: '/groups/prod-nodes', text: 'The rollout of revision 2 is' },
+  'group-samples': { path: '/groups/staging?tab=samples', text: 'Samples are off' },
   'group-file': {
     path: '/groups/staging',
     act: clicks('Show the merged file'),
