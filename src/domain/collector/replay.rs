@@ -253,6 +253,12 @@ impl Plan {
         by_id.or_else(|| matching(&is_renamed)).unwrap_or_default()
     }
 
+    /// Returns `true` if a step is approximate, as every step with state is.
+    pub fn has_approximate_step(&self) -> bool {
+        let mut steps = self.lanes.iter().flat_map(|lane| &lane.steps).chain(self.connectors.values());
+        steps.any(|step| matches!(step.treatment, Treatment::Approximate(_)))
+    }
+
     /// Returns `true` if an exporter belongs to a lane that a connector feeds.
     pub fn lies_behind(&self, exporter: &str, connector: &str) -> bool {
         let mut fed = self.lanes.iter().filter(|lane| lane.receivers.iter().any(|id| id == connector));

@@ -471,6 +471,6 @@ pub enum Rejection {
     #[error("the {0} belongs to the source {1}: first apply that source without it, or delete that source")]
     OwnedBySource(Arc<str>, Arc<str>),
     /// The sample does not exist.
-    #[error("there is no sample {0}: samples are deleted after an hour")]
+    #[error("there is no sample {0}: a group keeps its last four for an hour, which `ampora samples list` shows")]
     UnknownSample(Arc<str>),
 }

@@ -254,13 +254,23 @@ impl Record {
         let time = times.into_iter().find_map(|name| text(all.get(name)?).parse::<u64>().ok());
         let first = |names: &[&str]| names.iter().find_map(|name| fields.get(*name)).cloned();
         let level = self.level().map(|level| LEVELS[level].to_owned()).or_else(|| first(&["severity_text"]));
+        // The points of one metric differ only in these.
+        let point = (self.signal() == Signal::Metrics).then(|| {
+            let pairs =
+                fields.iter().filter_map(|(name, it)| Some(format!("{}={it}", name.strip_prefix("attributes.")?)));
+            format!(
+                "{{{}}} {}",
+                Vec::from_iter(pairs).join(", "),
+                first(&["as_double", "as_int", "sum"]).unwrap_or_default()
+            )
+        });
         rest::Record {
             number: self.number,
             time: time.map(|ns| rfc3339(WallTime::from_ms(ns / 1_000_000))),
             severity: level.or_else(|| self.is_error().then(|| "Error".to_owned())).unwrap_or_default(),
             error: self.is_error(),
             service: sensitive::masked("", self.service()),
-            text: first(&["body", "name", "event_name"]).unwrap_or_default(),
+            text: first(&["body", "name", "event_name"]).unwrap_or_default() + &point.unwrap_or_default(),
             bytes: self.bytes,
             sensitive: self.sensitive().iter().cloned().collect(),
             fields,

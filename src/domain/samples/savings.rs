@@ -158,12 +158,12 @@ impl Target {
             Self::Message(service, text) if signal == Signal::Logs => {
                 let ((whose, from), pattern) = (of(service), quoted(&format!("^{}", escape(text))));
                 let title = format!("Drop the logs{whose} that begin with {}", quoted(text.trim_end()));
-                (text.clone(), title, format!("{from} and IsMatch(body, {pattern}){no_error}"))
+                (format!("{service} {text}"), title, format!("{from} and IsMatch(body, {pattern}){no_error}"))
             }
             Self::Message(service, name) => {
                 let (whose, from) = of(service);
                 (
-                    name.clone(),
+                    format!("{service} {name}"),
                     format!("Drop the {records} {}{whose}", quoted(name)),
                     format!("{from} and name == {}{no_error}", quoted(name)),
                 )

@@ -20,6 +20,7 @@ static RULES: LazyLock<Vec<(SensitiveKind, Regex)>> = LazyLock::new(|| {
         (SensitiveKind::Secret, r"(-----BEGIN [A-Z ]*PRIVATE KEY-----[^-]*(?:-----END [A-Z ]+-----)?)"),
         (SensitiveKind::Secret, r"://[^\s:/@]+:([^\s:/@]+)@"),
         (SensitiveKind::Secret, &assigned),
+        (SensitiveKind::Secret, r"[?&]token=([A-Za-z0-9._~%+-]{12,})"),
         (SensitiveKind::Secret, r"(eyJ[A-Za-z0-9_-]{8,}\.eyJ[A-Za-z0-9_-]{8,}\.[A-Za-z0-9_-]+)"),
         (SensitiveKind::Secret, r"(?:Bearer|Basic) ([A-Za-z0-9._~+/-]{20,}=*)"),
         (
@@ -190,6 +191,7 @@ mod tests {
             ("sent to jo.b+x@mail.example.org, done", "sent to [masked e-mail address], done"),
             ("postgres://app:hunter2@db.example.com/x", "postgres://app:[masked secret]@db.example.com/x"),
             ("login?user=a&password=hunter2&x=1", "login?user=a&password=[masked secret]&x=1"),
+            ("/pay?token=abcd1234efgh5678&x=1", "/pay?token=[masked secret]&x=1"),
             (r#"{"api_key": "abcd1234"}"#, r#"{"api_key": "[masked secret]"}"#),
             ("Authorization: Bearer abcdefghij0123456789abc", "Authorization: Bearer [masked secret]"),
         ] {

@@ -236,7 +236,7 @@ codes! {
     RolloutStarted = "rollout_started", CONFLICT, false, "the rollout has started";
     /// The node that had the records of the sample has restarted, or does not answer.
     SampleLost = "sample_lost", CONFLICT, false, "the records of the sample are lost";
-    /// No sample has this ID. A sample is deleted after an hour.
+    /// No sample has this ID. A group keeps its last four samples for an hour.
     SampleNotFound = "sample_not_found", NOT_FOUND, false, "no such sample";
     /// Samples are off in the group, or none of its members can have a tap for the signal.
     SampleUnavailable = "sample_unavailable", CONFLICT, false, "no sample can be taken";

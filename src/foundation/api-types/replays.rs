@@ -291,6 +291,7 @@ pub struct ReplayDetail {
     pub services: Vec<ServiceOutcome>,
     /// The number of records that the focus selects, including those beyond its `count`.
     pub total: usize,
+    /// Dropped errors come first.
     pub records: Vec<RecordChange>,
 }
 

@@ -201,7 +201,7 @@ pub struct Record {
     pub severity: String,
     pub error: bool,
     pub service: String,
-    /// The body, or the name of the span or metric.
+    /// The body, the name of a span, or the name of a metric with the attributes and the value of its point.
     pub text: String,
     pub bytes: u64,
     pub sensitive: Vec<SensitiveKind>,

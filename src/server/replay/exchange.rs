@@ -5,6 +5,7 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::{Ipv4Addr, TcpListener as StdListener};
+use std::os::unix::process::ExitStatusExt;
 
 use ampora_base::entropy;
 use ampora_collector::replay::Plan;
@@ -17,6 +18,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use rustix::process::Signal;
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -29,6 +31,9 @@ const SINK_BYTES_MAX: usize = 48 * 1024 * 1024;
 
 /// The most connections that the sink serves at once. The collector has one exporter for each step.
 const SINK_CONNECTIONS_MAX: usize = 512;
+
+/// The reason of a failure that another start is unlikely to have.
+pub(crate) const CUT_OFF: &str = "the collector ended without flushing its processors";
 
 const PROTOBUF: &str = "application/x-protobuf";
 
@@ -71,12 +76,16 @@ pub(crate) async fn run(
         ended = talk => ended,
         error = sink.serve() => return Err(error),
     };
-    match (sent, status?) {
+    // A collector says that it is ready just before it handles signals. Only a step with state needs that, to flush.
+    let status = status?;
+    let is_cut_off = status.signal() == Some(Signal::TERM.as_raw());
+    match sent {
         _ if log.is_out_of_memory || sink.room().is_none() => Err(ReplayError::TooLarge),
         _ if !log.is_ready => Err(ReplayError::Refused(name.to_owned(), log.refusal)),
-        (_, status) if !status.success() => Err(ReplayError::Failed(format!("the collector ended with {status}"))),
-        (Err(error), _) => Err(ReplayError::Failed(error.to_string())),
-        (Ok(()), _) => Ok((sink.taken.into_inner().0, log.failures)),
+        _ if is_cut_off && plan.has_approximate_step() => Err(ReplayError::Failed(CUT_OFF.to_owned())),
+        _ if !status.success() && !is_cut_off => Err(ReplayError::Failed(format!("the collector ended with {status}"))),
+        Err(error) => Err(ReplayError::Failed(error.to_string())),
+        Ok(()) => Ok((sink.taken.into_inner().0, log.failures)),
     }
 }
 

@@ -114,6 +114,7 @@ impl Collector {
             match tokio::time::timeout(TIME_LIMIT, exchange::run(self, &name, &plan, input)).await {
                 Ok(Err(ReplayError::Refused(_, why)))
                     if starts < STARTS_MAX && why.contains("address already in use") => {}
+                Ok(Err(ReplayError::Failed(why))) if starts < STARTS_MAX && why == exchange::CUT_OFF => {}
                 ended => break ended.unwrap_or(Err(ReplayError::TooSlow))?,
             }
         };

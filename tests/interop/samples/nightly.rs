@@ -72,15 +72,15 @@ fn a_collector_without_failover_gets_a_temporary_tap_that_is_harmless_too() {
     let question = node.try_run(&["samples", "take", GROUP]).printed();
     assert!(question.contains("restarts now and at the end") && question.contains("--yes"), "{question}");
 
-    let restarts = site.supervisors[0].restarts();
+    let offers = site.supervisors[0].offers();
     let records = node.call(&LIST_RECORDS.at([&take(node, "--records 300 --yes").id]));
     assert_eq!((records.total, &*records.items[0].fields["resource.os.type"]), (300, "linux"));
     eventually("the tap is gone", || site.supervisors[0].collector_file() == plain);
     site.until_running(&hash);
-    assert_eq!(site.supervisors[0].restarts(), restarts + 2);
+    assert_eq!(site.supervisors[0].offers(), offers + 2);
 
     let id = open(node);
-    node.until(&format!("/api/v1/samples/{id}"), "the tap is installed", |it| it["agents"][0]["installed"] == true);
+    node.until(&format!("/samples/{id}"), "the tap is installed", |it| it["agents"][0]["installed"] == true);
     assert_harmless(&mut site, |site, wait_for_a_try| {
         be_slow(site, wait_for_a_try);
         site.node().process.signal(Signal::STOP);
@@ -120,9 +120,11 @@ fn the_saving_on_a_revision_is_within_a_tenth_of_what_the_backend_counts() {
     );
     node.create_version("quiet", &saving.part);
     let drop = saving.expected_drop.unwrap().logs.unwrap();
-    let effect = run(node, &format!("groups put {GROUP} --part quiet --expect-drop logs={drop}"));
+    let change = format!("groups put {GROUP} --part quiet --expect-drop logs={drop}");
+    let effect = run(node, &format!("{change} --dry-run"));
     assert!(effect.contains("(none of the 40 errors)"), "{effect}");
-    let revisions = format!("/api/v1/groups/{GROUP}/revisions");
+    run(node, &change);
+    let revisions = format!("/groups/{GROUP}/revisions");
     let noted = node.until_within(5 * TIMEOUT, &revisions, "the revision has its volume", |revisions| {
         revisions["items"][0]["volume"]["after"]["bytes_per_second"].is_number()
     });

@@ -62,7 +62,7 @@ fn a_replay_names_each_of_the_usual_mistakes_and_no_other() {
         assert!(expected.is_none_or(|(_, words)| new[0].text.contains(words)), "{new:?}");
         assert_eq!(outcomes(&replay), [counts], "{settings}");
         let has_cards = replay.findings.iter().any(|it| it.text.contains("reach store.example:443 with a card number"));
-        assert_eq!(has_cards, counts[1] != 6, "{:#?}", replay.findings);
+        assert_eq!(has_cards, counts[1] != 6 && counts[2] != 70, "{:#?}", replay.findings);
         assert!(!serde_json::to_string(&replay).unwrap().contains(shop::CARD));
     }
 }

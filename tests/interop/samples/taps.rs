@@ -61,7 +61,7 @@ pub(super) fn take(node: &Node, options: &str) -> Sample {
 /// Opens a sample that stays open for five minutes. Returns its ID.
 pub(super) fn open(node: &Node) -> String {
     let body = json!({"signal": "logs", "records": 10_000, "seconds": 300, "allow_restarts": true});
-    node.post(&format!("/api/v1/groups/{GROUP}/samples"), &body).expect_status(201)["id"].as_str().unwrap().to_owned()
+    node.post(&format!("/groups/{GROUP}/samples"), &body).expect_status(201)["id"].as_str().unwrap().to_owned()
 }
 
 /// Runs `outages`, which may wait for a try of every tap, and checks that the backend gets every record meanwhile.
@@ -126,11 +126,16 @@ fn assert_invisible(site: &Site) {
     site.until_flowing();
     let (node, uid) = (site.node(), site.node().agents()[0].instance_uid);
     assert!(site.supervisors[0].collector_file().contains("/ampora-0"));
-    let lines = ["flow -o json", &format!("flow {uid} -o json"), &format!("configs adopt {uid} --dry-run"), "status"];
+    let lines = [
+        "flow -o json",
+        &format!("agents flow {uid} -o json"),
+        &format!("agents adopt {uid} adopted --dry-run"),
+        "status",
+    ];
     for printed in lines.map(|line| run(node, line)) {
         assert!(!printed.contains("/ampora-") && !printed.contains("/v1/taps"), "{printed}");
     }
-    assert_eq!(node.get("/api/v1/incidents")["items"], json!([]));
+    assert_eq!(node.get("/incidents")["items"], json!([]));
     assert_eq!(node.group(GROUP).confirmed, 1);
 }
 
@@ -138,11 +143,11 @@ fn assert_private(node: &Node, id: &str) {
     run(node, "admin teams put other");
     let get = |token: &Value, path: &str| {
         let url = format!("{}/api/v1{path}", node.admin_url());
-        send(http_client().get(url).bearer_auth(token["secret"].as_str().unwrap()))
+        send(http_client().get(url).bearer_auth(token["token"].as_str().unwrap()))
     };
     let [viewer, stranger] =
         [json!({"name": "v", "role": "viewer"}), json!({"name": "o", "role": "admin", "team": "other"})]
-            .map(|token| node.post("/api/v1/tokens", &token).expect_status(201));
+            .map(|token| node.post("/tokens", &token).expect_status(201));
     assert_eq!(get(&viewer, &format!("/samples/{id}")).expect_status(200)["records"], 60);
     assert_eq!(get(&stranger, "/samples").expect_status(200)["items"], json!([]));
     for path in ["records", "savings"].map(|tail| format!("/samples/{id}/{tail}")) {
@@ -150,7 +155,7 @@ fn assert_private(node: &Node, id: &str) {
         get(&stranger, &path).expect_problem(404, "sample_not_found");
     }
     // A write with an idempotency key stores its answer.
-    let (path, focus) = (format!("/api/v1/samples/{id}/replays"), json!({"focus": {}}));
+    let (path, focus) = (format!("/samples/{id}/replays"), json!({"focus": {}}));
     assert!(node.keyed(http::Method::POST, &path, &focus, "once").expect_status(200).to_string().contains(MESSAGE));
     assert!(run(node, &format!("samples save {id} -")).contains(MESSAGE));
     assert_eq!(["sample.take", "sample.save"].map(|action| node.audit_of(action).len()), [1, 1]);

@@ -46,11 +46,12 @@ pub(super) fn of(
     let has_text = |record: &Record, wanted: &str| {
         record.shown().fields.iter().any(|(name, value)| format!("{name}={value}").to_lowercase().contains(wanted))
     };
-    let selected: Vec<_> = (pairs.iter())
+    let mut selected: Vec<_> = (pairs.iter())
         .filter(|pair| focus.outcomes.is_empty() || focus.outcomes.contains(&pair.outcome))
         .filter(|pair| !focus.sensitive || is_sensitive(pair))
         .filter(|it| wanted.as_ref().is_none_or(|text| it.before.iter().chain(&it.after).any(|it| has_text(it, text))))
         .collect();
+    selected.sort_by_key(|pair| !pair.dropped().is_some_and(Record::is_error));
     let droppers = droppers(comparison, steps);
     let change = |pair: &&Pair<'_>| RecordChange {
         outcome: pair.outcome.into(),

@@ -168,7 +168,9 @@ impl Comparison {
         let unrouted = self.new.input.batches().filter(|it| self.new.plan.route(it.signal(), &it.receivers).is_empty());
         let mut notes = BTreeSet::from_iter(unrouted.map(|batch| {
             let receiver = batch.receivers.first().map(|id| format!(" from {id}")).unwrap_or_default();
-            format!("No pipeline of {} receives {}{receiver}.", self.new.name, batch.signal())
+            let is_part = self.new.plan.lanes.iter().all(|lane| lane.receivers.is_empty());
+            let hint = if is_part { " If it is a part, replay it with `--part`." } else { "" };
+            format!("No pipeline of {} receives {}{receiver}.{hint}", self.new.name, batch.signal())
         }));
         let fields: Vec<_> = self.varying.iter().take(10).map(|name| sensitive::masked("", name)).collect();
         notes.extend((!fields.is_empty()).then(|| {

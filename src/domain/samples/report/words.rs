@@ -53,10 +53,12 @@ fn warnings(replay: &Replay) -> impl Iterator<Item = String> {
     let [skipped, approximate] =
         [&replay.skipped, &replay.approximate].map(|steps| Vec::from_iter(steps.iter().map(|step| &step.id)));
     let reached: Vec<_> = replay.exporters.iter().filter(|it| !it.sensitive.is_empty()).map(|it| &it.id).collect();
+    let is_new = replay.against.is_none() || replay.exporters.iter().any(|it| it.newly_sensitive > 0);
+    let still = if is_new { "" } else { "still " };
     let all = [
         with(ReplayFindingKind::Failure, "a statement fails in"),
         with(ReplayFindingKind::NoMatch, "a pattern or condition matches nothing in"),
-        (!reached.is_empty()).then(|| format!("personal data or secrets reach {}", enumerated(&reached))),
+        (!reached.is_empty()).then(|| format!("personal data or secrets {still}reach {}", enumerated(&reached))),
         (!skipped.is_empty()).then(|| format!("the replay skipped {}", enumerated(&skipped))),
         (!approximate.is_empty()).then(|| format!("the replay only approximates {}", enumerated(&approximate))),
     ];

@@ -1,5 +1,6 @@
 //! Fetches the records of a sample from its node, and replays them in this node's collector.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,8 +11,9 @@ use ampora_changes::{Bodies, Planned};
 use ampora_fleet::proposal::{SampleUse, UseSample};
 use ampora_fleet::records::{Role, Sample};
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Signal, TapPoint};
-use ampora_index::flow::{Answer, Question};
+use ampora_flow::TapPoint;
+use ampora_ids::NodeId;
+use ampora_index::flow::{Answer, PointFigures, Question};
 use ampora_replay::{Collector, ReplayError, Subject};
 use ampora_samples::{Batch, Input};
 use futures_util::future::{OptionFuture, join_all};
@@ -24,6 +26,9 @@ use crate::Api;
 /// The most samples on which one change is replayed.
 const CHANGE_REPLAYS_MAX: usize = 3;
 
+/// The fewest records from which a sample stands for its group. A newer one with fewer is passed over, and suggests no drop.
+const ENOUGH_RECORDS: u64 = 100;
+
 /// The time after which a change does without a replay.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(6);
 
@@ -33,11 +38,29 @@ impl From<ReplayError> for Problem {
             let remedy = "`ampora samples replay SAMPLE --collector PATH` replays on your own machine";
             return Problem::new(Code::ReplayUnavailable, format_args!("{reason}; {remedy}"));
         }
-        Problem::new(Code::ReplayFailed, error)
+        Problem::new(
+            Code::ReplayFailed,
+            if let ReplayError::Failed(reason) = error { reason } else { error.to_string() },
+        )
     }
 }
 
 impl Api {
+    /// Returns the figures of the samples that some nodes have, by their IDs.
+    pub(crate) async fn sample_figures(
+        &self,
+        nodes: BTreeSet<NodeId>,
+    ) -> BTreeMap<Arc<str>, BTreeMap<TapPoint, PointFigures>> {
+        let calls: Vec<_> = nodes.into_iter().map(|node| self.backend.ask_owner(node, Question::Samples)).collect();
+        let mut figures = BTreeMap::new();
+        for answer in join_all(calls).await {
+            if let Some(Answer::Samples(own)) = answer {
+                figures.extend(own);
+            }
+        }
+        figures
+    }
+
     /// Returns the batches of a sample from the points that `is_wanted` accepts. The caller has audited the read.
     pub(crate) async fn batches(
         &self,
@@ -71,6 +94,9 @@ impl Api {
             collectors.turn().await.ok_or_else(|| Problem::new(Code::Overloaded, "too many replays are running"))?;
         let collector = collectors.choose(stack.collector_version()).await?;
         let batches = self.batches(sample, |point| !point.is_exit()).await?;
+        if batches.is_empty() {
+            return Err(Problem::new(Code::ReplayFailed, "the sample has no records"));
+        }
         Ok((turn, collector, run(move || Arc::new(Input::new(batches))).await?))
     }
 
@@ -120,19 +146,33 @@ pub(crate) async fn replay_change(
     if write.caller.role < Role::Operator || write.calling_cluster.is_some() {
         return Vec::new();
     }
-    let (after, mut replays) = (&planned.after.fleet, Vec::new());
-    let now = api.backend.now().fleet_time;
-    for name in after.changed_groups(before) {
-        let Some((old, new)) = before.group(&name).zip(after.group(&name)) else { continue };
-        let has_same_inputs = old.assigned.as_ref().zip(new.assigned.as_ref()).is_none_or(|(a, b)| a.has_inputs_of(b));
-        for signal in Signal::ALL.into_iter().filter(|_| !has_same_inputs || old.temporary != new.temporary) {
-            let own = before.samples().filter(|sample| sample.group == name && sample.signal == signal);
-            let newest = own.max_by_key(|sample| (!sample.takes_records(now), sample.opened_at));
-            replays.extend(newest.map(|sample| replay_group(api, write, before, planned, sample)));
-        }
+    let (after, now) = (&planned.after.fleet, api.backend.now().fleet_time);
+    let has_new_files = |sample: &&Arc<Sample>| {
+        before.group(&sample.group).zip(after.group(&sample.group)).is_some_and(|(old, new)| {
+            let mut releases = old.assigned.iter().zip(&new.assigned);
+            releases.any(|(old, new)| !old.has_inputs_of(new)) || old.temporary != new.temporary
+        })
+    };
+    let mut samples: Vec<_> = before.samples().filter(has_new_files).collect();
+    let asking = api.sample_figures(samples.iter().map(|sample| sample.node).collect());
+    let figures = tokio::time::timeout(CHANGE_TIMEOUT / 4, asking).await.unwrap_or_default();
+    let records = |sample: &Sample| {
+        figures
+            .get(&sample.id)
+            .map(|points| points.iter().filter(|(at, _)| !at.is_exit()).map(|(_, it)| it.records).sum())
+    };
+    samples.retain(|sample| records(sample) != Some(0));
+    samples
+        .sort_by_key(|it| (records(it).map(|all: u64| all.min(ENOUGH_RECORDS)), !it.takes_records(now), it.opened_at));
+    let best: BTreeMap<_, _> = samples.into_iter().map(|sample| ((&sample.group, sample.signal), sample)).collect();
+    let chosen: Vec<_> = best.into_values().take(CHANGE_REPLAYS_MAX).collect();
+    let mut replays =
+        join_all(Vec::from_iter(chosen.iter().map(|it| replay_group(api, write, before, planned, it)))).await;
+    for (replay, sample) in replays.iter_mut().zip(&chosen).filter(|_| chosen.len() > 1) {
+        replay.summary = format!("for {}, {}", sample.signal, replay.summary);
     }
-    replays.truncate(CHANGE_REPLAYS_MAX);
-    join_all(replays).await
+    replays.sort_by_key(|replay| !replay.warns);
+    replays
 }
 
 async fn replay_group(
@@ -164,6 +204,8 @@ async fn replay_group(
     };
     match tokio::time::timeout(CHANGE_TIMEOUT, replaying).await {
         Ok(Ok(Replay { summary, findings, exporters, expected_drop, .. })) => {
+            let expected_drop =
+                expected_drop.filter(|_| exporters.iter().any(|it| it.counts.before() >= ENOUGH_RECORDS));
             ChangeReplay { exporters, expected_drop, ..empty(&summary, findings.iter().any(|finding| !finding.known)) }
         }
         // The reason may quote the values of variables, and every viewer reads a change request.

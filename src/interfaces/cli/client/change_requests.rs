@@ -149,7 +149,9 @@ fn link(context: &CommandContext, request: &ChangeRequest) -> String {
 
 /// Formats the title of a request and the reasons why it needs approval.
 fn brief_text(request: &ChangeRequest) -> String {
-    let reasons = request.effect.approval.iter().map(|it| format!("needs approval: {}\n", cell(&it.text)));
+    let replays = request.effect.replays.iter().map(|it| format!("replay of {}\n", effect::replay_verdict(it)));
+    let reasons =
+        replays.chain(request.effect.approval.iter().map(|it| format!("needs approval: {}\n", cell(&it.text))));
     format!("change request {}: {}\n{}", cell(&request.id), cell(&request.title), reasons.collect::<String>())
 }
 
@@ -187,6 +189,7 @@ fn details_text(request: &ChangeRequest, options: &RenderOptions) -> String {
         list(consequences.collect()).map(|text| ("consequences", text)),
         list(edits.collect()).map(|text| ("edits", text)),
         list(request.effect.policies.iter().map(effect::violation_line).collect()).map(|text| ("policies", text)),
+        list(request.effect.replays.iter().map(effect::replay_verdict).collect()).map(|text| ("replay", text)),
         list(request.effect.notes.iter().map(cell).collect()).map(|text| ("notes", text)),
         (!request.rollouts.is_empty()).then(|| ("rollouts", joined(&request.rollouts, ", "))),
         is_open.then(|| ("expires", cell(&request.expires_at))),

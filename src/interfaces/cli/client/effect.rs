@@ -34,13 +34,17 @@ pub(super) fn text(effect: &Effect, run: Run) -> String {
 }
 
 /// Formats the replay of a change, and the option that would declare what it drops.
-fn replay_lines(ChangeReplay { group, sample, summary, expected_drop, .. }: &ChangeReplay) -> Vec<String> {
-    let option = expected_drop.map(|drop| {
+fn replay_lines(replay: &ChangeReplay) -> Vec<String> {
+    let option = replay.expected_drop.map(|drop| {
         let shares = [("traces", drop.traces), ("metrics", drop.metrics), ("logs", drop.logs)].into_iter();
         let shares = shares.filter_map(|(signal, percent)| Some(format!("{signal}={}", percent?)));
         format!("  if that drop is meant, add --expect-drop {}", joined(shares, ","))
     });
-    [cell(format!("replay of sample {sample} from {group}: {summary}"))].into_iter().chain(option).collect()
+    [format!("replay of {}", replay_verdict(replay))].into_iter().chain(option).collect()
+}
+
+pub(super) fn replay_verdict(ChangeReplay { group, sample, summary, .. }: &ChangeReplay) -> String {
+    cell(format!("sample {sample} from {group}: {summary}"))
 }
 
 /// Formats a violation of a policy, beginning with its consequence.

@@ -149,6 +149,7 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
         Proposal::NoteKeyExport(_)
         | Proposal::NoteRead(_)
         | Proposal::NoteSnapshot(_)
+        | Proposal::UseSample(_)
         | Proposal::NoteVersionRead(_) => true,
         Proposal::SetMemberRole(SetMemberRole { before, role, .. }) => before != role,
         Proposal::TransferLeader(TransferLeader { before, to, .. }) => to.is_none() || before != to,

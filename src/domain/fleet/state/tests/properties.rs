@@ -42,7 +42,7 @@ fn count_kind(effective: &KindCounts, audited: &KindCounts, entry: &Entry, appli
     }
 }
 
-/// Returns entries that create a notification and a group of three agents, and start the rollout of version 2. If
+/// Returns entries that create a notification and a group of three agents with samples, and start the rollout of version 2. If
 /// `has_failure` is set, that version then fails on one agent. Random logs rarely reach these states.
 fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
     let text: Arc<str> = "a".into();
@@ -77,6 +77,9 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
             ..PutGroup::default()
         })));
     }
+    let samples = Edit::Observe(crate::proposal::Observe { group: text.clone(), volume: None, samples: Some(true) });
+    let edits = vec![samples, Edit::PutGroup(PutGroup { name: text.clone(), ..PutGroup::default() })];
+    proposals.push(crate::proposal::Change { edits, ..Default::default() }.into());
     if has_failure {
         let config = ConfigReport { hash: hash(2).0.to_vec(), status: ConfigStatus::Failed, error: text };
         let update = AgentUpdate { config: Some(config), sent_hash: Some(hash(2)), ..AgentUpdate::default() };

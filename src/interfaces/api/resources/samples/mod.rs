@@ -8,7 +8,7 @@ mod take;
 mod tests;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_api_types::paging::NoQuery;
@@ -24,12 +24,11 @@ use ampora_fleet::records::{AgentRecord, Group, Sample, Tap, TapShape};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::SAMPLE_LIFETIME_MS;
 use ampora_flow::TapPoint;
-use ampora_index::flow::{Answer, PointFigures, Question};
+use ampora_index::flow::PointFigures;
 use ampora_samples::signal_name;
 use ampora_time::timestamp::rfc3339;
 use axum::Json;
 use axum::extract::State;
-use futures_util::future::join_all;
 use http::StatusCode;
 use serde_json::json;
 
@@ -154,14 +153,7 @@ async fn describe_one(api: &Api, id: &str) -> Result<rest::Sample, Problem> {
 /// Describes samples, newest first, with the figures from their nodes.
 async fn describe(api: &Api, fleet: &Fleet, mut samples: Vec<Arc<Sample>>) -> Vec<rest::Sample> {
     samples.sort_by_key(|sample| Reverse(sample.opened_at));
-    let nodes: BTreeSet<_> = samples.iter().map(|sample| sample.node).collect();
-    let calls: Vec<_> = nodes.into_iter().map(|node| api.backend.ask_owner(node, Question::Samples)).collect();
-    let mut figures = BTreeMap::new();
-    for answer in join_all(calls).await {
-        if let Some(Answer::Samples(own)) = answer {
-            figures.extend(own);
-        }
-    }
+    let mut figures = api.sample_figures(samples.iter().map(|sample| sample.node).collect()).await;
     samples.iter().map(|sample| body(api, fleet, sample, figures.remove(&sample.id))).collect()
 }
 

@@ -129,9 +129,10 @@ async fn choose_taps(
         Some(uid) => {
             Err(Problem::new(Code::SampleUnavailable, format!("{uid} is no member of {} that {needs}", group.name)))
         }
-        None if taps.is_empty() => {
-            Err(Problem::new(Code::SampleUnavailable, format!("no member of {} {needs}", group.name)))
-        }
+        None if taps.is_empty() => Err(Problem::new(
+            Code::SampleUnavailable,
+            format!("no member of {} {needs}; if they are restarting, try again", group.name),
+        )),
         None => Ok(taps),
     }
 }

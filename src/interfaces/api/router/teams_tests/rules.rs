@@ -60,7 +60,10 @@ async fn a_team_sees_what_a_group_without_a_team_gives_its_agents_but_not_the_gr
     assert_eq!(app.set_group("platform", group).await["matched"], 2);
     let path = format!("/agents/{}", ours.uid);
     let agent = read(&app, OURS, &path).await;
-    assert_eq!((&agent["group"], &agent["config"]), (&json!("platform"), &read(&app, "admin", &path).await["config"]));
+    let mut config = read(&app, "admin", &path).await["config"].take();
+    // The revisions belong to the group.
+    (config["revision_number"], config["revision_summary"]) = (json!(null), json!(null));
+    assert_eq!((&agent["group"], &agent["config"]), (&json!("platform"), &config));
     app.request(Method::GET, "/api/v1/groups/platform").role(OURS).send().await.problem(404, "group_not_found");
 }
 

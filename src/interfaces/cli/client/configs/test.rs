@@ -162,6 +162,9 @@ async fn run_case(collector: &Collector, args: &TestArgs, path: &Path, case: &mu
         case.updated = true;
         return write(&expected_path, &actual.ignoring(&varying).to_lines());
     }
+    if !expected_path.exists() {
+        return Err(CliError::Failed(format!("{} does not exist", cell(expected_path.display()))));
+    }
     let expected = Output::parse(&read_text(&expected_path, EXPECTED_BYTES_MAX)?);
     let expected = expected.map_err(|error| CliError::Failed(format!("{}: {error}", expected_path.display())))?;
     case.failures = expected.differences(actual);
@@ -190,8 +193,7 @@ fn find_subject(directory: &Path, sample: &Path, group: Option<&str>) -> Result<
             return of_file(only);
         }
     }
-    let remedy =
-        "put it into a folder with the name of a group or configuration, or beside a YAML file of its own name";
+    let remedy = "put it beside a YAML file of its own name, or into a directory of `ampora export`";
     Err(ClientError::InvalidFiles(format!("no configuration belongs to the sample: {remedy}")))
 }
 

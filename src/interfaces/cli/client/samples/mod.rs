@@ -40,7 +40,7 @@ const TEXT_CHARS_MAX: usize = 100;
 pub enum SamplesCommand {
     /// Open the taps of a group, and wait for their records
     #[command(after_help = "\
-An administrator first runs `ampora groups put GROUP --observe samples`. Ampora keeps a sample for an hour.
+An administrator first runs `ampora groups put GROUP --observe samples`. A group keeps its last four samples for an hour.
 
 Examples:
   ampora samples take prod
@@ -74,6 +74,9 @@ Examples:
         /// As an administrator, leave personal data in the records; otherwise made-up values replace it
         #[arg(long)]
         raw: bool,
+        /// Replace an existing file
+        #[arg(long)]
+        force: bool,
     },
     /// Delete a sample
     Delete {
@@ -169,7 +172,7 @@ fn sample_text(sample: &Sample, _: &RenderOptions) -> String {
     for SamplePoint { destinations, records, sensitive, .. } in &sample.points {
         lines.extend(sensitive.iter().map(|found| {
             let (places, noun) = (joined(destinations, ", "), noun(&found.kind));
-            ("warning", format!("{noun} in {} of {records} records on their way to {places}", found.records))
+            ("warning", format!("{noun} in {} of the {records} records tapped on their way to {places}", found.records))
         }));
     }
     card(&lines)
@@ -188,7 +191,10 @@ pub(super) async fn run(context: &CommandContext, command: SamplesCommand) -> Re
         SamplesCommand::Show(args) => show(context, args).await,
         SamplesCommand::Replay(args) => replay::run(Some(context), context.output, &args).await,
         SamplesCommand::Savings(args) => savings::run(context, args).await,
-        SamplesCommand::Save { id, file, raw } => save(context, &id, file, raw).await,
+        SamplesCommand::Save { file, force: false, .. } if file.exists() => {
+            Err(CliError::Failed(format!("{} exists: --force replaces it", cell(file.display()))))
+        }
+        SamplesCommand::Save { id, file, raw, .. } => save(context, &id, file, raw).await,
         SamplesCommand::Delete { id } => context.delete(DELETE_SAMPLE.at([&id]).request, &id).await,
     }
 }
@@ -215,8 +221,15 @@ async fn take(context: &CommandContext, args: TakeArgs) -> Result<(), CliError> 
     let mut reply = context.client.call(call.body(&request)).await?;
     let (progress, mut shown) = (ProgressLine::new(&context.output), 0);
     let follows = args.follow && context.output.is_human_readable();
+    let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
     while reply.body.state == SampleState::Open {
-        tokio::time::sleep(POLL_PAUSE).await;
+        tokio::select! {
+            () = tokio::time::sleep(POLL_PAUSE) => {}
+            _ = &mut interrupt => {
+                let (id, end) = (cell(&reply.body.id), clock_time(&reply.body.closes_at));
+                return Err(CliError::Failed(format!("the taps stay open until {end} UTC, or until `ampora samples delete {id}`")));
+            }
+        }
         reply = context.client.call(SHOW_SAMPLE.at([&reply.body.id])).await?;
         let Sample { id, records, wanted, .. } = &reply.body;
         if follows && *records > u64::from(shown) {

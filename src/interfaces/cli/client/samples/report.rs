@@ -64,14 +64,19 @@ fn effect(ReplayedStep { fidelity, counts, failures, against, .. }: &ReplayedSte
 }
 
 fn detail_text(replay: &Replay, options: &RenderOptions) -> String {
-    let Some(ReplayDetail { component, fields, records, total, .. }) = &replay.detail else { return String::new() };
+    let Some(ReplayDetail { component, counts, fields, records, total, .. }) = &replay.detail else {
+        return String::new();
+    };
     let name = |effect: &FieldEffect| joined([&effect.field].into_iter().chain(&effect.to), " → ");
     let fields = Table::new(&fields[..fields.len().min(FIELDS_MAX)], options)
         .column("FIELD", name)
         .column("CHANGE", |effect| &effect.change)
         .column("RECORDS", |effect| effect.records)
         .render_as_section();
-    let heading = (*total > 0).then(|| format!("\n{} of {total} records at {}:\n", records.len(), cell(component)));
+    let OutcomeCounts { kept, changed, dropped, added, .. } = counts;
+    let figures = format!("{kept} kept, {changed} changed, {dropped} dropped, {added} added");
+    let heading =
+        (*total > 0).then(|| format!("\n{} of {total} records at {} ({figures}):\n", records.len(), cell(component)));
     fields + &heading.unwrap_or_default() + &records.iter().map(change_text).collect::<String>()
 }
 

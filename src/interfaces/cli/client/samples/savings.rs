@@ -32,7 +32,8 @@ const LIST: Renderers<SavingList> = Renderers {
             .column("ERRORS DROPPED", |saving| saving.errors_dropped)
             .column("PART", |saving| &saving.title);
         let scope = format!(
-            "Each part was replayed. Savings are shares of the bytes as {}, and may overlap.\n",
+            "Each part spares errors, and was replayed. Savings are shares of the bytes as {}, and may overlap.\n\
+             `ampora samples savings SAMPLE NAME` prints a part.\n",
             cell(&list.measure)
         );
         table.render("no level, route, message or attribute has 2 % of the bytes")

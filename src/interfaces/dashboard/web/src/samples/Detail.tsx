@@ -1,4 +1,4 @@
-import { SegmentedControl, TextInput } from '@mantine/core'
+import { Button, SegmentedControl, TextInput } from '@mantine/core'
 import { IconSearch } from '@tabler/icons-react'
 import { useState } from 'react'
 import type { Replay, ReplayDetail } from '~/api/types'
@@ -65,7 +65,14 @@ export function Detail({ replay, detail, isBusy, filter, text, onFilter, onText 
           isLoss={isLoss}
         />
       ) : (
-        <Empty title={text || value !== 'different' ? 'No record matches' : 'No record differs here'} />
+        <Empty
+          title={text || value !== 'different' ? 'No record matches' : 'No record differs here'}
+          action={
+            value === 'different' &&
+            !text &&
+            detail.kept > 0 && <Button onClick={() => onFilter('kept')}>Show the records</Button>
+          }
+        />
       )}
       <Limits replay={replay} />
     </section>

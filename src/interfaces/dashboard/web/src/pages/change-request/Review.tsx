@@ -11,7 +11,7 @@ import classes from './ChangeRequestPage.module.css'
 
 function checksOf({ effect }: ChangeRequest): [Tone, string][] {
   const { notes = [], failures, policies, destinations, starts } = effect
-  const checks = [...noteLines({ notes, starts }), ...replayLines(effect)].map(({ tone, text }): [Tone, string] => [
+  const checks = [...replayLines(effect), ...noteLines({ notes, starts })].map(({ tone, text }): [Tone, string] => [
     tone,
     text,
   ])

@@ -22,13 +22,13 @@ interface Props {
   groups: Group[]
 }
 
-/** Replays a draft on a sample. It begins with the newest one of a group that uses the configuration. */
+/** Replays a draft on a sample. It begins with the largest one of a group that uses the configuration. */
 export function Trial({ name, files, groups }: Props) {
   const query = useQuery(samplesQuery)
   const [chosen, choose] = useState<string>()
   const [isPart, setPart] = useState(() => looksLikePart(files))
   const users = usesOf(name, groups).map(({ group }) => group.name)
-  const samples = query.data?.filter(isReadable) ?? []
+  const samples = query.data?.filter(isReadable).sort((a, b) => b.records - a.records) ?? []
   const sample = samples.find(({ id }) => id === chosen) ?? samples.find((it) => users.includes(it.group)) ?? samples[0]
   const group = groups.find((it) => it.name === sample?.group)
   // A newer sample must not replace the one in view.
@@ -51,6 +51,7 @@ export function Trial({ name, files, groups }: Props) {
           value={sample.id}
           onChange={(event) => choose(event.currentTarget.value)}
         />
+        <span className="quiet">Only the pipelines for {sample.signal} are tried.</span>
         {!isUsed && (
           <Checkbox
             label={`As a further part of ${group.name}, not in place of its configuration`}

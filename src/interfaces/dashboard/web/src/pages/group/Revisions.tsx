@@ -8,7 +8,7 @@ import { SCOPE } from '~/api/scope'
 import type { Group, Revision, Rollout } from '~/api/types'
 import { RollBackDialog } from '~/changes/RollBackDialog'
 import { dataSize, rate } from '~/domain/figures'
-import { count, sentence, versionName } from '~/domain/format'
+import { capitalize, count, sentence, versionName } from '~/domain/format'
 import { knownVersions } from '~/domain/group'
 import { isOpen, rolloutView } from '~/domain/rollout'
 import type { Tone } from '~/domain/tones'
@@ -168,11 +168,12 @@ function Row({ revision, group, rollout, onCompare, onGoBack }: RowProps) {
 }
 
 /** The volume of the group before and after the rollout of a revision. */
-function VolumeChange({ volume: { before, after, measure } }: { volume: NonNullable<Revision['volume']> }) {
+function VolumeChange({ volume: { summary, before, after, measure } }: { volume: NonNullable<Revision['volume']> }) {
   const [earlier, later] = [before.bytes_per_second, after.bytes_per_second]
   return (
     <p className={classes.detail}>
-      Records went from {rate(before.records_per_second)} to {rate(after.records_per_second)}
+      <b>{capitalize(summary)}.</b> Records went from {rate(before.records_per_second)} to{' '}
+      {rate(after.records_per_second)}
       {earlier !== null &&
         later !== null &&
         `, and bytes from ${dataSize(earlier)}/s to ${dataSize(later)}/s as ${measure}`}

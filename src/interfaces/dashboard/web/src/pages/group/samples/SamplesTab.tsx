@@ -31,7 +31,7 @@ export function SamplesTab({ group }: { group: Group }) {
           <Shown key={sample.id} group={group} sample={sample} found={found} />
         ) : isMissing && found.items.length ? (
           <Empty title="This sample no longer exists" action={<Button onClick={() => go({})}>Show the newest</Button>}>
-            A sample is deleted after an hour.
+            A group keeps its last four samples for an hour.
           </Empty>
         ) : (
           <NoSample group={group} found={found} />
