@@ -3,6 +3,7 @@
 //! The task runs on every node, and acts on the one that has the `rollout` duty. Its steps are harmless if two nodes make
 //! them, so it needs no lease of its own.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,8 +16,9 @@ use ampora_fleet::records::{Group, RevisionVolume, VolumeFigure};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::{SAMPLE_LIFETIME_MS, SAMPLE_STEPS_MAX};
 use ampora_flow::volume::Window;
+use ampora_ids::RolloutId;
 use ampora_index::flow::volume;
-use ampora_time::FleetTime;
+use ampora_time::{FleetTime, WallTime};
 use tokio_util::sync::CancellationToken;
 
 use crate::leases;
@@ -37,10 +39,13 @@ const BEFORE_MS: u64 = 120_000;
 /// The time after a rollout within which its bytes are still awaited. Without standing taps, they need a sample.
 const AFTER_MS: u64 = 3_600_000;
 
+/// The time at which this node first saw that all agents run the revision of a rollout.
+type Arrivals = BTreeMap<RolloutId, WallTime>;
+
 /// Runs until `stop` is cancelled.
 pub async fn watch(flow: Arc<Flow>, bodies: impl Bodies, stop: CancellationToken) {
     let (node, mut pause) = (&flow.node, PAUSE_MIN);
-    let mut volume_due_at = node.clock.boot_time();
+    let (mut volume_due_at, mut arrivals) = (node.clock.boot_time(), Arrivals::new());
     while stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_some() {
         let (fleet, began_at) = (node.consensus.view().fleet.clone(), node.clock.boot_time());
         if fleet.lease(leases::ROLLOUT).is_none_or(|lease| lease.node != node.id) {
@@ -48,7 +53,9 @@ pub async fn watch(flow: Arc<Flow>, bodies: impl Bodies, stop: CancellationToken
         }
         let is_volume_due = began_at >= volume_due_at;
         volume_due_at = if is_volume_due { began_at + VOLUME_PERIOD_MS } else { volume_due_at };
-        let Some(steps) = stop.run_until_cancelled(due_steps(&flow, &bodies, &fleet, is_volume_due)).await else {
+        let Some(steps) =
+            stop.run_until_cancelled(due_steps(&flow, &bodies, &fleet, is_volume_due.then_some(&mut arrivals))).await
+        else {
             return;
         };
         let took = Duration::from_millis(node.clock.boot_time().ms_since(began_at));
@@ -64,7 +71,13 @@ pub async fn watch(flow: Arc<Flow>, bodies: impl Bodies, stop: CancellationToken
     }
 }
 
-async fn due_steps(flow: &Arc<Flow>, bodies: &dyn Bodies, fleet: &Fleet, with_volume: bool) -> Vec<SampleStep> {
+/// With `arrivals`, the steps include those for volume.
+async fn due_steps(
+    flow: &Arc<Flow>,
+    bodies: &dyn Bodies,
+    fleet: &Fleet,
+    mut arrivals: Option<&mut Arrivals>,
+) -> Vec<SampleStep> {
     let (now, stuck) = (flow.node.consensus.fleet_time(), Arc::clone(&flow.board().standings.stuck));
     let mut steps = Vec::new();
     for sample in fleet.samples() {
@@ -80,15 +93,22 @@ async fn due_steps(flow: &Arc<Flow>, bodies: &dyn Bodies, fleet: &Fleet, with_vo
             let is_new = fleet.group_taps(&group.name).map_or(!row.taps.is_empty(), |stored| **stored != row);
             steps.extend(is_new.then_some(SampleStep::SetTaps(row)));
         }
-        if group.volume && with_volume {
-            steps.extend(volume_step(flow, fleet, group, now).await);
+        if let Some(arrivals) = arrivals.as_deref_mut().filter(|_| group.volume) {
+            steps.extend(volume_step(flow, fleet, group, now, arrivals).await);
         }
     }
+    arrivals.into_iter().for_each(|all| all.retain(|id, _| fleet.rollout(*id).is_some()));
     steps
 }
 
 /// Notes the volume before the latest rollout of a group, and then that after it, each time that another minute is known.
-async fn volume_step(flow: &Arc<Flow>, fleet: &Fleet, group: &Group, now: FleetTime) -> Option<SampleStep> {
+async fn volume_step(
+    flow: &Arc<Flow>,
+    fleet: &Fleet,
+    group: &Group,
+    now: FleetTime,
+    arrivals: &mut Arrivals,
+) -> Option<SampleStep> {
     let rollout = fleet.rollout(group.rollout?).filter(|it| !it.is_withdrawn() && !it.is_revert)?;
     let revision = fleet.revision_of(&group.name, rollout.to.id)?;
     let wall_time = flow.node.clock.wall_time();
@@ -102,8 +122,12 @@ async fn volume_step(flow: &Arc<Flow>, fleet: &Fleet, group: &Group, now: FleetT
         }
         None => return None,
         Some(noted) => {
-            let settled_ms = Some(now.ms_since(rollout.settled_at?)).filter(|ms| *ms < AFTER_MS)?;
-            let window = Window::between(wall_time - settled_ms, wall_time)?;
+            // A revision that goes to all at once has settled before the first collector restarts.
+            let counts = rollout.progress.counts;
+            let has_arrived =
+                !rollout.is_open() || counts.confirmed >= counts.agents.saturating_sub(counts.silent).max(1);
+            (has_arrived && now.ms_since(rollout.settled_at?) < AFTER_MS).then_some(())?;
+            let window = Window::between(*arrivals.entry(rollout.id).or_insert(wall_time), wall_time)?;
             let quality = |figure: VolumeFigure| (figure.bytes.is_some(), figure.minutes);
             let known = noted.after.map(quality);
             let best = (noted.before.bytes.is_some() || known.is_some_and(|it| it.0), window.minutes);

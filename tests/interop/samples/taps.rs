@@ -1,6 +1,7 @@
 //! Samples from official supervisors: the taps harm no pipeline, and the records stay in the memory of one node.
 
 use std::fs;
+use std::io::Read;
 use std::path::Path;
 use std::time::Duration;
 
@@ -160,7 +161,7 @@ fn assert_private(node: &Node, id: &str) {
     assert!(run(node, &format!("samples save {id} -")).contains(MESSAGE));
     assert_eq!(["sample.take", "sample.save"].map(|action| node.audit_of(action).len()), [1, 1]);
     for path in ["/samples", "/audit", "/timeline", "/agents", &format!("/groups/{GROUP}/samples")] {
-        assert!(!get(&viewer, path).expect_status(200).to_string().contains(MESSAGE), "{path}");
+        assert!(!node.get(path).to_string().contains(MESSAGE), "{path}");
     }
     let [backup, restored] = ["backup", "restored"].map(|name| node.home().join(name).display().to_string());
     run(node, &format!("cluster backup save {backup}"));
@@ -173,8 +174,11 @@ fn assert_private(node: &Node, id: &str) {
 fn assert_bad_batches_are_counted(site: &Site) {
     let (node, file) = (site.node(), site.supervisors[0].collector_file());
     let credential = Regex::new(r"Bearer ([\w.-]+)").unwrap().captures(&file).unwrap()[1].to_owned();
-    let offer = |credential: &str, signal: &str, body: Vec<u8>| {
+    let offer = |credential: &str, signal: &str, plain: Vec<u8>| {
+        let mut body = Vec::new();
+        flate2::read::GzEncoder::new(&plain[..], flate2::Compression::fast()).read_to_end(&mut body).unwrap();
         let request = http_client().post(format!("http://{}/v1/taps", node.opamp_addr)).bearer_auth(credential);
+        let request = request.header("content-encoding", "gzip");
         let points = json!([{"signal": signal, "components": ["otlp"]}]).to_string();
         send(request.header("content-type", "application/x-protobuf").header("ampora-points", points).body(body)).status
     };
@@ -182,6 +186,8 @@ fn assert_bad_batches_are_counted(site: &Site) {
     open(node);
     assert_eq!(offer(&credential, "metrics", vec![0xff]), 200);
     assert_eq!(offer(&credential, "logs", vec![0xff]), 400);
-    assert_eq!(offer("ampora_unknown", "logs", Vec::new()), 401);
-    assert_eq!(["malformed", "auth", "closed"].map(|outcome| counted(outcome) > 0.0), [true; 3]);
+    assert_eq!(offer(&credential, "logs", vec![0; 13 << 20]), 413);
+    // This node admits every agent, so it ignores a stranger instead of refusing it.
+    assert_eq!(offer("ampora_unknown", "logs", vec![0xff]), 200);
+    assert_eq!(["malformed", "oversize", "unwanted", "closed"].map(|outcome| counted(outcome) > 0.0), [true; 4]);
 }

@@ -12,14 +12,17 @@ use futures_util::future::join_all;
 
 use super::{Answer, Question};
 
+/// The time within which the collectors of a rollout that goes to all at once have usually restarted.
+const RESTART_MS: u64 = 10_000;
+
 /// Returns the latest window before `now` in which a group has counted, and no rollout has started. A collector that
-/// restarts sends its counts early, which would distort the rate.
+/// restarts sends its counts early and then late, which would distort the rate.
 pub fn window(fleet: &Fleet, group: &Group, now: WallTime) -> Option<Window> {
     let mut to = now;
     for rollout in fleet.rollouts(None).filter(|it| it.group == group.name && it.started_at < now) {
         if !rollout.to.counts_volume() {
             return Window::between(rollout.changed_at, to).filter(|_| rollout.is_withdrawn());
-        } else if let Some(window) = Window::between(rollout.started_at, to) {
+        } else if let Some(window) = Window::between(rollout.started_at + RESTART_MS, to) {
             return Some(window);
         }
         to = rollout.started_at;

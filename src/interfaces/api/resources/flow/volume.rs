@@ -44,7 +44,7 @@ pub(super) async fn show(
             None => drop(starting.insert(&group.name)),
         }
     }
-    let mut notes = Vec::from_iter(note(&starting, "has no figures yet: the first take a little over a minute"));
+    let mut notes = Vec::from_iter(note(&starting, "has no figures yet: the first take about a minute and a half"));
     if windows.is_empty() {
         let off = "volume is off: `ampora groups put GROUP --observe volume` makes the collectors count their records";
         notes.extend(starting.is_empty().then(|| off.to_owned()));

@@ -162,7 +162,7 @@ async fn run_case(collector: &Collector, args: &TestArgs, path: &Path, case: &mu
         case.updated = true;
         return write(&expected_path, &actual.ignoring(&varying).to_lines());
     }
-    if !expected_path.exists() {
+    if !expected_path.try_exists().map_err(read_error(&expected_path))? {
         return Err(CliError::Failed(format!("{} does not exist", cell(expected_path.display()))));
     }
     let expected = Output::parse(&read_text(&expected_path, EXPECTED_BYTES_MAX)?);

@@ -191,7 +191,7 @@ pub(super) async fn run(context: &CommandContext, command: SamplesCommand) -> Re
         SamplesCommand::Show(args) => show(context, args).await,
         SamplesCommand::Replay(args) => replay::run(Some(context), context.output, &args).await,
         SamplesCommand::Savings(args) => savings::run(context, args).await,
-        SamplesCommand::Save { file, force: false, .. } if file.exists() => {
+        SamplesCommand::Save { file, force: false, .. } if file.is_file() => {
             Err(CliError::Failed(format!("{} exists: --force replaces it", cell(file.display()))))
         }
         SamplesCommand::Save { id, file, raw, .. } => save(context, &id, file, raw).await,
