@@ -69,7 +69,7 @@ fix: web-tools
 	$(NPM) run types
 
 test-build: setup-test web-tools
-	tests/interop/build.sh supervisor collector
+	tests/interop/build.sh supervisor collector collector-common
 	tests/kit/postgres/install.sh
 	cargo test --workspace --locked --no-run
 

@@ -164,6 +164,8 @@ it('the replay of a change becomes its expected drop, and its approver sees it',
   await page.getByLabel('Tell the data gate to expect a drop of 100 % of logs').check()
   await settle(page)
   await page.getByLabel('Comment').fill('Costs')
+  // Only an intercepted request shows its body.
+  await page.route('**/api/v1/groups/prod*', (route) => route.continue())
   const sent = page.waitForRequest((it) => it.method() === 'PUT' && !it.url().includes('dry_run'))
   await press(page, 'Request approval')
   expect((await sent).postDataJSON().expected_drop).toEqual({ logs: 100 })

@@ -46,6 +46,7 @@ it('refetches once for many events, and not while a request is pending', async (
     'configurations one',
     'groups',
     'policies',
+    'samples',
     'secrets',
     'timeline',
   ])
