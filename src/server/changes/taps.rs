@@ -62,9 +62,9 @@ impl<'a> TapSearch<'a> {
                         let list = list.await.ok().and_then(Result::ok).flatten();
                         shapes.insert(components, list.and_then(|list| tap_shape(&list, signal)));
                     }
-                    let shape = shapes.get(&components).copied().flatten();
+                    let Some(shape) = shapes.get(&components).copied().flatten() else { continue };
                     let credential_tag = credential_tag(self.fleet, agent.uid);
-                    found.extend(shape.map(|shape| Tap { agent: agent.uid, components, shape, credential_tag }));
+                    found.push(Tap { agent: agent.uid, components, shape, credential_tag });
                 }
             }
             found

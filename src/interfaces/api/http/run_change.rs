@@ -27,7 +27,7 @@ use crate::Api;
 const ATTEMPTS_MAX: usize = 8;
 
 /// The note in the answer to a repeated request, whose effect is no longer known.
-const REPLAY_NOTE: &str = "an earlier attempt of this request has made the change, so its effect is not shown";
+const REPEATED_NOTE: &str = "an earlier attempt of this request has made the change, so its effect is not shown";
 
 /// A request that can be planned from any state of the fleet.
 pub(crate) trait Plannable: Sync {
@@ -129,7 +129,7 @@ pub(crate) async fn run_change<P: Plannable>(
         planned.effect.replays = replay_change(api, write, &view.fleet, &planned).await;
         return Ok(Ran::Tried(Box::new(planned), report));
     }
-    if let Some(earlier) = replay(api, write, &api.backend.view())? {
+    if let Some(earlier) = earlier_result(api, write, &api.backend.view())? {
         return Ok(earlier);
     }
     let mut is_current = request.needs_basis();
@@ -140,7 +140,7 @@ pub(crate) async fn run_change<P: Plannable>(
     let _turn = if request.needs_basis() { Some(lock.0.lock().await) } else { None };
     for _ in 0..ATTEMPTS_MAX {
         let view = api.backend.view();
-        if let Some(earlier) = replay(api, write, &view)? {
+        if let Some(earlier) = earlier_result(api, write, &view)? {
             return Ok(earlier);
         }
         let (mut planned, report) = match request.plan(&context(), &view).await {
@@ -169,8 +169,8 @@ pub(crate) async fn run_change<P: Plannable>(
 }
 
 /// Returns the result of an earlier request with the same idempotency key. Planning could now refuse the request.
-fn replay<R>(api: &Api, write: &WriteRequest, view: &View) -> Result<Option<Ran<R>>, NotMade> {
-    let effect = || Effect { notes: vec![REPLAY_NOTE.to_owned()], ..Effect::default() }.with_sentences();
+fn earlier_result<R>(api: &Api, write: &WriteRequest, view: &View) -> Result<Option<Ran<R>>, NotMade> {
+    let effect = || Effect { notes: vec![REPEATED_NOTE.to_owned()], ..Effect::default() }.with_sentences();
     write.earlier_outcome(&view.fleet)?.map(|outcome| answer(api, write, outcome, effect(), None, None)).transpose()
 }
 
