@@ -135,8 +135,8 @@ pub(crate) async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'st
     heavy(work).await.map_err(|_| Problem::new(Code::Internal, "the records could not be read"))
 }
 
-/// Replays a planned change on the newest samples of the groups whose files it changes, if the caller may read those.
-/// It never fails: a replay without a result says why.
+/// Replays a planned change on one sample for each signal of the groups whose files it changes, if the caller may read
+/// those. It never fails: a replay without a result says why.
 pub(crate) async fn replay_change(
     api: &Api,
     write: &WriteRequest,
