@@ -1,0 +1,42 @@
+//! The reasons why a host does not run the collector of its revision.
+
+use std::fmt::Display;
+
+/// The kind of an error of a host. Its text begins the message in a status, as in `no_space: 120 MB are free`.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumString, strum::IntoStaticStr, strum::EnumIter,
+)]
+#[strum(serialize_all = "snake_case")]
+pub enum Fault {
+    /// The package has no file for the host's platform. The node finds this, and offers nothing.
+    NoFile,
+    /// The host's disk has no room for the package.
+    NoSpace,
+    /// The file could not be fetched.
+    Download,
+    /// The file or its program is not the one that was signed.
+    Checksum,
+    /// None of the host's keys has signed the package, or its version is below the host's minimum.
+    Untrusted,
+    /// The program does not start on the host.
+    NotExecutable,
+    /// The collector has refused the configuration before the running one was stopped.
+    Refused,
+    /// The collector has exited or stayed unhealthy, and the previous one runs again.
+    Exited,
+    /// The previous collector does not run either.
+    WayBackFailed,
+}
+
+impl Fault {
+    /// Returns the message for a status.
+    pub fn message(self, detail: impl Display) -> String {
+        format!("{self}: {detail}")
+    }
+
+    /// Splits a [message](Self::message). Returns `None` for any other text.
+    pub fn of_message(message: &str) -> Option<(Self, &str)> {
+        let (kind, detail) = message.split_once(": ")?;
+        Some((kind.parse().ok()?, detail))
+    }
+}
