@@ -94,7 +94,7 @@ web-tools:
 
 test-dashboard: web-tools
 	tests/interop/build.sh supervisor collector collector-common
-	cargo build --locked
+	cargo build --locked --workspace --bins
 	$(NPM) run check
 	$(NPM) test
 

@@ -46,6 +46,8 @@ pub mod server {
     pub const OFFERS_REMOTE_CONFIG: u64 = 0x2;
     /// Accepts effective configurations.
     pub const ACCEPTS_EFFECTIVE_CONFIG: u64 = 0x4;
+    /// Offers packages, to the agents that take them in Ampora's way.
+    pub const OFFERS_PACKAGES: u64 = 0x8;
     /// Accepts package statuses, which are summarized in the agent's record.
     pub const ACCEPTS_PACKAGES_STATUS: u64 = 0x10;
     /// Offers connection settings: own telemetry, the heartbeat interval and certificates.
@@ -57,6 +59,7 @@ pub mod server {
     pub const ANNOUNCED: u64 = ACCEPTS_STATUS
         | OFFERS_REMOTE_CONFIG
         | ACCEPTS_EFFECTIVE_CONFIG
+        | OFFERS_PACKAGES
         | ACCEPTS_PACKAGES_STATUS
         | OFFERS_CONNECTION_SETTINGS
         | ACCEPTS_CONNECTION_SETTINGS_REQUEST;

@@ -8,7 +8,7 @@ use prost::Message;
 use uuid::Uuid;
 
 use crate::InstanceUid;
-use crate::config::Files;
+use crate::config::File;
 use crate::wire;
 
 mod digest;
@@ -201,9 +201,9 @@ fn write_body(mut out: Vec<u8>, message: &wire::ServerToAgent, offer: Option<&By
 ///
 /// The result can be appended to the message of each agent that is offered these files. It always contains both the
 /// files and the hash (C-119, C-136).
-pub fn encode_offer(files: &Files, hash: [u8; 32]) -> Bytes {
+pub fn encode_offer<'a>(files: impl IntoIterator<Item = &'a File>, hash: [u8; 32]) -> Bytes {
     let config_map = files
-        .iter()
+        .into_iter()
         .map(|file| {
             let wire_file = wire::AgentConfigFile {
                 body: file.body.clone(),

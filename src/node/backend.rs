@@ -346,6 +346,10 @@ impl Backend for NodeBackend {
         .boxed()
     }
 
+    fn packages(&self) -> Option<Arc<ampora_packages::PackageStore>> {
+        self.server.get()?.offers.package_store.get().cloned()
+    }
+
     fn history(&self, query: Query) -> BoxFuture<'_, Result<HistorySlice, HistoryError>> {
         async move { self.reader()?.page(query).await }.boxed()
     }

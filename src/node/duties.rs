@@ -45,6 +45,9 @@ pub(super) fn start(
     background.spawn(delivery::drive_deliveries(server.offers.clone(), background.stopping()));
     background.spawn(delivery::drive_marks(server.offers.clone(), background.stopping()));
     background.spawn(wall_time::drive(server.node.clone(), background.stopping()));
+    if let Some(packages) = server.offers.package_store.get() {
+        background.spawn(packages.clone().drive(background.stopping()));
+    }
     // These tasks stop last, because the node must keep its liveness lease until its last proposals are committed.
     let final_tasks = &server.node.tasks;
     final_tasks.spawn_on(raft_runtime, renewal::drive(server.owner.clone(), Handle::current(), final_tasks.stopping()));

@@ -286,6 +286,10 @@ impl PeerHandler for PeerService {
         async move { flow::serve(&self.server.get()?.flow, from, message).await }.boxed()
     }
 
+    fn packages(&self, message: Bytes) -> BoxFuture<'_, Option<Bytes>> {
+        async move { self.server.get()?.offers.package_store.get()?.serve(message).await }.boxed()
+    }
+
     fn fetch_key(&self, id: KeyId) -> Option<Key> {
         self.keys.get()?.vault.share(id)
     }

@@ -361,6 +361,8 @@ fn build_server(
         ),
     });
     drop(server.identities.issuance.keys.set(keys.clone()));
+    let packages = ampora_packages::PackageStore::open(config, keys.consensus.clone(), keys.peers.clone());
+    drop(server.offers.package_store.set(packages.map_err(setup_error("packages/"))?));
     Ok((server, history))
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod events;
 mod flow;
 mod joining;
 mod membership;
+mod packages;
 mod partition;
 mod proxied;
 mod readiness;

@@ -115,6 +115,19 @@ fn storage(node: &Node) -> SubsystemReport {
 }
 
 #[test]
+fn a_package_that_would_fill_the_disk_is_refused() {
+    let (disk, signer) = (Disk::new(), ampora_test_kit::Signer::new(&AMPORA));
+    let (node, text) = (disk.launch(Program::start_in), ampora_test_kit::script_of_size(8_000_000));
+    disk.fill(DISK_BYTES / 4);
+    let printed = signer.upload_script(&node, "otelcol@1.0.0", &text).failed(1);
+    assert!(printed.contains("the disk of the node is too full"), "{printed}");
+    assert_eq!(fs::read_dir(disk.path_from_outside().join("packages")).unwrap().count(), 0);
+    create_config(&node, 1, 100).unwrap();
+    disk.remove_filler();
+    signer.upload_script(&node, "otelcol@1.0.0", &text).succeeded();
+}
+
+#[test]
 fn changes_are_rejected_at_the_watermark_and_accepted_when_there_is_space() {
     let disk = Disk::new();
     let node = disk.launch(Program::start_in);

@@ -178,7 +178,7 @@ fn a_route_reaches_its_service_and_its_host_is_the_address_for_agents() {
     let release = Release::render(&format!("{MINIMAL},{route}"));
     let rules = items(&release.find("HTTPRoute", "prod-ampora-agents").unwrap()["spec"]["rules"]);
     let paths = Vec::from_iter(rules.iter().map(|rule| text(&rule["matches"][0]["path"]["value"])));
-    assert_eq!(paths, ["/v1/opamp", "/v1/metrics", "/v1/logs", "/v1/volume", "/v1/taps"]);
+    assert_eq!(paths, ["/v1/opamp", "/v1/metrics", "/v1/logs", "/v1/volume", "/v1/taps", "/v1/packages"]);
     assert_eq!([&rules[0]["timeouts"], &rules[1]["timeouts"]], [&json!({"request": "0s"}), &Value::Null]);
     let backend = &rules[0]["backendRefs"][0];
     assert_eq!(release.find("Service", text(&backend["name"])).unwrap()["spec"]["ports"][0]["port"], backend["port"]);

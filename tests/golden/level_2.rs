@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 
 use super::{check_round_trip, proposals, rows};
 
-fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(name: &str, value: T) {
+pub(super) fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(name: &str, value: T) {
     check_round_trip("level_2.txt", name, EnvelopeKind::Row, &value);
 }
 

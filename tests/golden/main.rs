@@ -17,6 +17,7 @@ mod last_backup;
 mod level_2;
 mod log;
 mod notifications;
+mod packages;
 mod people;
 mod policies;
 mod proposals;

@@ -64,7 +64,7 @@ pub(crate) fn health() -> Health {
 }
 
 pub(crate) fn packages() -> PackageAggregate {
-    PackageAggregate { offered_hash: vec![1, 2, 3], installed: 4, pending: 300, failed: 70_000 }
+    PackageAggregate { offered_hash: vec![1, 2, 3], installed: 4, pending: 300, failed: 70_000, states: Vec::new() }
 }
 
 pub(crate) const STATUSES: [ConfigStatus; 4] =
@@ -246,6 +246,7 @@ fn proposals() -> Vec<Proposal> {
     samples.push(super::level_2::note_incidents());
     samples.extend(super::policies::proposals());
     samples.extend(super::samples::proposals());
+    samples.extend(super::packages::proposals());
     samples.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
         let id = "5eb1".into();
         Proposal::NoteSnapshot(NoteSnapshot { id, step })

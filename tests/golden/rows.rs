@@ -262,6 +262,7 @@ fn rows() -> Vec<Row> {
     rows.extend(super::level_2::rows());
     rows.extend(super::policies::rows());
     rows.extend(super::samples::rows());
+    rows.push(super::packages::row());
     [rows, super::regions::rows(), super::secrets::rows(), super::teams::rows(), super::notifications::rows()].concat()
 }
 
@@ -359,6 +360,7 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Source("pay/git".into()),
         RowKey::Taps("edge".into()),
         RowKey::Sample("3f9a02c1".into()),
+        RowKey::Package("otelcol@0.164.0".into()),
     ];
     let mut names = Vec::new();
     for key in keys {

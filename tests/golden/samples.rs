@@ -18,7 +18,8 @@ pub(super) const VOLUME: RevisionVolume = RevisionVolume {
 fn taps() -> GroupTaps {
     let shapes = [TapShape::Standing, TapShape::Temporary { signal: Signal::Logs, has_forward: true }];
     let (agent, components) = (InstanceUid::from_u128(1), BodyHash::of(b"components"));
-    let taps = shapes.map(|shape| Tap { agent, components, shape, credential_tag: [1, 2, 3, 4] }).into();
+    let taps =
+        shapes.map(|shape| Tap { agent, components, shape, credential_tag: [1, 2, 3, 4], collector: [5; 4] }).into();
     GroupTaps { group: "edge".into(), taps, failure: Some((ReleaseId([4; 16]), "no".into())) }
 }
 

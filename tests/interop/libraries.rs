@@ -39,6 +39,31 @@ fn assert_described(record: &agents::Agent, uid: &str, library: Library, transpo
     assert_eq!(record.capabilities, library.capabilities());
 }
 
+#[test]
+fn the_syncer_of_opamp_go_stores_the_packages_of_its_group_and_deletes_the_others() {
+    let platform = format!("PLATFORM={}", ampora_packaging::Platform::of_this_program());
+    for scheme in ["ws", "http"] {
+        let (testbed, signer) = (Testbed::new(&[]), ampora_test_kit::Signer::new(&crate::AMPORA));
+        let (node, endpoint) = (&testbed.node, format!("{scheme}://{}/v1/opamp", testbed.opamp));
+        let agent = Agent::with_variables(&testbed.client_dir("agent"), &endpoint, Library::Go025, &[&platform]);
+        testbed.deploy(&pipeline("first"));
+        agent.wait_applied(&testbed, &agent.uid(), "first");
+        for package in ["a@1.0.0", "a@2.0.0", "a@3.0.0"] {
+            signer.upload_script(node, package, &ampora_test_kit::script_of_size(1_000_000)).succeeded();
+            node.run(&["groups", "put", "everyone", "--collector", package]);
+            let collector = agent.wait_applied(&testbed, &agent.uid(), package).collector.unwrap();
+            assert_eq!(
+                (collector.state.to_string(), agent.count_lines_starting_with(&format!("stored {package}"))),
+                ("running".to_owned(), 1)
+            );
+            node.until_group("everyone", "the rollout has ended", |group| group.rollout.is_none());
+        }
+        eventually("only the last two are kept", || agent.count_lines_starting_with("deleted a@1.0.0") == 1);
+        assert_eq!(agent.count_lines_starting_with("deleted "), 1);
+        agent.assert_no_errors();
+    }
+}
+
 fn check_configuration(library: Library, transport: Transport) {
     let testbed = Testbed::new(&[]);
     let (agent, uid) = start(&testbed, library, transport);

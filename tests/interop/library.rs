@@ -180,7 +180,7 @@ impl Agent {
         self.count_lines_starting_with("connected")
     }
 
-    fn count_lines_starting_with(&self, prefix: &str) -> usize {
+    pub(crate) fn count_lines_starting_with(&self, prefix: &str) -> usize {
         let printed = self.process.log();
         printed.lines().filter(|line| line.starts_with(prefix)).count()
     }

@@ -1,4 +1,4 @@
-//! Tests the steps for collectors in `docs/guides/upgrading.md` with official collectors and supervisors.
+//! Tests the steps for collectors in `docs/guides/collector-upgrades.md` with official collectors and supervisors.
 
 use ampora_test_kit::{Agent, Node, Output};
 use serde_json::{Value, json};
@@ -130,7 +130,7 @@ mod nightly {
     use super::super::clients::{Settings, Supervisor, Transport};
     use super::*;
 
-    const PAGE: &str = include_str!("../../docs/guides/upgrading.md");
+    const PAGE: &str = include_str!("../../docs/guides/collector-upgrades.md");
 
     /// Replaces the collector in a directory while it runs, as a package manager does.
     fn install(dir: &Path, version: CollectorVersion) {

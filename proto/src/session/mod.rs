@@ -16,6 +16,7 @@
 mod instructions;
 mod offers;
 mod outgoing;
+mod packages;
 mod queue;
 mod report;
 mod sequence;
@@ -108,6 +109,8 @@ pub struct Session {
     startup: Startup,
     offers: OfferState,
     telemetry: TelemetryState,
+    /// Most agents take no packages.
+    packages: Option<Box<packages::PackageOffers>>,
     /// Instructions that are queued or await their result. Most agents never have any.
     instructions: Option<Box<InstructionQueue>>,
 }
@@ -132,6 +135,7 @@ impl Session {
             startup: Startup::default(),
             offers: OfferState::new(stored),
             telemetry: TelemetryState::new(stored.sent_telemetry),
+            packages: None,
             instructions: None,
         }
     }
@@ -170,6 +174,7 @@ impl Session {
         }
         if reconnected || step == SequenceStep::Restart {
             self.offers.agent_reconnected();
+            self.doubt_packages();
             if let Some(instructions) = &mut self.instructions {
                 instructions.confirm_written_restarts();
             }
@@ -186,6 +191,7 @@ impl Session {
         let components = self.components_digest_to_request(&message, context);
         let report = if repeated {
             self.telemetry.messages_lost();
+            self.doubt_packages();
             None
         } else {
             self.startup.observe(&message, context.now);
@@ -224,12 +230,8 @@ impl Session {
         let offer = self.take_offer(now);
         let telemetry = self.take_telemetry(offer.is_some());
         let instruction_ids = offer.map(|hash| self.attach_pushes(hash, now)).unwrap_or_default();
-        (offer.is_some() || telemetry.is_some()).then(|| Outgoing {
-            message: outgoing::ack(uid),
-            offer,
-            telemetry,
-            instruction_ids,
-        })
+        let message = wire::ServerToAgent { packages_available: self.take_packages(), ..outgoing::ack(uid) };
+        Some(Outgoing { message, offer, telemetry, instruction_ids }).filter(Outgoing::has_offers)
     }
 
     /// Queues a request for the full state, to be sent by [`Self::next_unsolicited`]. Returns `false` if the request
@@ -419,6 +421,7 @@ impl Session {
             instruction_ids.extend(self.attach_pushes(hash, now));
         }
         let telemetry = if may_offer { self.take_telemetry(offer.is_some()) } else { None };
+        message.packages_available = if may_offer { self.take_packages() } else { None };
         Outgoing { message, offer, telemetry, instruction_ids }
     }
 

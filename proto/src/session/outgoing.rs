@@ -14,7 +14,7 @@ pub(super) const REPORT_AVAILABLE_COMPONENTS: u64 = 0x2;
 /// A message to the agent.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outgoing {
-    /// The message, without `remote_config` and `connection_settings`.
+    /// The message, without `remote_config`, `connection_settings` and the items of `packages_available`.
     pub message: wire::ServerToAgent,
     /// The hash of the offer to append to the message.
     pub offer: Option<[u8; 32]>,
@@ -24,6 +24,13 @@ pub struct Outgoing {
     /// The instructions that this message carries or that its offer fulfils. Pass them to
     /// [`super::Session::record_written`] once the message is written.
     pub instruction_ids: Vec<InstructionId>,
+}
+
+impl Outgoing {
+    /// Returns `true` if the caller has to complete the message with files, settings or packages.
+    pub fn has_offers(&self) -> bool {
+        self.offer.is_some() || self.telemetry.is_some() || self.message.packages_available.is_some()
+    }
 }
 
 /// The result of processing one message.

@@ -78,6 +78,9 @@ impl Session {
                 instructions.drop_unsupported_messages(&custom.capabilities);
             }
         }
+        if let Some(statuses) = &message.package_statuses {
+            self.record_package_statuses(statuses);
+        }
         let was_unhealthy = self.health_error.is_some();
         if let Some(health) = &message.health {
             self.health_error =

@@ -70,7 +70,15 @@ pub fn source(template: ConfigHash, hash: ConfigHash, filled: &Template, secrets
         *labels.entry(&*reference.name).or_insert(true) &= reference.has_default;
     }
     let labels = labels.into_iter().map(|(key, has_default)| LabelUse { key: Arc::from(key), has_default });
-    Source { template, hash, labels: labels.collect(), secrets, rules: filled.rules(), counts_volume: false }
+    Source {
+        template,
+        hash,
+        labels: labels.collect(),
+        secrets,
+        rules: filled.rules(),
+        counts_volume: false,
+        collector: None,
+    }
 }
 
 /// The reason why files cannot be made. It never contains a value.

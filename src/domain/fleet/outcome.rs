@@ -16,6 +16,7 @@ pub use self::enrollment::EnrollmentRefusal;
 pub use self::regions::RegionRejection;
 use crate::records::{Dispatch, Ending, EnrollmentToken, Group, Token, Version};
 pub use crate::state::approval::ApprovalRejection;
+pub use crate::state::packages::PackageRejection;
 use ampora_ids::{ChangeRequestId, ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, RolloutId};
 
 /// The result of a proposal that takes effect. Each such type corresponds to one variant of [`Outcome`].
@@ -473,4 +474,7 @@ pub enum Rejection {
     /// The sample does not exist.
     #[error("there is no sample {0}: a group keeps its last four for an hour, which `ampora samples list` shows")]
     UnknownSample(Arc<str>),
+    /// The package cannot be used, changed or deleted.
+    #[error(transparent)]
+    Package(#[from] PackageRejection),
 }

@@ -262,6 +262,8 @@ proposals! {
     TakeSample(TakeSample) in samples,
     UseSample(UseSample) in samples,
     MoveSamples(MoveSamples) in samples,
+    PutPackage(PutPackage) in packages,
+    DeletePackage(DeletePackage) in packages,
 }
 
 impl Proposal {

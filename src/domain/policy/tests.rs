@@ -54,7 +54,7 @@ fn merged(texts: &[&str]) -> Files {
 }
 
 fn facts() -> Facts {
-    let group = Some(described_group(["prod", "", "env=prod", "none", "slow-start"]));
+    let group = Some(described_group(["prod", "", "env=prod", "none", "slow-start"], ["", ""]));
     let change = Some(change_value(3, Some([vec![], vec![], vec![]])));
     Facts { name: "prod".into(), team: None, earlier: group.clone(), group, change, keeps_files: false }
 }

@@ -1,6 +1,8 @@
 //! Builds the values that expressions see, and measures them.
 
-use ampora_fleet::records::{Approval, Group, Pace};
+use std::sync::Arc;
+
+use ampora_fleet::records::{Approval, Collector, Group, Pace};
 use cel::common::types::{
     CelBool, CelBytes, CelDouble, CelInt, CelList, CelMap, CelMapKey, CelNull, CelOptional, CelString,
 };
@@ -15,7 +17,7 @@ const BYTES_PER_UNIT: usize = 16;
 
 /// Returns the variable `group`.
 #[must_use]
-pub fn group_value(group: &Group) -> Value {
+pub fn group_value(group: &Group, collector: Option<&Arc<Collector>>) -> Value {
     let approval = match group.approval {
         Approval::None => "none",
         Approval::Destinations => "destinations",
@@ -26,13 +28,17 @@ pub fn group_value(group: &Group) -> Value {
         (None, Pace::SlowStart) => "slow-start",
         (None, Pace::AllAtOnce) => "all-at-once",
     };
-    described_group([&group.name, group.team.as_deref().unwrap_or_default(), &group.selector.source, approval, plan])
+    let team = group.team.as_deref().unwrap_or_default();
+    let collector = collector.map(|it| (it.package.name(), it.package.version().to_string()));
+    let collector = collector.as_ref().map(|(name, version)| [*name, version]).unwrap_or_default();
+    described_group([&group.name, team, &group.selector.source, approval, plan], collector)
 }
 
 /// Returns the variable `group` from its fields.
 #[must_use]
-pub fn described_group([name, team, selector, approval, plan]: [&str; 5]) -> Value {
-    json!({"name": name, "team": team, "selector": selector, "approval": approval, "plan": plan})
+pub fn described_group([name, team, selector, approval, plan]: [&str; 5], collector: [&str; 2]) -> Value {
+    let collector = json!({"name": collector[0], "version": collector[1]});
+    json!({"name": name, "team": team, "selector": selector, "approval": approval, "plan": plan, "collector": collector})
 }
 
 /// Returns the variable `change`. `destinations` has the added ones, the removed ones, and those of the removed ones that

@@ -76,6 +76,8 @@ pub struct Census {
     pub(crate) illnesses: Illnesses,
     /// The number of members that are [held](Standing::Held), and the names of the first.
     pub(crate) held: (u32, Vec<Arc<str>>),
+    /// The numbers of connected members that have failed to store the collector, and of the others that take it.
+    pub(crate) downloads: [u32; 2],
     pub(crate) failures: Vec<RolloutFailure>,
     pub(crate) returns: Returns,
     /// The earliest fleet time at which the standing of an agent changes by itself.
@@ -186,6 +188,7 @@ impl Census {
             departures: Departures::default(),
             illnesses: Illnesses::default(),
             held: Default::default(),
+            downloads: [0; 2],
             failures: Vec::new(),
             returns: Returns::default(),
             changes_at: None,
@@ -231,12 +234,10 @@ impl Census {
         let attempt = agent.attempt().filter(|attempt| rollout.has_made(attempt));
         let stage = member_of.and_then(|_| rollout.stage_of(agent));
         let (standing, changes_at) = match Standing::of(fleet, &rollout, agent, attempt, now) {
-            (Standing::Unsent, _) if is_held && rollout.spares_queues() => (Standing::Held, None),
-            (Standing::Unsent, _) if may_have_ended(&rollout, agent, stage) => {
-                until(now, rollout.offering_since + POLL_WAIT_MS, Standing::Unsent, Standing::Dormant)
-            }
+            (Standing::Unsent, _) => standing_before_offer(&rollout, agent, stage, (now, is_held)),
             found => found,
         };
+        let is_downloading = member_of.is_some() && self.note_download(agent, standing);
         self.changes_at = self.changes_at.into_iter().chain(changes_at.filter(|at| *at > now)).min();
         // New agents may never stop arriving.
         let offered_at = attempt.filter(|_| agent.first_seen <= rollout.started_at).map(|attempt| attempt.offered_at);
@@ -291,6 +292,16 @@ impl Census {
             if attempt.is_some() || rollout.settled_at.is_some() { &mut self.unstaged } else { &mut self.waiting }
         };
         tally.add(standing, failure.map(|failure| failure.gate), agent.runs(&rollout.to));
+        tally.downloading += u32::from(is_downloading);
+    }
+
+    /// Counts a member that takes the collector of the release. Returns `true` if it has yet to switch to that.
+    fn note_download(&mut self, agent: &AgentRecord, standing: Standing) -> bool {
+        let rollout = &self.rollout;
+        let takes_it = agent.package_in(&rollout.to).is_some() && !Standing::GONE.contains(&standing);
+        self.downloads[usize::from(agent.download_error(&rollout.to).is_none())] += u32::from(takes_it);
+        let lacks_it = || rollout.changes_collector() || agent.missing_package(&rollout.to).is_some();
+        takes_it && standing == Standing::Unsent && lacks_it()
     }
 
     /// Notes a member of the stage with this index.
@@ -309,7 +320,8 @@ impl Census {
         let is_ready = fleet.session_valid(agent) && fleet.silence(agent).is_none() && is_free;
         let stages = self.rollout.staged_plan().map_or(&[][..], |plan| &plan.stages);
         self.coverage.add_uncovered(stages, self.rollout.to.hash, agent, is_ready);
-        self.coverage.rank_last(is_guest, fleet.rollback_target_of(agent).is_some());
+        let keeps_collector = self.rollout.changes_collector() && agent.package_platform().is_none();
+        self.coverage.rank_last(is_guest, fleet.rollback_target_of(agent).is_some(), keeps_collector);
     }
 
     /// Notes the ill health of an agent, or its stuck queue. Only an agent that `is_compared` can excuse others.
@@ -320,7 +332,7 @@ impl Census {
         is_compared: bool,
         is_due: bool,
     ) {
-        if standing == Standing::Held {
+        if standing == Standing::Held && agent.download_error(&self.rollout.to).is_none() {
             let (count, names) = &mut self.held;
             *count += 1;
             names.extend((names.len() < FAILURE_EXAMPLES_MAX).then(|| Arc::clone(&agent.description.name)));
@@ -399,6 +411,22 @@ impl Returns {
             }
             Some(_) => self.pending += 1,
         }
+    }
+}
+
+/// Refines the standing [`Standing::Unsent`].
+fn standing_before_offer(
+    rollout: &Rollout,
+    agent: &AgentRecord,
+    stage: Option<usize>,
+    (now, is_held): (FleetTime, bool),
+) -> (Standing, Option<FleetTime>) {
+    if is_held && rollout.spares_queues() || agent.download_error(&rollout.to).is_some() {
+        (Standing::Held, None)
+    } else if may_have_ended(rollout, agent, stage) && agent.package_in(&rollout.to).is_none() {
+        until(now, rollout.offering_since + POLL_WAIT_MS, Standing::Unsent, Standing::Dormant)
+    } else {
+        (Standing::Unsent, None)
     }
 }
 

@@ -26,6 +26,8 @@ pub struct UncoveredAgent {
     pub(crate) is_guest: bool,
     /// Whether it could return to an earlier release.
     has_rollback_target: bool,
+    /// Whether it keeps its own collector while others get another, and so says nothing about that.
+    keeps_collector: bool,
     team: Option<Arc<str>>,
     placement: u64,
     /// For each stage, whether its selector matches the agent.
@@ -45,9 +47,9 @@ pub struct Coverage {
 }
 
 impl UncoveredAgent {
-    /// Orders the candidates for a stage. Agents without a way back, guests and unhealthy agents come last.
+    /// Orders the candidates for a stage. Agents without a way back or the new collector, guests and unhealthy agents come last.
     fn rank(&self) -> impl Ord + use<> {
-        (!self.is_healthy, self.is_guest, !self.has_rollback_target, self.placement)
+        (!self.is_healthy, self.is_guest, self.keeps_collector, !self.has_rollback_target, self.placement)
     }
 }
 
@@ -70,6 +72,7 @@ impl Coverage {
             is_healthy: !record.is_unhealthy(),
             is_guest: false,
             has_rollback_target: false,
+            keeps_collector: false,
             team: record.team().cloned(),
             placement: placement(record.uid, hash),
             matches_stage: std::array::from_fn(|index| {
@@ -79,10 +82,11 @@ impl Coverage {
         });
     }
 
-    /// Notes whether the uncovered member that was added last is a guest, and whether it has a rollback target.
-    pub(crate) fn rank_last(&mut self, is_guest: bool, has_rollback_target: bool) {
+    /// Notes the facts that rank the uncovered member which was added last.
+    pub(crate) fn rank_last(&mut self, is_guest: bool, has_rollback_target: bool, keeps_collector: bool) {
         if let Some(last) = self.uncovered.last_mut() {
             (last.is_guest, last.has_rollback_target) = (is_guest, has_rollback_target);
+            last.keeps_collector = keeps_collector;
         }
     }
 
@@ -191,6 +195,7 @@ mod tests {
         let tightened = |first: u64| {
             let agents = (first..90).map(|at| UncoveredAgent {
                 uid: InstanceUid::from_u128(at.into()),
+                keeps_collector: false,
                 is_connected: true,
                 is_healthy: true,
                 is_guest: false,

@@ -15,7 +15,8 @@ pub(crate) enum Standing {
     Unsent,
     /// It polls, and has not come for the release that waits for it. It may have ended.
     Dormant,
-    /// Its node withholds the release, because a restart would discard a stuck queue.
+    /// Its node withholds the release, because a restart would discard a stuck queue, or it has failed to store the
+    /// collector.
     Held,
     /// Its node stopped before an offer to it was recorded. It is expected at another node.
     Expected,
@@ -162,6 +163,8 @@ fn switches_only_telemetry(fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord
 pub(crate) struct Tally {
     by_standing: [u32; Absent as usize + 1],
     pub(crate) shown: RolloutCounts,
+    /// The [`Unsent`] agents that get the release once they have stored its collector. No timeout applies to them.
+    pub(crate) downloading: u32,
 }
 
 impl Tally {
@@ -192,6 +195,11 @@ impl Tally {
         self.by_standing.iter().sum()
     }
 
+    /// Returns `true` while more than a tenth of the agents are downloading. A few slow links hold nothing back.
+    pub(crate) fn awaits_downloads(&self) -> bool {
+        self.downloading.saturating_mul(10) > self.present()
+    }
+
     /// Returns the number of agents that are not gone.
     pub(crate) fn present(&self) -> u32 {
         self.shown.agents
@@ -210,6 +218,7 @@ impl AddAssign<&Tally> for Tally {
     fn add_assign(&mut self, other: &Tally) {
         self.by_standing.iter_mut().zip(other.by_standing).for_each(|(own, other)| *own += other);
         let RolloutCounts { agents, confirmed, failed, unhealthy, silent, stranded: _ } = other.shown;
+        self.downloading += other.downloading;
         self.shown.agents += agents;
         self.shown.confirmed += confirmed;
         self.shown.failed += failed;

@@ -55,6 +55,7 @@ named_enum! {
         Secret = "secret",
         Destination = "destination",
         Edit = "edit",
+        Collector = "collector",
     }
 }
 

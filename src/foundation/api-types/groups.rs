@@ -1,7 +1,6 @@
 //! `/groups`: sets of agents, each defined by a selector, and the versions that are assigned to them.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize};
@@ -12,7 +11,10 @@ use crate::changes::{ChangeQuery, Effect, WouldChange};
 use crate::data_gate::ExpectedDrop;
 use crate::flow::Telemetry;
 use crate::group_preview::GroupPreview;
+use crate::packages::PackageVersion;
 use crate::regions::MissingRegion;
+pub use crate::revisions::GroupVersion;
+pub(crate) use crate::revisions::write_version;
 use crate::rollout_plans::GroupPlan;
 use crate::sources::Ownership;
 
@@ -119,6 +121,12 @@ pub struct PutGroup {
     #[schema(value_type = Option<Assignment>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub configuration: Option<Option<Assignment>>,
+    /// The package that members with `ampora-supervisor` run, or null for each host's own collector. A change is rolled
+    /// out like a new version.
+    #[serde(default, deserialize_with = "deserialize_present")]
+    #[schema(value_type = Option<PackageVersion>)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub collector: Option<Option<PackageVersion>>,
     /// Replaces all parts, also the temporary ones: at most 32. A change of the others is rolled out like a new version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parts: Option<Vec<Part>>,
@@ -251,6 +259,10 @@ pub struct Group {
     pub changed_at: String,
     /// The name of the token that made the last change.
     pub changed_by: Arc<str>,
+    /// The collector of the assigned version. Omitted if the hosts run their own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub collector: Option<PackageVersion>,
     /// The assigned version: `next` if set, otherwise `settled`.
     pub configuration: Option<GroupVersion>,
     /// Connected members that have confirmed the target version.
@@ -444,38 +456,4 @@ pub struct DeleteDryRun {
     pub effect: Effect,
     pub name: Arc<str>,
     pub would_change: WouldChange,
-}
-
-/// A version by name, number and hash, with its parts.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct GroupVersion {
-    pub hash: String,
-    pub name: Arc<str>,
-    /// The parts, each as `NAME@VERSION`. Omitted if there are none.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub parts: Vec<String>,
-    /// The number of the group's revision, if it has one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub revision_number: Option<u32>,
-    /// The summary of that revision.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub revision_summary: Option<Arc<str>>,
-    pub version: u32,
-}
-
-impl fmt::Display for GroupVersion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write_version(f, &self.name, self.version, &self.parts)
-    }
-}
-
-/// Writes `NAME@VERSION`, and `+NAME@VERSION` for each part. A long list of parts is only counted.
-pub(crate) fn write_version(f: &mut fmt::Formatter<'_>, name: &str, version: u32, parts: &[String]) -> fmt::Result {
-    write!(f, "{name}@{version}")?;
-    match parts.len() {
-        0..=3 => parts.iter().try_for_each(|part| write!(f, "+{part}")),
-        count => write!(f, " with {count} parts"),
-    }
 }

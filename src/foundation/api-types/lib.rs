@@ -49,6 +49,7 @@ pub mod incidents;
 pub mod join;
 pub mod notifications;
 pub mod onboarding;
+pub mod packages;
 pub mod people;
 pub mod policies;
 pub mod probes;

@@ -176,6 +176,16 @@ codes! {
     OwnChange = "own_change", FORBIDDEN, false, "another person has to approve";
     /// Only the node that owns an agent has its flow and its log. Retry when the agent has moved to another node.
     OwnerUnavailable = "owner_unavailable", SERVICE_UNAVAILABLE, true, "the agent's node does not answer";
+    /// The package has another file for this platform.
+    PackageDiffers = "package_differs", CONFLICT, false, "the package has another file";
+    /// A group runs the package, or can go back to it.
+    PackageInUse = "package_in_use", CONFLICT, false, "the package is in use";
+    /// The file is incomplete, is not the one that was signed, is for another platform, or is no collector.
+    PackageInvalid = "package_invalid", UNPROCESSABLE_ENTITY, false, "the file cannot be a package";
+    /// No package has this name and version.
+    PackageNotFound = "package_not_found", NOT_FOUND, false, "no such package";
+    /// A disk is too full for the file, or no majority of the nodes could store it. Nothing is kept of it.
+    PackageNotStored = "package_not_stored", INSUFFICIENT_STORAGE, false, "the file could not be stored";
     /// A group's configuration and parts give different values to one setting. `detail` names both files and lines.
     PartsConflict = "parts_conflict", UNPROCESSABLE_ENTITY, false, "the parts conflict";
     /// The body exceeds the size limit.

@@ -1,11 +1,11 @@
 //! `/groups/{name}/revisions`: everything that a group has been given to run, numbered.
 
+use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::groups::GroupVersion;
 use crate::rollouts::RolloutState;
 use crate::volume::RevisionVolume;
 
@@ -107,5 +107,43 @@ impl GroupVersion {
     /// Returns `revision 7: added part cut`, or the version if it has no number.
     pub fn full_name(&self) -> String {
         self.short_name() + &self.revision_summary.as_ref().map(|summary| format!(": {summary}")).unwrap_or_default()
+    }
+}
+
+/// A version by name, number and hash, with its parts.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct GroupVersion {
+    /// The collector, as `NAME@VERSION`. Omitted if the hosts run their own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub collector: Option<String>,
+    pub hash: String,
+    pub name: Arc<str>,
+    /// The parts, each as `NAME@VERSION`. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<String>,
+    /// The number of the group's revision, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub revision_number: Option<u32>,
+    /// The summary of that revision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub revision_summary: Option<Arc<str>>,
+    pub version: u32,
+}
+
+impl fmt::Display for GroupVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_version(f, &self.name, self.version, &self.parts)
+    }
+}
+
+/// Writes `NAME@VERSION`, and `+NAME@VERSION` for each part. A long list of parts is only counted.
+pub(crate) fn write_version(f: &mut fmt::Formatter<'_>, name: &str, version: u32, parts: &[String]) -> fmt::Result {
+    write!(f, "{name}@{version}")?;
+    match parts.len() {
+        0..=3 => parts.iter().try_for_each(|part| write!(f, "+{part}")),
+        count => write!(f, " with {count} parts"),
     }
 }

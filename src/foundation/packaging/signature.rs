@@ -32,6 +32,14 @@ pub struct Manifest {
     pub program: Content,
 }
 
+impl Manifest {
+    /// Returns the name that the file has among the collector's releases; see [`PackageId::of_file_name`].
+    pub fn file_name(&self) -> String {
+        let (platform, suffix) = (self.platform.as_str(), if self.file == self.program { "" } else { ".tar.gz" });
+        format!("{}_{}_{}{suffix}", self.package.name(), self.package.version(), platform.replace('-', "_"))
+    }
+}
+
 /// Writes the text that is signed: `ampora-package-1 NAME@VERSION PLATFORM SIZE SHA256 PROGRAM_SIZE PROGRAM_SHA256`.
 impl fmt::Display for Manifest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -30,6 +30,7 @@ const PUT_OPTIONS: &Selection = &[
     ("What they run", "assign", None, "Configuration"),
     ("What they run", "part", Some("NAME[@V]"), "Add or replace a part"),
     ("What they run", "var", None, "Set ${ampora:NAME}"),
+    ("What they run", "collector", None, "Collector to install"),
     ("What they run", "observe", None, "Switch on flow, volume or samples"),
     ("What they run", "unset", None, "Such as part.cut or observe.samples"),
     ("Every rollout", "plan", None, "slow-start, all-at-once, 10,50,100 or a file"),

@@ -35,6 +35,9 @@ const ONE_FORMAT: &str = "the command has only one format";
 
 const RULES: &[Rule] = &[
     ("admin audit export", &["output"], WithoutValue("output", "json"), ONE_FORMAT),
+    ("admin packages keygen", CALLING, Always, NO_CALL),
+    ("admin packages keygen", SETTINGS, Always, NO_SETTINGS),
+    ("admin packages keygen", &["output"], Always, ONE_FORMAT),
     ("agents logs", &["output"], With(&["stop"]), "--stop prints no result"),
     ("agents simulate", SETTINGS, Always, NO_SETTINGS),
     ("agents simulate", &["in_flight"], WithoutValue("profile", "flat-out"), "it needs --profile flat-out"),

@@ -193,13 +193,28 @@ pub(crate) async fn require(
     let by_users = heavy(move || requirements(&layers, in_use)).await.map_err(ChangeError::unchecked)?;
     let (name, version, mut unchecked) =
         (Arc::clone(&group.name), revision_name(fleet, &group.name, &release.reference), 0);
+    let mut held = Vec::new();
     for (users, required) in by_users {
         let gets_them = |record: &AgentRecord| {
             fleet.group_of(record).is_some_and(|own| own.name == name)
                 && users.contains(&PartSet::of(release.reference.parts(), record))
         };
+        // Only the host can check a collector that it has yet to get. A member that keeps its own is held back instead.
+        let has_collector = release.reference.collector().is_some();
+        let is_held = |record: &AgentRecord| has_collector && record.package_platform().is_none();
+        let is_checked = |record: &AgentRecord| {
+            let current = record.rollout_history.release.and_then(|id| fleet.release(id));
+            let keeps_collector =
+                current.and_then(|it| record.package_in(&it.reference)) == record.package_in(&release.reference);
+            keeps_collector && !is_held(record) && !record.lacks_file_in(&release.reference)
+        };
+        if has_collector {
+            held.extend(
+                survey(bodies, fleet, &group.selector, |it| is_held(it) && gets_them(it), &required).await.missing,
+            );
+        }
         let ComponentSurvey { missing, unread, unreported, .. } =
-            survey(bodies, fleet, &group.selector, gets_them, &required).await;
+            survey(bodies, fleet, &group.selector, |it| is_checked(it) && gets_them(it), &required).await;
         if !missing.is_empty() {
             let missing = without_values(missing, templates).await?;
             return Err(ChangeError::ComponentsMissing { group: name, version, missing });
@@ -211,7 +226,12 @@ pub(crate) async fn require(
     let (agents, report) = if unchecked == 1 { ("agent", "reports") } else { ("agents", "report") };
     let note =
         format!("the components of {version} are not checked for {unchecked} {agents} of {name} that {report} none");
-    Ok(Vec::from_iter((unchecked > 0).then_some(note)))
+    let held = if held.is_empty() { held } else { without_values(held, templates).await? };
+    let held = held.into_iter().take(EXAMPLES_MAX).map(|MissingComponent { agents, kind, r#type, .. }| {
+        let agents = ampora_api_types::sentences::agents(agents);
+        format!("{version} is withheld from {agents} of {name} whose own collector lacks the {kind} {type}")
+    });
+    Ok((unchecked > 0).then_some(note).into_iter().chain(held).collect())
 }
 
 /// Returns the components that the merged files require, by the sets of parts with which they do. `layers` has the

@@ -25,7 +25,7 @@ use crate::diff::{DiffLimits, compare};
 use crate::effect::Comparison;
 use crate::members::visit_members;
 use crate::versions::read_files;
-use crate::{Bodies, hidden, restarts};
+use crate::{Bodies, collectors, hidden, restarts};
 
 /// The maximum size of the files that are read, parsed or compared for one change. Each such use counts.
 const EXAMINED_BYTES_MAX: usize = 24 * 1024 * 1024;
@@ -381,7 +381,7 @@ impl<'a> Reader<'a> {
         diffs
     }
 
-    /// Returns the diffs of the stored files, below a line for each variable and each part that changes.
+    /// Returns the diffs of the stored files, below a line for each variable, part and collector that changes.
     async fn diff(&mut self, from: Option<&Release>, to: &Release) -> Option<String> {
         let values = to.variables.iter().filter(|_| !self.hides_values);
         let changed =
@@ -392,6 +392,10 @@ impl<'a> Reader<'a> {
         });
         let secrets: BTreeSet<_> = secrets.map(|(name, _)| name).collect();
         text.extend(secrets.into_iter().map(|name| format!("# secret {name} changed\n")));
+        let [had, gets] = [from, Some(to)].map(|it| it?.reference.collector());
+        text.extend(
+            (had != gets).then(|| format!("# collector {} -> {}\n", collectors::text(had), collectors::text(gets))),
+        );
         let [old, new] = [from, Some(to)].map(|it| it.map(|it| Layer::of_release(it, |_, _| true)).unwrap_or_default());
         text += &self.compare(old.first(), new.first()).await?;
         let mut unpaired: Vec<_> = from.iter().flat_map(|it| it.reference.parts()).zip(old.iter().skip(1)).collect();

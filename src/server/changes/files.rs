@@ -6,6 +6,7 @@ use ampora_api_types::problem::ProblemDetail;
 use ampora_base::tasks::{Tasks, heavy};
 use ampora_collector::files::{CheckedFiles, check_files, parses_with_content};
 use ampora_fleet::state::Fleet;
+use ampora_packaging::Choice;
 use ampora_proto::config::{File, Files};
 use ampora_redact::REPLACEMENT;
 
@@ -26,6 +27,12 @@ pub async fn validate_files(files: &Files, allow_empty: bool) -> Result<Vec<Find
 fn validate_blocking(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, ChangeError> {
     let mut empty_files = Vec::new();
     for (index, file) in files.iter().enumerate() {
+        if file.name == Choice::FILE_NAME {
+            return Err(ChangeError::invalid(
+                "/files",
+                format!("the name {} is reserved for the group's collector", file.name),
+            ));
+        }
         // A forbidden blank file is not parsed, so that it is reported as empty rather than as a syntax error.
         let is_forbidden_blank = is_blank(&file.body) && !allow_empty;
         let syntax_error = |unreadable| ChangeError::Syntax { index, name: file.name.clone(), file: unreadable };

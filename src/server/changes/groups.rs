@@ -129,6 +129,7 @@ pub fn pace_name(pace: Pace) -> rest::Pace {
 /// Returns a version as the API names it.
 pub fn group_version(version: &ReleaseRef) -> GroupVersion {
     GroupVersion {
+        collector: version.collector().map(|it| it.package.to_string()),
         hash: version.hash.to_string(),
         name: Arc::clone(&version.configuration),
         parts: version.parts().iter().map(|part| format!("{}@{}", part.configuration, part.version)).collect(),

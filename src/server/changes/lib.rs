@@ -9,6 +9,7 @@
 pub mod apply;
 pub mod approval;
 mod checks;
+pub mod collectors;
 mod combinations;
 pub mod components;
 mod content;

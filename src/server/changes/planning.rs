@@ -22,8 +22,8 @@ use crate::members::GroupCounts;
 use crate::render::Renderer;
 use crate::scan::AgentScan;
 use crate::{
-    ChangeContext, ChangeError, RequestedChange, combinations, content, hidden, policies, quarantines, restarts, rules,
-    secrets, sources,
+    ChangeContext, ChangeError, RequestedChange, collectors, combinations, content, hidden, policies, quarantines,
+    restarts, rules, secrets, sources,
 };
 
 /// A change that has passed all checks.
@@ -93,6 +93,7 @@ impl ChangeContext<'_> {
         effect.notes.extend(secrets::key_warning(self, &after.fleet, &impact));
         effect.notes.extend(secrets::warnings(self, &comparison));
         effect.notes.extend(notes);
+        effect.notes.extend(collectors::notes(&mut renderer, &comparison).await);
         effect.notes.extend(restarts::queue_notes([&view.fleet, &foreseen], &self.flow.standings.stuck).await);
         effect.notes.extend(checks::check_files(self, &mut renderer, &request, &comparison, &impact).await?);
         // Another cluster must not learn the values of this one from a preview.

@@ -103,7 +103,7 @@ fn has_parts_of<'a>(agent: &AgentRecord, mut parts: impl Iterator<Item = &'a Par
 
 /// Ignores the rules, which usually make no difference. Later rules must not bring quarantined files back.
 fn is_same(a: &Source, b: &Source) -> bool {
-    (a.template, a.hash, &a.secrets) == (b.template, b.hash, &b.secrets)
+    (a.template, a.hash, &a.secrets, &a.collector) == (b.template, b.hash, &b.secrets, &b.collector)
 }
 
 fn own_parts<'a>(agent: &AgentRecord, release: &'a ReleaseRef) -> impl Iterator<Item = &'a Part> {

@@ -64,7 +64,13 @@ impl<'a> TapSearch<'a> {
                     }
                     let Some(shape) = shapes.get(&components).copied().flatten() else { continue };
                     let credential_tag = credential_tag(self.fleet, agent.uid);
-                    found.push(Tap { agent: agent.uid, components, shape, credential_tag });
+                    found.push(Tap {
+                        agent: agent.uid,
+                        components,
+                        shape,
+                        credential_tag,
+                        collector: self.collector_of(agent),
+                    });
                 }
             }
             found
@@ -125,7 +131,15 @@ impl<'a> TapSearch<'a> {
 
     fn keeps(&self, agent: &AgentRecord, tap: &Tap, now: FleetTime) -> bool {
         let is_gone = agent.released().is_some_and(|released| now.ms_since(released.at) > ABSENCE_MS);
-        !is_gone && agent.components == Some(tap.components) && self.is_member(agent)
+        !is_gone
+            && agent.components == Some(tap.components)
+            && self.collector_of(agent) == tap.collector
+            && self.is_member(agent)
+    }
+
+    /// Returns the tag of the collector that the agent should run.
+    fn collector_of(&self, agent: &AgentRecord) -> [u8; 4] {
+        self.fleet.desired(agent).version.map(|release| agent.collector_tag(&release)).unwrap_or_default()
     }
 }
 

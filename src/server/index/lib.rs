@@ -3,6 +3,7 @@
 //! Each node derives all of this from its own copy of the fleet, by comparing one published state with a later one.
 //! Applying log entries never waits for this work. See `docs/adr/2026-12-24-live-view.md`.
 
+pub mod collector;
 pub mod events;
 pub mod flow;
 pub mod incidents;

@@ -39,6 +39,7 @@ pub fn agent_row(agent: &IndexedAgent, role: Role, component: Option<Arc<str>>) 
             withheld: agent.assignment.withheld.as_ref().map(|it| desired_version(&agent.record, it)),
             error: agent.config_error().cloned().unwrap_or_default(),
         },
+        collector: agent.assignment.collector.as_deref().cloned(),
         group: agent.assignment.group.clone(),
         labels: BTreeMap::new(),
         last_change: rfc3339(agent.record.last_change),

@@ -99,7 +99,12 @@ pub fn config_condition(record: &AgentRecord, desired: &Desired, state: AgentSta
             let condition = evidence(record, version);
             withheld.filter(|_| condition != ConfigCondition::Diverged).unwrap_or(condition)
         }
-        Some(version) if record.has_refused(version) => ConfigCondition::Failed,
+        Some(version) if record.has_refused(version) || record.download_error(version).is_some() => {
+            ConfigCondition::Failed
+        }
+        Some(version) if state == AgentState::Connected && record.missing_package(version).is_some() => {
+            ConfigCondition::Downloading
+        }
         version => {
             let pending =
                 if state == AgentState::Connected { ConfigCondition::Applying } else { ConfigCondition::Offline };
@@ -150,11 +155,14 @@ fn condition_for(reason: Reason) -> Option<ConfigCondition> {
     }
 }
 
-/// Returns the error that explains [`ConfigCondition::Failed`]. `has_failed` is [`Desired::has_failed`]; the agent may
-/// then have reported success with its rollback target since.
-pub fn config_error(record: &AgentRecord, has_failed: bool) -> &Arc<str> {
+/// Returns the error that explains [`ConfigCondition::Failed`].
+///
+/// `version` is the desired one. `has_failed` is
+/// [`Desired::has_failed`]; the agent may then have reported success with its rollback target since.
+pub fn config_error<'a>(record: &'a AgentRecord, version: Option<&ReleaseRef>, has_failed: bool) -> &'a Arc<str> {
     let failure = record.attempt().and_then(|attempt| attempt.failure.as_ref()).filter(|_| has_failed);
-    failure.map_or(&record.config.error, |failure| &failure.message)
+    let of_download = || record.download_error(version?);
+    failure.map(|failure| &failure.message).or_else(of_download).unwrap_or(&record.config.error)
 }
 
 /// Returns `true` if the agent keeps the release of a withdrawn rollout, because there is nothing else to offer it and

@@ -13,6 +13,7 @@ use ampora_base::net::limits::{ActiveTeams, QuotaKey};
 use ampora_base::observability::names;
 use ampora_fleet::records::Principal;
 use ampora_ids::InstanceUid;
+use ampora_packages::PackageStore;
 use ampora_time::BootTime;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -280,6 +281,11 @@ pub trait AgentHandler: Send + Sync + 'static {
 
     /// Returns the sender of an export, or `None` if the request has no valid credential.
     fn exporter(&self, client: IpAddr, headers: &HeaderMap) -> Option<Exporter>;
+
+    /// Returns the files of packages, which the sender of an export may download.
+    fn packages(&self) -> Option<&Arc<PackageStore>> {
+        None
+    }
 
     /// Returns `false`, and counts the export, if its body need not be read.
     fn wants(&self, _sender: &Exporter, _kind: ExportKind) -> bool {

@@ -1,10 +1,12 @@
-//! The OpAMP listener with its WebSocket and plain HTTP transports. It also receives collectors' own telemetry.
+//! The OpAMP listener with its WebSocket and plain HTTP transports. It also receives collectors' own telemetry, and
+//! serves the files of packages.
 //!
 //! This module only transports messages. An implementation of [`AgentHandler`] interprets them.
 
 mod admission;
 mod budget;
 mod coding;
+mod download;
 mod exchange;
 mod frame_reader;
 mod handshake;
@@ -23,6 +25,7 @@ mod tls_failures;
 mod wakeup_filter;
 mod websocket;
 
+pub use download::PACKAGES_PATH;
 pub use exchange::{
     AgentConnection, AgentHandler, AuthFailure, BadExport, Certified, ClientInfo, CloseReason, CredentialRequest,
     Denial, ExportKind, ExportOrigin, Exporter, MessageReply, Push, RetryAfter,

@@ -46,6 +46,7 @@ pub(super) struct OpampListener<A> {
     pub(super) budget: MemoryBudget,
     pub(super) export_budget: ExportLimit,
     pub(super) tap_budget: ExportLimit,
+    pub(super) downloads: ExportLimit,
     /// The polls in progress on HTTP/2 connections.
     pub(super) multiplexed_polls: SharedLimit,
     /// The requests for a credential that are in progress.
@@ -80,6 +81,7 @@ impl<A: AgentHandler> OpampListener<A> {
             telemetry_connections: ExportLimit::of_connections(limits.telemetry_connections_max),
             export_budget: ExportLimit::of_memory(&teams),
             tap_budget: ExportLimit::of_taps(),
+            downloads: crate::download::limit(config.packages.concurrent_downloads),
             teams,
             credential_requests: issuance::limit(),
             takes_certificates: !acceptor.is_plaintext() && config.opamp.tls.client_ca_file.is_none(),
@@ -288,6 +290,11 @@ impl<A: AgentHandler> HttpConnection<A> {
         } else {
             self.shared.client_limiters.lock().record(client, now)
         })
+    }
+
+    /// Frees the slot of a pending connection, so that a long response is not cut off.
+    pub(super) fn end_first_request(&self) {
+        self.state.lock().slot = None;
     }
 
     fn has_sent_request(&self) -> bool {

@@ -10,8 +10,10 @@ use ampora_proto::excerpt::excerpt;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, ORIGIN};
 use http::{HeaderMap, Method, Request, Response, StatusCode, Version};
-use http_body_util::Full;
+use http_body_util::{Either, Full};
 use hyper::body::Incoming;
+
+use crate::download;
 
 use super::admission::Overloaded;
 use super::exchange::{AgentHandler, ClientInfo};
@@ -27,8 +29,19 @@ const INSTANCE_UID: &str = "opamp-instance-uid";
 /// The maximum length of an unknown path in the log.
 const PATH_BYTES_MAX: usize = 128;
 
-/// Answers one request. The content type selects the transport (C-004, C-006).
+/// Answers one request.
 pub(super) async fn respond<A: AgentHandler>(
+    connection: &Arc<HttpConnection<A>>,
+    request: Request<Incoming>,
+) -> Response<download::Body> {
+    if request.uri().path().starts_with(download::PACKAGES_PATH) && !is_from_browser(request.headers()) {
+        return Box::pin(download::respond(connection, connection.client(request.headers()), request)).await;
+    }
+    respond_in_full(connection, request).await.map(Either::Left)
+}
+
+/// Answers any request but a download. The content type selects the transport (C-004, C-006).
+async fn respond_in_full<A: AgentHandler>(
     connection: &Arc<HttpConnection<A>>,
     request: Request<Incoming>,
 ) -> Response<Full<Bytes>> {

@@ -98,10 +98,10 @@ fn c_076_defined_bits() {
 
 fn c_077_announced_is_implemented() {
     let server = server::shared();
-    // The server offers configurations and connection settings. It accepts status, effective configurations, the status
+    // The server offers configurations, packages and connection settings. It accepts status, effective configurations, the status
     // of packages, and requests for connection settings.
     for via in BOTH {
-        assert_eq!(Agent::new(&server, via).hello().capabilities, 0x77);
+        assert_eq!(Agent::new(&server, via).hello().capabilities, 0x7F);
     }
 }
 

@@ -13,7 +13,13 @@ use crate::server::{self, Server};
 
 pub(crate) const ROWS: &[Row] = &[
     row!(321, "recommended", "An agent may reject a request, and its reason is shown.", c_321_refusal_is_shown),
-    open!(322, "recommended", "Keys for code signing are not on the server.", "packages are not offered"),
+    crate::row::elsewhere!(
+        322,
+        "recommended",
+        "Keys for code signing are not on the server.",
+        "tests/conformance/rows/q_packages.rs",
+        ["c_236_signatures"]
+    ),
     open!(323, "recommended", "The key of the authority for client certificates is stored separately.", "see C-177"),
     row!(
         324,

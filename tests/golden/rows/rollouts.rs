@@ -56,6 +56,7 @@ fn source() -> Source {
         secrets: [("token".into(), Some(crate::secrets::VALUE))].into(),
         rules: Default::default(),
         counts_volume: false,
+        collector: None,
     }
 }
 

@@ -9,6 +9,7 @@ mod net;
 mod node;
 mod operations;
 mod own_metrics;
+mod packages;
 pub mod proxy;
 pub mod requests;
 
@@ -21,3 +22,4 @@ pub use net::Net;
 pub use node::{Node, Program, StartingNode};
 pub use operations::{is_healthy, label, runs, runs_desired};
 pub use own_metrics::Counter;
+pub use packages::{Signer, script_of_size};

@@ -1,4 +1,5 @@
-{{- $agentPaths := list (dig "opamp" "path" "/v1/opamp" .Values.config) "/v1/metrics" "/v1/logs" "/v1/volume" "/v1/taps" }}
+{{- $exportPaths := list "/v1/metrics" "/v1/logs" "/v1/volume" "/v1/taps" }}
+{{- $agentPaths := concat (list (dig "opamp" "path" "/v1/opamp" .Values.config)) $exportPaths (list "/v1/packages") }}
 {{- range $listener, $paths := dict "agents" $agentPaths "admin" (list "/") }}
 {{- $ingress := (get $.Values $listener).ingress }}
 {{- if $ingress.enabled }}
@@ -52,8 +53,8 @@ spec:
     {{- range $path := $paths }}
     - matches: [{path: {type: PathPrefix, value: {{ quote $path }}}}]
       backendRefs: [{name: {{ include "ampora.name" $ }}-{{ $listener }}, port: {{ eq $listener "agents" | ternary 4320 4321 }}}]
-      {{- if not (has $path (rest $agentPaths)) }}
-      # WebSockets and streams of events stay open.
+      {{- if not (has $path $exportPaths) }}
+      # WebSockets, downloads and streams of events stay open.
       timeouts: {request: 0s}
       {{- end }}
     {{- end }}

@@ -34,6 +34,8 @@ pub struct Topology {
     /// The filters and samplers of each signal that has a pipeline.
     reducers: PerSignal<Option<BTreeSet<Arc<str>>>>,
     restart_costs: Vec<String>,
+    /// Whether a `filelog` receiver keeps its offsets in a storage.
+    pub stores_offsets: bool,
 }
 
 /// The settings of a component and of the extensions that they name, without comments and the order of keys.
@@ -62,6 +64,7 @@ impl Topology {
                 let cost = table::restart_cost(kind, &id, settings);
                 topology.restart_costs.extend(cost.map(|cost| format!("{id} {}", cost.text)));
                 if kind == ComponentKind::Receiver {
+                    topology.stores_offsets |= table::type_of(&id) == "filelog" && settings.has(&["storage"]);
                     receivers.insert(id, Fingerprint::of(root, settings));
                 } else if kind == ComponentKind::Exporter {
                     wiring.unconfirmed.extend(table::unconfirmed(&id, settings).map(|why| (Arc::clone(&id), why)));

@@ -8,7 +8,9 @@ use ampora_ids::{BodyHash, ConfigHash, Epoch, Fence, InstanceUid, NodeId};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Attempt, Condition, Health, PipelineSet, ReleaseRef, RolloutHistory, TelemetryOffer, Unrenderable};
+use super::{
+    Attempt, Condition, Health, PackageAggregate, PipelineSet, ReleaseRef, RolloutHistory, TelemetryOffer, Unrenderable,
+};
 
 /// The replicated record of one agent.
 ///
@@ -297,19 +299,6 @@ pub struct ConfigReport {
     pub status: ConfigStatus,
     /// The error text, at most 512 bytes.
     pub error: Arc<str>,
-}
-
-/// A summary of the package statuses.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PackageAggregate {
-    /// The hash of the offered packages, as reported by the agent.
-    pub offered_hash: Vec<u8>,
-    /// The number of installed packages.
-    pub installed: u32,
-    /// The number of packages that are being installed.
-    pub pending: u32,
-    /// The number of packages that failed.
-    pub failed: u32,
 }
 
 /// How an agent is connected.

@@ -92,6 +92,8 @@ actions! {
         NodeRemove = "node.remove": "removed node {target}",
         NotificationDelete = "notification.delete": "deleted notification {target}",
         NotificationPut = "notification.put": "saved notification {target}",
+        PackageDelete = "package.delete": "deleted package {target}",
+        PackagePut = "package.put": "uploaded package {target}",
         PersonDelete = "person.delete": "removed a person",
         PolicyDelete = "policy.delete": "deleted policy {target}",
         PolicyPut = "policy.put": "saved policy {target}",

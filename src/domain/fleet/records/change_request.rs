@@ -47,6 +47,8 @@ pub enum ObjectionCause {
     Destination,
     /// The group is edited, and has [`Approval::Always`].
     Edit,
+    /// The group gets another collector.
+    Collector,
 }
 
 /// The names of some groups, by the names of their teams.

@@ -52,8 +52,11 @@ impl ReleaseRef {
 /// The bit in the number of the rules that stands for [`Source::counts_volume`].
 const COUNTS_VOLUME: u8 = 64;
 
+/// The bit that says that the key is the text of [`Source::collector`].
+const HAS_COLLECTOR: u8 = 32;
+
 /// The stored form of a [`Source`]. It has no flag that could announce a new field, so later rules are a further label
-/// without a key, whose flag holds their number, plus [`COUNTS_VOLUME`]. An older program refuses that byte.
+/// whose flag holds their number, plus [`COUNTS_VOLUME`] and [`HAS_COLLECTOR`]. An older program refuses that byte.
 #[derive(Serialize, Deserialize)]
 pub(super) struct StoredSource {
     template: ConfigHash,
@@ -63,10 +66,12 @@ pub(super) struct StoredSource {
 }
 
 impl From<Source> for StoredSource {
-    fn from(Source { template, hash, labels, secrets, rules, counts_volume }: Source) -> Self {
+    fn from(Source { template, hash, labels, secrets, rules, counts_volume, collector }: Source) -> Self {
         let labels = labels.into_iter().map(|label| (label.key, u8::from(label.has_default)));
         let number = rules as u8 | if counts_volume { COUNTS_VOLUME } else { 0 };
-        let rules = (number > 1).then(|| (Arc::default(), number));
+        let number = number | if collector.is_some() { HAS_COLLECTOR } else { 0 };
+        let key = || collector.map(|it| String::from(Arc::unwrap_or_clone(it)).into()).unwrap_or_default();
+        let rules = (number > 1).then(|| (key(), number));
         Self { template, hash, labels: labels.chain(rules).collect(), secrets }
     }
 }
@@ -75,10 +80,12 @@ impl TryFrom<StoredSource> for Source {
     type Error = &'static str;
 
     fn try_from(StoredSource { template, hash, mut labels, secrets }: StoredSource) -> Result<Self, Self::Error> {
-        let number = labels.pop_if(|(_, flag)| *flag > 1).map_or(1, |(_, number)| number);
-        let rules = FileRules::numbered(number & !COUNTS_VOLUME).filter(|_| labels.iter().all(|(_, flag)| *flag <= 1));
+        let (key, number) = labels.pop_if(|(_, flag)| *flag > 1).unwrap_or_else(|| (Arc::default(), 1));
+        let collector = (number & HAS_COLLECTOR != 0).then(|| key.to_string().try_into().map(Arc::new)).transpose()?;
+        let rules = FileRules::numbered(number & !(COUNTS_VOLUME | HAS_COLLECTOR))
+            .filter(|_| labels.iter().all(|(_, flag)| *flag <= 1));
         let labels = labels.into_iter().map(|(key, flag)| LabelUse { key, has_default: flag == 1 }).collect();
         let rules = rules.ok_or("a later version has written this record")?;
-        Ok(Self { template, hash, labels, secrets, rules, counts_volume: number & COUNTS_VOLUME != 0 })
+        Ok(Self { template, hash, labels, secrets, rules, counts_volume: number & COUNTS_VOLUME != 0, collector })
     }
 }

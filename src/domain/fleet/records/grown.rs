@@ -1,8 +1,44 @@
 //! Lets a released record gain fields without changing the bytes of any value that lacks them.
 //!
-//! A `bool` is stored as the byte 0 or 1. A grown record adds 2 to one such byte if the new fields follow its old ones.
-//! An older program refuses that byte, so the new fields must keep their defaults until the feature level is raised.
+//! A grown record gives one of its fields, the *flag*, a value that it never had if the new fields follow its old ones.
+//! An older program cannot read such a record, so the new fields must keep their defaults until the feature level is raised.
 //! See `docs/adr/2026-11-24-codec-and-versioning.md`.
+
+/// The type of a field that has values to spare.
+pub(super) trait Flag: Sized {
+    type Stored;
+
+    fn store(self, has_grown: bool) -> Self::Stored;
+
+    /// Returns the value, and whether new fields follow.
+    fn read(stored: Self::Stored) -> Option<(Self, bool)>;
+}
+
+/// A `bool` is stored as the byte 0 or 1, to which a grown record adds 2.
+impl Flag for bool {
+    type Stored = u8;
+
+    fn store(self, has_grown: bool) -> u8 {
+        u8::from(self) + 2 * u8::from(has_grown)
+    }
+
+    fn read(stored: u8) -> Option<(Self, bool)> {
+        (stored < 4).then_some((stored & 1 == 1, stored > 1))
+    }
+}
+
+/// Integers have no fixed width in the encoding, so a grown record sets a bit beyond those of a `u32`.
+impl Flag for u32 {
+    type Stored = u64;
+
+    fn store(self, has_grown: bool) -> u64 {
+        u64::from(self) | u64::from(has_grown) << Self::BITS
+    }
+
+    fn read(stored: u64) -> Option<(Self, bool)> {
+        Some((Self::try_from(stored & !(1 << Self::BITS)).ok()?, stored >> Self::BITS == 1))
+    }
+}
 
 /// Implements `Serialize` and `Deserialize` from `Record: [fields] flag [fields] + [new fields]`, in the stored order.
 macro_rules! grown_layout {
@@ -10,6 +46,7 @@ macro_rules! grown_layout {
         const _: () = {
             use serde::de::{Error, SeqAccess, Visitor};
             use serde::ser::SerializeTuple;
+            use $crate::records::grown::Flag;
 
             const FIELDS: usize = [$(stringify!($before),)* "", $(stringify!($after),)* $(stringify!($added)),+].len();
 
@@ -26,7 +63,7 @@ macro_rules! grown_layout {
                     let has_grown = $(!is_default(&self.$added))||+;
                     let mut fields = serializer.serialize_tuple(FIELDS)?;
                     $(fields.serialize_element(&self.$before)?;)*
-                    fields.serialize_element(&(u8::from(self.$flag) + 2 * u8::from(has_grown)))?;
+                    fields.serialize_element(&self.$flag.store(has_grown))?;
                     $(fields.serialize_element(&self.$after)?;)*
                     if has_grown {
                         $(fields.serialize_element(&self.$added)?;)+
@@ -46,15 +83,13 @@ macro_rules! grown_layout {
 
                 fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<$record, A::Error> {
                     $(let $before = next(&mut fields)?;)*
-                    let byte: u8 = next(&mut fields)?;
-                    if byte > 3 {
-                        return Err(Error::custom("a later version has written this record"));
-                    }
+                    let flag = Flag::read(next(&mut fields)?);
+                    let ($flag, has_grown) = flag.ok_or_else(|| Error::custom("a later version has written this record"))?;
                     Ok($record {
                         $($before,)*
-                        $flag: byte & 1 == 1,
+                        $flag,
                         $($after: next(&mut fields)?,)*
-                        $($added: if byte > 1 { next(&mut fields)? } else { Default::default() },)+
+                        $($added: if has_grown { next(&mut fields)? } else { Default::default() },)+
                     })
                 }
             }

@@ -38,6 +38,7 @@ mod member_note;
 mod node;
 mod notice;
 mod notification;
+mod package;
 mod peer;
 mod person;
 mod policy;
@@ -58,8 +59,8 @@ mod telemetry;
 mod token;
 
 pub use agent::{
-    AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Description, Label, Offer, PackageAggregate,
-    ReleaseReason, Released, SessionRecord, Transport,
+    AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Description, Label, Offer, ReleaseReason,
+    Released, SessionRecord, Transport,
 };
 pub use apply_source::{ApplySource, Listing, Object, ObjectKind};
 pub use audit::{AuditHead, AuditRecord};
@@ -97,6 +98,7 @@ pub use member_note::{MemberNote, MemberRole};
 pub use node::{FleetMeta, Node};
 pub use notice::{GroupLoss, Notice, NoticeKind, Outbox, Subject};
 pub use notification::{MessageFormat, Notification, NotificationSettings, SendFailure};
+pub use package::{Collector, CollectorFile, Package, PackageAggregate, PackageFile, PackageState};
 pub use peer::Peer;
 pub use person::{Person, PersonName};
 pub use policy::{Policy, PolicyMode};

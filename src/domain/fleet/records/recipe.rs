@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 use super::file_rules::StoredSource;
 use super::grown::grown_layout;
-use super::{AgentRecord, FileRules, HashKey, ReleaseRef, Tap, TapShape, UsedSecrets, Variables};
+use super::{AgentRecord, Collector, FileRules, HashKey, ReleaseRef, Tap, TapShape, UsedSecrets, Variables};
 use crate::selector::Selector;
 
 /// The inputs of a release whose files differ between agents, or are merged from parts.
@@ -42,6 +42,8 @@ pub struct Source {
     pub rules: FileRules,
     /// Whether the components that count records are added to the merged files. Only the base of a recipe sets it.
     pub counts_volume: bool,
+    /// The collector that hosts are given to run the files. Only the base of a recipe has one.
+    pub collector: Option<Arc<Collector>>,
 }
 
 /// A label whose value goes into the files.
@@ -113,7 +115,7 @@ impl Source {
     /// Describes files that need no further value.
     pub fn fixed(template: ConfigHash, hash: ConfigHash) -> Self {
         let (labels, secrets) = (Vec::new(), UsedSecrets::new());
-        Self { template, hash, labels, secrets, rules: FileRules::First, counts_volume: false }
+        Self { template, hash, labels, secrets, rules: FileRules::First, counts_volume: false, collector: None }
     }
 
     /// Returns `true` if the files need no further value.
@@ -164,6 +166,10 @@ impl Recipe {
             digest.update([u8::from(part.overrides)]);
             add_text(&mut digest, part.selector.as_ref().map(|selector| &*selector.source));
         }
+        for file in self.base.collector.iter().flat_map(|collector| &collector.files) {
+            add_text(&mut digest, Some(&file.platform));
+            digest.update(file.hash.0);
+        }
         ConfigHash(digest.finalize().into())
     }
 }
@@ -196,13 +202,18 @@ impl AgentRecord {
         self.rollout_history.overlay.as_ref().filter(|overlay| overlay.failure.is_none())?.tap
     }
 
+    /// Like [`Self::tap`], for the files of a release. A tap is not known to be harmless in another collector.
+    pub fn tap_in(&self, release: &ReleaseRef) -> Option<Tap> {
+        self.tap().filter(|tap| tap.collector == self.collector_tag(release))
+    }
+
     /// Returns `true` if a temporary part or a tap is added to the agent's files.
     pub fn has_active_overlay(&self) -> bool {
         self.rollout_history.overlay.as_ref().is_some_and(|overlay| overlay.failure.is_none() && !overlay.is_empty())
     }
 
     /// Returns the hash under which the agent is offered a release. It changes only with the agent's own inputs: the
-    /// configuration, the parts that apply to it, and the values of the labels and secrets that these use.
+    /// configuration, its collector, the parts that apply to it, and the values of the labels and secrets that these use.
     #[inline]
     pub fn hash_of(&self, release: &ReleaseRef) -> ConfigHash {
         if release.recipe.is_none() && self.rollout_history.overlay.is_none() {
@@ -222,7 +233,8 @@ impl AgentRecord {
             return release.hash;
         };
         let (base, mut parts) = (release.base(), self.parts_of(release).peekable());
-        if base.is_fixed() && parts.peek().is_none() && !base.counts_volume && self.tap().is_none() {
+        let (tap, package) = (self.tap_in(release), self.package_in(release));
+        if base.is_fixed() && parts.peek().is_none() && !base.counts_volume && tap.is_none() && package.is_none() {
             return base.hash;
         }
         let has_secrets = has_values && self.secrets_of(release).next().is_some();
@@ -236,7 +248,10 @@ impl AgentRecord {
                 digest.update([u8::from(has_secrets && self.has_server_label(&label.key))]);
             }
         }
-        if let Some(Tap { shape, credential_tag, .. }) = self.tap() {
+        if let Some(package) = package {
+            digest.update(package.hash.0);
+        }
+        if let Some(Tap { shape, credential_tag, .. }) = tap {
             digest.update(credential_tag);
             digest.update(match shape {
                 TapShape::Standing => [0, 0],
@@ -291,7 +306,10 @@ impl AgentRecord {
 
     /// Returns `true` unless the files of a release are known to be impossible to make for the agent.
     pub fn can_render(&self, release: &ReleaseRef) -> bool {
-        release.recipe.is_none() || self.missing_label(release).is_none() && self.render_error(release).is_none()
+        release.recipe.is_none()
+            || self.missing_label(release).is_none()
+                && self.render_error(release).is_none()
+                && !self.lacks_file_in(release)
     }
 }
 

@@ -54,7 +54,7 @@ pub struct ReleaseRef {
     pub telemetry: bool,
     /// The synopsis of the version.
     pub synopsis: Synopsis,
-    /// The parts, labels, secrets and later rules; `None` if the release has none of them.
+    /// The parts, labels, secrets, later rules and the collector; `None` if the release has none of them.
     pub recipe: Option<Arc<Recipe>>,
 }
 

@@ -67,6 +67,15 @@ impl Release {
             None => Some(name(new)),
             Some(old) => (old.template != new.template).then(|| format!("{} → {}", name(old), name(new))),
         });
+        match (old.and_then(ReleaseRef::collector), new.collector()) {
+            (old, new) if old == new => {}
+            (Some(old), Some(new)) if old.package == new.package => {
+                found.push(format!("more platforms of {}", new.package))
+            }
+            (Some(old), Some(new)) => found.push(format!("{} → {}", old.package, new.package)),
+            (_, Some(new)) => found.push(format!("collector {}", new.package)),
+            (_, None) => found.push("the hosts' own collector".to_owned()),
+        }
         found.extend(part_differences(old.map_or(&[], ReleaseRef::parts), new.parts()));
         if let Some((earlier, old)) = earlier.zip(old) {
             let values = self.variables.iter();

@@ -362,6 +362,10 @@ pub enum Obstacle {
     Updating,
     /// The members end before they confirm any release, so stages pass by time. A rollout that succeeds keeps this.
     NoConfirmation,
+    /// Agents are downloading the collector.
+    Downloading,
+    /// The agents that are next, or all that take the collector, have failed to store it.
+    DownloadFailed,
 }
 
 /// An error message of failed agents. Messages that differ only in details are counted together.

@@ -20,6 +20,8 @@ pub struct Tap {
     pub shape: TapShape,
     /// Changes with the agent's credentials, because the files of the tap contain one. It is not secret.
     pub credential_tag: [u8; 4],
+    /// The [tag](super::AgentRecord::collector_tag) of the collector for which the tap was chosen.
+    pub collector: [u8; 4],
 }
 
 /// The form of a tap.

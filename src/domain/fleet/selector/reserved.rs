@@ -12,6 +12,8 @@ pub enum ReservedKey {
     Config,
     /// The state for which `Config` is the reason.
     ConfigState,
+    /// How far the agent is with the collector of its group.
+    CollectorState,
     /// Whether the agent's data arrives.
     Flow,
     /// The name of the agent's group.

@@ -20,12 +20,16 @@ pub fn encoded_bytes(value: &(impl Serialize + ?Sized)) -> usize {
     serialize(value, Counter(0)).0
 }
 
-/// An upper bound for the size of an encoded agent record, with any session and without its rollout history. A claim or
+/// An upper bound for the size of an encoded agent record, with any session and without its rollout history and
+/// the states of its packages. A claim or
 /// a release therefore never makes a record too large.
 pub fn record_bytes(agent: &AgentRecord) -> usize {
     let session_bytes = encoded_bytes(&(&agent.session, &agent.released));
     debug_assert!(session_bytes <= SESSION_BYTES);
-    encoded_bytes(agent) - encoded_bytes(&agent.rollout_history) - session_bytes + SESSION_BYTES
+    // The states of packages have limits of their own. With their flag, they take at most eight bytes more than alone.
+    let states = agent.packages.iter().filter(|it| !it.states.is_empty());
+    let states_bytes: usize = states.map(|it| encoded_bytes(&it.states) + 8).sum();
+    encoded_bytes(agent) - encoded_bytes(&agent.rollout_history) - session_bytes + SESSION_BYTES - states_bytes
 }
 
 /// An upper bound for the size of an encoded [`crate::records::Label`].

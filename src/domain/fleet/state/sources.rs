@@ -200,6 +200,7 @@ fn add_group(digest: &mut Digester, group: &Group) {
     digest.add(&(&selector.source, teams, priority, pace, plan, approval, variables, telemetry, addresses));
     digest.add(&(group.silence_seconds(), group.volume, group.samples));
     for release in group.assigned.iter() {
+        release.collector().into_iter().for_each(|it| digest.add(&it.package.to_string()));
         release.versions().for_each(|(name, _, files)| digest.add(&(name, files)));
         release.parts().iter().for_each(|it| digest.add(&(it.selector.as_ref().map(|it| &it.source), it.overrides)));
     }

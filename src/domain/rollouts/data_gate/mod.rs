@@ -79,6 +79,8 @@ pub(crate) struct DataGate<'a> {
     reading: Option<&'a DataReading>,
     /// Whether the gate has a part in the rollout, and an agent to judge.
     applies: bool,
+    /// The fleet time of the latest switch to a new collector.
+    upgraded_at: Option<FleetTime>,
     now: FleetTime,
 }
 
@@ -88,7 +90,9 @@ impl<'a> DataGate<'a> {
         let applies = census.data_sample().is_some();
         let is_current =
             |it: &&DataReading| it.revision == rollout.revision && now.ms_since(it.at) < READING_AGE_MAX_MS;
-        Self { rollout, reading: census.data_reading.as_ref().filter(is_current).filter(|_| applies), applies, now }
+        let reading = census.data_reading.as_ref().filter(is_current).filter(|_| applies);
+        let upgraded_at = census.last_offer_at.filter(|_| rollout.changes_collector());
+        Self { rollout, reading, applies, upgraded_at, now }
     }
 
     pub(crate) fn check(&self) -> Option<&'a Arc<DataCheck>> {
@@ -138,7 +142,7 @@ impl<'a> DataGate<'a> {
             return self.applies.then(|| rollout.progress.obstacle.filter(is_known).unwrap_or(Obstacle::NoVerdict));
         };
         let awaits_verdict = match rollout.settled_at {
-            Some(at) => self.now < at.max(rollout.counted_since) + PATIENCE_MS,
+            Some(at) => self.now < self.upgraded_at.unwrap_or(at).max(at).max(rollout.counted_since) + PATIENCE_MS,
             None => rollout.stages.len() == 1 || requires_data,
         };
         match reading.check.as_ref()?.judgment.verdict {

@@ -34,7 +34,7 @@ pub struct DataSample {
     /// The start of the gate's patience, if the latest verdict is a doubt.
     doubted_since: Option<FleetTime>,
     new: BTreeMap<u64, Offered>,
-    old: BTreeMap<u64, (InstanceUid, Option<PartSet>)>,
+    old: BTreeMap<u64, (InstanceUid, Option<Variant>)>,
     /// Whether an agent that the rollout has reached works, even if it cannot be in the sample.
     has_working_agent: bool,
     /// Whether the agents on the new release are replaced again and again.
@@ -51,8 +51,11 @@ struct Offered {
     has_passed: bool,
     rollback_target: Option<ReleaseId>,
     /// `None` if it also has temporary parts, whose faults are not those of the release.
-    parts: Option<PartSet>,
+    parts: Option<Variant>,
 }
+
+/// The parts that an agent has of a release, and whether it takes the collector.
+type Variant = (PartSet, bool);
 
 impl DataSample {
     /// Returns an empty sample; `None` if the data gate has no part in the rollout.
@@ -105,7 +108,9 @@ impl DataSample {
         }
         // Stages take agents by the high bits of their placement, and the sample should span all stages.
         let rank = placement(agent.uid, rollout.to.hash).reverse_bits();
-        let parts = || agent.temporary_parts().is_empty().then(|| PartSet::of(rollout.to.parts(), agent));
+        let takes_collector = rollout.changes_collector() && agent.package_platform().is_some();
+        let parts =
+            || agent.temporary_parts().is_empty().then(|| (PartSet::of(rollout.to.parts(), agent), takes_collector));
         match (attempt, standing) {
             (None, Standing::Unsent | Standing::Dormant | Standing::Held) => {
                 keep_lowest(&mut self.old, rank, || (agent.uid, parts()))
@@ -192,7 +197,7 @@ impl DataSample {
         DataReading { revision: rollout.revision, at: now, check: (!is_moot).then(|| Arc::new(check)) }
     }
 
-    /// Judges all agents together, and those with the same parts by themselves, because a broken part may reach only a
+    /// Judges all agents together, and those with the same parts and collector by themselves, because these may reach only a
     /// minority. A single agent is not judged by itself, so that its word cannot stop a rollout.
     fn gravest_verdict(&self, new: &[Canary], old: &[Evidence], change: &Change) -> Judgment {
         let gravity = |it: &Judgment| (it.may_roll_back, it.verdict == Verdict::Losing, it.loss.is_some());
@@ -207,7 +212,8 @@ impl DataSample {
             let peers: Vec<_> = peers.map(|(_, evidence)| evidence.clone()).collect();
             let found = verdict(&canaries, &peers, change);
             if found.verdict != Verdict::Backend && gravity(&found) > gravity(&gravest) {
-                gravest = Judgment { text: format!("{} These agents have the same parts.", found.text), ..found };
+                let what = if parts.is_some_and(|(_, is_new)| is_new) { "the new collector" } else { "the same parts" };
+                gravest = Judgment { text: format!("{} These agents have {what}.", found.text), ..found };
             }
         }
         gravest

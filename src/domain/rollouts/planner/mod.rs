@@ -292,9 +292,10 @@ impl<'a> Planner<'a> {
         // Agents that a pause or the window keeps from the release must not miss most of the soak time.
         let has_evidence = works > 0 && (rollout.may_offer() || stage[Unsent] <= works);
         let awaited = stage.sum(Standing::AWAITED) + if works == 0 { stage[Dormant] } else { 0 };
-        let is_waiting = awaited > 0 && self.now < self.deadline || self.is_offering(stage);
+        let is_waiting = awaited > 0 && self.now < self.deadline || self.is_offering(stage) || stage.awaits_downloads();
         match soaks_until(rollout) {
             Some(_) if !has_evidence => Next::Take(Step::Suspend),
+            None if stage.awaits_downloads() && opened.soaked_ms == 0 => Next::Blocked(Obstacle::Downloading),
             None if stage[Updating] > 0 && opened.soaked_ms == 0 => Next::Blocked(Obstacle::Updating),
             None if has_evidence && (!is_waiting || opened.soaked_ms > 0) => Next::Take(Step::Soak),
             None if stage[Updating] > 0 => Next::Blocked(Obstacle::Updating),
@@ -318,7 +319,7 @@ impl<'a> Planner<'a> {
 
     /// Returns the number of agents of the stage that can still tell whether the release works.
     fn witnesses(&self, stage: &Tally) -> u32 {
-        let unsent = if self.now < self.deadline { stage.sum(&[Unsent, Dormant, Expected]) } else { 0 };
+        let unsent = if self.now < self.deadline { stage.sum(&[Unsent, Dormant, Expected]) } else { stage.downloading };
         stage.sum(&[Works, Pending, Updating]) + self.against(stage) + unsent
     }
 
@@ -383,7 +384,10 @@ impl<'a> Planner<'a> {
     /// Ends a rollout whose release has settled, once the gates have watched it until this time.
     fn watch(&self, until: FleetTime) -> Next {
         let reached = self.census.reached();
+        // Downloads may take longer than the watch, which then begins with the last switch.
+        let until = self.offers_end_at.filter(|_| self.rollout.changes_collector()).map_or(until, |at| at.max(until));
         match reached[Works] + self.census.unchanged[Works] + u32::from(self.passes_by_time()) {
+            _ if reached.awaits_downloads() => Next::Blocked(Obstacle::Downloading),
             _ if reached[Updating] > 0 => Next::Blocked(Obstacle::Updating),
             0 if reached.present() + self.census.unchanged.present() == 0 => Next::Blocked(Obstacle::NoAgent),
             _ if self.now <= until => Next::Until(until + 1),

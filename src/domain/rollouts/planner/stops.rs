@@ -80,6 +80,13 @@ impl Planner<'_> {
     pub(super) fn ask_operator(&self, next: Next) -> Next {
         let is_running = self.rollout.state == RolloutState::Running;
         let lacks_agents = matches!(next, Next::Blocked(Obstacle::NoAgent | Obstacle::NoWorkingAgent));
+        // Members that keep their own collector must not carry a collector that no host could store.
+        let [failed, others] = self.census.downloads;
+        let moves_on = matches!(next, Next::Take(Step::Soak | Step::Pass | Step::Settle | Step::End));
+        let stage = self.census.stages.last().unwrap_or(&self.census.unstaged);
+        if failed > 0 && (others == 0 && moves_on || lacks_agents && stage.present() == stage[Held]) {
+            return Next::Blocked(Obstacle::DownloadFailed);
+        }
         let lacks_health =
             matches!(next, Next::Blocked(Obstacle::NoWorkingAgent | Obstacle::Outnumbered | Obstacle::GateAtRisk));
         if let Some(Outage { text, .. }) = self.outage.as_ref().filter(|_| lacks_health) {
@@ -94,7 +101,6 @@ impl Planner<'_> {
             let reason = format!("{reason}: {}", text.lines().next().unwrap_or_default()).into();
             return Next::Take(Step::Halt { gate: Gate::Unhealthy, agents: 0, reason, may_roll_back: false });
         }
-        let stage = self.census.stages.last().unwrap_or(&self.census.unstaged);
         let has_selector = self.planned_stage().is_some_and(|planned| planned.selector().is_some());
         let are_only_held_left = matches!(next, Next::Take(Step::Settle | Step::End))
             || lacks_agents && stage.present() == stage[Held] && (stage[Held] > 0 || !has_selector);

@@ -61,6 +61,10 @@ pub struct Agent {
     #[schema(nullable = false)]
     pub error_filter: Option<String>,
     pub packages: Option<AgentPackages>,
+    /// Version 0.3.0 omits it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub collector: Option<crate::packages::AgentCollector>,
     /// The group that the agent belongs to.
     pub group: Option<Arc<str>>,
     pub first_seen: String,

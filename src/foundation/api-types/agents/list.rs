@@ -119,6 +119,10 @@ pub struct AgentRow {
     pub left: bool,
     pub health: Option<RowHealth>,
     pub config: RowConfig,
+    /// Omitted unless the agent's group names a collector.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub collector: Option<crate::packages::AgentCollector>,
     pub flow: FlowState,
     pub group: Option<Arc<str>>,
     /// The labels requested with the `labels` parameter. A server label overrides a reported label with the same key.

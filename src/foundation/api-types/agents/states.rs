@@ -30,16 +30,20 @@ closed_enum! {
 closed_enum! {
     /// Whether an agent runs the configuration of its group, or why it does not. The worst comes first.
     ConfigCondition {
-        /// The version of the group failed on the agent, which is then offered its way back. Or the way back failed.
+        /// The version of the group failed on the agent, which is then offered its way back. Or the way back failed, or
+        /// the agent has failed to store the collector.
         Failed = "failed",
         /// The agent is not offered the version of its group, because that failed on too many agents.
         Quarantined = "quarantined",
-        /// The agent keeps what it runs, because it lacks a label that its files need, or its parts conflict.
+        /// The agent keeps what it runs, because it lacks a label or a component that its files need, its parts conflict,
+        /// or the collector has no file for its platform.
         CannotRender = "cannot_render",
         /// The agent has confirmed the desired version, but its effective configuration lacks some of its pipelines.
         Diverged = "diverged",
         /// The agent has not confirmed the desired version yet.
         Applying = "applying",
+        /// The agent gets the desired version once it has stored its collector.
+        Downloading = "downloading",
         /// The rollout has not reached the agent yet.
         Waiting = "waiting",
         /// The agent keeps what it runs until an operator starts a rollout, as after a restore.
@@ -83,7 +87,7 @@ impl ConfigCondition {
             _ if keeps_withdrawn_files => ConfigState::Failed,
             Self::Failed | Self::Diverged => ConfigState::Failed,
             Self::Quarantined | Self::CannotRender | Self::Held | Self::WrongKind => ConfigState::Blocked,
-            Self::Applying | Self::Waiting | Self::Offline => ConfigState::Updating,
+            Self::Applying | Self::Downloading | Self::Waiting | Self::Offline => ConfigState::Updating,
             Self::Unknown | Self::Current => ConfigState::UpToDate,
             Self::NoCapability | Self::Unmanaged => ConfigState::Unmanaged,
         }
@@ -92,7 +96,7 @@ impl ConfigCondition {
     /// Returns `true` if the agent accepts configuration and has not confirmed the desired version, or has diverged
     /// from it.
     pub fn is_drifted(self) -> bool {
-        matches!(self, Self::Failed | Self::Diverged | Self::Applying | Self::Offline)
+        matches!(self, Self::Failed | Self::Diverged | Self::Applying | Self::Downloading | Self::Offline)
     }
 }
 

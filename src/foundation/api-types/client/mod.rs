@@ -25,7 +25,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long an unused connection is kept. A node closes it after ten seconds, which could break a request.
 const POOL_IDLE: Duration = Duration::from_secs(5);
-/// Total time limit of a download. A stalled download fails after [`CALL_TIMEOUT`].
+/// Total time limit of a download or an upload. A stalled download fails after [`CALL_TIMEOUT`].
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Maximum response size. A page of 1000 agents takes 8 MiB, and an agent's report of 10 MiB may be three times as
 /// large in JSON.
@@ -157,7 +157,21 @@ impl Client {
         call: Call<R, Q, B>,
         key: Option<&str>,
     ) -> Result<Reply<R>, CallError> {
-        let response = self.send(&call.request, key, CALL_TIMEOUT).await?;
+        let response = self.send(&call.request, key.map(|key| (IDEMPOTENCY_KEY, key)), CALL_TIMEOUT).await?;
+        let (status, json) = self.read_json(&call.request, response).await?;
+        self.parse(&call.request, status, json)
+    }
+
+    /// Sends a large body with one more header. The call is not repeated.
+    ///
+    /// # Errors
+    /// Fails like [`Self::call`].
+    pub async fn upload<R: DeserializeOwned>(
+        &self,
+        call: Call<R>,
+        header: (&str, &str),
+    ) -> Result<Reply<R>, CallError> {
+        let response = self.send(&call.request, Some(header), DOWNLOAD_TIMEOUT).await?;
         let (status, json) = self.read_json(&call.request, response).await?;
         self.parse(&call.request, status, json)
     }
@@ -193,7 +207,8 @@ impl Client {
             let key = is_change.then(|| format!("{:032x}-{}", self.seed, self.changes.fetch_add(1, Ordering::Relaxed)));
             let mut retries = 0;
             loop {
-                let response = self.send(request, key.as_deref(), CALL_TIMEOUT).await?;
+                let response =
+                    self.send(request, key.as_deref().map(|key| (IDEMPOTENCY_KEY, key)), CALL_TIMEOUT).await?;
                 let wait = retry_after(response.headers()).unwrap_or(Duration::from_secs(1));
                 match self.read_json(request, response).await {
                     Err(CallError::Refused(problem)) if retries < RETRIES_MAX && problem.may_retry() => retries += 1,
@@ -241,15 +256,15 @@ impl Client {
     async fn send(
         &self,
         request: &Request,
-        key: Option<&str>,
+        header: Option<(&str, &str)>,
         timeout: Duration,
     ) -> Result<reqwest::Response, CallError> {
         if request.path.split('/').any(|segment| segment == "." || segment == "..") {
             return Err(CallError::DotSegment);
         }
         let mut builder = self.http.request(request.method.clone(), self.url_of(request)).headers(request.headers());
-        if let Some(key) = key {
-            builder = builder.header(IDEMPOTENCY_KEY, key);
+        if let Some((name, value)) = header {
+            builder = builder.header(name, value);
         }
         if let Some((_, bytes)) = &request.body {
             builder = builder.body(bytes.clone());

@@ -101,6 +101,18 @@ declare! {
     FULL_STATE_BYTES: Counter = "ampora_opamp_full_state_bytes_total",
         "Bytes of full state received on request", zero();
 
+    // Packages
+    /// Label: `state` (`active`, `waiting`).
+    PACKAGE_DOWNLOADS: Gauge = "ampora_package_downloads",
+        "Agents of this node that need a package, by whether it is their turn";
+    PACKAGE_BYTES_SENT: Counter = "ampora_package_sent_bytes_total",
+        "Bytes of packages sent to hosts", zero();
+    /// Label: `outcome` (`served`, `auth`, `unknown`, `overload`, `unavailable`, `malformed`).
+    PACKAGE_REQUESTS: Counter = "ampora_package_requests_total",
+        "Requests of hosts for the file of a package, by outcome";
+    PACKAGE_FILES_MISSING: Gauge = "ampora_package_files_missing",
+        "Files of packages that this node does not have";
+
     // Dispatches, ownership and leases
     DISPATCH_LOCAL: Counter = "ampora_dispatch_local_total",
         "Deliveries accepted on the node that owns the session", zero();

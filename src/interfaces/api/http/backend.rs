@@ -168,6 +168,11 @@ pub trait Backend: Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(())))
     }
 
+    /// Returns the files of packages; `None` while this node is starting.
+    fn packages(&self) -> Option<Arc<ampora_packages::PackageStore>> {
+        None
+    }
+
     /// Measures the resource usage of all members. Returns `None` while this node is starting.
     fn usage(&self) -> BoxFuture<'_, Option<ClusterUsage>> {
         Box::pin(std::future::ready(Some(ClusterUsage::new())))

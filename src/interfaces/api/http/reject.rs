@@ -2,7 +2,7 @@
 //!
 //! The matches are exhaustive, so a new rejection does not compile until it has an error code.
 
-use ampora_fleet::outcome::{ApprovalRejection, RegionRejection, Rejection};
+use ampora_fleet::outcome::{ApprovalRejection, PackageRejection, RegionRejection, Rejection};
 
 use crate::http::backend::{ClusterError, ProposeError};
 use crate::http::problem::{Code, Problem};
@@ -66,6 +66,7 @@ impl From<Rejection> for Problem {
             Rejection::PersonNameTaken(_) | Rejection::OutsideTeam => Code::Forbidden,
             Rejection::Region(rejection) => region_code(rejection),
             Rejection::Approval(rejection) => approval_code(rejection),
+            Rejection::Package(rejection) => package_code(rejection),
             Rejection::UnknownSecret(_) => Code::SecretNotFound,
             Rejection::UnknownNotification(_) => Code::NotificationNotFound,
             Rejection::SecretInUse { .. } => Code::SecretInUse,
@@ -82,6 +83,14 @@ impl From<Rejection> for Problem {
             Rejection::GroupHasTeam(_) => return invalid("/teams", &rejection),
         };
         Problem::new(code, rejection)
+    }
+}
+
+fn package_code(rejection: &PackageRejection) -> Code {
+    match rejection {
+        PackageRejection::Unknown(_) => Code::PackageNotFound,
+        PackageRejection::InUse(..) => Code::PackageInUse,
+        PackageRejection::Differs(..) => Code::PackageDiffers,
     }
 }
 

@@ -135,7 +135,11 @@ impl Route {
         endpoint: Endpoint<N, R, Q, B>,
         handler: impl Handler<T, Api>,
     ) -> Route {
-        let route = Route::write(endpoint, OPERATOR, handler).errors(&[Code::CommentRequired, Code::PolicyDenied]);
+        let route = Route::write(endpoint, OPERATOR, handler).errors(&[
+            Code::CommentRequired,
+            Code::PackageNotFound,
+            Code::PolicyDenied,
+        ]);
         Route { has_open_dry_run: true, ..route }
     }
 

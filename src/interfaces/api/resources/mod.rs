@@ -20,6 +20,7 @@ pub(crate) mod groups;
 pub(crate) mod incidents;
 pub(crate) mod notifications;
 pub(crate) mod onboarding;
+pub(crate) mod packages;
 pub(crate) mod people;
 pub(crate) mod policies;
 pub(crate) mod probes;
@@ -45,6 +46,7 @@ pub(crate) const ALL: &[Resource] = &[
     groups::RESOURCE,
     samples::RESOURCE,
     secrets::RESOURCE,
+    packages::RESOURCE,
     policies::RESOURCE,
     sources::RESOURCE,
     notifications::RESOURCE,

@@ -140,6 +140,7 @@ fn sample_path(app: &TestApp, path: &str, uid: InstanceUid) -> String {
         "?"
     };
     let path = path
+        .replace("packages/{name}/versions/{version}", "packages/otelcol/versions/0.1.0")
         .replace("{uid}", &uid.to_string())
         .replace("{name}", "edge")
         .replace("{version}", "1")
@@ -153,6 +154,7 @@ fn sample_path(app: &TestApp, path: &str, uid: InstanceUid) -> String {
 async fn no_endpoint_returns_a_secret_to_a_viewer() {
     let (app, uid) = app().await;
     open_sample(&app);
+    app.add_package("otelcol@0.1.0", "linux-amd64");
     let document = openapi::document();
     let mut checked_count = 0;
     for (path, item) in document["paths"].as_object().unwrap() {

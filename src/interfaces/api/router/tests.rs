@@ -20,6 +20,7 @@ fn sample_path(path: &str) -> String {
         .replace("{version}", "1")
         .replace("{id}", "1")
         .replace("{kind}", "client")
+        .replace("{platform}", "linux-amd64")
 }
 
 #[tokio::test]
@@ -83,7 +84,7 @@ async fn each_route_requires_the_expected_role() {
             "/api/v1/enrollment-rules",
         ];
         let area = route.endpoint.path.split('/').nth(3).unwrap_or_default();
-        let changes_cluster = ["authorities", "cluster", "policies", "regions", "teams"].contains(&area)
+        let changes_cluster = ["authorities", "cluster", "packages", "policies", "regions", "teams"].contains(&area)
             && route.endpoint.method != Method::GET;
         let is_admin_path = admin_paths.iter().any(|path| route.endpoint.path.starts_with(path));
         let required = if route.endpoint.path.starts_with("/api/v1/session") {

@@ -44,6 +44,13 @@ impl TestApp {
         self.take_step(group, Step::Open { threshold: u64::MAX, named: Vec::new(), size });
     }
 
+    /// Adds a file to the package `NAME@VERSION`, without its content.
+    pub(crate) fn add_package(&self, id: &str, platform: &str) {
+        let (sha256, zeros) = (ampora_ids::BodyHash::of(format!("{id} {platform}").as_bytes()), "0".repeat(64));
+        let signature = format!("ampora-package-1 {id} {platform} 9000000 {sha256} 1 {sha256} {zeros} {zeros}{zeros}");
+        self.apply(ampora_fleet::proposal::PutPackage { signature: signature.into() }.into()).check().unwrap();
+    }
+
     /// Returns the version that an agent should run, as `NAME@NUMBER`.
     pub(crate) fn desired_version(&self, uid: InstanceUid) -> Option<String> {
         let fleet = self.memory.view().fleet;

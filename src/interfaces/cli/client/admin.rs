@@ -1,11 +1,11 @@
-//! `ampora admin`: the commands for access, policies, sources and notifications.
+//! `ampora admin`: the commands for access, policies, packages, sources and notifications.
 
 use clap::Subcommand;
 use futures_util::future::LocalBoxFuture;
 
 use super::{
-    CommandContext, audit, authority, enrollment, notifications, people, policies, role_bindings, sources, teams,
-    tokens,
+    CommandContext, audit, authority, enrollment, notifications, packages, people, policies, role_bindings, sources,
+    teams, tokens,
 };
 use crate::CliError;
 
@@ -18,6 +18,9 @@ pub enum AdminCommand {
     /// Warn about changes that break a rule, or refuse them
     #[command(subcommand)]
     Policies(policies::PoliciesCommand),
+    /// Sign and upload the collectors that groups can install
+    #[command(subcommand)]
+    Packages(packages::PackagesCommand),
     /// List the directories that own objects, and release their objects
     #[command(subcommand)]
     Sources(sources::SourcesCommand),
@@ -48,6 +51,7 @@ pub(super) fn run(context: &CommandContext, command: AdminCommand) -> LocalBoxFu
     match command {
         AdminCommand::Teams(command) => Box::pin(teams::run(context, command)),
         AdminCommand::Policies(command) => Box::pin(policies::run(context, command)),
+        AdminCommand::Packages(command) => Box::pin(packages::run(context, command)),
         AdminCommand::Sources(command) => Box::pin(sources::run(context, command)),
         AdminCommand::People(command) => Box::pin(people::run(context, command)),
         AdminCommand::RoleBindings(command) => Box::pin(role_bindings::run(context, command)),

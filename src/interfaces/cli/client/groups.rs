@@ -197,6 +197,7 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
         ("configuration", configuration_text(group)),
     ];
     lines.extend(parts::lines(group));
+    lines.extend(group.collector.as_ref().map(|collector| ("collector", cell(collector))));
     lines.extend(super::sources::line(group.source.as_ref()));
     lines.extend(group.plan.as_ref().map_or_else(|| vec![("plan", cell(&group.pace))], plan::lines));
     lines.extend((group.approval != Approval::None).then(|| ("approval", cell(&group.approval))));
@@ -217,7 +218,8 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     lines.extend(group.rollout.as_ref().map(|id| ("open rollout", cell(id))));
     if let Some(quarantine) = &group.quarantined {
         let Quarantine { hash, name, parts, version, revision_number, .. } = quarantine.clone();
-        let revision = GroupVersion { hash, name, parts, version, revision_number, revision_summary: None };
+        let revision =
+            GroupVersion { hash, name, parts, version, revision_number, revision_summary: None, collector: None };
         lines.push(("blocked", format!("{}: {}", cell(revision.short_name()), cell(&quarantine.reason))));
         let error = quarantine.message.trim_end();
         let is_shortened = error.contains('\n') || quarantine.reason.ends_with('…');

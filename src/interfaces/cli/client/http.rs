@@ -76,6 +76,15 @@ impl Client {
         Ok(self.rest.probe(call).await?)
     }
 
+    /// Sends a large body with one more header.
+    pub(super) async fn upload<R: DeserializeOwned>(
+        &self,
+        call: Call<R>,
+        header: (&str, &str),
+    ) -> Result<Reply<R>, ClientError> {
+        self.rest.upload(self.in_region(call.request).into(), header).await.map_err(|error| self.explain(error))
+    }
+
     /// Streams a response body of any size to `on_chunk`.
     pub(super) async fn download(
         &self,

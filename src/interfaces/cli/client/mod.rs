@@ -13,6 +13,7 @@ use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 
 use self::{
+    admin::AdminCommand,
     agents::AgentsCommand,
     args::{ClientCommand, ResourceArgs},
     cells::cell,
@@ -21,6 +22,7 @@ use self::{
     connect::ClientSettings,
     http::Client,
     output::{Output, Renderers},
+    packages::PackagesCommand,
     samples::SamplesCommand,
 };
 use super::{
@@ -63,6 +65,7 @@ mod login;
 mod naming;
 mod notifications;
 mod output;
+mod packages;
 mod people;
 mod plan;
 mod policies;
@@ -191,6 +194,13 @@ pub(super) fn run(
         && !args.needs_node()
     {
         return build_runtime()?.block_on(samples::replay::run(None, output, args));
+    }
+    if let ClientCommand::Admin(ResourceArgs {
+        command: AdminCommand::Packages(PackagesCommand::Keygen { file }),
+        ..
+    }) = &command
+    {
+        return packages::keygen(file);
     }
     if let ClientCommand::Cluster(ResourceArgs { command: ClusterCommand::Migrate, .. }) = command {
         return migrate::migrate(&super::sources(source_args_only(connection)?, process));

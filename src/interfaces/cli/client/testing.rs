@@ -24,6 +24,7 @@ pub(super) fn rendered<T>(renderers: Renderers<T>, response: &T) -> String {
 pub(super) fn agent(uid: u128, name: &str) -> Agent {
     Agent {
         instance_uid: Uuid::from_u128(uid),
+        collector: None,
         name: name.into(),
         agent_type: "".into(),
         agent_version: "".into(),

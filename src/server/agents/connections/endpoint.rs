@@ -163,6 +163,10 @@ impl AgentHandler for AgentEndpoint {
         authentication::exporter(&self.server.node, client, headers)
     }
 
+    fn packages(&self) -> Option<&Arc<ampora_packages::PackageStore>> {
+        self.server.offers.package_store.get()
+    }
+
     fn wants(&self, sender: &Exporter, kind: ExportKind) -> bool {
         kind != ExportKind::Tap || flow::is_tap_open(&self.server.flow, sender)
     }

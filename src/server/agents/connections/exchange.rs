@@ -324,7 +324,7 @@ fn process(
         transitions::leave(&server.owner, agent, source.connection(), ReleaseReason::Goodbye);
     }
     let reply = outcome.reply;
-    if reply.offer.is_none() && reply.telemetry.is_none() {
+    if !reply.has_offers() {
         return Reply::Ready((outgoing::frame_message(agent, source.transport(), reply, None, None), attachment));
     }
     let (server, source, agent) = (server.clone(), source.clone(), agent.clone());

@@ -15,9 +15,9 @@ use tracing::Span;
 
 use crate::flow::note_offer;
 use crate::node::LocalNode;
-use crate::offers::Offers;
 use crate::offers::cache::OfferError;
 use crate::offers::own_telemetry::Destination;
+use crate::offers::packages;
 use crate::reports::Reports;
 use crate::server::AgentServer;
 use crate::sessions::agent::Agent;
@@ -54,9 +54,10 @@ pub async fn build(
 ) -> EncodedMessage {
     let destination = Destination::of(&server.node, source, agent, &outgoing);
     let telemetry = destination.add_settings(agent, &mut outgoing);
+    packages::complete(&server.node, &destination, agent, &mut outgoing);
     let mut body = None;
     if let Some(hash) = outgoing.offer {
-        let loaded = load_offer(&server.offers, agent, hash).await;
+        let loaded = load_offer(server, agent, hash).await;
         match loaded.map(|files| destination.complete_reader(&files).unwrap_or(files)) {
             Ok(encoded) if fits_size_limit(&server.node, &outgoing.message, &encoded) => body = Some(encoded),
             Ok(encoded) => {
@@ -77,7 +78,7 @@ pub async fn build(
         }
     } else if telemetry.is_some()
         && let Some(hash) = agent.with(|state| state.session.delivered_config())
-        && let Ok(files) = load_offer(&server.offers, agent, hash).await
+        && let Ok(files) = load_offer(server, agent, hash).await
     {
         // A reader in the files takes the place of the offered one, so it needs the same URL and credential.
         body = destination.complete_reader(&files).filter(|it| fits_size_limit(&server.node, &outgoing.message, it));
@@ -86,7 +87,7 @@ pub async fn build(
 }
 
 /// Renders the offer with this hash from the agent's latest labels.
-async fn load_offer(offers: &Offers, agent: &Agent, hash: [u8; 32]) -> Result<Bytes, Arc<OfferError>> {
+async fn load_offer(server: &AgentServer, agent: &Agent, hash: [u8; 32]) -> Result<Bytes, Arc<OfferError>> {
     let latest_record = |fleet: &Fleet| {
         let record = fleet.agent_record(agent.uid)?;
         Some(match agent.with(|state| state.pending_description.clone()) {
@@ -94,13 +95,15 @@ async fn load_offer(offers: &Offers, agent: &Agent, hash: [u8; 32]) -> Result<By
             None => Arc::clone(record),
         })
     };
-    offers.cache.get(ConfigHash(hash), &offers.node.consensus, &offers.node.vault, latest_record).await
+    let (offers, hash) = (&server.offers, ConfigHash(hash));
+    offers.suitability.check(&server.reports, hash, latest_record).await?;
+    offers.cache.get(hash, &offers.node.consensus, &offers.node.vault, latest_record).await
 }
 
 /// Tells the fleet that an offer cannot be rendered, so that no rollout waits for the agent. Logs other errors.
 fn note_failed_offer(reports: &Reports, agent: &Agent, hash: [u8; 32], error: &OfferError) {
-    if let OfferError::Unrenderable(reason) = error {
-        let mut reason = reason.to_string();
+    if let OfferError::Unrenderable(_) | OfferError::Unsuited(_) = error {
+        let mut reason = error.to_string();
         reason.truncate(reason.floor_char_boundary(TEXT_BYTES_MAX));
         let unrenderable = Some(Arc::new(Unrenderable { hash: ConfigHash(hash), reason: reason.into() }));
         let (update, now) = (AgentUpdate { unrenderable, ..AgentUpdate::default() }, reports.node.clock.boot_time());

@@ -10,6 +10,7 @@ use ampora_collector::destinations::{self, Outlets};
 use ampora_fleet::records::{AgentRecord, Release, ReleaseRef, Rollout};
 use ampora_fleet::state::Fleet;
 use ampora_flow::Difference;
+use ampora_flow::PerSignal;
 use ampora_history::reported;
 use ampora_ids::{BodyHash, ConfigHash, InstanceUid, ReleaseId};
 use ampora_proto::config::{File, Files};
@@ -86,6 +87,7 @@ pub async fn difference(flow: &Flow, rollout: &Rollout, earlier: &[(InstanceUid,
         let earlier = earlier.or(rollout.from.as_ref().map(|from| from.id)).unwrap_or(rollout.to.id);
         let [old, new] = [earlier, rollout.to.id].map(|id| fleet.release(id));
         let combinations = [old, new].map(|release| release.map(|it| agent.combination_of(&it.reference)));
+        let collectors = [old, new].map(|release| release.and_then(|it| agent.package_in(&it.reference)));
         if seen.insert(combinations) {
             let (old, new) = (load_release(flow, old, agent).await, load_release(flow, new, agent).await);
             let was_incomplete = difference.is_incomplete;
@@ -93,6 +95,10 @@ pub async fn difference(flow: &Flow, rollout: &Rollout, earlier: &[(InstanceUid,
             // The same files have the same receivers, even if a reference hides them.
             if combinations[0] == combinations[1] && secrets.is_empty() {
                 difference.is_incomplete = was_incomplete;
+            }
+            // Another collector has other code for every receiver.
+            if collectors[0] != collectors[1] {
+                difference.is_incomplete = PerSignal::from_fn(|_| true);
             }
         }
     }

@@ -23,6 +23,10 @@ pub struct AgentSettings {
     pub heartbeat_budget: u32,
     /// `agents.certificate_lifetime_seconds`.
     pub certificate_lifetime_ms: u64,
+    /// `packages.concurrent_downloads`.
+    pub downloads_max: usize,
+    /// `packages.mirror_url`.
+    pub mirror_url: Option<String>,
 }
 
 impl From<&Config> for AgentSettings {
@@ -37,6 +41,8 @@ impl From<&Config> for AgentSettings {
             heartbeat_interval: config.opamp.heartbeat_interval,
             heartbeat_budget: config.opamp.heartbeat_budget_per_second,
             certificate_lifetime_ms: ms(config.agents.certificate_lifetime),
+            downloads_max: config.packages.concurrent_downloads as usize,
+            mirror_url: config.packages.mirror_url.clone(),
         }
     }
 }

@@ -14,6 +14,7 @@ use ampora_collector::variables;
 use ampora_fleet::records::{AgentRecord, HashKey, Release, ReleaseRef, TapShape};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
+use ampora_packaging::Choice;
 use ampora_proto::config::{self, Files, decode_files};
 use ampora_proto::frame::encode_offer;
 use ampora_raft::Consensus;
@@ -84,6 +85,9 @@ pub enum OfferError {
     /// The agent's parts conflict, or one of its values is refused. Every node would find the same.
     #[error(transparent)]
     Unrenderable(CompositionError),
+    /// The agent does not take the collector of its group, and its own lacks this component.
+    #[error("the agent keeps its own collector, which lacks the {0}")]
+    Unsuited(String),
 }
 
 impl OfferCache {
@@ -113,7 +117,7 @@ impl OfferCache {
             Prepared::Template(template) => fill(&template, &agent, &release.reference, &consensus.view().fleet, vault),
             Prepared::Invalid(error) => Err(OfferError::Unrenderable(CompositionError::clone(&error))),
         };
-        Ok(encode_offer(&files?, hash.0))
+        Ok(encode(&files?, hash, agent.choice_in(&release.reference).as_ref()))
     }
 
     async fn prepare(&self, release: &Release, agent: &AgentRecord, hash: ConfigHash, consensus: &Consensus) -> Loaded {
@@ -123,8 +127,10 @@ impl OfferCache {
         }
         let shared_load = self.loading.lock().entry(combination).or_default().clone();
         let load = || async {
-            let (layers, tap) = (Layer::of_agent(release, agent), agent.tap().map(|tap| tap.shape));
-            let loaded = load(layers, tap, (combination == hash).then_some(hash), consensus).await;
+            let (layers, tap) =
+                (Layer::of_agent(release, agent), agent.tap_in(&release.reference).map(|tap| tap.shape));
+            let (choice, shared_hash) = (agent.choice_in(&release.reference), (combination == hash).then_some(hash));
+            let loaded = load(layers, tap, choice, shared_hash, consensus).await;
             if let Ok(prepared) = &loaded {
                 self.cached.lock().insert(combination, prepared.clone());
             }
@@ -169,11 +175,11 @@ fn fill(
 }
 
 /// Returns the release that gives an agent the offer with this hash.
-fn find_release<'a>(fleet: &'a Fleet, agent: &AgentRecord, hash: ConfigHash) -> Option<&'a Arc<Release>> {
+pub(super) fn find_release<'a>(fleet: &'a Fleet, agent: &AgentRecord, hash: ConfigHash) -> Option<&'a Arc<Release>> {
     let of_teams = |group| fleet.teams_left_out(group).filter_map(|stop| fleet.release_kept_by(stop));
     let of_group = fleet.group_of(agent).into_iter().flat_map(|group| group.releases().chain(of_teams(group)));
-    let own = [agent.rollout_history.release, agent.attempt().and_then(|attempt| attempt.rollback_target)];
-    let mut likely = of_group.map(|it| it.id).chain(own.into_iter().flatten()).filter_map(|id| fleet.release(id));
+
+    let mut likely = of_group.map(|it| it.id).chain(agent.own_releases()).filter_map(|id| fleet.release(id));
     let is_meant = |release: &&Arc<Release>| agent.hash_of(&release.reference) == hash;
     likely.find(is_meant).or_else(|| fleet.release_with_hash(hash).filter(is_meant))
 }
@@ -182,6 +188,7 @@ fn find_release<'a>(fleet: &'a Fleet, agent: &AgentRecord, hash: ConfigHash) -> 
 async fn load(
     layers: Vec<Layer>,
     tap: Option<TapShape>,
+    choice: Option<Choice>,
     shared_hash: Option<ConfigHash>,
     consensus: &Consensus,
 ) -> Result<Prepared, OfferError> {
@@ -196,7 +203,7 @@ async fn load(
         layers.iter().try_for_each(|(layer, files)| verify(layer, files, key))?;
         Ok(match (Composition::offered(&layers, tap), shared_hash) {
             (Ok(it), Some(hash)) if it.template().references().is_empty() => {
-                Prepared::Encoded(encode_offer(it.template().files(), hash.0))
+                Prepared::Encoded(encode(it.template().files(), hash, choice.as_ref()))
             }
             // The check parses the files once, which must not happen on the threads of agents.
             (Ok(it), _) => match it.check_hosts(|_| &[]) {
@@ -207,6 +214,16 @@ async fn load(
         })
     };
     heavy(prepare).await.map_err(|error| OfferError::Read(first, error))?
+}
+
+/// Encodes an offer, with the file that names its collector if it has one.
+fn encode(files: &Files, hash: ConfigHash, choice: Option<&Choice>) -> Bytes {
+    let choice = choice.map(|it| config::File {
+        name: Choice::FILE_NAME.to_owned(),
+        content_type: String::new(),
+        body: it.to_string().into(),
+    });
+    encode_offer(files.iter().chain(&choice), hash.0)
 }
 
 /// Checks that this node fills in the variables as the node did that assigned them.

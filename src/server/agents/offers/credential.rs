@@ -1,4 +1,5 @@
-//! The credential with which one agent sends its own telemetry, and which is good for nothing else.
+//! The credential with which one agent sends its own telemetry and downloads packages, and which is good for
+//! nothing else.
 //!
 //! It is [`PREFIX`], the agent's uid and a code, in hexadecimal. The code is computed from the cluster's key, the uid and
 //! the proof with which the agent connects. Nothing is stored, and every node issues the same credential, also after a

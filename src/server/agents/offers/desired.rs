@@ -76,6 +76,8 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
         let current = latest.rollout_history.release.and_then(|id| fleet.release(id));
         (desired.version, desired.basis) = (current.map(|release| release.reference.clone()), Basis::Kept);
     }
+    let is_unassigned = desired.has_nothing_to_offer();
+    super::packages::update_session(sessions, fleet, &latest, &mut desired, state);
     let desired_hash = desired.version.as_ref().map(|release| latest.hash_of(release));
     // A rollout tries files again that have failed on the agent in an earlier one. It does so once, although the record
     // shows the old failure until the new offer is in the log.
@@ -90,5 +92,5 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
     let telemetry = own_telemetry::desired(&sessions.node, fleet, record.uid, state, desired.version.as_ref());
     state.session.set_telemetry(telemetry);
     state.session.set_desired(desired_hash.map(|hash| hash.0));
-    desired.has_nothing_to_offer()
+    is_unassigned
 }

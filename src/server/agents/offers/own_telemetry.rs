@@ -56,9 +56,11 @@ pub(crate) fn end_log_streams(sessions: &Sessions) {
     }
 }
 
-/// The place to which one agent sends its own telemetry.
+/// The place to which one agent sends its own telemetry, and from which it downloads packages.
 pub(crate) struct Destination {
     url: Arc<str>,
+    /// The URL by which the agent has just connected. A download restarts nothing, so it need not keep an earlier one.
+    current_url: Option<Arc<str>>,
     credential: String,
     /// Whether the agent has been offered another URL.
     has_moved: bool,
@@ -85,7 +87,12 @@ impl Destination {
         let own_address = || fleet.node(node.id).map_or("", |own| &own.opamp_address);
         let url = url.unwrap_or_else(|| format!("http://{}", own_address()).into());
         let credential = credential::issue(fleet, agent.uid, principal.as_ref());
-        Self { has_moved: offered.is_some_and(|offered| *offered != url), url, credential }
+        Self {
+            has_moved: offered.is_some_and(|offered| *offered != url),
+            url,
+            current_url: source.server_url.clone(),
+            credential,
+        }
     }
 
     /// Adds the settings for own telemetry to a message if they are due, or if the destination has moved. Returns the
@@ -125,12 +132,18 @@ impl Destination {
     }
 
     fn settings(&self, signal: &str) -> wire::TelemetryConnectionSettings {
+        let (destination_endpoint, headers) = (format!("{}/v1/{signal}", self.url), Some(self.headers()));
+        wire::TelemetryConnectionSettings { destination_endpoint, headers, ..Default::default() }
+    }
+
+    /// Returns the URL of a download, and the headers with which the agent may use it.
+    pub(super) fn access(&self, path: &str) -> (String, Option<wire::Headers>) {
+        (format!("{}{path}", self.current_url.as_ref().unwrap_or(&self.url)), Some(self.headers()))
+    }
+
+    fn headers(&self) -> wire::Headers {
         let header = wire::Header { key: "Authorization".to_owned(), value: format!("Bearer {}", self.credential) };
-        wire::TelemetryConnectionSettings {
-            destination_endpoint: format!("{}/v1/{signal}", self.url),
-            headers: Some(wire::Headers { headers: vec![header] }),
-            ..Default::default()
-        }
+        wire::Headers { headers: vec![header] }
     }
 }
 

@@ -7,7 +7,7 @@ use ampora_fleet::records::{ReleaseReason, Transport};
 use tokio_util::sync::CancellationToken;
 
 use super::{Owner, transitions};
-use crate::offers::{Offers, connection_settings, delivery, own_telemetry};
+use crate::offers::{Offers, connection_settings, delivery, own_telemetry, packages};
 use crate::sessions::Sessions;
 use crate::sessions::agent::{ConnectionState, POLLS};
 use crate::sessions::registry::pause_after_scan;
@@ -46,6 +46,7 @@ pub async fn drive(owner: Arc<Owner>, stop: CancellationToken) {
         }
         fire_due_timers(&owner.offers);
         request_deferred_full_states(&owner.sessions);
+        packages::begin_downloads(&owner.sessions);
         ticks = ticks.wrapping_add(1);
         until_sweep = until_sweep.saturating_sub(TICK);
         if until_sweep.is_zero() {

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use ampora_base::net::limits::QuotaKey;
 use ampora_collector::synopsis;
 use ampora_fleet::records::{
-    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, PackageAggregate, PipelineSet,
+    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, PackageAggregate, PackageState,
+    PipelineSet,
 };
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::{KEY_BYTES_MAX, REPORTED_ERROR_BYTES_MAX};
@@ -227,25 +228,40 @@ pub(super) fn config_report(status: &wire::RemoteConfigStatus) -> ConfigReport {
 }
 
 fn packages(statuses: &wire::PackageStatuses) -> PackageAggregate {
-    let mut totals = PackageAggregate {
-        offered_hash: clip_hash(&statuses.server_provided_all_packages_hash),
-        installed: 0,
-        pending: 0,
-        failed: 0,
-    };
+    use wire::PackageStatusEnum::{Downloading, InstallFailed, InstallPending, Installed, Installing};
+    let offered_hash = clip_hash(&statuses.server_provided_all_packages_hash);
+    let mut totals = PackageAggregate { offered_hash, ..PackageAggregate::default() };
+    let failures = statuses.packages.values().filter(|package| package.status == InstallFailed as i32).count();
+    let error_bytes_max = PackageAggregate::ERROR_BYTES_MAX / failures.clamp(1, PackageAggregate::STATES_MAX);
     for package in statuses.packages.values() {
-        match wire::PackageStatusEnum::try_from(package.status) {
-            Ok(wire::PackageStatusEnum::Installed) => totals.installed += 1,
-            Ok(wire::PackageStatusEnum::InstallFailed) => totals.failed += 1,
-            Ok(
-                wire::PackageStatusEnum::InstallPending
-                | wire::PackageStatusEnum::Installing
-                | wire::PackageStatusEnum::Downloading,
-            )
-            | Err(_) => totals.pending += 1,
-        }
+        let status = wire::PackageStatusEnum::try_from(package.status);
+        let (count, hash) = match status {
+            Ok(Installed) => (&mut totals.installed, &package.agent_has_hash),
+            Ok(InstallFailed) => (&mut totals.failed, &package.server_offered_hash),
+            Ok(InstallPending | Installing | Downloading) | Err(_) => {
+                (&mut totals.pending, &package.server_offered_hash)
+            }
+        };
+        *count += 1;
+        let Some(hash) = hash[..].try_into().ok().filter(|_| totals.states.len() < PackageAggregate::STATES_MAX) else {
+            continue;
+        };
+        #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]
+        let percent = package.download_details.map_or(0, |details| (details.download_percent as u8).min(100));
+        let state = match status {
+            Ok(Installed) => PackageState::Stored,
+            Ok(InstallFailed) => PackageState::Failed(redacted_excerpt(&package.error_message, error_bytes_max)),
+            Ok(Installing) => PackageState::Downloading(100),
+            Ok(InstallPending | Downloading) | Err(_) => PackageState::Downloading(percent),
+        };
+        totals.states.push((hash, state));
     }
     totals
+}
+
+/// Removes from an update what a node of an earlier feature level could not read.
+pub(super) fn limit_to_level(update: &mut AgentUpdate, fleet: &Fleet) {
+    update.packages.iter_mut().filter(|_| !fleet.has_level_2()).for_each(|packages| packages.states.clear());
 }
 
 /// Redacts and truncates an error for a record.

@@ -44,6 +44,7 @@ pub(crate) fn first_report(
     parts.compact(&reports.bodies, &reporter.quota_key);
     parts.refine_health(&view.fleet);
     let mut update = convert::to_update(&reporter, &report, parts, &reports.bodies, wall_time);
+    convert::limit_to_level(&mut update, &view.fleet);
     components::share(reports, source, uid, &mut update);
     Some(Box::new(update))
 }
@@ -61,6 +62,7 @@ pub(crate) fn record_report(
     parts.compact(&reports.bodies, &reporter.quota_key);
     parts.refine_health(&reports.node.consensus.view().fleet);
     let mut update = convert::to_update(&reporter, report, &mut parts, &reports.bodies, wall_time);
+    convert::limit_to_level(&mut update, &reports.node.consensus.view().fleet);
     components::share(reports, source, agent.uid, &mut update);
     update.moves_body_node = body_nodes::completes_move(reports, agent.uid, &update);
     recorder::record_report(reports, agent, &reporter.quota_key, report, &update, &parts);

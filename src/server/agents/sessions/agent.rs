@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ampora_base::net::limits::QuotaKey;
 use ampora_fleet::records::{Description, Principal, Transport};
 use ampora_ids::{Fence, InstanceUid, RolloutId};
+use ampora_packaging::Choice;
 use ampora_proto::identity::Holder;
 pub use ampora_proto::identity::{OTHER_NODE, POLLS};
 use ampora_proto::session::{ConnectionKey, InstructionError, InstructionId, Outgoing, Session, StoredState};
@@ -50,6 +51,9 @@ pub struct ConnectionState {
     pub principal: Option<Principal>,
     /// The connection settings that the agent was offered, and that it has reported.
     pub(crate) settings: KnownSettings,
+    /// The packages that the session offers, each with the hash of its file. Most agents take none.
+    #[expect(clippy::box_collection, reason = "the box takes 8 bytes per session instead of 24")]
+    pub(crate) packages: Option<Box<Vec<Choice>>>,
     /// The agent's latest address.
     pub client: Option<IpAddr>,
     /// The latest description, until it is committed to the fleet.
@@ -145,6 +149,7 @@ impl Agent {
                 offered: None,
                 principal: None,
                 settings: KnownSettings::default(),
+                packages: None,
                 client: None,
                 pending_description: None,
                 retried_for: RolloutId::default(),

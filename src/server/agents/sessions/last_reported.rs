@@ -187,7 +187,7 @@ pub(crate) fn hash_status(config: &ConfigReport) -> u64 {
 
 /// Every supervisor reports that it has no packages. That has the hash of no report, so it causes no event.
 pub(crate) fn hash_counts(aggregate: &PackageAggregate) -> u64 {
-    let PackageAggregate { offered_hash, installed, pending, failed } = aggregate;
+    let PackageAggregate { offered_hash, installed, pending, failed, .. } = aggregate;
     let is_empty = offered_hash.is_empty() && [installed, pending, failed] == [&0; 3];
     if is_empty { 0 } else { hash(&(offered_hash, installed, pending, failed)) }
 }

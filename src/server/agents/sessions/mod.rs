@@ -4,6 +4,7 @@
 //! that state under the agent's lock. This room also notices agents that are silent or have not described themselves.
 
 pub mod agent;
+pub(crate) mod downloads;
 pub mod full_states;
 pub mod interval;
 pub(crate) mod last_reported;
@@ -49,6 +50,8 @@ pub struct Sessions {
     pub(crate) work: SharedWork,
     /// The agents whose restart would discard a queue. An entry outlasts a reconnect.
     pub(crate) stuck_queues: RwLock<BTreeMap<InstanceUid, StuckQueue>>,
+    /// The agents that lack a package.
+    pub(crate) downloads: Mutex<downloads::Downloads>,
     /// What the searches for secrets in reports share.
     pub(crate) scrubbing: Scrubbing,
 }
@@ -71,6 +74,7 @@ impl Sessions {
             work: SharedWork::new(&teams, ampora_base::process::processors()),
             teams,
             stuck_queues: RwLock::default(),
+            downloads: Mutex::default(),
             scrubbing: Scrubbing::default(),
         }
     }

@@ -90,12 +90,13 @@ fn part_list(group: Option<&Group>) -> String {
     parts.reduce(|list, part| format!("{list}; {part}")).unwrap_or_else(|| "none".to_owned())
 }
 
-fn optional_settings(group: Option<&Group>) -> [(&'static str, String); 7] {
+fn optional_settings(group: Option<&Group>) -> [(&'static str, String); 8] {
     let list = |items: Option<&[Arc<str>]>| {
         items.filter(|items| !items.is_empty()).map_or_else(|| "none".to_owned(), |items| items.join(", "))
     };
     [
         ("approval", approval_name(group.map(|group| group.approval).unwrap_or_default()).to_string()),
+        ("collector", crate::collectors::text(group.and_then(Group::collector))),
         ("telemetry", telemetry_name(group.is_some_and(|group| group.telemetry)).to_string()),
         ("volume", telemetry_name(group.is_some_and(|group| group.volume)).to_string()),
         ("samples", telemetry_name(group.is_some_and(|group| group.samples)).to_string()),

@@ -19,7 +19,7 @@ use crate::groups::{group_revision, observe_edit, silence_edit, telemetry_name, 
 use crate::names::validate_name;
 use crate::parts::DeclaredParts;
 use crate::render::Renderer;
-use crate::{ChangeError, OnMissing, Planned, Safeguards};
+use crate::{ChangeError, OnMissing, Planned, Safeguards, collectors};
 
 /// A declared group that differs from the fleet.
 pub(super) struct DeclaredGroup {
@@ -45,11 +45,17 @@ impl Planner<'_> {
                 Safeguards { max_affected: form.max_affected, on_missing: OnMissing::of(form.allow_missing) };
             let parts = declared_parts(form.parts.take().unwrap_or_default()).map_err(locate())?;
             let has_volume = form.volume == Some(Telemetry::On);
-            let additions = additions(fleet, &name.as_str().into(), &form).map_err(locate())?;
+            let mut additions = additions(fleet, &name.as_str().into(), &form).map_err(locate())?;
+            let collector =
+                form.collector.take().flatten().map(|it| collectors::find(fleet, &it)).transpose().map_err(locate())?;
             let mut put = declared_edit(fleet, &name, form).map_err(locate())?;
             self.has_hidden |= self.context.hides_secrets && put.variables.as_ref().is_some_and(|it| !it.is_empty());
             let release = renderer.render_put(&mut put, Some(&parts)).await.map_err(locate())?;
-            let release = release.map(|it| it.version.with_volume(has_volume, fleet.meta().hash_key));
+            if collector.as_ref() != fleet.group(&name).and_then(|group| group.collector()) {
+                additions.extend(collectors::edit(fleet, &put, collector.clone()).map_err(locate())?);
+            }
+            let key = fleet.meta().hash_key;
+            let release = release.map(|it| it.version.with_volume(has_volume, key).with_collector(collector, key));
             let group = Arc::clone(&put.name);
             self.request.group_safeguards.insert(Arc::clone(&group), safeguards);
             let stored = fleet.group(&name);
@@ -133,7 +139,9 @@ impl Planner<'_> {
     ) -> Result<Planned, ChangeError> {
         let mut request = self.request.clone();
         for DeclaredGroup { put, parts, additions, .. } in groups {
-            request.change.edits.extend(additions.clone());
+            let is_withdrawn =
+                |edit: &Edit| matches!(edit, Edit::SetCollector { .. }) && renames.contains_key(&put.name);
+            request.change.edits.extend(additions.iter().filter(|edit| !is_withdrawn(edit)).cloned());
             request.parts.extend((!renames.contains_key(&put.name)).then(|| (Arc::clone(&put.name), parts.clone())));
             request.change.edits.push(Edit::PutGroup(match renames.get(&put.name) {
                 Some(old) => PutGroup {

@@ -42,6 +42,10 @@ pub(super) fn of(
         (ConsequenceKind::Destination, label_hosts.iter().map(yielded_hosts).collect()),
         (ConsequenceKind::Destination, tapped.iter().map(taps).collect()),
         (ConsequenceKind::Destination, destinations(effect, additions, routes, &tapped)),
+        (
+            ConsequenceKind::Destination,
+            comparison.groups.iter().filter_map(|name| collector(comparison, name)).collect(),
+        ),
         (ConsequenceKind::Protection, protections(comparison, effect)),
         (ConsequenceKind::Secret, secrets(comparison, routes)),
         (ConsequenceKind::Move, moves(effect)),
@@ -76,6 +80,16 @@ type Sentences = Vec<(String, String)>;
 fn taps(group: &Arc<str>) -> (String, String) {
     let detail = "Up to three agents get taps. The operators of the group can then read their records, masked.";
     (format!("Agents of {group} may send records to Ampora"), detail.to_owned())
+}
+
+fn collector(comparison: &Comparison<'_>, group: &str) -> Option<(String, String)> {
+    let (old, new) = (comparison.before.group(group).and_then(|it| it.collector()), comparison.after.group(group)?);
+    let files = new.collector().into_iter().flat_map(|it| &it.files);
+    let files: Vec<_> = files.map(|file| format!("{} for {}", file.sha256, file.platform)).collect();
+    let hashes = if files.is_empty() { String::new() } else { format!(" Its SHA-256 is {}.", enumerated(&files)) };
+    let text = format!("Agents of {group} will run another collector: {}", crate::collectors::text(new.collector()));
+    (new.assigned.is_some() && old != new.collector())
+        .then(|| (text, format!("A program can send data anywhere.{hashes}")))
 }
 
 fn destinations(effect: &Effect, additions: &Additions, routes: &NewRoutes, tapped: &[Arc<str>]) -> Sentences {

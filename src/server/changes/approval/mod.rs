@@ -167,6 +167,7 @@ pub(crate) fn objection_body(Objection { group, cause }: &Objection) -> rest::Ob
             (Name::Secret, format!("{group} gets another secret, or another value or host of one"))
         }
         ObjectionCause::Destination => (Name::Destination, format!("{group} may send data to a new place")),
+        ObjectionCause::Collector => (Name::Collector, format!("{group} gets another collector")),
         ObjectionCause::Edit => (Name::Edit, format!("this change of {group} needs approval")),
     };
     rest::Objection { group: Arc::clone(group), cause, text }

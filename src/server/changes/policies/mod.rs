@@ -68,8 +68,9 @@ pub fn violations_of_draft<'a>(
         let new_files = BTreeMap::from([(hash, draft.files.clone())]);
         let mut reader = Reader::new(bodies, &new_files, fleet.policies(None).cloned().collect(), draft.hides_secrets);
         let of_team = Facts { team: fleet.scope().cloned(), ..Facts::default() };
-        let mut dossier =
-            Dossier::new(group.map_or(of_team, |it| Facts { earlier: Some(group_value(it)), ..facts(it) }));
+        let mut dossier = Dossier::new(
+            group.map_or(of_team, |it| Facts { earlier: Some(group_value(it, it.collector())), ..facts(it) }),
+        );
         let source = Source { rules: fleet.file_rules(), ..Source::fixed(hash, hash) };
         let variables = group.map(|group| group.variables.clone()).unwrap_or_default();
         let own = Layer { name: String::new(), source, variables, overrides: false };
@@ -95,7 +96,7 @@ fn facts(group: &Group) -> Facts {
     Facts {
         name: Arc::clone(&group.name),
         team: group.team.clone(),
-        group: Some(group_value(group)),
+        group: Some(group_value(group, group.collector())),
         ..Facts::default()
     }
 }

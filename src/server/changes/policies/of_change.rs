@@ -43,7 +43,7 @@ pub(crate) async fn judge_change(
         // A group has no violation for the agents that move in.
         let old = before.followed_group(&group.name).filter(|_| !entered.contains(&group.name)).map(Arc::as_ref);
         let change = Some(change(context, &group.name, impact, additions));
-        let facts = Facts { change, earlier: old.map(group_value), ..facts(group) };
+        let facts = Facts { change, earlier: old.map(|old| earlier_value(old, group)), ..facts(group) };
         let is_edited = facts.earlier != facts.group;
         let mut dossier = Dossier::new(facts);
         let has_steps = if labelled.is_empty() {
@@ -67,6 +67,14 @@ pub(crate) async fn judge_change(
 pub(crate) fn audit_edit(violations: &[Violation]) -> Option<Edit> {
     let names = violations.iter().take(AUDITED_VIOLATIONS_MAX).map(|it| (Arc::clone(&it.group), Arc::clone(&it.name)));
     (!violations.is_empty()).then(|| Edit::NoteViolations(names.collect()))
+}
+
+/// Returns the variable `group` against which a violation counts as an old one. A new collector is judged by itself,
+/// and that of the revision just before is never denied.
+fn earlier_value(old: &Group, new: &Group) -> serde_json::Value {
+    let goes_back = old.release_before().zip(new.assigned.as_ref()).is_some_and(|(before, new)| before.id == new.id);
+    let is_new = new.collector().is_some() && new.collector() != old.collector();
+    group_value(old, if goes_back { new.collector() } else { old.collector().filter(|_| !is_new) })
 }
 
 /// Returns the variable `change` for a group.

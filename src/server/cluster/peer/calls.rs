@@ -70,6 +70,8 @@ pub enum PeerCall {
     FetchKey(KeyId),
     /// Asks the node to get a secrets key, from its file or from a member; answered by [`PeerAnswer::HasKey`].
     AcquireKey(KeyId),
+    /// An encoded message about the files of packages; answered by [`PeerAnswer::Packages`].
+    Packages(Bytes),
 }
 
 /// The response to a [`PeerCall`].
@@ -105,6 +107,8 @@ pub enum PeerAnswer {
     Key(Option<Key>),
     /// Whether the node has the key now.
     HasKey(bool),
+    /// The encoded answer, or `None` if the node is starting or does not understand the message.
+    Packages(Option<Bytes>),
 }
 
 /// The answer to the question whether an agent is alive.
@@ -269,7 +273,8 @@ impl PeerCall {
             | Self::Probe { .. }
             | Self::Telemetry(_)
             | Self::FetchKey(_)
-            | Self::AcquireKey(_) => true,
+            | Self::AcquireKey(_)
+            | Self::Packages(_) => true,
         }
     }
 
@@ -284,6 +289,7 @@ impl PeerCall {
             | Self::Telemetry(_)
             | Self::FetchKey(_)
             | Self::AcquireKey(_)
+            | Self::Packages(_)
             | Self::Body(_)
             | Self::History(_)
             | Self::Usage
@@ -335,6 +341,11 @@ pub trait PeerHandler: Send + Sync + 'static {
 
     /// Answers an encoded message about collectors' own telemetry.
     fn telemetry(&self, _from: NodeId, _message: Bytes) -> BoxFuture<'_, Option<Bytes>> {
+        Box::pin(std::future::ready(None))
+    }
+
+    /// Answers an encoded message about the files of packages.
+    fn packages(&self, _message: Bytes) -> BoxFuture<'_, Option<Bytes>> {
         Box::pin(std::future::ready(None))
     }
 

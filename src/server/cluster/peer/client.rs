@@ -265,7 +265,7 @@ fn choose_lane(call: &PeerCall, bytes: usize) -> Lane {
             "append" | "vote" | "pre_vote" | "transfer_leader" => Lane::Raft,
             _ => Lane::Log,
         },
-        PeerCall::Body(_) | PeerCall::History(_) | PeerCall::Telemetry(_) => Lane::Bulk,
+        PeerCall::Body(_) | PeerCall::History(_) | PeerCall::Telemetry(_) | PeerCall::Packages(_) => Lane::Bulk,
         PeerCall::Hello(_)
         | PeerCall::Exchange(_)
         | PeerCall::LastSeen(_)
@@ -427,6 +427,7 @@ fn unexpected_answer(answer: &PeerAnswer) -> io::Error {
         | PeerAnswer::Body(_)
         | PeerAnswer::History(_)
         | PeerAnswer::Usage(_)
+        | PeerAnswer::Packages(_)
         | PeerAnswer::Members(_) => {
             io::Error::new(io::ErrorKind::InvalidData, "the peer's response does not match the call")
         }

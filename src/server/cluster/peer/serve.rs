@@ -303,6 +303,7 @@ async fn route(context: &ServeContext, caller: PeerIdentity, call: PeerCall) -> 
         (PeerIdentity::Member(from), PeerCall::Telemetry(message)) => {
             PeerAnswer::Telemetry(handler.telemetry(from, message).await)
         }
+        (PeerIdentity::Member(_), PeerCall::Packages(message)) => PeerAnswer::Packages(handler.packages(message).await),
         (PeerIdentity::Member(_), PeerCall::FetchKey(id)) => PeerAnswer::Key(handler.fetch_key(id)),
         (PeerIdentity::Member(_), PeerCall::AcquireKey(id)) => PeerAnswer::HasKey(handler.acquire_key(id).await),
         (PeerIdentity::Member(_), PeerCall::Usage) => PeerAnswer::Usage(handler.usage().await),

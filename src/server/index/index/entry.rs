@@ -4,11 +4,13 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use ampora_api_types::agents::{AgentState, Condition, ConfigCondition, ConfigState};
+use ampora_api_types::packages::{AgentCollector, CollectorState};
 use ampora_fleet::records::{AgentRecord, Group, ReleaseRef, Role};
 use ampora_fleet::state::{Fleet, Reason};
 use ampora_ids::{InstanceUid, NodeId, RolloutId};
 
 use super::Trigrams;
+use crate::collector::agent_collector;
 use crate::flow::{Standing, Standings};
 use crate::state::{StateContext, condition, config_condition, config_error, is_stranded, keeps_ended_part, withheld};
 
@@ -66,6 +68,8 @@ pub struct Assignment {
     pub rollout: Option<RolloutId>,
     /// The rollout that made the agent's last offer, or that continues it.
     pub offered_in: Option<RolloutId>,
+    /// The agent's collector, if its group names one.
+    pub collector: Option<Box<AgentCollector>>,
 }
 
 /// The reason why a member does not run the target release of its group.
@@ -116,6 +120,9 @@ impl IndexedAgent {
         let state = context.state(fleet, record);
         let desired = fleet.desired_in(group.cloned(), record);
         let name = &record.description.name;
+        let may_have_collector =
+            desired.assigned().iter().copied().chain(&desired.version).any(|it| it.collector().is_some());
+        let collector = may_have_collector.then(|| agent_collector(record, &desired)).filter(|it| it.desired.is_some());
         Self {
             uid: record.uid,
             record: Arc::clone(record),
@@ -140,6 +147,7 @@ impl IndexedAgent {
                 is_stranded: is_stranded(record, &desired, fleet),
                 keeps_ended_part: keeps_ended_part(record, &desired),
                 shortfall: group.and_then(|group| Shortfall::of(fleet, group, record)),
+                collector: collector.map(Box::new),
                 desired: desired.version,
                 rollout: group.and_then(|group| group.rollout),
                 offered_in: record
@@ -158,6 +166,11 @@ impl IndexedAgent {
     /// Returns the state of its configuration.
     pub fn config_state(&self) -> ConfigState {
         self.config.state(self.assignment.is_stranded || self.assignment.keeps_ended_part)
+    }
+
+    /// Returns how far it is with the collector of its group.
+    pub fn collector_state(&self) -> CollectorState {
+        self.assignment.collector.as_ref().map_or(CollectorState::Unmanaged, |collector| collector.state)
     }
 
     /// Returns the record as `role` may see it: redacted for viewers, and unchanged for other roles.
@@ -180,7 +193,8 @@ impl IndexedAgent {
 
     /// Returns the agent's redacted configuration error, if its configuration has failed.
     pub(crate) fn config_error(&self) -> Option<&Arc<str>> {
-        (self.config == ConfigCondition::Failed).then(|| config_error(&self.redacted, self.assignment.has_failed))
+        (self.config == ConfigCondition::Failed)
+            .then(|| config_error(&self.redacted, self.assignment.desired.as_ref(), self.assignment.has_failed))
     }
 
     /// Returns the agent's redacted configuration error, or else its health error.

@@ -32,6 +32,7 @@ impl Column {
             Self::Reserved(ReservedKey::State) => agent.condition.as_str().into(),
             Self::Reserved(ReservedKey::Config) => agent.config.as_str().into(),
             Self::Reserved(ReservedKey::ConfigState) => agent.config_state().as_str().into(),
+            Self::Reserved(ReservedKey::CollectorState) => agent.collector_state().as_str().into(),
             Self::Reserved(ReservedKey::Flow) => agent.flow.state().as_str().into(),
             Self::Reserved(ReservedKey::Group) => agent.assignment.group.as_deref()?.into(),
             Self::Reserved(ReservedKey::Configuration) => {

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use ampora_api_types::agents::{AgentState, Condition, ConfigCondition, ConfigState};
 use ampora_api_types::flow::FlowState;
+use ampora_api_types::packages::CollectorState;
 use ampora_fleet::records::Role;
-use ampora_fleet::selector::{Expr, ReservedKey, Selector, Term, Test};
+use ampora_fleet::selector::{Expr, Key, ReservedKey, Selector, Term, Test};
 use ampora_ids::InstanceUid;
 
 use super::{Column, contains_ignoring_case};
@@ -61,7 +62,7 @@ impl AgentFilter {
             return Err(format!("a filter has at most {TEXTS_MAX} values for `text`"));
         }
         let mut expr = expr.clone();
-        lowercase_text_values(&mut expr);
+        normalize(&mut expr);
         self.push(expr);
         Ok(self)
     }
@@ -214,6 +215,7 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
             ConfigCondition::ALL.iter().map(|config| config.as_str()).chain([DRIFTED, STRANDED, ENDED_PART]).collect()
         }
         Some(ReservedKey::ConfigState) => ConfigState::ALL.iter().map(|state| state.as_str()).collect(),
+        Some(ReservedKey::CollectorState) => CollectorState::ALL.iter().map(|state| state.as_str()).collect(),
         Some(ReservedKey::Flow) => FlowState::ALL.iter().map(|state| state.as_str()).collect(),
         _ => return Ok(()),
     };
@@ -224,7 +226,11 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
     Err(format!("`{key}` is one of {allowed}; for a label of this name write `reported.{key}` or `server.{key}`"))
 }
 
-fn lowercase_text_values(expr: &mut Expr) {
+/// Puts the values of `text` into lower case, and reads `collector=failed` as `collector_state=failed`. The key `collector`
+/// itself is not reserved, because fleets have labels of that name.
+fn normalize(expr: &mut Expr) {
+    let are_states =
+        |values: &[Arc<str>]| !values.is_empty() && values.iter().all(|it| CollectorState::named(it).is_some());
     let lower = |value: &mut Arc<str>| *value = value.to_lowercase().into();
     match expr {
         Expr::Term(term) if term.key.reserved() == Some(ReservedKey::Text) => match &mut term.test {
@@ -232,8 +238,11 @@ fn lowercase_text_values(expr: &mut Expr) {
             Test::Is(value) | Test::IsNot(value) => lower(value),
             Test::In(values) | Test::NotIn(values) => values.iter_mut().for_each(lower),
         },
+        Expr::Term(term) if term.key == Key::named("collector") && are_states(values(&term.test)) => {
+            term.key = Key::named("collector_state")
+        }
         Expr::Everyone | Expr::Term(_) => {}
-        Expr::Not(child) => lowercase_text_values(child),
-        Expr::And(children) | Expr::Or(children) => children.iter_mut().for_each(lowercase_text_values),
+        Expr::Not(child) => normalize(child),
+        Expr::And(children) | Expr::Or(children) => children.iter_mut().for_each(normalize),
     }
 }

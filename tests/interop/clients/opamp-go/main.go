@@ -1,7 +1,8 @@
 // An agent on opamp-go, the same with every version of it: opamp-go ENDPOINT NAME. It keeps what it is told to run in
 // applied.yaml, refuses what has "refuse-me" in it, and prints one line for everything that happens to it.
 // The variables AUTHORIZATION and INSTANCE_UID give it a header and a stored identity. With CERTIFICATE_FILE, it presents
-// the certificate and key in that file, or requests a certificate and stores both there.
+// the certificate and key in that file, or requests a certificate and stores both there. With PLATFORM, it lets the
+// library download packages.
 package main
 
 import (
@@ -9,14 +10,18 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"fmt"
+	"io"
+	"maps"
 	"net/http"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -46,6 +51,61 @@ func say(what string, of any) {
 	fmt.Println(what, of)
 }
 
+// packages is the store of the library's syncer, which calls it under a lock.
+type packages struct {
+	hash     []byte
+	states   map[string]types.PackageState
+	files    map[string][]byte
+	statuses *protobufs.PackageStatuses
+}
+
+func (p *packages) AllPackagesHash() ([]byte, error)            { return p.hash, nil }
+func (p *packages) Packages() ([]string, error)                 { return slices.Collect(maps.Keys(p.states)), nil }
+func (p *packages) FileContentHash(name string) ([]byte, error) { return p.files[name], nil }
+
+func (p *packages) PackageState(name string) (types.PackageState, error) { return p.states[name], nil }
+
+func (p *packages) LastReportedStatuses() (*protobufs.PackageStatuses, error) { return p.statuses, nil }
+
+func (p *packages) SetAllPackagesHash(hash []byte) error {
+	p.hash = hash
+	return nil
+}
+
+func (p *packages) SetPackageState(name string, state types.PackageState) error {
+	p.states[name] = state
+	return nil
+}
+
+func (p *packages) CreatePackage(name string, kind protobufs.PackageType) error {
+	return p.SetPackageState(name, types.PackageState{Exists: true, Type: kind})
+}
+
+func (p *packages) UpdateContent(_ context.Context, name, _ string, data io.Reader, hash, _ []byte) error {
+	digest := sha256.New()
+	if _, err := io.Copy(digest, data); err != nil {
+		return err
+	}
+	if !slices.Equal(digest.Sum(nil), hash) {
+		return fmt.Errorf("the file has another hash")
+	}
+	p.files[name] = hash
+	say("stored", name)
+	return nil
+}
+
+func (p *packages) DeletePackage(name string) error {
+	delete(p.states, name)
+	delete(p.files, name)
+	say("deleted", name)
+	return nil
+}
+
+func (p *packages) SetLastReportedStatuses(statuses *protobufs.PackageStatuses) error {
+	p.statuses = statuses
+	return nil
+}
+
 type agent struct {
 	client client.OpAMPClient
 	mutex  sync.Mutex
@@ -61,6 +121,9 @@ func (a *agent) effective(context.Context) (*protobufs.EffectiveConfig, error) {
 func (a *agent) message(ctx context.Context, message *types.MessageData) {
 	if identity := message.AgentIdentification; identity != nil {
 		say("rekeyed", uuid.UUID(identity.NewInstanceUid))
+	}
+	if message.PackageSyncer != nil {
+		check(message.PackageSyncer.Sync(context.Background()))
 	}
 	offer := message.RemoteConfig
 	if offer == nil {
@@ -148,9 +211,15 @@ func main() {
 		over.SetPollingInterval(pollingInterval)
 		a.client = over
 	}
+	labels := []*protobufs.KeyValue{text("env", "interop")}
+	var store types.PackagesStateProvider
+	if platform, ok := os.LookupEnv("PLATFORM"); ok {
+		labels = append(labels, text("ampora.packages.platform", platform))
+		store = &packages{states: map[string]types.PackageState{}, files: map[string][]byte{}}
+	}
 	check(a.client.SetAgentDescription(&protobufs.AgentDescription{
 		IdentifyingAttributes:    []*protobufs.KeyValue{text("service.name", name)},
-		NonIdentifyingAttributes: []*protobufs.KeyValue{text("env", "interop")},
+		NonIdentifyingAttributes: labels,
 	}))
 	check(a.client.SetHealth(&protobufs.ComponentHealth{Healthy: true, Status: "running"}))
 	capabilities := protobufs.AgentCapabilities_AgentCapabilities_AcceptsRemoteConfig |
@@ -169,8 +238,10 @@ func main() {
 			onSettings = a.requestCertificate(uid, file)
 		}
 	}
-	check(a.client.SetCapabilities(&capabilities))
-	err := a.client.Start(context.Background(), types.StartSettings{
+	if store == nil {
+		check(a.client.SetCapabilities(&capabilities))
+	}
+	settings := types.StartSettings{
 		OpAMPServerURL: endpoint,
 		Header:         header,
 		TLSConfig:      tlsConfig,
@@ -183,8 +254,14 @@ func main() {
 			OnMessage:                 a.message,
 			GetEffectiveConfig:        a.effective,
 		},
-	})
-	if err != nil {
+	}
+	// The library accepts the capabilities for packages only together with their store.
+	if store != nil {
+		settings.PackagesStateProvider = store
+		settings.Capabilities = capabilities | protobufs.AgentCapabilities_AgentCapabilities_AcceptsPackages |
+			protobufs.AgentCapabilities_AgentCapabilities_ReportsPackageStatuses
+	}
+	if err := a.client.Start(context.Background(), settings); err != nil {
 		say("cannot start", err)
 		os.Exit(1)
 	}

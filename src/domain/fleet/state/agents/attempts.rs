@@ -83,6 +83,11 @@ impl Fleet {
         {
             attempt.bad_health.expects_restart = true;
         }
+        // Another collector may have the components that the last one lacked.
+        if before.components != agent.components && !agent.rollout_history.unrenderable.is_empty() && self.has_level_2()
+        {
+            Arc::make_mut(&mut agent.rollout_history).unrenderable = Box::default();
+        }
         if let Some(unrenderable) = &update.unrenderable {
             self.note_unrenderable(agent, unrenderable);
         }
@@ -353,7 +358,9 @@ impl Fleet {
             || agent.rollout_history.has_unknown_files != before.rollout_history.has_unknown_files
             || agent.rollout_history.overlay != before.rollout_history.overlay
             || agent.rollout_history.unrenderable != before.rollout_history.unrenderable
-            || agent.rollout_history.release != before.rollout_history.release;
+            || agent.rollout_history.release != before.rollout_history.release
+            || agent.package_platform() != before.package_platform()
+            || agent.packages != before.packages && agent.package_platform().is_some();
         cx.effect(Effect::AgentChanged { uid: agent.uid, may_change_desired });
         self.put_agent(cx, agent);
     }

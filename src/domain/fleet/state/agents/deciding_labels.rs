@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ampora_packaging::PLATFORM_ATTRIBUTE;
+
 use crate::records::{KIND_KEYS, Stage};
 use crate::selector::{Field, Key};
 use crate::state::Fleet;
@@ -19,6 +21,7 @@ impl Fleet {
             let filled_in = bases.chain(parts().map(|part| &part.source)).flat_map(|source| &source.labels);
             keys.extend(filled_in.map(|label| Arc::clone(&label.key)));
 
+            keys.extend(releases().find_map(|it| it.collector()).map(|_| PLATFORM_ATTRIBUTE.into()));
             let plans = self.open_rollout(&group.name).and_then(|open| open.staged_plan());
             let stages = plans.into_iter().chain(group.plan.as_deref()).flat_map(|plan| &plan.stages);
             let selectors = parts().flat_map(|part| &part.selector).chain(stages.filter_map(Stage::selector));

@@ -283,7 +283,7 @@ impl Fleet {
     }
 
     /// Returns the release that the agent has, or its rollback target if it must give that release up.
-    fn kept_release(&self, agent: &AgentRecord) -> Option<&ReleaseRef> {
+    pub(in crate::state) fn kept_release(&self, agent: &AgentRecord) -> Option<&ReleaseRef> {
         let given_up = agent
             .attempt()
             .filter(|it| agent.rollout_history.release == Some(it.release) && self.is_given_up(agent, it));

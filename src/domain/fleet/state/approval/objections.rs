@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ampora_ids::ValueId;
 
 use crate::proposal::{Change, Edit, PutGroup};
-use crate::records::{Approval, Group, Objection, ObjectionCause, ReleaseRef, SecretValue, TemporaryPart};
+use crate::records::{Approval, Collector, Group, Objection, ObjectionCause, ReleaseRef, SecretValue, TemporaryPart};
 use crate::state::Fleet;
 
 impl Fleet {
@@ -48,7 +48,8 @@ impl Fleet {
                 | Edit::SetSilence { .. }
                 | Edit::Declare(_)
                 | Edit::NoteViolations(_)
-                | Edit::Observe(_) => {}
+                | Edit::Observe(_)
+                | Edit::SetCollector { .. } => {}
             }
         }
         for name in edited {
@@ -82,6 +83,7 @@ impl Fleet {
             (ObjectionCause::Members, may_lose_members),
             (ObjectionCause::Secret, has_new_secret),
             (ObjectionCause::Destination, old.approval == Approval::Destinations && may_reroute || gets_taps),
+            (ObjectionCause::Collector, new.assigned.is_some() && new.collector() != old.collector()),
         ];
         let mut causes: Vec<_> = all.into_iter().filter(|(_, applies)| *applies).map(|(cause, _)| cause).collect();
         // Without a release, nothing could take an ended part from a host that was forgotten meanwhile.
@@ -146,6 +148,11 @@ impl Group {
         let mut temporary = self.temporary.iter().flat_map(|it| it.part.source.secrets.values());
         self.releases().any(|release| release.secret_values().any(|used| used == id))
             || temporary.any(|used| *used == Some(id))
+    }
+
+    /// Returns the collector of the assigned release.
+    pub fn collector(&self) -> Option<&Arc<Collector>> {
+        self.assigned.as_ref()?.collector()
     }
 
     /// Returns the release that the group had before its latest one.

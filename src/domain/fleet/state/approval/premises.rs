@@ -32,6 +32,7 @@ impl Change {
                 | Edit::PauseAll
                 | Edit::SetSilence { .. }
                 | Edit::Observe(_)
+                | Edit::SetCollector { .. }
                 | Edit::DeleteSecret { .. }
                 | Edit::RenewSecret { .. } => digest.add(edit),
             }

@@ -7,7 +7,9 @@ use super::{Assign, Edit, Observe, PutGroup, Session};
 use crate::effect::Effect;
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
-use crate::records::{Admission, Approval, AuditAction, Group, Pace, Release, ReleaseRef, StagedPlan, Variables};
+use crate::records::{
+    Admission, Approval, AuditAction, Collector, Group, Pace, Release, ReleaseRef, StagedPlan, Variables,
+};
 use crate::selector::Selector;
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length, check_selector_size};
@@ -74,8 +76,12 @@ impl Fleet {
         }
         intent.has_new_plan = stored.as_ref().is_some_and(|old| (old.pace, &old.plan) != (group.pace, &group.plan));
         let switches = (group.telemetry, group.volume);
-        if put.assign != Assign::Keep || group.assigned.as_ref().is_some_and(|it| switches_of(it) != switches) {
-            let release = self.store_release(cx, &group, &put.assign, switches)?;
+        let collector = session.collectors.get(&*put.name).cloned();
+        let differs = |it: &ReleaseRef| {
+            switches_of(it) != switches || collector.as_ref().is_some_and(|new| new.as_ref() != it.collector())
+        };
+        if put.assign != Assign::Keep || group.assigned.as_ref().is_some_and(differs) {
+            let release = self.store_release(cx, &group, &put.assign, switches, collector)?;
             if group.assigned.as_ref().map(|it| it.id) != release.as_ref().map(|it| it.id) {
                 intent.cause = Cause::Assigned;
                 group.withdrawn = None;
@@ -101,13 +107,15 @@ impl Fleet {
         Ok(())
     }
 
-    /// Stores the release that an edit assigns to a group, and returns it.
+    /// Stores the release that an edit assigns to a group, and returns it. Without `collector`, a version gets the
+    /// group's, and an earlier release keeps its own.
     fn store_release(
         &mut self,
         cx: &mut Context<'_>,
         group: &Group,
         assign: &Assign,
         (telemetry, volume): Switches,
+        collector: Option<Option<Arc<Collector>>>,
     ) -> Result<Option<ReleaseRef>, Rejection> {
         let (reference, variables) = match assign {
             Assign::Nothing => return Ok(None),
@@ -135,7 +143,11 @@ impl Fleet {
             }
         };
         let reference = reference.in_team(group.team.clone()).with_telemetry(telemetry);
-        let reference = reference.with_volume(volume, self.meta.hash_key);
+        let inherited =
+            if matches!(assign, Assign::Version { .. }) { group.collector() } else { reference.collector() };
+        let collector = collector.unwrap_or_else(|| inherited.cloned());
+        collector.iter().try_for_each(|collector| self.check_collector(collector))?;
+        let reference = reference.with_volume(volume, self.meta.hash_key).with_collector(collector, self.meta.hash_key);
         if group.assigned.as_ref() != Some(&reference) {
             self.put_release(cx, Release { reference: reference.clone(), variables })?;
         }
@@ -167,7 +179,11 @@ impl Fleet {
     ) -> Result<(), Rejection> {
         let nothing_to_revert = || Rejection::NothingToRevert(Arc::clone(name));
         let mut group = self.group_at_revision(name, revision)?;
-        let named = to.map(|to| self.store_release(cx, &group, to, self.earlier_switches(&group, to)));
+        let named = to.map(|to| {
+            let earlier = self.earlier_release(&group, to);
+            let (switches, collector) = earlier.map(|it| (switches_of(it), it.collector().cloned())).unzip();
+            self.store_release(cx, &group, to, switches.unwrap_or((group.telemetry, group.volume)), collector)
+        });
         let named = named.map(|stored| stored?.ok_or_else(nothing_to_revert)).transpose()?;
         let leads_to =
             |release: Option<&ReleaseRef>| named.as_ref().is_none_or(|it| release.is_some_and(|r| r.id == it.id));
@@ -200,21 +216,15 @@ impl Fleet {
         Ok(())
     }
 
-    /// Returns the switches with which a group ran the version `to` before its latest change, or else the current ones.
-    fn earlier_switches(&self, group: &Group, to: &Assign) -> Switches {
+    /// Returns the revision `to`, or the release in which a group ran the version `to` before its latest change.
+    fn earlier_release<'a>(&'a self, group: &'a Group, to: &Assign) -> Option<&'a ReleaseRef> {
         if let Assign::Revision(number) = to {
-            return self
-                .revision(&group.name, *number)
-                .map(|it| switches_of(&it.release.reference))
-                .unwrap_or_default();
+            return self.revision(&group.name, *number).map(|it| &it.release.reference);
         }
+        let Assign::Version { configuration, version, .. } = to else { return None };
         let from = self.open_rollout(&group.name).and_then(|open| open.from.as_ref());
         let mut earlier = from.into_iter().chain(&group.previous);
-        let Assign::Version { configuration, version, .. } = to else {
-            return (group.telemetry, group.volume);
-        };
-        let named = earlier.find(|it| *configuration == it.configuration && *version == Some(it.version));
-        named.map_or((group.telemetry, group.volume), switches_of)
+        earlier.find(|it| *configuration == it.configuration && *version == Some(it.version))
     }
 
     /// Replaces the assigned release by an earlier one. Variables in which the two differ get their earlier values,

@@ -34,7 +34,7 @@ use super::limits::{
 use super::{Fleet, limit_reached};
 use crate::outcome::{Changed, Rejection};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{AuditAction, Explanation, Group, Variables};
+use crate::records::{AuditAction, Collector, Explanation, Group, Variables};
 
 /// A change while it is applied.
 struct Session<'a> {
@@ -49,6 +49,7 @@ struct Session<'a> {
     /// The `silence_seconds` of the groups that are put.
     silences: BTreeMap<&'a str, u32>,
     observed: BTreeMap<&'a str, &'a Observe>,
+    collectors: BTreeMap<&'a str, Option<Arc<Collector>>>,
     explanation: Explanation,
     /// See [`Edit::NoteViolations`].
     violations: &'a [(Arc<str>, Arc<str>)],
@@ -58,7 +59,7 @@ impl<'a> Session<'a> {
     /// Gathers the edits that only add something to others.
     fn new(change: &'a Change, before: &'a Fleet, edits: &[&'a Edit]) -> Result<Self, Rejection> {
         let (mut arrivals, mut silences, mut explanation) = (BTreeMap::new(), BTreeMap::new(), Explanation::default());
-        let (mut violations, mut observed) = (&[][..], BTreeMap::new());
+        let (mut violations, mut observed, mut collectors) = (&[][..], BTreeMap::new(), BTreeMap::new());
         for edit in edits {
             if let Edit::Arrive(arrival) = edit {
                 arrivals.insert(&*arrival.group, arrival);
@@ -66,6 +67,8 @@ impl<'a> Session<'a> {
                 silences.insert(&**group, SILENCE_SECONDS_MAX.min(*seconds));
             } else if let Edit::Observe(switches) = edit {
                 observed.insert(&*switches.group, switches);
+            } else if let Edit::SetCollector { group, collector } = edit {
+                collectors.insert(&**group, collector.clone());
             } else if let Edit::Explain(given) = edit {
                 check_length(&given.comment, DETAIL_BYTES_MAX, "comment")?;
                 check_length(given.commit.as_deref().unwrap_or_default(), KEY_BYTES_MAX, "commit")?;
@@ -78,7 +81,18 @@ impl<'a> Session<'a> {
         }
         let renewals = renew_secret::by_group(edits);
         let intents = BTreeMap::new();
-        Ok(Self { change, before, intents, arrivals, renewals, silences, observed, explanation, violations })
+        Ok(Self {
+            change,
+            before,
+            intents,
+            arrivals,
+            renewals,
+            silences,
+            observed,
+            collectors,
+            explanation,
+            violations,
+        })
     }
 }
 
@@ -259,7 +273,8 @@ impl Fleet {
             | Edit::SetSilence { .. }
             | Edit::Declare(_)
             | Edit::NoteViolations(_)
-            | Edit::Observe(_) => Ok(()),
+            | Edit::Observe(_)
+            | Edit::SetCollector { .. } => Ok(()),
         }
     }
 
@@ -287,7 +302,8 @@ impl Fleet {
             | Edit::SetSilence { .. }
             | Edit::Declare(_)
             | Edit::NoteViolations(_)
-            | Edit::Observe(_) => None,
+            | Edit::Observe(_)
+            | Edit::SetCollector { .. } => None,
         });
         subject.unwrap_or(Changed { group: None, created: false, rollout: None })
     }

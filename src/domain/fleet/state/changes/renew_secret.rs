@@ -79,7 +79,11 @@ impl Fleet {
         let has_level_2 = self.has_level_2();
         let is_at_fault = |it: &ReleaseRef| {
             let mut used = secrets.iter().filter(|secret| it.uses_secret(secret));
-            let differs = if has_level_2 { !it.has_inputs_of(&kept) } else { it.hash != kept.hash };
+            let differs = if has_level_2 {
+                !it.has_inputs_of(&kept) || it.collector() != kept.collector()
+            } else {
+                it.hash != kept.hash
+            };
             used.all(|secret| it.secret(secret) == kept.secret(secret)) && uses_any(&it) && differs
         };
         let quarantines = self.quarantines(name).iter().filter(|it| is_at_fault(&it.release)).cloned();

@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{PutSecret, RolloutCommand, SetLabels};
 use crate::proposal::{CreateVersion, Declaration, Proposal};
-use crate::records::{Approval, ExpectedDrop, Explanation, Pace, Part, Source, StagedPlan, TemporaryPart, Variables};
+use crate::records::{
+    Approval, Collector, ExpectedDrop, Explanation, Pace, Part, Source, StagedPlan, TemporaryPart, Variables,
+};
 use crate::selector::Selector;
 
 /// Edits that take effect together or not at all.
@@ -112,6 +114,13 @@ pub enum Edit {
     NoteViolations(Vec<(Arc<str>, Arc<str>)>),
     /// Adds the switches for volume and samples to the [`PutGroup`] of the same change.
     Observe(Observe),
+    /// Adds the collector to the [`PutGroup`] of the same change. It changes the assigned release.
+    SetCollector {
+        /// The group.
+        group: Arc<str>,
+        /// The collector; `None` for each host's own.
+        collector: Option<Arc<Collector>>,
+    },
 }
 
 /// The switches of a group that version 0.3.0 lacks. Omitted ones keep their values.

@@ -160,7 +160,7 @@ impl Fleet {
         }
         if overlay.is_empty() && is_confirmed {
             Arc::make_mut(&mut agent.rollout_history).overlay = None;
-        } else if agent.has_refused(&release) {
+        } else if agent.has_refused(&release) && (!overlay.parts.is_empty() || agent.tap_in(&release).is_some()) {
             let error = Arc::clone(&agent.config.error);
             Self::blame_overlay(agent, error);
         }

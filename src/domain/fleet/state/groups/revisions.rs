@@ -30,7 +30,7 @@ impl Fleet {
     /// Checks that a group could return to a revision.
     ///
     /// # Errors
-    /// If one of its versions has been removed, or the value of one of its secrets is revoked, is gone or allows a host
+    /// If one of its versions or its package has been removed, or the value of one of its secrets is revoked, is gone or allows a host
     /// that the secret has lost.
     pub fn check_available(&self, revision: &Revision) -> Result<(), Rejection> {
         let release = &revision.release.reference;
@@ -39,6 +39,7 @@ impl Fleet {
                 return Err(Rejection::UnknownVersion { configuration: Arc::clone(name), version });
             }
         }
+        release.collector().map_or(Ok(()), |collector| self.check_collector(collector))?;
         if self.is_revoked(release) || !release.secret_values().all(|id| self.may_keep_value(id)) {
             Err(Rejection::SecretRevoked(Arc::clone(&revision.group)))
         } else {

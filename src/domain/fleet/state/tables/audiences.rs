@@ -78,6 +78,7 @@ audiences! {
         Symptom { team, .. } => Audience::private(team.as_ref()),
     },
 
+    Package: _ => Audience::AllTeams,
     // Callers reach these only by a key that they have found in another record. A node decrypts all values together.
     BodyMeta: _ => Audience::AllTeams,
     BrowserSessions: _ => Audience::AllTeams,

@@ -127,6 +127,8 @@ declare::tables! {
     68 taps: Table<GroupTaps> as Taps(group: Arc<str>), parts: 1;
     /// A sample, without its records.
     69 samples: Table<Sample> as Sample(id: Arc<str>), parts: 1, on_restore: clear;
+    /// A package, without its files.
+    70 packages: Table<Package> as Package(id: Arc<str>), parts: 5, user_data: "packages";
 }
 
 /// Describes the rows of one table.

@@ -114,7 +114,8 @@ impl Permit<'_> {
             | Edit::SetSilence { .. }
             | Edit::Declare(_)
             | Edit::NoteViolations(_)
-            | Edit::Observe(_) => Ok(()),
+            | Edit::Observe(_)
+            | Edit::SetCollector { .. } => Ok(()),
         }
     }
 

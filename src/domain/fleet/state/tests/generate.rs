@@ -6,6 +6,7 @@
 pub(super) mod changes;
 mod cluster;
 mod notifications;
+pub(super) mod packages;
 mod policies;
 mod samples;
 mod secrets;
@@ -71,8 +72,9 @@ fn update() -> impl Strategy<Value = AgentUpdate> {
     let report = (config_hash(), status(), text(), 0..70_usize).prop_map(|(hash, status, error, length)| {
         ConfigReport { hash: hash.0.iter().cycle().take(length).copied().collect(), status, error }
     });
-    let packages = vec(any::<u8>(), 0..70).prop_map(|offered_hash| PackageAggregate {
+    let packages = (vec(any::<u8>(), 0..70), packages::states()).prop_map(|(offered_hash, states)| PackageAggregate {
         offered_hash,
+        states,
         installed: 1,
         pending: 2,
         failed: 3,
@@ -308,6 +310,7 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
         1 => secrets::proposals().boxed(),
         2 => policies::proposals().boxed(),
         2 => samples::proposals().boxed(),
+        2 => packages::proposals().boxed(),
         1 => people::proposals().boxed(),
         1 => notifications::proposals().boxed(),
         4 => cluster::proposals().boxed(),

@@ -52,6 +52,7 @@ impl CheckedLog {
         check_agents(&before, &self.fleet, &applied, entry);
         check_deliveries(&before, &self.fleet, &applied);
         groups::check(&before, &self.fleet, &applied);
+        check_collectors(&self.fleet);
         approval::check(&before, &self.fleet, &applied, entry);
         check_audit(&before, &self.fleet, &applied, entry);
         cluster::check(&before, &self.fleet, &applied);
@@ -85,6 +86,13 @@ fn check_rejection(before: &Fleet, after: &Fleet, applied: &Applied) {
         normalized.meta_mut().fleet_time = after.meta().fleet_time;
         assert_eq!(normalized, *after);
         assert!(applied.effects.is_empty() && applied.puts.is_empty());
+    }
+}
+
+/// The package of every collector that a group runs or can go back to exists.
+fn check_collectors(fleet: &Fleet) {
+    for collector in fleet.groups.values().flat_map(|group| group.releases()).filter_map(|it| it.collector()) {
+        assert_eq!(fleet.check_collector(collector), Ok(()));
     }
 }
 

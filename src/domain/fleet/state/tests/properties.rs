@@ -58,6 +58,7 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
     let rules = Proposal::PutRolloutRules(PutRolloutRules { rules });
     let notify = PutNotification { name: text.clone(), replaces: None, settings: settings("*", None) }.into();
     let mut proposals = vec![register, batch(NODE, Epoch(1), 1, claims), rules, first_keyring(), notify];
+    proposals.push(super::generate::packages::upload(0, 0));
     for n in [1, 2] {
         proposals.push(Proposal::StageBody(StageBody { hash: hash(n), part: 0, parts: 1, bytes: vec![n].into() }));
         proposals.push(Proposal::CreateVersion(CreateVersion {

@@ -8,6 +8,7 @@ mod node;
 mod notifications;
 mod oidc;
 mod opamp;
+mod packages;
 mod replay;
 mod secrets;
 
@@ -22,6 +23,7 @@ pub use self::{
     notifications::NotificationsSection,
     oidc::{OidcSection, check_issuer, is_protected},
     opamp::{Auth, OpampSection, USUAL_HEARTBEAT_INTERVAL},
+    packages::PackagesSection,
     replay::ReplaySection,
     secrets::SecretsSection,
 };
@@ -64,6 +66,8 @@ section! {
         secrets: SecretsSection => SecretsSection::keys();
         /// Keys under `notifications`.
         notifications: NotificationsSection => NotificationsSection::keys();
+        /// Keys under `packages`.
+        packages: PackagesSection => PackagesSection::keys();
         /// Keys under `replay`.
         replay: ReplaySection => ReplaySection::keys();
         /// Keys under `log`.

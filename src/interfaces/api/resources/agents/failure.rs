@@ -6,7 +6,9 @@ use ampora_api_types::agents::ConfigCondition;
 use ampora_fleet::records::{AgentRecord, EXITED_MARKER, Gate};
 use ampora_fleet::state::{Desired, Reason, SIGNAL_MARKER, SIGNAL_TEXT};
 use ampora_ids::InstanceUid;
+use ampora_index::collector::remedy;
 use ampora_index::state::{keeps_ended_part, withheld};
+use ampora_packaging::Fault;
 use ampora_proto::excerpt::CUT;
 
 /// Part of the supervisor's error when its collector did not become healthy in time.
@@ -79,6 +81,8 @@ fn config_hint(uid: InstanceUid, error: &str) -> String {
 pub(super) fn render_error(record: &AgentRecord, desired: &Desired) -> Option<String> {
     let assigned = desired.assigned()?;
     let missing = record.missing_label(assigned).map(|key| format!("the agent lacks the label {key}"));
+    let no_file = || Fault::NoFile.message("the collector has no file for the platform of the agent");
+    let missing = missing.or_else(|| record.lacks_file_in(assigned).then(no_file));
     let reason = missing.or_else(|| Some(record.render_error(assigned)?.to_string()))?;
     Some(ampora_redact::text(&reason).into_owned())
 }
@@ -110,7 +114,17 @@ fn condition_hint(
     error: &str,
 ) -> Cow<'static, str> {
     let group = desired.group.as_ref().map_or("", |group| &*group.name);
+    let fault = Fault::of_message(error).map(|(fault, _)| fault);
     let text = match condition {
+        ConfigCondition::Failed | ConfigCondition::CannotRender
+            if let Some(fault) = fault.filter(|it| !matches!(it, Fault::Refused | Fault::Exited)) =>
+        {
+            remedy(fault)
+        }
+        ConfigCondition::CannotRender if error.contains("keeps its own collector") => {
+            "upgrade the host's collector and restart its supervisor, or give the agent a group of its own"
+        }
+        ConfigCondition::Downloading => "the agent keeps what it runs until it has stored the new collector",
         ConfigCondition::Current | ConfigCondition::Unmanaged => "",
         ConfigCondition::Offline | ConfigCondition::Applying if desired.reason == Some(Reason::Unverified) => {
             "the agent has not said what it runs since the restore, and is offered nothing until it does"

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_api_types::agents::{Agent, AgentConfig, AgentHealth, AgentPackages, AgentState, ConfigCondition};
+use ampora_api_types::packages::AgentCollector;
 use ampora_fleet::records::{AgentRecord, ConfigStatus, ReleaseReason, Role};
 use ampora_history::names::{status_name, transport_name};
 use ampora_ids::{InstanceUid, NodeId};
+use ampora_index::collector::agent_collector;
 use ampora_index::index::{error_filter, redacted};
 use ampora_index::row::desired_version;
 use ampora_index::state::{StateContext, config_condition, config_error, is_stranded, keeps_ended_part, withheld};
@@ -128,6 +130,10 @@ impl<'a> AgentPresenter<'a> {
             config,
             error_filter: error.as_deref().map(error_filter),
             packages: packages(record),
+            collector: Some(AgentCollector {
+                running: description.agent_version.clone(),
+                ..agent_collector(record, &self.view.fleet.desired(record))
+            }),
             group: self.view.fleet.group_of(record).map(|group| group.name.clone()),
             first_seen: rfc3339(record.first_seen),
             last_seen,
@@ -154,11 +160,11 @@ impl<'a> AgentPresenter<'a> {
         let version = desired.version.as_ref();
         let why = config_condition(record, &desired, state);
         let render_error = failure::render_error(record, &desired).filter(|_| why == ConfigCondition::CannotRender);
-        let error =
-            render_error.map_or_else(|| ampora_redact::shared(config_error(record, desired.has_failed())), Arc::from);
+        let error = render_error
+            .map_or_else(|| ampora_redact::shared(config_error(record, version, desired.has_failed())), Arc::from);
         let is_error_current = why == ConfigCondition::CannotRender
             || desired.has_failed()
-            || version.is_none_or(|version| record.has_refused(version));
+            || version.is_none_or(|version| record.has_refused(version) || record.download_error(version).is_some());
         let lacks_key = |release| {
             record.secrets_of(release).next().is_some()
                 && self.api.backend.vault().missing_key(&self.view.fleet).is_some()

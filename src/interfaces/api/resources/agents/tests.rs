@@ -114,7 +114,13 @@ fn unhealthy_report(app: &TestApp) -> AgentUpdate {
             last_error: Arc::from("GET http://u:hunter2@h failed"),
             ..records::Health::default()
         }),
-        packages: Some(PackageAggregate { offered_hash: vec![0xab], installed: 1, pending: 2, failed: 3 }),
+        packages: Some(PackageAggregate {
+            offered_hash: vec![0xab],
+            installed: 1,
+            pending: 2,
+            failed: 3,
+            states: Vec::new(),
+        }),
         effective: Some(app.store_files(&[("", "a: 1\n")])),
         ..AgentUpdate::default()
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::groups::{self as rest, DeleteDryRun, Lift, PutGroup, RevertQuery};
+use ampora_changes::collectors;
 use ampora_changes::groups::{observe_edit, parse_version, silence_edit, to_edit};
 use ampora_changes::names::validate_name;
 use ampora_changes::parts::DeclaredParts;
@@ -41,7 +42,14 @@ pub(super) async fn put(
     let fleet = api.backend.view().fleet;
     let additions =
         [silence_edit(&fleet, &name, body.silence_seconds)?, observe_edit(&fleet, &name, [body.volume, body.samples])?];
+    let collector = body.collector.take();
     let put = to_edit(body, Arc::clone(&name), expected_revision(&api, &write, &name)?)?;
+    let mut additions = Vec::from(additions);
+    if let Some(named) = collector {
+        let fleet =
+            if named.is_some() { api.backend.read_barrier().await.map(|()| api.backend.view().fleet)? } else { fleet };
+        additions.push(collectors::edit(&fleet, &put, named.map(|it| collectors::find(&fleet, &it)).transpose()?)?);
+    }
     let mut request =
         RequestedChange::new(additions.into_iter().flatten().chain([Edit::PutGroup(put)]).collect(), &query)?
             .expecting(expected_drop)?;

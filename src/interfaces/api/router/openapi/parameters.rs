@@ -90,6 +90,11 @@ pub(super) fn describe_header(name: &str) -> Option<Value> {
             json!({"type": "string", "pattern": format!("^[!-~]([ -~]{{0,{}}}[!-~])?$", KEY_BYTES_MAX - 2)}),
             "deploy-2026-11-26",
         ),
+        "Ampora-Signature" => (
+            "The signature of the file, which an upload needs. `docs/reference/security.md` has its form.",
+            json!({"type": "string"}),
+            "ampora-package-1",
+        ),
         "If-Match" => (
             "The `ETag` that the resource must have, or `*` to require that it exists. A mismatch \
              returns 412.",

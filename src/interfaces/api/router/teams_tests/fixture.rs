@@ -67,7 +67,7 @@ impl Objects {
             _ => "{id}",
         };
         let path = path.replace("{uid}", &self.uid.to_string()).replace("{name}", self.name).replace("{id}", id);
-        let path = path.replace("{version}", "1").replace("{kind}", "client");
+        let path = path.replace("{version}", "1").replace("{kind}", "client").replace("{platform}", "linux-amd64");
         assert!(!path.contains('{'), "give both teams an object for {path}");
         path
     }

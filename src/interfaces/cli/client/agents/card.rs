@@ -6,6 +6,7 @@ use serde::Deserialize;
 use super::{credential, list, manage};
 use crate::client::cells::{age, cell, optional, short_hash, unless_empty};
 use crate::client::output::Renderers;
+use crate::client::packages::collector_text;
 use crate::client::text::{RenderOptions, card, escape, escape_lines};
 
 /// An agent, to which the command may add the state of its data.
@@ -36,6 +37,10 @@ fn text(Details { agent, flow_text }: &Details, options: &RenderOptions) -> Stri
         lines.extend(health_lines(agent.health.as_ref(), options));
     }
     lines.extend(config_lines(&agent.config, options));
+    if let Some((collector, text)) = agent.collector.as_ref().and_then(|it| Some((it, collector_text(it)?))) {
+        let details = [&*collector.message, &collector.remedy].into_iter().filter(|it| !it.is_empty()).map(cell);
+        lines.push(("collector", [text].into_iter().chain(details).collect::<Vec<_>>().join("\n")));
+    }
     lines.extend(flow_text.clone().map(|text| ("flow", text)));
     let packages = agent.packages.as_ref().filter(|it| [it.installed, it.pending, it.failed] != [0; 3]);
     lines.extend(packages.map(|AgentPackages { installed, pending, failed, .. }| {

@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use crate::client::cells::{age, cell, optional, short_hash, spaced};
 use crate::client::output::Renderers;
+use crate::client::packages::collector_text;
 use crate::client::table::Table;
 use crate::client::text::RenderOptions;
 
@@ -48,6 +49,7 @@ fn table_text(Listing { agents, flow, hint, omits_left }: &Listing, options: &Re
         .column("GROUP", |agent| optional(agent.group.as_ref()))
         .column("LAST SEEN", |agent| last_seen_text(agent, options))
         .wide("DESIRED", |agent| optional(desired_text(&agent.config)))
+        .wide("COLLECTOR", |agent| optional(agent.collector.as_ref().and_then(collector_text)))
         .wide("EFFECTIVE", |agent| optional(agent.config.effective_hash.as_deref().map(short_hash)))
         .wide("TRANSPORT", |agent| optional(agent.transport.as_ref()))
         .wide("NODE", |agent| optional(agent.owner_node))
@@ -89,10 +91,11 @@ pub(super) fn config_state_text(config: &AgentConfig) -> String {
         ConfigCondition::Unknown => "cannot confirm",
         ConfigCondition::Waiting => "waits for its stage",
         ConfigCondition::Applying => "has not answered yet",
+        ConfigCondition::Downloading => "downloading a collector",
         ConfigCondition::Offline => "offline",
         ConfigCondition::Quarantined => "a gate has stopped the new revision",
         ConfigCondition::Held => "waits for a rollout",
-        ConfigCondition::CannotRender => "lacks a value that its files use",
+        ConfigCondition::CannotRender => "lacks something that its revision needs",
         ConfigCondition::WrongKind => "the files are for another kind of agent",
         ConfigCondition::NoCapability => "accepts no configuration",
     };

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ampora_api_types::change_requests::Approval;
 use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups::{Assignment, Group, Pace, Part, PutGroup, default_silence_seconds};
+use ampora_api_types::packages::PackageVersion;
 use ampora_api_types::rollout_plans::GroupPlan;
 use ampora_collector::yaml::{self, SyntaxError};
 use serde::de::DeserializeOwned;
@@ -36,6 +37,8 @@ pub(super) struct GroupFile {
     configuration: Option<AssignedVersion>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     parts: Vec<Part>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    collector: Option<PackageVersion>,
     #[serde(default = "slow_start")]
     pace: Pace,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -126,6 +129,7 @@ impl GroupFile {
                 version: pin(&assigned.name, assigned.version),
             }),
             parts: parts.collect(),
+            collector: group.collector.clone(),
             pace: group.pace.clone(),
             plan: group.plan.clone().map(without_defaults),
             approval: Some(group.approval.clone()).filter(|approval| *approval != Approval::None),
@@ -174,6 +178,7 @@ impl GroupFile {
             // A node of version 0.3.0 refuses these fields, and `apply` takes their absence for `off`.
             volume: Some(self.volume).filter(|switch| !is_off(switch)),
             samples: Some(self.samples).filter(|switch| !is_off(switch)),
+            collector: self.collector.map(Some),
             addresses: Some(self.addresses),
             silence_seconds: self.silence_seconds,
             team,

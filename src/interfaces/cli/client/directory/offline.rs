@@ -65,7 +65,8 @@ pub(in crate::client) fn judge_groups(directory: &Path) -> Result<Judgment, CliE
         let approval = group.approval.as_ref().map_or("none", |approval| approval.as_str());
         let [team, selector, plan] =
             [group.team.as_deref(), group.selector.as_deref(), plan].map(Option::unwrap_or_default);
-        let value = Some(described_group([name, team, selector, approval, plan]));
+        let collector = group.collector.iter().flatten().map(|it| [&*it.name, &it.version]).next().unwrap_or_default();
+        let value = Some(described_group([name, team, selector, approval, plan], collector));
         let facts = Facts { name: name.as_str().into(), team: group.team.clone(), group: value, ..Facts::default() };
         match read_layers(&layout, group, &layout.groups[name])? {
             Some(layers) => judgment.add(&judge, &facts, combinations(&layers).into_iter()),

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use ampora_api_types::change_requests::Approval;
 use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups::{Group, PUT_GROUP, Pace, PutGroup, SHOW_GROUP};
+use ampora_api_types::packages::PackageVersion;
 use ampora_api_types::rollout_plans::{GroupPlan, NewRollout};
+use ampora_packaging::PackageId;
 use http::StatusCode;
 
 use super::{CHANGED, CREATED, DRY_RUN, UNCHANGED, parts, variables};
@@ -20,12 +22,13 @@ use crate::client::times::parse_seconds_or_zero;
 use crate::client::{CommandContext, rollouts, warn_of_no_effect};
 
 /// The ids of the options that change the group's settings, which `--once` does not do.
-const SETTINGS: [&str; 12] = [
+const SETTINGS: [&str; 13] = [
     "selector",
     "priority",
     "part",
     "seconds",
     "var",
+    "collector",
     "observe",
     "unset",
     "approval",
@@ -57,11 +60,14 @@ pub struct PutArgs {
     parts: parts::PartArgs,
     #[command(flatten)]
     variables: variables::VariableArgs,
+    /// Package from `ampora admin packages put` that members with ampora-supervisor install and run
+    #[arg(long, value_name = "NAME@V")]
+    collector: Option<PackageId>,
     /// Switch on flow, volume or samples. Flow, which the data gate and volume need, restarts the collectors and closes
     /// their port 8888. Samples need an administrator, and restart three collectors
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = OBSERVED, hide_possible_values = true)]
     observe: Vec<String>,
-    /// Remove config, part.NAME, var.NAME, observe.NAME, plan, address or admit; may be repeated
+    /// Remove config, part.NAME, var.NAME, collector, observe.NAME, plan, address or admit; may be repeated
     #[arg(long, value_name = "WHAT", value_delimiter = ',', value_parser = parse_unset)]
     unset: Vec<Unset>,
     #[command(flatten)]
@@ -126,6 +132,7 @@ struct FormerArgs {
 #[derive(Clone, Debug, PartialEq)]
 enum Unset {
     Config,
+    Collector,
     Plan,
     /// One of [`OBSERVED`], or all.
     Observe(Option<String>),
@@ -138,6 +145,7 @@ enum Unset {
 fn parse_unset(text: &str) -> Result<Unset, String> {
     Ok(match (text, text.split_once('.')) {
         ("config", _) => Unset::Config,
+        ("collector", _) => Unset::Collector,
         ("plan", _) => Unset::Plan,
         ("observe", _) => Unset::Observe(None),
         (_, Some(("observe", name))) if OBSERVED.contains(&name) => Unset::Observe(Some(name.to_owned())),
@@ -147,7 +155,7 @@ fn parse_unset(text: &str) -> Result<Unset, String> {
         (_, Some(("var", name))) if !name.is_empty() => Unset::Variable(name.to_owned()),
         _ => {
             return Err(
-                "expected config, part.NAME, var.NAME, observe.flow|volume|samples, plan, address or admit".to_owned()
+                "expected config, part.NAME, var.NAME, collector, observe.NAME, plan, address or admit".to_owned()
             );
         }
     })
@@ -162,17 +170,23 @@ fn setting<T>(option: &str, value: Option<T>, is_unset: bool, empty: T) -> Resul
 }
 
 impl PutArgs {
+    fn collector(&self) -> Result<Option<Option<PackageVersion>>, ClientError> {
+        let named =
+            |it: &PackageId| Some(PackageVersion { name: it.name().to_owned(), version: it.version().to_string() });
+        setting("collector", self.collector.as_ref().map(named), self.unset.contains(&Unset::Collector), None)
+    }
+
     /// Builds the request body from the options that were given, apart from the variables and the parts, which depend
     /// on those that the group has.
     pub(super) fn request_body(&mut self) -> Result<PutGroup, ClientError> {
-        let former = &mut self.former;
+        let (collector, former) = (self.collector()?, &mut self.former);
         self.parts.unset = std::mem::take(&mut former.unset_part);
         self.variables.unset = std::mem::take(&mut former.unset_var);
         for unset in &self.unset {
             match unset {
                 Unset::Config => former.no_config = true,
                 Unset::Plan => former.no_plan = true,
-                Unset::Observe(_) => {}
+                Unset::Observe(_) | Unset::Collector => {}
                 Unset::Address => former.no_address = true,
                 Unset::Admit => former.no_admit = true,
                 Unset::Part(name) => self.parts.unset.push(name.clone()),
@@ -203,6 +217,7 @@ impl PutArgs {
             selector: self.selector.clone(),
             priority: self.priority,
             configuration: setting("config", self.assign.clone().map(|it| Some(it.into())), former.no_config, None)?,
+            collector,
             pace: pace.or(former.pace.as_deref().map(Pace::from)),
             approval: self.approval.as_deref().map(Approval::from),
             plan: setting("plan", plan, former.no_plan, None)?,

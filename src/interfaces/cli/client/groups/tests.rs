@@ -146,6 +146,7 @@ fn invalid_options_are_rejected() {
 pub(in crate::client) fn version(name: &str, version: u32) -> GroupVersion {
     GroupVersion {
         parts: Vec::new(),
+        collector: None,
         hash: format!("hash{version}"),
         name: name.into(),
         version,
@@ -156,6 +157,7 @@ pub(in crate::client) fn version(name: &str, version: u32) -> GroupVersion {
 
 fn group() -> Group {
     Group {
+        collector: None,
         source: None,
         parts: Vec::new(),
         addresses: Vec::new(),

@@ -103,6 +103,7 @@ export const VIEWS: Record<string, View> = {
   admin: { path: '/admin', text: 'Signed in as' },
   enrollment: { path: '/admin/enrollment', text: 'Enrollment rules' },
   policies: { path: '/admin/policies', text: 'Ready to install' },
+  packages: { path: '/admin/packages', text: 'Sign and upload one' },
   'role-binding': { path: '/admin/role-bindings', act: clicks('New binding'), text: 'A caller must have them all' },
   'add-agents': { path: '/', act: clicks('Add agents'), text: 'Waiting for the first agent' },
   search: {

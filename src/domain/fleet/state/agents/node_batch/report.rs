@@ -161,5 +161,6 @@ pub(super) fn is_within_limits(agent: &AgentRecord) -> bool {
     opaque_hashes.into_iter().flatten().all(|hash| hash.len() <= OPAQUE_HASH_BYTES_MAX)
         && texts.into_iter().flatten().all(|text| text.len() <= DETAIL_BYTES_MAX)
         && agent.rollout_history.telemetry.as_ref().is_none_or(|offer| offer.url.len() <= TELEMETRY_URL_BYTES_MAX)
+        && agent.packages.as_ref().is_none_or(|packages| packages.is_within_limits())
         && record_bytes(agent) <= AgentRecord::BYTES_MAX
 }

@@ -30,6 +30,7 @@ fn source() -> impl Strategy<Value = Source> {
         secrets: Default::default(),
         rules: Default::default(),
         counts_volume: false,
+        collector: None,
         template,
         hash,
         labels: Vec::from_iter(label),
@@ -124,6 +125,7 @@ fn edit() -> impl Strategy<Value = Edit> {
         1 => (name(), any::<u32>()).prop_map(|(group, seconds)| Edit::SetSilence { group, seconds }),
         1 => text().prop_map(|comment| Edit::Explain(crate::records::Explanation { comment, commit: None })),
         1 => super::policies::declaration(),
+        2 => (name(), super::packages::collector()).prop_map(|(group, collector)| Edit::SetCollector { group, collector }),
         1 => vec((name(), text()), 0..3).prop_map(Edit::NoteViolations),
         2 => arrival.prop_map(Edit::Arrive),
     ].boxed()

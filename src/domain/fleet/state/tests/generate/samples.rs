@@ -11,7 +11,8 @@ use crate::records::{GroupTaps, RevisionVolume, Tap, TapShape, VolumeFigure};
 fn taps() -> impl Strategy<Value = Vec<Tap>> {
     let shape =
         prop::sample::select(vec![TapShape::Standing, TapShape::Temporary { signal: Signal::Logs, has_forward: true }]);
-    let tap = |(agent, shape)| Tap { agent, components: BodyHash::of(b""), shape, credential_tag: [0; 4] };
+    let tap =
+        |(agent, shape)| Tap { agent, components: BodyHash::of(b""), shape, credential_tag: [0; 4], collector: [0; 4] };
     vec((agent(), shape).prop_map(tap), 0..5)
 }
 

@@ -18,6 +18,7 @@ import { ClusterTab } from './cluster/ClusterTab'
 import { EnrollmentRules } from './EnrollmentRules'
 import { EnrollmentTokens } from './EnrollmentTokens'
 import { Notifications } from './Notifications'
+import { Packages } from './Packages'
 import { People } from './People'
 import { Policies, PolicyLibrary } from './Policies'
 import { RoleBindings } from './RoleBindings'
@@ -44,6 +45,7 @@ function useSubjects(): Record<string, Subject> {
       notifications: { label: 'Notifications', sections: [Notifications] },
     }),
     policies: { label: 'Policies', sections: [Policies, PolicyLibrary] },
+    packages: { label: 'Packages', sections: [Packages] },
     ...(isWhole && { cluster: { label: 'Cluster', sections: [ClusterTab] } }),
   }
 }

@@ -15,6 +15,7 @@ import { Page } from '~/ui/Page'
 import { Tabs } from '~/ui/Tabs'
 import { Clock } from '~/ui/Time'
 import { Banners } from './Banners'
+import { Collector } from './Collector'
 import { Flow } from './Flow'
 import { GroupActions } from './GroupActions'
 import { Members } from './Members'
@@ -100,6 +101,7 @@ const Overview = ({ group }: { group: Group }) => (
         <Flow group={group} />
       </div>
       <div>
+        <Collector group={group} />
         <Variables group={group} />
         <Plan group={group} />
       </div>

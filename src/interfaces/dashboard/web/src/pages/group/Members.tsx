@@ -1,12 +1,14 @@
 import { Link } from '@tanstack/react-router'
 import type { Group } from '~/api/types'
 import { CONFIG_STATES, STATES } from '~/domain/agent-state'
+import { packageName } from '~/domain/collector'
 import { agents, count } from '~/domain/format'
 import { takenText } from '~/domain/group'
 import { commonVersions } from '~/domain/software'
 import { is, printFilter } from '~/filter/terms'
 import { Breakdown } from '~/fleet/Breakdown'
 import { useMemberCounts } from '~/fleet/present'
+import { Upgrade } from '~/fleet/Upgrade'
 import { Loaded } from '~/ui/Loaded'
 import classes from './GroupPage.module.css'
 
@@ -57,6 +59,7 @@ export function Members({ group }: { group: Group }) {
               within={within}
             />
           )}
+          {total > 0 && group.collector && <Upgrade group={name} collector={packageName(group.collector)} />}
           {taken && <p className={classes.remark}>{taken}</p>}
         </>
       )}

@@ -1,0 +1,221 @@
+//! Packages: the collectors that hosts can be given, the one that a release names, and what a host has stored.
+//!
+//! The files themselves never enter the log. See `docs/adr/2026-12-30-upgrades.md`.
+
+use std::sync::Arc;
+
+use ampora_ids::ReleaseId;
+use ampora_packaging::{Choice, Digest, PLATFORM_ATTRIBUTE, PackageId};
+use ampora_time::WallTime;
+use serde::{Deserialize, Serialize};
+
+use super::grown::grown_layout;
+use super::{AgentRecord, HashKey, ReleaseRef, Rollout, Source};
+
+/// One version of a collector.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Package {
+    /// The package as `NAME@VERSION`.
+    pub id: Arc<str>,
+    /// One file for each platform, sorted by platform. At most [`Self::FILES_MAX`].
+    pub files: Vec<PackageFile>,
+}
+
+/// The facts about the file of a package for one platform.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PackageFile {
+    /// The platform.
+    pub platform: Arc<str>,
+    /// The name under which the file is downloaded.
+    pub name: Arc<str>,
+    /// The SHA-256 of the file.
+    pub sha256: [u8; 32],
+    /// The size in bytes.
+    pub size: u64,
+    /// One [`Signature`](ampora_packaging::Signature) for each key, the oldest first. At most [`Package::SIGNATURES_MAX`].
+    pub signatures: Vec<Arc<str>>,
+    /// Wall time of the first upload.
+    pub added_at: WallTime,
+    /// The actor that made it.
+    pub added_by: Arc<str>,
+}
+
+impl Package {
+    /// The maximum number of packages.
+    pub const MAX: usize = 256;
+    /// The maximum number of files of a package.
+    pub const FILES_MAX: usize = 8;
+    /// The maximum number of signatures of a file. A further one replaces the oldest.
+    pub const SIGNATURES_MAX: usize = 4;
+
+    /// Returns the package as a release names it.
+    pub fn to_collector(&self) -> Option<Collector> {
+        let files = self.files.iter().map(|file| (Arc::clone(&file.platform), Digest(file.sha256)));
+        Some(Collector::new(self.id.parse().ok()?, files))
+    }
+}
+
+/// The collector of a release: a package with the files that it had when the release was made. A later file reaches no
+/// host without a rollout.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub struct Collector {
+    /// The package.
+    pub package: PackageId,
+    /// Its files, sorted by platform.
+    pub files: Vec<CollectorFile>,
+}
+
+/// One file of a [`Collector`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CollectorFile {
+    /// The platform.
+    pub platform: Arc<str>,
+    /// The SHA-256 of the file.
+    pub sha256: Digest,
+    /// The [hash](PackageId::hash) under which hosts know the package with this file.
+    pub hash: Digest,
+}
+
+impl Collector {
+    fn new(package: PackageId, files: impl IntoIterator<Item = (Arc<str>, Digest)>) -> Self {
+        let file = |(platform, sha256)| CollectorFile { platform, sha256, hash: package.hash(sha256) };
+        Self { files: files.into_iter().map(file).collect(), package }
+    }
+}
+
+/// The stored form is `NAME@VERSION PLATFORM=SHA256 …`.
+impl From<Collector> for String {
+    fn from(Collector { package, files }: Collector) -> Self {
+        files.iter().fold(package.to_string(), |text, file| format!("{text} {}={}", file.platform, file.sha256))
+    }
+}
+
+impl TryFrom<String> for Collector {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let mut words = text.split(' ');
+        let package = words.next().and_then(|word| word.parse().ok());
+        let file = |word: &str| word.split_once('=').and_then(|(name, hash)| Some((name.into(), hash.parse().ok()?)));
+        let read = package.zip(words.map(file).collect::<Option<Vec<_>>>());
+        read.map(|(package, files)| Self::new(package, files)).ok_or("the collector of a release cannot be read")
+    }
+}
+
+/// A summary of an agent's package statuses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PackageAggregate {
+    /// The hash of the offered packages, as reported by the agent.
+    pub offered_hash: Vec<u8>,
+    /// The number of installed packages.
+    pub installed: u32,
+    /// The number of packages that are being installed.
+    pub pending: u32,
+    /// The number of packages that failed.
+    pub failed: u32,
+    /// The states of up to [`Self::STATES_MAX`] packages, by their hashes. They need feature level 2.
+    pub states: Vec<([u8; 32], PackageState)>,
+}
+
+grown_layout!(PackageAggregate: [offered_hash, installed, pending] failed [] + [states]);
+
+impl PackageAggregate {
+    /// The maximum number of states. A host is offered four packages at most, and keeps two more by itself.
+    pub const STATES_MAX: usize = 6;
+    /// The maximum total size of the errors in the states.
+    pub const ERROR_BYTES_MAX: usize = 384;
+
+    pub(crate) fn is_within_limits(&self) -> bool {
+        let errors =
+            self.states.iter().map(|(_, it)| if let PackageState::Failed(error) = it { error.len() } else { 0 });
+        self.states.len() <= Self::STATES_MAX && errors.sum::<usize>() <= Self::ERROR_BYTES_MAX
+    }
+}
+
+/// The state of a package on a host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PackageState {
+    /// The host has fetched this percentage of the file.
+    Downloading(u8),
+    /// The host has verified the package, and can switch to it.
+    Stored,
+    /// The host has given up with this redacted error, until it is offered the package again.
+    Failed(Arc<str>),
+}
+
+impl ReleaseRef {
+    /// Returns the collector that hosts are given; `None` if they run their own.
+    pub fn collector(&self) -> Option<&Arc<Collector>> {
+        self.recipe.as_ref()?.base.collector.as_ref()
+    }
+
+    /// Returns the release that has the same files, with this collector. `key` is that of the cluster.
+    #[must_use]
+    pub fn with_collector(self, collector: Option<Arc<Collector>>, key: HashKey) -> Self {
+        if self.collector() == collector.as_ref() {
+            return self;
+        }
+        let (base, parts) = (Source { collector, ..self.base().into_owned() }, self.parts().to_vec());
+        self.made_of(base, parts, key)
+    }
+}
+
+impl Rollout {
+    /// Returns `true` if the new release has another collector than the one that it replaces.
+    pub fn changes_collector(&self) -> bool {
+        self.from.as_ref().and_then(ReleaseRef::collector) != self.to.collector()
+    }
+}
+
+impl AgentRecord {
+    /// Returns the agent's platform if it takes collectors from Ampora. Other agents would install packages in ways that
+    /// cannot be taken back. Labels that operators set have no influence on this.
+    pub fn package_platform(&self) -> Option<&Arc<str>> {
+        // The bit is OpAMP's capability `AcceptsPackages`.
+        let labels = if self.capabilities & 0x8 == 0 { &[] } else { &self.description.labels[..] };
+        labels.iter().find(|label| *label.key == *PLATFORM_ATTRIBUTE && label.scalar).map(|label| &label.value)
+    }
+
+    /// Returns the file with which the agent runs a release; `None` if it runs its own collector, or there is none.
+    pub fn package_in<'a>(&self, release: &'a ReleaseRef) -> Option<&'a CollectorFile> {
+        let (collector, platform) = (release.collector()?, self.package_platform()?);
+        collector.files.iter().find(|file| file.platform == *platform)
+    }
+
+    /// Returns the file that the agent's offer of a release gets in addition.
+    pub fn choice_in(&self, release: &ReleaseRef) -> Option<Choice> {
+        Some(Choice { file: self.package_in(release)?.sha256, package: release.collector()?.package.clone() })
+    }
+
+    /// Returns a few bytes that tell the agent's collectors apart. Those of its own are zeros.
+    pub fn collector_tag(&self, release: &ReleaseRef) -> [u8; 4] {
+        self.package_in(release).and_then(|file| file.hash.0.first_chunk().copied()).unwrap_or_default()
+    }
+
+    /// Returns `true` if the agent should get the collector of a release, but that has no file for its platform.
+    pub fn lacks_file_in(&self, release: &ReleaseRef) -> bool {
+        release.collector().is_some() && self.package_platform().is_some() && self.package_in(release).is_none()
+    }
+
+    /// Returns what the agent has last reported about a file.
+    pub fn package_state(&self, file: &CollectorFile) -> Option<&PackageState> {
+        self.packages.as_ref()?.states.iter().find(|(hash, _)| *hash == file.hash.0).map(|(_, state)| state)
+    }
+
+    /// Returns the file that the agent must download before it can switch to a release.
+    pub fn missing_package<'a>(&self, release: &'a ReleaseRef) -> Option<&'a CollectorFile> {
+        self.package_in(release).filter(|file| self.package_state(file) != Some(&PackageState::Stored))
+    }
+
+    /// Returns the error with which the agent has failed to store the collector of a release.
+    pub fn download_error(&self, release: &ReleaseRef) -> Option<&Arc<str>> {
+        let PackageState::Failed(error) = self.package_state(self.package_in(release)?)? else { return None };
+        Some(error)
+    }
+
+    /// Iterates over the release that the agent was given last, and its rollback target.
+    pub fn own_releases(&self) -> impl Iterator<Item = ReleaseId> {
+        self.rollout_history.release.into_iter().chain(self.attempt().and_then(|attempt| attempt.rollback_target))
+    }
+}

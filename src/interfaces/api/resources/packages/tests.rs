@@ -1,0 +1,228 @@
+//! Tests a group's collector: what a change tells, who must agree to it, and how its rollout treats downloads.
+
+use ampora_fleet::proposal::{PutToken, SetFeatureLevel, Step};
+use ampora_fleet::records::{
+    AgentUpdate, ConfigStatus, Obstacle, PackageAggregate, PackageState, PersonName, ReleaseReason, Role, RolloutState,
+    Token,
+};
+use ampora_fleet::state::{FEATURE_LEVEL, PackageNeed};
+use ampora_ids::InstanceUid;
+use ampora_packaging::{Fault, PLATFORM_ATTRIBUTE};
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::http::backend::Backend;
+use crate::testing::{TestApp, TestResponse};
+
+const FILES: &str = "receivers: {otlp: {protocols: {grpc: {endpoint: 'localhost:4317'}}}}\nexporters: {debug: }\n\
+                     service: {pipelines: {logs: {receivers: [otlp], exporters: [debug]}}}\n";
+
+fn collector(minor: u32) -> Value {
+    json!({"collector": {"name": "otelcol", "version": format!("0.{minor}.0")}})
+}
+
+/// A node with the packages `otelcol@0.149.0` and `otelcol@0.164.0` for `linux-amd64`. The group `prod` runs `edge@1`.
+struct Site {
+    app: TestApp,
+    agents: Vec<InstanceUid>,
+}
+
+impl Site {
+    /// The group has one member for each platform. An empty one stands for a stock supervisor.
+    async fn new(platforms: &[&str]) -> Self {
+        let app = TestApp::new();
+        app.apply(SetFeatureLevel { level: FEATURE_LEVEL }.into());
+        ["otelcol@0.149.0", "otelcol@0.164.0"].iter().for_each(|id| app.add_package(id, "linux-amd64"));
+        let add = |(number, platform): (u128, &str)| {
+            let uid = app.add_agent(
+                number,
+                &[(PLATFORM_ATTRIBUTE, platform), ("env", "prod")][usize::from(platform.is_empty())..],
+            );
+            app.report(uid, AgentUpdate { capabilities: Some(0x101b), ..AgentUpdate::default() });
+            uid
+        };
+        let site = Self { agents: (1..).zip(platforms.iter().copied()).map(add).collect(), app };
+        site.app.upload_version("edge", FILES).await;
+        site.settle(json!({"selector": "env=prod", "pace": "all-at-once", "configuration": {"name": "edge"}})).await;
+        site
+    }
+
+    async fn settle(&self, body: Value) {
+        self.app.set_group("prod", body).await;
+        self.agents.iter().for_each(|uid| self.report(*uid, PackageState::Stored));
+        self.app.answer_offers(&self.agents, ConfigStatus::Applied, "");
+        self.app.take_step("prod", Step::End);
+    }
+
+    /// Makes a call such as `PUT /groups/prod` as an administrator.
+    async fn call(&self, line: &str, body: Value) -> TestResponse {
+        let (method, path) = line.split_once(' ').unwrap();
+        let request = self.app.as_admin(method.parse::<Method>().unwrap(), path);
+        if body.is_null() { request.send().await } else { request.json(&body).send().await }
+    }
+
+    /// Lets an agent report one state for the collector of its group.
+    fn report(&self, uid: InstanceUid, state: PackageState) {
+        let fleet = self.app.memory.view().fleet;
+        let (agent, group) = (fleet.agent(uid).unwrap(), fleet.group("prod").unwrap());
+        let Some(file) = agent.package_in(group.assigned.as_ref().unwrap()) else { return };
+        let mut packages: PackageAggregate = agent.packages.as_deref().cloned().unwrap_or_default();
+        packages.states.retain(|(hash, _)| *hash != file.hash.0);
+        packages.states.push((file.hash.0, state));
+        self.app.report(uid, AgentUpdate { packages: Some(packages), ..AgentUpdate::default() });
+    }
+
+    async fn collector_of(&self, index: usize) -> Value {
+        self.app.get(&format!("/agents/{}", self.agents[index])).await.ok(200)["collector"].take()
+    }
+
+    async fn assigned(&self) -> Value {
+        self.app.get("/groups/prod").await.ok(200)["collector"]["version"].take()
+    }
+
+    /// Lets the planner work for an hour, and returns the state of the latest rollout with what it waits for.
+    fn wait(&self) -> (RolloutState, Option<Obstacle>) {
+        for _ in 0..12 {
+            self.app.advance_fleet_time(300_000);
+            self.app.plan_rollouts();
+        }
+        let fleet = self.app.memory.view().fleet;
+        let rollout = fleet.rollouts(None).next().unwrap();
+        (rollout.state, rollout.progress.obstacle)
+    }
+}
+
+#[tokio::test]
+async fn the_effect_names_the_members_that_cannot_be_upgraded() {
+    let site = Site::new(&["linux-amd64", "linux-amd64", "linux-arm64", ""]).await;
+    let effect = site.call("PUT /groups/prod?dry_run=true", collector(164)).await.ok(200).to_string();
+    for note in [
+        "2 agents of prod will download otelcol@0.164.0, 18 MB in total",
+        "1 agent (host-3) of prod cannot get the revision, because otelcol@0.164.0 has no file for linux-arm64",
+        "1 agent (host-4) of prod cannot get otelcol@0.164.0, because only ampora-supervisor",
+    ] {
+        assert!(effect.contains(note), "{note}: {effect}");
+    }
+    site.app.set_group("prod", collector(164)).await;
+    let [_, _, without_file, stock] = [0, 1, 2, 3].map(|index| site.collector_of(index));
+    let (without_file, stock) = (without_file.await, stock.await);
+    assert_eq!((&without_file["state"], &without_file["error"]), (&json!("failed"), &json!("no_file")));
+    assert!(stock["state"] == "unmanaged" && stock["remedy"].as_str().unwrap().contains("enroll"), "{stock}");
+    assert_eq!(site.app.filter_agents("collector=failed").await, [3]);
+}
+
+#[tokio::test]
+async fn a_member_that_keeps_its_collector_is_not_restarted_for_the_others() {
+    let site = Site::new(&["linux-amd64", ""]).await;
+    let hashes = || {
+        let fleet = site.app.memory.view().fleet;
+        let release = fleet.group("prod").unwrap().assigned.clone().unwrap();
+        [0, 1].map(|index| fleet.agent(site.agents[index]).unwrap().hash_of(&release))
+    };
+    let before = hashes();
+    site.app.set_group("prod", collector(164)).await;
+    assert!(hashes()[0] != before[0] && hashes()[1] == before[1]);
+}
+
+/// The tenth failure of `docs/adr/2026-12-30-upgrades.md`: only what the host last reported counts.
+#[tokio::test]
+async fn an_agent_shows_each_state_of_its_upgrade_and_none_outlasts_its_cause() {
+    let site = Site::new(&["linux-amd64"]).await;
+    let (uid, state) = (site.agents[0], async || site.collector_of(0).await["state"].take());
+    site.app.set_group("prod", collector(164)).await;
+    assert_eq!(state().await, "waiting");
+    site.report(uid, PackageState::Failed(Fault::NoSpace.message("4 MB are free").into()));
+    let failed = site.collector_of(0).await;
+    assert_eq!((&failed["error"], &failed["message"]), (&json!("no_space"), &json!("4 MB are free")));
+    assert!(failed["remedy"].as_str().unwrap().contains("free space"));
+    site.report(uid, PackageState::Stored);
+    assert_eq!(state().await, "starting");
+    site.app.answer_offers(&[uid], ConfigStatus::Applied, "");
+    assert_eq!(state().await, "running");
+    site.app.set_group("prod", collector(149)).await;
+    site.report(uid, PackageState::Downloading(40));
+    assert_eq!((state().await, site.collector_of(0).await["percent"].take()), (json!("downloading"), json!(40)));
+    site.app.release(uid, ReleaseReason::Lost);
+    assert_eq!(state().await, "waiting");
+}
+
+#[tokio::test]
+async fn a_slow_or_failed_download_neither_passes_nor_blocks_a_revision() {
+    let site = Site::new(&["linux-amd64", ""]).await;
+    site.app.set_group("prod", collector(164)).await;
+    site.report(site.agents[0], PackageState::Downloading(10));
+    assert_eq!(site.wait(), (RolloutState::Running, Some(Obstacle::Downloading)));
+    site.report(site.agents[0], PackageState::Failed(Fault::Download.message("503").into()));
+    assert_eq!(site.wait(), (RolloutState::Running, Some(Obstacle::DownloadFailed)));
+    site.report(site.agents[0], PackageState::Stored);
+    site.app.answer_offers(&site.agents, ConfigStatus::Applied, "");
+    assert_eq!(site.wait().0, RolloutState::Succeeded);
+}
+
+/// The eleventh failure.
+#[tokio::test]
+async fn a_host_that_was_absent_needs_the_collector_when_it_returns() {
+    let mut site = Site::new(&["linux-amd64", "linux-amd64"]).await;
+    let absent = site.agents.pop().unwrap();
+    site.app.release(absent, ReleaseReason::Lost);
+    site.settle(collector(164)).await;
+    let fleet = site.app.memory.view().fleet;
+    let agent = fleet.agent(absent).unwrap();
+    let desired = fleet.desired(agent);
+    let [(PackageNeed::Now, release)] = fleet.needed_packages(agent, &desired)[..] else { panic!("{desired:?}") };
+    assert_eq!(agent.choice_in(release).unwrap().package.to_string(), "otelcol@0.164.0");
+}
+
+#[tokio::test]
+async fn a_collector_stays_with_new_files_and_returns_with_old_ones() {
+    let site = Site::new(&["linux-amd64"]).await;
+    site.settle(collector(149)).await;
+    site.app.upload_version("edge", &format!("{FILES}processors: {{batch: }}\n")).await;
+    site.settle(json!({"configuration": {"name": "edge"}})).await;
+    assert_eq!(site.assigned().await, "0.149.0");
+    let mut both = collector(164);
+    both["configuration"] = json!({"name": "edge", "version": 1});
+    site.settle(both).await;
+    for version in ["0.149.0", "0.164.0"] {
+        site.call(&format!("DELETE /packages/otelcol/versions/{version}"), Value::Null)
+            .await
+            .problem(409, "package_in_use");
+    }
+    site.call("POST /groups/prod/revert", Value::Null).await.ok(200);
+    assert_eq!(
+        (site.assigned().await, site.app.desired_version(site.agents[0])),
+        (json!("0.149.0"), Some("edge@2".into()))
+    );
+    site.settle(json!({"collector": null})).await;
+    assert_eq!(site.assigned().await, Value::Null);
+}
+
+#[tokio::test]
+async fn a_collector_must_exist_and_needs_a_configuration() {
+    let site = Site::new(&[]).await;
+    assert!(
+        site.call("PUT /groups/prod", collector(150)).await.json()["detail"].as_str().unwrap().contains("packages put")
+    );
+    let mut bare = collector(164);
+    bare["selector"] = "env=test".into();
+    site.call("PUT /groups/test", bare).await.problem(422, "validation_failed");
+    site.call("DELETE /packages/otelcol/versions/0.164.0", Value::Null).await.ok(204);
+    site.app.get("/packages/otelcol/versions/0.164.0").await.problem(404, "package_not_found");
+}
+
+#[tokio::test]
+async fn policies_and_approval_see_a_new_collector() {
+    let site = Site::new(&["linux-amd64"]).await;
+    let policy = json!({"expression": "group.collector.version != '0.149.0'", "message": "Too old.", "mode": "deny"});
+    site.call("PUT /policies/recent", policy).await.ok(201);
+    site.call("PUT /groups/prod", collector(149)).await.problem(422, "policy_denied");
+    let admin = Token::clone(site.app.memory.view().fleet.token_with_id("admin").unwrap());
+    site.app.apply(PutToken { token: Token { owner: PersonName::parse("ann"), role: Role::Admin, ..admin } }.into());
+    site.call("PUT /groups/prod", json!({"approval": "destinations"})).await.ok(200);
+    let request = site.call("PUT /groups/prod?comment=upgrade", collector(164)).await.ok(202).to_string();
+    assert!(
+        request.contains("will run another collector: otelcol@0.164.0") && request.contains("SHA-256"),
+        "{request}"
+    );
+    assert_eq!(site.assigned().await, Value::Null);
+}

@@ -1,0 +1,133 @@
+//! Offers hosts the collectors that they should store, in their turn, and holds a configuration back until its collector
+//! is stored.
+//!
+//! An agent deletes what an offer leaves out, and downloads whatever it lacks of it. An agent that waits for its turn is
+//! therefore offered nothing, unless it must stop a download.
+
+use std::collections::BTreeMap;
+
+use ampora_base::observability::names;
+use ampora_fleet::records::{AgentRecord, PackageFile, PackageState};
+use ampora_fleet::state::{Basis, Desired, Fleet, PackageNeed};
+use ampora_opamp::PACKAGES_PATH;
+use ampora_packaging::{Choice, Digest};
+use ampora_proto::session::Outgoing;
+use ampora_proto::wire;
+use bytes::Bytes;
+use sha2::{Digest as _, Sha256};
+
+use super::own_telemetry::Destination;
+use crate::node::LocalNode;
+use crate::sessions::Sessions;
+use crate::sessions::agent::{Agent, ConnectionState};
+use crate::sessions::downloads::Progress;
+
+/// Tells the session which packages to offer. If the agent lacks the collector of `desired`, that becomes what it has.
+pub(super) fn update_session(
+    sessions: &Sessions,
+    fleet: &Fleet,
+    agent: &AgentRecord,
+    desired: &mut Desired,
+    state: &mut ConnectionState,
+) {
+    if agent.package_platform().is_none() {
+        if state.packages.take().is_some() {
+            state.session.set_packages(None);
+            sessions.downloads.lock().forget(agent.uid);
+        }
+        return;
+    }
+    let mut needed = fleet.needed_packages(agent, desired);
+    let lacking = needed.iter().filter(|(need, _)| *need != PackageNeed::Perhaps);
+    let next = lacking.filter_map(|(need, release)| Some((*need, agent.missing_package(release)?))).next();
+    let has_turn = if let Some((need, file)) = next {
+        let progress = match agent.package_state(file) {
+            Some(PackageState::Downloading(percent)) => Progress::Percent(*percent),
+            Some(PackageState::Failed(_)) => Progress::Failed,
+            Some(PackageState::Stored) | None => Progress::Unknown,
+        };
+        let now = sessions.node.clock.boot_time();
+        sessions.downloads.lock().need(agent.uid, file.hash.0, need == PackageNeed::Now, progress, now)
+    } else {
+        sessions.downloads.lock().forget(agent.uid);
+        false
+    };
+    let next = next.map(|(_, file)| file);
+    needed.retain(|(_, release)| agent.missing_package(release).is_none_or(|file| has_turn && Some(file) == next));
+    let mut states = agent.packages.iter().flat_map(|packages| &packages.states);
+    let must_stop = states
+        .any(|(hash, it)| matches!(it, PackageState::Downloading(_)) && next.is_none_or(|file| file.hash.0 != *hash));
+    // After a restore, nothing is known about what the agent should have.
+    let is_offered = (next.is_none() || has_turn || must_stop) && !agent.rollout_history.is_unverified;
+    let choices: Vec<_> = needed.iter().filter_map(|(_, release)| agent.choice_in(release)).collect();
+    state.session.set_packages(is_offered.then(|| hash_of_all(fleet, &choices)));
+    state.packages = Some(Box::new(choices));
+    if desired.version.as_ref().is_some_and(|release| agent.missing_package(release).is_some()) {
+        (desired.version, desired.basis) = (fleet.release_during_download(agent).cloned(), Basis::Kept);
+    }
+}
+
+/// Begins the downloads whose turn has come.
+pub(crate) fn begin_downloads(sessions: &Sessions) {
+    let active = sessions.downloads.lock().active();
+    let is_here = |agent: &Agent| agent.with(|state| state.ownership.is_connected());
+    for uid in active.into_iter().filter(|uid| sessions.registry.get(*uid).is_none_or(|agent| !is_here(&agent))) {
+        sessions.downloads.lock().forget(uid);
+    }
+    let (limit, now) = (sessions.node.settings.downloads_max, sessions.node.clock.boot_time());
+    let begun = sessions.downloads.lock().advance(limit, now);
+    for agent in begun.into_iter().filter_map(|uid| sessions.registry.get(uid)) {
+        agent.with(|state| {
+            let fleet = &sessions.node.consensus.view().fleet;
+            if let Some(record) = fleet.agent_record(agent.uid) {
+                super::desired::update_session(sessions, fleet, record, state);
+            }
+            state.session.repeat_packages();
+        });
+        agent.wake();
+    }
+    let counts = sessions.downloads.lock().counts();
+    for (state, count) in ["active", "waiting"].into_iter().zip(counts) {
+        metrics::gauge!(names::PACKAGE_DOWNLOADS, "state" => state).set(count as f64);
+    }
+}
+
+/// Iterates over the chosen packages that still exist, each with its file.
+fn stored<'a>(fleet: &'a Fleet, choices: &'a [Choice]) -> impl Iterator<Item = (&'a Choice, &'a PackageFile)> {
+    choices.iter().filter_map(|choice| {
+        let files = &fleet.package(&choice.package.to_string())?.files;
+        Some((choice, files.iter().find(|file| file.sha256 == choice.file.0)?))
+    })
+}
+
+/// Returns `all_packages_hash`. It covers the signatures, but neither the order nor any URL (C-219, C-235).
+fn hash_of_all(fleet: &Fleet, choices: &[Choice]) -> [u8; 32] {
+    let sorted: BTreeMap<_, _> =
+        stored(fleet, choices).map(|(choice, file)| (choice.package.hash(choice.file), file)).collect();
+    let add = |digest: Sha256, (hash, file): (Digest, &PackageFile)| {
+        digest.chain_update(hash.0).chain_update(file.signatures.concat())
+    };
+    sorted.into_iter().fold(Sha256::new(), add).finalize().into()
+}
+
+/// Adds the packages to a message that the session has given an offer of them.
+pub(crate) fn complete(node: &LocalNode, destination: &Destination, agent: &Agent, outgoing: &mut Outgoing) {
+    let Some(offer) = &mut outgoing.message.packages_available else { return };
+    let (fleet, choices) =
+        (&node.consensus.view().fleet, agent.with(|state| state.packages.clone()).unwrap_or_default());
+    offer.all_packages_hash = hash_of_all(fleet, &choices).to_vec().into();
+    for (Choice { package, file: sha256 }, file) in stored(fleet, &choices) {
+        let (download_url, headers) = match &node.settings.mirror_url {
+            Some(mirror) => (format!("{mirror}/{}", file.name), None),
+            None => destination.access(&format!("{PACKAGES_PATH}{sha256}/{}", file.name)),
+        };
+        let (content_hash, signature) = (Bytes::copy_from_slice(&sha256.0), file.signatures.join("\n").into());
+        let available = wire::PackageAvailable {
+            r#type: wire::PackageType::Addon.into(),
+            version: package.version().to_string(),
+            file: Some(wire::DownloadableFile { download_url, content_hash, signature, headers }),
+            hash: package.hash(*sha256).0.to_vec().into(),
+        };
+        offer.packages.insert(package.to_string(), available);
+    }
+}

@@ -1,0 +1,82 @@
+//! Keeps files that were written for a group's collector from the members whose own collector lacks their components.
+
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+
+use ampora_base::tasks::heavy;
+use ampora_collector::composition::Layer;
+use ampora_collector::files::check_files;
+use ampora_fleet::records::{AgentRecord, Release};
+use ampora_fleet::state::Fleet;
+use ampora_history::reported;
+use ampora_ids::{BodyHash, ConfigHash};
+use lru::LruCache;
+use tokio::sync::Mutex;
+
+use super::cache::{OfferError, find_release, read_files};
+use crate::reports::Reports;
+
+/// The number of results that are kept. Agents of one build share theirs.
+const RESULTS_MAX: NonZeroUsize = NonZeroUsize::new(1024).expect("the number is not zero");
+
+/// A component that a list lacks, by the combination of files and the list. The lock also lets agents share one search.
+#[derive(Debug)]
+pub(crate) struct Suitability(Mutex<LruCache<(ConfigHash, BodyHash), Option<String>>>);
+
+impl Default for Suitability {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::sparse(RESULTS_MAX)))
+    }
+}
+
+impl Suitability {
+    /// Checks the offer with this hash. An agent whose components are unknown gets it, as it would in any other group.
+    pub(crate) async fn check(
+        &self,
+        reports: &Arc<Reports>,
+        hash: ConfigHash,
+        record: impl FnOnce(&Fleet) -> Option<Arc<AgentRecord>>,
+    ) -> Result<(), Arc<OfferError>> {
+        let subject = {
+            let fleet = &reports.node.consensus.view().fleet;
+            let agent =
+                fleet.packages(None).next().and_then(|_| record(fleet)).filter(|it| it.package_platform().is_none());
+            // Files that the agent has run before need no check.
+            let is_new = |agent: &AgentRecord, it: &Release| agent.own_releases().all(|id| id != it.reference.id);
+            agent.and_then(|agent| {
+                let release = find_release(fleet, &agent, hash)
+                    .filter(|it| it.reference.collector().is_some() && is_new(&agent, it));
+                Some((Arc::clone(release?), agent.components?, agent))
+            })
+        };
+        let Some((release, list, agent)) = subject else { return Ok(()) };
+        let (mut results, key) = (self.0.lock().await, (agent.combination_of(&release.reference), list));
+        if !results.contains(&key)
+            && let Some(found) = Box::pin(find_missing(reports, &release, &agent, list)).await
+        {
+            results.put(key, found);
+        }
+        results.get(&key).cloned().flatten().map_or(Ok(()), |missing| Err(Arc::new(OfferError::Unsuited(missing))))
+    }
+}
+
+/// Names a component that the list lacks, if there is one. Returns `None` if the files or the list cannot be read.
+async fn find_missing(
+    reports: &Arc<Reports>,
+    release: &Arc<Release>,
+    agent: &AgentRecord,
+    list: BodyHash,
+) -> Option<Option<String>> {
+    let files = read_files(Layer::of_agent(release, agent), &reports.node.consensus).await.ok()?;
+    let (reports, release) = (Arc::clone(reports), Arc::clone(release));
+    let search = heavy(move || {
+        let list = reported::components(reports.bodies.get(list).ok()??).ok()?;
+        let missing = check_files(&files).required.into_iter().find(|component| component.is_missing(&list));
+        // Viewers read the reason, and the value of a variable may be secret.
+        let is_hidden = |name: &str| release.variables.values().any(|value| value.contains(name));
+        Some(missing.map(|it| {
+            format!("{} {}", it.kind.name(), if is_hidden(&it.name) { ampora_redact::REPLACEMENT } else { &it.name })
+        }))
+    });
+    search.await.ok()?
+}

@@ -1,0 +1,164 @@
+//! Validates the collector that a request gives a group, and tells what it means for the members.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_api_types::packages::PackageVersion;
+use ampora_api_types::sentences::{agents, enumerated};
+use ampora_base::tasks::heavy;
+use ampora_collector::composition::{Composition, Layer};
+use ampora_collector::destinations;
+use ampora_fleet::outcome::{PackageRejection, Rejection};
+use ampora_fleet::proposal::{Assign, Edit, PutGroup};
+use ampora_fleet::records::{AgentRecord, Collector, Release, Rollout};
+use ampora_fleet::state::Fleet;
+use ampora_packaging::PackageId;
+
+use crate::ChangeError;
+use crate::effect::Comparison;
+use crate::members::visit_members;
+use crate::render::Renderer;
+
+/// The number of agents that a note names.
+const NAMED_MAX: usize = 3;
+
+/// The number of platforms without a file that get a note. Agents choose the names of theirs.
+const PLATFORMS_MAX: usize = 8;
+
+/// The minor version from which `filelog` stores its offsets in a new form, and the first that can read that form.
+const OFFSETS_FORMS: (u64, u64) = (156, 148);
+
+/// Returns the collector that a request names.
+///
+/// # Errors
+/// Fails if the name is not valid, the package does not exist, or the cluster cannot store it yet.
+pub fn find(fleet: &Fleet, named: &PackageVersion) -> Result<Arc<Collector>, ChangeError> {
+    let id = PackageId::new(&named.name, &named.version).map_err(|error| ChangeError::invalid("/collector", error))?;
+    if !fleet.has_level_2() {
+        return Err(ChangeError::NeedsUpgrade);
+    }
+    let found = fleet.package(&id.to_string()).and_then(|package| package.to_collector());
+    let unknown =
+        || ChangeError::from(Rejection::from(PackageRejection::Unknown(id.to_string().into()))).within("/collector");
+    found.map(Arc::new).ok_or_else(unknown)
+}
+
+/// Returns the edit that gives the group of `put` a collector or takes it away, unless the cluster knows none.
+///
+/// # Errors
+/// Fails if the group gets a collector and has no configuration.
+pub fn edit(fleet: &Fleet, put: &PutGroup, collector: Option<Arc<Collector>>) -> Result<Option<Edit>, ChangeError> {
+    let keeps_none = put.assign == Assign::Keep && fleet.group(&put.name).is_none_or(|group| group.assigned.is_none());
+    if collector.is_some() && (keeps_none || put.assign == Assign::Nothing) {
+        return Err(ChangeError::invalid("/collector", "a collector runs a configuration, and the group has none"));
+    }
+    Ok(fleet.has_level_2().then(|| Edit::SetCollector { group: Arc::clone(&put.name), collector }))
+}
+
+/// Returns a collector as the API names it.
+pub fn package_version(package: &PackageId) -> PackageVersion {
+    PackageVersion { name: package.name().to_owned(), version: package.version().to_string() }
+}
+
+/// Names a collector, or its absence, in a sentence.
+pub(crate) fn text(collector: Option<&Arc<Collector>>) -> String {
+    collector.map_or_else(|| "the hosts' own".to_owned(), |it| it.package.to_string())
+}
+
+/// Some members, with the names of the first.
+#[derive(Default)]
+struct Members(usize, Vec<String>);
+
+impl Members {
+    fn add(&mut self, agent: &AgentRecord) {
+        self.0 += 1;
+        self.1.extend((self.1.len() < NAMED_MAX).then(|| ampora_redact::text(&agent.description.name).into_owned()));
+    }
+
+    /// Returns the number and the names, such as `4 agents (a, b, c and 1 more)`; `None` if there is no member.
+    fn text(mut self) -> Option<String> {
+        self.1.extend((self.0 > NAMED_MAX).then(|| format!("{} more", self.0 - NAMED_MAX)));
+        (self.0 > 0).then(|| format!("{} ({})", agents(self.0), enumerated(&self.1)))
+    }
+}
+
+/// Returns the notes about the rollouts that change a collector.
+pub(crate) async fn notes(renderer: &mut Renderer<'_>, comparison: &Comparison<'_>) -> Vec<String> {
+    let mut notes = Vec::new();
+    for rollout in comparison.started.iter().filter(|it| it.changes_collector()) {
+        let Some(collector) = rollout.to.collector() else {
+            notes.push(format!(
+                "the members of {} return to the collector that is installed on their hosts",
+                rollout.group
+            ));
+            continue;
+        };
+        let (of_members, loses_offsets) = member_notes(comparison.after, rollout, collector).await;
+        notes.extend(of_members);
+        if let Some(release) = comparison.after.release(rollout.to.id).filter(|_| loses_offsets)
+            && stores_offsets(renderer, release).await
+        {
+            let (group, (changed, readable)) = (&rollout.group, OFFSETS_FORMS);
+            notes.push(format!(
+                "in {group}, a collector below 0.{readable} cannot read the offsets that filelog stores from 0.{changed} on, \
+                 so it may not start after the newer one has run: move to a version between them first"
+            ));
+        }
+    }
+    notes
+}
+
+/// Names the members that cannot be upgraded. Also returns whether any other crosses both [`OFFSETS_FORMS`].
+async fn member_notes(fleet: &Fleet, rollout: &Rollout, collector: &Collector) -> (Vec<String>, bool) {
+    let (mut own, mut without_file) = (Members::default(), BTreeMap::<Arc<str>, Members>::new());
+    let (mut downloads, mut bytes, mut loses_offsets) = (0, 0, false);
+    let Collector { package, .. } = collector;
+    visit_members(fleet, &rollout.group, |agent| match agent.package_platform() {
+        _ if agent.has_left() => {}
+        None => own.add(agent),
+        Some(platform) if agent.lacks_file_in(&rollout.to) => {
+            if without_file.len() < PLATFORMS_MAX || without_file.contains_key(platform) {
+                without_file.entry(Arc::clone(platform)).or_default().add(agent);
+            }
+        }
+        Some(_) => {
+            let missing = agent.missing_package(&rollout.to).and_then(|file| fleet.package_file(collector, file));
+            (downloads, bytes) = (downloads + usize::from(missing.is_some()), bytes + missing.map_or(0, |it| it.size));
+            loses_offsets |= crosses_offsets_forms(&agent.description.agent_version, &package.version().to_string());
+        }
+    })
+    .await;
+    let (group, megabytes) = (&rollout.group, bytes.div_ceil(1_000_000));
+    let downloads = (downloads > 0)
+        .then(|| format!("{} of {group} will download {package}, {megabytes} MB in total", agents(downloads)));
+    let own = own.text().map(|members| {
+        format!(
+            "{members} of {group} cannot get {package}, because only ampora-supervisor with a trusted key takes a collector; \
+             the configuration reaches those whose own collector has its components"
+        )
+    });
+    let without_file = without_file.into_iter().filter_map(|(platform, members)| {
+        let platform = ampora_redact::text(&platform);
+        Some(format!(
+            "{} of {group} cannot get the revision, because {package} has no file for {platform}",
+            members.text()?
+        ))
+    });
+    (downloads.into_iter().chain(own).chain(without_file).collect(), loses_offsets)
+}
+
+/// Returns `true` if one of two versions of the collector cannot read the offsets of the other.
+fn crosses_offsets_forms(running: &str, new: &str) -> bool {
+    let minor =
+        |version: &str| version.trim_start_matches('v').strip_prefix("0.")?.split('.').next()?.parse::<u64>().ok();
+    minor(running).zip(minor(new)).is_some_and(|(a, b)| a.max(b) >= OFFSETS_FORMS.0 && a.min(b) < OFFSETS_FORMS.1)
+}
+
+async fn stores_offsets(renderer: &mut Renderer<'_>, release: &Release) -> bool {
+    let Ok(layers) = renderer.read_layers(Layer::of_release(release, |_, _| true)).await else { return false };
+    let read = move || {
+        Composition::lenient(&layers)
+            .is_ok_and(|it| destinations::outlets(it.template().files()).topology.stores_offsets)
+    };
+    heavy(read).await.unwrap_or(false)
+}

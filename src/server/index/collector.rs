@@ -1,0 +1,101 @@
+//! How far an agent is with the collector of its group, as a pure function of the fleet.
+
+use std::sync::Arc;
+
+use ampora_api_types::packages::{AgentCollector, CollectorState};
+use ampora_fleet::records::{AgentRecord, CollectorFile, PackageState, ReleaseRef};
+use ampora_fleet::state::{Desired, Reason};
+use ampora_packaging::Fault;
+
+const NOT_TAKEN: &str = "only `ampora-supervisor` with a trusted key takes a collector: run \
+    `ampora-supervisor enroll --trust FILE --install` on the host, or upgrade it by other means";
+
+/// Describes the collector of an agent.
+pub fn agent_collector(agent: &AgentRecord, desired: &Desired) -> AgentCollector {
+    // A blocked revision is no longer meant for those on which it has not failed.
+    let is_blocked = desired.reason == Some(Reason::Quarantined) && failure(agent, desired.assigned()).is_none();
+    let release = if is_blocked { desired.version.as_ref() } else { desired.assigned() };
+    let collector = release.and_then(ReleaseRef::collector);
+    let mut described = AgentCollector {
+        desired: collector.map(|it| it.package.to_string()),
+        running: Arc::clone(&agent.description.agent_version),
+        state: CollectorState::Unmanaged,
+        percent: None,
+        error: None,
+        message: Arc::default(),
+        remedy: String::new(),
+    };
+    let Some((release, collector)) = release.zip(collector) else { return described };
+    let Some(platform) = agent.package_platform() else {
+        return AgentCollector { remedy: NOT_TAKEN.to_owned(), ..described };
+    };
+    let no_file = || (Fault::NoFile, format!("{} has no file for {platform}", collector.package));
+    match agent.package_in(release).ok_or_else(no_file).and_then(|file| progress(agent, desired, release, file)) {
+        Ok((state, percent)) => (described.state, described.percent) = (state, percent),
+        Err((fault, message)) => {
+            (described.state, described.error) = (CollectorState::Failed, Some(fault.to_string()));
+            (described.message, described.remedy) = (ampora_redact::text(&message).into(), remedy(fault).to_owned());
+        }
+    }
+    described
+}
+
+fn progress(
+    agent: &AgentRecord,
+    desired: &Desired,
+    release: &ReleaseRef,
+    file: &CollectorFile,
+) -> Result<(CollectorState, Option<u8>), (Fault, String)> {
+    let read = |message: &str, other| {
+        let (fault, detail) = Fault::of_message(message).unwrap_or((other, message));
+        (fault, detail.to_owned())
+    };
+    let offered = desired.version.as_ref().filter(|it| agent.package_in(it) == Some(file));
+    match (agent.package_state(file), failure(agent, Some(release))) {
+        (Some(PackageState::Failed(error)), _) => Err(read(error, Fault::Download)),
+        _ if offered.is_some_and(|it| agent.runs(it)) => Ok((CollectorState::Running, None)),
+        (_, Some(message)) => Err(read(message, Fault::Exited)),
+        (Some(PackageState::Stored), _) if offered.is_some() => Ok((CollectorState::Starting, None)),
+        (Some(PackageState::Stored), _) => Ok((CollectorState::Stored, None)),
+        (Some(PackageState::Downloading(percent)), _) if agent.session.is_some() => {
+            Ok((CollectorState::Downloading, Some(*percent)))
+        }
+        (Some(PackageState::Downloading(_)) | None, None) => Ok((CollectorState::Waiting, None)),
+    }
+}
+
+/// Returns the error with which a release has failed on the agent.
+fn failure<'a>(agent: &'a AgentRecord, release: Option<&ReleaseRef>) -> Option<&'a str> {
+    let attempt = agent.attempt().filter(|attempt| release.is_some_and(|it| it.id == attempt.release))?;
+    Some(&attempt.failure.as_ref()?.message)
+}
+
+/// Says what an operator can do about an error.
+pub fn remedy(fault: Fault) -> &'static str {
+    match fault {
+        Fault::NoFile => {
+            "upload a file for this platform with `ampora admin packages put`, then repeat `ampora groups put --collector`"
+        }
+        Fault::NoSpace => "free space in the supervisor's storage directory; the download is repeated by itself",
+        Fault::Download => {
+            "check that the host reaches /v1/packages/ at the agents' address, or the mirror; the download is repeated by \
+             itself"
+        }
+        Fault::Checksum => {
+            "replace the file on the mirror, or check the host's proxy and disk; the download is repeated by itself"
+        }
+        Fault::Untrusted => {
+            "upload the file again with a key that the host trusts, or change the host's keys or minimum with \
+             `ampora-supervisor enroll`"
+        }
+        Fault::NotExecutable => {
+            "check that the program suits the host, and that neither `noexec` nor SELinux guards the storage directory"
+        }
+        Fault::Refused => "change the configuration together with the collector, in one `ampora groups put`",
+        Fault::Exited => "read the error, then assign another collector or configuration",
+        Fault::WayBackFailed => {
+            "no collector runs on the host: assign a revision that can read the state which the new collector has left, \
+             or remove that state"
+        }
+    }
+}

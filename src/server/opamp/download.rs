@@ -1,0 +1,121 @@
+//! Serves the files of packages: `GET /v1/packages/{sha256}/{name}`, with one range (C-231 to C-234, RFC 9110 §14).
+
+use std::io;
+use std::net::IpAddr;
+use std::ops::Range;
+
+use ampora_base::observability::names;
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
+use http::header::{
+    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG, RANGE, RETRY_AFTER,
+};
+use http::{HeaderValue, Method, Request, Response, StatusCode};
+use http_body_util::{Either, Full, StreamBody};
+use hyper::body::{Frame, Incoming};
+
+use crate::listener::HttpConnection;
+use crate::otlp::ExportLimit;
+use crate::{AgentHandler, reply};
+
+/// The beginning of the path of every download.
+pub const PACKAGES_PATH: &str = "/v1/packages/";
+
+/// The fewest downloads that a node accepts at once. Those of other nodes' agents may come here too.
+const DOWNLOADS_MIN: usize = 256;
+
+/// The wait that a host is asked for after a 503.
+const RETRY_AFTER_SECONDS: u64 = 5;
+
+/// The body of any response of the listener.
+pub(super) type Body = Either<Full<Bytes>, StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>>>;
+
+/// Returns the limit of the downloads in progress. It only stops hosts that do not wait for their turn.
+pub(super) fn limit(concurrent_downloads: u32) -> ExportLimit {
+    ExportLimit::of_connections(DOWNLOADS_MIN.max(4 * concurrent_downloads as usize))
+}
+
+/// Answers a request for a path below [`PACKAGES_PATH`].
+pub(super) async fn respond<A: AgentHandler>(
+    connection: &HttpConnection<A>,
+    client: IpAddr,
+    request: Request<Incoming>,
+) -> Response<Body> {
+    let (outcome, response) = match serve(connection, client, request).await {
+        Ok(response) => ("served", response),
+        Err((outcome, response)) => (outcome, response.map(Either::Left)),
+    };
+    metrics::counter!(names::PACKAGE_REQUESTS, "outcome" => outcome).increment(1);
+    response
+}
+
+async fn serve<A: AgentHandler>(
+    connection: &HttpConnection<A>,
+    client: IpAddr,
+    request: Request<Incoming>,
+) -> Result<Response<Body>, (&'static str, Response<Full<Bytes>>)> {
+    let refusal = |outcome, status, text| {
+        let mut response = reply::text_and_close(status, text);
+        let wait = (status == StatusCode::SERVICE_UNAVAILABLE).then(|| (RETRY_AFTER, RETRY_AFTER_SECONDS.into()));
+        response.headers_mut().extend(wait);
+        (outcome, response)
+    };
+    let (shared, (request, _)) = (&connection.shared, request.into_parts());
+    connection.refund();
+    let sender = shared.handler.exporter(client, &request.headers);
+    let sender = sender.ok_or_else(|| refusal("auth", StatusCode::UNAUTHORIZED, "send the headers of the offer"))?;
+    if ![Method::GET, Method::HEAD].contains(&request.method) {
+        return Err(refusal("malformed", StatusCode::METHOD_NOT_ALLOWED, "use GET"));
+    }
+    let sha256 = request.uri.path().strip_prefix(PACKAGES_PATH).and_then(|rest| rest.split_once('/')?.0.parse().ok());
+    let found = shared.handler.packages().zip(sha256).and_then(|(store, it)| Some((store, it, store.size_of(it)?)));
+    let (store, sha256, size) =
+        found.ok_or_else(|| refusal("unknown", StatusCode::NOT_FOUND, "no package has this file"))?;
+    let range = request.headers.get(RANGE).and_then(|value| parse_range(value.to_str().ok()?, size));
+    if range.as_ref().is_some_and(Range::is_empty) {
+        let mut refused = refusal("malformed", StatusCode::RANGE_NOT_SATISFIABLE, "the file is shorter");
+        refused.1.headers_mut().extend(header(format!("bytes */{size}")).map(|value| (CONTENT_RANGE, value)));
+        return Err(refused);
+    }
+    let unavailable = |outcome, text| refusal(outcome, StatusCode::SERVICE_UNAVAILABLE, text);
+    let place = shared.downloads.take(&sender, 1).ok_or_else(|| unavailable("overload", "too many downloads"))?;
+    connection.end_first_request();
+    let sent = range.clone().unwrap_or(0..size);
+    let chunks = store.read(sha256, sent.clone()).await;
+    let chunks = chunks.ok_or_else(|| unavailable("unavailable", "no node has this file: upload the package again"))?;
+    // A node that stops does not wait for downloads. Their hosts resume them elsewhere.
+    let frames = chunks.take_until(shared.tasks.stopping().cancelled_owned()).map_ok(move |chunk| {
+        let _held = &place;
+        Frame::data(chunk)
+    });
+    let frames = if request.method == Method::HEAD { stream::empty().boxed() } else { frames.boxed() };
+    let mut response = Response::new(Either::Right(StreamBody::new(frames)));
+    *response.status_mut() = if range.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_LENGTH, (sent.end - sent.start).into());
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+    headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-transform"));
+    let part = range.and_then(|it| header(format!("bytes {}-{}/{size}", it.start, it.end - 1)));
+    // The content of a path never changes, so `If-Range` needs no check.
+    headers.extend(header(format!("\"{sha256}\"")).map(|value| (ETAG, value)));
+    headers.extend(part.map(|value| (CONTENT_RANGE, value)));
+    Ok(response)
+}
+
+fn header(text: String) -> Option<HeaderValue> {
+    text.try_into().ok()
+}
+
+/// Returns the one range of a header, which is empty if the file has none of it. Any other header is ignored.
+fn parse_range(text: &str, size: u64) -> Option<Range<u64>> {
+    match text.strip_prefix("bytes=")?.trim().split_once('-')? {
+        ("", suffix) => Some(size.saturating_sub(suffix.parse().ok()?)..size),
+        (first, "") => Some(first.parse().ok()?..size),
+        (first, last) => {
+            let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
+            (first <= last).then(|| first..size.min(last.saturating_add(1)))
+        }
+    }
+}
