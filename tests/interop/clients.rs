@@ -1,4 +1,4 @@
-//! Configures, starts and stops the official OpAMP supervisor and OpenTelemetry Collector.
+//! Configures, starts and stops the official OpenTelemetry Collector, and the official OpAMP supervisor or ours.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -85,9 +85,39 @@ impl CollectorVersion {
     }
 }
 
-/// An official supervisor that runs an official collector.
+/// The program that supervises a collector. Both take the same file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum SupervisorKind {
+    Stock,
+    /// `ampora-supervisor` with these additional arguments. `cargo test --workspace --no-run` builds it.
+    Ours(Vec<String>),
+}
+
+impl SupervisorKind {
+    /// Returns the kind for tests that choose none: ours if `AMPORA_SUPERVISOR` is `ours`, or else the stock one.
+    pub(crate) fn of_suite() -> Self {
+        match std::env::var_os("AMPORA_SUPERVISOR") {
+            None => Self::Stock,
+            Some(kind) if kind == "ours" => Self::Ours(Vec::new()),
+            Some(kind) => panic!("AMPORA_SUPERVISOR can only be `ours`, but is {kind:?}"),
+        }
+    }
+
+    fn command(&self, collector_version: CollectorVersion) -> Vec<String> {
+        let Self::Ours(arguments) = self else {
+            return vec![collector_version.build("supervisor").join("opampsupervisor").display().to_string()];
+        };
+        let program = Path::new(env!("CARGO_BIN_EXE_ampora")).with_file_name("ampora-supervisor");
+        assert!(program.is_file(), "build {} with `cargo test --workspace --no-run`", program.display());
+        let words = [program.to_str().unwrap(), "run", "--allow-root", "--allow-writable-keys"];
+        words.into_iter().map(str::to_owned).chain(arguments.iter().cloned()).collect()
+    }
+}
+
+/// A supervisor that runs an official collector.
 #[derive(Debug)]
 pub(crate) struct Supervisor {
+    kind: SupervisorKind,
     process: Process,
     dir: PathBuf,
 }
@@ -95,6 +125,7 @@ pub(crate) struct Supervisor {
 /// The supervisor settings that vary between tests.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
+    pub(crate) kind: SupervisorKind,
     pub(crate) collector_version: CollectorVersion,
     /// The indented content of the section `server`.
     pub(crate) server: String,
@@ -111,6 +142,7 @@ impl Settings {
             Transport::Http => "http",
         };
         Self {
+            kind: SupervisorKind::of_suite(),
             collector_version: CollectorVersion::Newest,
             server: format!("endpoint: {scheme}://{opamp}/v1/opamp"),
             apply_timeout: APPLY_TIMEOUT,
@@ -149,7 +181,7 @@ impl Supervisor {
 
     /// Like [`Self::with`], for the collector at this path.
     pub(crate) fn with_collector(dir: &Path, collector: &Path, settings: &Settings) -> Self {
-        let Settings { collector_version, server, apply_timeout, agent } = settings;
+        let Settings { kind, collector_version, server, apply_timeout, agent } = settings;
         let agent: String = agent.iter().map(|line| format!("  {line}\n")).collect();
         let text = format!(
             "server:
@@ -171,20 +203,34 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
             capabilities = collector_version.capabilities(),
             collector = collector.display()
         );
-        Self::run(dir, *collector_version, &text)
+        Self::run_as(kind, dir, *collector_version, &text)
     }
 
     /// Starts a supervisor with a complete settings file.
     pub(crate) fn run(dir: &Path, collector_version: CollectorVersion, settings: &str) -> Self {
+        Self::run_as(&SupervisorKind::of_suite(), dir, collector_version, settings)
+    }
+
+    /// Like [`Self::run`], for this kind.
+    pub(crate) fn run_as(kind: &SupervisorKind, dir: &Path, version: CollectorVersion, settings: &str) -> Self {
         fs::write(dir.join("supervisor.yaml"), settings).unwrap();
-        Self::launch(dir, collector_version)
+        Self::launch_as(kind, dir, version)
     }
 
     /// Starts a supervisor with the file `supervisor.yaml` in `dir`.
     pub(crate) fn launch(dir: &Path, collector_version: CollectorVersion) -> Self {
-        let program = collector_version.build("supervisor").join("opampsupervisor");
-        let words = [program.to_str().unwrap(), "--config", "supervisor.yaml"];
-        Self { process: Process::with_children(dir, "supervisor", &words), dir: dir.to_owned() }
+        Self::launch_as(&SupervisorKind::of_suite(), dir, collector_version)
+    }
+
+    /// Like [`Self::launch`], for this kind.
+    pub(crate) fn launch_as(kind: &SupervisorKind, dir: &Path, collector_version: CollectorVersion) -> Self {
+        let command = kind.command(collector_version);
+        let words: Vec<_> = command.iter().map(String::as_str).chain(["--config", "supervisor.yaml"]).collect();
+        Self { kind: kind.clone(), process: Process::with_children(dir, "supervisor", &words), dir: dir.to_owned() }
+    }
+
+    pub(crate) fn is_stock(&self) -> bool {
+        self.kind == SupervisorKind::Stock
     }
 
     /// Shuts the supervisor down. It stops its collector and sends a disconnect message.
@@ -214,20 +260,20 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
 
     /// Returns how often the supervisor was offered a configuration, over all its runs.
     pub(crate) fn offers(&self) -> usize {
-        self.count_in_output("Received remote config from server")
+        self.count_in_output("Received remote config from server", "received a configuration")
     }
 
     /// Returns how often the supervisor received a command to restart its collector.
     pub(crate) fn restarts(&self) -> usize {
-        self.count_in_output("Received restart command")
+        self.count_in_output("Received restart command", "received the command to restart")
     }
 
     /// Returns how often the collector exited right after starting.
     pub(crate) fn failed_starts(&self) -> usize {
-        self.count_in_output("Agent process exited unexpectedly")
+        self.count_in_output("Agent process exited unexpectedly", "the collector has exited unexpectedly")
     }
 
-    /// Returns how long each shutdown of the collector took. One that has not ended by itself is left out.
+    /// Returns how long each shutdown of the collector took a stock supervisor. One that has not ended by itself is left out.
     pub(crate) fn shutdowns(&self) -> Vec<Duration> {
         let log = self.process.log();
         let lines: Vec<Value> = log.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
@@ -249,8 +295,8 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
         self.process.signal(signal);
     }
 
-    fn count_in_output(&self, text: &str) -> usize {
-        self.process.log().matches(text).count()
+    fn count_in_output(&self, stock: &str, ours: &str) -> usize {
+        self.process.log().matches(if self.is_stock() { stock } else { ours }).count()
     }
 }
 

@@ -9,7 +9,7 @@ use ampora_api_types::endpoint::Call;
 use ampora_test_kit::TIMEOUT;
 use ampora_test_kit::requests::{agents_of, one_agent, push_config, restart};
 
-use super::clients::{Settings, Supervisor, Transport};
+use super::clients::{Settings, Supervisor, SupervisorKind, Transport};
 use super::configurations::{start_configured, wait_failed};
 use super::testbed::{POLL_TIMEOUT, Testbed, pipeline};
 
@@ -86,7 +86,8 @@ fn a_failed_configuration_can_be_pushed_again_and_applied() {
     let testbed = Testbed::new(&[]);
     let dir = testbed.client_dir("agent");
     let mut settings = Settings::new(&testbed.opamp, Transport::WebSocket);
-    settings.apply_timeout = "1ms";
+    // `ampora-supervisor` waits for a slow collector instead.
+    (settings.kind, settings.apply_timeout) = (SupervisorKind::Stock, "1ms");
     let supervisor = Supervisor::with(&dir, &settings);
     let uid = &testbed.wait_for_uid();
     testbed.deploy(&pipeline("first"));

@@ -5,8 +5,14 @@
 use super::code::{code_of, lines_with};
 use super::tree::Tree;
 
-const READS_ENVIRONMENT: &[&str] =
-    &["src/main.rs", "src/interfaces/dashboard/build.rs", "tests/", "benches/", "chaos/"];
+const READS_ENVIRONMENT: &[&str] = &[
+    "src/main.rs",
+    "src/interfaces/supervisor/main.rs",
+    "src/interfaces/dashboard/build.rs",
+    "tests/",
+    "benches/",
+    "chaos/",
+];
 
 /// A name, the prefixes of the only paths that may use it, and the reason.
 const RULES: &[(&str, &[&str], &str)] = &[

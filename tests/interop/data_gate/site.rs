@@ -12,7 +12,7 @@ use ampora_test_kit::{Cluster, Node, Process, TIMEOUT, free_port, is_healthy, pr
 
 use super::traffic::Traffic;
 use crate::AMPORA;
-use crate::interop::clients::{CollectorVersion, Supervisor};
+use crate::interop::clients::{CollectorVersion, Supervisor, SupervisorKind};
 use crate::interop::testbed::TestDir;
 
 /// The only group.
@@ -57,6 +57,11 @@ pub(crate) struct Site {
 impl Site {
     /// Starts everything, and waits until the supervisors are connected.
     pub(crate) fn start(layout: Layout, settings: &[&str]) -> Self {
+        Self::start_as(&SupervisorKind::of_suite(), layout, settings)
+    }
+
+    /// Like [`Self::start`], with supervisors of this kind.
+    pub(crate) fn start_as(kind: &SupervisorKind, layout: Layout, settings: &[&str]) -> Self {
         let settings = [&["opamp.auth=open", "opamp.trusted_proxies=127.0.0.1"], settings].concat();
         let (mut cluster, dir) = (AMPORA.cluster_of_one(&settings), TestDir::new());
         cluster.keep_addresses(1);
@@ -81,7 +86,7 @@ impl Site {
                 traffic.log_to(&home.join("app.log"));
             }
             let file = supervisor_file(layout, [opamp, traffic.backend], [port, service_port], is_canary);
-            Supervisor::run(&home, layout.collector, &file)
+            Supervisor::run_as(kind, &home, layout.collector, &file)
         };
         let supervisors = (0..layout.collectors).map(start_supervisor).collect();
         cluster[1].until_agents("all supervisors are connected", |agents| agents.len() == layout.collectors);

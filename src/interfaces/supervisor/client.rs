@@ -1,0 +1,76 @@
+//! Makes the HTTP clients for the server and for downloads. They take their proxy from the environment.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use reqwest::header::RETRY_AFTER;
+use reqwest::{Certificate, Client, ClientBuilder, Identity, Response, redirect};
+use url::{Host, Url};
+
+use crate::settings::{Pem, Tls, read_text};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_AFTER_SECONDS_MAX: u64 = 900;
+
+/// The certificates and the key in PEM, as they are on the disk now.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Credentials {
+    authorities: Option<String>,
+    identity: Option<String>,
+}
+
+impl Credentials {
+    pub(crate) fn read(tls: &Tls) -> Result<Self> {
+        let read = |pem: &Option<Pem>| match pem {
+            Some(Pem::File(path)) => {
+                read_text(path).map(Some).with_context(|| format!("cannot read {}", path.display()))
+            }
+            Some(Pem::Text(text)) => Ok(Some(text.clone())),
+            None => Ok(None),
+        };
+        let (cert, key) = (read(&tls.cert)?, read(&tls.key)?);
+        let identity = cert.map(|cert| format!("{cert}\n{}", key.filter(|key| *key != cert).unwrap_or_default()));
+        Ok(Self { authorities: read(&tls.ca)?, identity })
+    }
+
+    /// Returns a client for the server. It follows no redirect, which would take the headers elsewhere.
+    pub(crate) fn for_server(&self, tls: &Tls, url: &Url) -> Result<Client> {
+        let trusts_system = self.authorities.is_none() || tls.include_system_ca_certs_pool;
+        Ok(self
+            .builder(tls, url, trusts_system && url.scheme() == "https")?
+            .redirect(redirect::Policy::none())
+            .build()?)
+    }
+
+    /// Returns a client that also trusts the system's authorities, if it has any, because the URL may be a mirror's.
+    pub(crate) fn for_download(&self, tls: &Tls, url: &Url) -> Result<Client> {
+        self.builder(tls, url, true)?.build().or_else(|_| Ok(self.builder(tls, url, false)?.build()?))
+    }
+
+    fn builder(&self, tls: &Tls, url: &Url, trusts_system: bool) -> Result<ClientBuilder> {
+        let own = Certificate::from_pem_bundle(self.authorities.as_deref().unwrap_or_default().as_bytes())?;
+        let mut builder = Client::builder()
+            .user_agent(concat!("ampora-supervisor/", env!("CARGO_PKG_VERSION")))
+            .http1_only()
+            .connect_timeout(CONNECT_TIMEOUT)
+            .tls_version_min(tls.min_version)
+            .tls_danger_accept_invalid_certs(tls.insecure_skip_verify);
+        builder = if trusts_system { builder.tls_certs_merge(own) } else { builder.tls_certs_only(own) };
+        if let Some(identity) = &self.identity {
+            builder = builder.identity(Identity::from_pem(identity.as_bytes()).context("bad client certificate")?);
+        }
+        // Go, and so the stock supervisor, never uses a proxy for its own host.
+        let is_local = match url.host() {
+            Some(Host::Ipv4(address)) => address.is_loopback(),
+            Some(Host::Ipv6(address)) => address.is_loopback(),
+            host => host == Some(Host::Domain("localhost")),
+        };
+        Ok(if is_local { builder.no_proxy() } else { builder })
+    }
+}
+
+/// Returns the pause that a response asks for.
+pub(crate) fn retry_after(response: &Response) -> Option<Duration> {
+    let seconds: u64 = response.headers().get(RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
+    Some(Duration::from_secs(seconds.clamp(1, RETRY_AFTER_SECONDS_MAX)))
+}

@@ -1,0 +1,201 @@
+//! Checks and runs one collector: its process, its log, and the endpoint to which its `opamp` extension connects.
+
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_base::tasks::heavy;
+use ampora_packaging::{Content, Fault, archive};
+use ampora_proto::wire::{AgentToServer, ServerToAgent, ServerToAgentFlags};
+use bytes::Bytes;
+use futures_util::{SinkExt as _, StreamExt as _, stream};
+use rustix::process::Signal;
+use sha2::{Digest as _, Sha256};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{sleep, timeout};
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::handshake::server::{ErrorResponse, Request};
+use tokio_tungstenite::tungstenite::http::StatusCode;
+
+use crate::composition::{Composition, Surroundings};
+use crate::link::{frame, receive, socket_limits};
+use crate::machine::{Failure, Pair};
+use crate::process::{Exit, NOT_EXECUTABLE, Process};
+use crate::settings::Settings;
+
+/// The size at which `agent.log` becomes `agent.log.1`.
+const LOG_BYTES_MAX: u64 = 8 << 20;
+const HANDSHAKES_MAX: usize = 64;
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The program of a collector.
+pub(crate) struct Program {
+    pub(crate) path: PathBuf,
+    /// What was signed; `None` for the host's own collector.
+    pub(crate) content: Option<Content>,
+}
+
+/// A pair that is ready to start.
+pub(crate) struct Launch {
+    program: PathBuf,
+    pub(crate) composition: Composition,
+}
+
+impl Launch {
+    /// Verifies the program and reads the files. With `validation`, the program must also accept them.
+    pub(crate) async fn check(
+        settings: Arc<Settings>,
+        program: Program,
+        pair: Pair,
+        validation: Option<Surroundings>,
+    ) -> Result<Self, Failure> {
+        let shared = Arc::clone(&settings);
+        let read = heavy(move || {
+            let Program { path, content } = program;
+            if content.is_some() && File::open(&path).and_then(archive::measure).ok() != content {
+                return Err(Failure(Fault::Checksum, "the stored program is not the one that was signed".to_owned()));
+            }
+            let composition =
+                Composition::read(&shared, &pair).map_err(|it| Failure(Fault::Refused, format!("{it:#}")))?;
+            Ok(Self { program: path, composition })
+        });
+        let launch = read.await.map_err(|error| Failure(Fault::Refused, error.to_string()))??;
+        let Some(surroundings) = validation else { return Ok(launch) };
+        let files = launch.composition.files(&settings, &surroundings);
+        let exit = Process::run(&settings, &launch.program, &[&["validate"], launch.gates()].concat(), &files).await;
+        match exit.code {
+            0 => Ok(launch),
+            code if code == i32::from(NOT_EXECUTABLE) => Err(Failure(Fault::NotExecutable, exit.tail)),
+            _ => Err(Failure(Fault::Refused, exit.describe("the collector's command `validate`"))),
+        }
+    }
+
+    fn gates(&self) -> &'static [&'static str] {
+        if self.composition.has_pipelines { &[] } else { &["--feature-gates=service.AllowNoPipelines"] }
+    }
+
+    pub(crate) fn start(&self, settings: &Settings, files: &[Bytes]) -> io::Result<Process> {
+        tracing::info!(program = %self.program.display(), "starting the collector");
+        Process::start(settings, &self.program, self.gates(), files)
+    }
+}
+
+/// News of the collector. Nothing follows its exit.
+pub(crate) enum Event {
+    Message(Box<AgentToServer>),
+    Exited(Exit),
+}
+
+/// The supervisor's side of the connection to the extension.
+pub(crate) struct Endpoint {
+    pub(crate) listener: Arc<TcpListener>,
+    pub(crate) token: String,
+    pub(crate) events: mpsc::Sender<Event>,
+    pub(crate) to_collector: mpsc::Receiver<ServerToAgent>,
+}
+
+/// Attends to a collector until it has ended. It is asked to end when the sender of `stop` is dropped.
+pub(crate) async fn attend(
+    settings: Arc<Settings>,
+    process: io::Result<Process>,
+    endpoint: Endpoint,
+    stop: oneshot::Receiver<()>,
+) {
+    let events = endpoint.events.clone();
+    let exit = match process {
+        Ok(process) => tokio::select! {
+            exit = wait(&settings, process, stop) => exit,
+            never = endpoint.serve() => match never {},
+        },
+        Err(error) => Exit::not_started(&error),
+    };
+    let _ = events.send(Event::Exited(exit)).await;
+}
+
+async fn wait(settings: &Settings, mut process: Process, stop: oneshot::Receiver<()>) -> Exit {
+    let (path, mut file) = (settings.storage.join("agent.log"), None);
+    // On a full disk, the log is lost and the collector runs on.
+    let mut log = |bytes: &[u8]| {
+        let _ = if settings.passthrough_logs { io::stdout().write_all(bytes) } else { append(&path, &mut file, bytes) };
+    };
+    tokio::select! {
+        exit = process.wait(&mut log) => return exit,
+        _ = stop => {}
+    }
+    process.signal(Signal::TERM);
+    if let Ok(exit) = timeout(settings.stop_grace_period, process.wait(&mut log)).await {
+        return exit;
+    }
+    tracing::warn!("killing the collector, which has not ended within agent.stop_grace_period");
+    process.signal(Signal::KILL);
+    process.wait(&mut log).await
+}
+
+fn append(path: &Path, open: &mut Option<File>, bytes: &[u8]) -> io::Result<()> {
+    let mut file = open.take().map_or_else(|| File::options().append(true).create(true).mode(0o600).open(path), Ok)?;
+    file.write_all(bytes)?;
+    if file.metadata()?.len() >= LOG_BYTES_MAX {
+        return ampora_files::rename(path, &path.with_added_extension("1"));
+    }
+    *open = Some(file);
+    Ok(())
+}
+
+impl Endpoint {
+    async fn serve(self) -> std::convert::Infallible {
+        let Self { listener, token, events, mut to_collector } = self;
+        let token = Sha256::digest(token).into();
+        let connections = stream::unfold(listener, async |listener| Some((listener.accept().await, listener)));
+        // Handshakes run side by side, so that a silent stranger does not keep the collector waiting.
+        let mut sockets = pin!(connections.map(|it| admit(it, token)).buffer_unordered(HANDSHAKES_MAX));
+        loop {
+            let Some(Some(mut socket)) = sockets.next().await else { continue };
+            loop {
+                let reply = tokio::select! {
+                    Some(admitted) = sockets.next() => {
+                        socket = admitted.unwrap_or(socket);
+                        continue;
+                    }
+                    Some(message) = to_collector.recv() => message,
+                    message = receive::<AgentToServer, _>(&mut socket) => {
+                        let Ok(message) = message else { break };
+                        let mut reply = ServerToAgent { instance_uid: message.instance_uid.clone(), ..Default::default() };
+                        if message.available_components.as_ref().is_some_and(|it| it.components.is_empty()) {
+                            reply.flags = ServerToAgentFlags::ReportAvailableComponents as u64;
+                        }
+                        let _ = events.send(Event::Message(Box::new(message))).await;
+                        reply
+                    }
+                };
+                if socket.send(frame(&reply)).await.is_err() {
+                    break;
+                }
+            }
+        }
+    }
+}
+
+/// Completes the handshake of a client that has the token with this hash.
+async fn admit<A>(accepted: io::Result<(TcpStream, A)>, token: [u8; 32]) -> Option<WebSocketStream<TcpStream>> {
+    let Ok((stream, _)) = accepted else {
+        sleep(HANDSHAKE_TIMEOUT).await;
+        return None;
+    };
+    stream.set_nodelay(true).ok()?;
+    #[expect(clippy::result_large_err, reason = "the library sets the type")]
+    let check = move |request: &Request, response| {
+        if request.headers().get("authorization").is_some_and(|given| Sha256::digest(given)[..] == token) {
+            return Ok(response);
+        }
+        let mut refusal = ErrorResponse::new(None);
+        *refusal.status_mut() = StatusCode::UNAUTHORIZED;
+        Err(refusal)
+    };
+    let handshake = tokio_tungstenite::accept_hdr_async_with_config(stream, check, Some(socket_limits()));
+    timeout(HANDSHAKE_TIMEOUT, handshake).await.ok()?.ok()
+}

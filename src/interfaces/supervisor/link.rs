@@ -1,0 +1,263 @@
+//! The connection to the server, by WebSocket or by polling. It retries for ever.
+//!
+//! The supervisor keeps its whole state in one message. The link sends the parts of it that have changed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_base::entropy;
+use ampora_proto::capabilities::agent::REPORTS_HEARTBEAT;
+use ampora_proto::wire::{AgentToServer, CustomMessage, ServerToAgent, ServerToAgentFlags};
+use anyhow::{Context as _, Result, bail, ensure};
+use futures_util::{SinkExt as _, StreamExt as _};
+use reqwest::header::{
+    CONNECTION, CONTENT_TYPE, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE,
+};
+use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{sleep, timeout};
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::handshake::{client::generate_key, derive_accept_key};
+use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
+use uuid::Uuid;
+
+use crate::client::{Credentials, retry_after};
+use crate::settings::Settings;
+
+const MESSAGE_BYTES_MAX: usize = 16 << 20;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
+const HEARTBEAT_SECONDS_MAX: u64 = 86_400;
+const BACKOFF_FIRST_MS: u64 = 250;
+const BACKOFF_MS_MAX: u64 = 30_000;
+
+pub(crate) struct Link {
+    settings: Arc<Settings>,
+    state: watch::Receiver<AgentToServer>,
+    custom_messages: mpsc::Receiver<CustomMessage>,
+    received: mpsc::Sender<ServerToAgent>,
+    client: Option<(Credentials, Client)>,
+    /// The state as the server knows it. If a message is lost, the server sees a gap and asks for everything.
+    sent: AgentToServer,
+    sequence_num: u64,
+    /// A poll that has failed, and is repeated as it was.
+    unanswered: Option<AgentToServer>,
+    custom_message: Option<CustomMessage>,
+    /// The requests of the server that the next message answers.
+    flags: u64,
+    interval: Duration,
+    backoff_ms: u64,
+    retry_after: Option<Duration>,
+}
+
+impl Link {
+    pub(crate) fn new(
+        settings: Arc<Settings>,
+        state: watch::Receiver<AgentToServer>,
+        custom_messages: mpsc::Receiver<CustomMessage>,
+        received: mpsc::Sender<ServerToAgent>,
+    ) -> Self {
+        Self {
+            settings,
+            state,
+            custom_messages,
+            received,
+            client: None,
+            sent: AgentToServer::default(),
+            sequence_num: 0,
+            unanswered: None,
+            custom_message: None,
+            flags: 0,
+            interval: HEARTBEAT_INTERVAL,
+            backoff_ms: BACKOFF_FIRST_MS,
+            retry_after: None,
+        }
+    }
+
+    /// Connects once the state has a description, and returns once it has sent a goodbye.
+    pub(crate) async fn run(mut self) {
+        let _ = self.state.wait_for(|state| state.agent_description.is_some()).await;
+        loop {
+            let is_socket = self.settings.endpoint.scheme().starts_with("ws");
+            let Err(error) = (if is_socket { self.converse().await } else { self.poll().await }) else { return };
+            let random = Duration::from_millis(self.backoff_ms / 2 + entropy::number() % self.backoff_ms);
+            let pause = self.retry_after.take().unwrap_or(random);
+            self.backoff_ms = BACKOFF_MS_MAX.min(self.backoff_ms * 3 / 2);
+            tracing::warn!("no connection to the server, next try in {pause:?}: {error:#}");
+            if timeout(pause, self.state.wait_for(|state| state.agent_disconnect.is_some())).await.is_ok() {
+                return;
+            }
+        }
+    }
+
+    async fn converse(&mut self) -> Result<()> {
+        let key = generate_key();
+        let request = self.request(Method::GET)?.header(CONNECTION, "Upgrade").header(UPGRADE, "websocket");
+        let request = request.header(SEC_WEBSOCKET_VERSION, "13").header(SEC_WEBSOCKET_KEY, &key);
+        let response = self.call(request, StatusCode::SWITCHING_PROTOCOLS).await?;
+        let accept = response.headers().get(SEC_WEBSOCKET_ACCEPT);
+        ensure!(accept.is_some_and(|it| *it == derive_accept_key(key.as_bytes())), "the answer is not a WebSocket");
+        let mut socket =
+            WebSocketStream::from_raw_socket(response.upgrade().await?, Role::Client, Some(socket_limits())).await;
+        tracing::info!("connected to the server");
+        loop {
+            let message = self.next_message();
+            timeout(REQUEST_TIMEOUT, socket.send(frame(&message))).await??;
+            if message.agent_disconnect.is_some() {
+                // To close with unread replies would reset the connection, and could lose the goodbye.
+                let _ = socket.close(None).await;
+                while let Some(Ok(_)) = socket.next().await {}
+                return Ok(());
+            }
+            let has_heartbeats = self.settings.has(REPORTS_HEARTBEAT);
+            let mut heartbeat = std::pin::pin!(sleep(self.interval));
+            while self.flags == 0 {
+                let interval = self.interval;
+                tokio::select! {
+                    reply = receive(&mut socket) => self.take(reply?).await,
+                    () = self.news() => break,
+                    () = &mut heartbeat, if has_heartbeats => break,
+                }
+                if self.interval != interval {
+                    heartbeat.set(sleep(self.interval));
+                }
+            }
+        }
+    }
+
+    async fn poll(&mut self) -> Result<()> {
+        loop {
+            let message = self.unanswered.take().unwrap_or_else(|| self.next_message());
+            let (body, is_last) = (prost::Message::encode_to_vec(&message), message.agent_disconnect.is_some());
+            self.unanswered = Some(message);
+            let request = self.request(Method::POST)?.header(CONTENT_TYPE, "application/x-protobuf");
+            let mut response = self.call(request.body(body).timeout(REQUEST_TIMEOUT), StatusCode::OK).await?;
+            let mut reply = Vec::new();
+            while let Some(chunk) = response.chunk().await? {
+                reply.extend(chunk);
+                ensure!(reply.len() <= MESSAGE_BYTES_MAX, "the reply is too large");
+            }
+            self.unanswered = None;
+            if is_last {
+                return Ok(());
+            }
+            self.take(prost::Message::decode(&*reply)?).await;
+            if self.flags == 0 {
+                let _ = timeout(self.interval, self.news()).await;
+            }
+        }
+    }
+
+    /// Begins a request with the certificates that are on the disk now.
+    fn request(&mut self, method: Method) -> Result<RequestBuilder> {
+        let url = self.settings.endpoint.as_str();
+        let url = url.strip_prefix("ws").map_or_else(|| url.to_owned(), |rest| format!("http{rest}")).parse()?;
+        let credentials = Credentials::read(&self.settings.tls)?;
+        let client = match self.client.take() {
+            Some((used, client)) if used == credentials => client,
+            Some(_) | None => credentials.for_server(&self.settings.tls, &url)?,
+        };
+        let uid = Uuid::from_slice(&self.state.borrow().instance_uid)?.to_string();
+        let request = client.request(method, url).headers(self.settings.headers.clone());
+        self.client = Some((credentials, client));
+        Ok(request.header("OpAMP-Instance-UID", uid))
+    }
+
+    async fn call(&mut self, request: RequestBuilder, expected: StatusCode) -> Result<Response> {
+        let response = timeout(REQUEST_TIMEOUT, request.send()).await?.map_err(reqwest::Error::without_url)?;
+        if response.status() != expected {
+            self.retry_after = retry_after(&response);
+            bail!("the server answers {}", response.status());
+        }
+        Ok(response)
+    }
+
+    /// Waits until there is something to say.
+    async fn news(&mut self) {
+        tokio::select! {
+            Ok(()) = self.state.changed() => {}
+            Some(message) = self.custom_messages.recv() => self.custom_message = Some(message),
+            else => std::future::pending().await,
+        }
+    }
+
+    fn next_message(&mut self) -> AgentToServer {
+        fn changed<T: Clone + PartialEq>(now: &Option<T>, sent: &Option<T>) -> Option<T> {
+            if now == sent { None } else { now.clone() }
+        }
+        let (state, flags) = (self.state.borrow_and_update().clone(), std::mem::take(&mut self.flags));
+        let mut sent = std::mem::replace(&mut self.sent, state.clone());
+        if flags & ServerToAgentFlags::ReportFullState as u64 != 0 || sent.instance_uid != state.instance_uid {
+            sent = AgentToServer::default();
+        }
+        let mut available_components = changed(&state.available_components, &sent.available_components);
+        if flags & ServerToAgentFlags::ReportAvailableComponents as u64 != 0 {
+            available_components.clone_from(&state.available_components);
+        } else if sent.available_components.is_none() {
+            // The server probably knows the hash.
+            available_components.iter_mut().for_each(|list| list.components.clear());
+        }
+        self.sequence_num += 1;
+        AgentToServer {
+            sequence_num: self.sequence_num - 1,
+            agent_description: changed(&state.agent_description, &sent.agent_description),
+            health: changed(&state.health, &sent.health),
+            effective_config: changed(&state.effective_config, &sent.effective_config),
+            remote_config_status: changed(&state.remote_config_status, &sent.remote_config_status),
+            package_statuses: changed(&state.package_statuses, &sent.package_statuses),
+            custom_capabilities: changed(&state.custom_capabilities, &sent.custom_capabilities),
+            custom_message: self.custom_message.take(),
+            available_components,
+            ..state
+        }
+    }
+
+    /// Acts on the parts of a message that concern the connection, and passes it on.
+    async fn take(&mut self, message: ServerToAgent) {
+        if let Some(error) = &message.error_response {
+            tracing::warn!("the server reports an error: {}", error.error_message);
+            return;
+        }
+        (self.backoff_ms, self.flags) = (BACKOFF_FIRST_MS, message.flags);
+        let offer = message.connection_settings.as_ref().and_then(|offers| offers.opamp.as_ref());
+        if let Some(seconds @ 1..) = offer.map(|offer| offer.heartbeat_interval_seconds) {
+            self.interval = Duration::from_secs(seconds.min(HEARTBEAT_SECONDS_MAX));
+        }
+        let new_uid = new_uid(&message);
+        let _ = self.received.send(message).await;
+        if let Some(uid) = new_uid {
+            // No message may follow under the old uid.
+            let _ = self.state.wait_for(|state| state.instance_uid == uid.as_bytes()[..]).await;
+            self.state.mark_changed();
+        }
+    }
+}
+
+/// Returns the uid that a message assigns, if it is valid.
+pub(crate) fn new_uid(message: &ServerToAgent) -> Option<Uuid> {
+    Uuid::from_slice(&message.agent_identification.as_ref()?.new_instance_uid).ok().filter(|uid| !uid.is_nil())
+}
+
+pub(crate) fn socket_limits() -> WebSocketConfig {
+    WebSocketConfig::default().read_buffer_size(4096).max_message_size(Some(MESSAGE_BYTES_MAX))
+}
+
+/// Encodes a message for a WebSocket, where it follows a header of zero.
+pub(crate) fn frame(message: &impl prost::Message) -> Message {
+    Message::binary([&[0], &*message.encode_to_vec()].concat())
+}
+
+/// Waits for the next message on a WebSocket. It can be cancelled.
+pub(crate) async fn receive<M, S>(socket: &mut WebSocketStream<S>) -> Result<M>
+where
+    M: prost::Message + Default,
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    loop {
+        if let Message::Binary(bytes) = socket.next().await.context("the connection has ended")?? {
+            return Ok(M::decode(bytes.strip_prefix(&[0]).unwrap_or(&bytes))?);
+        }
+    }
+}

@@ -1,0 +1,365 @@
+//! Decides which collector runs with which configuration. It has no clock and performs no I/O.
+//!
+//! An offered [`Pair`] is checked while the old collector runs, recorded as the *trial*, and only then started. It
+//! becomes the working pair once it has been well for the apply timeout. If it exits or does not become well, the
+//! working pair runs again. No input tells how the server is doing, so only the collector is judged.
+
+mod record;
+#[cfg(test)]
+mod tests;
+
+use std::mem;
+
+use ampora_packaging::{Choice, Fault};
+use ampora_proto::wire::RemoteConfigStatus;
+use ampora_proto::wire::RemoteConfigStatuses::{self, Applied, Applying, Failed};
+use ampora_time::BootTime;
+
+pub(crate) use self::record::{Pair, Record, choice_of};
+
+/// The pause before a collector that has failed is started again.
+const RETRY_MS: u64 = 5_000;
+/// How often a trial is resumed. It may be the trial that takes the host down.
+const INTERRUPTIONS_MAX: u32 = 3;
+
+/// The settings that decisions depend on.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rules {
+    /// How long a collector must be well to pass its trial.
+    pub(crate) apply_ms: u64,
+    /// How long it may take to become well.
+    pub(crate) patience_ms: u64,
+    pub(crate) takes_packages: bool,
+}
+
+/// A fault with its detail.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Failure(pub(crate) Fault, pub(crate) String);
+
+impl Failure {
+    pub(crate) fn message(&self) -> String {
+        self.0.message(&self.1)
+    }
+}
+
+/// Something that has happened.
+#[derive(Clone, Debug)]
+pub(crate) enum Input {
+    /// Time has passed.
+    Tick,
+    Offer(Pair),
+    /// The server asks for a restart, or has changed something that a collector reads only when it starts.
+    Restart,
+    /// These packages are stored now.
+    Stored(Vec<Choice>),
+    /// The answer to [`Effect::Check`]: whether the pair has a pipeline.
+    Checked(Result<bool, Failure>),
+    /// The answer to [`Effect::Save`], which must come before any other input.
+    Saved(Result<(), Failure>),
+    /// The collector has reported its health, with those ill components that can count against it.
+    Health {
+        has_started: bool,
+        ill: Vec<String>,
+    },
+    /// The collector has ended, for whatever reason.
+    Exited(String),
+}
+
+/// Something to do, in the given order.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Effect {
+    Save(Box<Record>),
+    /// Read the pair's files and verify its program. If `validates`, also ask that program whether it takes them.
+    Check {
+        pair: Pair,
+        validates: bool,
+    },
+    Stop,
+    /// Start the pair that was checked last.
+    Start,
+    Report(RemoteConfigStatus),
+}
+
+/// The answer that the machine waits for.
+#[derive(Debug)]
+enum Step {
+    Idle,
+    CheckingOffer(Pair),
+    /// Holds the record to return to if the trial cannot be saved.
+    SavingTrial(Box<Record>),
+    CheckingCurrent(Pair),
+    Stopping,
+}
+
+/// A collector that runs the current pair.
+#[derive(Debug)]
+struct Run {
+    has_started: bool,
+    well_since: Option<BootTime>,
+    /// The time by which it must be well; `None` once it has missed that.
+    due_at: Option<BootTime>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Machine {
+    rules: Rules,
+    record: Record,
+    saved: Record,
+    reported: Option<RemoteConfigStatus>,
+    /// The newest offer, while it waits for its package or for the end of a step.
+    offer: Option<Pair>,
+    stored: Vec<Choice>,
+    step: Step,
+    /// Whether a collector exists, even one whose pair has been given up.
+    is_alive: bool,
+    run: Option<Run>,
+    ill: Vec<String>,
+    /// The time at which the current pair is to be started.
+    start_at: Option<BootTime>,
+    effects: Vec<Effect>,
+}
+
+impl Machine {
+    /// Continues from a record. The first input starts the collector.
+    pub(crate) fn new(rules: Rules, record: Record) -> Self {
+        let mut machine = Self {
+            rules,
+            saved: record.clone(),
+            record,
+            reported: None,
+            offer: None,
+            stored: Vec::new(),
+            step: Step::Idle,
+            is_alive: false,
+            run: None,
+            ill: Vec::new(),
+            start_at: Some(BootTime::ZERO),
+            effects: Vec::new(),
+        };
+        if machine.record.trial.as_ref().is_some_and(|trial| machine.record.has_way_back_from(trial)) {
+            machine.record.interruptions += 1;
+            if machine.record.interruptions > INTERRUPTIONS_MAX {
+                let detail = "the supervisor or its host exited unexpectedly in each trial of this collector";
+                machine.fail(BootTime::ZERO, &Failure(Fault::Exited, detail.to_owned()));
+            }
+        }
+        machine
+    }
+
+    pub(crate) fn handle(&mut self, now: BootTime, input: Input) -> Vec<Effect> {
+        match input {
+            Input::Tick => {}
+            Input::Offer(pair) => self.offer = Some(pair),
+            Input::Restart => self.start_at = Some(now),
+            Input::Stored(stored) => self.stored = stored,
+            Input::Checked(result) => self.checked(now, result),
+            Input::Saved(result) => self.saved(now, result),
+            Input::Health { has_started, ill } => {
+                if let Some(run) = &mut self.run {
+                    (run.has_started, self.ill) = (has_started, ill);
+                }
+            }
+            Input::Exited(detail) => self.exited(now, detail),
+        }
+        if matches!(self.step, Step::Idle) {
+            self.take_offer();
+        }
+        if !matches!(self.step, Step::SavingTrial(_)) {
+            self.judge(now);
+        }
+        if matches!(self.step, Step::Idle) && self.start_at.is_some_and(|at| at <= now) {
+            self.effects.push(Effect::Check { pair: self.record.current(), validates: false });
+            self.step = Step::CheckingCurrent(self.record.current());
+        }
+        // Nothing is done or said before the disk knows it.
+        if self.saved != self.record || matches!(self.step, Step::SavingTrial(_)) {
+            self.saved = self.record.clone();
+            self.effects.insert(0, Effect::Save(Box::new(self.record.clone())));
+        }
+        if self.reported != self.record.status {
+            self.reported.clone_from(&self.record.status);
+            self.effects.extend(self.reported.clone().map(Effect::Report));
+        }
+        mem::take(&mut self.effects)
+    }
+
+    /// Returns the time of the next [`Input::Tick`].
+    pub(crate) fn deadline(&self) -> Option<BootTime> {
+        let judged = self.run.as_ref().filter(|_| self.record.trial.is_some() || self.record.failure.is_some());
+        let verdict = judged.and_then(|run| run.well_since.map(|since| since + self.rules.apply_ms).or(run.due_at));
+        verdict.into_iter().chain(self.start_at.filter(|_| matches!(self.step, Step::Idle))).min()
+    }
+
+    /// Returns the packages that must not be deleted.
+    pub(crate) fn needed(&self) -> Vec<Choice> {
+        let checked = if let Step::CheckingOffer(pair) = &self.step { Some(pair) } else { None };
+        let Record { working, previous, trial, .. } = &self.record;
+        let pairs = [working, previous, trial].into_iter().flatten().chain(checked);
+        pairs.filter_map(|pair| choice_of(pair).ok()?).collect()
+    }
+
+    fn take_offer(&mut self) {
+        let is_missing = |choice| self.rules.takes_packages && !self.stored.contains(&choice);
+        let Some(pair) = self.offer.take_if(|pair| !choice_of(pair).ok().flatten().is_some_and(is_missing)) else {
+            return;
+        };
+        let is_answered = self.status_of(&pair).is_some_and(|status| status != Failed);
+        if pair.config != self.record.current().config {
+            if !is_answered {
+                // Validating protects a working pair. Without one, the new pair is tried until it works.
+                self.effects.push(Effect::Check { pair: pair.clone(), validates: self.record.working.is_some() });
+                self.step = Step::CheckingOffer(pair);
+            }
+        } else if !is_answered || self.record.current() != pair {
+            // The collector that has these files already is judged without a restart.
+            self.begin_trial(pair);
+        }
+    }
+
+    fn begin_trial(&mut self, pair: Pair) {
+        if self.record.trial.is_none() {
+            self.record.ill_before.clone_from(&self.ill);
+        }
+        if let Some(run) = &mut self.run {
+            run.due_at = run.due_at.or(Some(BootTime::ZERO));
+        }
+        self.answer(&pair, Applying, String::new());
+        (self.record.trial, self.record.interruptions) = (Some(pair), 0);
+    }
+
+    fn checked(&mut self, now: BootTime, result: Result<bool, Failure>) {
+        match (mem::replace(&mut self.step, Step::Idle), result) {
+            (Step::CheckingOffer(_), _) if self.offer.is_some() => {}
+            (Step::CheckingOffer(pair), Ok(_)) => {
+                self.step = Step::SavingTrial(Box::new(self.record.clone()));
+                self.begin_trial(pair);
+            }
+            (Step::CheckingOffer(pair), Err(failure)) => self.answer(&pair, Failed, failure.message()),
+            (Step::CheckingCurrent(pair), _) if pair != self.record.current() => {}
+            (Step::CheckingCurrent(pair), Ok(has_pipelines)) => {
+                if has_pipelines && pair == Pair::default() {
+                    self.record.working = Some(pair);
+                }
+                self.replace_collector(now);
+            }
+            (Step::CheckingCurrent(_), Err(failure)) => {
+                self.start_at = Some(now + RETRY_MS);
+                self.fail(now, &failure);
+            }
+            (step @ (Step::Idle | Step::SavingTrial(_) | Step::Stopping), _) => self.step = step,
+        }
+    }
+
+    /// Any other record than that of a new trial may be lost, because the next start then repeats the trial.
+    fn saved(&mut self, now: BootTime, result: Result<(), Failure>) {
+        let Step::SavingTrial(before) = &mut self.step else { return };
+        let before = mem::take(&mut **before);
+        self.step = Step::Idle;
+        match result {
+            Ok(()) => self.replace_collector(now),
+            Err(failure) => {
+                let pair = mem::replace(&mut self.record, before).current();
+                self.answer(&pair, Failed, failure.message());
+            }
+        }
+    }
+
+    fn replace_collector(&mut self, now: BootTime) {
+        if self.is_alive {
+            (self.step, self.run) = (Step::Stopping, None);
+            self.effects.push(Effect::Stop);
+        } else {
+            (self.step, self.is_alive, self.start_at) = (Step::Idle, true, None);
+            self.run = Some(Run { has_started: false, well_since: None, due_at: Some(now + self.rules.patience_ms) });
+            self.effects.push(Effect::Start);
+        }
+    }
+
+    fn exited(&mut self, now: BootTime, detail: String) {
+        self.is_alive = false;
+        if matches!(self.step, Step::Stopping) {
+            self.replace_collector(now);
+        } else if self.run.take().is_some() {
+            self.start_at = Some(now + RETRY_MS);
+            self.fail(now, &Failure(Fault::Exited, detail));
+        }
+    }
+
+    fn judge(&mut self, now: BootTime) {
+        let Some(run) = &mut self.run else { return };
+        let is_trial = self.record.trial.is_some();
+        let newly_ill = self.ill.iter().find(|name| is_trial && !self.record.ill_before.contains(name));
+        run.well_since = (run.has_started && newly_ill.is_none()).then(|| run.well_since.unwrap_or(now));
+        match run.well_since {
+            Some(since) if is_trial && since + self.rules.apply_ms <= now => self.pass(),
+            Some(_) => {
+                if let Some(message) = self.record.failure.take() {
+                    self.conclude(message);
+                }
+            }
+            None if run.due_at.take_if(|at| *at <= now).is_some() => {
+                let detail = match newly_ill.filter(|_| run.has_started) {
+                    Some(name) => format!("the collector's {name} has stayed unhealthy"),
+                    None => format!("the collector has not started within {} s", self.rules.patience_ms / 1000),
+                };
+                self.fail(now, &Failure(Fault::Exited, detail));
+            }
+            None => {}
+        }
+    }
+
+    fn pass(&mut self) {
+        let Some(pair) = self.record.trial.take() else { return };
+        if self.status_of(&pair).is_some() {
+            self.answer(&pair, Applied, String::new());
+        }
+        if self.record.has_way_back_from(&pair) {
+            self.record.previous = self.record.working.take();
+        }
+        self.record.working = Some(pair);
+    }
+
+    /// Acts on a failure of the current pair.
+    fn fail(&mut self, now: BootTime, failure: &Failure) {
+        let pair = self.record.current();
+        let is_awaited = self.status_of(&pair) == Some(Applying);
+        if self.record.trial.is_some() && self.record.has_way_back_from(&pair) {
+            // The answer waits until it is known whether the way back works.
+            self.record.failure = is_awaited.then(|| failure.message());
+            (self.record.trial, self.run, self.start_at) = (None, None, Some(now));
+        } else if is_awaited {
+            let fault = if self.record.working.is_some() { Fault::WayBackFailed } else { failure.0 };
+            self.conclude(fault.message(&failure.1));
+        } else if let Some(first) = &self.record.failure {
+            if self.record.status.as_ref().is_some_and(|status| status.status() == Applying) {
+                self.conclude(Fault::WayBackFailed.message(format!("{}\nThe trial before it: {first}", failure.1)));
+            }
+        } else if failure.0 == Fault::Checksum
+            && let Some(previous) = self.record.previous.take_if(|it| choice_of(it) != choice_of(&pair))
+        {
+            // The pair is tried again as soon as its package is back.
+            self.answer(&pair, Failed, failure.message());
+            self.offer.get_or_insert(pair);
+            (self.record.working, self.record.trial) = (Some(previous), None);
+            (self.run, self.start_at) = (None, Some(now));
+        }
+    }
+
+    fn status_of(&self, pair: &Pair) -> Option<RemoteConfigStatuses> {
+        let status = self.record.status.as_ref().filter(|status| status.last_remote_config_hash == pair.config_hash);
+        status.map(RemoteConfigStatus::status)
+    }
+
+    fn answer(&mut self, pair: &Pair, status: RemoteConfigStatuses, error_message: String) {
+        let last_remote_config_hash = pair.config_hash.clone();
+        self.record.status = Some(RemoteConfigStatus { last_remote_config_hash, status: status.into(), error_message });
+        self.record.failure = None;
+    }
+
+    /// Turns the last answer into a failure.
+    fn conclude(&mut self, message: String) {
+        if let Some(status) = &mut self.record.status {
+            (status.status, status.error_message) = (Failed.into(), message);
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! `ampora-supervisor` runs the collector of a host as the stock OpAMP supervisor does, and can also upgrade it.
+//!
+//! `machine` makes the decisions, and `supervisor` connects it to the server, the disk and the collector.
+
+mod client;
+mod collector;
+mod composition;
+mod description;
+mod link;
+mod machine;
+mod packages;
+mod process;
+mod settings;
+mod storage;
+mod supervisor;
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Context as _, ensure};
+use clap::{Args, Parser};
+use tracing::Level;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::prelude::*;
+
+use crate::packages::Trust;
+use crate::settings::Settings;
+
+/// Runs and upgrades an OpenTelemetry Collector for Ampora.
+#[derive(Debug, Parser)]
+#[command(name = "ampora-supervisor", version)]
+enum Command {
+    /// Run the collector, and take its configurations and versions from the server
+    Run(RunArgs),
+    /// Become a program that ends with the supervisor
+    #[command(hide = true)]
+    Exec {
+        parent: i32,
+        program: PathBuf,
+        #[arg(last = true)]
+        arguments: Vec<OsString>,
+    },
+}
+
+#[derive(Debug, Args)]
+struct RunArgs {
+    /// The settings, in the format of the stock supervisor
+    #[arg(long, value_name = "FILE", default_value = "/etc/opampsupervisor/config.yaml")]
+    config: PathBuf,
+    /// The public keys that may sign packages. Only root may be able to change the file
+    #[arg(long, value_name = "FILE", default_value = "/etc/ampora-supervisor/trusted-keys.pem")]
+    trust: PathBuf,
+    /// Refuse packages below this version
+    #[arg(long, value_name = "VERSION")]
+    min_version: Option<semver::Version>,
+    /// Run as root, which gives root to everybody who can change a configuration
+    #[arg(long)]
+    allow_root: bool,
+    /// Use the keys even if others than root can change them
+    #[arg(long, hide = true)]
+    allow_writable_keys: bool,
+}
+
+#[expect(clippy::print_stderr, reason = "the log may not be set up yet")]
+fn main() -> ExitCode {
+    match Command::parse() {
+        Command::Run(args) => run(args).map_or_else(
+            |error| {
+                eprintln!("error: {error:#}");
+                ExitCode::FAILURE
+            },
+            |()| ExitCode::SUCCESS,
+        ),
+        Command::Exec { parent, program, arguments } => {
+            eprintln!("cannot run {}: {}", program.display(), process::exec(parent, &program, &arguments));
+            ExitCode::from(process::NOT_EXECUTABLE)
+        }
+    }
+}
+
+fn run(args: RunArgs) -> anyhow::Result<()> {
+    ensure!(
+        args.allow_root || !rustix::process::geteuid().is_root(),
+        "a configuration can read and write files as the collector's user: run as another user than root, or pass \
+         --allow-root"
+    );
+    let variables = std::env::vars_os();
+    let environment = variables.filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    let settings = Settings::read(&args.config, environment.collect())
+        .with_context(|| format!("cannot use {}", args.config.display()))?;
+    let filter = Targets::new().with_default(Level::WARN).with_target(env!("CARGO_CRATE_NAME"), settings.log_level);
+    let format = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false);
+    tracing_subscriber::registry().with(format).with(filter).init();
+    for key in &settings.ignored {
+        tracing::warn!("ampora-supervisor ignores the setting {key}");
+    }
+    let trust = Trust::read(&args.trust, args.min_version, args.allow_writable_keys);
+    // One thread starts all processes, because they are killed when the thread that started them ends.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let result = runtime.block_on(supervisor::run(settings, trust));
+    runtime.shutdown_background();
+    result
+}

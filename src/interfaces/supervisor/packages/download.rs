@@ -1,0 +1,241 @@
+//! Fetches, verifies, unpacks and tries one package, in a folder from which no collector is started.
+
+use std::fs::{self, File};
+use std::io::{self, SeekFrom};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_base::clock::SystemClock;
+use ampora_base::tasks::heavy;
+use ampora_packaging::archive::{self, ArchiveError};
+use ampora_packaging::{Fault, Manifest, Signature};
+use ampora_proto::wire::DownloadableFile;
+use ampora_time::{BootTime, Clock as _};
+use reqwest::header::RANGE;
+use reqwest::{RequestBuilder, StatusCode};
+use tokio::io::{AsyncSeekExt as _, AsyncWriteExt as _};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::SIGNATURE;
+use crate::client::{Credentials, retry_after};
+use crate::machine::Failure;
+use crate::process::Process;
+use crate::settings::Settings;
+use crate::storage::disk_failure;
+
+const FILE: &str = ".download";
+/// The space that a package must leave free, for the supervisor's state and the collector's log.
+const RESERVE_BYTES: u64 = 32 << 20;
+/// How long a download may make no progress.
+pub(super) const STALL: Duration = Duration::from_secs(60);
+/// How long it may make none because the server asks it to wait.
+const BUSY_MS_MAX: u64 = 3_600_000;
+const PAUSE: Duration = Duration::from_millis(500);
+/// The least distance between two reports of progress, each of which enters the server's log.
+const REPORT_PERCENT: u64 = 10;
+const REPORT_MS: u64 = 2_000;
+
+pub(super) struct Download {
+    pub(super) settings: Arc<Settings>,
+    pub(super) source: DownloadableFile,
+    pub(super) signature: Signature,
+    pub(super) folder: PathBuf,
+    pub(super) percent: watch::Sender<u8>,
+    pub(super) stall: Duration,
+}
+
+/// The end of a request that has not completed the file.
+enum Setback {
+    Passing(String),
+    Busy(Duration),
+    Final(Failure),
+}
+
+impl From<io::Error> for Setback {
+    fn from(error: io::Error) -> Self {
+        Self::Final(unwritable(error))
+    }
+}
+
+impl From<reqwest::Error> for Setback {
+    fn from(error: reqwest::Error) -> Self {
+        Self::Passing(format!("{:#}", anyhow::Error::new(error.without_url())))
+    }
+}
+
+struct Progress {
+    /// The most bytes that the file has had, and when it got them.
+    bytes: u64,
+    at: BootTime,
+    reported_at: BootTime,
+}
+
+impl Download {
+    /// Leaves the program and its signature in the folder. It continues a file that an earlier try has left there.
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let (manifest, path) = (self.signature.manifest.clone(), self.folder.join(FILE));
+        let program = self.folder.join(manifest.package.name());
+        fs::create_dir_all(&self.folder).map_err(unwritable)?;
+        super::remove(&program);
+        let bytes = path.metadata().map_or(0, |it| it.len());
+        let disk = rustix::fs::statvfs(&self.folder).map_err(|error| unwritable(error.into()))?;
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        let needed = manifest.file.size.saturating_sub(bytes) + manifest.program.size + RESERVE_BYTES;
+        if free < needed {
+            let detail = format!("the package needs {} MiB, and {} MiB are free", needed.div_ceil(1 << 20), free >> 20);
+            return Err(Failure(Fault::NoSpace, detail));
+        }
+        self.fetch(&path, bytes).await?;
+        let target = program.clone();
+        heavy(move || unpack(&manifest, &path, &target)).await.map_err(unwritable)??;
+        let exit = Process::run(&self.settings, &program, &["--version"], &[]).await;
+        if exit.code != 0 {
+            let detail = format!("`--version` has ended with the exit code {}: {}", exit.code, exit.tail);
+            return Err(Failure(Fault::NotExecutable, detail));
+        }
+        ampora_files::replace(&self.folder.join(SIGNATURE), self.signature.to_string().as_bytes()).map_err(unwritable)
+    }
+
+    async fn fetch(&self, path: &Path, bytes: u64) -> Result<(), Failure> {
+        let request = self.request().map_err(|error| Failure(Fault::Download, format!("{error:#}")))?;
+        let mut progress = Progress { bytes, at: SystemClock.boot_time(), reported_at: SystemClock.boot_time() };
+        let mut busy_until = BootTime::ZERO;
+        loop {
+            let Err(setback) = self.continue_file(&request, path, &mut progress).await else { return Ok(()) };
+            let since = |time| SystemClock.boot_time().ms_since(time);
+            let reason = match setback {
+                Setback::Final(failure) => return Err(failure),
+                Setback::Busy(pause) if since(progress.at) < BUSY_MS_MAX => {
+                    sleep(pause).await;
+                    busy_until = SystemClock.boot_time();
+                    continue;
+                }
+                Setback::Busy(_) => "the server has been busy for too long".to_owned(),
+                Setback::Passing(reason) => reason,
+            };
+            let stalled = Duration::from_millis(since(progress.at.max(busy_until)));
+            if stalled >= self.stall {
+                return Err(Failure(Fault::Download, reason));
+            }
+            sleep(PAUSE.max(stalled / 4)).await;
+        }
+    }
+
+    fn request(&self) -> anyhow::Result<RequestBuilder> {
+        let (url, tls) = (self.source.download_url.parse()?, &self.settings.tls);
+        let request = Credentials::read(tls)?.for_download(tls, &url)?.get(url);
+        let headers = self.source.headers.iter().flat_map(|headers| &headers.headers);
+        Ok(headers.fold(request, |request, header| request.header(&header.key, &header.value)))
+    }
+
+    async fn continue_file(
+        &self,
+        request: &RequestBuilder,
+        path: &Path,
+        progress: &mut Progress,
+    ) -> Result<(), Setback> {
+        let size = self.signature.manifest.file.size;
+        let mut file = tokio::fs::File::options().write(true).create(true).truncate(false).open(path).await?;
+        let mut bytes = file.seek(SeekFrom::End(0)).await?;
+        if bytes >= size {
+            return Ok(());
+        }
+        let refusal = |detail| Setback::Final(Failure(Fault::Download, detail));
+        let request = request.try_clone().ok_or_else(|| refusal("the URL or a header is invalid".to_owned()))?;
+        let request = if bytes == 0 { request } else { request.header(RANGE, format!("bytes={bytes}-")) };
+        let silence = |_| Setback::Passing(format!("no data has arrived for {:?}", self.stall));
+        // A connection that has died silently is replaced before the stall counts.
+        let mut response = timeout(self.stall / 2, request.send()).await.map_err(silence)??;
+        match response.status() {
+            StatusCode::OK => bytes = file.rewind().await?,
+            StatusCode::PARTIAL_CONTENT => {}
+            // The server's file is shorter than the signed one.
+            StatusCode::RANGE_NOT_SATISFIABLE => return Ok(()),
+            status if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
+                let passing = || Setback::Passing(format!("the server answers {status}"));
+                return Err(retry_after(&response).map_or_else(passing, Setback::Busy));
+            }
+            status => return Err(refusal(format!("the server answers {status}"))),
+        }
+        while let Some(chunk) = timeout(self.stall / 2, response.chunk()).await.map_err(silence)?? {
+            bytes += chunk.len() as u64;
+            if bytes > size {
+                return Err(Setback::Final(Failure(
+                    Fault::Checksum,
+                    "the file is longer than the signed one".to_owned(),
+                )));
+            }
+            file.write_all(&chunk).await?;
+            file.flush().await?;
+            self.note(progress, bytes);
+        }
+        // Without a length, the end of the body may be that of the connection.
+        let is_cut = bytes < size && !response.headers().contains_key(reqwest::header::CONTENT_LENGTH);
+        if is_cut { Err(Setback::Passing("the file has ended early".to_owned())) } else { Ok(()) }
+    }
+
+    fn note(&self, progress: &mut Progress, bytes: u64) {
+        let now = SystemClock.boot_time();
+        if bytes > progress.bytes {
+            (progress.bytes, progress.at) = (bytes, now);
+        }
+        let percent = bytes * 100 / self.signature.manifest.file.size;
+        if percent >= u64::from(*self.percent.borrow()) + REPORT_PERCENT && now >= progress.reported_at + REPORT_MS {
+            progress.reported_at = now;
+            self.percent.send_replace(percent.try_into().unwrap_or(100));
+        }
+    }
+}
+
+/// Replaces a file with its program. No archive is opened before its hash is known to be the signed one.
+fn unpack(manifest: &Manifest, path: &Path, program: &Path) -> Result<(), Failure> {
+    let mismatch = |what| Failure(Fault::Checksum, format!("the {what} is not the one that was signed"));
+    if File::open(path).and_then(archive::measure).map_err(unwritable)? != manifest.file {
+        return Err(mismatch("downloaded file"));
+    }
+    let output = File::options().write(true).create_new(true).mode(0o700).open(program).map_err(unwritable)?;
+    let unpacked = archive::unpack(File::open(path).map_err(unwritable)?, &output).map_err(|error| match error {
+        ArchiveError::Io(error) if error.raw_os_error().is_some() => unwritable(error),
+        error @ (ArchiveError::Io(_)
+        | ArchiveError::TooLarge(_)
+        | ArchiveError::NoProgram
+        | ArchiveError::SeveralPrograms) => Failure(Fault::Checksum, error.to_string()),
+    })?;
+    if unpacked.program != manifest.program {
+        return Err(mismatch("program in the file"));
+    }
+    output.sync_all().and_then(|()| fs::remove_file(path)).map_err(unwritable)
+}
+
+pub(super) fn unwritable(error: io::Error) -> Failure {
+    disk_failure(Fault::Download, &error)
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_packaging::keys::SigningKey;
+    use ampora_packaging::{Content, Digest, Platform};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_download_that_stalls_is_given_up() {
+        let (silent, folder) = (std::net::TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::tempdir().unwrap());
+        let (file, platform) = (Content { size: 1, sha256: Digest([0; 32]) }, Platform::of_this_program());
+        let manifest = Manifest { package: "a@1.0.0".parse().unwrap(), platform, file, program: file };
+        let settings = Settings::parse("server: {endpoint: 'ws://a'}\nagent: {executable: x}", [].into()).unwrap();
+        let download_url = format!("http://{}", silent.local_addr().unwrap());
+        let download = Download {
+            settings: Arc::new(settings),
+            source: DownloadableFile { download_url, ..Default::default() },
+            signature: SigningKey::from_pem(&SigningKey::new_pem([1; 32])).unwrap().sign(manifest),
+            folder: folder.path().to_owned(),
+            percent: watch::Sender::new(0),
+            stall: Duration::from_millis(100),
+        };
+        assert_eq!(download.run().await.unwrap_err().message(), "download: no data has arrived for 100ms");
+    }
+}

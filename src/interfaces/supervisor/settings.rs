@@ -1,0 +1,296 @@
+//! Reads the file of the stock supervisor. No setting is ignored silently.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::time::Duration;
+
+use ampora_proto::capabilities::agent;
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
+use tracing::Level;
+use url::Url;
+use uuid::Uuid;
+use yaml_serde::Value;
+
+const FILE_BYTES_MAX: u64 = 8 << 20;
+const LOG_TAIL_KIB: std::ops::RangeInclusive<usize> = 4..=64;
+
+/// The keys below `capabilities`, their bits, and their defaults.
+const CAPABILITIES: [(&str, u64, bool); 9] = [
+    ("accepts_remote_config", agent::ACCEPTS_REMOTE_CONFIG | agent::REPORTS_REMOTE_CONFIG, false),
+    ("accepts_restart_command", agent::ACCEPTS_RESTART_COMMAND, false),
+    ("reports_available_components", agent::REPORTS_AVAILABLE_COMPONENTS, false),
+    ("reports_effective_config", agent::REPORTS_EFFECTIVE_CONFIG, true),
+    ("reports_health", agent::REPORTS_HEALTH, true),
+    ("reports_heartbeat", agent::REPORTS_HEARTBEAT, true),
+    ("reports_own_logs", agent::REPORTS_OWN_LOGS, false),
+    ("reports_own_metrics", agent::REPORTS_OWN_METRICS, true),
+    ("reports_own_traces", agent::REPORTS_OWN_TRACES, false),
+];
+
+/// Settings that ask for something that this supervisor always does.
+const IMPLIED: [&str; 4] = [
+    "agent.automatic_config_rollback",
+    "agent.validate_config",
+    "capabilities.reports_remote_config",
+    "server.tls.reload_interval",
+];
+
+/// Names with their values.
+pub(crate) type Texts = BTreeMap<String, String>;
+
+/// The settings. Most fields have the names of their keys.
+pub(crate) struct Settings {
+    pub(crate) endpoint: Url,
+    pub(crate) headers: HeaderMap,
+    pub(crate) tls: Tls,
+    pub(crate) capabilities: u64,
+    pub(crate) storage: PathBuf,
+    pub(crate) executable: PathBuf,
+    pub(crate) instance_id: Option<Uuid>,
+    pub(crate) args: Vec<String>,
+    pub(crate) env: Texts,
+    pub(crate) config_files: Vec<String>,
+    pub(crate) identifying_attributes: Texts,
+    pub(crate) non_identifying_attributes: Texts,
+    pub(crate) include_resource_attributes: bool,
+    pub(crate) config_apply_timeout: Duration,
+    pub(crate) bootstrap_timeout: Duration,
+    pub(crate) stop_grace_period: Duration,
+    pub(crate) orphan_detection_interval: Duration,
+    pub(crate) opamp_server_port: u16,
+    pub(crate) passthrough_logs: bool,
+    pub(crate) log_tail_bytes: usize,
+    pub(crate) log_level: Level,
+    /// The supervisor's own environment.
+    pub(crate) environment: Texts,
+    /// The keys of the file that have no effect.
+    pub(crate) ignored: Vec<String>,
+}
+
+/// The section `server.tls`.
+pub(crate) struct Tls {
+    pub(crate) ca: Option<Pem>,
+    pub(crate) cert: Option<Pem>,
+    pub(crate) key: Option<Pem>,
+    pub(crate) include_system_ca_certs_pool: bool,
+    pub(crate) insecure_skip_verify: bool,
+    pub(crate) min_version: reqwest::tls::Version,
+}
+
+/// The place of certificates or of a key.
+pub(crate) enum Pem {
+    File(PathBuf),
+    Text(String),
+}
+
+impl Settings {
+    pub(crate) fn read(path: &Path, environment: Texts) -> Result<Self> {
+        Self::parse(&read_text(path)?, environment)
+    }
+
+    pub(crate) fn parse(text: &str, environment: Texts) -> Result<Self> {
+        let mut root: Value = yaml_serde::from_str(text)?;
+        root.apply_merge()?;
+        let mut keys = Keys::default();
+        keys.add("", &root, &environment)?;
+        let endpoint: Url = keys.parse("server.endpoint")?.context("server.endpoint is missing")?;
+        ensure!(["ws", "wss", "http", "https"].contains(&endpoint.scheme()), "server.endpoint has an unknown scheme");
+        let mut capabilities = agent::REPORTS_STATUS;
+        for (name, bits, default) in CAPABILITIES {
+            capabilities |= if keys.parse(&format!("capabilities.{name}"))?.unwrap_or(default) { bits } else { 0 };
+        }
+        let tail_kib: usize = keys.parse("agent.collector_crash_log_snippet_kib")?.unwrap_or_default();
+        Ok(Self {
+            endpoint,
+            headers: keys.headers()?,
+            tls: keys.tls()?,
+            capabilities,
+            storage: keys.parse("storage.directory")?.unwrap_or_else(|| "/var/lib/otelcol/supervisor".into()),
+            executable: keys.parse("agent.executable")?.context("agent.executable is missing")?,
+            instance_id: keys.parse("agent.instance_id")?,
+            args: keys.list("agent.args"),
+            env: keys.texts("agent.env."),
+            config_files: keys.list("agent.config_files"),
+            identifying_attributes: keys.texts("agent.description.identifying_attributes."),
+            non_identifying_attributes: keys.texts("agent.description.non_identifying_attributes."),
+            include_resource_attributes: keys.flag("agent.description.include_resource_attributes")?,
+            config_apply_timeout: keys.duration("agent.config_apply_timeout", 5)?,
+            bootstrap_timeout: keys.duration("agent.bootstrap_timeout", 3)?,
+            stop_grace_period: keys.duration("agent.stop_grace_period", 10)?,
+            orphan_detection_interval: keys.duration("agent.orphan_detection_interval", 5)?,
+            opamp_server_port: keys.parse("agent.opamp_server_port")?.unwrap_or_default(),
+            passthrough_logs: keys.flag("agent.passthrough_logs")?,
+            log_tail_bytes: tail_kib.clamp(*LOG_TAIL_KIB.start(), *LOG_TAIL_KIB.end()) * 1024,
+            log_level: keys.parse("telemetry.logs.level")?.unwrap_or(Level::INFO),
+            environment,
+            ignored: keys.rest()?,
+        })
+    }
+
+    pub(crate) fn has(&self, capability: u64) -> bool {
+        self.capabilities & capability != 0
+    }
+}
+
+/// Reads a file that a person has written.
+pub(crate) fn read_text(path: &Path) -> io::Result<String> {
+    ampora_files::read_text(File::open(path)?, FILE_BYTES_MAX)
+}
+
+/// The settings that have not been taken yet, by their dotted keys. A single value is a list of one.
+#[derive(Default)]
+struct Keys(BTreeMap<String, Vec<String>>);
+
+impl Keys {
+    fn add(&mut self, key: &str, value: &Value, environment: &Texts) -> Result<()> {
+        let text = match value {
+            Value::Null => return Ok(()),
+            Value::Tagged(tagged) => return self.add(key, &tagged.value, environment),
+            Value::Sequence(items) => return items.iter().try_for_each(|item| self.add(key, item, environment)),
+            Value::Mapping(entries) => {
+                return entries.iter().try_for_each(|(name, value)| {
+                    let name = name.as_str().with_context(|| format!("a key in `{key}` is not a text"))?;
+                    self.add(format!("{key}.{name}").trim_start_matches('.'), value, environment)
+                });
+            }
+            Value::Bool(flag) => flag.to_string(),
+            Value::Number(number) => number.to_string(),
+            Value::String(text) => expand(text, environment).with_context(|| format!("cannot expand {key}"))?,
+        };
+        self.0.entry(key.to_owned()).or_default().push(text);
+        Ok(())
+    }
+
+    fn list(&mut self, key: &str) -> Vec<String> {
+        self.0.remove(key).unwrap_or_default()
+    }
+
+    fn parse<T: FromStr<Err: std::fmt::Display>>(&mut self, key: &str) -> Result<Option<T>> {
+        let text = self.list(key).pop().filter(|text| !text.is_empty());
+        text.map(|text| text.parse().map_err(|error| anyhow!("{key}: {error}"))).transpose()
+    }
+
+    fn flag(&mut self, key: &str) -> Result<bool> {
+        Ok(self.parse(key)?.unwrap_or_default())
+    }
+
+    fn duration(&mut self, key: &str, default_seconds: u64) -> Result<Duration> {
+        let given = self.parse::<jiff::SignedDuration>(key)?.filter(jiff::SignedDuration::is_positive);
+        Ok(given.map_or(Duration::from_secs(default_seconds), jiff::SignedDuration::unsigned_abs))
+    }
+
+    fn below(&mut self, prefix: &str) -> Vec<(String, Vec<String>)> {
+        let found = self.0.extract_if(.., |key, _| key.starts_with(prefix));
+        found.map(|(key, values)| (key[prefix.len()..].to_owned(), values)).collect()
+    }
+
+    fn texts(&mut self, prefix: &str) -> Texts {
+        self.below(prefix).into_iter().map(|(name, values)| (name, values.join(","))).collect()
+    }
+
+    fn headers(&mut self) -> Result<HeaderMap> {
+        let mut headers = HeaderMap::new();
+        for (name, values) in self.below("server.headers.") {
+            let invalid = || format!("server.headers.{name} is not a valid header");
+            for value in values {
+                let value = HeaderValue::try_from(value.trim()).with_context(invalid)?;
+                headers.append(HeaderName::try_from(&name).with_context(invalid)?, value);
+            }
+        }
+        Ok(headers)
+    }
+
+    fn tls(&mut self) -> Result<Tls> {
+        let mut pem = |name: &str| -> Result<_> {
+            let text = self.parse(&format!("server.tls.{name}_pem"))?.map(Pem::Text);
+            Ok(self.parse(&format!("server.tls.{name}_file"))?.map(Pem::File).or(text))
+        };
+        Ok(Tls {
+            ca: pem("ca")?,
+            cert: pem("cert")?,
+            key: pem("key")?,
+            include_system_ca_certs_pool: self.flag("server.tls.include_system_ca_certs_pool")?,
+            insecure_skip_verify: self.flag("server.tls.insecure_skip_verify")?,
+            min_version: match self.parse::<String>("server.tls.min_version")?.as_deref() {
+                Some("1.3") => reqwest::tls::Version::TLS_1_3,
+                Some(_) | None => reqwest::tls::Version::TLS_1_2,
+            },
+        })
+    }
+
+    /// Returns the keys that have no effect. To ignore one below `server` could weaken or break the connection.
+    fn rest(mut self) -> Result<Vec<String>> {
+        self.0.retain(|key, values| {
+            let is_implied = IMPLIED.contains(&key.as_str()) && *values != ["false"];
+            let is_default = key == "telemetry.logs.output_paths" && *values == ["stdout"];
+            !is_implied && !is_default
+        });
+        // The scheme of the endpoint decides, as it does for the stock supervisor.
+        self.0.remove("server.tls.insecure");
+        if let Some(key) = self.0.keys().find(|key| key.starts_with("server.")) {
+            bail!("ampora-supervisor does not support {key}: remove it, or keep the stock supervisor");
+        }
+        Ok(self.0.into_keys().collect())
+    }
+}
+
+/// Replaces `${env:NAME}`, `${NAME}`, `${env:NAME:-DEFAULT}`, `${file:PATH}` and `$$`.
+fn expand(mut text: &str, environment: &Texts) -> Result<String> {
+    let mut expanded = String::new();
+    while let Some((before, rest)) = text.split_once('$') {
+        expanded.push_str(before);
+        let Some((reference, after)) = rest.strip_prefix('{').and_then(|rest| rest.split_once('}')) else {
+            expanded.push('$');
+            text = rest.strip_prefix('$').unwrap_or(rest);
+            continue;
+        };
+        if let Some(path) = reference.strip_prefix("file:") {
+            expanded.push_str(read_text(Path::new(path)).with_context(|| format!("cannot read {path}"))?.trim_end());
+        } else {
+            let variable = reference.strip_prefix("env:").unwrap_or(reference);
+            let (name, default) = variable.split_once(":-").unwrap_or((variable, ""));
+            ensure!(!name.contains(':'), "only `env` and `file` can be referred to");
+            expanded.push_str(environment.get(name).map_or(default, String::as_str));
+        }
+        text = after;
+    }
+    Ok(expanded + text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(server: &str, agent: &str) -> Result<Settings> {
+        let text = format!("server: {{endpoint: 'wss://a/', {server}}}\nagent: {{executable: x, {agent}}}");
+        Settings::parse(&text, Texts::from([("TEAM".to_owned(), "core".to_owned())]))
+    }
+
+    #[test]
+    fn references_are_expanded() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "secret\n").unwrap();
+        let headers = format!("headers: {{Authorization: ['Bearer ${{file:{}}}']}}", file.path().display());
+        let agent = "args: ['${TEAM}', '${env:NONE:-a:b}', '$${env:TEAM}', $X, 7], config_apply_timeout: 1m1.5s";
+        let settings = parse(&headers, agent).unwrap();
+        assert_eq!(settings.headers["authorization"], "Bearer secret");
+        assert_eq!(settings.args, ["core", "a:b", "${env:TEAM}", "$X", "7"]);
+        assert_eq!(settings.config_apply_timeout, Duration::from_millis(61_500));
+    }
+
+    #[test]
+    fn a_setting_without_effect_is_named_or_refused() {
+        let agent = "use_hup_config_reload: true, validate_config: true, automatic_config_rollback: false";
+        assert_eq!(
+            parse("", agent).unwrap().ignored,
+            ["agent.automatic_config_rollback", "agent.use_hup_config_reload"]
+        );
+        for server in ["auth: oauth2client", "tls: {server_name_override: b}"] {
+            assert!(parse(server, "").err().unwrap().to_string().contains("does not support server."));
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! The storage directory, which is shared with the stock supervisor.
+//!
+//! The [`Record`] has a file of its own. The stock supervisor's files are kept current beside it, so that either
+//! supervisor can follow the other at any time. Whichever has written `persistent_state.yaml` last is right.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use ampora_packaging::{Choice, Fault};
+use ampora_proto::wire::{RemoteConfigStatus, RemoteConfigStatuses};
+use anyhow::Context as _;
+use bytes::Bytes;
+use prost::Message;
+use serde_json::json;
+use uuid::Uuid;
+use yaml_serde::Value;
+
+use crate::machine::{Failure, Pair, Record};
+
+const RECORD: &str = "ampora_state.dat";
+/// The description and the components that a collector has reported last.
+pub(crate) const DESCRIPTION: &str = "ampora_description.dat";
+pub(crate) const OWN_TELEMETRY: &str = "last_recv_own_telemetry_config.dat";
+const STATE: &str = "persistent_state.yaml";
+const LAST_RECEIVED: &str = "last_recv_remote_config.dat";
+const LAST_WORKING: &str = "last_working_remote_config.dat";
+/// The first line of [`STATE`]. The stock supervisor drops it when it takes a configuration.
+const MARK: &str = "# ampora-supervisor keeps more in ampora_state.dat.\n";
+
+pub(crate) struct Storage {
+    directory: PathBuf,
+    pub(crate) uid: Uuid,
+    record: Record,
+    _lock: File,
+}
+
+impl Storage {
+    /// Opens or creates the directory. `new_uid` counts only if it holds none.
+    pub(crate) fn open(directory: &Path, new_uid: Uuid) -> anyhow::Result<Self> {
+        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        let lock = File::open(directory)?;
+        lock.try_lock().context("another ampora-supervisor uses it")?;
+        let text = match fs::read(directory.join(STATE)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => MARK.into(),
+            text => text.with_context(|| format!("cannot read {STATE}"))?,
+        };
+        let state: Value = yaml_serde::from_slice(&text).unwrap_or_default();
+        let uid = state["instance_id"].as_str().and_then(|uid| uid.parse().ok());
+        let mut storage = Self {
+            directory: directory.to_owned(),
+            uid: uid.unwrap_or(new_uid),
+            record: Record::default(),
+            _lock: lock,
+        };
+        let own = storage.read(RECORD).filter(|_| text.starts_with(MARK.as_bytes()));
+        let record = own.unwrap_or_else(|| storage.import(&state["last_remote_config_status"]));
+        match storage.save(record) {
+            // A full disk must not keep the collector from starting.
+            Err(error) if uid.is_some() => tracing::error!("cannot write to the storage directory: {error}"),
+            result => result?,
+        }
+        Ok(storage)
+    }
+
+    pub(crate) fn record(&self) -> &Record {
+        &self.record
+    }
+
+    /// Returns the message in a file, or `None` if that is absent or damaged.
+    pub(crate) fn read<M: Message + Default>(&self, name: &str) -> Option<M> {
+        let read = fs::read(self.directory.join(name)).and_then(|bytes| Ok(M::decode(&*bytes)?));
+        if let Some(error) = read.as_ref().err().filter(|error| error.kind() != ErrorKind::NotFound) {
+            tracing::warn!("cannot read {name}: {error}");
+        }
+        read.ok()
+    }
+
+    /// Writes a file that the supervisor can do without.
+    pub(crate) fn keep(&self, name: &str, bytes: &[u8]) {
+        if let Err(error) = self.write(name, bytes) {
+            tracing::error!("cannot write {name}: {error}");
+        }
+    }
+
+    /// Writes a copy of the collector's files for people. It is not synced, because the collector waits for it.
+    pub(crate) fn show_effective(&self, files: &[Bytes]) {
+        let path = self.directory.join("effective.yaml");
+        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+        if let Err(error) = file.and_then(|mut file| file.write_all(&files.join(&b"\n---\n"[..]))) {
+            tracing::warn!("cannot write effective.yaml: {error}");
+        }
+    }
+
+    pub(crate) fn save(&mut self, record: Record) -> io::Result<()> {
+        self.record = record;
+        self.write(RECORD, &self.record.encode_to_vec())?;
+        self.export()
+    }
+
+    /// Writes the uid, and the working pair as the stock supervisor can run it.
+    pub(crate) fn export(&self) -> io::Result<()> {
+        let Record { working, trial, status, .. } = &self.record;
+        let mut pair = working.as_ref().or(trial.as_ref()).cloned().unwrap_or_default();
+        if pair.config.as_mut().is_some_and(|files| files.config_map.remove(Choice::FILE_NAME).is_some()) {
+            // The hash stands for another collector than the stock supervisor will run.
+            pair.config_hash.clear();
+        }
+        for name in [LAST_RECEIVED, LAST_WORKING] {
+            if pair.config.is_some() && (name == LAST_RECEIVED || working.is_some()) {
+                self.write(name, &pair.encode_to_vec())?;
+            } else if self.directory.join(name).try_exists()? {
+                fs::remove_file(self.directory.join(name))?;
+            }
+        }
+        let applied = RemoteConfigStatus { status: RemoteConfigStatuses::Applied.into(), ..Default::default() };
+        let status = if working.is_some() { Some(&applied) } else { status.as_ref() };
+        let status = status.filter(|_| !pair.config_hash.is_empty()).map(|it| {
+            let hash = hex::encode(&pair.config_hash);
+            json!({"status": it.status, "last_remote_config_hash": hash, "error_message": it.error_message})
+        });
+        let status = json!(status);
+        self.write(STATE, format!("{MARK}instance_id: {}\nlast_remote_config_status: {status}\n", self.uid).as_bytes())
+    }
+
+    /// Makes a record from the stock supervisor's files. A configuration that it has not confirmed becomes a trial.
+    fn import(&self, status: &Value) -> Record {
+        let Some(mut pair) = self.read::<Pair>(LAST_RECEIVED) else { return Record::default() };
+        pair.config.get_or_insert_default();
+        let is_applied = status["status"] == RemoteConfigStatuses::Applied as i32
+            && status["last_remote_config_hash"] == hex::encode(&pair.config_hash);
+        let mut status = RemoteConfigStatus { last_remote_config_hash: pair.config_hash.clone(), ..Default::default() };
+        status.set_status(if is_applied { RemoteConfigStatuses::Applied } else { RemoteConfigStatuses::Applying });
+        let (working, trial) = if is_applied { (Some(pair), None) } else { (self.read(LAST_WORKING), Some(pair)) };
+        Record { working, trial, status: Some(status), ..Record::default() }
+    }
+
+    fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let path = self.directory.join(name);
+        if fs::read(&path).is_ok_and(|stored| stored == bytes) { Ok(()) } else { ampora_files::replace(&path, bytes) }
+    }
+}
+
+/// Describes an error of the disk, as `fault` unless the disk is full.
+pub(crate) fn disk_failure(fault: Fault, error: &io::Error) -> Failure {
+    let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+    Failure(if is_full { Fault::NoSpace } else { fault }, format!("cannot write to the storage directory: {error}"))
+}
