@@ -16,6 +16,10 @@ FUZZ_SECONDS ?= 30
 INTEROP := --test-threads 6 --skip ::soak::
 # The tests of real clients that `test` runs.
 QUICK_INTEROP := interop::contact::a_supervisor_reports_its_state interop::configurations::a_connected_agent_receives
+# The tests of real clients that `nightly` repeats with `ampora-supervisor`.
+SUPERVISED_INTEROP := $(addprefix interop::,adoption canaries configurations contact credentials::a_sup data_gate::reporting \
+	dispatches documented::a_sup enrollment failover mistakes::a_port mistakes::the_error older parts recoveries restarts \
+	samples::taps secrets secure::a_sup secure::a_failed)
 # Other tests that `test` leaves to `test-rest`. They start many Postgres servers, or need root to fill a disk.
 HEAVY_TESTS := real_postgres:: history::outages:: crash::disk::
 # System tests that `nightly` runs and `test-all` leaves out.
@@ -148,6 +152,7 @@ nightly: setup-nightly test-all-build simulator $(FUZZER) $(DENY) $(if $(COLLECT
 	tests/interop/build.sh collector-pipelines collector-starters kafka
 	old="$${AMPORA_OLD_BUILD:-$$(.ci/last-release)}" && AMPORA_OLD_BUILD="$$old" AMPORA_KILLS=100 \
 		cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS) crash::kills::
+	AMPORA_SUPERVISOR=ours cargo test --workspace --locked --test system -- $(SUPERVISED_INTEROP) $(INTEROP) --skip nightly
 	REPLAY_CASES=100 cargo test --workspace --locked --test system -- a_replay_equals
 	$(NPM) run nightly
 	$(if $(KUBELET_ELSEWHERE),,$(MAKE) test-kubelet)

@@ -48,7 +48,8 @@ fn a_port_in_use_is_reported_or_a_hint_points_to_the_log() {
             .wait_for_agent(&uid, "the agent is unhealthy", TIMEOUT, |agent| agent["health"]["healthy"] == false);
         let (health, config) = (&view["health"], &view["config"]);
         let text = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
-        if name == "with-snippet" {
+        // Only the stock supervisor keeps the log to itself unless it is asked.
+        if name == "with-snippet" || !supervisor.is_stock() {
             for error in [text(&health["last_error"]), text(&config["error"])] {
                 assert!(error.contains("address already in use"), "{view:#}");
             }

@@ -96,10 +96,7 @@ impl Composition {
     }
 
     fn add(&mut self, text: Bytes) -> Result<()> {
-        // A collector reads only the first document.
-        let first = yaml_serde::Deserializer::from_slice(&text).next();
-        let mut root: yaml_serde::Value = first.map(serde::Deserialize::deserialize).transpose()?.unwrap_or_default();
-        root.apply_merge()?;
+        let root = parse(&ampora_files::read_text(&*text, u64::MAX)?)?;
         ensure!(root.is_mapping() || root.is_null(), "it is not a map");
         let service = serde_json::to_value(&root["service"])?;
         service["extensions"].as_array().into_iter().flatten().for_each(|name| self.enable(name));
@@ -156,6 +153,22 @@ impl Composition {
         }
         json!({"service": {"telemetry": telemetry}})
     }
+}
+
+/// Reads the first document, as a collector does. Its parser takes a few spellings that this one refuses.
+fn parse(text: &str) -> Result<yaml_serde::Value> {
+    let read = |text: &str| {
+        let first = yaml_serde::Deserializer::from_str(text).next();
+        first.map_or(Ok(yaml_serde::Value::Null), serde::Deserialize::deserialize)
+    };
+    let respelled = || {
+        [":,", ":]", ":}", ":?", "\\'"]
+            .iter()
+            .fold(text.to_owned(), |text, it| text.replace(it, &format!("_{}", &it[1..])))
+    };
+    let mut root = read(text).or_else(|error| read(&respelled()).map_err(|_| error))?;
+    root.apply_merge()?;
+    Ok(root)
 }
 
 fn exporter(offer: &TelemetryConnectionSettings) -> Value {
@@ -219,6 +232,6 @@ mod tests {
     #[test]
     fn a_file_must_be_a_map() {
         assert!(files("[]", &[("", "text")]).is_err() && files("[]", &[("", "a: [")]).is_err());
-        assert!(files("[]", &[("", ""), ("b", "# nothing")]).is_ok());
+        assert!(files("[]", &[("", ""), ("b", "# nothing"), ("c", r#"a: {b:, c: "\'"}"#)]).is_ok());
     }
 }

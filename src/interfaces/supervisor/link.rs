@@ -32,6 +32,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 const HEARTBEAT_SECONDS_MAX: u64 = 86_400;
 const BACKOFF_FIRST_MS: u64 = 250;
 const BACKOFF_MS_MAX: u64 = 30_000;
+const FULL_STATE: u64 = ServerToAgentFlags::ReportFullState as u64;
+const COMPONENTS: u64 = ServerToAgentFlags::ReportAvailableComponents as u64;
 
 pub(crate) struct Link {
     settings: Arc<Settings>,
@@ -89,6 +91,8 @@ impl Link {
             if timeout(pause, self.state.wait_for(|state| state.agent_disconnect.is_some())).await.is_ok() {
                 return;
             }
+            // What has changed meanwhile follows a repeated poll at once.
+            self.state.mark_changed();
         }
     }
 
@@ -189,11 +193,11 @@ impl Link {
         }
         let (state, flags) = (self.state.borrow_and_update().clone(), std::mem::take(&mut self.flags));
         let mut sent = std::mem::replace(&mut self.sent, state.clone());
-        if flags & ServerToAgentFlags::ReportFullState as u64 != 0 || sent.instance_uid != state.instance_uid {
+        if flags & FULL_STATE != 0 || sent.instance_uid != state.instance_uid {
             sent = AgentToServer::default();
         }
         let mut available_components = changed(&state.available_components, &sent.available_components);
-        if flags & ServerToAgentFlags::ReportAvailableComponents as u64 != 0 {
+        if flags & COMPONENTS != 0 {
             available_components.clone_from(&state.available_components);
         } else if sent.available_components.is_none() {
             // The server probably knows the hash.
@@ -220,7 +224,7 @@ impl Link {
             tracing::warn!("the server reports an error: {}", error.error_message);
             return;
         }
-        (self.backoff_ms, self.flags) = (BACKOFF_FIRST_MS, message.flags);
+        (self.backoff_ms, self.flags) = (BACKOFF_FIRST_MS, message.flags & (FULL_STATE | COMPONENTS));
         let offer = message.connection_settings.as_ref().and_then(|offers| offers.opamp.as_ref());
         if let Some(seconds @ 1..) = offer.map(|offer| offer.heartbeat_interval_seconds) {
             self.interval = Duration::from_secs(seconds.min(HEARTBEAT_SECONDS_MAX));
