@@ -9,7 +9,7 @@ use ampora_api_types::agents::{Agent, AgentState, ConfigCondition};
 use ampora_test_kit::{Node, TIMEOUT};
 use serde_json::{Value, json};
 
-use super::clients::{Settings, Supervisor, Transport};
+use super::clients::{Settings, Supervisor, SupervisorKind, Transport};
 use super::configurations::start_configured;
 use super::testbed::{POLL_TIMEOUT, Testbed, pipeline};
 
@@ -116,8 +116,9 @@ fn a_supervisor_that_starts_slowly_runs_what_it_confirms() {
     let dir = testbed.client_dir("agent");
     let local = dir.join("local.yaml");
     assert!(Command::new("mkfifo").arg(&local).status().unwrap().success());
-    let settings =
-        Settings { agent: &["config_files: [local.yaml]"], ..Settings::new(&testbed.opamp, Transport::WebSocket) };
+    // Only the stock supervisor has this race, and can describe a collector before it has read that file.
+    let (kind, agent) = (SupervisorKind::Stock, &["config_files: [local.yaml]"]);
+    let settings = Settings { kind, agent, ..Settings::new(&testbed.opamp, Transport::WebSocket) };
     let supervisor = Supervisor::with(&dir, &settings);
     let uid = testbed.wait_for_uid();
     let mut pipe = fs::File::create(&local).unwrap();
