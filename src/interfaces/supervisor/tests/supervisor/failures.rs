@@ -229,7 +229,7 @@ fn the_collector_of_the_host_is_left_alone_and_can_run_again() {
     assert_eq!(host.read("own"), own);
 }
 
-/// netdata#19291 and teleport#53424: `noexec` or SELinux stopped the program.
+/// netdata#19291 and teleport#53424: `noexec` or a security policy stopped the program.
 #[test]
 fn a_program_that_cannot_run_is_not_stored() {
     let host = host_with_mount("noexec");

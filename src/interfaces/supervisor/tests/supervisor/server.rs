@@ -76,6 +76,7 @@ impl Server {
         self.script().requests.iter().filter(|head| head.starts_with("get /files/")).cloned().collect()
     }
 
+    #[expect(clippy::unwrap_in_result, reason = "a malformed request fails the test")]
     fn serve(&self, stream: &mut dyn Stream, socket: &TcpStream) -> io::Result<()> {
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
