@@ -164,7 +164,8 @@ impl Endpoint {
                     Some(message) = to_collector.recv() => message,
                     message = receive::<AgentToServer, _>(&mut socket) => {
                         let Ok(message) = message else { break };
-                        let mut reply = ServerToAgent { instance_uid: message.instance_uid.clone(), ..Default::default() };
+                        let instance_uid = message.instance_uid.clone();
+                        let mut reply = ServerToAgent { instance_uid, ..Default::default() };
                         if message.available_components.as_ref().is_some_and(|it| it.components.is_empty()) {
                             reply.flags = ServerToAgentFlags::ReportAvailableComponents as u64;
                         }

@@ -54,3 +54,20 @@ pub(crate) fn read_health(health: &ComponentHealth) -> Input {
     let ill = counted.filter_map(|(name, _)| name.split('/').next()).map(str::to_owned).collect();
     Input::Health { has_started: health.healthy || is_ill(health), ill }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failing<const N: usize>(parts: [(&str, ComponentHealth); N]) -> ComponentHealth {
+        let component_health_map = parts.map(|(name, health)| (name.to_owned(), health)).into();
+        ComponentHealth { status: "StatusRecoverableError".to_owned(), component_health_map, ..Default::default() }
+    }
+
+    #[test]
+    fn an_ill_exporter_does_not_count_against_a_trial() {
+        let pipeline = failing([("exporter:otlp/a", failing([])), ("receiver:kafka/b", failing([]))]);
+        let input = read_health(&failing([("pipeline:traces", pipeline)]));
+        assert!(matches!(input, Input::Health { has_started: true, ill } if ill == ["receiver:kafka"]));
+    }
+}
