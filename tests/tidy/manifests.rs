@@ -26,6 +26,12 @@ const FORBIDDEN: &[(&str, &[&str], &str)] = &[
     ("src/interfaces/cli/", &["ampora-agents", "ampora-api", "ampora-index"], "commands use the REST API"),
 ];
 
+/// The crates that run on the hosts of collectors.
+const ON_HOSTS: [&str; 2] = ["src/interfaces/enroll", "src/interfaces/supervisor"];
+
+/// The folders that they may depend on besides each other. The diagram keeps these from bringing in any other.
+const FOR_HOSTS: [&str; 3] = ["proto", "src/foundation/", "tests/kit"];
+
 /// A dependency as written in a manifest.
 #[derive(Debug, PartialEq, Eq)]
 struct Dependency<'a> {
@@ -90,6 +96,10 @@ pub(crate) fn against_the_diagram(tree: &Tree) -> Vec<String> {
         let is_higher = |name: &&str| folder_of(name).and_then(row_of).is_some_and(|other| other < row);
         let higher = dependencies(text).into_iter().map(|it| it.name).filter(is_higher);
         found.extend(higher.map(|name| format!("{path} depends on {name}, which stands above it in {DIAGRAM}")));
+        let is_for_hosts = |folder: &str| ON_HOSTS.iter().chain(&FOR_HOSTS).any(|it| folder.starts_with(it));
+        let is_of_server = |name: &&str| ON_HOSTS.contains(&folder) && !folder_of(name).is_none_or(is_for_hosts);
+        let of_server = dependencies(text).into_iter().map(|it| it.name).filter(is_of_server);
+        found.extend(of_server.map(|name| format!("{path} depends on {name}: a host links nothing of the server")));
     }
     found
 }
@@ -174,6 +184,17 @@ fn crates_that_differ_from_the_diagram_are_found() {
             "docs/architecture.md: the diagram lacks src/high/new",
         ]
     );
+}
+
+#[test]
+fn a_part_of_the_server_in_a_crate_for_hosts_is_found() {
+    let tree = Tree::of(&[
+        (DIAGRAM, "│ text │ src/interfaces/ │ enroll │\n"),
+        ("Cargo.toml", "[workspace.dependencies]\na = { path = \"raft\" }\nb = { path = \"proto\" }\n"),
+        ("src/interfaces/enroll/Cargo.toml", "[dependencies]\na.workspace = true\nb.workspace = true\n"),
+    ]);
+    let complaint = "src/interfaces/enroll/Cargo.toml depends on a: a host links nothing of the server";
+    assert_eq!(against_the_diagram(&tree), [complaint]);
 }
 
 #[test]

@@ -4,15 +4,15 @@
 //! the end, because outcomes are stored with idempotency keys.
 
 mod batch;
-mod enrollment;
 mod regions;
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub use ampora_ids::refusal::EnrollmentRefusal;
+
 pub use self::batch::OpOutcome;
-pub use self::enrollment::EnrollmentRefusal;
 pub use self::regions::RegionRejection;
 use crate::records::{Dispatch, Ending, EnrollmentToken, Group, Token, Version};
 pub use crate::state::approval::ApprovalRejection;

@@ -8,3 +8,4 @@ pub mod net;
 pub mod observability;
 pub mod process;
 pub mod tasks;
+pub mod terminal;

@@ -1,6 +1,7 @@
 //! Identifiers of the replicated fleet. Each has its own type, so that they cannot be confused.
 
 pub mod quota;
+pub mod refusal;
 
 use std::fmt;
 

@@ -3,6 +3,7 @@
 //! An instant counts the milliseconds since the start of its clock, and is encoded like a `u64`. A duration is a plain
 //! `u64` of milliseconds, whose name ends in `_ms`. All arithmetic saturates. This crate reads no clock.
 
+pub mod duration;
 pub mod rate;
 pub mod timestamp;
 

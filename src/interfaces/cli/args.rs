@@ -3,11 +3,11 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use ampora_enroll::EnrollArgs;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::client::args::{ClientCommand, ResourceArgs};
 use super::client::{ContextCommand, DemoArgs, LoginArgs, print_note};
-use super::enroll::EnrollArgs;
 use super::{help, no_effect, renamed};
 
 /// Manage fleets of OpenTelemetry Collectors

@@ -1,15 +1,11 @@
 //! The command line: runs subcommands and maps their errors to exit codes. The environment, host
 //! name and terminal state are passed in as a [`ProcessContext`].
 
-use std::{
-    collections::BTreeMap,
-    io::{self, Write},
-    net::SocketAddr,
-    process::ExitCode,
-};
+use std::{collections::BTreeMap, io, net::SocketAddr, process::ExitCode};
 
 use ampora_base::config::{self, Config, ConfigError, Loaded, Sources};
 use ampora_base::observability::logs::{LogsError, StderrInfo};
+use ampora_enroll::EnrollError;
 use ampora_simulate::PlanError;
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::oneshot;
@@ -17,12 +13,10 @@ use tokio::sync::oneshot;
 use self::{
     args::{Cli, ClientArgs, Command, ConnectionArgs, ServeArgs, SourceArgs},
     client::ClientError,
-    enroll::EnrollError,
 };
 
 pub mod args;
 pub mod client;
-mod enroll;
 mod help;
 mod migrate;
 mod no_effect;
@@ -159,7 +153,7 @@ pub fn run(cli: Cli, process: &ProcessContext, server: &dyn Server) -> Result<()
         Command::Enroll(_) if leading_args != ConnectionArgs::default() => {
             Err(CliError::Usage("`ampora enroll` takes its options after its name"))
         }
-        Command::Enroll(args) => enroll::run(&args, process),
+        Command::Enroll(args) => Ok(ampora_enroll::run(&args, &process.environment)?),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut help::current_spellings(), "ampora", &mut script);
@@ -218,11 +212,6 @@ fn print(text: &str) -> Result<(), CliError> {
     print_bytes(text.as_bytes())
 }
 
-/// Writes to standard output. A closed pipe, as with `| head`, is not an error.
 fn print_bytes(bytes: &[u8]) -> Result<(), CliError> {
-    let mut out = io::stdout().lock();
-    match out.write_all(bytes).and_then(|()| out.flush()) {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(CliError::Output(error)),
-        Ok(()) | Err(_) => Ok(()),
-    }
+    ampora_base::terminal::print(bytes).map_err(CliError::Output)
 }

@@ -2,16 +2,15 @@
 //! enrollment rules accept. Time is an argument. See `docs/adr/2026-12-27-credentials.md`.
 
 mod authority;
-pub mod issuance;
 mod presented;
 mod request;
 pub mod rules;
-mod secret;
 #[cfg(test)]
 mod tests;
 pub mod x509;
 
+pub use ampora_base::access::{AgentSecret, issuance};
+
 pub use self::authority::{AuthorityError, Signer};
 pub use self::presented::{CertificateRefusal, certify};
 pub use self::request::{CertificateRequest, RequestError};
-pub use self::secret::AgentSecret;

@@ -1,4 +1,8 @@
-//! Credentials: the secrets of tokens, and limits on failed attempts.
+//! Credentials: the secrets of tokens and agents, the request for one, and limits on failed attempts.
 
+mod agent_secret;
 pub mod attempts;
+pub mod issuance;
 pub mod secrets;
+
+pub use self::agent_secret::AgentSecret;

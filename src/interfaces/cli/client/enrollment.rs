@@ -4,6 +4,7 @@ use ampora_api_types::enrollment_tokens::{
     CREATE_ENROLLMENT_TOKEN, DELETE_ENROLLMENT_TOKEN, EnrollmentToken, EnrollmentTokenList, LIST_ENROLLMENT_TOKENS,
     NewEnrollmentToken, RevokeQuery,
 };
+pub(crate) use ampora_base::terminal::parse_label;
 use clap::Subcommand;
 
 use super::args::LimitArgs;
@@ -73,14 +74,6 @@ pub struct CreateArgs {
     forget_after: Option<u64>,
     #[command(flatten)]
     team: TeamArgs,
-}
-
-/// Parses a `KEY=VALUE` argument.
-pub(crate) fn parse_label(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
-        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        Some(_) | None => Err("a label is KEY=VALUE".to_owned()),
-    }
 }
 
 const LIST: Renderers<EnrollmentTokenList> = Renderers {

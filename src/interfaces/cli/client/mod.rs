@@ -94,8 +94,6 @@ pub use error::ClientError;
 pub use login::LoginArgs;
 pub(super) use login::{login, logout};
 pub(super) use output::{print_note, warn_of_no_effect};
-pub(super) use text::escape;
-pub(super) use times::parse_seconds_or_zero;
 pub(super) use token_file::read_token;
 
 /// The HTTP client and output settings of a command.

@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use ampora_api_types::client::Reply;
+pub(crate) use ampora_base::terminal::print_note;
 use ampora_time::WallTime;
 use serde_json::Value;
 
@@ -76,11 +77,6 @@ fn to_yaml(json: &Value) -> Result<String, ClientError> {
     let text = serde_saphyr::to_string(json).map_err(|error| ClientError::Yaml(error.to_string()))?;
     // With control characters, fall back to JSON, which is valid YAML and escapes them.
     Ok(if escape_lines(&text) == text { text } else { format!("{}\n", escape_json(json)) })
-}
-
-/// Prints a note to standard error, ignoring write errors.
-pub(crate) fn print_note(text: &str) {
-    drop(writeln!(std::io::stderr().lock(), "{text}"));
 }
 
 /// Warns that an option or a line of a file has no effect. It is no error, because older scripts may contain it.

@@ -1,7 +1,7 @@
 //! Escapes untrusted text, and lays out tables and cards. A card is a list of aligned name-value lines.
 
-use std::borrow::Cow;
-
+pub(super) use ampora_base::terminal::escape;
+use ampora_base::terminal::is_terminal_control;
 use ampora_time::WallTime;
 use comfy_table::{Table, presets};
 use serde_json::Value;
@@ -13,17 +13,6 @@ pub(super) struct RenderOptions {
     pub(super) is_wide: bool,
     /// The current time, from which ages such as `5m ago` are computed.
     pub(super) now: WallTime,
-}
-
-/// Escapes terminal control characters in untrusted text.
-pub(crate) fn escape(text: &str) -> Cow<'_, str> {
-    if text.contains(is_terminal_control) {
-        let escaped =
-            text.chars().map(|c| if is_terminal_control(c) { c.escape_default().to_string() } else { c.to_string() });
-        Cow::Owned(escaped.collect())
-    } else {
-        Cow::Borrowed(text)
-    }
 }
 
 /// Like [`escape`], but keeps line breaks and tabs.
@@ -53,11 +42,6 @@ pub(super) fn escape_json(value: &Value) -> String {
         }
     }
     escaped
-}
-
-/// Returns whether `c` is a control character, a bidirectional override or a line separator.
-fn is_terminal_control(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{2028}' | '\u{2029}')
 }
 
 /// Truncates text to `chars_max` characters, ending with an ellipsis.
@@ -122,7 +106,7 @@ mod tests {
     #[test]
     fn control_characters_are_escaped() {
         assert_eq!(escape("a\u{1b}[2Jb\n\u{9b}c\u{202e}d"), "a\\u{1b}[2Jb\\n\\u{9b}c\\u{202e}d");
-        assert!(matches!(escape("grün"), Cow::Borrowed("grün")));
+        assert!(matches!(escape("grün"), std::borrow::Cow::Borrowed("grün")));
         assert_eq!(escape_lines("a\n\tb\r\n\u{7}c\rd"), "a\n\tb\n\\u{7}c\\rd");
         assert_eq!(escape_lines(""), "");
     }

@@ -1,39 +1,10 @@
 //! Parses times and durations, and formats durations: `24h`, `2026-12-17`, `2026-12-17 10:00`, or RFC 3339.
 
 use ampora_base::clock::SystemClock;
+use ampora_time::duration::{UNITS, parse_duration};
+pub(super) use ampora_time::duration::{parse_seconds, parse_seconds_or_zero};
 use ampora_time::timestamp::{parse_rfc3339, rfc3339};
 use ampora_time::{Clock, WallTime};
-
-/// The duration units, in seconds.
-const UNITS: [(char, u64); 5] = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400), ('w', 604_800)];
-
-/// Parses a non-zero duration into seconds. Accepts a bare number, or numbers with units such as `90s` and `1h30m`.
-pub(super) fn parse_seconds(text: &str) -> Result<u64, String> {
-    let invalid = || "expected seconds, or a duration such as 90s, 15m, 24h or 7d".to_owned();
-    parse_duration(text).filter(|seconds| *seconds > 0).ok_or_else(invalid)
-}
-
-/// Like [`parse_seconds`], but accepts 0.
-pub(crate) fn parse_seconds_or_zero(text: &str) -> Result<u64, String> {
-    parse_duration(text).map_or_else(|| parse_seconds(text), Ok)
-}
-
-fn parse_duration(text: &str) -> Option<u64> {
-    if let Ok(seconds) = text.parse::<u64>() {
-        return Some(seconds);
-    }
-    let mut total = 0_u64;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let unit_index = rest.find(|letter: char| !letter.is_ascii_digit())?;
-        let count: u64 = rest[..unit_index].parse().ok()?;
-        let letter = rest[unit_index..].chars().next()?;
-        let (_, unit_seconds) = UNITS.iter().find(|(name, _)| *name == letter)?;
-        total = total.checked_add(count.checked_mul(*unit_seconds)?)?;
-        rest = &rest[unit_index + 1..];
-    }
-    (!text.is_empty()).then_some(total)
-}
 
 /// Formats a duration in the largest unit that divides it.
 pub(super) fn duration_text(seconds: u64) -> String {

@@ -1,10 +1,11 @@
 //! The secret of one agent, which it sends as a bearer token.
 
-use ampora_base::access::secrets::PREFIX;
 use ampora_ids::InstanceUid;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use sha2::{Digest, Sha256};
+
+use super::secrets::PREFIX;
 
 /// The length of the text after the prefix. That of a token is shorter.
 const ENCODED_BYTES: usize = 64;

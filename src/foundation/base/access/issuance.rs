@@ -24,7 +24,7 @@ pub struct Request {
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NewProof {
-    /// The [hash](crate::AgentSecret::hash) of a secret, in hexadecimal.
+    /// The [hash](super::AgentSecret::hash) of a secret, in hexadecimal.
     SecretSha256(String),
     /// A certificate request, in PEM.
     CertificateRequest(String),

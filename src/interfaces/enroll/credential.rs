@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use ampora_base::access::AgentSecret;
+use ampora_base::access::issuance::{Issued, NewProof};
 use ampora_base::entropy;
-use ampora_credentials::AgentSecret;
-use ampora_credentials::issuance::{Issued, NewProof};
 use rcgen::{CertificateParams, DnType, KeyPair};
 use uuid::Uuid;
 

@@ -13,7 +13,7 @@ use rustix::fs::{Mode, OFlags, openat, readlinkat};
 use rustix::io::Errno;
 
 use super::{EnrollError, file_error};
-use crate::ProcessContext;
+use crate::Environment;
 
 /// The user and group of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,11 +45,11 @@ const LINKS_MAX: u8 = 40;
 /// For root, checks that only `user`, root and the caller of `sudo` can change what a path leads to.
 ///
 /// The collector's user could otherwise make root write any file, or run the service as another user.
-pub(super) fn check_way(path: &Path, user: u32, process: &ProcessContext) -> Result<(), EnrollError> {
+pub(super) fn check_way(path: &Path, user: u32, environment: &Environment) -> Result<(), EnrollError> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
     }
-    let caller = process.environment.get("SUDO_UID").and_then(|id| id.parse().ok()).unwrap_or(0);
+    let caller = environment.get("SUDO_UID").and_then(|id| id.parse().ok()).unwrap_or(0);
     changeable_step(path, &[0, user, caller], LINKS_MAX).map_or(Ok(()), |step| {
         Err(EnrollError::Host(format!(
             "another user can change {}, so root does not use {}: correct the owner and the mode of the former",
@@ -78,8 +78,8 @@ pub(super) fn absolute(path: &Path) -> Result<PathBuf, EnrollError> {
 }
 
 /// Returns the path of a program in `PATH`.
-pub(super) fn find_program(name: &str, process: &ProcessContext) -> Option<PathBuf> {
-    let directories = std::env::split_paths(process.environment.get("PATH")?);
+pub(super) fn find_program(name: &str, environment: &Environment) -> Option<PathBuf> {
+    let directories = std::env::split_paths(environment.get("PATH")?);
     directories.map(|directory| directory.join(name)).find(|path| path.is_absolute() && path.is_file())
 }
 

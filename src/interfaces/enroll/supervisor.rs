@@ -13,7 +13,7 @@ use yaml_serde::Value;
 use super::collector::Collector;
 use super::files::{self, Owner};
 use super::{EnrollArgs, EnrollError, tokens};
-use crate::ProcessContext;
+use crate::Environment;
 
 /// The settings of a new file. A large collector can take more than the default of 3 s for its first start.
 const NEW_FILE: &str = "\
@@ -61,7 +61,7 @@ pub(super) struct SupervisorFile<'a> {
     /// The text and the settings on disk; `None` for a new file.
     stored: Option<(String, Value)>,
     settings: Value,
-    process: &'a ProcessContext,
+    environment: &'a Environment,
 }
 
 impl<'a> SupervisorFile<'a> {
@@ -69,7 +69,7 @@ impl<'a> SupervisorFile<'a> {
     pub(super) fn read(
         path: &Path,
         supervisor: Option<&Path>,
-        process: &'a ProcessContext,
+        environment: &'a Environment,
     ) -> Result<Self, EnrollError> {
         let parse = |text: &str| {
             let parsed = yaml_serde::from_str(text).and_then(|mut value: Value| value.apply_merge().map(|()| value));
@@ -78,7 +78,7 @@ impl<'a> SupervisorFile<'a> {
         let text = files::read(path)?.filter(|text| !text.trim().is_empty());
         let settings = parse(text.as_deref().unwrap_or(NEW_FILE))?;
         let mut file =
-            Self { path: path.to_owned(), stored: text.map(|text| (text, settings.clone())), settings, process };
+            Self { path: path.to_owned(), stored: text.map(|text| (text, settings.clone())), settings, environment };
         if file.stored.is_none() {
             // A supervisor refuses to start with a key that it does not know.
             let version = supervisor.and_then(minor_version).unwrap_or(u32::MAX);
@@ -100,7 +100,7 @@ impl<'a> SupervisorFile<'a> {
         if let Some(endpoint) = &args.endpoint {
             self.set(&["server", "endpoint"], endpoint.as_str());
         }
-        let found = || COLLECTORS.iter().find_map(|name| files::find_program(name, self.process));
+        let found = || COLLECTORS.iter().find_map(|name| files::find_program(name, self.environment));
         let named = args.collector.clone().or_else(|| replaced.map(|it| it.program.clone()));
         if named.is_some() || self.collector().is_none() {
             let collector = named.or_else(found);
@@ -223,7 +223,7 @@ impl<'a> SupervisorFile<'a> {
                     let variable = reference.strip_prefix("env:").unwrap_or(reference);
                     let (name, default) =
                         variable.split_once(":-").map_or((variable, None), |(name, it)| (name, Some(it)));
-                    self.process.environment.get(name).map(String::as_str).or(default)?.to_owned()
+                    self.environment.get(name).map(String::as_str).or(default)?.to_owned()
                 }
             };
             expanded.extend([before, value.trim_end()]);

@@ -10,15 +10,15 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use ampora_base::entropy;
+use ampora_base::terminal::print_note;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
 use super::supervisor::SupervisorFile;
-use super::{EnrollArgs, EnrollError, enroll, file_error, files, request, supervisor_program};
-use crate::client::{print_note, read_token};
-use crate::{CliError, ProcessContext};
+use super::{EnrollArgs, EnrollError, enroll, file_error, files, read_token, request, supervisor_program};
+use crate::{Environment, variable};
 
 /// The pause between two requests of a pod that waits for its credential, before its random part.
 const JOINING_PAUSE: Duration = Duration::from_secs(4);
@@ -37,7 +37,7 @@ const LINES_GATE: &str = "stanza.synchronousLogEmitter";
 
 struct Pod<'a> {
     args: &'a EnrollArgs,
-    process: &'a ProcessContext,
+    environment: &'a Environment,
     program: PathBuf,
     /// The supervisor's file.
     path: PathBuf,
@@ -47,16 +47,16 @@ struct Pod<'a> {
 }
 
 /// Runs until a signal arrives, or fails when the supervisor ends by itself.
-pub(super) async fn run(args: &EnrollArgs, process: &ProcessContext) -> Result<(), CliError> {
-    let listen = |kind| signal(kind).map_err(CliError::Runtime);
+pub(super) async fn run(args: &EnrollArgs, environment: &Environment) -> Result<(), EnrollError> {
+    let listen = |kind| signal(kind).map_err(EnrollError::Runtime);
     let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
-    let program = supervisor_program(args, process)
+    let program = supervisor_program(args, environment)
         .ok_or_else(|| EnrollError::Host("no opampsupervisor is in PATH: name it with --supervisor".into()))?;
     let path = files::absolute(&args.supervisor_config)?;
-    check_mounts(path.parent().unwrap_or(&path), process)?;
-    let mut pod = Pod { args, process, program, path, supervisor: None, validated: None };
+    check_mounts(path.parent().unwrap_or(&path), environment)?;
+    let mut pod = Pod { args, environment, program, path, supervisor: None, validated: None };
     let result = tokio::select! {
-        Err(error) = pod.keep_enrolled() => Err(error.into()),
+        Err(error) = pod.keep_enrolled() => Err(error),
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),
     };
@@ -65,8 +65,8 @@ pub(super) async fn run(args: &EnrollArgs, process: &ProcessContext) -> Result<(
 }
 
 /// Fails without a place for the pod's files. Only warns of the node's directories, which few sources need.
-fn check_mounts(directory: &Path, process: &ProcessContext) -> Result<(), EnrollError> {
-    let of_node = process.variable("HOST_ROOT").into_iter().flat_map(|root| [(root, "/"), (POD_LOGS, POD_LOGS)]);
+fn check_mounts(directory: &Path, environment: &Environment) -> Result<(), EnrollError> {
+    let of_node = variable(environment, "HOST_ROOT").into_iter().flat_map(|root| [(root, "/"), (POD_LOGS, POD_LOGS)]);
     for (mount, source) in of_node.filter(|(mount, _)| !Path::new(mount).is_dir()) {
         print_note(&format!("warning: no source can read {mount}: mount the node's {source} there as a hostPath"));
     }
@@ -77,7 +77,7 @@ fn check_mounts(directory: &Path, process: &ProcessContext) -> Result<(), Enroll
 
 impl<'a> Pod<'a> {
     async fn keep_enrolled(&mut self) -> Result<Infallible, EnrollError> {
-        let (args, process) = (self.args, self.process);
+        let (args, environment) = (self.args, self.environment);
         self.file()?.remove_damaged_files()?;
         let (mut has_joined, mut last_note) = (self.file()?.can_run_alone(), String::new());
         if has_joined {
@@ -85,7 +85,7 @@ impl<'a> Pod<'a> {
             self.restart(None).await?;
         }
         loop {
-            let answer = self.watching(async { enroll(args, token(args)?, process).await }).await?;
+            let answer = self.watching(async { enroll(args, token(args)?, environment).await }).await?;
             let note = match &answer {
                 Ok(enrolled) => format!("This pod is the agent {}.", enrolled.issued.instance_uid),
                 Err(error) => format!("{}; the pod keeps trying", request::reason(error)),
@@ -123,7 +123,7 @@ impl<'a> Pod<'a> {
 
     /// Returns the supervisor's settings, with the options.
     fn file(&self) -> Result<SupervisorFile<'a>, EnrollError> {
-        let mut file = SupervisorFile::read(&self.path, Some(&self.program), self.process)?;
+        let mut file = SupervisorFile::read(&self.path, Some(&self.program), self.environment)?;
         file.apply(self.args, None).map(|()| file)
     }
 
@@ -185,8 +185,7 @@ async fn succeeds(command: &mut Command) -> bool {
 
 /// Reads the token, which the kubelet replaces every few minutes.
 fn token(args: &EnrollArgs) -> Result<Option<String>, EnrollError> {
-    let token = args.token_file.as_deref().map(read_token).transpose();
-    token.map_err(|error| {
+    read_token(args).map_err(|error| {
         EnrollError::Host(format!("{error}: mount a projected serviceAccountToken with the rule's audience there"))
     })
 }

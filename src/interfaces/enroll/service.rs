@@ -4,6 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use ampora_base::terminal::print_note;
+
 use super::collector::{self, Collector};
 use super::credential::CredentialFiles;
 use super::files::{self, Owner};
@@ -11,7 +13,6 @@ use super::proxy::Proxy;
 use super::supervisor::{COLLECTORS, SupervisorFile};
 use super::systemd::{self, quoted, systemctl};
 use super::{EnrollArgs, EnrollError, file_error};
-use crate::client::print_note;
 
 /// The first line of each unit. A unit without it belongs to someone else.
 const MARK: &str =

@@ -5,11 +5,12 @@ use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
+use ampora_base::access::issuance::{self, Issued, Request};
 use ampora_base::clock::SystemClock;
 use ampora_base::entropy;
 use ampora_base::net::trust::{ServerTrust, client_settings};
-use ampora_credentials::issuance::{self, Issued, Request};
-use ampora_fleet::outcome::EnrollmentRefusal;
+use ampora_base::terminal::{escape, print_note};
+use ampora_ids::refusal::EnrollmentRefusal;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use reqwest::{Client, redirect};
@@ -19,7 +20,6 @@ use url::Url;
 use super::proxy::Proxy;
 use super::supervisor::SupervisorFile;
 use super::{EnrollArgs, EnrollError, file_error, files};
-use crate::client::{escape, print_note};
 
 /// The default of `opamp.path`.
 const DEFAULT_PATH: &str = "/v1/opamp";

@@ -3,20 +3,20 @@
 use hyper_util::client::proxy::matcher::Matcher;
 use url::{Host, Url};
 
-use crate::ProcessContext;
+use crate::{Environment, variable};
 
 /// The variables that a supervisor reads, with their values.
 pub(super) struct Proxy(Vec<(&'static str, String)>);
 
 impl Proxy {
     /// Returns the proxy through which `url` is reached. Like the supervisor, it uses none for its own machine.
-    pub(super) fn on_way_to(url: &Url, process: &ProcessContext) -> Option<Self> {
+    pub(super) fn on_way_to(url: &Url, environment: &Environment) -> Option<Self> {
         let is_local = match url.host()? {
             Host::Domain(name) => name == "localhost",
             Host::Ipv4(address) => address.is_loopback(),
             Host::Ipv6(address) => address.is_loopback(),
         };
-        let variable = |name: &str| process.variable(name).or_else(|| process.variable(&name.to_lowercase()));
+        let variable = |name: &str| variable(environment, name).or_else(|| variable(environment, &name.to_lowercase()));
         // A supervisor does not know `ALL_PROXY`.
         let [http, https] = ["HTTP_PROXY", "HTTPS_PROXY"].map(|name| variable(name).or_else(|| variable("ALL_PROXY")));
         let values = [http, https, variable("NO_PROXY")].map(Option::unwrap_or_default);
@@ -41,7 +41,6 @@ impl Proxy {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::process_with;
 
     #[test]
     fn only_a_proxy_on_the_way_to_the_cluster_is_passed_on() {
@@ -56,7 +55,8 @@ mod tests {
             ("https://a.example", &[("HTTPS_PROXY", "p:1"), ("no_proxy", ".example")], ""),
             ("https://127.0.0.1", &[("HTTPS_PROXY", "p:1")], ""),
         ] {
-            let proxy = Proxy::on_way_to(&url.parse().unwrap(), &process_with(variables));
+            let environment = variables.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+            let proxy = Proxy::on_way_to(&url.parse().unwrap(), &environment);
             assert_eq!(proxy.map(|it| it.environment_file()).unwrap_or_default(), expected, "{url} {variables:?}");
         }
     }

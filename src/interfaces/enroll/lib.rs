@@ -1,4 +1,4 @@
-//! `ampora enroll`: gets a credential for the supervisor on this host, and writes the supervisor's file.
+//! The command `enroll`: gets a credential for the supervisor on this host, and writes the supervisor's file.
 //!
 //! The host creates its secret or key, and stores it as *pending* before it asks the cluster. It changes the files that
 //! the supervisor reads only after the answer. The cluster accepts the previous credential until the new one is used,
@@ -15,15 +15,19 @@ mod supervisor;
 mod systemd;
 mod tokens;
 
+use std::collections::BTreeMap;
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ampora_base::access::issuance::{Issued, Request};
 use ampora_base::clock::SystemClock;
 use ampora_base::entropy;
 use ampora_base::net::trust::TrustError;
-use ampora_credentials::issuance::{Issued, Request};
+use ampora_base::terminal::{escape, parse_label, print, print_note};
 use ampora_proto::identity::uuid_v7;
 use ampora_time::Clock;
+use ampora_time::duration::parse_seconds_or_zero;
 use ampora_time::timestamp::parse_rfc3339;
 use clap::Args;
 use url::Url;
@@ -32,8 +36,12 @@ use self::credential::{CredentialFiles, Identity, Material};
 use self::files::Owner;
 use self::proxy::Proxy;
 use self::supervisor::SupervisorFile;
-use crate::client::{build_runtime, escape, parse_label, parse_seconds_or_zero, print_note, read_token};
-use crate::{CliError, ProcessContext, print};
+
+/// The environment variables of the process.
+pub type Environment = BTreeMap<String, String>;
+
+/// The maximum size of the file with a token.
+const TOKEN_BYTES_MAX: u64 = 48 * 1024;
 
 /// Arguments of `enroll`.
 #[derive(Debug, Args)]
@@ -106,6 +114,15 @@ pub enum EnrollError {
         /// The I/O error.
         source: io::Error,
     },
+    /// The token cannot be read.
+    #[error("cannot read {}", .0.display())]
+    Token(PathBuf, #[source] io::Error),
+    /// The runtime did not start.
+    #[error("cannot start the runtime")]
+    Runtime(#[source] io::Error),
+    /// Writing to standard output failed.
+    #[error("cannot write to standard output")]
+    Output(#[source] io::Error),
     /// The options, the files or the programs of the host do not allow it.
     #[error("{0}")]
     Host(String),
@@ -139,40 +156,58 @@ struct Enrolled<'a> {
 }
 
 /// Runs the command.
-pub(super) fn run(args: &EnrollArgs, process: &ProcessContext) -> Result<(), CliError> {
-    let runtime = build_runtime()?;
+///
+/// # Errors
+/// Fails if the host was not enrolled, or its supervisor does not run.
+pub fn run(args: &EnrollArgs, environment: &Environment) -> Result<(), EnrollError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(EnrollError::Runtime)?;
     if args.run {
-        return runtime.block_on(pod::run(args, process));
+        return runtime.block_on(pod::run(args, environment));
     }
-    let token = args.token_file.as_deref().map(read_token).transpose()?;
-    report(&runtime.block_on(enroll(args, token, process))?)
+    report(&runtime.block_on(enroll(args, read_token(args)?, environment))?)
 }
 
-fn supervisor_program(args: &EnrollArgs, process: &ProcessContext) -> Option<PathBuf> {
-    args.supervisor.clone().or_else(|| files::find_program("opampsupervisor", process))
+/// Returns the text of `--token-file`, without the white space around it.
+fn read_token(args: &EnrollArgs) -> Result<Option<String>, EnrollError> {
+    let Some(path) = &args.token_file else { return Ok(None) };
+    let text = if path == Path::new("-") {
+        ampora_files::read_text(io::stdin(), TOKEN_BYTES_MAX)
+    } else {
+        File::open(path).and_then(|file| ampora_files::read_text(file, TOKEN_BYTES_MAX))
+    };
+    text.map(|text| Some(text.trim().to_owned())).map_err(|error| EnrollError::Token(path.clone(), error))
+}
+
+/// Returns the value of an environment variable, unless it is empty.
+fn variable<'a>(environment: &'a Environment, name: &str) -> Option<&'a str> {
+    environment.get(name).map(String::as_str).filter(|value| !value.is_empty())
+}
+
+fn supervisor_program(args: &EnrollArgs, environment: &Environment) -> Option<PathBuf> {
+    args.supervisor.clone().or_else(|| files::find_program("opampsupervisor", environment))
 }
 
 async fn enroll<'a>(
     args: &EnrollArgs,
     token: Option<String>,
-    process: &'a ProcessContext,
+    environment: &'a Environment,
 ) -> Result<Enrolled<'a>, EnrollError> {
     let path = files::absolute(&args.supervisor_config)?;
     let _lock = files::lock_directory_of(&path)?;
-    files::check_way(&path, 0, process)?;
-    let supervisor = supervisor_program(args, process);
-    let mut file = SupervisorFile::read(&path, supervisor.as_deref(), process)?;
+    files::check_way(&path, 0, environment)?;
+    let supervisor = supervisor_program(args, environment);
+    let mut file = SupervisorFile::read(&path, supervisor.as_deref(), environment)?;
     let units = args.install.then(|| service::Units::check(args, supervisor.as_deref(), &file)).transpose()?;
     let replaced = units.as_ref().and_then(|units| units.replaced.as_ref());
     file.apply(args, replaced)?;
     let owner = replaced.map(|collector| collector.owner).or_else(|| service::owner(&file, args.install));
     if args.install || owner.is_some() {
         let user = Owner::of(&file.storage()).or(owner).map_or(0, |owner| owner.user);
-        files::check_way(&file.storage(), user, process)?;
+        files::check_way(&file.storage(), user, environment)?;
     }
     let credentials = CredentialFiles::beside(&path, owner);
 
-    let proxy = Proxy::on_way_to(&request::url(&file)?, process);
+    let proxy = Proxy::on_way_to(&request::url(&file)?, environment);
     let mut token_places = file.token_references();
     let has_token_file = |path: &&PathBuf| path.is_file() && token.as_deref().is_some_and(tokens::is_in);
     token_places.extend(args.token_file.iter().filter(has_token_file).map(|path| path.display().to_string()));
@@ -252,13 +287,13 @@ fn choose_identity(
     Ok(identity)
 }
 
-fn report(Enrolled { identity, issued, file, proxy, needs_restart }: &Enrolled<'_>) -> Result<(), CliError> {
+fn report(Enrolled { identity, issued, file, proxy, needs_restart }: &Enrolled<'_>) -> Result<(), EnrollError> {
     let credential = match (&identity.material, &issued.expires_at) {
         (None, _) => "no credential, because opamp.auth is open".to_owned(),
         (Some(_), None) => "a secret".to_owned(),
         (Some(_), Some(end)) => format!("a certificate until {}", escape(end)),
     };
-    print(&format!("agent {} has {credential}\n", issued.instance_uid))?;
+    print(format!("agent {} has {credential}\n", issued.instance_uid).as_bytes()).map_err(EnrollError::Output)?;
     if *needs_restart {
         print_note(&format!("Start or restart the supervisor: opampsupervisor --config {}", file.path.display()));
         if let Some(proxy) = proxy {

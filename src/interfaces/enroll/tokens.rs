@@ -26,7 +26,7 @@ pub(super) fn removed_from(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ampora_credentials::AgentSecret;
+    use ampora_base::access::AgentSecret;
 
     use super::*;
 
