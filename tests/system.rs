@@ -27,3 +27,7 @@ use ampora_test_kit::Program;
 static AMPORA: LazyLock<Program> = LazyLock::new(|| {
     Program::new(std::env::var_os("AMPORA_BUILD").unwrap_or_else(|| env!("CARGO_BIN_EXE_ampora").into()))
 });
+
+/// `ampora-supervisor`, which `cargo test --workspace --no-run` builds with the tests of its own crate.
+static SUPERVISOR: LazyLock<Program> =
+    LazyLock::new(|| Program::new(concat!(env!("CARGO_BIN_EXE_ampora"), "-supervisor")));

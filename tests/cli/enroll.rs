@@ -16,7 +16,7 @@ use super::host::{Host, exchange_token};
 use crate::AMPORA;
 use crate::listeners::certificates::Home;
 
-const SECRET: &str = "supervisor.ampora/secret";
+pub(super) const SECRET: &str = "supervisor.ampora/secret";
 const PENDING: &str = "supervisor.ampora/pending";
 
 /// Returns a host whose programs never run.
@@ -25,7 +25,7 @@ fn new_host(node: &Node, name: &str) -> Host {
 }
 
 /// Starts a node that needs tokens. Returns it with a token and the option for its address.
-fn start() -> (Node, String, String) {
+pub(super) fn start() -> (Node, String, String) {
     let node = AMPORA.start(&["opamp.auth=token"]);
     let (token, url) = (exchange_token(&node), format!("--url=ws://{}", node.opamp_addr));
     (node, token, url)
@@ -229,7 +229,7 @@ fn the_timer_suits_a_short_lifetime_and_ends_with_the_certificate() {
 }
 
 /// Starts a process that looks like the collector of `edge.service`.
-fn run_collector(host: &Host) -> Process {
+pub(super) fn run_collector(host: &Host) -> Process {
     host.write("edge.service", "[Service]\nExecStart=/opt/otelcol-edge $OPTIONS\nEnvironmentFile=/opt/edge.env\n");
     let mut command = Command::new("/bin/sh");
     command.arg0("/opt/otelcol-edge").args(["-c", "read line", "--config", "/opt/edge.yaml", "--set", "a=$b"]);

@@ -9,7 +9,7 @@ use ampora_test_kit::{Node, Output, source};
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::AMPORA;
+use crate::{AMPORA, SUPERVISOR};
 
 /// Creates a token that only `ampora enroll` can use, and returns its secret.
 pub(crate) fn exchange_token(node: &Node) -> String {
@@ -38,11 +38,25 @@ impl Host {
     /// Returns the command that [`Self::try_enroll`] runs.
     pub(crate) fn command(&self, options: &str, token: &str) -> Command {
         let mut command = AMPORA.command(&self.dir);
-        command.env("PATH", format!("{}:/usr/bin:/bin", source("tests/cli/bin").display()));
-        command.arg("enroll").args(options.split_whitespace());
+        command.arg("enroll").arg("--supervisor").arg(&self.programs[0]);
+        self.with_options(command, options, token)
+    }
+
+    /// Like [`Self::command`], for `ampora-supervisor enroll`.
+    pub(crate) fn own_command(&self, options: &str, token: &str) -> Command {
+        let mut command = SUPERVISOR.command(&self.dir);
+        command.arg("enroll");
+        if options.contains("--stock") {
+            command.arg("--supervisor").arg(&self.programs[0]);
+        }
+        self.with_options(command, options, token)
+    }
+
+    fn with_options(&self, mut command: Command, options: &str, token: &str) -> Command {
+        command.env("PATH", format!("{}/bin:{}:/usr/bin:/bin", self.dir.display(), source("tests/cli/bin").display()));
+        command.args(options.split_whitespace());
         command.args(["--supervisor-config=supervisor.yaml", "--storage-dir=supervisor-store"]);
         command.args(options.contains("--install").then_some("--unit-dir=units"));
-        command.arg("--supervisor").arg(&self.programs[0]);
         if !options.contains("--take-over") {
             command.arg("--collector").arg(&self.programs[1]);
         }

@@ -10,6 +10,7 @@ mod changes;
 mod departed;
 mod directory;
 mod enroll;
+mod enroll_own;
 mod fleet;
 mod flow;
 mod hashes;

@@ -153,7 +153,7 @@ pub fn run(cli: Cli, process: &ProcessContext, server: &dyn Server) -> Result<()
         Command::Enroll(_) if leading_args != ConnectionArgs::default() => {
             Err(CliError::Usage("`ampora enroll` takes its options after its name"))
         }
-        Command::Enroll(args) => Ok(ampora_enroll::run(&args, &process.environment)?),
+        Command::Enroll(args) => Ok(ampora_enroll::run(&args, None, &process.environment)?),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut help::current_spellings(), "ampora", &mut script);

@@ -46,7 +46,7 @@ pub(super) fn services(program: Option<&Path>) -> Result<Vec<(String, u32)>, Enr
 }
 
 /// Returns the words with which a process was started, after systemd and any script have expanded them.
-fn command_line(pid: u32) -> Vec<String> {
+pub(super) fn command_line(pid: u32) -> Vec<String> {
     let text = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     text.split_terminator('\0').map(str::to_owned).collect()
 }

@@ -7,11 +7,13 @@
 mod collector;
 mod credential;
 mod files;
+mod own;
 mod pod;
 mod proxy;
 mod request;
 mod service;
 mod supervisor;
+mod switch;
 mod systemd;
 mod tokens;
 
@@ -34,6 +36,8 @@ use url::Url;
 
 use self::credential::{CredentialFiles, Identity, Material};
 use self::files::Owner;
+pub use self::own::OwnArgs;
+use self::own::OwnCommand;
 use self::proxy::Proxy;
 use self::supervisor::SupervisorFile;
 
@@ -155,16 +159,35 @@ struct Enrolled<'a> {
     needs_restart: bool,
 }
 
-/// Runs the command.
+/// Runs the command. Only `ampora-supervisor` has `own`.
 ///
 /// # Errors
 /// Fails if the host was not enrolled, or its supervisor does not run.
-pub fn run(args: &EnrollArgs, environment: &Environment) -> Result<(), EnrollError> {
+pub fn run(args: &EnrollArgs, own: Option<&OwnArgs>, environment: &Environment) -> Result<(), EnrollError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(EnrollError::Runtime)?;
     if args.run {
         return runtime.block_on(pod::run(args, environment));
     }
-    report(&runtime.block_on(enroll(args, read_token(args)?, environment))?)
+    let for_own = own.filter(|own| !own.stock);
+    if for_own.is_some() && args.supervisor.is_some() {
+        return Err(EnrollError::Host("--supervisor names the stock supervisor: add --stock, or leave it out".into()));
+    }
+    let enrolled = runtime.block_on(enroll(args, own, read_token(args)?, environment))?;
+    if let Some(own) = for_own.filter(|_| args.install) {
+        own.note_obstacles(&enrolled.file.storage());
+    }
+    report(&enrolled, &start_command(args, for_own.is_some(), &enrolled.file.path))
+}
+
+/// Returns the command that starts the supervisor with the file `settings`, and never a second one beside a service.
+fn start_command(args: &EnrollArgs, is_for_own: bool, settings: &Path) -> String {
+    match files::read(&args.unit_dir.join(service::SUPERVISOR)).ok().flatten() {
+        Some(unit) if is_for_own || OwnCommand::in_unit(&unit).is_some() => {
+            format!("systemctl restart {}", service::SUPERVISOR)
+        }
+        _ if is_for_own => format!("ampora-supervisor run --config {}", settings.display()),
+        _ => format!("opampsupervisor --config {}", settings.display()),
+    }
 }
 
 /// Returns the text of `--token-file`, without the white space around it.
@@ -189,18 +212,19 @@ fn supervisor_program(args: &EnrollArgs, environment: &Environment) -> Option<Pa
 
 async fn enroll<'a>(
     args: &EnrollArgs,
+    own: Option<&OwnArgs>,
     token: Option<String>,
     environment: &'a Environment,
 ) -> Result<Enrolled<'a>, EnrollError> {
+    let keys = own.map_or(Ok(None), OwnArgs::read_keys)?;
     let path = files::absolute(&args.supervisor_config)?;
     let _lock = files::lock_directory_of(&path)?;
     files::check_way(&path, 0, environment)?;
     let supervisor = supervisor_program(args, environment);
     let mut file = SupervisorFile::read(&path, supervisor.as_deref(), environment)?;
-    let units = args.install.then(|| service::Units::check(args, supervisor.as_deref(), &file)).transpose()?;
-    let replaced = units.as_ref().and_then(|units| units.replaced.as_ref());
-    file.apply(args, replaced)?;
-    let owner = replaced.map(|collector| collector.owner).or_else(|| service::owner(&file, args.install));
+    let units = args.install.then(|| service::Units::check(args, own, supervisor.as_deref(), &file)).transpose()?;
+    file.apply(args, units.as_ref().and_then(|units| units.replaced.as_ref()))?;
+    let owner = units.as_ref().map_or_else(|| Ok(Owner::of(&file.storage())), |units| units.owner(&file))?;
     if args.install || owner.is_some() {
         let user = Owner::of(&file.storage()).or(owner).map_or(0, |owner| owner.user);
         files::check_way(&file.storage(), user, environment)?;
@@ -225,6 +249,7 @@ async fn enroll<'a>(
 
     let mut needs_restart = credentials.has_pending();
     needs_restart |= credentials.store(identity.material.as_ref(), &issued, args.ca_file.as_deref(), &mut file)?;
+    needs_restart |= own.zip(keys).map_or(Ok(false), |(own, keys)| own.store_keys(&keys))?;
     let has_neighbor = units.as_ref().is_some_and(|units| !units.neighbors.is_empty());
     if units.as_ref().is_some_and(service::Units::takes_over) {
         credentials.use_metrics_port(&mut file);
@@ -287,7 +312,10 @@ fn choose_identity(
     Ok(identity)
 }
 
-fn report(Enrolled { identity, issued, file, proxy, needs_restart }: &Enrolled<'_>) -> Result<(), EnrollError> {
+fn report(
+    Enrolled { identity, issued, file, proxy, needs_restart }: &Enrolled<'_>,
+    start: &str,
+) -> Result<(), EnrollError> {
     let credential = match (&identity.material, &issued.expires_at) {
         (None, _) => "no credential, because opamp.auth is open".to_owned(),
         (Some(_), None) => "a secret".to_owned(),
@@ -295,7 +323,7 @@ fn report(Enrolled { identity, issued, file, proxy, needs_restart }: &Enrolled<'
     };
     print(format!("agent {} has {credential}\n", issued.instance_uid).as_bytes()).map_err(EnrollError::Output)?;
     if *needs_restart {
-        print_note(&format!("Start or restart the supervisor: opampsupervisor --config {}", file.path.display()));
+        print_note(&format!("Start or restart the supervisor: {start}"));
         if let Some(proxy) = proxy {
             print_note(&format!("It needs the proxy too: set {} in its environment.", proxy.names()));
         }

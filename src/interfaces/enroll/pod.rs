@@ -85,7 +85,7 @@ impl<'a> Pod<'a> {
             self.restart(None).await?;
         }
         loop {
-            let answer = self.watching(async { enroll(args, token(args)?, environment).await }).await?;
+            let answer = self.watching(async { enroll(args, None, token(args)?, environment).await }).await?;
             let note = match &answer {
                 Ok(enrolled) => format!("This pod is the agent {}.", enrolled.issued.instance_uid),
                 Err(error) => format!("{}; the pod keeps trying", request::reason(error)),

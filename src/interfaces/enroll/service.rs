@@ -9,17 +9,19 @@ use ampora_base::terminal::print_note;
 use super::collector::{self, Collector};
 use super::credential::CredentialFiles;
 use super::files::{self, Owner};
+use super::own::{self, OwnArgs, OwnCommand};
 use super::proxy::Proxy;
 use super::supervisor::{COLLECTORS, SupervisorFile};
+use super::switch::Former;
 use super::systemd::{self, quoted, systemctl};
 use super::{EnrollArgs, EnrollError, file_error};
 
 /// The first line of each unit. A unit without it belongs to someone else.
-const MARK: &str =
+pub(super) const MARK: &str =
     "# `ampora enroll --install` replaces this file while this line is here. `systemctl edit` adds to it.\n";
 
 /// The name that the supervisor's own package uses too, so that a host never runs two on one storage.
-const SUPERVISOR: &str = "opampsupervisor.service";
+pub(super) const SUPERVISOR: &str = "opampsupervisor.service";
 const RENEWAL: &str = "ampora-renew.service";
 const TIMER: &str = "ampora-renew.timer";
 
@@ -38,20 +40,32 @@ const RENEWAL_SECONDS: [u64; 5] = [21_600, 3_600, 600, 60, 10];
 /// Returns the user that the supervisor runs as: the owner of its storage.
 ///
 /// A new service gets the user of the collector's or the supervisor's package, or else that of this process.
-pub(super) fn owner(file: &SupervisorFile<'_>, is_installing: bool) -> Option<Owner> {
-    let id = |option, name| {
+fn owner(file: &SupervisorFile<'_>) -> Option<Owner> {
+    let mut accounts = COLLECTORS.into_iter().chain(["opampsupervisor"]);
+    Owner::of(&file.storage()).or_else(|| accounts.find_map(account))
+}
+
+/// Returns the user with this name.
+pub(super) fn account(name: &str) -> Option<Owner> {
+    let id = |option| {
         String::from_utf8(Command::new("id").args([option, name]).output().ok()?.stdout).ok()?.trim().parse().ok()
     };
-    let mut accounts = COLLECTORS.into_iter().chain(["opampsupervisor"]).filter(|_| is_installing);
-    Owner::of(&file.storage())
-        .or_else(|| accounts.find_map(|name| Some(Owner { user: id("-u", name)?, group: id("-g", name)? })))
+    Some(Owner { user: id("-u")?, group: id("-g")? })
+}
+
+/// The supervisor that a unit starts.
+enum Program {
+    Stock(PathBuf),
+    Own(OwnCommand),
 }
 
 /// The facts for writing the units, which are checked before the cluster is asked.
 pub(super) struct Units {
     directory: PathBuf,
-    supervisor: PathBuf,
-    ampora: PathBuf,
+    supervisor: Program,
+    former: Former,
+    /// The program that runs this command, and renews the certificate.
+    enroller: PathBuf,
     /// The collector whose place the supervisor takes.
     pub(super) replaced: Option<Collector>,
     /// The services of the collectors that keep running beside the supervisor.
@@ -61,12 +75,26 @@ pub(super) struct Units {
 impl Units {
     pub(super) fn check(
         args: &EnrollArgs,
-        supervisor: Option<&Path>,
+        own_args: Option<&OwnArgs>,
+        stock: Option<&Path>,
         file: &SupervisorFile<'_>,
     ) -> Result<Self, EnrollError> {
-        let supervisor = supervisor
-            .ok_or_else(|| EnrollError::Host("opampsupervisor is not in PATH: name it with --supervisor".into()))?;
-        fs::metadata(supervisor).map_err(file_error(supervisor))?;
+        let enroller = std::env::current_exe().map_err(file_error(Path::new("/proc/self/exe")))?;
+        let former = Former::read(&args.unit_dir)?;
+        let supervisor = match (own_args, &former.own) {
+            (Some(own), installed) if !own.stock => Program::Own(OwnCommand::new(own, &enroller, installed.as_ref())?),
+            // `ampora enroll` switches no supervisor.
+            (None, Some(installed)) => Program::Own(installed.clone()),
+            _ => {
+                let missing = || EnrollError::Host("opampsupervisor is not in PATH: name it with --supervisor".into());
+                let stock = stock.ok_or_else(missing)?;
+                fs::metadata(stock).map_err(file_error(stock))?;
+                Program::Stock(files::absolute(stock)?)
+            }
+        };
+        if own_args.is_some_and(|own| !own.stock || former.own.is_some()) {
+            former.check_replaceable(&file.path)?;
+        }
         tempfile::tempfile_in(&args.unit_dir).map_err(file_error(&args.unit_dir))?;
         let program = args.collector.as_deref().or(file.collector());
         let services = collector::services(program)?;
@@ -86,11 +114,41 @@ impl Units {
         let stays = |name: &String| replaced.as_ref().is_none_or(|collector| collector.service != *name);
         Ok(Self {
             directory: files::absolute(&args.unit_dir)?,
-            supervisor: files::absolute(supervisor)?,
-            ampora: std::env::current_exe().map_err(file_error(Path::new("ampora")))?,
+            supervisor,
+            former,
+            enroller,
             neighbors: services.into_iter().map(|(name, _)| name).filter(stays).collect(),
             replaced,
         })
+    }
+
+    fn own(&self) -> Option<&OwnCommand> {
+        match &self.supervisor {
+            Program::Own(command) => Some(command),
+            Program::Stock(_) => None,
+        }
+    }
+
+    /// Returns the user for the service. `ampora-supervisor` runs as root only with `--allow-root`.
+    pub(super) fn owner(&self, file: &SupervisorFile<'_>) -> Result<Option<Owner>, EnrollError> {
+        let owner = self.replaced.as_ref().map(|collector| collector.owner).or_else(|| owner(file));
+        if self.own().is_none_or(OwnCommand::allows_root) {
+            return Ok(owner);
+        }
+        let (storage, drop_in) = (file.storage(), self.directory.join(TAKE_OVER));
+        let alternative = match (&self.replaced, owner) {
+            (None, _) if files::read(&drop_in)?.is_some_and(|text| text.contains("\nUser=0\n")) => {
+                format!("name another user in {}", drop_in.display())
+            }
+            _ if user_id(owner) != 0 => return Ok(owner),
+            (Some(collector), _) => format!("let {} run as another user first", collector.service),
+            (None, Some(_)) => format!("choose another user with `chown -R USER: {}`", storage.display()),
+            (None, None) => return own::system_user().map(Some),
+        };
+        Err(EnrollError::Host(format!(
+            "the collector has run as root so far, which ampora-supervisor does not do by default: add --allow-root, or \
+             {alternative}"
+        )))
     }
 
     /// Returns whether the supervisor runs the pipelines of a former service, or is about to.
@@ -125,31 +183,55 @@ impl Units {
         credentials: &CredentialFiles,
         needs_restart: bool,
     ) -> Result<(), EnrollError> {
-        match (Owner::of(&file.storage()), credentials.owner) {
-            (None, owner) => files::create_private_directory(&file.storage(), owner)?,
-            (Some(old), Some(new)) if old.user != new.user => {
-                [credentials.directory(), &file.storage()].into_iter().try_for_each(|it| files::give_away(it, new))?;
-            }
+        let (user, storage) = (user_id(credentials.owner), file.storage());
+        let (unit, former_owner) = (self.supervisor_unit(file, user)?, Owner::of(&storage));
+        let give_to =
+            |owner| [credentials.directory(), &storage].into_iter().try_for_each(|it| files::give_away(it, owner));
+        match (former_owner, credentials.owner) {
+            (None, owner) => files::create_private_directory(&storage, owner)?,
+            (Some(old), Some(new)) if old.user != new.user => give_to(new)?,
+            // The storage may have been taken from root by hand.
+            (Some(_), Some(new)) if self.own().is_some() => files::give_away(credentials.directory(), new)?,
             (Some(_), _) => {}
         }
-        let user = user_id(credentials.owner);
-        let needs_restart = self.write(SUPERVISOR, &self.supervisor_unit(file, user))? || needs_restart;
-        systemctl(&["daemon-reload"])?;
-        systemctl(&["enable", SUPERVISOR])?;
-        if let Some(collector) = &self.replaced {
-            if let Err(error) = self.take_over(collector, file) {
-                self.give_back(collector, file, credentials)?;
-                return Err(EnrollError::Host(format!("{} runs again, because {error}", collector.service)));
+        let is_changed = self.write(SUPERVISOR, &unit)? || self.former.runs_other_than(self.own().is_some());
+        let can_return = is_changed && self.former.exists() && self.own().or(self.former.own.as_ref()).is_some();
+        let needs_collector = can_return && self.former.has_collector;
+        match self.activate(file, credentials, is_changed || needs_restart, needs_collector) {
+            Err(error) if can_return => {
+                former_owner.filter(|owner| owner.user != user).map_or(Ok(()), give_to)?;
+                self.former.restore()?;
+                return Err(EnrollError::Host(format!("the former supervisor runs again, because {error}")));
             }
-            print_note(&format!("{} is disabled, and the supervisor runs its pipelines.", collector.service));
-        } else {
-            start(if needs_restart { "restart" } else { "start" }, false, file)?;
+            activated => activated?,
         }
+        self.former.note_successor(self.own());
         for service in &self.neighbors {
             print_note(&format!("{service} is left as it is. --take-over moves its pipelines to the supervisor."));
         }
         let user = if user == 0 { "root".to_owned() } else { format!("user {user}") };
         print_note(&format!("{SUPERVISOR} runs as {user}, the owner of {}.", file.storage().display()));
+        Ok(())
+    }
+
+    /// Enables and starts the unit as it is written.
+    fn activate(
+        &self,
+        file: &mut SupervisorFile<'_>,
+        credentials: &CredentialFiles,
+        needs_restart: bool,
+        needs_collector: bool,
+    ) -> Result<(), EnrollError> {
+        systemctl(&["daemon-reload"])?;
+        systemctl(&["enable", SUPERVISOR])?;
+        let Some(collector) = &self.replaced else {
+            return start(if needs_restart { "restart" } else { "start" }, needs_collector, file);
+        };
+        if let Err(error) = self.take_over(collector, file) {
+            self.give_back(collector, file, credentials)?;
+            return Err(EnrollError::Host(format!("{} runs again, because {error}", collector.service)));
+        }
+        print_note(&format!("{} is disabled, and the supervisor runs its pipelines.", collector.service));
         Ok(())
     }
 
@@ -214,7 +296,7 @@ impl Units {
         systemctl(&["restart", RENEWAL]).map_err(|_| {
             EnrollError::Host(format!(
                 "{RENEWAL} cannot run {}: install it where every user can, such as in /usr/local/bin, and enroll again",
-                self.ampora.display()
+                self.enroller.display()
             ))
         })
     }
@@ -230,9 +312,12 @@ impl Units {
         files::write(&path, &format!("{MARK}{text}"), 0o644, None)
     }
 
-    fn supervisor_unit(&self, file: &SupervisorFile<'_>, user: u32) -> String {
-        let (program, settings) = (word(&self.supervisor), word(&file.path));
-        format!(
+    fn supervisor_unit(&self, file: &SupervisorFile<'_>, user: u32) -> Result<String, EnrollError> {
+        let (program, settings) = match &self.supervisor {
+            Program::Own(command) => return command.unit(file, user),
+            Program::Stock(program) => (word(program), word(&file.path)),
+        };
+        Ok(format!(
             "\
 [Unit]
 Description=OpAMP supervisor of the OpenTelemetry Collector
@@ -252,11 +337,11 @@ RestartSec=5
 [Install]
 WantedBy=multi-user.target
 "
-        )
+        ))
     }
 
     fn renewal_unit(&self, file: &SupervisorFile<'_>, user: u32, delay: u64) -> String {
-        let (program, settings) = (word(&self.ampora), word(&file.path));
+        let (program, settings) = (word(&self.enroller), word(&file.path));
         format!(
             "\
 [Unit]
@@ -302,10 +387,10 @@ fn renewal_seconds(lifetime_seconds: u64) -> u64 {
 }
 
 /// Starts the supervisor with this verb, and checks that it and its collector keep running.
-fn start(verb: &str, is_take_over: bool, file: &SupervisorFile<'_>) -> Result<(), EnrollError> {
+fn start(verb: &str, needs_collector: bool, file: &SupervisorFile<'_>) -> Result<(), EnrollError> {
     systemctl(&[verb, SUPERVISOR])?;
     // A configuration from the cluster may stop the collector, which is no fault of this host.
-    if systemd::keeps_running(SUPERVISOR, || is_take_over || !file.storage().join(REMOTE_CONFIG).is_file())? {
+    if systemd::keeps_running(SUPERVISOR, || needs_collector || !file.storage().join(REMOTE_CONFIG).is_file())? {
         return Ok(());
     }
     let path = file.storage().join("agent.log");
@@ -331,6 +416,6 @@ fn user_id(owner: Option<Owner>) -> u32 {
 }
 
 /// Quotes a path for a command in a unit.
-fn word(path: &Path) -> String {
+pub(super) fn word(path: &Path) -> String {
     quoted(&path.to_string_lossy()).replace('$', "$$")
 }

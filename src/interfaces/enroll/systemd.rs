@@ -61,7 +61,7 @@ pub(super) fn keeps_running(service: &str, needs_child: impl Fn() -> bool) -> Re
     Ok(false)
 }
 
-fn child_of(parent: u32) -> Option<u32> {
+pub(super) fn child_of(parent: u32) -> Option<u32> {
     let line = format!("\nPPid:\t{parent}\n");
     let mut pids = fs::read_dir("/proc").ok()?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
     pids.find(|pid: &u32| fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| status.contains(&line)))

@@ -18,6 +18,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use ampora_enroll::{EnrollArgs, Environment, OwnArgs};
 use anyhow::{Context as _, ensure};
 use clap::{Args, Parser};
 use tracing::Level;
@@ -31,6 +32,21 @@ use crate::settings::Settings;
 #[derive(Debug, Parser)]
 #[command(name = "ampora-supervisor", version)]
 enum Command {
+    /// Connect this host's collector
+    #[command(after_help = "\
+It gives this host a credential of its own, and writes the supervisor's file.
+Running it again keeps the credential, the keys and the minimum version, and renews a certificate.
+
+Examples:
+  sudo ampora-supervisor enroll --url wss://opamp.example.com --token-file token --trust release.pub --install
+  sudo ampora-supervisor enroll --trust release.pub --install    # takes the place of the stock supervisor
+  sudo ampora-supervisor enroll --stock --install                # undoes that")]
+    Enroll {
+        #[command(flatten)]
+        own: OwnArgs,
+        #[command(flatten)]
+        args: Box<EnrollArgs>,
+    },
     /// Run the collector, and take its configurations and versions from the server
     Run(RunArgs),
     /// Become a program that ends with the supervisor
@@ -64,19 +80,21 @@ struct RunArgs {
 
 #[expect(clippy::print_stderr, reason = "the log may not be set up yet")]
 fn main() -> ExitCode {
-    match Command::parse() {
-        Command::Run(args) => run(args).map_or_else(
-            |error| {
-                eprintln!("error: {error:#}");
-                ExitCode::FAILURE
-            },
-            |()| ExitCode::SUCCESS,
-        ),
+    let result = match Command::parse() {
+        Command::Enroll { own, args } => ampora_enroll::run(&args, Some(&own), &environment()).map_err(Into::into),
+        Command::Run(args) => run(args),
         Command::Exec { parent, program, arguments } => {
             eprintln!("cannot run {}: {}", program.display(), process::exec(parent, &program, &arguments));
-            ExitCode::from(process::NOT_EXECUTABLE)
+            return ExitCode::from(process::NOT_EXECUTABLE);
         }
-    }
+    };
+    let Err(error) = result else { return ExitCode::SUCCESS };
+    eprintln!("error: {error:#}");
+    ExitCode::FAILURE
+}
+
+fn environment() -> Environment {
+    std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok())).collect()
 }
 
 fn run(args: RunArgs) -> anyhow::Result<()> {
@@ -85,10 +103,8 @@ fn run(args: RunArgs) -> anyhow::Result<()> {
         "a configuration can read and write files as the collector's user: run as another user than root, or pass \
          --allow-root"
     );
-    let variables = std::env::vars_os();
-    let environment = variables.filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-    let settings = Settings::read(&args.config, environment.collect())
-        .with_context(|| format!("cannot use {}", args.config.display()))?;
+    let settings =
+        Settings::read(&args.config, environment()).with_context(|| format!("cannot use {}", args.config.display()))?;
     let filter = Targets::new().with_default(Level::WARN).with_target(env!("CARGO_CRATE_NAME"), settings.log_level);
     let format = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false);
     tracing_subscriber::registry().with(format).with(filter).init();
