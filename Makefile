@@ -224,7 +224,7 @@ dist: setup-dist
 # Builds IMAGE:VERSION and IMAGE-collector:VERSION with Docker, and lists them in images.txt beside the packages.
 IMAGE ?= ampora
 images: dist
-	deploy/package/images.sh $(TARGET)/packages/$$(grep -o 'ampora-.*\.tar\.gz' $(TARGET)/packages/SHA256SUMS) $(IMAGE) \
+	deploy/package/images.sh $(TARGET)/packages/$$(grep -o 'ampora-[0-9].*\.tar\.gz' $(TARGET)/packages/SHA256SUMS) $(IMAGE) \
 		>$(TARGET)/packages/images.txt
 
 # Runs the chart and the collectors' recipes under a real kubelet. tests/kubelet/test.sh says what it needs.
@@ -237,6 +237,7 @@ test-kubelet: setup-build
 test-deploy: setup-deploy
 	tests/deploy/helm/build.sh
 	cargo test --workspace --locked --test system -- deploy:: --test-threads 1
+	cargo build --locked -p ampora-supervisor
 	tests/deploy/packages.sh $(TARGET)/debug/ampora
 	tests/deploy/setup.sh
 

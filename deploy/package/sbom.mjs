@@ -1,4 +1,4 @@
-// Prints a CycloneDX document with the crates of the binary and the npm packages of its dashboard.
+// sbom.mjs PROGRAM VERSION: prints a CycloneDX document with the crates of a program and the npm packages of its dashboard.
 // `cargo tree` resolves features for this platform, so crates that are only in the lock file are left out.
 import { execFileSync } from "node:child_process";
 
@@ -7,7 +7,8 @@ function run(line) {
   return execFileSync(program, args, { encoding: "utf8", maxBuffer: 1 << 26 });
 }
 
-const tree = run("cargo tree --locked -p ampora --edges normal,no-proc-macro --prefix none --format {p}|{l}|");
+const [program, version] = process.argv.slice(2);
+const tree = run(`cargo tree --locked -p ${program} --edges normal,no-proc-macro --prefix none --format {p}|{l}|`);
 // The crates of this repository have a path after their version, and do not match.
 const crates = [...tree.matchAll(/^(\S+) v([^ |]+)\|(.*)\|/gm)].map(([, name, version, license]) => ({
   name,
@@ -16,9 +17,10 @@ const crates = [...tree.matchAll(/^(\S+) v([^ |]+)\|(.*)\|/gm)].map(([, name, ve
   licenses: license ? [{ expression: license.replace(/ ?\/ ?/g, " OR ") }] : [],
 }));
 
-const web = run("npm --prefix src/interfaces/dashboard/web sbom --package-lock-only --omit dev --sbom-format cyclonedx");
+const npm = "npm --prefix src/interfaces/dashboard/web sbom --package-lock-only --omit dev --sbom-format cyclonedx";
+const web = program === "ampora" ? JSON.parse(run(npm)).components : [];
 const components = new Map();
-for (const { name, version, purl, licenses } of [...crates, ...JSON.parse(web).components]) {
+for (const { name, version, purl, licenses } of [...crates, ...web]) {
   components.set(purl, { type: "library", name, version, purl, licenses });
 }
 
@@ -26,7 +28,7 @@ const document = {
   bomFormat: "CycloneDX",
   specVersion: "1.5",
   version: 1,
-  metadata: { component: { type: "application", name: "ampora", version: process.argv[2] } },
+  metadata: { component: { type: "application", name: program, version } },
   components: [...components.keys()].sort().map((purl) => components.get(purl)),
 };
 console.log(JSON.stringify(document, null, 2));

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # packages.sh BINARY: builds the packages, takes the .debs through their life under a real systemd, and runs the image.
+# BINARY-supervisor must exist too.
 # shellcheck source=tests/deploy/roots.sh
 . "$(dirname "$0")/roots.sh"
 running=
@@ -7,21 +8,26 @@ trap '[ -z "$running" ] || { kill "$running" && wait; }; clean_up' EXIT
 
 echo "== archive, checksums and SBOM"
 strip -o "$work/ampora" "$1"
+strip -o "$work/ampora-supervisor" "$1-supervisor"
 export DPKG_DEB_COMPRESSOR_TYPE=none
 deploy/package/build.sh "$work/ampora" "$work/1"
 DEB_REVISION=2 deploy/package/build.sh "$work/ampora" "$work/2"
 (cd "$work/1" && sha256sum --check --strict SHA256SUMS)
-cmp "$work"/{1,2}/*.tar.gz
+cmp "$work"/{1,2}/ampora-[0-9]*.tar.gz
+cmp "$work"/{1,2}/ampora-supervisor-*.tar.gz
 contains "$(cat "$work"/1/*.cdx.json)" pkg:cargo/openraft@ pkg:npm/react@ pkg:npm/%40mantine/core@
 fails grep -E 'pkg:cargo/proptest@|pkg:npm/vitest@' "$work"/1/*.cdx.json
+contains "$(cat "$work"/1/ampora-supervisor-*.cdx.json)" pkg:cargo/rustls@
+fails grep -E 'pkg:cargo/(openraft|sled)@|pkg:npm/' "$work"/1/ampora-supervisor-*.cdx.json
 
 echo "== install"
 new_root trixie
-inside sh -c 'apt-get update -qq && apt-get install -y -qq --no-install-recommends systemd procps' >/dev/null
+inside sh -c 'apt-get update -qq && apt-get install -y -qq --no-install-recommends systemd procps libcap2-bin' >/dev/null
 rm "$root/usr/sbin/policy-rc.d"
 for revision in 1 2; do
 	cp "$work/$revision"/ampora_*.deb "$root/program-$revision.deb"
 	cp "$work/$revision"/ampora-server_*.deb "$root/server-$revision.deb"
+	cp "$work/$revision"/ampora-supervisor_*.deb "$root/supervisor-$revision.deb"
 done
 systemd-nspawn --quiet --directory "$root" --machine "ampora-$$" --register=no --keep-unit --private-network \
 	--console=passive --link-journal=no --boot >/dev/null &
@@ -54,6 +60,9 @@ fails booted runuser -u nobody -- cat /etc/ampora/ampora.yaml
 booted runuser -u nobody -- ampora groups show kept --token "$(cat "$root/var/lib/ampora/admin.token")"
 contains "$(booted ampora serve --check)" 'level: "?warn'
 
+# shellcheck source=tests/deploy/supervisor.sh
+. tests/deploy/supervisor.sh
+
 echo "== remove, install again, purge"
 booted dpkg --remove ampora-server ampora
 fails booted pgrep -x ampora
@@ -77,8 +86,8 @@ base="$(buildah from scratch)"
 (cd "$root" && ldd "$work/ampora" | grep -o '/[^ ]*' | cut -c 2- |
 	xargs cp --parents --dereference -t "$(buildah mount "$base")" etc/ssl/certs/ca-certificates.crt)
 buildah commit --quiet "$base" base
-tar -C "$work" -xf "$work"/1/*.tar.gz
-buildah build --quiet --format docker --isolation chroot --build-arg BASE=localhost/base --tag ampora "$work"/ampora-*/
+tar -C "$work" -xf "$work"/1/ampora-[0-9]*.tar.gz
+buildah build --quiet --format docker --isolation chroot --build-arg BASE=localhost/base --tag ampora "$work"/ampora-[0-9]*/
 setting() { buildah inspect --type image --format "{{with .Docker.Config}}$1{{end}}" ampora | tr -d '[]'; }
 user="$(setting '{{.User}}')"
 read -ra serve <<<"$(setting '{{.Entrypoint}} {{.Cmd}}')"
