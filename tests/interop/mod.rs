@@ -30,6 +30,7 @@ mod library;
 mod mistakes;
 mod older;
 mod onboarding;
+mod packages;
 mod parts;
 mod recoveries;
 mod restarts;

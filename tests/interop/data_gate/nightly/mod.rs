@@ -4,6 +4,7 @@ mod outages;
 mod own_readers;
 mod pipelines;
 mod trials;
+mod upgrades;
 mod verdicts;
 
 use std::time::Duration;

@@ -9,7 +9,11 @@ import { AMPORA, AmporaNode, Program, TARGET, temporaryDirectory } from './node'
 import { defects } from './pages'
 
 const COLLECTOR = join(TARGET, 'interop/bin/otelcol-quiet')
-const FILES = { receivers: { nop: {} }, exporters: { nop: {} }, service: { pipelines: { logs: { receivers: ['nop'], exporters: ['nop'] } } } }
+const FILES = {
+  receivers: { nop: {} },
+  exporters: { nop: {} },
+  service: { pipelines: { logs: { receivers: ['nop'], exporters: ['nop'] } } },
+}
 
 async function startHost(node: AmporaNode, name: string) {
   const directory = temporaryDirectory()

@@ -19,10 +19,16 @@ export const upgradeQuery = (group: string) =>
   queryOptions({
     queryKey: ['agents', 'counts', { upgrade: group }],
     queryFn: async ({ signal }) => {
-      const query = { filter: printFilter([is('group', group), { ...is('state', 'left'), operator: '!=' }]), by: 'collector_state' }
-      const counts = (await unwrap(api.GET('/api/v1/agents/counts', { params: { query }, signal }))).by.collector_state ?? {}
+      const query = {
+        filter: printFilter([is('group', group), { ...is('state', 'left'), operator: '!=' }]),
+        by: 'collector_state',
+      }
+      const counts =
+        (await unwrap(api.GET('/api/v1/agents/counts', { params: { query }, signal }))).by.collector_state ?? {}
       const some = async (state: string, limit: number) =>
-        counts[state] ? (await listRows({ filter: `${query.filter}, collector_state=${state}`, limit }, signal)).items : []
+        counts[state]
+          ? (await listRows({ filter: `${query.filter}, collector_state=${state}`, limit }, signal)).items
+          : []
       return { counts, failed: await some('failed', 100), downloading: await some('downloading', 5) }
     },
     ...BY_EVENTS,

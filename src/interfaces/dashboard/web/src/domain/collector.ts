@@ -18,7 +18,12 @@ export const COLLECTOR_STATES = {
   downloading: { label: 'Downloading', tone: 'busy', icon: IconDownload, about: 'Its old collector keeps running.' },
   waiting: { label: 'Waiting', tone: 'next', icon: IconClock, about: 'Waits for its turn to download, or is offline.' },
   failed: { label: 'Failed', tone: 'bad', icon: IconAlertCircleFilled, about: 'Cannot store or run the collector.' },
-  unmanaged: { label: 'Keeps its own', tone: 'off', icon: IconCircleDashed, about: 'Its supervisor takes no collector.' },
+  unmanaged: {
+    label: 'Keeps its own',
+    tone: 'off',
+    icon: IconCircleDashed,
+    about: 'Its supervisor takes no collector.',
+  },
 } satisfies Record<AgentCollector['state'], StateView>
 
 const ERRORS: Record<string, string> = {

@@ -37,8 +37,8 @@ export function Upgrade({ group, collector }: { group: string; collector: string
             (agent) =>
               agent.collector && (
                 <li key={agent.instance_uid}>
-                  <Status view={collectorStatus(agent.collector)} /> {data.failed.length > errors.length ? 'for example on' : 'on'}{' '}
-                  <AgentLink agent={agent} />
+                  <Status view={collectorStatus(agent.collector)} />{' '}
+                  {data.failed.length > errors.length ? 'for example on' : 'on'} <AgentLink agent={agent} />
                   <p className="quiet">
                     <Coded text={sentence(agent.collector.remedy)} />
                   </p>

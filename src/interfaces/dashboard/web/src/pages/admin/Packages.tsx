@@ -35,7 +35,9 @@ export function Packages() {
                       <div key={platform}>
                         {platform}, {bytes(size)}
                         {nodes && ', '}
-                        {nodes?.length ? `on ${plural(nodes.length, 'node')}` : nodes && <Toned tone="bad">lost: upload it again</Toned>}
+                        {nodes?.length
+                          ? `on ${plural(nodes.length, 'node')}`
+                          : nodes && <Toned tone="bad">lost: upload it again</Toned>}
                       </div>
                     ))}
                   </td>
@@ -56,8 +58,8 @@ export function Packages() {
         }
       </Loaded>
       <p className={classes.none}>
-        A package is a collector that a group can roll out to hosts with <code>ampora-supervisor</code>. Sign and upload one with{' '}
-        <code>ampora admin packages put FILE --key KEY</code>.
+        A package is a collector that a group can roll out to hosts with <code>ampora-supervisor</code>. Sign and upload
+        one with <code>ampora admin packages put FILE --key KEY</code>.
       </p>
       {deleting && (
         <ConfirmDialog

@@ -1,4 +1,4 @@
-//! `ampora enroll`: gets a credential for the supervisor on this host, and writes the supervisor's file.
+//! The command `enroll`: gets a credential for the supervisor on this host, and writes the supervisor's file.
 //!
 //! The host creates its secret or key, and stores it as *pending* before it asks the cluster. It changes the files that
 //! the supervisor reads only after the answer. The cluster accepts the previous credential until the new one is used,
@@ -7,33 +7,45 @@
 mod collector;
 mod credential;
 mod files;
+mod own;
 mod pod;
 mod proxy;
 mod request;
 mod service;
 mod supervisor;
+mod switch;
 mod systemd;
 mod tokens;
 
+use std::collections::BTreeMap;
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ampora_base::access::issuance::{Issued, Request};
 use ampora_base::clock::SystemClock;
 use ampora_base::entropy;
 use ampora_base::net::trust::TrustError;
-use ampora_credentials::issuance::{Issued, Request};
+use ampora_base::terminal::{escape, parse_label, print, print_note};
 use ampora_proto::identity::uuid_v7;
 use ampora_time::Clock;
+use ampora_time::duration::parse_seconds_or_zero;
 use ampora_time::timestamp::parse_rfc3339;
 use clap::Args;
 use url::Url;
 
 use self::credential::{CredentialFiles, Identity, Material};
 use self::files::Owner;
+pub use self::own::OwnArgs;
+use self::own::OwnCommand;
 use self::proxy::Proxy;
 use self::supervisor::SupervisorFile;
-use crate::client::{build_runtime, escape, parse_label, parse_seconds_or_zero, print_note, read_token};
-use crate::{CliError, ProcessContext, print};
+
+/// The environment variables of the process.
+pub type Environment = BTreeMap<String, String>;
+
+/// The maximum size of the file with a token.
+const TOKEN_BYTES_MAX: u64 = 48 * 1024;
 
 /// Arguments of `enroll`.
 #[derive(Debug, Args)]
@@ -106,6 +118,15 @@ pub enum EnrollError {
         /// The I/O error.
         source: io::Error,
     },
+    /// The token cannot be read.
+    #[error("cannot read {}", .0.display())]
+    Token(PathBuf, #[source] io::Error),
+    /// The runtime did not start.
+    #[error("cannot start the runtime")]
+    Runtime(#[source] io::Error),
+    /// Writing to standard output failed.
+    #[error("cannot write to standard output")]
+    Output(#[source] io::Error),
     /// The options, the files or the programs of the host do not allow it.
     #[error("{0}")]
     Host(String),
@@ -138,41 +159,79 @@ struct Enrolled<'a> {
     needs_restart: bool,
 }
 
-/// Runs the command.
-pub(super) fn run(args: &EnrollArgs, process: &ProcessContext) -> Result<(), CliError> {
-    let runtime = build_runtime()?;
+/// Runs the command. Only `ampora-supervisor` has `own`.
+///
+/// # Errors
+/// Fails if the host was not enrolled, or its supervisor does not run.
+pub fn run(args: &EnrollArgs, own: Option<&OwnArgs>, environment: &Environment) -> Result<(), EnrollError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(EnrollError::Runtime)?;
     if args.run {
-        return runtime.block_on(pod::run(args, process));
+        return runtime.block_on(pod::run(args, environment));
     }
-    let token = args.token_file.as_deref().map(read_token).transpose()?;
-    report(&runtime.block_on(enroll(args, token, process))?)
+    let for_own = own.filter(|own| !own.stock);
+    if for_own.is_some() && args.supervisor.is_some() {
+        return Err(EnrollError::Host("--supervisor names the stock supervisor: add --stock, or leave it out".into()));
+    }
+    let enrolled = runtime.block_on(enroll(args, own, read_token(args)?, environment))?;
+    if let Some(own) = for_own.filter(|_| args.install) {
+        own.note_obstacles(&enrolled.file.storage());
+    }
+    report(&enrolled, &start_command(args, for_own.is_some(), &enrolled.file.path))
 }
 
-fn supervisor_program(args: &EnrollArgs, process: &ProcessContext) -> Option<PathBuf> {
-    args.supervisor.clone().or_else(|| files::find_program("opampsupervisor", process))
+/// Returns the command that starts the supervisor with the file `settings`, and never a second one beside a service.
+fn start_command(args: &EnrollArgs, is_for_own: bool, settings: &Path) -> String {
+    match files::read(&args.unit_dir.join(service::SUPERVISOR)).ok().flatten() {
+        Some(unit) if is_for_own || OwnCommand::in_unit(&unit).is_some() => {
+            format!("systemctl restart {}", service::SUPERVISOR)
+        }
+        _ if is_for_own => format!("ampora-supervisor run --config {}", settings.display()),
+        _ => format!("opampsupervisor --config {}", settings.display()),
+    }
+}
+
+/// Returns the text of `--token-file`, without the white space around it.
+fn read_token(args: &EnrollArgs) -> Result<Option<String>, EnrollError> {
+    let Some(path) = &args.token_file else { return Ok(None) };
+    let text = if path == Path::new("-") {
+        ampora_files::read_text(io::stdin(), TOKEN_BYTES_MAX)
+    } else {
+        File::open(path).and_then(|file| ampora_files::read_text(file, TOKEN_BYTES_MAX))
+    };
+    text.map(|text| Some(text.trim().to_owned())).map_err(|error| EnrollError::Token(path.clone(), error))
+}
+
+/// Returns the value of an environment variable, unless it is empty.
+fn variable<'a>(environment: &'a Environment, name: &str) -> Option<&'a str> {
+    environment.get(name).map(String::as_str).filter(|value| !value.is_empty())
+}
+
+fn supervisor_program(args: &EnrollArgs, environment: &Environment) -> Option<PathBuf> {
+    args.supervisor.clone().or_else(|| files::find_program("opampsupervisor", environment))
 }
 
 async fn enroll<'a>(
     args: &EnrollArgs,
+    own: Option<&OwnArgs>,
     token: Option<String>,
-    process: &'a ProcessContext,
+    environment: &'a Environment,
 ) -> Result<Enrolled<'a>, EnrollError> {
+    let keys = own.map_or(Ok(None), OwnArgs::read_keys)?;
     let path = files::absolute(&args.supervisor_config)?;
     let _lock = files::lock_directory_of(&path)?;
-    files::check_way(&path, 0, process)?;
-    let supervisor = supervisor_program(args, process);
-    let mut file = SupervisorFile::read(&path, supervisor.as_deref(), process)?;
-    let units = args.install.then(|| service::Units::check(args, supervisor.as_deref(), &file)).transpose()?;
-    let replaced = units.as_ref().and_then(|units| units.replaced.as_ref());
-    file.apply(args, replaced)?;
-    let owner = replaced.map(|collector| collector.owner).or_else(|| service::owner(&file, args.install));
+    files::check_way(&path, 0, environment)?;
+    let supervisor = supervisor_program(args, environment);
+    let mut file = SupervisorFile::read(&path, supervisor.as_deref(), environment)?;
+    let units = args.install.then(|| service::Units::check(args, own, supervisor.as_deref(), &file)).transpose()?;
+    file.apply(args, units.as_ref().and_then(|units| units.replaced.as_ref()))?;
+    let owner = units.as_ref().map_or_else(|| Ok(Owner::of(&file.storage())), |units| units.owner(&file))?;
     if args.install || owner.is_some() {
         let user = Owner::of(&file.storage()).or(owner).map_or(0, |owner| owner.user);
-        files::check_way(&file.storage(), user, process)?;
+        files::check_way(&file.storage(), user, environment)?;
     }
     let credentials = CredentialFiles::beside(&path, owner);
 
-    let proxy = Proxy::on_way_to(&request::url(&file)?, process);
+    let proxy = Proxy::on_way_to(&request::url(&file)?, environment);
     let mut token_places = file.token_references();
     let has_token_file = |path: &&PathBuf| path.is_file() && token.as_deref().is_some_and(tokens::is_in);
     token_places.extend(args.token_file.iter().filter(has_token_file).map(|path| path.display().to_string()));
@@ -190,6 +249,7 @@ async fn enroll<'a>(
 
     let mut needs_restart = credentials.has_pending();
     needs_restart |= credentials.store(identity.material.as_ref(), &issued, args.ca_file.as_deref(), &mut file)?;
+    needs_restart |= own.zip(keys).map_or(Ok(false), |(own, keys)| own.store_keys(&keys))?;
     let has_neighbor = units.as_ref().is_some_and(|units| !units.neighbors.is_empty());
     if units.as_ref().is_some_and(service::Units::takes_over) {
         credentials.use_metrics_port(&mut file);
@@ -252,15 +312,18 @@ fn choose_identity(
     Ok(identity)
 }
 
-fn report(Enrolled { identity, issued, file, proxy, needs_restart }: &Enrolled<'_>) -> Result<(), CliError> {
+fn report(
+    Enrolled { identity, issued, file, proxy, needs_restart }: &Enrolled<'_>,
+    start: &str,
+) -> Result<(), EnrollError> {
     let credential = match (&identity.material, &issued.expires_at) {
         (None, _) => "no credential, because opamp.auth is open".to_owned(),
         (Some(_), None) => "a secret".to_owned(),
         (Some(_), Some(end)) => format!("a certificate until {}", escape(end)),
     };
-    print(&format!("agent {} has {credential}\n", issued.instance_uid))?;
+    print(format!("agent {} has {credential}\n", issued.instance_uid).as_bytes()).map_err(EnrollError::Output)?;
     if *needs_restart {
-        print_note(&format!("Start or restart the supervisor: opampsupervisor --config {}", file.path.display()));
+        print_note(&format!("Start or restart the supervisor: {start}"));
         if let Some(proxy) = proxy {
             print_note(&format!("It needs the proxy too: set {} in its environment.", proxy.names()));
         }

@@ -1,0 +1,120 @@
+//! `ampora-supervisor` runs the collector of a host as the stock OpAMP supervisor does, and can also upgrade it.
+//!
+//! `machine` makes the decisions, and `supervisor` connects it to the server, the disk and the collector.
+
+mod client;
+mod collector;
+mod composition;
+mod description;
+mod link;
+mod machine;
+mod packages;
+mod process;
+mod settings;
+mod storage;
+mod supervisor;
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use ampora_enroll::{EnrollArgs, Environment, OwnArgs};
+use anyhow::{Context as _, ensure};
+use clap::{Args, Parser};
+use tracing::Level;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::prelude::*;
+
+use crate::packages::Trust;
+use crate::settings::Settings;
+
+/// Runs and upgrades an OpenTelemetry Collector for Ampora.
+#[derive(Debug, Parser)]
+#[command(name = "ampora-supervisor", version)]
+enum Command {
+    /// Connect this host's collector
+    #[command(after_help = "\
+It gives this host a credential of its own, and writes the supervisor's file.
+Running it again keeps the credential, the keys and the minimum version, and renews a certificate.
+
+Examples:
+  sudo ampora-supervisor enroll --url wss://opamp.example.com --token-file token --trust signing.pub --install
+  sudo ampora-supervisor enroll --trust signing.pub --install    # takes the place of the stock supervisor
+  sudo ampora-supervisor enroll --stock --install                # undoes that")]
+    Enroll {
+        #[command(flatten)]
+        own: OwnArgs,
+        #[command(flatten)]
+        args: Box<EnrollArgs>,
+    },
+    /// Run the collector, and take its configurations and versions from the server
+    Run(RunArgs),
+    /// Become a program that ends with the supervisor
+    #[command(hide = true)]
+    Exec {
+        parent: i32,
+        program: PathBuf,
+        #[arg(last = true)]
+        arguments: Vec<OsString>,
+    },
+}
+
+#[derive(Debug, Args)]
+struct RunArgs {
+    /// The settings, in the format of the stock supervisor
+    #[arg(long, value_name = "FILE", default_value = "/etc/opampsupervisor/config.yaml")]
+    config: PathBuf,
+    /// The public keys that may sign packages. Only root may be able to change the file
+    #[arg(long, value_name = "FILE", default_value = "/etc/ampora-supervisor/trusted-keys.pem")]
+    trust: PathBuf,
+    /// Refuse packages below this version
+    #[arg(long, value_name = "VERSION")]
+    min_version: Option<semver::Version>,
+    /// Run as root, which gives root to everybody who can change a configuration
+    #[arg(long)]
+    allow_root: bool,
+    /// Use the keys even if others than root can change them
+    #[arg(long, hide = true)]
+    allow_writable_keys: bool,
+}
+
+#[expect(clippy::print_stderr, reason = "the log may not be set up yet")]
+fn main() -> ExitCode {
+    let result = match Command::parse() {
+        Command::Enroll { own, args } => ampora_enroll::run(&args, Some(&own), &environment()).map_err(Into::into),
+        Command::Run(args) => run(args),
+        Command::Exec { parent, program, arguments } => {
+            eprintln!("cannot run {}: {}", program.display(), process::exec(parent, &program, &arguments));
+            return ExitCode::from(process::NOT_EXECUTABLE);
+        }
+    };
+    let Err(error) = result else { return ExitCode::SUCCESS };
+    eprintln!("error: {error:#}");
+    ExitCode::FAILURE
+}
+
+fn environment() -> Environment {
+    std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok())).collect()
+}
+
+fn run(args: RunArgs) -> anyhow::Result<()> {
+    ensure!(
+        args.allow_root || !rustix::process::geteuid().is_root(),
+        "a configuration can read and write files as the collector's user: run as another user than root, or pass \
+         --allow-root"
+    );
+    let settings =
+        Settings::read(&args.config, environment()).with_context(|| format!("cannot use {}", args.config.display()))?;
+    let filter = Targets::new().with_default(Level::WARN).with_target(env!("CARGO_CRATE_NAME"), settings.log_level);
+    let format = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false);
+    tracing_subscriber::registry().with(format).with(filter).init();
+    for key in &settings.ignored {
+        tracing::warn!("ampora-supervisor ignores the setting {key}");
+    }
+    let trust = Trust::read(&args.trust, args.min_version, args.allow_writable_keys);
+    // One thread starts all processes, because they are killed when the thread that started them ends.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let result = runtime.block_on(supervisor::run(settings, trust));
+    runtime.shutdown_background();
+    result
+}

@@ -1,0 +1,87 @@
+//! Upgrades real collectors under `ampora-supervisor`, with traffic and three nodes. `data_gate/nightly/upgrades.rs` has
+//! the collectors that must not spread.
+
+use std::process::Command;
+use std::time::Duration;
+
+use ampora_api_types::agents::{Agent, AgentState};
+use ampora_api_types::packages::CollectorState;
+use ampora_api_types::rollouts::RolloutState;
+use ampora_test_kit::{Output, Signal, Signer, TIMEOUT, eventually, is_healthy, runs_desired};
+
+use super::clients::{CollectorVersion, Supervisor, SupervisorKind};
+use super::data_gate::site::{GROUP, Layout, Route, Site};
+use crate::AMPORA;
+
+const LAYOUT: Layout = Layout {
+    route: Route::Nginx,
+    collector: CollectorVersion::V0149,
+    collectors: 3,
+    interval: Duration::from_secs(2),
+    apply_timeout: Duration::from_secs(3),
+};
+
+const FOR_BOTH: &str = "\
+receivers: {otlp: {protocols: {http: {endpoint: '127.0.0.1:${env:RECEIVER_PORT}'}}}}
+exporters: {debug: {}}
+service:
+  pipelines:
+    traces: {receivers: [otlp], exporters: [debug]}
+    logs: {receivers: [otlp], exporters: [debug]}
+";
+
+/// The old collector lacks this exporter.
+const BACKEND: &str = "otlp_http: {endpoint: 'http://${env:BACKEND}', encoding: json, compression: none, headers: {x-tenant: known}}";
+
+pub(super) fn trusting(signer: &Signer) -> SupervisorKind {
+    SupervisorKind::Ours(vec![format!("--trust={}", signer.public_key().display())])
+}
+
+/// Waits until all agents run a package, and returns them as they are listed at that moment.
+pub(super) fn until_all_run(site: &Site, package: &str) -> Vec<Agent> {
+    let runs = |agent: &Agent| {
+        let is_meant = |it: &&ampora_api_types::packages::AgentCollector| it.desired.as_deref() == Some(package);
+        let is_well = agent.state == AgentState::Connected.into() && is_healthy(agent) == Some(true);
+        is_well && runs_desired(agent) && agent.collector.as_ref().filter(is_meant).is_some_and(|it| it.state == CollectorState::Running)
+    };
+    site.node().within(3 * TIMEOUT).until_agents("all run the package", |agents| agents.iter().all(runs))
+}
+
+/// Returns the state in which the open rollout of the group ends or stops.
+pub(super) fn outcome(site: &Site, id: &str) -> RolloutState {
+    let is_over = |state: &RolloutState| ![RolloutState::Running, RolloutState::RollingBack].contains(state);
+    site.node().within(3 * TIMEOUT).until_rollout(id, "the rollout has ended", |it| is_over(&it.state)).state
+}
+
+#[test]
+fn collector_and_configuration_change_together_despite_kills_and_return_together() {
+    let signer = Signer::new(&AMPORA);
+    let (kind, new) = (trusting(&signer), CollectorVersion::Common.build("collector"));
+    let mut site = Site::start_as(&kind, LAYOUT, &["packages.bytes_per_second=8000000"]);
+    site.until_running(&site.deploy(FOR_BOTH));
+    let archive = site.dir.path().join("otelcol.tar.gz");
+    Output::of(Command::new("tar").args(["-I", "gzip -1", "-cf"]).arg(&archive).arg("-C").arg(new).arg("otelcol")).ok();
+    signer.upload(site.node(), "otelcol@0.164.0", &archive).succeeded();
+    site.node().create_version("edge", &FOR_BOTH.replace("debug: {}", BACKEND).replace("[debug]", "[otlp_http]"));
+    let (uids, processes) = (Vec::from_iter(site.node().agents().iter().map(|it| it.instance_uid)), site.processes());
+
+    let upgrade = ["--collector", "otelcol@0.164.0", "--config", "edge@2", "--plan", "34,100", "--soak", "5s", "--yes"];
+    site.node().run(&[&["groups", "put", GROUP][..], &upgrade].concat());
+    let id = site.node().group(GROUP).rollout.unwrap();
+    let is_under_way = |agent: &Agent| agent.collector.as_ref().is_some_and(|it| it.percent > Some(0));
+    site.node().until_agents("a download is under way", |agents| agents.iter().any(is_under_way));
+    assert_eq!(site.processes(), processes, "a download restarts nothing");
+    site.cluster.kill(site.node().leader());
+    site.supervisors[0].signal(Signal::KILL);
+    site.supervisors[0] = Supervisor::launch_as(&kind, &site.dir.path().join("agent-0"), LAYOUT.collector);
+
+    let agents = until_all_run(&site, "otelcol@0.164.0");
+    assert_eq!(Vec::from_iter(agents.iter().map(|it| (it.instance_uid, &*it.agent_version))), Vec::from_iter(uids.iter().map(|uid| (*uid, "0.164.0"))));
+    eventually("the backend gets data", || site.traffic.delivered() > 0);
+    assert_eq!((outcome(&site, &id), site.node().rollout(&id).stages.len()), (RolloutState::Succeeded, 2));
+
+    site.node().run(&["rollouts", "rollback", GROUP, "--to-revision", "1", "--yes"]);
+    let is_back = |agent: &Agent| &*agent.agent_version == "0.149.0" && runs_desired(agent) && is_healthy(agent) == Some(true);
+    site.node().within(2 * TIMEOUT).until_agents("the old collector is back", |agents| agents.iter().all(is_back));
+    assert!(site.supervisors.iter().all(|it| !it.collector_file().contains("otlp_http")));
+}
