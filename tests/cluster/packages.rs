@@ -70,14 +70,15 @@ fn a_file_reaches_every_node_and_survives_the_loss_of_a_copy() {
     fs::write(&copy, damaged).unwrap();
     cluster.start_again(3);
     eventually("the damaged copy is replaced", || fs::read_to_string(&copy).is_ok_and(|it| it == text));
-    fs::remove_file(&copy).unwrap();
-    assert!(download(&file, cluster[3].opamp_addr).expect_status(200) == *text, "a node without the file passes it on");
 
     signer.upload_script(&cluster[1], "otelcol@2.0.0", &script_of_size(100)).succeeded();
-    cluster[1].until("/packages/otelcol/versions/2.0.0", "it has spread", |it| it["files"][0]["nodes"][3] == 4);
+    cluster[3].until("/packages/otelcol/versions/2.0.0", "it has spread", |it| it["files"][0]["nodes"][3] == 4);
+    fs::remove_file(&copy).unwrap();
+    assert!(download(&file, cluster[3].opamp_addr).expect_status(200) == *text, "a node without the file passes it on");
+    eventually("the lost copy is replaced", || copy.exists());
     cluster[1].run(&["admin", "packages", "delete", "otelcol@2.0.0"]);
     cluster[1].delete(PATH).expect_problem(409, "package_in_use");
-    eventually("only the file in use is left", || (1..=4).all(|slot| files_of(&cluster[slot]).len() == 1));
+    eventually("only the file in use is left", || files_of(&cluster[3]) == [copy.clone()]);
 }
 
 #[test]

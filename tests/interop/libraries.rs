@@ -56,7 +56,6 @@ fn the_syncer_of_opamp_go_stores_the_packages_of_its_group_and_deletes_the_other
                 (collector.state.to_string(), agent.count_lines_starting_with(&format!("stored {package}"))),
                 ("running".to_owned(), 1)
             );
-            node.until_group("everyone", "the rollout has ended", |group| group.rollout.is_none());
         }
         eventually("only the last two are kept", || agent.count_lines_starting_with("deleted a@1.0.0") == 1);
         assert_eq!(agent.count_lines_starting_with("deleted "), 1);

@@ -31,7 +31,8 @@ service:
 ";
 
 /// The old collector lacks this exporter.
-const BACKEND: &str = "otlp_http: {endpoint: 'http://${env:BACKEND}', encoding: json, compression: none, headers: {x-tenant: known}}";
+const BACKEND: &str =
+    "otlp_http: {endpoint: 'http://${env:BACKEND}', encoding: json, compression: none, headers: {x-tenant: known}}";
 
 pub(super) fn trusting(signer: &Signer) -> SupervisorKind {
     SupervisorKind::Ours(vec![format!("--trust={}", signer.public_key().display())])
@@ -42,7 +43,9 @@ pub(super) fn until_all_run(site: &Site, package: &str) -> Vec<Agent> {
     let runs = |agent: &Agent| {
         let is_meant = |it: &&ampora_api_types::packages::AgentCollector| it.desired.as_deref() == Some(package);
         let is_well = agent.state == AgentState::Connected.into() && is_healthy(agent) == Some(true);
-        is_well && runs_desired(agent) && agent.collector.as_ref().filter(is_meant).is_some_and(|it| it.state == CollectorState::Running)
+        is_well
+            && runs_desired(agent)
+            && agent.collector.as_ref().filter(is_meant).is_some_and(|it| it.state == CollectorState::Running)
     };
     site.node().within(3 * TIMEOUT).until_agents("all run the package", |agents| agents.iter().all(runs))
 }
@@ -65,7 +68,7 @@ fn collector_and_configuration_change_together_despite_kills_and_return_together
     site.node().create_version("edge", &FOR_BOTH.replace("debug: {}", BACKEND).replace("[debug]", "[otlp_http]"));
     let (uids, processes) = (Vec::from_iter(site.node().agents().iter().map(|it| it.instance_uid)), site.processes());
 
-    let upgrade = ["--collector", "otelcol@0.164.0", "--config", "edge@2", "--plan", "34,100", "--soak", "5s", "--yes"];
+    let upgrade = ["--collector", "otelcol@0.164.0", "--config", "edge@2", "--plan", "34,100", "--soak", "5s"];
     site.node().run(&[&["groups", "put", GROUP][..], &upgrade].concat());
     let id = site.node().group(GROUP).rollout.unwrap();
     let is_under_way = |agent: &Agent| agent.collector.as_ref().is_some_and(|it| it.percent > Some(0));
@@ -76,12 +79,16 @@ fn collector_and_configuration_change_together_despite_kills_and_return_together
     site.supervisors[0] = Supervisor::launch_as(&kind, &site.dir.path().join("agent-0"), LAYOUT.collector);
 
     let agents = until_all_run(&site, "otelcol@0.164.0");
-    assert_eq!(Vec::from_iter(agents.iter().map(|it| (it.instance_uid, &*it.agent_version))), Vec::from_iter(uids.iter().map(|uid| (*uid, "0.164.0"))));
+    assert_eq!(
+        Vec::from_iter(agents.iter().map(|it| (it.instance_uid, &*it.agent_version))),
+        Vec::from_iter(uids.iter().map(|uid| (*uid, "0.164.0")))
+    );
     eventually("the backend gets data", || site.traffic.delivered() > 0);
     assert_eq!((outcome(&site, &id), site.node().rollout(&id).stages.len()), (RolloutState::Succeeded, 2));
 
-    site.node().run(&["rollouts", "rollback", GROUP, "--to-revision", "1", "--yes"]);
-    let is_back = |agent: &Agent| &*agent.agent_version == "0.149.0" && runs_desired(agent) && is_healthy(agent) == Some(true);
+    site.node().run(&["rollouts", "rollback", GROUP, "--to-revision", "1"]);
+    let is_back =
+        |agent: &Agent| &*agent.agent_version == "0.149.0" && runs_desired(agent) && is_healthy(agent) == Some(true);
     site.node().within(2 * TIMEOUT).until_agents("the old collector is back", |agents| agents.iter().all(is_back));
     assert!(site.supervisors.iter().all(|it| !it.collector_file().contains("otlp_http")));
 }

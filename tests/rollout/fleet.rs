@@ -60,7 +60,15 @@ impl Fleet {
         let (version, hash) = self.node.create_version("edge", yaml);
         let from = if version == 1 { String::new() } else { format!("edge@{} → ", version - 1) };
         let (revision_number, revision_summary) = (Some(version), Some(format!("{from}edge@{version}").into()));
-        GroupVersion { parts: Vec::new(), name: "edge".into(), version, hash, revision_number, revision_summary, collector: None }
+        GroupVersion {
+            parts: Vec::new(),
+            name: "edge".into(),
+            version,
+            hash,
+            revision_number,
+            revision_summary,
+            collector: None,
+        }
     }
 
     /// Assigns the newest version of `edge` to the group. Without `pace`, the group keeps its pace.

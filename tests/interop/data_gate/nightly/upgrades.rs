@@ -27,7 +27,7 @@ impl Hosts {
         let (site, package) = (&hosts.trials.site, "otelcol@0.164.0");
         hosts.trials.until_settled();
         hosts.upload_wrapper(package, "");
-        site.node().run(&["groups", "put", GROUP, "--collector", package, "--yes"]);
+        site.node().run(&["groups", "put", GROUP, "--collector", package]);
         until_all_run(site, package);
         site.node().until_group(GROUP, "the rollout has ended", |group| group.rollout.is_none());
         std::thread::sleep(2 * layout.interval + Duration::from_secs(10));
@@ -44,12 +44,14 @@ impl Hosts {
     /// Starts the rollout of a package to half of the hosts, and returns its ID.
     fn roll_out(&self, package: &str) -> String {
         let node = self.trials.site.node();
-        node.run(&["groups", "put", GROUP, "--collector", package, "--plan", "50,100", "--soak", "10m", "--yes"]);
+        node.run(&["groups", "put", GROUP, "--collector", package, "--plan", "50,100", "--soak", "10m"]);
         node.group(GROUP).rollout.unwrap()
     }
 
     fn failure(&self) -> AgentCollector {
-        eventually("a failure", || self.trials.site.node().agents().into_iter().find_map(|it| it.collector.filter(|it| it.error.is_some())))
+        eventually("a failure", || {
+            self.trials.site.node().agents().into_iter().find_map(|it| it.collector.filter(|it| it.error.is_some()))
+        })
     }
 }
 
@@ -71,10 +73,15 @@ fn a_collector_that_exits_goes_back_without_a_network() {
     let hosts = Hosts::start();
     let site = &hosts.trials.site;
     let [started, cut] = ["started", "cut"].map(|name| site.dir.path().join(name));
-    let line = format!("pwd >{}; until [ -e {} ]; do sleep 0.1; done; echo no such device; exit 3", started.display(), cut.display());
+    let line = format!(
+        "pwd >{}; until [ -e {} ]; do sleep 0.1; done; echo no such device; exit 3",
+        started.display(),
+        cut.display()
+    );
     hosts.upload_wrapper("otelcol@0.165.0", &line);
     let id = hosts.roll_out("otelcol@0.165.0");
-    let home = eventually("the new collector starts", || fs::read_to_string(&started).ok().filter(|it| it.ends_with('\n')));
+    let home =
+        eventually("the new collector starts", || fs::read_to_string(&started).ok().filter(|it| it.ends_with('\n')));
     let port = site.ports[home.trim().rsplit('-').next().unwrap().parse::<usize>().unwrap()];
     let is_open = || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
     assert!(!is_open());
@@ -94,7 +101,10 @@ fn a_collector_that_loses_data_is_stopped_by_the_data_gate() {
     hosts.upload_wrapper("otelcol@0.165.0", "set -- \"$@\" --set=exporters.otlp_http/logs.headers.x-tenant=unknown");
     let offers = Vec::from_iter(site.supervisors.iter().map(Supervisor::offers));
     let rollout = hosts.trials.until_rolled_back(&hosts.roll_out("otelcol@0.165.0"));
-    assert!(rollout.gate == Some(Gate::Data) && rollout.reason.as_ref().unwrap().contains("loses logs"), "{rollout:#?}");
+    assert!(
+        rollout.gate == Some(Gate::Data) && rollout.reason.as_ref().unwrap().contains("loses logs"),
+        "{rollout:#?}"
+    );
     assert_eq!(site.supervisors.iter().zip(offers).filter(|(it, before)| it.offers() == *before).count(), 2);
     assert_eq!(site.node().group(GROUP).settled.unwrap().collector.as_deref(), Some("otelcol@0.164.0"));
 }
