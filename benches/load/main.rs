@@ -7,6 +7,7 @@ mod churn;
 mod cluster;
 mod collector;
 mod credentials;
+mod downloads;
 mod events;
 mod failover;
 mod fleet;
@@ -27,6 +28,7 @@ mod rolling;
 mod scale;
 mod shares;
 mod storm;
+mod supervisors;
 mod taps;
 mod teams;
 mod throughput;
@@ -85,6 +87,10 @@ enum Benchmark {
     Replay(replay::Replay),
     /// Measures the processor time that standing taps and counters cost a collector.
     Taps(taps::Taps),
+    /// Measures heartbeats and memory while a node serves 200 downloads.
+    Downloads(downloads::Downloads),
+    /// Compares the memory, the processor time and the restarts of `ampora-supervisor` with those of the stock one.
+    Supervisors(supervisors::Supervisors),
     /// Measures clusters of different sizes under the same load.
     Nodes(nodes::ClusterSizes),
     /// Upgrades three nodes one by one under load. Fails if operators or agents notice.
@@ -124,6 +130,8 @@ async fn measure() -> anyhow::Result<()> {
         Benchmark::Flow(flow) => flow.run().await?,
         Benchmark::Replay(replay) => replay.run().await?,
         Benchmark::Taps(taps) => taps.run().await?,
+        Benchmark::Downloads(downloads) => downloads.run().await?,
+        Benchmark::Supervisors(supervisors) => supervisors.run().await?,
         Benchmark::Nodes(sizes) => sizes.run().await?,
         Benchmark::Upgrade(upgrade) => upgrade.run().await?,
         Benchmark::Replace(replace) => replace.run().await?,

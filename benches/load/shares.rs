@@ -34,7 +34,7 @@ use tokio_tungstenite::tungstenite::{ClientRequestBuilder, Message};
 use super::process::Server;
 use super::teams::team_name;
 
-const AGENTS_PER_SOCKET: usize = 1000;
+pub(super) const AGENTS_PER_SOCKET: usize = 1000;
 
 /// The number of values of the label `slot`, by which groups can divide the agents of a team.
 pub(super) const SLOTS: u128 = 10;
@@ -89,7 +89,8 @@ impl Shares {
         let mut quiet = try_join_all(joining).await?;
         server.wait_until_quiet().await?;
 
-        let alone_us = self.heartbeat_p99_us(&mut quiet).await?;
+        let times = [self.heartbeat_seconds, self.seconds].map(Duration::from_secs);
+        let alone_us = heartbeat_p99_us(&mut quiet, times).await?;
         let (bytes_before, cpu_before) = (server.memory(), server.cpu_seconds()?);
         server.reset_peak_memory()?;
         let (stop, hostile_connections) = (Arc::new(Notify::new()), attackers.len() * self.attacks.len());
@@ -98,7 +99,7 @@ impl Shares {
             move || flood(&attackers, &attacks, is_yielding, &stop)
         });
         tokio::time::sleep(BUILD_UP).await;
-        let flooded_us = self.heartbeat_p99_us(&mut quiet).await?;
+        let flooded_us = heartbeat_p99_us(&mut quiet, times).await?;
         let ratio = flooded_us as f64 / alone_us as f64;
         let result = json!({
             "agents": self.agents,
@@ -137,17 +138,16 @@ impl Shares {
         });
         try_join_all(attackers).await
     }
+}
 
-    async fn heartbeat_p99_us(&self, quiet: &mut [Quiet]) -> anyhow::Result<u64> {
-        let (interval, sockets) = (Duration::from_secs(self.heartbeat_seconds), quiet.len() as f64);
-        let beating = quiet
-            .iter_mut()
-            .enumerate()
-            .map(|(number, socket)| socket.beat(interval, number as f64 / sockets, Duration::from_secs(self.seconds)));
-        let mut latencies_us = try_join_all(beating).await?.concat();
-        latencies_us.sort_unstable();
-        latencies_us.get(latencies_us.len() * 99 / 100).copied().context("no heartbeat was sent")
-    }
+/// Returns the 99th percentile of the times that heartbeats take, at this interval and for this long.
+pub(super) async fn heartbeat_p99_us(quiet: &mut [Quiet], [interval, length]: [Duration; 2]) -> anyhow::Result<u64> {
+    let sockets = quiet.len() as f64;
+    let beating =
+        quiet.iter_mut().enumerate().map(|(number, socket)| socket.beat(interval, number as f64 / sockets, length));
+    let mut latencies_us = try_join_all(beating).await?.concat();
+    latencies_us.sort_unstable();
+    latencies_us.get(latencies_us.len() * 99 / 100).copied().context("no heartbeat was sent")
 }
 
 /// Lets every attacker make every attack until `stop`. Real attackers have machines of their own, so with `is_yielding`,

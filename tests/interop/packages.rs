@@ -52,7 +52,9 @@ pub(super) fn until_all_run(site: &Site, package: &str) -> Vec<Agent> {
 
 /// Returns the state in which the open rollout of the group ends or stops.
 pub(super) fn outcome(site: &Site, id: &str) -> RolloutState {
-    let is_over = |state: &RolloutState| ![RolloutState::Running, RolloutState::RollingBack].contains(state);
+    let is_over = |state: &RolloutState| {
+        ![RolloutState::Running, RolloutState::Soaking, RolloutState::RollingBack].contains(state)
+    };
     site.node().within(3 * TIMEOUT).until_rollout(id, "the rollout has ended", |it| is_over(&it.state)).state
 }
 

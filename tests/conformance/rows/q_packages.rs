@@ -125,8 +125,12 @@ struct Host<'a> {
 
 impl<'a> Host<'a> {
     fn new(server: &'a Server, via: Via) -> Self {
-        let mut host =
-            Self { agent: Agent::new(server, via), signer: Signer::new(&AMPORA), file: script_of_size(200_000) };
+        Self::of(Agent::new(server, via))
+    }
+
+    fn of(agent: Agent<'a>) -> Self {
+        let server = agent.server;
+        let mut host = Self { agent, signer: Signer::new(&AMPORA), file: script_of_size(200_000) };
         host.agent.capabilities |= TAKES_PACKAGES;
         host.hello();
         server.assign_yaml(&host.agent.label, "a: 1\n");
@@ -330,8 +334,9 @@ fn c_232_ranges() {
 }
 
 fn c_233_authorization() {
-    let server = server::shared();
-    let mut host = Host::new(&server, Via::Http);
+    let server = server::with_token_auth();
+    let mut host =
+        Host::of(Agent::with_token(&server, Via::Http, messages::uid(), &server.create_enrollment_token(&json!({})).1));
     let (_, file) = host.offered();
     let status = |headers| http::once(server.opamp_addr, "GET", path(&file), headers, b"").status;
     assert_eq!(
