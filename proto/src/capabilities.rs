@@ -119,6 +119,6 @@ mod tests {
     /// C-076, C-077.
     #[test]
     fn only_implemented_capabilities_are_announced() {
-        assert_eq!(server::ANNOUNCED, 0x77);
+        assert_eq!(server::ANNOUNCED, 0x7F);
     }
 }

@@ -48,6 +48,10 @@ fn the_records_that_name_packages_are_unchanged() {
     ];
     check(
         "package_words",
-        (rejections.map(Rejection::from), ObjectionCause::Collector, [Obstacle::Downloading, Obstacle::DownloadFailed]),
+        (
+            rejections.map(Rejection::from),
+            ObjectionCause::Collector,
+            [Obstacle::Downloading, Obstacle::DownloadFailed, Obstacle::CollectorUntried],
+        ),
     );
 }

@@ -52,6 +52,8 @@ use crate::wire;
 
 /// Identifies one connection of an agent. All HTTP polls of an agent share one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+// Without its alignment, an optional key takes 9 bytes of each session instead of 16.
+#[repr(Rust, packed)]
 pub struct ConnectionKey(pub u64);
 
 /// How an agent is connected.

@@ -67,6 +67,8 @@ pub struct Case<'a> {
     setting: Setting,
     earlier: Option<Setting>,
     keeps_files: bool,
+    /// Whether the group gets another collector, which no violation of the last one excuses.
+    has_new_collector: bool,
     /// The policies that apply, by their numbers, each with whether it applied before the change.
     applying: Vec<(usize, &'a Policy, &'a Expression, bool)>,
     /// The worst violation of each policy, with whether it is new.
@@ -122,6 +124,11 @@ impl Judge {
             setting: Setting::new(facts.group.as_ref(), facts.change.as_ref()),
             earlier: facts.earlier.as_ref().map(|group| Setting::new(Some(group), Some(&no_change))),
             keeps_files: facts.keeps_files,
+            has_new_collector: facts
+                .earlier
+                .as_ref()
+                .zip(facts.group.as_ref())
+                .is_some_and(|(old, new)| old["collector"] != new["collector"]),
             applying: Vec::new(),
             found: BTreeMap::new(),
             unjudged: Vec::new(),
@@ -170,7 +177,8 @@ impl<'a> Case<'a> {
             Verdict::Failed(_) => self.record(number, policy, true, &selection, None),
             Verdict::Holds => {
                 let applied = self.earlier.as_ref().is_some_and(|earlier| selects(earlier) == Verdict::Holds);
-                self.applying.push((number, policy, expression, applied));
+                let is_judged_anew = self.has_new_collector && policy.expression.contains("collector");
+                self.applying.push((number, policy, expression, applied && !is_judged_anew));
             }
         }
     }

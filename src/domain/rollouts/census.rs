@@ -28,6 +28,7 @@ use crate::data_gate::{DataReading, DataSample, Readings};
 use crate::departures::Departures;
 use crate::illnesses::Illnesses;
 use crate::standing::{Standing, Tally, until};
+use crate::takers::Takers;
 
 /// The time for which a stage without a selector waits for a polling agent to fetch its offer, if another agent works.
 const POLL_WAIT_MS: u64 = 10_000;
@@ -76,8 +77,7 @@ pub struct Census {
     pub(crate) illnesses: Illnesses,
     /// The number of members that are [held](Standing::Held), and the names of the first.
     pub(crate) held: (u32, Vec<Arc<str>>),
-    /// The numbers of connected members that have failed to store the collector, and of the others that take it.
-    pub(crate) downloads: [u32; 2],
+    pub(crate) takers: Takers,
     pub(crate) failures: Vec<RolloutFailure>,
     pub(crate) returns: Returns,
     /// The earliest fleet time at which the standing of an agent changes by itself.
@@ -188,7 +188,7 @@ impl Census {
             departures: Departures::default(),
             illnesses: Illnesses::default(),
             held: Default::default(),
-            downloads: [0; 2],
+            takers: Takers::default(),
             failures: Vec::new(),
             returns: Returns::default(),
             changes_at: None,
@@ -237,7 +237,7 @@ impl Census {
             (Standing::Unsent, _) => standing_before_offer(&rollout, agent, stage, (now, is_held)),
             found => found,
         };
-        let is_downloading = member_of.is_some() && self.note_download(agent, standing);
+        let is_downloading = member_of.is_some() && self.takers.add(&rollout, agent, standing, stage.is_some());
         self.changes_at = self.changes_at.into_iter().chain(changes_at.filter(|at| *at > now)).min();
         // New agents may never stop arriving.
         let offered_at = attempt.filter(|_| agent.first_seen <= rollout.started_at).map(|attempt| attempt.offered_at);
@@ -293,15 +293,6 @@ impl Census {
         };
         tally.add(standing, failure.map(|failure| failure.gate), agent.runs(&rollout.to));
         tally.downloading += u32::from(is_downloading);
-    }
-
-    /// Counts a member that takes the collector of the release. Returns `true` if it has yet to switch to that.
-    fn note_download(&mut self, agent: &AgentRecord, standing: Standing) -> bool {
-        let rollout = &self.rollout;
-        let takes_it = agent.package_in(&rollout.to).is_some() && !Standing::GONE.contains(&standing);
-        self.downloads[usize::from(agent.download_error(&rollout.to).is_none())] += u32::from(takes_it);
-        let lacks_it = || rollout.changes_collector() || agent.missing_package(&rollout.to).is_some();
-        takes_it && standing == Standing::Unsent && lacks_it()
     }
 
     /// Notes a member of the stage with this index.

@@ -27,7 +27,7 @@ pub struct UncoveredAgent {
     /// Whether it could return to an earlier release.
     has_rollback_target: bool,
     /// Whether it keeps its own collector while others get another, and so says nothing about that.
-    keeps_collector: bool,
+    pub(crate) keeps_collector: bool,
     team: Option<Arc<str>>,
     placement: u64,
     /// For each stage, whether its selector matches the agent.

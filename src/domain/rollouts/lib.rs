@@ -13,5 +13,6 @@ pub mod phase;
 pub mod planner;
 pub mod schedule;
 mod standing;
+mod takers;
 #[cfg(test)]
 mod tests;

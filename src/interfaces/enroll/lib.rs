@@ -90,7 +90,7 @@ pub struct EnrollArgs {
     retry_for: u64,
     /// File of the supervisor, which is created or changed
     #[arg(long, value_name = "FILE", default_value = "/etc/opampsupervisor/config.yaml", help_heading = PATHS)]
-    supervisor_config: PathBuf,
+    pub supervisor_config: PathBuf,
     /// Program of the supervisor [default: opampsupervisor in PATH]
     #[arg(long, value_name = "FILE", help_heading = PATHS)]
     supervisor: Option<PathBuf>,

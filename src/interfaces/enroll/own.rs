@@ -28,13 +28,13 @@ const USER: &str = "ampora-supervisor";
 /// The options that `ampora-supervisor enroll` has in addition to those of `ampora enroll`.
 #[derive(Debug, Args)]
 pub struct OwnArgs {
-    /// Public keys whose packages this host takes, PEM; may be repeated, and replaces the earlier keys
+    /// Public keys whose packages this host takes, PEM; may be repeated, and replaces the keys in /etc/ampora-supervisor
     #[arg(long, value_name = "FILE", conflicts_with_all = ["stock", "run"])]
     trust: Vec<PathBuf>,
-    /// Take no collector that is older than this version [default: as before]
+    /// With --install: take no collector that is older than this version, such as 0.149.0 [default: as before]
     #[arg(long, value_name = "VERSION", requires = "install", conflicts_with = "stock")]
     min_version: Option<semver::Version>,
-    /// Let the supervisor and its collector run as root
+    /// With --install: let the supervisor and its collector run as root
     #[arg(long, requires = "install", conflicts_with = "stock")]
     allow_root: bool,
     /// Set up the stock supervisor instead; with --install, it takes the place of this one
@@ -46,6 +46,12 @@ pub struct OwnArgs {
 }
 
 impl OwnArgs {
+    /// Returns the keys that the host will have, and the new minimum; `None` if neither changes, or they cannot be read.
+    pub fn new_trust(&self) -> Option<(Vec<PublicKey>, Option<semver::Version>)> {
+        let kept = || self.min_version.as_ref().and_then(|_| files::read(&self.trusted_keys).ok()?);
+        Some((PublicKey::all_from_pem(&self.read_keys().ok()?.or_else(kept)?).ok()?, self.min_version.clone()))
+    }
+
     /// Returns the keys of `--trust` as one text; `None` without that option.
     pub(super) fn read_keys(&self) -> Result<Option<String>, EnrollError> {
         let mut text = String::new();

@@ -81,7 +81,7 @@ struct RunArgs {
 #[expect(clippy::print_stderr, reason = "the log may not be set up yet")]
 fn main() -> ExitCode {
     let result = match Command::parse() {
-        Command::Enroll { own, args } => ampora_enroll::run(&args, Some(&own), &environment()).map_err(Into::into),
+        Command::Enroll { own, args } => enroll(&args, &own),
         Command::Run(args) => run(args),
         Command::Exec { parent, program, arguments } => {
             eprintln!("cannot run {}: {}", program.display(), process::exec(parent, &program, &arguments));
@@ -95,6 +95,24 @@ fn main() -> ExitCode {
 
 fn environment() -> Environment {
     std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok())).collect()
+}
+
+fn enroll(args: &EnrollArgs, own: &OwnArgs) -> anyhow::Result<()> {
+    let running = Settings::read(&args.supervisor_config, environment()).ok().and_then(|settings| {
+        let record: machine::Record =
+            prost::Message::decode(&*std::fs::read(settings.storage.join(storage::RECORD)).ok()?).ok()?;
+        Some((machine::choice_of(&record.working?).ok()??, settings.storage))
+    });
+    if let Some(((choice, storage), (keys, min_version))) = running.zip(own.new_trust())
+        && let Err(failure) = packages::check_trust(&storage, &choice, &Trust::new(keys, min_version))
+    {
+        anyhow::bail!(
+            "the host runs {}, and could no longer start it, because {}: sign it with the new key, or upgrade the host, first",
+            choice.package,
+            failure.1
+        );
+    }
+    Ok(ampora_enroll::run(args, Some(own), &environment())?)
 }
 
 fn run(args: RunArgs) -> anyhow::Result<()> {

@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use ampora_packaging::{Choice, Fault};
+use ampora_packaging::Fault;
 use ampora_proto::wire::{RemoteConfigStatus, RemoteConfigStatuses};
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -17,9 +17,9 @@ use serde_json::json;
 use uuid::Uuid;
 use yaml_serde::Value;
 
-use crate::machine::{Failure, Pair, Record};
+use crate::machine::{Failure, Pair, Record, has_package};
 
-const RECORD: &str = "ampora_state.dat";
+pub(crate) const RECORD: &str = "ampora_state.dat";
 /// The description and the components that a collector has reported last.
 pub(crate) const DESCRIPTION: &str = "ampora_description.dat";
 pub(crate) const OWN_TELEMETRY: &str = "last_recv_own_telemetry_config.dat";
@@ -99,14 +99,12 @@ impl Storage {
         self.export()
     }
 
-    /// Writes the uid, and the working pair as the stock supervisor can run it.
+    /// Writes the uid, and a pair that the stock supervisor can run. The host's own collector may refuse the files of a
+    /// package.
     pub(crate) fn export(&self) -> io::Result<()> {
-        let Record { working, trial, status, .. } = &self.record;
-        let mut pair = working.as_ref().or(trial.as_ref()).cloned().unwrap_or_default();
-        if pair.config.as_mut().is_some_and(|files| files.config_map.remove(Choice::FILE_NAME).is_some()) {
-            // The hash stands for another collector than the stock supervisor will run.
-            pair.config_hash.clear();
-        }
+        let Record { working, trial, status, own, .. } = &self.record;
+        let working = working.as_ref().filter(|it| !has_package(it)).or(own.as_ref());
+        let pair = working.or(trial.as_ref().filter(|it| !has_package(it))).cloned().unwrap_or_default();
         for name in [LAST_RECEIVED, LAST_WORKING] {
             if pair.config.is_some() && (name == LAST_RECEIVED || working.is_some()) {
                 self.write(name, &pair.encode_to_vec())?;

@@ -62,7 +62,9 @@ pub fn package_version(package: &PackageId) -> PackageVersion {
 
 /// Names a collector, or its absence, in a sentence.
 pub(crate) fn text(collector: Option<&Arc<Collector>>) -> String {
-    collector.map_or_else(|| "the hosts' own".to_owned(), |it| it.package.to_string())
+    let platforms =
+        |it: &Collector| enumerated(&Vec::from_iter(it.files.iter().map(|file| Arc::clone(&file.platform))));
+    collector.map_or_else(|| "the hosts' own".to_owned(), |it| format!("{} for {}", it.package, platforms(it)))
 }
 
 /// Some members, with the names of the first.
@@ -93,6 +95,13 @@ pub(crate) async fn notes(renderer: &mut Renderer<'_>, comparison: &Comparison<'
             ));
             continue;
         };
+        let mut blocked = comparison.before.quarantines(&rollout.group).iter().map(|it| it.release.collector());
+        if blocked.any(|it| it == Some(collector)) {
+            notes.push(format!(
+                "{} was part of a revision that has failed in {}: `--collector` or `--unset collector` leaves it out",
+                collector.package, rollout.group
+            ));
+        }
         let (of_members, loses_offsets) = member_notes(comparison.after, rollout, collector).await;
         notes.extend(of_members);
         if let Some(release) = comparison.after.release(rollout.to.id).filter(|_| loses_offsets)

@@ -194,7 +194,8 @@ impl<'a> Comparison<'a> {
     fn retry_note(&self, rollout: &Rollout) -> Option<String> {
         let group = self.after.group(&rollout.group)?;
         let mut quarantines = self.before.quarantines(&group.name).iter().chain(self.after.quarantines(&group.name));
-        let has_failed = quarantines.any(|quarantine| quarantine.release.has_files_of(&rollout.to));
+        let has_failed =
+            quarantines.any(|quarantine| rollout.to.may_fail_like(&quarantine.release, rollout.from.as_ref()));
         let is_slowed = rollout.plan == RolloutPlan::SlowStart && group.pace == Pace::AllAtOnce;
         let consequence = if is_slowed { ", so the rollout uses slow start" } else { "" };
         (has_failed && !rollout.is_revert && self.is_new_release(rollout)).then(|| {

@@ -78,8 +78,8 @@ pub fn remedy(fault: Fault) -> &'static str {
         }
         Fault::NoSpace => "free space in the supervisor's storage directory; the download is repeated by itself",
         Fault::Download => {
-            "check that the host reaches /v1/packages/ at the agents' address, or the mirror; the download is repeated by \
-             itself"
+            "check that the host reaches /v1/packages/ at the agents' address, or the mirror, and that \
+             `ampora admin packages list` calls no file lost; the download is repeated by itself"
         }
         Fault::Checksum => {
             "replace the file on the mirror, or check the host's proxy and disk; the download is repeated by itself"

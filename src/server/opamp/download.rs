@@ -78,12 +78,15 @@ async fn serve<A: AgentHandler>(
         refused.1.headers_mut().extend(header(format!("bytes */{size}")).map(|value| (CONTENT_RANGE, value)));
         return Err(refused);
     }
-    let unavailable = |outcome, text| refusal(outcome, StatusCode::SERVICE_UNAVAILABLE, text);
-    let place = shared.downloads.take(&sender, 1).ok_or_else(|| unavailable("overload", "too many downloads"))?;
+    let place = shared
+        .downloads
+        .take(&sender, 1)
+        .ok_or_else(|| refusal("overload", StatusCode::SERVICE_UNAVAILABLE, "too many downloads"))?;
     connection.end_first_request();
     let sent = range.clone().unwrap_or(0..size);
     let chunks = store.read(sha256, sent.clone()).await;
-    let chunks = chunks.ok_or_else(|| unavailable("unavailable", "no node has this file: upload the package again"))?;
+    let chunks = chunks
+        .ok_or_else(|| refusal("unavailable", StatusCode::GONE, "no node has this file: upload the package again"))?;
     // A node that stops does not wait for downloads. Their hosts resume them elsewhere.
     let frames = chunks.take_until(shared.tasks.stopping().cancelled_owned()).map_ok(move |chunk| {
         let _held = &place;

@@ -224,7 +224,7 @@ impl TestSession {
         let restart = wire::ServerToAgentCommand { r#type: wire::CommandType::Restart.into() };
         let expected = wire::ServerToAgent {
             instance_uid: Bytes::copy_from_slice(uid.as_bytes()),
-            capabilities: 0x77,
+            capabilities: 0x7F,
             flags: u64::from(reply.full_state) | u64::from(reply.components) << 1,
             command: reply.restart.then_some(restart),
             ..Default::default()

@@ -150,6 +150,13 @@ impl ReleaseRef {
         self.recipe.as_ref()?.base.collector.as_ref()
     }
 
+    /// Returns `true` if this release may fail as another one has. Files that a group was running are not to blame for
+    /// the failure of a new collector.
+    pub fn may_fail_like(&self, failed: &Self, running: Option<&Self>) -> bool {
+        let was_collector = running.is_some_and(|it| it.has_files_of(failed) && it.collector() != failed.collector());
+        self.has_files_of(failed) && (!was_collector || self.collector() == failed.collector())
+    }
+
     /// Returns the release that has the same files, with this collector. `key` is that of the cluster.
     #[must_use]
     pub fn with_collector(self, collector: Option<Arc<Collector>>, key: HashKey) -> Self {

@@ -364,8 +364,10 @@ pub enum Obstacle {
     NoConfirmation,
     /// Agents are downloading the collector.
     Downloading,
-    /// The agents that are next, or all that take the collector, have failed to store it.
+    /// The agents that are next, or more than a tenth of those that take the collector, have failed to store it.
     DownloadFailed,
+    /// Only agents that keep their own collector speak for a release with a new one.
+    CollectorUntried,
 }
 
 /// An error message of failed agents. Messages that differ only in details are counted together.

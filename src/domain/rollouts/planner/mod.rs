@@ -372,12 +372,15 @@ impl<'a> Planner<'a> {
         } else {
             opened.size.clamp(1, named_max).saturating_sub(remaining)
         };
-        if missing == 0 {
+        let adds_taker =
+            missing == 0 && self.census.takers.lacks_canary() && staying.clone().count() < self.census.named_max;
+        if missing == 0 && !adds_taker {
             return None;
         }
         // No gate would stop a bad release that moves from guest to guest.
-        let picked =
-            self.census.coverage.pick(missing, |agent| agent.is_healthy && (!agent.is_guest || stage[Guest] == 0));
+        let picked = self.census.coverage.pick(missing.max(1), |agent| {
+            agent.is_healthy && (!agent.is_guest || stage[Guest] == 0) && !(adds_taker && agent.keeps_collector)
+        });
         (!picked.is_empty()).then(|| Step::Replace(staying.map(|(uid, _)| *uid).chain(picked).collect()))
     }
 

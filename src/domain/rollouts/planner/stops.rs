@@ -80,11 +80,13 @@ impl Planner<'_> {
     pub(super) fn ask_operator(&self, next: Next) -> Next {
         let is_running = self.rollout.state == RolloutState::Running;
         let lacks_agents = matches!(next, Next::Blocked(Obstacle::NoAgent | Obstacle::NoWorkingAgent));
-        // Members that keep their own collector must not carry a collector that no host could store.
-        let [failed, others] = self.census.downloads;
-        let moves_on = matches!(next, Next::Take(Step::Soak | Step::Pass | Step::Settle | Step::End));
-        let stage = self.census.stages.last().unwrap_or(&self.census.unstaged);
-        if failed > 0 && (others == 0 && moves_on || lacks_agents && stage.present() == stage[Held]) {
+        let (stage, takers) = (self.census.stages.last().unwrap_or(&self.census.unstaged), &self.census.takers);
+        let ends = matches!(next, Next::Take(Step::Settle | Step::End));
+        let moves_on = ends || matches!(next, Next::Take(Step::Soak | Step::Pass));
+        if let Some(obstacle) = takers.obstacle(ends).filter(|_| moves_on) {
+            return Next::Blocked(obstacle);
+        }
+        if takers.failed > 0 && lacks_agents && stage.present() == stage[Held] {
             return Next::Blocked(Obstacle::DownloadFailed);
         }
         let lacks_health =
@@ -102,8 +104,8 @@ impl Planner<'_> {
             return Next::Take(Step::Halt { gate: Gate::Unhealthy, agents: 0, reason, may_roll_back: false });
         }
         let has_selector = self.planned_stage().is_some_and(|planned| planned.selector().is_some());
-        let are_only_held_left = matches!(next, Next::Take(Step::Settle | Step::End))
-            || lacks_agents && stage.present() == stage[Held] && (stage[Held] > 0 || !has_selector);
+        let are_only_held_left =
+            ends || lacks_agents && stage.present() == stage[Held] && (stage[Held] > 0 || !has_selector);
         match &self.census.held {
             (count @ 1.., names) if are_only_held_left && is_running => {
                 Next::Take(Step::AskToRestart(held_reason(*count, names).into()))

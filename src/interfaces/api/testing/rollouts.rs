@@ -13,10 +13,15 @@ use crate::http::backend::Backend;
 impl TestApp {
     /// Lets the planner record one census of each open rollout, and take the step that is due.
     pub(crate) fn plan_rollouts(&self) {
+        self.plan_rollouts_since(self.memory.now().fleet_time);
+    }
+
+    /// Like [`Self::plan_rollouts`], for a planner that has worked since this time.
+    pub(crate) fn plan_rollouts_since(&self, planning_since: ampora_time::FleetTime) {
         let (fleet, now) = (self.memory.view().fleet, self.memory.now());
         let mut censuses = Censuses::new(&fleet, now.fleet_time, [].into());
         fleet.agents(None).for_each(|agent| censuses.add(agent));
-        let now = Now { fleet_time: now.fleet_time, wall_time: Some(now.wall_time), planning_since: now.fleet_time };
+        let now = Now { fleet_time: now.fleet_time, wall_time: Some(now.wall_time), planning_since };
         let moves = censuses.finish().filter_map(|census| plan(&census, fleet.rollout_rules(), now).rollout_move);
         self.apply(MoveRollouts { moves: moves.collect() }.into());
     }

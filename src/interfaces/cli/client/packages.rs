@@ -131,6 +131,7 @@ pub(super) async fn run(context: &CommandContext, command: PackagesCommand) -> R
                 .map_err(|error| unusable(&key, &error))?;
             let (manifest, bytes) = read_package(&file, package, platform)?;
             let Manifest { package, platform, .. } = &manifest;
+            print_note(&format!("Uploading {package} for {platform}, {} MB.", bytes.len().div_ceil(1_000_000)));
             let call = PUT_PACKAGE_FILE.at([package.name(), &package.version().to_string(), platform.as_str()]);
             let (call, signature) =
                 (call.raw_body("application/octet-stream", bytes.into()), key.sign(manifest).to_string());
@@ -175,10 +176,10 @@ fn read_package(
     let (named, named_platform) = path.file_name().and_then(|name| PackageId::of_file_name(name.to_str()?)).unzip();
     let lacks =
         |option: &str| ClientError::Usage(format!("the name of the file does not say what it is: add {option}"));
-    let package = package.or(named).ok_or_else(|| lacks("--as NAME@VERSION"))?;
     let mut bytes = Vec::new();
     input::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| unusable(path, &error))?;
     let unpacked = archive::unpack(&bytes[..], io::sink()).map_err(|error| unusable(path, &error))?;
+    let package = package.or(named).ok_or_else(|| lacks("--as NAME@VERSION"))?;
     let platform = platform.or(named_platform).or(unpacked.platform.clone()).ok_or_else(|| lacks("--platform"))?;
     if let Some(actual) = unpacked.platform.filter(|actual| *actual != platform) {
         return Err(ClientError::Usage(format!(

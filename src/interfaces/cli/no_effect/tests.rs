@@ -38,6 +38,7 @@ fn required(words: &[String], command: &Command) -> Vec<String> {
     let word = |arg: &Arg| {
         let value = match arg.get_value_names().and_then(<[_]>::first) {
             Some(name) if name.contains('=') => "a=b".to_owned(),
+            Some(name) if name == "NAME@V" => "a@1.0.0".to_owned(),
             _ => arg.get_possible_values().first().map_or("1", |value| value.get_name()).to_owned(),
         };
         arg.get_long().map_or_else(|| value.clone(), |long| format!("--{long}={value}"))

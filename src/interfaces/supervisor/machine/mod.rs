@@ -15,7 +15,7 @@ use ampora_proto::wire::RemoteConfigStatus;
 use ampora_proto::wire::RemoteConfigStatuses::{self, Applied, Applying, Failed};
 use ampora_time::BootTime;
 
-pub(crate) use self::record::{Pair, Record, choice_of};
+pub(crate) use self::record::{Pair, Record, choice_of, has_package};
 
 /// The pause before a collector that has failed is started again.
 const RETRY_MS: u64 = 5_000;
@@ -313,6 +313,8 @@ impl Machine {
         if self.status_of(&pair).is_some() {
             self.answer(&pair, Applied, String::new());
         }
+        let own = self.record.working.clone().filter(|it| !has_package(it)).or(self.record.own.take());
+        self.record.own = own.filter(|_| has_package(&pair));
         if self.record.has_way_back_from(&pair) {
             self.record.previous = self.record.working.take();
         }

@@ -13,6 +13,11 @@ pub(crate) fn choice_of(pair: &Pair) -> Result<Option<Choice>, SyntaxError> {
     file.map(|file| String::from_utf8_lossy(&file.body).parse()).transpose()
 }
 
+/// Returns `true` unless a pair runs on the host's own collector.
+pub(crate) fn has_package(pair: &Pair) -> bool {
+    choice_of(pair) != Ok(None)
+}
+
 /// The state on disk. It is replaced as a whole.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Record {
@@ -37,6 +42,9 @@ pub(crate) struct Record {
     /// The answer to the last offer.
     #[prost(message, optional, tag = 7)]
     pub(crate) status: Option<RemoteConfigStatus>,
+    /// The last pair that has worked with the host's own collector, while `working` has a package.
+    #[prost(message, optional, tag = 8)]
+    pub(crate) own: Option<Pair>,
 }
 
 impl Record {

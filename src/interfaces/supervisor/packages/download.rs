@@ -74,7 +74,7 @@ struct Progress {
 }
 
 impl Download {
-    /// Leaves the program and its signature in the folder. It continues a file that an earlier try has left there.
+    /// Leaves the program and its signatures in the folder. It continues a file that an earlier try has left there.
     pub(super) async fn run(self) -> Result<(), Failure> {
         let (manifest, path) = (self.signature.manifest.clone(), self.folder.join(FILE));
         let program = self.folder.join(manifest.package.name());
@@ -96,7 +96,7 @@ impl Download {
             let detail = format!("`--version` has ended with the exit code {}: {}", exit.code, exit.tail);
             return Err(Failure(Fault::NotExecutable, detail));
         }
-        ampora_files::replace(&self.folder.join(SIGNATURE), self.signature.to_string().as_bytes()).map_err(unwritable)
+        ampora_files::replace(&self.folder.join(SIGNATURE), &self.source.signature).map_err(unwritable)
     }
 
     async fn fetch(&self, path: &Path, bytes: u64) -> Result<(), Failure> {

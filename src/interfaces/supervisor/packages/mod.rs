@@ -27,7 +27,7 @@ use crate::collector::Program;
 use crate::machine::Failure;
 use crate::settings::Settings;
 
-/// The file beside a program. No package has such a name.
+/// The file beside a program, with all its signatures, so that the host may come to trust another key. No package has such a name.
 const SIGNATURE: &str = ".signature";
 const OFFERED_MAX: usize = 16;
 
@@ -57,7 +57,7 @@ impl Packages {
         let directory = settings.storage.join("packages");
         let verified = |folder: PathBuf| {
             let text = crate::settings::read_text(&folder.join(SIGNATURE)).ok()?;
-            let choice = choice_of(&text.parse().ok()?);
+            let choice = choice_of(&text.lines().find_map(|line| line.parse().ok())?);
             let signature = trust.verify(&choice, text.as_bytes());
             let signature = signature.inspect_err(|it| tracing::warn!("not using {}: {}", choice.package, it.1));
             signature.ok().filter(|_| folder == folder_of(&directory, &choice))
@@ -95,6 +95,19 @@ impl Packages {
         };
         self.active = self.active.take().filter(is_offered);
         self.failures.clear();
+        for (name, offered) in &offer.packages {
+            let stored = offered_choice(name, offered).filter(|it| self.stored().contains(it));
+            let Some((choice, file)) = stored.zip(offered.file.as_ref()) else { continue };
+            let path = folder_of(&self.directory, &choice).join(SIGNATURE);
+            let is_new = fs::read(&path).is_ok_and(|known| known != file.signature);
+            // A server must not take away the signature by which the host runs the package.
+            if is_new
+                && self.trust.verify(&choice, &file.signature).is_ok()
+                && let Err(error) = ampora_files::replace(&path, &file.signature)
+            {
+                tracing::warn!("cannot store the new signatures of {name}: {error}");
+            }
+        }
         self.offer = Some(offer);
     }
 
@@ -195,6 +208,12 @@ impl Packages {
         let hash = self.offer.as_ref().map(|offer| offer.all_packages_hash.clone()).unwrap_or_default();
         PackageStatuses { packages, server_provided_all_packages_hash: hash, error_message: String::new() }
     }
+}
+
+/// Checks that a host could still run a stored package with other keys or another minimum.
+pub(crate) fn check_trust(storage: &Path, choice: &Choice, trust: &Trust) -> Result<(), Failure> {
+    let signatures = fs::read(folder_of(&storage.join("packages"), choice).join(SIGNATURE));
+    signatures.map_or(Ok(()), |signatures| trust.verify(choice, &signatures).map(drop))
 }
 
 fn choice_of(signature: &Signature) -> Choice {

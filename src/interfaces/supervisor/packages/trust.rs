@@ -28,6 +28,15 @@ impl Trust {
         Self { keys, min_version }
     }
 
+    pub(crate) fn new(keys: Vec<PublicKey>, min_version: Option<Version>) -> Self {
+        Self { keys, min_version }
+    }
+
+    /// Returns the beginnings of the keys, as `ampora admin packages show` prints them.
+    fn fingerprints(&self) -> String {
+        Vec::from_iter(self.keys.iter().map(|key| format!("{}…", hex::encode(&key.0[..4])))).join(", ")
+    }
+
     pub(crate) fn has_keys(&self) -> bool {
         !self.keys.is_empty()
     }
@@ -40,7 +49,8 @@ impl Trust {
         }
         let (text, platform) = (String::from_utf8_lossy(signatures), Platform::of_this_program());
         let parsed = text.lines().take(SIGNATURES_MAX).filter_map(|line| line.parse::<Signature>().ok());
-        let mut failure = untrusted("none of the host's keys has signed the package".to_owned());
+        let mut failure =
+            untrusted(format!("none of the host's keys has signed the package: it trusts {}", self.fingerprints()));
         for signature in parsed.filter(|it| self.keys.contains(&it.key) && it.is_genuine()) {
             let signed = &signature.manifest;
             if (&signed.package, &signed.platform, signed.file.sha256) == (&choice.package, &platform, choice.file) {

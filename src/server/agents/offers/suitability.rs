@@ -41,11 +41,8 @@ impl Suitability {
             let fleet = &reports.node.consensus.view().fleet;
             let agent =
                 fleet.packages(None).next().and_then(|_| record(fleet)).filter(|it| it.package_platform().is_none());
-            // Files that the agent has run before need no check.
-            let is_new = |agent: &AgentRecord, it: &Release| agent.own_releases().all(|id| id != it.reference.id);
             agent.and_then(|agent| {
-                let release = find_release(fleet, &agent, hash)
-                    .filter(|it| it.reference.collector().is_some() && is_new(&agent, it));
+                let release = find_release(fleet, &agent, hash).filter(|it| it.reference.collector().is_some());
                 Some((Arc::clone(release?), agent.components?, agent))
             })
         };

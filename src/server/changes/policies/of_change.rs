@@ -69,12 +69,11 @@ pub(crate) fn audit_edit(violations: &[Violation]) -> Option<Edit> {
     (!violations.is_empty()).then(|| Edit::NoteViolations(names.collect()))
 }
 
-/// Returns the variable `group` against which a violation counts as an old one. A new collector is judged by itself,
-/// and that of the revision just before is never denied.
+/// Returns the variable `group` against which a violation counts as an old one. The collector of the revision just
+/// before is never denied.
 fn earlier_value(old: &Group, new: &Group) -> serde_json::Value {
     let goes_back = old.release_before().zip(new.assigned.as_ref()).is_some_and(|(before, new)| before.id == new.id);
-    let is_new = new.collector().is_some() && new.collector() != old.collector();
-    group_value(old, if goes_back { new.collector() } else { old.collector().filter(|_| !is_new) })
+    group_value(old, if goes_back { new.collector() } else { old.collector() })
 }
 
 /// Returns the variable `change` for a group.

@@ -203,7 +203,8 @@ impl Fleet {
             (cause, None) => {
                 // Files that have failed before are never offered to all agents at once, even with other values.
                 let mut quarantines = self.quarantines(&group.name).iter();
-                let has_failed = *cause == Cause::Lifted || quarantines.any(|it| it.release.has_files_of(to));
+                let has_failed = *cause == Cause::Lifted
+                    || quarantines.any(|it| to.may_fail_like(&it.release, group.settled.as_ref()));
                 // Neither a rename nor arriving agents end a slow start.
                 let is_slow = it.under_way().is_some_and(|open| !it.leaves_plan_of(open));
                 let stays_slow = is_slow && *cause == Cause::None && !it.intent.has_new_plan;

@@ -181,6 +181,9 @@ async fn agent_response_has_every_documented_field() {
             "hint": agent["config"]["hint"],
         },
         "error_filter": "error=\"no such receiver\"",
+        "collector": {
+            "desired": null, "running": "0.120.0", "state": "unmanaged", "percent": null, "error": null, "message": "", "remedy": "",
+        },
         "packages": {"offered_hash": "ab", "installed": 1, "pending": 2, "failed": 3},
         "group": "all",
         "first_seen": wall_time,

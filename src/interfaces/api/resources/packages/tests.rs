@@ -84,7 +84,7 @@ impl Site {
     fn wait(&self) -> (RolloutState, Option<Obstacle>) {
         for _ in 0..12 {
             self.app.advance_fleet_time(300_000);
-            self.app.plan_rollouts();
+            self.app.plan_rollouts_since(ampora_time::FleetTime::ZERO);
         }
         let fleet = self.app.memory.view().fleet;
         let rollout = fleet.rollouts(None).next().unwrap();
@@ -159,6 +159,41 @@ async fn a_slow_or_failed_download_neither_passes_nor_blocks_a_revision() {
     assert_eq!(site.wait().0, RolloutState::Succeeded);
 }
 
+#[tokio::test]
+async fn members_that_keep_their_collector_prove_nothing_about_the_new_one() {
+    let site = Site::new(&["linux-amd64", ""]).await;
+    site.app.release(site.agents[0], ReleaseReason::Lost);
+    site.app.set_group("prod", collector(164)).await;
+    assert_eq!(site.wait(), (RolloutState::Running, Some(Obstacle::CollectorUntried)));
+}
+
+#[tokio::test]
+async fn a_stage_without_a_member_that_takes_the_collector_gets_one() {
+    let site = Site::new(&[&["linux-amd64"][..], &[""; 20]].concat()).await;
+    site.app.upload_version("edge", &format!("{FILES}processors: {{batch: }}\n")).await;
+    let mut both = collector(164);
+    both["configuration"] = json!({"name": "edge"});
+    both["plan"] = json!({"stages": [{"percent": 5, "soak_seconds": 86_400}, {"percent": 100}]});
+    site.app.set_group("prod", both).await;
+    site.app.take_step("prod", Step::Open { threshold: 0, named: vec![site.agents[1]], size: 1 });
+    site.wait();
+    assert_eq!(site.app.desired_version(site.agents[0]).as_deref(), Some("edge@2"));
+    assert_eq!(
+        site.agents.iter().filter(|uid| site.app.desired_version(**uid).as_deref() == Some("edge@2")).count(),
+        2
+    );
+}
+
+#[tokio::test]
+async fn a_rollout_does_not_succeed_while_many_hosts_cannot_store_the_collector() {
+    let site = Site::new(&["linux-amd64"; 3]).await;
+    site.app.set_group("prod", collector(164)).await;
+    site.report(site.agents[0], PackageState::Failed(Fault::Untrusted.message("no key").into()));
+    site.agents[1..].iter().for_each(|uid| site.report(*uid, PackageState::Stored));
+    site.app.answer_offers(&site.agents[1..], ConfigStatus::Applied, "");
+    assert_eq!(site.wait(), (RolloutState::Running, Some(Obstacle::DownloadFailed)));
+}
+
 /// The eleventh failure.
 #[tokio::test]
 async fn a_host_that_was_absent_needs_the_collector_when_it_returns() {
@@ -206,14 +241,15 @@ async fn a_collector_must_exist_and_needs_a_configuration() {
     let mut bare = collector(164);
     bare["selector"] = "env=test".into();
     site.call("PUT /groups/test", bare).await.problem(422, "validation_failed");
-    site.call("DELETE /packages/otelcol/versions/0.164.0", Value::Null).await.ok(204);
+    assert_eq!(site.call("DELETE /packages/otelcol/versions/0.164.0", Value::Null).await.status, 204);
     site.app.get("/packages/otelcol/versions/0.164.0").await.problem(404, "package_not_found");
 }
 
 #[tokio::test]
 async fn policies_and_approval_see_a_new_collector() {
     let site = Site::new(&["linux-amd64"]).await;
-    let policy = json!({"expression": "group.collector.version != '0.149.0'", "message": "Too old.", "mode": "deny"});
+    let policy = json!({"expression": "group.collector.version in ['0.164.0']", "message": "Too old.", "mode": "deny"});
+    // The group breaks the policy already, which excuses no new collector.
     site.call("PUT /policies/recent", policy).await.ok(201);
     site.call("PUT /groups/prod", collector(149)).await.problem(422, "policy_denied");
     let admin = Token::clone(site.app.memory.view().fleet.token_with_id("admin").unwrap());

@@ -212,8 +212,13 @@ fn explain_obstacle(record: &Rollout, obstacle: Obstacle) -> &'static str {
             "agents have left the new revision more often than the old one, so the stage watches longer"
         }
         Obstacle::Updating => "the stage waits until all pods of the bridges' collectors are ready",
-        Obstacle::Downloading => "agents are downloading the collector (collector_state=downloading)",
-        Obstacle::DownloadFailed => "the agents have failed to store the collector, and keep trying (collector=failed)",
+        Obstacle::Downloading => "agents are downloading the collector",
+        Obstacle::DownloadFailed => {
+            "agents cannot store the collector, and keep trying: `ampora agents list --filter collector=failed -o wide` says why"
+        }
+        Obstacle::CollectorUntried => {
+            "no agent runs the new collector yet, because those that the rollout has reached keep their own or are away"
+        }
         Obstacle::NoConfirmation => {
             "the version cannot be judged, because the members end before they confirm any version"
         }

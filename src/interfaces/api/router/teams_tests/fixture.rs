@@ -66,6 +66,7 @@ impl Objects {
             Some("cluster" | "people") => "1",
             _ => "{id}",
         };
+        let path = path.replace("packages/{name}/versions/{version}", "packages/otelcol/versions/1.0.0");
         let path = path.replace("{uid}", &self.uid.to_string()).replace("{name}", self.name).replace("{id}", id);
         let path = path.replace("{version}", "1").replace("{kind}", "client").replace("{platform}", "linux-amd64");
         assert!(!path.contains('{'), "give both teams an object for {path}");
@@ -106,6 +107,7 @@ impl TwoTeams {
     pub(super) async fn with_objects(app: TestApp) -> Self {
         app.apply(SetFeatureLevel { level: FEATURE_LEVEL }.into());
         app.upload_version(SHARED, "exporters: {debug: {verbosity: '${ampora:secret.level}'}}\n").await;
+        app.add_package("otelcol@1.0.0", "linux-amd64");
         app.add_agent(0xbad, &[("env", "prod"), ("site", MARK)]);
         app.set_group(&format!("{MARK}-of-no-team"), json!({"selector": "*"})).await;
         send(&app, "admin", Method::PUT, &format!("/secrets/{MARK}-of-no-team"), json!({"value": "of no team"})).await;

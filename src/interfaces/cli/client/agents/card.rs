@@ -38,7 +38,10 @@ fn text(Details { agent, flow_text }: &Details, options: &RenderOptions) -> Stri
     }
     lines.extend(config_lines(&agent.config, options));
     if let Some((collector, text)) = agent.collector.as_ref().and_then(|it| Some((it, collector_text(it)?))) {
-        let details = [&*collector.message, &collector.remedy].into_iter().filter(|it| !it.is_empty()).map(cell);
+        let details = [&*collector.message, &collector.remedy]
+            .into_iter()
+            .filter(|it| !it.is_empty())
+            .map(|it| escape_lines(it.trim_end()));
         lines.push(("collector", [text].into_iter().chain(details).collect::<Vec<_>>().join("\n")));
     }
     lines.extend(flow_text.clone().map(|text| ("flow", text)));

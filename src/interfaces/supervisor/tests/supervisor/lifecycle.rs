@@ -117,7 +117,7 @@ fn it_takes_turns_with_a_stock_supervisor() {
     host.end(Signal::TERM);
     let (state, files) = (host.read("store/persistent_state.yaml"), host.read("store/last_recv_remote_config.dat"));
     assert!(state.contains(UID) && !state.contains(&hex::encode("ours")), "{state}");
-    assert!(files.contains("# ours") && !files.contains("ampora.collector"), "{files}");
+    assert!(files.contains("# stock"), "the stock supervisor gets what its collector has run: {files}");
 
     apply_as_stock(&host, "stock again");
     host.start();

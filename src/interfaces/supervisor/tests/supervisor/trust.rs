@@ -121,3 +121,28 @@ fn bad_files_leave_nothing_behind_and_stop_no_collector() {
     }
     assert_eq!(host.collector(), collector);
 }
+
+#[test]
+fn a_key_can_be_replaced_once_the_new_one_has_signed_the_running_package() {
+    let mut host = Host::working();
+    let mut package = host.store("new");
+    host.apply("second", Some(&package));
+    host.write("new.pub", key(2).public_key().to_pem());
+    let enroll = ["enroll", "--supervisor-config=config.yaml", "--trust=new.pub"];
+    let refused = Command::new(PROGRAM).args(enroll).current_dir(host.path("")).output().unwrap();
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("the host runs new@1.0.0, and could no longer"),
+        "{refused:?}"
+    );
+
+    let other = package.clone().signed(&key(2), |_| {}).source.signature;
+    package.source.signature = [package.source.signature, other].join(&b'\n').into();
+    host.offer_packages(&[&package]);
+    let file = format!("store/packages/new@1.0.0_{}/.signature", package.manifest.file.sha256);
+    host.until("both signatures are stored", || (host.read(&file).lines().count() == 2).then_some(()));
+    host.end(Signal::TERM);
+    host.write("keys.pem", key(2).public_key().to_pem());
+    host.start();
+    host.until_running("new");
+    assert!(!host.read("log").contains("not using"));
+}

@@ -22,7 +22,7 @@ export function Upgrade({ group, collector }: { group: string; collector: string
   if (!data) return null
   const errors = [...new Map(data.failed.map((agent) => [agent.collector?.error, agent])).values()]
   return (
-    <>
+    <div className={classes.upgrade}>
       <Breakdown
         title="Collector"
         filterKey="collector_state"
@@ -38,7 +38,7 @@ export function Upgrade({ group, collector }: { group: string; collector: string
               agent.collector && (
                 <li key={agent.instance_uid}>
                   <Status view={collectorStatus(agent.collector)} />{' '}
-                  {data.failed.length > errors.length ? 'for example on' : 'on'} <AgentLink agent={agent} />
+                  {data.failed.length > errors.length ? '– such as' : '–'} <AgentLink agent={agent} />
                   <p className="quiet">
                     <Coded text={sentence(agent.collector.remedy)} />
                   </p>
@@ -54,6 +54,6 @@ export function Upgrade({ group, collector }: { group: string; collector: string
           ))}
         </ul>
       )}
-    </>
+    </div>
   )
 }

@@ -22,7 +22,10 @@ export function Collector({ group }: { group: Group }) {
   if (!names.length || !group.configuration) return null
   return (
     <Section title="Collector" aside={<EditLink what="collector" onClick={open} />}>
-      <p className={classes.remark}>{group.collector ? packageName(group.collector) : 'Each host runs its own.'}</p>
+      <p className={classes.remark}>
+        {group.collector ? packageName(group.collector) : 'Each host runs its own.'}
+        {group.quarantined && group.settled?.collector !== group.configuration.collector && ' (blocked)'}
+      </p>
       {isEditing && <CollectorDialog group={group} files={group.configuration} names={names} onClose={close} />}
     </Section>
   )
@@ -54,12 +57,12 @@ function CollectorDialog({ group, files, names, onClose }: DialogProps) {
     >
       {() => (
         <div className={dialog.row}>
+          <VersionFields {...choice} noVersion="Choose…" onChange={setChoice} />
           <NativeSelect
             label="Collector"
             {...selectOf(chosen, 'That of each host', names)}
             onChange={(event) => setChosen(event.currentTarget.value)}
           />
-          <VersionFields {...choice} noVersion="Choose…" onChange={setChoice} />
         </div>
       )}
     </ChangeDialog>

@@ -1,7 +1,6 @@
 import { Link } from '@tanstack/react-router'
 import type { Group } from '~/api/types'
 import { CONFIG_STATES, STATES } from '~/domain/agent-state'
-import { packageName } from '~/domain/collector'
 import { agents, count } from '~/domain/format'
 import { takenText } from '~/domain/group'
 import { commonVersions } from '~/domain/software'
@@ -26,6 +25,8 @@ export function Members({ group }: { group: Group }) {
   const { name } = group
   const counts = useMemberCounts(name)
   const within = [is('group', name)]
+  // The members of a group with a blocked revision run the one before it.
+  const collector = (group.quarantined ? group.settled : group.configuration)?.collector
   const taken = takenText(group)
   return (
     <Loaded query={counts} rows={1}>
@@ -59,7 +60,7 @@ export function Members({ group }: { group: Group }) {
               within={within}
             />
           )}
-          {total > 0 && group.collector && <Upgrade group={name} collector={packageName(group.collector)} />}
+          {total > 0 && collector && <Upgrade group={name} collector={collector} />}
           {taken && <p className={classes.remark}>{taken}</p>}
         </>
       )}
