@@ -62,10 +62,13 @@ pub(super) fn outcome(site: &Site, id: &str) -> RolloutState {
 fn collector_and_configuration_change_together_despite_kills_and_return_together() {
     let signer = Signer::new(&AMPORA);
     let (kind, new) = (trusting(&signer), CollectorVersion::Common.build("collector"));
-    let mut site = Site::start_as(&kind, LAYOUT, &["packages.bytes_per_second=8000000"]);
-    site.until_running(&site.deploy(FOR_BOTH));
-    let archive = site.dir.path().join("otelcol.tar.gz");
+    let dir = tempfile::tempdir().unwrap();
+    let archive = dir.path().join("otelcol.tar.gz");
     Output::of(Command::new("tar").args(["-I", "gzip -1", "-cf"]).arg(&archive).arg("-C").arg(new).arg("otelcol")).ok();
+    // A download takes ten seconds or more, so that the kills interrupt it.
+    let rate = format!("packages.bytes_per_second={}", archive.metadata().unwrap().len() / 10);
+    let mut site = Site::start_as(&kind, LAYOUT, &[&rate]);
+    site.until_running(&site.deploy(FOR_BOTH));
     signer.upload(site.node(), "otelcol@0.164.0", &archive).succeeded();
     site.node().create_version("edge", &FOR_BOTH.replace("debug: {}", BACKEND).replace("[debug]", "[otlp_http]"));
     let (uids, processes) = (Vec::from_iter(site.node().agents().iter().map(|it| it.instance_uid)), site.processes());
