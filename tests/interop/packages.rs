@@ -9,8 +9,9 @@ use ampora_api_types::packages::CollectorState;
 use ampora_api_types::rollouts::RolloutState;
 use ampora_test_kit::{Output, Signal, Signer, TIMEOUT, eventually, is_healthy, runs_desired};
 
-use super::clients::{CollectorVersion, Supervisor, SupervisorKind};
+use super::clients::{CollectorVersion, Settings, Supervisor, SupervisorKind, Transport};
 use super::data_gate::site::{GROUP, Layout, Route, Site};
+use super::testbed::{Testbed, pipeline};
 use crate::AMPORA;
 
 const LAYOUT: Layout = Layout {
@@ -96,4 +97,28 @@ fn collector_and_configuration_change_together_despite_kills_and_return_together
         |agent: &Agent| &*agent.agent_version == "0.149.0" && runs_desired(agent) && is_healthy(agent) == Some(true);
     site.node().within(2 * TIMEOUT).until_agents("the old collector is back", |agents| agents.iter().all(is_back));
     assert!(site.supervisors.iter().all(|it| !it.collector_file().contains("otlp_http")));
+}
+
+#[test]
+fn a_stock_member_gets_only_the_files_that_its_own_collector_can_run() {
+    let (testbed, signer) = (Testbed::new(&[]), Signer::new(&AMPORA));
+    let settings = Settings { kind: SupervisorKind::Stock, ..Settings::new(&testbed.opamp, Transport::WebSocket) };
+    let (supervisor, node) = (Supervisor::with(&testbed.client_dir("stock"), &settings), &testbed.node);
+    let uid = testbed.wait_for_uid();
+    testbed.deploy(&pipeline("first"));
+    testbed.wait_applied(&uid, TIMEOUT);
+    signer.upload_script(node, "otelcol@1.0.0", "#!/bin/sh\n").succeeded();
+    node.create_version(
+        "edge",
+        &pipeline("second").replace("debug", "otlp_http").replace("verbosity: basic", "endpoint: 'https://a.example'"),
+    );
+    let printed =
+        node.try_run(&["groups", "put", "everyone", "--collector", "otelcol@1.0.0", "--config", "edge@2"]).printed();
+    assert!(printed.contains("withheld from 1 agent"), "{printed}");
+    node.until_agent(&uid, "the files are withheld", |agent| {
+        agent.config.error.contains("lacks the exporter otlp_http")
+    });
+    assert_eq!(supervisor.offers(), 1);
+    testbed.deploy(&pipeline("third"));
+    testbed.wait_effective(&uid, "third");
 }

@@ -208,6 +208,22 @@ async fn a_host_that_was_absent_needs_the_collector_when_it_returns() {
     assert_eq!(agent.choice_in(release).unwrap().package.to_string(), "otelcol@0.164.0");
 }
 
+/// The seventeenth failure.
+#[tokio::test]
+async fn the_effect_warns_if_the_old_collector_could_not_read_the_new_offsets() {
+    let site = Site::new(&["linux-amd64"]).await;
+    let warns = async |minor| {
+        let effect = site.call("PUT /groups/prod?dry_run=true", collector(minor)).await.ok(200);
+        effect.to_string().contains("cannot read the offsets")
+    };
+    assert!(!warns(164).await);
+    let files = "extensions: {file_storage: }\nreceivers: {filelog: {include: [a.log], storage: file_storage}}\nexporters: {debug: }\n\
+                 service: {extensions: [file_storage], pipelines: {logs: {receivers: [filelog], exporters: [debug]}}}\n";
+    site.app.upload_version("edge", files).await;
+    site.settle(json!({"configuration": {"name": "edge"}})).await;
+    assert_eq!([warns(149).await, warns(164).await], [false, true], "the host runs 0.120");
+}
+
 #[tokio::test]
 async fn a_collector_stays_with_new_files_and_returns_with_old_ones() {
     let site = Site::new(&["linux-amd64"]).await;
