@@ -238,14 +238,17 @@ func main() {
 			onSettings = a.requestCertificate(uid, file)
 		}
 	}
-	if store == nil {
-		check(a.client.SetCapabilities(&capabilities))
+	if store != nil {
+		capabilities |= protobufs.AgentCapabilities_AgentCapabilities_AcceptsPackages |
+			protobufs.AgentCapabilities_AgentCapabilities_ReportsPackageStatuses
 	}
-	settings := types.StartSettings{
-		OpAMPServerURL: endpoint,
-		Header:         header,
-		TLSConfig:      tlsConfig,
-		InstanceUid:    types.InstanceUid(uid),
+	check(a.client.SetCapabilities(&capabilities))
+	err := a.client.Start(context.Background(), types.StartSettings{
+		PackagesStateProvider: store,
+		OpAMPServerURL:        endpoint,
+		Header:                header,
+		TLSConfig:             tlsConfig,
+		InstanceUid:           types.InstanceUid(uid),
 		Callbacks: types.Callbacks{
 			OnConnect:                 func(context.Context) { say("connected", "") },
 			OnConnectFailed:           func(_ context.Context, err error) { say("failed", err) },
@@ -254,14 +257,8 @@ func main() {
 			OnMessage:                 a.message,
 			GetEffectiveConfig:        a.effective,
 		},
-	}
-	// The library accepts the capabilities for packages only together with their store.
-	if store != nil {
-		settings.PackagesStateProvider = store
-		settings.Capabilities = capabilities | protobufs.AgentCapabilities_AgentCapabilities_AcceptsPackages |
-			protobufs.AgentCapabilities_AgentCapabilities_ReportsPackageStatuses
-	}
-	if err := a.client.Start(context.Background(), settings); err != nil {
+	})
+	if err != nil {
 		say("cannot start", err)
 		os.Exit(1)
 	}
