@@ -58,7 +58,7 @@ inputs() {
 		cat "$(builder "$1")"/go.{mod,sum} "$(pinned "$1")"/collector/{go.mod,go.sum,builder.yaml}
 		cat "$here/otelcol-quiet.sh"
 		;;
-	opamp-go-*) cat "$here/clients/opamp-go/main.go" "$here/clients/opamp-go/v${1#opamp-go-}"/go.{mod,sum} ;;
+	opamp-go-*) cat "$here/clients/opamp-go/main.go" "$here/clients/opamp-go/v${1#opamp-go-}"/* ;;
 	kafka) cat "$here"/pipelines/kafka/* ;;
 	opamp-python | schemathesis)
 		cat "$here/clients/$1"/*
@@ -127,7 +127,7 @@ opamp_go() {
 	local pinned="$here/clients/opamp-go/v${1#opamp-go-}"
 	need_go
 	empty "$1"
-	cp "$here/clients/opamp-go/main.go" "$pinned"/go.{mod,sum} .
+	cp "$here/clients/opamp-go/main.go" "$pinned"/* .
 	compile "$1" .
 	[ "$mode" = readonly ] || cp go.{mod,sum} "$pinned"
 }

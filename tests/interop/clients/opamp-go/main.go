@@ -1,8 +1,8 @@
 // An agent on opamp-go, the same with every version of it: opamp-go ENDPOINT NAME. It keeps what it is told to run in
 // applied.yaml, refuses what has "refuse-me" in it, and prints one line for everything that happens to it.
 // The variables AUTHORIZATION and INSTANCE_UID give it a header and a stored identity. With CERTIFICATE_FILE, it presents
-// the certificate and key in that file, or requests a certificate and stores both there. With PLATFORM, it lets the
-// library download packages.
+// the certificate and key in that file, or requests a certificate and stores both there. With PLATFORM, it lets
+// version 0.25 download packages.
 package main
 
 import (
@@ -10,18 +10,14 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
-	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"fmt"
-	"io"
-	"maps"
 	"net/http"
 	"os"
 	"os/signal"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -51,60 +47,8 @@ func say(what string, of any) {
 	fmt.Println(what, of)
 }
 
-// packages is the store of the library's syncer, which calls it under a lock.
-type packages struct {
-	hash     []byte
-	states   map[string]types.PackageState
-	files    map[string][]byte
-	statuses *protobufs.PackageStatuses
-}
-
-func (p *packages) AllPackagesHash() ([]byte, error)            { return p.hash, nil }
-func (p *packages) Packages() ([]string, error)                 { return slices.Collect(maps.Keys(p.states)), nil }
-func (p *packages) FileContentHash(name string) ([]byte, error) { return p.files[name], nil }
-
-func (p *packages) PackageState(name string) (types.PackageState, error) { return p.states[name], nil }
-
-func (p *packages) LastReportedStatuses() (*protobufs.PackageStatuses, error) { return p.statuses, nil }
-
-func (p *packages) SetAllPackagesHash(hash []byte) error {
-	p.hash = hash
-	return nil
-}
-
-func (p *packages) SetPackageState(name string, state types.PackageState) error {
-	p.states[name] = state
-	return nil
-}
-
-func (p *packages) CreatePackage(name string, kind protobufs.PackageType) error {
-	return p.SetPackageState(name, types.PackageState{Exists: true, Type: kind})
-}
-
-func (p *packages) UpdateContent(_ context.Context, name, _ string, data io.Reader, hash, _ []byte) error {
-	digest := sha256.New()
-	if _, err := io.Copy(digest, data); err != nil {
-		return err
-	}
-	if !slices.Equal(digest.Sum(nil), hash) {
-		return fmt.Errorf("the file has another hash")
-	}
-	p.files[name] = hash
-	say("stored", name)
-	return nil
-}
-
-func (p *packages) DeletePackage(name string) error {
-	delete(p.states, name)
-	delete(p.files, name)
-	say("deleted", name)
-	return nil
-}
-
-func (p *packages) SetLastReportedStatuses(statuses *protobufs.PackageStatuses) error {
-	p.statuses = statuses
-	return nil
-}
+// store is nil unless the agent takes packages.
+var store types.PackagesStateProvider
 
 type agent struct {
 	client client.OpAMPClient
@@ -212,10 +156,8 @@ func main() {
 		a.client = over
 	}
 	labels := []*protobufs.KeyValue{text("env", "interop")}
-	var store types.PackagesStateProvider
-	if platform, ok := os.LookupEnv("PLATFORM"); ok {
-		labels = append(labels, text("ampora.packages.platform", platform))
-		store = &packages{states: map[string]types.PackageState{}, files: map[string][]byte{}}
+	if store != nil {
+		labels = append(labels, text("ampora.packages.platform", os.Getenv("PLATFORM")))
 	}
 	check(a.client.SetAgentDescription(&protobufs.AgentDescription{
 		IdentifyingAttributes:    []*protobufs.KeyValue{text("service.name", name)},
