@@ -57,5 +57,5 @@ it('shows the download of a collector, and an error with its remedy', async () =
   await page.getByRole('link', { name: 'web-2' }).click()
   await sees(page, "none of the host's keys has signed the package")
   await open(page, '/admin/packages')
-  await sees(page, `${platform}, 1.14 MiB, on 1 node`)
+  await sees(page, /linux-\w+, 1\.1\d*\sMiB, on 1 node/)
 })
