@@ -1,15 +1,18 @@
 //! Measures the heartbeats and the memory of a node, first alone, and then while it serves many downloads.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use ampora_test_kit::{Program, Signer, script_of_size};
 use anyhow::{Context, ensure};
 use clap::Args;
+use futures_util::StreamExt;
 use futures_util::future::try_join_all;
+use futures_util::stream::FuturesUnordered;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::TcpSocket;
 
 use super::process::Server;
 use super::shares::{AGENTS_PER_SOCKET, Quiet, add_team, heartbeat_p99_us};
@@ -22,7 +25,7 @@ pub(crate) struct Downloads {
     agents: u128,
     /// Number of downloads at the same time
     #[arg(long, default_value_t = 200)]
-    downloads: usize,
+    downloads: u16,
     /// Seconds of each of the two measurements
     #[arg(long, default_value_t = 30)]
     seconds: u64,
@@ -59,17 +62,22 @@ impl Downloads {
 }
 
 /// Keeps `count` downloads going. Real hosts have machines of their own, so this thread yields to the node.
-fn download(address: SocketAddr, path: &str, count: usize, length: Duration) -> anyhow::Result<()> {
+fn download(address: SocketAddr, path: &str, count: u16, length: Duration) -> anyhow::Result<()> {
     rustix::process::setpriority_process(None, 19)?;
-    let one = async |_| {
-        let (mut stream, mut buffer) = (TcpStream::connect(address).await?, vec![0; 256 * 1024]);
-        stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes()).await?;
+    let one = async |number: u16| -> anyhow::Result<Infallible> {
+        // A node gives one sender only a few downloads, so each has an address of its own.
+        let ([high, low], socket) = (number.to_be_bytes(), TcpSocket::new_v4()?);
+        socket.bind(([127, 1, high, low], 0).into())?;
+        let (mut stream, mut buffer) = (socket.connect(address).await?, vec![0; 256 * 1024]);
+        let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).await?;
         stream.read_exact(&mut buffer[..12]).await?;
         ensure!(buffer.starts_with(b"HTTP/1.1 200"), "a download was refused");
         while stream.read(&mut buffer).await? > 0 {}
-        anyhow::Result::<()>::Err(anyhow::anyhow!("a download has ended too early"))
+        anyhow::bail!("a download has ended too early")
     };
+    let mut all: FuturesUnordered<_> = (1..=count).map(one).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let ended = runtime.block_on(async { tokio::time::timeout(length, try_join_all((0..count).map(one))).await });
-    ended.map_or(Ok(()), |result| result.map(drop))
+    let first_end = runtime.block_on(async { tokio::time::timeout(length, all.next()).await });
+    first_end.ok().flatten().transpose().map(drop)
 }

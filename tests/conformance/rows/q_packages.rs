@@ -380,8 +380,8 @@ fn c_237_downloads_beside_heartbeats() {
         download.request("GET", path(&file), &headers(&file), b"");
         (download.try_head().unwrap().0, download)
     };
-    let downloads: Vec<_> = (0..300).map(start).collect();
-    assert_eq!([downloads[0].0, downloads[299].0], [200, 503]);
+    let downloads: Vec<_> = (0..10).map(start).collect();
+    assert_eq!([downloads[0].0, downloads[9].0], [200, 503], "one agent cannot take all places");
     assert_eq!(host.agent.send_heartbeat().error_response, None);
     Agent::introduced(&server, Via::WebSocket);
 }
