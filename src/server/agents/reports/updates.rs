@@ -60,9 +60,10 @@ pub(crate) fn record_report(
     let mut parts = parts.map_or_else(|| LargeParts::of_report(agent.uid, report), |parts| *parts);
     let (reporter, wall_time) = (reports.body_reporter(agent.uid, source), reports.node.clock.wall_time());
     parts.compact(&reports.bodies, &reporter.quota_key);
-    parts.refine_health(&reports.node.consensus.view().fleet);
+    let view = reports.node.consensus.view();
+    parts.refine_health(&view.fleet);
     let mut update = convert::to_update(&reporter, report, &mut parts, &reports.bodies, wall_time);
-    convert::limit_to_level(&mut update, &reports.node.consensus.view().fleet);
+    convert::limit_to_level(&mut update, &view.fleet);
     components::share(reports, source, agent.uid, &mut update);
     update.moves_body_node = body_nodes::completes_move(reports, agent.uid, &update);
     recorder::record_report(reports, agent, &reporter.quota_key, report, &update, &parts);
