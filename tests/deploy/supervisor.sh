@@ -53,8 +53,8 @@ booted rm /etc/systemd/system/opampsupervisor.service
 booted dpkg --install /stock.deb
 eventually runs opampsupervisor
 # The supervisor's user cannot run this copy.
-booted install -m 700 /usr/bin/ampora-supervisor /root
-contains "$(booted /root/ampora-supervisor enroll --install 2>&1 || true)" 'the former supervisor runs again'
+booted install -D -m 700 /usr/bin/ampora-supervisor /opt/ampora-supervisor
+contains "$(booted /opt/ampora-supervisor enroll --install 2>&1 || true)" 'the former supervisor runs again'
 eventually runs opampsupervisor
 booted systemctl is-enabled opampsupervisor
 booted mount --bind -o noexec "$storage" "$storage"

@@ -101,6 +101,6 @@ pub struct AgentCollector {
     pub error: Option<String>,
     /// The details of that error; otherwise empty.
     pub message: Arc<str>,
-    /// What an operator can do about the error, or about an agent that takes no collector; otherwise empty.
+    /// The remedy for the error, or for an agent that takes no collector; otherwise empty.
     pub remedy: String,
 }

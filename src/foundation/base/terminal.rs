@@ -1,4 +1,4 @@
-//! What the command lines of all programs share: labels as arguments, notes, and the escaping of untrusted text.
+//! Parses labels, prints notes and escapes untrusted text for the command lines of all programs.
 
 use std::borrow::Cow;
 use std::io::{self, Write};

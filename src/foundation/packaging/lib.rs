@@ -1,4 +1,4 @@
-//! What a node, the command line and `ampora-supervisor` agree on about the packages of collectors.
+//! The names, signatures and archives of packages, which a node, the command line and `ampora-supervisor` share.
 //!
 //! A *package* is one version of a collector, with one file for each platform. An upgrade has two steps:
 //!

@@ -1,4 +1,4 @@
-//! What enrolling does only for `ampora-supervisor`: its options, its keys, its user and its unit.
+//! The options, keys, user and unit that only `ampora-supervisor` gets when a host enrolls.
 //!
 //! Both supervisors have the same file, storage and name of the unit, so a switch changes only the text of that unit.
 //! That text is also the only record of `--min-version` and `--allow-root`.
@@ -133,7 +133,7 @@ impl OwnCommand {
         let mut start = format!("ExecStart={} --config {}\n", self.0, word(&file.path));
         let collector = PathBuf::from(file.text(&["agent", "executable"]).unwrap_or_default());
         if let Some(names) = capabilities(&collector) {
-            // Whoever can exchange the collector could otherwise choose them.
+            // A user who can replace the collector could otherwise choose the capabilities.
             files::check_way(&collector, 0, &Environment::new())?;
             print_note(&format!("Every collector gets {names}, which {} has from setcap.", collector.display()));
             start.push_str(&format!("AmbientCapabilities={names}\n"));

@@ -36,7 +36,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The program of a collector.
 pub(crate) struct Program {
     pub(crate) path: PathBuf,
-    /// What was signed; `None` for the host's own collector.
+    /// The signed size and hash; `None` for the host's own collector.
     pub(crate) content: Option<Content>,
 }
 

@@ -22,7 +22,7 @@ const OWN_TELEMETRY: &str = "$OWN_TELEMETRY_CONFIG";
 const EXTENSION: &str = "$OPAMP_EXTENSION_CONFIG";
 const REMOTE: &str = "$REMOTE_CONFIG";
 
-/// What the supervisor's own files depend on, besides the settings.
+/// The inputs of the supervisor's own files, besides the settings.
 #[derive(Clone)]
 pub(crate) struct Surroundings {
     pub(crate) uid: Uuid,

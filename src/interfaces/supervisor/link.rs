@@ -91,7 +91,7 @@ impl Link {
             if timeout(pause, self.state.wait_for(|state| state.agent_disconnect.is_some())).await.is_ok() {
                 return;
             }
-            // What has changed meanwhile follows a repeated poll at once.
+            // The changes during the pause follow a repeated poll at once.
             self.state.mark_changed();
         }
     }

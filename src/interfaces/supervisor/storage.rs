@@ -1,7 +1,7 @@
 //! The storage directory, which is shared with the stock supervisor.
 //!
 //! The [`Record`] has a file of its own. The stock supervisor's files are kept current beside it, so that either
-//! supervisor can follow the other at any time. Whichever has written `persistent_state.yaml` last is right.
+//! supervisor can follow the other at any time. The one that wrote `persistent_state.yaml` last is right.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write as _};

@@ -1,4 +1,4 @@
-//! How far an agent is with the collector of its group, as a pure function of the fleet.
+//! Computes the state of an agent's collector, as a pure function of the fleet.
 
 use std::sync::Arc;
 

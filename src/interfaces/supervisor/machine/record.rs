@@ -1,4 +1,4 @@
-//! What the supervisor must remember across a power cut.
+//! The state that the supervisor must remember across a power cut.
 
 use ampora_packaging::{Choice, SyntaxError};
 use ampora_proto::wire::{AgentRemoteConfig, RemoteConfigStatus};

@@ -73,7 +73,7 @@ fn read_keys(path: &Path, allows_writable: bool) -> Result<Vec<PublicKey>> {
         }
         text => text?,
     };
-    // Whoever can write to a directory can replace what is in it, also a link.
+    // A user who can write to a directory can replace its files and links.
     for place in std::path::absolute(path)?.ancestors().chain(path.canonicalize()?.ancestors()) {
         let metadata = place.metadata()?;
         let is_protected = metadata.uid() == 0 && metadata.mode() & 0o022 == 0;

@@ -16,7 +16,7 @@ const START_MS: u64 = 45_000;
 const RETRY_FIRST_MS: u64 = 15_000;
 const RETRY_MAX_MS: u64 = 600_000;
 
-/// What the record of an agent says about the package that it lacks.
+/// The recorded progress of an agent with the package that it lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
     /// The agent has reported nothing about it.
