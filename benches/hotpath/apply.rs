@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_fleet::outcome::{OpOutcome, Outcome};
 use ampora_fleet::proposal::{Entry, Initialize, NodeBatch, Origin, Proposal, RegisterNode, SessionOp};
-use ampora_fleet::records::{AgentUpdate, Description, Health, Label, Transport};
+use ampora_fleet::records::{AgentUpdate, DescriptionFields, Health, LabelFields, Transport};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::OPS_MAX;
 use ampora_ids::{Epoch, InstanceUid, NodeId};
@@ -111,8 +111,8 @@ fn claim(agent: u64) -> SessionOp {
 }
 
 fn first_report(agent: u64) -> SessionOp {
-    let label = |key: &str, value: String| Label { key: key.into(), value: value.into(), scalar: true };
-    let description = Description {
+    let label = |key: &'static str, value: String| LabelFields { key: key.into(), value: value.into(), scalar: true };
+    let description = DescriptionFields {
         name: format!("host-{agent}").into(),
         agent_type: "io.opentelemetry.collector".into(),
         agent_version: "0.130.0".into(),
@@ -122,7 +122,8 @@ fn first_report(agent: u64) -> SessionOp {
             label("os.type", "linux".to_owned()),
         ],
         truncated: false,
-    };
+    }
+    .pack();
     SessionOp::Report {
         uid: uid(agent),
         update: Box::new(AgentUpdate {

@@ -14,10 +14,11 @@ use ampora_api_types::endpoint::{Call, Request};
 use ampora_api_types::groups::{LIST_GROUPS, PREVIEW_GROUP, Pace, PutGroup};
 use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_fleet::records::{
-    AgentRecord, ConfigState, ConfigStatus, Description, FleetMeta, Health, Interner, Label, TEAM_LABEL,
+    AgentRecord, ConfigState, ConfigStatus, DescriptionFields, FleetMeta, Health, LabelFields, Profile, TEAM_LABEL,
 };
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_fleet::state::Fleet;
+use ampora_fleet::state::Interner;
 use ampora_ids::{BodyHash, InstanceUid, NodeId};
 use ampora_raft::RowStore;
 use ampora_storage::store::{Store, StoreOptions};
@@ -241,7 +242,9 @@ fn write_agents(path: &Path, agents: usize, teams: usize) -> anyhow::Result<()> 
     all_rows.extend(body_parts);
     all_rows.extend((0..agents).map(|n| {
         let mut record = agent_record(n as u128);
-        record.server_labels.extend(n.checked_rem(teams).map(|team| (TEAM_LABEL.into(), team_name(team).into())));
+        Arc::make_mut(&mut record.profile)
+            .server_labels
+            .extend(n.checked_rem(teams).map(|team| (TEAM_LABEL.into(), team_name(team).into())));
         (RowKey::Agent(record.uid), Row::Agent(Arc::new(record)))
     }));
     rows.install(&loaded.state, &all_rows)?;
@@ -266,17 +269,24 @@ pub(super) fn agent_record(n: u128) -> AgentRecord {
         ("team", format!("t{}", n % 50)),
     ];
     let labels =
-        attributes.into_iter().map(|(key, value)| Label { key: key.into(), value: value.into(), scalar: true });
+        attributes.into_iter().map(|(key, value)| LabelFields { key: key.into(), value: value.into(), scalar: true });
     AgentRecord {
         uid,
-        description: Arc::new(Description {
-            name: format!("host-{n}.fleet.example").into(),
-            agent_type: "io.opentelemetry.collector".into(),
-            agent_version: "0.149.0".into(),
-            labels: labels.collect(),
-            truncated: false,
+        description: Arc::new(
+            DescriptionFields {
+                name: format!("host-{n}.fleet.example").into(),
+                agent_type: "io.opentelemetry.collector".into(),
+                agent_version: "0.149.0".into(),
+                labels: labels.collect(),
+                truncated: false,
+            }
+            .pack(),
+        ),
+        profile: Arc::new(Profile {
+            components_hash: Some([3; 32].into()),
+            components: Some(BodyHash([3; 32])),
+            ..Profile::default()
         }),
-        server_labels: Vec::new(),
         capabilities: 0xffff,
         health: Some(Health {
             healthy: true,
@@ -286,21 +296,17 @@ pub(super) fn agent_record(n: u128) -> AgentRecord {
             body: Some(BodyHash([1; 32])),
             ..Health::default()
         }),
-        config: ConfigState {
+        config: Arc::new(ConfigState {
             reported_hash: Some([7; 32].into()),
             status: ConfigStatus::Applied,
             ..ConfigState::default()
-        },
+        }),
         rollout_history: Arc::default(),
         effective: Some(BodyHash([2; 32])),
-        components_hash: Some([3; 32].into()),
-        components: Some(BodyHash([3; 32])),
-        packages: None,
         body_node: NodeId(1),
         session: None,
         released: None,
         first_seen: WallTime::from_ms(1),
         last_change: WallTime::from_ms(1),
-        custom_capabilities: Box::default(),
     }
 }

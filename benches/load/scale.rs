@@ -1,6 +1,7 @@
 //! Measures one node with very many minimal agents, which share their sockets: a cold start, a rollout to all of them,
 //! queries, and a restart after `kill -9`.
 
+use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ pub(super) const LONG_WAIT: Wait = within(Duration::from_secs(3_600)).every(Dura
 /// The time that a node gets after a phase to work off its queues and to return memory.
 const SETTLING_TIME: Duration = Duration::from_secs(15);
 
+/// The pause between two requests during the rollout and the time after it.
+const READ_PAUSE: Duration = Duration::from_millis(500);
 /// The number of requests of each kind.
 const REQUESTS: u16 = 40;
 
@@ -39,6 +42,9 @@ pub(crate) struct LargeFleet {
     /// Number of connections that the agents share
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u16).range(1..))]
     sockets: u16,
+    /// Keep the default limit of the embedded history, which then drops its oldest events
+    #[arg(long)]
+    default_history: bool,
 }
 
 impl LargeFleet {
@@ -52,7 +58,8 @@ impl LargeFleet {
 
     /// Returns the settings that make room for the agents and for all their history.
     pub(super) fn settings(&self) -> Vec<String> {
-        vec![format!("agents.max={}", self.agents * 5 / 4), format!("history.spool_max_bytes={}", 1_u64 << 40)]
+        let spool = (!self.default_history).then(|| format!("history.spool_max_bytes={}", 1_u64 << 40));
+        spool.into_iter().chain([format!("agents.max={}", self.agents * 5 / 4)]).collect()
     }
 }
 
@@ -70,11 +77,18 @@ impl Scale {
         let server = Server::with_program(&program, tempfile::tempdir()?, None, &settings).await?;
         let fleet = start_idle_agents(vec![server.agents.clone()], agents, self.fleet.per_socket()).await?;
         let all_known = phase(&server, wait_for_count(&server, "/agents/total", agents)).await?;
-        let all_confirmed = phase(&server, async {
+        let rollout = phase(&server, async {
             assign_to_all(&server).await?;
             wait_for_count(&server, "/config/current", agents).await
-        })
-        .await?;
+        });
+        let mut rollout_reads_ms = Vec::new();
+        let all_confirmed = tokio::select! {
+            costs = rollout => costs?,
+            Err(error) = keep_reading(&server, &mut rollout_reads_ms) => return Err(error),
+        };
+        rollout_reads_ms.sort_unstable();
+        let [median, p95, slowest] =
+            [50, 95, 100].map(|percent| rollout_reads_ms.get(rollout_reads_ms.len().saturating_sub(1) * percent / 100));
         let mut p95_ms = serde_json::Map::new();
         for (name, request) in QUERIES {
             let [_, p95_us, _] = server.time_request(REQUESTS, request).await?;
@@ -92,6 +106,7 @@ impl Scale {
             "agents": agents,
             "all_known": all_known,
             "all_confirmed": all_confirmed,
+            "reads_during_rollout_ms": {"count": rollout_reads_ms.len(), "median": median, "p95": p95, "slowest": slowest},
             "p95_ms": p95_ms,
             "history_events_dropped": dropped,
             "connections_lost": lost,
@@ -118,6 +133,16 @@ const QUERIES: &[Query] = &[
     }),
     ("preview_of_a_group", |_| PREVIEW_GROUP.at(["all"]).limit(100).request),
 ];
+
+/// Asks for a sorted page and for a search in turn, as an operator who watches a rollout does, until a request fails.
+async fn keep_reading(server: &Server, durations_ms: &mut Vec<u64>) -> anyhow::Result<Infallible> {
+    loop {
+        for (turn, (_, request)) in (0..REQUESTS).zip(QUERIES[..2].iter().cycle()) {
+            tokio::time::sleep(READ_PAUSE).await;
+            durations_ms.push(server.time_request(1, |_| request(turn)).await?[0] / 1000);
+        }
+    }
+}
 
 /// Waits until the summary has at least `count` at a JSON pointer.
 pub(super) async fn wait_for_count(server: &Server, pointer: &str, count: usize) -> anyhow::Result<()> {

@@ -9,8 +9,7 @@ use std::sync::Arc;
 
 use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::outcome::Outcome;
-use ampora_fleet::proposal::{Entry, Proposal, SessionOp};
-use ampora_fleet::records::Interner;
+use ampora_fleet::proposal::Proposal;
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::sizes::encoded_bytes;
 use arc_swap::ArcSwap;
@@ -41,7 +40,6 @@ pub struct StateMachine {
     last_replayed_index: u64,
     log_usage: Arc<Mutex<LogUsage>>,
     agreement: Arc<DigestComparison>,
-    interner: Interner,
 }
 
 /// The assumed size of entries that have no proposal.
@@ -62,18 +60,6 @@ fn install(store: &dyn RowStore, state: &AppliedState, snapshot: &SnapshotData) 
 fn is_large_batch(entry: &EntryOf<TypeConfig>) -> bool {
     let EntryPayload::Normal(entry) = &entry.payload else { return false };
     matches!(&entry.proposal, Proposal::NodeBatch(batch) if batch.ops.len() >= LARGE_BATCH_OPS)
-}
-
-/// Interns the strings in an entry's reports, so that equal strings share one allocation.
-fn intern_reports(entry: &mut Entry, interner: &mut Interner) {
-    let Proposal::NodeBatch(batch) = &mut entry.proposal else {
-        return;
-    };
-    for op in &mut batch.ops {
-        if let SessionOp::Report { update, .. } | SessionOp::Claim { first: Some(update), .. } = op {
-            interner.intern_update(update);
-        }
-    }
 }
 
 impl fmt::Debug for StateMachine {
@@ -100,7 +86,6 @@ impl StateMachine {
             last_replayed_index,
             log_usage: Arc::new(Mutex::new(LogUsage::new(LogLimits::NONE))),
             agreement: Arc::default(),
-            interner: Interner::default(),
         })
     }
 
@@ -139,15 +124,12 @@ impl StateMachine {
     }
 
     /// Applies one entry. The caller gets the outcome after the new state is published.
-    fn apply_one(&mut self, mut entry: EntryOf<TypeConfig>) -> Outcome {
+    fn apply_one(&mut self, entry: EntryOf<TypeConfig>) -> Outcome {
         let id = entry.log_id();
         let index = id.index;
         self.state.last = Some(id);
-        let bytes = match &mut entry.payload {
-            EntryPayload::Normal(entry) => {
-                intern_reports(entry, &mut self.interner);
-                encoded_bytes(entry)
-            }
+        let bytes = match &entry.payload {
+            EntryPayload::Normal(entry) => encoded_bytes(entry),
             EntryPayload::Blank | EntryPayload::Membership(_) => ENTRY_WITHOUT_PROPOSAL_BYTES,
         };
         self.log_usage.lock().record_applied(index, bytes);

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ampora_fleet::records::Interner;
 use ampora_fleet::rows::{Row, RowKey};
+use ampora_fleet::state::Interner;
 use ampora_ids::NodeId;
 use openraft::alias::SnapshotOf;
 use openraft::async_runtime::WatchReceiver;
@@ -135,16 +135,18 @@ fn or_refused(response: Result<Response, RaftError<TypeConfig>>) -> Response {
 mod tests {
     use super::*;
     use ampora_fleet::proposal::{Entry, NodeBatch, Origin, Proposal, RegisterNode, SessionOp};
-    use ampora_fleet::records::{AgentUpdate, Description, Label, Transport};
+    use ampora_fleet::records::{AgentUpdate, DescriptionFields, LabelFields, Transport};
     use ampora_fleet::state::Fleet;
     use ampora_ids::{Epoch, InstanceUid};
 
     #[test]
     fn a_snapshot_has_room_for_millions_of_agents() {
-        let (node, uid, text) = (NodeId(1), InstanceUid::from_u128(1), || "text".into());
-        let labels = vec![Label { key: text(), value: text(), scalar: true }];
+        let (node, uid, text) = (NodeId(1), InstanceUid::from_u128(1), || Arc::<str>::from("text"));
+        let field = || "text".into();
+        let labels = vec![LabelFields { key: field(), value: field(), scalar: true }];
         let description =
-            Description { name: text(), agent_type: text(), agent_version: text(), labels, truncated: false };
+            DescriptionFields { name: field(), agent_type: field(), agent_version: field(), labels, truncated: false }
+                .pack();
         let update = Box::new(AgentUpdate { description: Some(description.into()), ..AgentUpdate::default() });
         let claim = SessionOp::Claim { uid, expect: None, transport: Transport::WebSocket, first: None };
         let ops = vec![claim, SessionOp::Report { uid, update }];

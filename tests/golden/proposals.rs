@@ -42,14 +42,17 @@ pub(crate) fn synopsis() -> Synopsis {
 }
 
 pub(crate) fn description() -> Arc<Description> {
-    let label = |scalar| Label { key: "k".into(), value: "v".into(), scalar };
-    Arc::new(Description {
-        name: "host".into(),
-        agent_type: "type".into(),
-        agent_version: "1.2.3".into(),
-        labels: vec![label(true), label(false)],
-        truncated: true,
-    })
+    let label = |scalar| LabelFields { key: "k".into(), value: "v".into(), scalar };
+    Arc::new(
+        DescriptionFields {
+            name: "host".into(),
+            agent_type: "type".into(),
+            agent_version: "1.2.3".into(),
+            labels: vec![label(true), label(false)],
+            truncated: true,
+        }
+        .pack(),
+    )
 }
 
 pub(crate) fn health() -> Health {

@@ -35,22 +35,25 @@ pub(crate) fn agents() -> Vec<AgentRecord> {
     let records = (0..4_usize).map(|n| AgentRecord {
         uid: uid(1),
         description: description(),
-        server_labels: vec![("team".into(), "core".into())],
+        profile: Arc::new(Profile {
+            server_labels: vec![("team".into(), "core".into())],
+            components_hash: Some([5; 32].into()),
+            components: Some(BodyHash([6; 32])),
+            packages: Some(Box::new(packages())),
+            custom_capabilities: ["org.example.cap".into()].into(),
+        }),
         capabilities: 0x7fff,
         health: Some(health()),
-        config: ConfigState {
+        config: Arc::new(ConfigState {
             reported_hash: Some([1; 32].into()),
             status: STATUSES[n],
             failed_hash: Some(hash(2)),
             error: "no".into(),
             sent_hash: Some(hash(3)),
             pipelines: Some(synopsis().pipelines),
-        },
+        }),
         rollout_history: if n == 0 { Arc::default() } else { rollouts::rollout_history() },
         effective: Some(BodyHash([4; 32])),
-        components_hash: Some([5; 32].into()),
-        components: Some(BodyHash([6; 32])),
-        packages: Some(Box::new(packages())),
         body_node: NodeId(7),
         session: transports.get(n).map(|transport| session(*transport)),
         released: Some(Box::new(Released {
@@ -61,7 +64,6 @@ pub(crate) fn agents() -> Vec<AgentRecord> {
         })),
         first_seen: WallTime::from_ms(11),
         last_change: WallTime::MAX,
-        custom_capabilities: ["org.example.cap".into()].into(),
     });
     records.collect()
 }

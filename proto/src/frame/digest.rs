@@ -2,14 +2,26 @@
 //!
 //! It only detects repeated messages of one agent. An agent that constructs a collision affects only itself.
 
+use std::array::from_fn;
+
 /// Odd constants with about half of their bits set. Other values with this property would also work.
 const SEED: u64 = 0x8C3E_5D1B_A96F_4723;
 const FACTOR: u64 = 0xD1B5_4A32_D192_ED03;
 
-/// Hashes `bytes`. The value is the same on every machine and in every version.
+/// The number of words that are hashed independently, and the size of the input from which that is done.
+const LANES: usize = 4;
+const LANES_BYTES_MIN: usize = 512;
+
+/// Hashes `bytes`. The value is the same on every machine. It is neither stored nor sent to another node.
 pub fn digest(bytes: &[u8]) -> u64 {
     let mut state = SEED ^ length_u64(bytes);
     let (words, rest) = bytes.as_chunks::<8>();
+    // The processor computes the lanes side by side, which matters for an effective configuration.
+    let (rows, words) = if bytes.len() < LANES_BYTES_MIN { (&[][..], words) } else { words.as_chunks::<LANES>() };
+    if !rows.is_empty() {
+        let step = |lanes: [u64; LANES], row: &[_; LANES]| from_fn(|at| mix(lanes[at] ^ u64::from_le_bytes(row[at])));
+        state = rows.iter().fold([state; LANES], step).into_iter().fold(state, |state, lane| mix(state ^ lane));
+    }
     for word in words {
         state = mix(state ^ u64::from_le_bytes(*word));
     }

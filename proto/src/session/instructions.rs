@@ -2,15 +2,20 @@
 //!
 //! These functions send nothing. Call [`Session::next_unsolicited`] afterwards to get the messages to send.
 
-use super::Session;
 use super::outgoing::SessionEvent;
 use super::queue::{InstructionError, InstructionId};
+use super::{Session, SharedHash};
 use crate::capabilities::agent;
 use crate::wire;
 
 impl Session {
     /// Sets the configuration that the agent should run, or `None` if none is assigned (C-135).
     pub fn set_desired(&mut self, hash: Option<[u8; 32]>) {
+        self.set_desired_shared(hash.map(SharedHash::new));
+    }
+
+    /// Like [`Self::set_desired`], with a hash that other sessions may have too.
+    pub fn set_desired_shared(&mut self, hash: Option<SharedHash>) {
         self.offers.set_desired(hash);
         self.drop_unassigned_pushes();
     }

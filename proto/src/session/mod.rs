@@ -28,7 +28,7 @@ use std::num::NonZeroU64;
 
 use ampora_time::BootTime;
 use bytes::Bytes;
-pub use offers::{OFFER_RETRY_FIRST_MS, OFFER_RETRY_MAX_MS, OFFER_RETRY_POLL_MS, RECOVERED_AFTER_MS};
+pub use offers::{OFFER_RETRY_FIRST_MS, OFFER_RETRY_MAX_MS, OFFER_RETRY_POLL_MS, RECOVERED_AFTER_MS, SharedHash};
 use offers::{OfferState, Recipient};
 pub use outgoing::{MessageOutcome, Outgoing, SessionEvent, full_state_request};
 use queue::InstructionQueue;

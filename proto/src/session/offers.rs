@@ -25,6 +25,7 @@
 mod attribution;
 
 use ampora_time::BootTime;
+use std::sync::Arc;
 
 use super::{StoredState, TURN_WAIT_MS, Transport};
 use crate::capabilities::agent;
@@ -79,26 +80,9 @@ enum Recovery {
     Retried,
 }
 
-/// A configuration hash as reported by an agent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ReportedHash {
-    /// The agent has no configuration (C-125), or has not reported one.
-    Nothing,
-    /// A hash of the right length; possibly from this server.
-    Hash([u8; 32]),
-    /// A hash of another length; never from this server (C-140).
-    Foreign,
-}
-
-impl ReportedHash {
-    fn from_bytes(bytes: &[u8]) -> Self {
-        match <[u8; 32]>::try_from(bytes) {
-            Ok(hash) => Self::Hash(hash),
-            Err(_) if bytes.is_empty() => Self::Nothing,
-            Err(_) => Self::Foreign,
-        }
-    }
-}
+/// The hash of a configuration. The desired, the offered and the reported one are usually the same, also for many agents,
+/// and then share their memory.
+pub type SharedHash = Arc<[u8; 32]>;
 
 /// A configuration that failed on the agent. It is not offered again automatically, except for one retry.
 #[derive(Clone, Copy, Debug)]
@@ -114,9 +98,9 @@ impl FailedConfig {
 }
 
 /// The newest offer.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct LastOffer {
-    hash: [u8; 32],
+    hash: SharedHash,
     at: BootTime,
     /// How often the hash was offered; 0 if the offer was made in an earlier session.
     tries: u8,
@@ -142,8 +126,11 @@ struct LastOffer {
 /// The desired, reported and offered configurations of an agent.
 #[derive(Debug)]
 pub(super) struct OfferState {
-    desired: Option<[u8; 32]>,
-    reported: ReportedHash,
+    desired: Option<SharedHash>,
+    /// `None` if the agent has no configuration (C-125), has not reported one, or has a foreign hash.
+    reported: Option<SharedHash>,
+    /// The reported hash has another length, so it is never from this server (C-140).
+    reported_foreign: bool,
     /// The last status was FAILED.
     reported_failed: bool,
     /// The last status was APPLYING.
@@ -161,11 +148,15 @@ pub(super) struct OfferState {
 
 impl OfferState {
     pub(super) fn new(stored: &StoredState) -> Self {
-        let offered =
-            stored.sent_hash.map(|hash| LastOffer { tries: 0, written: true, ..LastOffer::new(hash, BootTime::ZERO) });
-        Self {
+        let offered = stored.sent_hash.map(|hash| LastOffer {
+            tries: 0,
+            written: true,
+            ..LastOffer::new(hash.into(), BootTime::ZERO)
+        });
+        let mut state = Self {
             desired: None,
-            reported: stored.reported_hash.as_deref().map_or(ReportedHash::Nothing, ReportedHash::from_bytes),
+            reported: None,
+            reported_foreign: false,
             reported_failed: stored.status == wire::RemoteConfigStatuses::Failed,
             reported_applying: stored.status == wire::RemoteConfigStatuses::Applying,
             has_restarted: false,
@@ -173,29 +164,49 @@ impl OfferState {
             failure: stored.failed_hash.map(FailedConfig::new),
             offered,
             discarded: None,
-        }
+        };
+        state.set_reported(stored.reported_hash.as_deref().unwrap_or_default());
+        state
+    }
+
+    fn set_reported(&mut self, bytes: &[u8]) {
+        let known = [self.desired.as_ref(), self.offered.as_ref().map(|it| &it.hash), self.reported.as_ref()];
+        let equal = known.into_iter().flatten().find(|hash| hash[..] == *bytes).cloned();
+        self.reported = equal.or_else(|| bytes.try_into().ok().map(Arc::new));
+        self.reported_foreign = self.reported.is_none() && !bytes.is_empty();
+    }
+
+    fn reported(&self) -> Option<[u8; 32]> {
+        self.reported.as_deref().copied()
+    }
+
+    /// Returns the last offer if it had this hash.
+    fn offer_of(&self, hash: [u8; 32]) -> Option<&LastOffer> {
+        self.offered.as_ref().filter(|offered| *offered.hash == hash)
     }
 
     /// Returns `true` if the agent has reported a configuration.
     pub(super) fn has_reported_hash(&self) -> bool {
-        !matches!(self.reported, ReportedHash::Nothing)
+        self.reported.is_some() || self.reported_foreign
     }
 
     pub(super) fn desired(&self) -> Option<[u8; 32]> {
-        self.desired
+        self.desired.as_deref().copied()
     }
 
     /// Returns the desired hash if the agent has reported it or was offered it last.
     pub(super) fn delivered(&self) -> Option<[u8; 32]> {
-        self.desired.filter(|hash| {
-            self.reported == ReportedHash::Hash(*hash) || self.offered.is_some_and(|offered| offered.hash == *hash)
-        })
+        self.desired().filter(|hash| self.reported() == Some(*hash) || self.offer_of(*hash).is_some())
     }
 
     /// Sets the desired hash. A hash other than the failed one clears the recorded failure; `None` keeps it.
-    pub(super) fn set_desired(&mut self, hash: Option<[u8; 32]>) {
+    pub(super) fn set_desired(&mut self, hash: Option<SharedHash>) {
         self.desired = hash;
-        if hash.is_some() && hash != self.failed_hash() {
+        if let Some(desired) = &self.desired {
+            let others = self.reported.iter_mut().chain(self.offered.as_mut().map(|offered| &mut offered.hash));
+            others.filter(|other| *other == desired).for_each(|other| other.clone_from(desired));
+        }
+        if self.desired.is_some() && self.desired() != self.failed_hash() {
             self.failure = None;
         }
     }
@@ -205,17 +216,16 @@ impl OfferState {
     /// APPLIED does not clear a failure while the agent is unhealthy.
     pub(super) fn record_status(&mut self, status: &wire::RemoteConfigStatus, is_unhealthy: bool) -> Option<[u8; 32]> {
         let state = status.status();
-        let applying_hash = self.reported_applying.then_some(self.reported);
+        let applying_hash = self.reported_applying.then(|| self.reported());
         self.reported_applying = state == wire::RemoteConfigStatuses::Applying;
         self.was_interrupted =
             std::mem::take(&mut self.has_restarted) && self.reported_applying && applying_hash.is_some();
         self.offered.take_if(|_| self.was_interrupted);
-        self.reported = ReportedHash::from_bytes(&status.last_remote_config_hash);
+        self.set_reported(&status.last_remote_config_hash);
         self.reported_failed = state == wire::RemoteConfigStatuses::Failed;
         let applied = state == wire::RemoteConfigStatuses::Applied;
-        let offered_hash = self.offered.map(|offered| ReportedHash::Hash(offered.hash));
         if let Some(offered) = &mut self.offered {
-            if offered_hash == Some(self.reported) {
+            if self.reported.as_ref() == Some(&offered.hash) {
                 offered.answered = true;
                 offered.applied = applied;
                 offered.superseded = false;
@@ -223,26 +233,24 @@ impl OfferState {
                 offered.superseded = true;
             }
         }
-        let ReportedHash::Hash(hash) = self.reported else {
-            if self.reported == ReportedHash::Nothing {
-                self.offered = self.offered.filter(|offered| !offered.restarted);
-            }
+        let Some(hash) = self.reported() else {
+            self.offered.take_if(|offered| offered.restarted && !self.reported_foreign);
             return None;
         };
         // The agent returned to its previous configuration without reporting a result for the offer.
-        if let Some(offered) = self.offered
+        if let Some(offered) = self.offered.as_ref().map(|offered| *offered.hash)
             && applied
-            && offered.hash != hash
-            && self.desired == Some(offered.hash)
-            && applying_hash == Some(ReportedHash::Hash(offered.hash))
+            && offered != hash
+            && self.desired() == Some(offered)
+            && applying_hash == Some(Some(offered))
         {
-            self.failure = Some(FailedConfig::new(offered.hash));
+            self.failure = Some(FailedConfig::new(offered));
         }
         let is_known_failure = self.failed_hash() == Some(hash);
         if applied && is_known_failure && !is_unhealthy {
             self.failure = None;
         }
-        let is_wanted = self.desired.is_none_or(|desired| desired == hash);
+        let is_wanted = self.desired().is_none_or(|desired| desired == hash);
         if self.reported_failed && is_wanted && !is_known_failure {
             self.failure = Some(FailedConfig::new(hash));
         }
@@ -254,7 +262,7 @@ impl OfferState {
         let Some(failure) = &mut self.failure else {
             return;
         };
-        if self.reported != ReportedHash::Hash(failure.hash) {
+        if self.reported.as_deref() != Some(&failure.hash) {
             return;
         }
         if !self.reported_failed {
@@ -278,14 +286,14 @@ impl OfferState {
 
     /// Returns `true` if the agent reported this hash with a status other than FAILED.
     pub(super) fn is_in_use(&self, hash: [u8; 32]) -> bool {
-        self.reported == ReportedHash::Hash(hash) && !self.reported_failed
+        self.reported() == Some(hash) && !self.reported_failed
     }
 
     /// Returns the time until which the last offer counts as being applied, unless the agent reports its result.
     pub(super) fn applying_until(&self, recipient: Recipient) -> Option<BootTime> {
-        let offered = self.offered.filter(|offered| offered.tries > 0 && recipient.reports_status())?;
+        let offered = self.offered.as_ref().filter(|offered| offered.tries > 0 && recipient.reports_status())?;
         // A supervisor does not answer an offer of what it runs.
-        let has_result = (offered.answered || self.is_in_use(offered.hash)) && !self.reported_applying;
+        let has_result = (offered.answered || self.is_in_use(*offered.hash)) && !self.reported_applying;
         (!has_result).then_some(offered.at + TURN_WAIT_MS)
     }
 
@@ -300,7 +308,7 @@ impl OfferState {
     /// configuration.
     pub(super) fn process_restarted(&mut self, recipient: Recipient) {
         self.has_restarted = true;
-        self.offered = self.offered.filter(|_| recipient.reports_status());
+        self.offered.take_if(|_| !recipient.reports_status());
         if let Some(offered) = &mut self.offered {
             offered.restarted = true;
         }
@@ -315,7 +323,7 @@ impl OfferState {
 
     pub(super) fn record_written(&mut self, hash: [u8; 32], now: BootTime) {
         if let Some(offered) = &mut self.offered
-            && offered.hash == hash
+            && *offered.hash == hash
         {
             offered.written = true;
             offered.at = now;
@@ -342,7 +350,7 @@ impl OfferState {
     /// Notes that `hash` exceeds the limit for outgoing messages, so that it is not offered again.
     pub(super) fn discard(&mut self, hash: [u8; 32]) {
         self.discarded = Some(Box::new(hash));
-        self.offered = self.offered.filter(|offered| offered.hash != hash);
+        self.offered.take_if(|offered| *offered.hash == hash);
     }
 
     /// Forgets an offer that was not written, and returns whether there was one.
@@ -352,13 +360,13 @@ impl OfferState {
 
     /// Returns `true` if the desired configuration exceeds the outbound limit.
     pub(super) fn is_desired_too_large(&self) -> bool {
-        self.desired.is_some() && self.discarded.as_deref() == self.desired.as_ref()
+        self.desired.is_some() && self.discarded.as_deref() == self.desired.as_deref()
     }
 
     /// When to offer the desired hash: `None` for never, [`BootTime::ZERO`] for immediately. `has_push` means that a
     /// push is waiting.
     pub(super) fn due_at(&self, recipient: Recipient, has_push: bool) -> Option<BootTime> {
-        let hash = self.desired?;
+        let hash = self.desired()?;
         let accepts_config = recipient.capabilities & agent::ACCEPTS_REMOTE_CONFIG != 0;
         if !accepts_config || self.is_desired_too_large() {
             return None;
@@ -369,18 +377,18 @@ impl OfferState {
         if let Some(failure) = self.failure.as_ref().filter(|failure| failure.hash == hash) {
             return self.recovered_at(failure);
         }
-        if self.reported == ReportedHash::Hash(hash) && !self.is_status_outdated(hash) {
+        if self.reported() == Some(hash) && !self.is_status_outdated(hash) {
             return None;
         }
         match &self.offered {
-            Some(offered) if offered.hash == hash => offered.due_at(recipient),
+            Some(offered) if *offered.hash == hash => offered.due_at(recipient),
             Some(_) | None => Some(BootTime::ZERO),
         }
     }
 
     /// Returns the time at which the agent has been healthy for long enough to retry the failed configuration.
     fn recovered_at(&self, failure: &FailedConfig) -> Option<BootTime> {
-        let is_last_status = self.reported_failed && self.reported == ReportedHash::Hash(failure.hash);
+        let is_last_status = self.reported_failed && self.reported() == Some(failure.hash);
         match failure.recovery {
             Recovery::HealthySince(at) if is_last_status => Some(at + RECOVERED_AFTER_MS),
             Recovery::HealthySince(_) | Recovery::Pending | Recovery::Retried => None,
@@ -393,7 +401,7 @@ impl OfferState {
     /// retried. After the hash is offered again, its status is current.
     fn is_status_outdated(&self, hash: [u8; 32]) -> bool {
         match &self.offered {
-            Some(offered) if offered.hash == hash => false,
+            Some(offered) if *offered.hash == hash => false,
             Some(offered) => self.reported_failed || !offered.answered && offered.tries > 0,
             None => self.reported_failed || self.was_interrupted,
         }
@@ -401,7 +409,7 @@ impl OfferState {
 
     pub(super) fn forget_failure(&mut self, hash: [u8; 32]) {
         self.failure.take_if(|failure| failure.hash == hash);
-        self.offered = self.offered.filter(|offered| offered.hash != hash || !offered.answered);
+        self.offered.take_if(|offered| *offered.hash == hash && offered.answered);
     }
 
     /// Returns the hash to offer with the next message, if an offer is due, and records the offer.
@@ -410,9 +418,9 @@ impl OfferState {
         if now < due_at {
             return None;
         }
-        let hash = self.desired?;
+        let hash = self.desired()?;
         (self.has_restarted, self.was_interrupted) = (false, false);
-        let previous = self.offered.filter(|offered| offered.hash == hash);
+        let previous = self.offer_of(hash);
         // Reset the retry count if the previous process applied the configuration and ran for a while.
         let previous = previous.filter(|offered| !offered.ran_before_restart(now));
         let tries = match previous.map(|offered| offered.tries) {
@@ -427,21 +435,21 @@ impl OfferState {
             failure.recovery = Recovery::Retried;
         }
         let follows_open_offer = self.follows_open_offer(hash);
-        self.offered = Some(LastOffer { tries, follows_open_offer, ..LastOffer::new(hash, now) });
+        self.offered = Some(LastOffer { tries, follows_open_offer, ..LastOffer::new(self.desired.clone()?, now) });
         Some(hash)
     }
 
     /// The hash to offer again because the reply that carried it was probably lost, if it is still desired.
     pub(super) fn hash_to_repeat(&self) -> Option<[u8; 32]> {
-        let hash = self.desired?;
-        let was_offered = self.offered.is_some_and(|offered| offered.hash == hash);
+        let hash = self.desired()?;
+        let was_offered = self.offer_of(hash).is_some();
         let is_in_use = self.is_in_use(hash);
         (was_offered && !self.is_desired_too_large() && !is_in_use).then_some(hash)
     }
 }
 
 impl LastOffer {
-    fn new(hash: [u8; 32], at: BootTime) -> Self {
+    fn new(hash: SharedHash, at: BootTime) -> Self {
         Self {
             hash,
             at,

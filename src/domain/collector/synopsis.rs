@@ -128,11 +128,13 @@ fn block_below<'a>(text: &'a str, key: &str) -> Option<&'a str> {
 
 /// Returns the indentation, the content and the end of each line from an offset on, except for blanks and comments.
 fn lines_from(text: &str, mut end: usize) -> impl Iterator<Item = (usize, &str, usize)> {
-    text[end..].split_inclusive('\n').filter_map(move |line| {
-        end += line.len();
-        let content = line.trim_start_matches(' ');
-        let is_blank = content.trim_end().is_empty() || content.starts_with('#');
-        (!is_blank).then(|| (line.len() - content.len(), content.trim_end(), end))
+    let first = end;
+    let ends = memchr::memchr_iter(b'\n', &text.as_bytes()[first..]).map(move |at| first + at + 1);
+    ends.chain([text.len()]).filter_map(move |next| {
+        let line = &text[std::mem::replace(&mut end, next)..next];
+        let indent = line.bytes().take_while(|byte| *byte == b' ').count();
+        let content = line[indent..].trim_end();
+        (!content.is_empty() && !content.starts_with('#')).then_some((indent, content, end))
     })
 }
 

@@ -156,14 +156,18 @@ pub(super) fn sensitivity(name: &str) -> Sensitivity {
     if name.len() < NAME_BYTES_MIN || name.len() > NAME_BYTES_MAX {
         return Sensitivity::None;
     }
-    let hash = name.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
     RECENT_NAMES.with_borrow_mut(|names| {
-        let cached = &mut names[hash % CACHED_NAMES];
+        let cached = &mut names[hash(name) % CACHED_NAMES];
         if cached.0 != name {
             *cached = (name.to_owned(), classify(name));
         }
         cached.1
     })
+}
+
+/// Returns a hash for the place of a text in a cache.
+pub(super) fn hash(text: &str) -> usize {
+    text.bytes().fold(0, |hash: usize, byte| hash.wrapping_mul(31).wrapping_add(byte.into()))
 }
 
 fn classify(name: &str) -> Sensitivity {

@@ -24,6 +24,7 @@ mod tests;
 mod yaml;
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -39,6 +40,15 @@ pub use self::template::Template;
 
 /// The placeholder that replaces a secret.
 pub const REPLACEMENT: &str = "[REDACTED]";
+
+/// The number of harmless texts that each thread remembers, and the size of the longest.
+const HARMLESS_TEXTS: usize = 509;
+const HARMLESS_BYTES_MAX: usize = 64;
+
+thread_local! {
+    /// Recent texts without a secret, at a position that depends on the text. Most labels are the same for many agents.
+    static RECENT_HARMLESS: RefCell<Vec<String>> = RefCell::new(vec![String::new(); HARMLESS_TEXTS]);
+}
 
 /// A byte range in a text.
 type Span = Range<usize>;
@@ -155,9 +165,17 @@ pub fn text_at(text: &str, threshold: Certainty) -> Cow<'_, str> {
     if text.len() < 12 && text.bytes().all(is_bare) {
         return Cow::Borrowed(text);
     }
+    let place = (text.len() <= HARMLESS_BYTES_MAX).then(|| classify::hash(text) % HARMLESS_TEXTS);
+    if place.is_some_and(|at| RECENT_HARMLESS.with_borrow(|texts| texts[at] == text)) {
+        return Cow::Borrowed(text);
+    }
     let mut candidates = Vec::new();
     patterns::find_by_shape(text, 0..text.len(), &mut candidates);
     patterns::find_in_pairs(text, 0..text.len(), &mut candidates);
+    if candidates.is_empty() {
+        place.inspect(|at| RECENT_HARMLESS.with_borrow_mut(|texts| text.clone_into(&mut texts[*at])));
+        return Cow::Borrowed(text);
+    }
     let edits = candidates.into_iter().map(|candidate| Edit::part(text, candidate)).collect();
     edit::apply(text, edit::select(text, edits, threshold), |_, _| REPLACEMENT)
 }
@@ -171,13 +189,13 @@ pub fn shared(original: &Arc<str>) -> Arc<str> {
     }
 }
 
-/// Redacts the value of a label or another named setting.
+/// Redacts the value of a label or another named setting. The result is borrowed if nothing changes.
 #[must_use]
-pub fn labelled(name: &str, value: &Arc<str>) -> Arc<str> {
+pub fn labelled<'a>(name: &str, value: &'a str) -> Cow<'a, str> {
     if classify::holds_secret(name) && !classify::is_harmless(value) {
-        return Arc::from(REPLACEMENT);
+        return REPLACEMENT.to_owned().into();
     }
-    shared(value)
+    text(value)
 }
 
 /// Returns whether a value in a place for a credential is the credential itself, rather than a reference or a blank.

@@ -207,7 +207,7 @@ fn messages_labels_and_selectors_are_redacted() {
     assert_eq!(redact_text("has invalid keys: endpointt"), "has invalid keys: endpointt");
     assert_eq!(redact_text("dial a:S3CRET@tcp(h): refused"), "dial a:[REDACTED]@tcp(h): refused");
     assert_eq!(redact_text("image: x/y:1.2@sha256:ab"), "image: x/y:1.2@sha256:ab");
-    let label = |name: &str, value: &str| labelled(name, &Arc::from(value)).to_string();
+    let label = |name: &str, value: &str| labelled(name, value).to_string();
     assert_eq!(label("db.password", "x"), REPLACEMENT);
     assert_eq!(label("host.name", "web-1"), "web-1");
     assert!(is_sensitive_selector("env=prod, api_key in (a,b)") && !is_sensitive_selector("env=prod"));

@@ -326,7 +326,7 @@ impl Census {
         if standing == Standing::Held && agent.download_error(&self.rollout.to).is_none() {
             let (count, names) = &mut self.held;
             *count += 1;
-            names.extend((names.len() < FAILURE_EXAMPLES_MAX).then(|| Arc::clone(&agent.description.name)));
+            names.extend((names.len() < FAILURE_EXAMPLES_MAX).then(|| agent.description.name().into()));
         }
         let Some(health) = agent.health.as_ref().filter(|health| !health.healthy) else {
             return;
@@ -360,7 +360,7 @@ impl Census {
     /// Returns the enrollment token or rule of an agent if the agent is a guest.
     fn guest_token<'a>(&self, fleet: &'a Fleet, agent: &AgentRecord) -> Option<&'a Arc<str>> {
         let group = self.has_dedicated_token.then(|| fleet.group(&self.rollout.group))??;
-        fleet.account_of(agent.uid).filter(|_| group.selector.depends_on_reports(&agent.server_labels))
+        fleet.account_of(agent.uid).filter(|_| group.selector.depends_on_reports(&agent.profile.server_labels))
     }
 
     /// Counts the standing of a guest that speaks against the release, and returns the standing that replaces it.

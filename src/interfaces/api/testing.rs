@@ -21,8 +21,8 @@ use ampora_fleet::proposal::{
     Entry, Initialize, NodeBatch, Origin, Proposal, ProposerKind, PutToken, RegisterNode, SessionOp,
 };
 use ampora_fleet::records::{
-    AgentUpdate, AuditRecord, ConfigReport, ConfigStatus, Description, Label, MemberRole, ReleaseReason, Role, Token,
-    Transport,
+    AgentUpdate, AuditRecord, ConfigReport, ConfigStatus, DescriptionFields, LabelFields, MemberRole, ReleaseReason,
+    Role, Token, Transport,
 };
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_fleet::state::Fleet;
@@ -362,16 +362,23 @@ impl TestApp {
         self.report(
             uid,
             AgentUpdate {
-                description: Some(Arc::new(Description {
-                    name: Arc::from(format!("host-{number}")),
-                    agent_type: Arc::from("otelcol"),
-                    agent_version: Arc::from("0.120.0"),
-                    labels: labels
-                        .iter()
-                        .map(|(key, value)| Label { key: Arc::from(*key), value: Arc::from(*value), scalar: true })
-                        .collect(),
-                    truncated: false,
-                })),
+                description: Some(Arc::new(
+                    DescriptionFields {
+                        name: format!("host-{number}").into(),
+                        agent_type: "otelcol".into(),
+                        agent_version: "0.120.0".into(),
+                        labels: labels
+                            .iter()
+                            .map(|(key, value)| LabelFields {
+                                key: (*key).into(),
+                                value: (*value).into(),
+                                scalar: true,
+                            })
+                            .collect(),
+                        truncated: false,
+                    }
+                    .pack(),
+                )),
                 capabilities: Some(CAPABILITIES),
                 ..AgentUpdate::default()
             },

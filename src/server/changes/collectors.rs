@@ -74,7 +74,7 @@ struct Members(usize, Vec<String>);
 impl Members {
     fn add(&mut self, agent: &AgentRecord) {
         self.0 += 1;
-        self.1.extend((self.1.len() < NAMED_MAX).then(|| ampora_redact::text(&agent.description.name).into_owned()));
+        self.1.extend((self.1.len() < NAMED_MAX).then(|| ampora_redact::text(agent.description.name()).into_owned()));
     }
 
     /// Returns the number and the names, such as `4 agents (a, b, c and 1 more)`; `None` if there is no member.
@@ -127,13 +127,13 @@ async fn member_notes(fleet: &Fleet, rollout: &Rollout, collector: &Collector) -
         None => own.add(agent),
         Some(platform) if agent.lacks_file_in(&rollout.to) => {
             if without_file.len() < PLATFORMS_MAX || without_file.contains_key(platform) {
-                without_file.entry(Arc::clone(platform)).or_default().add(agent);
+                without_file.entry(Arc::from(platform)).or_default().add(agent);
             }
         }
         Some(_) => {
             let missing = agent.missing_package(&rollout.to).and_then(|file| fleet.package_file(collector, file));
             (downloads, bytes) = (downloads + usize::from(missing.is_some()), bytes + missing.map_or(0, |it| it.size));
-            loses_offsets |= crosses_offsets_forms(&agent.description.agent_version, &package.version().to_string());
+            loses_offsets |= crosses_offsets_forms(agent.description.agent_version(), &package.version().to_string());
         }
     })
     .await;

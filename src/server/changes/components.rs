@@ -104,7 +104,7 @@ async fn survey(
     let mut scan = AgentScan::new(fleet.search(Some(selector)));
     while let Some(agents) = scan.next().await {
         for record in agents.into_iter().filter(|record| fleet.session_valid(record) && is_included(record)) {
-            let Some(hash) = record.components else {
+            let Some(hash) = record.profile.components else {
                 survey.unreported += usize::from(record.accepts_config());
                 continue;
             };

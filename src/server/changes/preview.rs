@@ -65,9 +65,9 @@ impl Preview {
             if *name == group.name {
                 let shortfall = agent.assignment.shortfall;
                 let is_affected = shortfall == Some(Shortfall::Outdated);
-                let verdict = PreviewedAgent { is_member: true, is_affected, is_connected: agent.owner.is_some() };
+                let verdict = PreviewedAgent { is_member: true, is_affected, is_connected: agent.owner().is_some() };
                 preview.unable.add(shortfall);
-                preview.add([fleet, fleet], agent.uid, &agent.record, verdict, page);
+                preview.add([fleet, fleet], agent.uid(), &agent.record, verdict, page);
             } else if rivals.contains(name) && group.selects(&agent.record) {
                 preview.taken_by.add(name);
             }
@@ -137,7 +137,7 @@ fn item([before, after]: [&Fleet; 2], record: &AgentRecord, verdict: PreviewedAg
         group: before.group_of(record).map(|group| group.name.clone()),
         instance_uid: record.uid,
         matches: verdict.is_member,
-        name: ampora_redact::shared(&record.description.name),
+        name: ampora_redact::text(record.description.name()).into(),
         to: version(after),
     }
 }

@@ -111,7 +111,7 @@ impl Stack {
 
     /// Returns the version of the agent's collector.
     pub fn collector_version(&self) -> Option<&str> {
-        self.agent.as_ref().map(|agent| &*agent.description.agent_version).filter(|version| !version.is_empty())
+        self.agent.as_ref().map(|agent| agent.description.agent_version()).filter(|version| !version.is_empty())
     }
 
     /// Merges the layers. A placeholder stands for every secret.

@@ -38,7 +38,7 @@ pub async fn escalate_for_selected(fleet: &Fleet, selector: &Selector, findings:
 
 /// Returns whether an agent is connected, and reports the release that the table describes.
 pub(crate) fn is_described(fleet: &Fleet, record: &AgentRecord) -> bool {
-    settings::describes(&record.description.agent_version) && fleet.session_valid(record)
+    settings::describes(record.description.agent_version()) && fleet.session_valid(record)
 }
 
 async fn escalate(

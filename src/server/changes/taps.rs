@@ -55,7 +55,7 @@ impl<'a> TapSearch<'a> {
             {
                 for agent in agents {
                     let is_due = found.len() < count && is_wanted(agent.uid) && self.works(agent);
-                    let Some(components) = agent.components.filter(|_| is_due) else { continue };
+                    let Some(components) = agent.profile.components.filter(|_| is_due) else { continue };
                     if shapes.len() < LISTS_MAX && !shapes.contains_key(&components) {
                         let list =
                             tokio::time::timeout(READ_TIMEOUT, self.bodies.components(components, agent.body_node));
@@ -132,7 +132,7 @@ impl<'a> TapSearch<'a> {
     fn keeps(&self, agent: &AgentRecord, tap: &Tap, now: FleetTime) -> bool {
         let is_gone = agent.released().is_some_and(|released| now.ms_since(released.at) > ABSENCE_MS);
         !is_gone
-            && agent.components == Some(tap.components)
+            && agent.profile.components == Some(tap.components)
             && self.collector_of(agent) == tap.collector
             && self.is_member(agent)
     }

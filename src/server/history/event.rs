@@ -118,11 +118,7 @@ impl AgentEvent {
     pub fn payload_bytes(&self) -> usize {
         match self {
             Self::Connected { .. } | Self::Disconnected(_) => 0,
-            Self::Description { description, .. } => {
-                let labels = description.labels.iter();
-                let bytes = labels.map(|label| label.key.len() + label.value.len());
-                bytes.sum::<usize>() + description.name.len()
-            }
+            Self::Description { description, .. } => description.bytes(),
             Self::ConfigStatus { hash, error, .. } => hash.len() + error.len(),
             Self::Health(body) | Self::Starting(body) | Self::Started { health: body, .. } | Self::Packages(body) => {
                 body.len()
@@ -198,7 +194,7 @@ struct DescriptionJson<'a> {
     agent_type: &'a str,
     agent_version: &'a str,
     capabilities: Vec<Cow<'static, str>>,
-    labels: BTreeMap<Cow<'a, str>, Arc<str>>,
+    labels: BTreeMap<Cow<'a, str>, Cow<'a, str>>,
     labels_truncated: bool,
     name: &'a str,
 }
@@ -208,14 +204,14 @@ impl<'a> DescriptionJson<'a> {
         // Labels are redacted too, because history is kept for a long time.
         let labels = description
             .intact_labels()
-            .map(|label| (ampora_redact::text(&label.key), ampora_redact::labelled(&label.key, &label.value)));
+            .map(|label| (ampora_redact::text(label.key), ampora_redact::labelled(label.key, label.value)));
         Self {
-            agent_type: &description.agent_type,
-            agent_version: &description.agent_version,
+            agent_type: description.agent_type(),
+            agent_version: description.agent_version(),
             capabilities: capabilities::names(capabilities),
             labels: labels.collect(),
-            labels_truncated: description.truncated,
-            name: &description.name,
+            labels_truncated: description.is_truncated(),
+            name: description.name(),
         }
     }
 }

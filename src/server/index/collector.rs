@@ -18,7 +18,7 @@ pub fn agent_collector(agent: &AgentRecord, desired: &Desired) -> AgentCollector
     let collector = release.and_then(ReleaseRef::collector);
     let mut described = AgentCollector {
         desired: collector.map(|it| it.package.to_string()),
-        running: Arc::clone(&agent.description.agent_version),
+        running: agent.description.agent_version().into(),
         state: CollectorState::Unmanaged,
         percent: None,
         error: None,

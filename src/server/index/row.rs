@@ -19,14 +19,14 @@ pub fn desired_version(agent: &AgentRecord, version: &ReleaseRef) -> DesiredVers
 pub fn agent_row(agent: &IndexedAgent, role: Role, component: Option<Arc<str>>) -> AgentRow {
     let description = &agent.visible_to(role).description;
     AgentRow {
-        instance_uid: agent.uid,
-        name: Arc::clone(&description.name),
-        agent_type: Arc::clone(&description.agent_type),
-        agent_version: Arc::clone(&description.agent_version),
+        instance_uid: agent.uid(),
+        name: description.name().into(),
+        agent_type: description.agent_type().into(),
+        agent_version: description.agent_version().into(),
         state: agent.state,
         left: agent.record.has_left(),
         flow: agent.flow.state(),
-        health: agent.redacted.shown_health().map(|health| RowHealth {
+        health: agent.redacted().shown_health().map(|health| RowHealth {
             healthy: health.healthy,
             status: Arc::clone(&health.status),
             last_error: Arc::clone(&health.last_error),

@@ -313,6 +313,11 @@ pub trait AgentConnection: Send + Sync + 'static {
     /// Whether answering the next message may take seconds. If so, the transport flushes earlier replies first.
     fn may_wait(&self) -> bool;
 
+    /// Takes the time for which the transport should not read, so that the next messages arrive together.
+    fn take_read_pause(&mut self) -> Option<Duration> {
+        None
+    }
+
     /// Whether a push may be pending.
     fn has_push(&self) -> bool;
 

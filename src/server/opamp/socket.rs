@@ -125,6 +125,11 @@ where
             if let Err(reason) = self.push_and_flush().await {
                 return reason;
             }
+            if self.stream.reader.buffered_bytes() == 0
+                && let Some(pause) = self.handler.take_read_pause()
+            {
+                Box::pin(tokio::time::sleep(pause)).await;
+            }
             let result = match poll_fn(|cx| self.poll_event(cx, draining.as_mut())).await {
                 SocketEvent::Incoming(Some(Ok(Message::Binary(payload)))) => {
                     Box::pin(self.handle_message(payload)).await

@@ -5,9 +5,9 @@
 
 use std::io::{self, Read};
 
-use ampora_fleet::records::Interner;
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_fleet::state::FEATURE_LEVEL;
+use ampora_fleet::state::Interner;
 use ampora_ids::KeyId;
 use sha2::{Digest, Sha256};
 

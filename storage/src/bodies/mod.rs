@@ -36,6 +36,18 @@ pub struct Bodies {
     packs: Arc<Mutex<Packs>>,
 }
 
+/// The beginning of a body's hash, by which a node finds the body. A read checks the whole hash.
+///
+/// Nobody can construct a body with the key of a given one, and a million whole hashes would take 40 MB more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct BodyKey([u8; 12]);
+
+impl From<BodyHash> for BodyKey {
+    fn from(hash: BodyHash) -> Self {
+        Self(std::array::from_fn(|at| hash.0[at]))
+    }
+}
+
 /// The numbers of bodies that [`Bodies::sweep`] kept and removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BodySweep {
@@ -73,15 +85,30 @@ impl Bodies {
     /// # Errors
     /// Fails if the body cannot be written.
     pub fn put_as(&self, hash: BodyHash, body: &CompactBody) -> io::Result<bool> {
-        if self.packs.lock().mark_recent(hash) {
-            return Ok(false);
+        Ok(self.put_all(&[(hash, body.clone())])?.contains(&true))
+    }
+
+    /// Like [`Bodies::put_as`], for several bodies, which share their system calls.
+    ///
+    /// # Errors
+    /// Fails if a body cannot be written. Others may then be missing too.
+    pub fn put_all(&self, bodies: &[(BodyHash, CompactBody)]) -> io::Result<Vec<bool>> {
+        let (mut are_new, mut packed) = (Vec::new(), Vec::new());
+        for (hash, body) in bodies {
+            let family = body.base().map(|base| base.hash).filter(|base| base != hash).map(Family::Base);
+            are_new.push(if self.packs.lock().mark_recent(*hash) {
+                false
+            } else if family.is_none() && body.whole_bytes() > PACKED_BYTES_MAX {
+                self.files.put(*hash, &body.to_bytes())?
+            } else {
+                packed.push((*hash, body, family));
+                true
+            });
         }
-        let family = body.base().map(|base| base.hash).filter(|base| *base != hash).map(Family::Base);
-        let bytes = body.to_bytes();
-        if family.is_none() && bytes.len() > PACKED_BYTES_MAX {
-            return self.files.put(hash, &bytes);
+        if !packed.is_empty() {
+            self.packs.lock().put(packed.into_iter().map(|(hash, body, family)| (hash, body.to_bytes(), family)))?;
         }
-        self.packs.lock().put(hash, bytes, family)
+        Ok(are_new)
     }
 
     /// Removes a body that [`Bodies::put_as`] reported as new. It is not an error if the body is not stored.
@@ -93,6 +120,11 @@ impl Bodies {
             return Ok(());
         }
         self.files.remove(hash)
+    }
+
+    /// Marks a body as recent if it is in a pack, and returns whether it is. This never waits for the disk.
+    pub fn refresh(&self, hash: BodyHash) -> bool {
+        self.packs.try_lock().is_some_and(|mut packs| packs.mark_recent(hash))
     }
 
     /// Whether a body is stored. It is not read, so it may be damaged.
@@ -120,10 +152,10 @@ impl Bodies {
     ///
     /// # Errors
     /// Fails if the disk fails.
-    pub fn sweep(&self, bytes_max: u64, cutoff: SystemTime, keep: impl Fn(BodyHash) -> bool) -> io::Result<BodySweep> {
+    pub fn sweep(&self, bytes_max: u64, cutoff: SystemTime, keep: impl Fn(BodyKey) -> bool) -> io::Result<BodySweep> {
         let packed = self.packs.lock().sweep(bytes_max / 2, &keep);
         let bytes_left = bytes_max.saturating_sub(packed.kept_bytes);
-        let files = self.files.sweep(bytes_left, cutoff, &keep)?;
+        let files = self.files.sweep(bytes_left, cutoff, |hash| keep(hash.into()))?;
         // Rewriting a pack reclaims the space of its removed bodies, but first needs free space, so it comes last.
         // The lock is released after each pack.
         let pack_numbers = self.packs.lock().due_for_rewrite();

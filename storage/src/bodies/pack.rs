@@ -115,6 +115,8 @@ pub(super) struct PackWriter {
     index: File,
     bodies_bytes: u32,
     index_bytes: u64,
+    /// The records and the index entries that follow those sizes, and wait for [`Self::write`].
+    unwritten: (Vec<u8>, Vec<u8>),
     /// The last whole body of each family. They take no more memory than the pack takes on disk.
     bases: HashMap<Family, (Location, Bytes)>,
 }
@@ -130,6 +132,7 @@ impl PackWriter {
             index: options.open(index_path(dir, number))?,
             bodies_bytes: 0,
             index_bytes: 0,
+            unwritten: Default::default(),
             bases: HashMap::new(),
         })
     }
@@ -140,7 +143,7 @@ impl PackWriter {
     }
 
     /// Appends a body, as a patch if the pack has a similar body of its family. A body without a family, such as a
-    /// tree of health, is compressed. After an error, the next body overwrites whatever was written.
+    /// tree of health, is compressed. The body can be read after the next [`Self::write`].
     pub(super) fn append(&mut self, hash: BodyHash, body: Bytes, family: Option<Family>) -> io::Result<Location> {
         if let Some((base, bytes)) = family.and_then(|family| self.bases.get(&family))
             && let Some(patch) = patch::between(bytes, &body)
@@ -160,15 +163,24 @@ impl PackWriter {
     }
 
     fn append_record(&mut self, hash: BodyHash, record: &[u8], kind_bit: u32) -> io::Result<Location> {
-        let offset = self.bodies_bytes;
-        let record_bytes = u32::try_from(record.len()).map_err(io::Error::other)?;
-        let length = record_bytes | kind_bit;
-        let entry = [&hash.0[..], &offset.to_be_bytes(), &length.to_be_bytes()].concat();
-        self.bodies.write_all_at(record, offset.into())?;
-        self.index.write_all_at(&entry, self.index_bytes)?;
-        self.bodies_bytes += record_bytes;
-        self.index_bytes += ENTRY_BYTES as u64;
+        let (records, entries) = &mut self.unwritten;
+        let offset = u32::try_from(self.bodies_bytes as usize + records.len()).map_err(io::Error::other)?;
+        let length = u32::try_from(record.len()).map_err(io::Error::other)? | kind_bit;
+        records.extend_from_slice(record);
+        entries.extend(hash.0.iter().chain(&offset.to_be_bytes()).chain(&length.to_be_bytes()));
         Ok(Location { pack: self.number, offset, length })
+    }
+
+    /// Writes the appended bodies. After an error, they are lost, and the next ones overwrite whatever was written.
+    pub(super) fn write(&mut self) -> io::Result<()> {
+        let (records, entries) = std::mem::take(&mut self.unwritten);
+        let written = self.bodies.write_all_at(&records, self.bodies_bytes.into());
+        written
+            .and_then(|()| self.index.write_all_at(&entries, self.index_bytes))
+            .inspect_err(|_| self.forget_bases())?;
+        self.bodies_bytes += u32::try_from(records.len()).map_err(io::Error::other)?;
+        self.index_bytes += entries.len() as u64;
+        Ok(())
     }
 
     /// Makes the next body of each family a whole one.

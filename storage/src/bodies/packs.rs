@@ -16,7 +16,7 @@ use ampora_ids::BodyHash;
 use bytes::Bytes;
 
 use super::pack::{self, Family, Location, PackNumber, PackWriter};
-use super::{BASE_BYTES_MIN, BodySweep, log_damage};
+use super::{BASE_BYTES_MIN, BodyKey, BodySweep, log_damage};
 
 /// The size at which a pack is full. It bounds the time that rewriting one pack takes.
 pub(super) const PACK_BYTES: u64 = 4 * 1024 * 1024;
@@ -32,7 +32,7 @@ const REWRITES_PER_SWEEP_MAX: usize = 16;
 #[derive(Debug)]
 pub(super) struct Packs {
     dir: PathBuf,
-    bodies: HashMap<BodyHash, PackedBody>,
+    bodies: HashMap<BodyKey, PackedBody>,
     usage: BTreeMap<PackNumber, PackUsage>,
     /// The newest pack. It is created on demand, and a pack of an earlier process is never continued.
     writer: Option<PackWriter>,
@@ -82,23 +82,22 @@ impl Packs {
 
     /// Marks a body as recent. Returns whether it is stored.
     pub(super) fn mark_recent(&mut self, hash: BodyHash) -> bool {
-        self.bodies.get_mut(&hash).map(|stored| stored.unreferenced_sweeps = 0).is_some()
+        self.bodies.get_mut(&hash.into()).map(|stored| stored.unreferenced_sweeps = 0).is_some()
     }
 
-    /// Stores a body, or only marks it as recent if it is already stored. Returns whether it is new.
-    pub(super) fn put(&mut self, hash: BodyHash, body: Bytes, family: Option<Family>) -> io::Result<bool> {
-        if self.mark_recent(hash) {
-            return Ok(false);
-        }
+    /// Stores bodies. After an error, none of them is stored.
+    pub(super) fn put(&mut self, bodies: impl Iterator<Item = (BodyHash, Bytes, Option<Family>)>) -> io::Result<()> {
         self.close_if_full()?;
-        let location = self.append(hash, body, family)?;
-        self.insert(hash, location, 0);
-        Ok(true)
+        let appended = bodies.map(|(hash, body, family)| Ok((hash, self.append(hash, body, family)?)));
+        let appended = appended.collect::<io::Result<Vec<_>>>()?;
+        self.writer.iter_mut().try_for_each(PackWriter::write)?;
+        appended.into_iter().for_each(|(hash, location)| self.insert(hash, location, 0));
+        Ok(())
     }
 
     /// Returns a body, or `None` if it is missing or damaged.
     pub(super) fn get(&mut self, hash: BodyHash) -> io::Result<Option<Vec<u8>>> {
-        let Some(&PackedBody { location, .. }) = self.bodies.get(&hash) else {
+        let Some(&PackedBody { location, .. }) = self.bodies.get(&hash.into()) else {
             return Ok(None);
         };
         let file = pack::open_bodies(&self.dir, location.pack)?;
@@ -114,7 +113,7 @@ impl Packs {
     }
 
     pub(super) fn contains(&self, hash: BodyHash) -> bool {
-        self.bodies.contains_key(&hash)
+        self.bodies.contains_key(&hash.into())
     }
 
     /// Removes a body. Returns whether it was stored.
@@ -130,7 +129,7 @@ impl Packs {
 
     /// Removes the bodies that have been unreferenced for too long, and those of the oldest packs beyond `bytes_max`.
     /// The caller frees their space by rewriting the packs that [`Self::due_for_rewrite`] returns.
-    pub(super) fn sweep(&mut self, bytes_max: u64, keep: impl Fn(BodyHash) -> bool) -> BodySweep {
+    pub(super) fn sweep(&mut self, bytes_max: u64, keep: impl Fn(BodyKey) -> bool) -> BodySweep {
         let count_before = self.bodies.len();
         self.retain(|hash, body| {
             body.unreferenced_sweeps = if keep(hash) { 0 } else { body.unreferenced_sweeps + 1 };
@@ -178,7 +177,7 @@ impl Packs {
         let file = pack::open_bodies(&self.dir, number)?;
         let mut copies = Vec::new();
         for (hash, old) in pack::entries(&self.dir, number)? {
-            let Some(&stored) = self.bodies.get(&hash).filter(|body| body.location == old) else {
+            let Some(&stored) = self.bodies.get(&hash.into()).filter(|body| body.location == old) else {
                 continue;
             };
             if let Some((body, base)) = file.as_ref().map_or(Ok(None), |file| old.read(file))? {
@@ -189,7 +188,8 @@ impl Packs {
         }
         // A disconnected agent cannot report its bodies again, so the old copies are used until the new ones are
         // durable.
-        if let Some(writer) = &self.writer {
+        if let Some(writer) = &mut self.writer {
+            writer.write()?;
             writer.flush(&self.dir)?;
         }
         for (hash, location, unreferenced_sweeps) in copies {
@@ -245,13 +245,13 @@ impl Packs {
     fn insert(&mut self, hash: BodyHash, location: Location, unreferenced_sweeps: u8) {
         self.usage.entry(location.pack).or_default().live += location.disk_bytes();
         let body = PackedBody { location, unreferenced_sweeps };
-        if let Some(other) = self.bodies.insert(hash, body) {
+        if let Some(other) = self.bodies.insert(hash.into(), body) {
             count_removed(&mut self.usage, other.location);
         }
     }
 
     /// Removes the bodies for which `keep` returns false from memory.
-    fn retain(&mut self, mut keep: impl FnMut(BodyHash, &mut PackedBody) -> bool) {
+    fn retain(&mut self, mut keep: impl FnMut(BodyKey, &mut PackedBody) -> bool) {
         self.bodies.retain(|hash, body| {
             let is_kept = keep(*hash, body);
             if !is_kept {
@@ -263,7 +263,7 @@ impl Packs {
 
     /// Removes a body from memory, and returns its pack.
     fn remove_from_memory(&mut self, hash: BodyHash) -> Option<PackNumber> {
-        let location = self.bodies.remove(&hash)?.location;
+        let location = self.bodies.remove(&hash.into())?.location;
         count_removed(&mut self.usage, location);
         Some(location.pack)
     }

@@ -43,7 +43,7 @@ fn has(bodies: &Bodies, hash: BodyHash) -> bool {
 }
 
 /// Sweeps as if it were far in the future, so that no file counts as recent.
-fn sweep(bodies: &Bodies, bytes_max: u64, keep: impl Fn(BodyHash) -> bool) -> BodySweep {
+fn sweep(bodies: &Bodies, bytes_max: u64, keep: impl Fn(BodyKey) -> bool) -> BodySweep {
     let far_future = SystemTime::UNIX_EPOCH + Duration::from_secs(10_000_000_000);
     bodies.sweep(bytes_max, far_future, keep).unwrap()
 }
@@ -189,7 +189,7 @@ fn a_sweep_keeps_referenced_files_within_the_size_limit() {
     let swept = bodies.sweep(u64::MAX, SystemTime::UNIX_EPOCH, |_| false).unwrap();
     assert_eq!((swept.kept, swept.removed), (4, 0), "all bodies are recent");
     let two_bodies_bytes = 2 * LARGE as u64;
-    let swept = sweep(&bodies, two_bodies_bytes + 50, |hash| hash != hashes[0]);
+    let swept = sweep(&bodies, two_bodies_bytes + 50, |hash| hash != hashes[0].into());
     assert_eq!((swept.kept, swept.kept_bytes, swept.removed), (2, two_bodies_bytes, 2));
     assert!(!has(&bodies, hashes[0]));
 }
@@ -201,7 +201,7 @@ fn the_third_sweep_erases_an_unreferenced_body_unless_it_was_reported_again() {
     for removed_count in [0, 0, 1] {
         put(&bodies, 2, 9);
         assert!(has(&bodies, abandoned));
-        let swept = sweep(&bodies, u64::MAX, |hash| hash == referenced);
+        let swept = sweep(&bodies, u64::MAX, |key| key == referenced.into());
         assert_eq!(swept.removed, removed_count);
     }
     assert!(has(&bodies, referenced) && has(&bodies, repeated));
@@ -275,7 +275,7 @@ proptest! {
                     }
                 }
                 Step::Sweep => {
-                    sweep(&bodies, u64::MAX, |hash| referenced.contains(&hash));
+                    sweep(&bodies, u64::MAX, |key| referenced.iter().any(|hash| key == (*hash).into()));
                 }
                 Step::Restart => bodies = Bodies::open(dir.path()).unwrap(),
             }

@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use std::io;
 use std::sync::mpsc::{SyncSender, sync_channel};
 
-use ampora_fleet::records::Interner;
 use ampora_fleet::rows::{Row, RowKey};
+use ampora_fleet::state::Interner;
 use bytes::Bytes;
 
 use super::journal::{JournalSize, PAGE_OVERHEAD_BYTES, RowsHeader, take_row};

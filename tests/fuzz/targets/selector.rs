@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use ampora_fleet::records::{AgentRecord, ConfigState, Description, Label};
+use ampora_fleet::records::{AgentRecord, DescriptionFields, LabelFields, Profile};
 use ampora_fleet::selector::{EncodedNode, Expr, SOURCE_BYTES_MAX, Selector};
 use ampora_ids::{InstanceUid, NodeId};
 use ampora_time::WallTime;
@@ -41,12 +41,12 @@ pub(crate) fn check(bytes: &[u8]) {
     if let Ok(negated) = Selector::parse(&format!("!({source})")) {
         let is_inverted = negated.matches(&agent) != is_match;
         // a truncated description may lack the label, and then neither the selector nor its negation matches
-        assert!(is_inverted || agent.description.truncated && !is_match);
+        assert!(is_inverted || agent.description.is_truncated() && !is_match);
     }
 }
 
 fn parse_agent<'a>(lines: impl Iterator<Item = &'a str>) -> AgentRecord {
-    let mut description = Description::default();
+    let mut description = DescriptionFields::default();
     let mut server_labels: Vec<(Arc<str>, Arc<str>)> = Vec::new();
     for line in lines {
         let (key, value) = line.split_once('=').unwrap_or((line, ""));
@@ -65,17 +65,13 @@ fn parse_agent<'a>(lines: impl Iterator<Item = &'a str>) -> AgentRecord {
     }
     AgentRecord {
         uid: InstanceUid::from_u128(1),
-        description: Arc::new(description),
-        server_labels,
+        description: Arc::new(description.pack()),
+        profile: Arc::new(Profile { server_labels, ..Profile::default() }),
         capabilities: 0,
-        custom_capabilities: Box::default(),
         health: None,
-        config: ConfigState::default(),
+        config: Arc::default(),
         rollout_history: Arc::default(),
         effective: None,
-        components_hash: None,
-        components: None,
-        packages: None,
         body_node: NodeId(1),
         session: None,
         released: None,
@@ -84,8 +80,8 @@ fn parse_agent<'a>(lines: impl Iterator<Item = &'a str>) -> AgentRecord {
     }
 }
 
-fn label(key: &str, value: &str, scalar: bool) -> Label {
-    Label { key: key.into(), value: value.into(), scalar }
+fn label<'a>(key: &'a str, value: &'a str, scalar: bool) -> LabelFields<'a> {
+    LabelFields { key: key.into(), value: value.into(), scalar }
 }
 
 /// Returns the longest valid UTF-8 prefix.

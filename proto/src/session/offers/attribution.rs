@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use super::{LastOffer, OfferState, ReportedHash};
+use super::{LastOffer, OfferState};
 use crate::wire;
 
 impl OfferState {
@@ -17,11 +17,11 @@ impl OfferState {
         if status.status() != wire::RemoteConfigStatuses::Failed || !status.last_remote_config_hash.is_empty() {
             return;
         }
-        let open_offer = self.offered.filter(|offered| self.awaits_result(offered));
+        let open_offer = self.offered.as_ref().filter(|offered| self.awaits_result(offered));
         let cause = open_offer.filter(|offered| !(may_repeat && (self.reported_failed || offered.follows_open_offer)));
-        let hash = match (cause, self.reported) {
-            (Some(offered), _) => offered.hash,
-            (None, ReportedHash::Hash(hash)) if self.reported_failed => hash,
+        let hash = match (cause, self.reported()) {
+            (Some(offered), _) => *offered.hash,
+            (None, Some(hash)) if self.reported_failed => hash,
             (None, _) => return,
         };
         status.last_remote_config_hash = Bytes::copy_from_slice(&hash);
@@ -30,12 +30,13 @@ impl OfferState {
     /// Whether an offer of `hash` would follow an offer of another configuration whose result may still arrive.
     pub(super) fn follows_open_offer(&self, hash: [u8; 32]) -> bool {
         self.offered
-            .is_some_and(|last| if last.hash == hash { last.follows_open_offer } else { self.awaits_result(&last) })
+            .as_ref()
+            .is_some_and(|last| if *last.hash == hash { last.follows_open_offer } else { self.awaits_result(last) })
     }
 
     /// Whether the offer was written, and the agent has reported neither APPLIED nor FAILED for it.
     fn awaits_result(&self, offered: &LastOffer) -> bool {
-        let is_reported = self.reported == ReportedHash::Hash(offered.hash);
+        let is_reported = self.reported() == Some(*offered.hash);
         offered.written && if is_reported { self.reported_applying } else { !offered.answered }
     }
 }

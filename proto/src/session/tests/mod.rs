@@ -240,5 +240,5 @@ impl TestSession {
 fn an_idle_session_is_small() {
     let bytes = size_of::<Session>();
     println!("a session has {bytes} bytes");
-    assert!(bytes <= 300, "{bytes}");
+    assert!(bytes <= 224, "{bytes}");
 }

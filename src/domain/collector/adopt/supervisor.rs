@@ -34,8 +34,8 @@ pub(super) fn remove_telemetry(root: &mut SettingValue, extension: &SettingValue
     // contain the attributes that the configuration sets, so only the detected attributes count.
     let labels_include_resource = extension.is_true(&["agent_description", "include_resource_attributes"]);
     let is_added_by_supervisor = |name: &str, value: &SettingValue| {
-        let redacted = value.text().map(|text| ampora_redact::labelled(name, &secrets::unmark(text).into()));
-        let equals_label = redacted.is_some() && labels.get(name) == redacted.as_ref();
+        let redacted = value.text().map(|text| ampora_redact::labelled(name, &secrets::unmark(text)).into_owned());
+        let equals_label = redacted.is_some() && labels.get(name).map(|value| &**value) == redacted.as_deref();
         let is_custom_service_name =
             name == "service.name" && !value.text().is_some_and(|it| it.starts_with("otelcol"));
         name == INSTANCE_ID

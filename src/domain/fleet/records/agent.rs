@@ -6,40 +6,35 @@ use std::sync::Arc;
 
 use ampora_ids::{BodyHash, ConfigHash, Epoch, Fence, InstanceUid, NodeId};
 use ampora_time::{FleetTime, WallTime};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{
-    Attempt, Condition, Health, PackageAggregate, PipelineSet, ReleaseRef, RolloutHistory, TelemetryOffer, Unrenderable,
+    Attempt, Condition, Description, Health, PackageAggregate, PipelineSet, ReleaseRef, RolloutHistory, TelemetryOffer,
+    Unrenderable,
 };
 
 /// The replicated record of one agent.
 ///
-/// Every node keeps all records in memory, so the fields that most agents lack are boxed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Every node keeps all records in memory. The parts that many agents have in common are therefore behind an `Arc`, which
+/// the [`Interner`](crate::state::Interner) shares between them, and the fields that most agents lack are boxed.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AgentRecord {
     /// The agent's uid.
     pub uid: InstanceUid,
     /// The agent's description; empty until it sends one.
     pub description: Arc<Description>,
-    /// Labels given by operators or by the enrollment token, sorted by key. They take precedence over reported labels
-    /// with the same key.
-    pub server_labels: Vec<(Arc<str>, Arc<str>)>,
+    /// The agent's server labels, components and packages.
+    pub profile: Arc<Profile>,
     /// The most recent nonzero capability bits that the agent reported.
     pub capabilities: u64,
     /// A summary of the agent's health; `None` until it reports any.
     pub health: Option<Health>,
     /// The state of the agent's remote configuration.
-    pub config: ConfigState,
+    pub config: Arc<ConfigState>,
     /// The releases that the agent was given. It does not count toward [`AgentRecord::BYTES_MAX`], and adds less than 8 KiB.
     pub rollout_history: Arc<RolloutHistory>,
     /// The hash of the reported effective configuration.
     pub effective: Option<BodyHash>,
-    /// The agent's own hash of its components: opaque, at most 64 bytes.
-    pub components_hash: Option<Box<[u8]>>,
-    /// The hash of the stored component list, if the agent sent one.
-    pub components: Option<BodyHash>,
-    /// A summary of the agent's package statuses.
-    pub packages: Option<Box<PackageAggregate>>,
     /// The last node that stored all bodies of the agent. After a move, the owner has the bodies that are newer.
     pub body_node: NodeId,
     /// The current session; `None` if no node owns the agent.
@@ -50,12 +45,64 @@ pub struct AgentRecord {
     pub first_seen: WallTime,
     /// Wall time of the last change, for display. Changes to the session do not count.
     pub last_change: WallTime,
+}
+
+// With its reference counts, a record fills an allocation of 256 bytes. The allocator's next size is 320.
+const _: () = assert!(size_of::<AgentRecord>() <= 240);
+
+/// The fields of a record that rarely change, and that are equal for agents with the same token and the same build.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Profile {
+    /// Labels given by operators or by the enrollment token, sorted by key. They take precedence over reported labels
+    /// with the same key.
+    pub server_labels: Vec<(Arc<str>, Arc<str>)>,
+    /// The agent's own hash of its components: opaque, at most 64 bytes.
+    pub components_hash: Option<Box<[u8]>>,
+    /// The hash of the stored component list, if the agent sent one.
+    pub components: Option<BodyHash>,
+    /// A summary of the agent's package statuses.
+    pub packages: Option<Box<PackageAggregate>>,
     /// Names of the custom capabilities that the agent announced.
     pub custom_capabilities: Box<[Arc<str>]>,
 }
 
-// With its reference counts, a record fills an allocation of 448 bytes. The allocator's next size is 512.
-const _: () = assert!(size_of::<AgentRecord>() <= 432);
+/// The fields of the profile are stored between the others. [`Deserialize`] has the same order.
+impl Serialize for AgentRecord {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Profile { server_labels, components_hash, components, packages, custom_capabilities } = &*self.profile;
+        (
+            (self.uid, &self.description, server_labels, self.capabilities, &self.health, &self.config),
+            (&self.rollout_history, &self.effective, components_hash, components, packages, self.body_node),
+            (&self.session, &self.released, self.first_seen, self.last_change, custom_capabilities),
+        )
+            .serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for AgentRecord {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (
+            (uid, description, server_labels, capabilities, health, config),
+            (rollout_history, effective, components_hash, components, packages, body_node),
+            (session, released, first_seen, last_change, custom_capabilities),
+        ) = Deserialize::deserialize(deserializer)?;
+        Ok(Self {
+            uid,
+            description,
+            profile: Arc::new(Profile { server_labels, components_hash, components, packages, custom_capabilities }),
+            capabilities,
+            health,
+            config,
+            rollout_history,
+            effective,
+            body_node,
+            session,
+            released,
+            first_seen,
+            last_change,
+        })
+    }
+}
 
 impl AgentRecord {
     /// The maximum size of an encoded record.
@@ -63,6 +110,18 @@ impl AgentRecord {
 
     /// The last item of `custom_capabilities` if the agent announced more names than fit.
     pub const MORE_CAPABILITIES: &str = "";
+
+    /// Returns a copy with other server labels.
+    #[must_use]
+    pub fn with_server_labels(&self, labels: Vec<(Arc<str>, Arc<str>)>) -> Self {
+        Self { profile: Arc::new(Profile { server_labels: labels, ..Profile::clone(&self.profile) }), ..self.clone() }
+    }
+
+    /// Returns `true` if no selector can tell the records apart.
+    pub fn has_labels_of(&self, other: &Self) -> bool {
+        self.description == other.description
+            && (Arc::ptr_eq(&self.profile, &other.profile) || self.profile.server_labels == other.profile.server_labels)
+    }
 
     /// Returns how the last session ended; `None` while there is a session.
     pub fn released(&self) -> Option<Released> {
@@ -163,19 +222,19 @@ impl AgentRecord {
 
     /// The stored names of custom capabilities.
     pub fn custom_capability_names(&self) -> impl Iterator<Item = &Arc<str>> {
-        let names = self.custom_capabilities.iter();
+        let names = self.profile.custom_capabilities.iter();
         names.filter(|name| ***name != *Self::MORE_CAPABILITIES)
     }
 
     /// Returns `true` if the agent announced more custom capabilities than are stored.
     pub fn has_more_custom_capabilities(&self) -> bool {
-        let last = self.custom_capabilities.last();
+        let last = self.profile.custom_capabilities.last();
         last.is_some_and(|name| **name == *Self::MORE_CAPABILITIES)
     }
 
     /// Returns `true` if the agent may support a custom capability. Only the agent's session has the complete list.
     pub fn may_support_custom_capability(&self, capability: &Arc<str>) -> bool {
-        self.custom_capabilities.contains(capability) || self.has_more_custom_capabilities()
+        self.profile.custom_capabilities.contains(capability) || self.has_more_custom_capabilities()
     }
 
     /// Returns `true` if the agent has sent a description.
@@ -184,61 +243,7 @@ impl AgentRecord {
     /// match selectors such as `env!=prod` merely because its labels are not known yet.
     pub fn is_described(&self) -> bool {
         // The name of a description is never empty: it is the host, the instance or the uid.
-        !self.description.name.is_empty()
-    }
-}
-
-/// The reported description, as selectors match it and the API shows it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Description {
-    /// `host.name`, or else `service.instance.id`, or else the uid.
-    pub name: Arc<str>,
-    /// `service.name`.
-    pub agent_type: Arc<str>,
-    /// `service.version`.
-    pub agent_version: Arc<str>,
-    /// Identifying and non-identifying attributes, merged and sorted by key. Identifying ones take precedence.
-    pub labels: Vec<Label>,
-    /// Whether attributes were *cut*: their values were dropped because the record would have been too large.
-    /// `labels` still contains the keys of the first few of them.
-    pub truncated: bool,
-}
-
-impl Description {
-    /// The labels whose values were not removed to save space.
-    pub fn intact_labels(&self) -> impl Iterator<Item = &Label> {
-        self.labels.iter().filter(|label| !label.is_cut())
-    }
-
-    /// The keys of attributes that were cut. The list is incomplete if many were cut.
-    pub fn cut_keys(&self) -> impl Iterator<Item = &Arc<str>> {
-        let cut_labels = self.labels.iter().filter(|label| label.is_cut());
-        cut_labels.map(|label| &label.key)
-    }
-}
-
-/// A reported attribute.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Label {
-    /// The attribute's key.
-    pub key: Arc<str>,
-    /// The value as text; arrays and maps are JSON.
-    pub value: Arc<str>,
-    /// Whether selectors can match this label. Arrays and maps are only displayed.
-    pub scalar: bool,
-}
-
-impl Label {
-    /// Creates a label that keeps only the key of an attribute.
-    pub fn cut(key: Arc<str>) -> Self {
-        Self { key, value: "".into(), scalar: false }
-    }
-
-    /// Returns `true` if the value was cut.
-    ///
-    /// A cut label is non-scalar and empty. Other non-scalar values are JSON, which is never empty.
-    pub fn is_cut(&self) -> bool {
-        !self.scalar && self.value.is_empty()
+        !self.description.name().is_empty()
     }
 }
 

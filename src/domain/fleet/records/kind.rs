@@ -57,16 +57,16 @@ impl AgentKind {
 impl Description {
     /// Returns `true` if the agent is a bridge in any mode, so that its health is that of collectors in other pods.
     pub fn is_bridge(&self) -> bool {
-        *self.agent_type == *BRIDGE_TYPE || self.labels.iter().any(|label| *label.key == *BRIDGE_MODE_KEY)
+        self.agent_type() == BRIDGE_TYPE || self.label(BRIDGE_MODE_KEY).is_some()
     }
 
     /// Returns the kind of the agent. Labels that operators set have no influence on it.
     pub fn kind(&self) -> AgentKind {
-        let value = |key: &str| self.intact_labels().find(|label| *label.key == *key).map(|label| &*label.value);
+        let value = |key: &str| self.label(key).filter(|label| !label.is_cut()).map(|label| label.value);
         let is_bridge = match value(BRIDGE_MODE_KEY) {
             // In this mode, the bridge stands for one collector, takes its ordinary files, and deletes nothing.
             Some(mode) => mode != "standalone",
-            None => *self.agent_type == *BRIDGE_TYPE,
+            None => self.agent_type() == BRIDGE_TYPE,
         };
         if is_bridge {
             return AgentKind::Bridge;
@@ -94,7 +94,7 @@ impl AgentRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::Label;
+    use crate::records::{DescriptionFields, LabelFields};
 
     #[test]
     fn the_kind_of_an_agent_follows_its_description() {
@@ -107,8 +107,9 @@ mod tests {
             ("otelcol", (SDK_LANGUAGE_KEY, "go"), AgentKind::Other),
             ("otelcol", ("os.family", "linux"), AgentKind::Other),
         ] {
-            let labels = vec![Label { key: label.0.into(), value: label.1.into(), scalar: true }];
-            let description = Description { agent_type: agent_type.into(), labels, ..Description::default() };
+            let labels = vec![LabelFields { key: label.0.into(), value: label.1.into(), scalar: true }];
+            let description =
+                DescriptionFields { agent_type: agent_type.into(), labels, ..DescriptionFields::default() }.pack();
             assert_eq!(description.kind(), expected, "{description:?}");
         }
     }

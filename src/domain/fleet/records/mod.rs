@@ -15,6 +15,7 @@ mod cluster_head;
 mod configuration;
 mod credential;
 mod data_check;
+mod description;
 mod dispatch;
 mod downtime;
 mod enrollment;
@@ -27,7 +28,6 @@ mod hash_key;
 mod health;
 mod idempotency;
 mod incident;
-mod interner;
 mod join_token;
 mod kind;
 mod last_backup;
@@ -59,8 +59,8 @@ mod telemetry;
 mod token;
 
 pub use agent::{
-    AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Description, Label, Offer, ReleaseReason,
-    Released, SessionRecord, Transport,
+    AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Offer, Profile, ReleaseReason, Released,
+    SessionRecord, Transport,
 };
 pub use apply_source::{ApplySource, Listing, Object, ObjectKind};
 pub use audit::{AuditHead, AuditRecord};
@@ -75,6 +75,7 @@ pub use cluster_head::ClusterHead;
 pub use configuration::{BodyMeta, Configuration, FileMeta, Version};
 pub use credential::{AgentIdentity, Credential, CredentialSource, Principal, Proof, RuleGrant};
 pub use data_check::{DataCheck, ExpectedDrop};
+pub use description::{Description, DescriptionFields, Label, LabelFields};
 pub use dispatch::{Action, Counts, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, Target};
 pub use downtime::Downtime;
 pub use enrollment::{Enrollment, EnrollmentToken, FORGET_AFTER_LABEL, FORGET_AFTER_SECONDS, forget_after_seconds};
@@ -86,7 +87,6 @@ pub use hash_key::HashKey;
 pub use health::{Condition, Health, Illness, SHUTDOWN_ERROR, normalized_words, pods};
 pub use idempotency::IdempotencyRow;
 pub use incident::{Incident, Symptom};
-pub use interner::Interner;
 pub use join_token::JoinToken;
 pub(crate) use kind::KIND_KEYS;
 pub use kind::{AgentKind, ConfigKind};

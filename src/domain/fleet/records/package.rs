@@ -178,16 +178,16 @@ impl Rollout {
 impl AgentRecord {
     /// Returns the agent's platform if it takes collectors from Ampora. Other agents would install packages in ways that
     /// cannot be taken back. Labels that operators set have no influence on this.
-    pub fn package_platform(&self) -> Option<&Arc<str>> {
+    pub fn package_platform(&self) -> Option<&str> {
         // The bit is OpAMP's capability `AcceptsPackages`.
-        let labels = if self.capabilities & 0x8 == 0 { &[] } else { &self.description.labels[..] };
-        labels.iter().find(|label| *label.key == *PLATFORM_ATTRIBUTE && label.scalar).map(|label| &label.value)
+        let label = (self.capabilities & 0x8 != 0).then(|| self.description.label(PLATFORM_ATTRIBUTE))??;
+        label.scalar.then_some(label.value)
     }
 
     /// Returns the file with which the agent runs a release; `None` if it runs its own collector, or there is none.
     pub fn package_in<'a>(&self, release: &'a ReleaseRef) -> Option<&'a CollectorFile> {
         let (collector, platform) = (release.collector()?, self.package_platform()?);
-        collector.files.iter().find(|file| file.platform == *platform)
+        collector.files.iter().find(|file| *file.platform == *platform)
     }
 
     /// Returns the file that the agent's offer of a release gets in addition.
@@ -207,7 +207,7 @@ impl AgentRecord {
 
     /// Returns what the agent has last reported about a file.
     pub fn package_state(&self, file: &CollectorFile) -> Option<&PackageState> {
-        self.packages.as_ref()?.states.iter().find(|(hash, _)| *hash == file.hash.0).map(|(_, state)| state)
+        self.profile.packages.as_ref()?.states.iter().find(|(hash, _)| *hash == file.hash.0).map(|(_, state)| state)
     }
 
     /// Returns the file that the agent must download before it can switch to a release.

@@ -276,7 +276,7 @@ impl AgentRecord {
 
     /// Returns `true` if an enrollment token or an operator has given the agent this label.
     pub fn has_server_label(&self, key: &str) -> bool {
-        self.server_labels.iter().any(|(name, _)| **name == *key)
+        self.profile.server_labels.iter().any(|(name, _)| **name == *key)
     }
 
     /// Returns `true` if the agent has this label by its own word alone.

@@ -56,7 +56,7 @@ pub(crate) fn team_in(labels: &Labels) -> Option<&Arc<str>> {
 impl AgentRecord {
     /// Returns the team that the agent belongs to.
     pub fn team(&self) -> Option<&Arc<str>> {
-        team_in(&self.server_labels)
+        team_in(&self.profile.server_labels)
     }
 }
 

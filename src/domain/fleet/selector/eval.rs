@@ -136,12 +136,12 @@ pub(crate) fn value<'a>(key: &Key, agent: &'a AgentRecord) -> Option<Option<&'a 
     match key {
         Key::Field(field) => {
             let text = match field {
-                Field::Name => &agent.description.name,
-                Field::AgentType => &agent.description.agent_type,
-                Field::AgentVersion => &agent.description.agent_version,
+                Field::Name => agent.description.name(),
+                Field::AgentType => agent.description.agent_type(),
+                Field::AgentVersion => agent.description.agent_version(),
             };
             // Empty fields count as absent.
-            Some(Some(&**text).filter(|text| !text.is_empty()))
+            Some(Some(text).filter(|text| !text.is_empty()))
         }
         Key::Label(key) => agent.label(key),
         Key::Reported(key) => reported_label(key, agent),
@@ -150,17 +150,16 @@ pub(crate) fn value<'a>(key: &Key, agent: &'a AgentRecord) -> Option<Option<&'a 
 }
 
 fn server_label<'a>(key: &str, agent: &'a AgentRecord) -> Option<&'a str> {
-    let found = agent.server_labels.iter().find(|(name, _)| **name == *key);
+    let found = agent.profile.server_labels.iter().find(|(name, _)| **name == *key);
     found.map(|(_, value)| &**value)
 }
 
 /// Returns a reported label in the same form as [`value`]. Arrays and maps count as absent.
 fn reported_label<'a>(key: &str, agent: &'a AgentRecord) -> Option<Option<&'a str>> {
-    let mut labels = agent.description.labels.iter();
-    match labels.find(|label| *label.key == *key) {
-        Some(label) if label.scalar => Some(Some(&*label.value)),
+    match agent.description.label(key) {
+        Some(label) if label.scalar => Some(Some(label.value)),
         Some(label) if !label.is_cut() => Some(None),
-        Some(_) | None if agent.description.truncated => None,
+        Some(_) | None if agent.description.is_truncated() => None,
         Some(_) | None => Some(None),
     }
 }

@@ -5,37 +5,41 @@ use ampora_time::WallTime;
 use proptest::prelude::*;
 
 use super::*;
-use crate::records::{ConfigState, Description, Label};
+use crate::records::{DescriptionFields, LabelFields, Profile};
 use crate::state::sizes::encoded_bytes;
 
 /// Returns the record of an agent with these reported labels and server labels.
 fn agent(reported: &[(&str, &str)], server: &[(&str, &str)]) -> AgentRecord {
-    let label = |(key, value): &(&str, &str)| Label { key: (*key).into(), value: (*value).into(), scalar: true };
-    let description = Description {
+    let label = |(key, value): &(&str, &str)| LabelFields {
+        key: key.to_string().into(),
+        value: value.to_string().into(),
+        scalar: true,
+    };
+    let description = DescriptionFields {
         name: "web-1".into(),
         agent_type: "collector".into(),
         agent_version: "0.150.0".into(),
         labels: reported.iter().map(label).collect(),
         truncated: false,
-    };
+    }
+    .pack();
     AgentRecord {
         uid: InstanceUid::from_u128(7),
         description: Arc::new(description),
-        server_labels: server.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect(),
+        profile: Arc::new(Profile {
+            server_labels: server.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect(),
+            ..Profile::default()
+        }),
         capabilities: 0,
         health: None,
-        config: ConfigState::default(),
+        config: Arc::default(),
         rollout_history: Arc::default(),
         effective: None,
-        components_hash: None,
-        components: None,
-        packages: None,
         body_node: NodeId(1),
         session: None,
         released: None,
         first_seen: WallTime::ZERO,
         last_change: WallTime::ZERO,
-        custom_capabilities: Box::default(),
     }
 }
 
@@ -151,9 +155,9 @@ fn a_server_label_hides_a_reported_one() {
 #[test]
 fn arrays_count_as_absent_and_field_names_refer_to_fields() {
     let mut agent = agent(&[("name", "label"), ("list", "[1]")], &[]);
-    let mut description = (*agent.description).clone();
+    let mut description = agent.description.unpack();
     description.labels[1].scalar = false;
-    agent.description = Arc::new(description);
+    agent.description = Arc::new(description.pack());
     assert!(selects("name=web-1, reported.name=label", &agent));
     assert!(selects("!list, !reported.list", &agent));
 }
@@ -191,11 +195,11 @@ fn every_label_can_be_selected() {
 #[test]
 fn a_label_that_may_have_been_cut_is_unknown() {
     let mut agent = agent(&[("env", "prod"), ("list", "[1]")], &[("team", "core")]);
-    let mut description = (*agent.description).clone();
+    let mut description = agent.description.unpack();
     description.labels[1].scalar = false;
-    description.labels.push(Label::cut("long".into()));
+    description.labels.push(LabelFields::cut("long".into()));
     description.truncated = true;
-    agent.description = Arc::new(description);
+    agent.description = Arc::new(description.pack());
     for matching in [
         "*",
         "env=prod",

@@ -14,12 +14,9 @@ use super::sizes::encoded_bytes;
 use crate::effect::Effect;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::Entry;
-use crate::records::{AuditAction, RolloutHistory};
+use crate::records::AuditAction;
 use crate::rows::{Row, RowKey};
 use crate::selector::Selector;
-
-/// The number of rollout histories with which a changed one is compared.
-const RECENT_ROLLOUT_HISTORIES: usize = 8;
 
 /// The context of one entry.
 #[derive(Clone)]
@@ -56,8 +53,6 @@ pub struct Context<'a> {
     reserved_rows: usize,
     effects: Vec<Effect>,
     changed_dispatches: BTreeSet<DispatchId>,
-    /// The rollout histories that the entry has given to agents.
-    rollout_histories: Vec<Arc<RolloutHistory>>,
 }
 
 impl<'a> Context<'a> {
@@ -80,21 +75,6 @@ impl<'a> Context<'a> {
             reserved_rows: 0,
             effects: Vec::new(),
             changed_dispatches: BTreeSet::new(),
-            rollout_histories: Vec::new(),
-        }
-    }
-
-    /// Lets the agents that move in step share the memory of their rollout history.
-    pub(super) fn share_rollout_history(&mut self, rollout_history: &mut Arc<RolloutHistory>) {
-        match self
-            .rollout_histories
-            .iter()
-            .rev()
-            .take(RECENT_ROLLOUT_HISTORIES)
-            .find(|recent| *recent == rollout_history)
-        {
-            Some(recent) => *rollout_history = Arc::clone(recent),
-            None => self.rollout_histories.push(Arc::clone(rollout_history)),
         }
     }
 

@@ -9,10 +9,13 @@ use std::sync::Arc;
 use ampora_ids::{ChangeRequestId, DispatchId, InstanceUid, RolloutId};
 use immutable_chunkmap::map::{Map, NodeRef};
 
-use super::Fleet;
+use super::{Fleet, Slot};
 
 /// Returns the sorted keys whose values were added, removed or replaced, even by an equal value.
-pub fn changed_keys<K: Ord + Clone, V, const N: usize>(old: &Map<K, Arc<V>, N>, new: &Map<K, Arc<V>, N>) -> Vec<K> {
+pub(super) fn changed_keys<K: Ord + Clone, V, const N: usize>(
+    old: &Map<K, Arc<V>, N>,
+    new: &Map<K, Arc<V>, N>,
+) -> Vec<K> {
     let mut old = Vec::from_iter(old.root().map(Unvisited::Tree));
     let mut new = Vec::from_iter(new.root().map(Unvisited::Tree));
     let mut keys = Vec::new();
@@ -71,10 +74,19 @@ fn union<K: Ord>(mut keys: Vec<K>, more: Vec<K>) -> Vec<K> {
 impl Fleet {
     /// The agents whose record or recorded period of silence changed since `old`.
     pub fn changed_agents(&self, old: &Self) -> Vec<InstanceUid> {
-        let silences = self.silences.changed_since(&old.silences);
-        let mut uids = union(self.agents.changed_since(&old.agents), silences);
+        let mut uids = Vec::new();
+        self.agents.compare(&old.agents, |_, records| uids.extend(records.iter().flatten().map(|record| record.uid)));
+        let mut uids = union(uids, self.silences.changed_since(&old.silences));
         uids.retain(|uid| self.scope().is_none() || old.agent_record(*uid).or(self.agent_record(*uid)).is_some());
         uids
+    }
+
+    /// Like [`Self::changed_agents`], for the slots of agents, in any order and in all teams.
+    pub fn changed_slots(&self, old: &Self) -> Vec<Slot> {
+        let silent = self.silences.changed_since(&old.silences).into_iter();
+        let mut slots: Vec<_> = silent.filter_map(|uid| self.slot_of(uid)).collect();
+        self.agents.compare(&old.agents, |slot, _| slots.push(slot));
+        slots
     }
 
     /// The groups whose record, quarantines or rollout changed since `old`, ignoring the counts of rollouts.

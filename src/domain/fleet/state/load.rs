@@ -63,7 +63,7 @@ impl Fleet {
 
     fn build_indices(&mut self) {
         let derived = &mut self.derived;
-        derived.index_all_agents(self.agents.values());
+        self.agents.finish_loading(|agent| derived.index_agent(None, Some(agent)));
         self.bodies.iter().for_each(|(hash, body)| derived.index_body(*hash, body));
         self.groups.values().for_each(|group| derived.groups.insert(group));
         self.dispatches.values().for_each(|dispatch| derived.index_dispatch(dispatch));

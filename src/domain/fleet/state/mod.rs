@@ -29,6 +29,7 @@ mod digest;
 pub(crate) mod dispatches;
 pub(crate) mod groups;
 pub(crate) mod incidents;
+mod interner;
 pub(crate) mod leases;
 mod leftovers;
 mod levels;
@@ -47,6 +48,7 @@ pub(crate) mod samples;
 pub(crate) mod secrets;
 mod serializer;
 pub mod sizes;
+mod slots;
 pub(crate) mod sources;
 pub(crate) mod tables;
 pub(crate) mod teams;
@@ -62,16 +64,18 @@ use ampora_time::DeadlineTime;
 pub use backups::restore::{RESTORE_OFFSET, Restore};
 pub(crate) use context::Context;
 pub use credentials::accounts::Account;
-pub use diff::changed_keys;
+use diff::changed_keys;
 pub use dispatches::create_dispatch::supports_action;
 pub use groups::releases::check_variables_size;
 use immutable_chunkmap::map::Map;
 use immutable_chunkmap::set::Set;
+pub use interner::Interner;
 pub use levels::{FEATURE_LEVEL, FIRST_LEVEL, LevelNotReached, first_version};
 pub use load::LoadError;
 pub use packages::PackageNeed;
-pub use ranges::{keys_in, pairs_in};
+use ranges::{keys_in, pairs_in};
 pub use retention::is_past_retention;
+pub use slots::{Slot, Slots};
 pub use tables::Fleet;
 pub use tokens::enrollment::{EnrollmentCheck, EnrollmentLimits};
 
@@ -82,8 +86,8 @@ use ampora_ids::{ConfigHash, DispatchId, InstanceUid, ReleaseId, RolloutId};
 
 /// The number of elements per leaf of the persistent maps.
 ///
-/// Clones of the fleet share the leaves, which are copied on write. With the default of 512, each change of an agent
-/// would copy 12 KiB.
+/// Clones of the fleet share the leaves, which are copied on write. With the default of 512, each new agent
+/// would copy 10 KiB.
 const CHUNK: usize = 64;
 
 type Lookup<K, V> = Map<K, V, CHUNK>;
@@ -116,8 +120,6 @@ struct Derived {
     token_hashes: Index<([u8; 32], Arc<str>)>,
     /// Idempotency keys, oldest first.
     idempotency_order: Index<(u64, Arc<str>)>,
-    /// The search index of agents; see `agents::search`.
-    postings: agents::postings::Postings,
     /// Bodies that no version uses, oldest first.
     staged: Index<(u64, ConfigHash)>,
     /// The number of agents that have each release, or have it as their rollback target. Unused releases are omitted.

@@ -11,7 +11,7 @@ use immutable_chunkmap::map::{Map, NodeRef};
 use immutable_chunkmap::set::Set;
 
 /// Iterates over the pairs whose keys lie in `range`, sorted by key.
-pub fn pairs_in<K: Ord + Clone, V: Clone, const N: usize>(
+pub(super) fn pairs_in<K: Ord + Clone, V: Clone, const N: usize>(
     map: &Map<K, V, N>,
     range: impl RangeBounds<K>,
 ) -> impl Iterator<Item = (&K, &V)> {
@@ -19,7 +19,7 @@ pub fn pairs_in<K: Ord + Clone, V: Clone, const N: usize>(
 }
 
 /// Iterates over the elements that lie in `range`, in ascending order.
-pub fn keys_in<K: Ord + Clone, const N: usize>(
+pub(super) fn keys_in<K: Ord + Clone, const N: usize>(
     set: &Set<K, N>,
     range: impl RangeBounds<K>,
 ) -> impl Iterator<Item = &K> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ampora_ids::{ConfigHash, DispatchId, Epoch, InstanceUid, NodeId};
 use ampora_time::DeadlineTime;
 
-use super::Fleet;
+use super::{Fleet, Slot};
 use crate::records::{
     AgentRecord, BodyMeta, Configuration, Delivery, Dispatch, FleetMeta, Group, Node, RolloutRules, SessionRecord,
     Token,
@@ -35,6 +35,16 @@ impl Fleet {
     /// Returns an agent if it has a description.
     pub fn agent(&self, uid: InstanceUid) -> Option<&Arc<AgentRecord>> {
         self.agent_record(uid).filter(|agent| agent.is_described())
+    }
+
+    /// Returns the slot of an agent in this fleet and its clones, whichever team the agent has.
+    pub fn slot_of(&self, uid: InstanceUid) -> Option<Slot> {
+        self.agents.slot(uid)
+    }
+
+    /// Returns the agent in a slot if it has a description.
+    pub fn agent_at(&self, slot: Slot) -> Option<&Arc<AgentRecord>> {
+        self.agents.at(slot).filter(|agent| agent.is_described())
     }
 
     /// Iterates over the agents that have a description, sorted by uid and starting after the uid `after`.

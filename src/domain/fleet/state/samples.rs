@@ -219,7 +219,9 @@ impl Fleet {
     /// Returns the tap that an agent should have.
     pub fn due_tap(&self, agent: &AgentRecord) -> Option<Tap> {
         let group = self.group_of(agent).filter(|group| group.samples && group.assigned.is_some())?;
-        self.taps_of(group).find(|tap| tap.agent == agent.uid && Some(tap.components) == agent.components).copied()
+        self.taps_of(group)
+            .find(|tap| tap.agent == agent.uid && Some(tap.components) == agent.profile.components)
+            .copied()
     }
 
     /// Returns the open samples that take the records of an agent's tap.

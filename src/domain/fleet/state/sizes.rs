@@ -27,7 +27,7 @@ pub fn record_bytes(agent: &AgentRecord) -> usize {
     let session_bytes = encoded_bytes(&(&agent.session, &agent.released));
     debug_assert!(session_bytes <= SESSION_BYTES);
     // The states of packages have limits of their own. With their flag, they take at most eight bytes more than alone.
-    let states = agent.packages.iter().filter(|it| !it.states.is_empty());
+    let states = agent.profile.packages.iter().filter(|it| !it.states.is_empty());
     let states_bytes: usize = states.map(|it| encoded_bytes(&it.states) + 8).sum();
     encoded_bytes(agent) - encoded_bytes(&agent.rollout_history) - session_bytes + SESSION_BYTES - states_bytes
 }

@@ -22,10 +22,8 @@ impl Fleet {
         self.nodes.put(cx, node.id, node);
     }
 
-    pub(super) fn put_agent(&mut self, cx: &mut Context<'_>, mut record: AgentRecord) {
-        cx.share_rollout_history(&mut record.rollout_history);
-        let record = Arc::new(record);
-        let old = self.agents.put(cx, record.uid, Arc::clone(&record));
+    pub(super) fn put_agent(&mut self, cx: &mut Context<'_>, record: AgentRecord) {
+        let (old, record) = self.agents.put(cx, record);
         self.derived.index_agent(old.as_deref(), Some(&record));
         if old.is_none() {
             self.mark_occupied(record.uid);
@@ -34,7 +32,7 @@ impl Fleet {
     }
 
     pub(super) fn remove_agent(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
-        let old = self.agents.remove(cx, &uid);
+        let old = self.agents.remove(cx, uid);
         self.derived.index_agent(old.as_deref(), None);
         self.vacate_enrollment(cx, uid);
         if old.is_some() {

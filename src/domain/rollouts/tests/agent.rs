@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, Illness, Label, SHUTDOWN_ERROR,
-    TelemetryOffer,
+    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, DescriptionFields, Health, Illness, LabelFields,
+    SHUTDOWN_ERROR, TelemetryOffer,
 };
 use ampora_fleet::state::{Basis, Desired, Fleet, Reason};
 use ampora_ids::{BodyHash, ConfigHash, Fence, InstanceUid};
@@ -160,8 +160,11 @@ pub(super) struct Agent {
 /// Builds a description from labels such as `env=prod,canary=yes`.
 fn describe(labels: &str) -> Arc<Description> {
     let pairs: BTreeMap<_, _> = labels.split(',').filter_map(|pair| pair.split_once('=')).collect();
-    let labels = pairs.into_iter().map(|(key, value)| Label { key: key.into(), value: value.into(), scalar: true });
-    Arc::new(Description { name: "agent".into(), labels: labels.collect(), ..Description::default() })
+    let labels =
+        pairs.into_iter().map(|(key, value)| LabelFields { key: key.into(), value: value.into(), scalar: true });
+    Arc::new(
+        DescriptionFields { name: "agent".into(), labels: labels.collect(), ..DescriptionFields::default() }.pack(),
+    )
 }
 
 impl Agent {

@@ -1,7 +1,7 @@
 //! The gates among agents that come and go: pods, spot machines, polling instances, jobs and bridges.
 
 use ampora_comparison::Answer;
-use ampora_fleet::records::{AgentRecord, FORGET_AFTER_LABEL, Rollout};
+use ampora_fleet::records::{FORGET_AFTER_LABEL, Rollout};
 use ampora_fleet::state::FEATURE_LEVEL;
 
 use super::fleets::Platform;
@@ -94,7 +94,7 @@ fn the_past_is_only_as_long_as_the_retention_of_the_members() {
         let mut departures = Departures::default();
         for agent in world.fleet.agents(None) {
             let server_labels = vec![(FORGET_AFTER_LABEL.into(), seconds.into())];
-            let agent = AgentRecord { server_labels, ..AgentRecord::clone(agent) };
+            let agent = agent.with_server_labels(server_labels);
             let attempt = agent.attempt().filter(|attempt| attempt.offered_at >= rollout.counted_since);
             departures.add(&world.fleet, rollout, (&agent, attempt), now);
         }

@@ -16,17 +16,21 @@ use crate::http::problem::Problem;
 /// The maximum number of queries that scan the index at the same time. This leaves the other cores for serving agents.
 const SCANS_MAX: usize = 2;
 
-/// The time for which an ordinary read waits for the index. After a change of a group with a million members, the update
-/// takes longer, and that is when operators need to see the fleet.
+/// The time for which an ordinary read waits for the reports of agents to reach the index.
 const READ_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The same in a large fleet. An update takes long there while a rollout is under way, and that is when operators need
+/// to see the fleet.
+const LARGE_READ_WAIT_MAX: Duration = Duration::from_millis(30);
+/// The number of agents from which a fleet is large.
+const LARGE_FLEET: usize = 20_000;
 
 tokio::task_local! {
     /// Set during [`with_bounded_wait`]. The last log entry of the first outdated index that the request has used.
     static OUTDATED_AT: Cell<Option<u64>>;
 }
 
-/// Runs a read that takes the previous index instead of waiting longer than [`READ_WAIT_MAX`]. If it has done so, also
-/// returns the last log entry of that index.
+/// Runs a read that takes the previous index instead of waiting long, provided that this index has all changes of
+/// operators. If it has done so, also returns the last log entry of that index.
 pub(super) async fn with_bounded_wait<T>(read: impl Future<Output = T>) -> (T, Option<u64>) {
     OUTDATED_AT.scope(Cell::new(None), async { (read.await, OUTDATED_AT.with(Cell::get)) }).await
 }
@@ -86,11 +90,18 @@ impl Api {
     async fn whole_index(&self) -> Result<Arc<AgentIndex>, Problem> {
         let mut update = std::pin::pin!(self.update_index());
         if let Ok(outdated_at) = OUTDATED_AT.try_with(Cell::get) {
-            let wait = if outdated_at.is_some() { Duration::ZERO } else { READ_WAIT_MAX };
+            // Every change of an operator leaves an audit record, through whichever node it was made.
+            let (agents, audited) = {
+                let fleet = &self.backend.view().fleet;
+                (fleet.agent_records_len(), fleet.audit().last)
+            };
+            let wait = if agents < LARGE_FLEET { READ_WAIT_MAX } else { LARGE_READ_WAIT_MAX };
+            let wait = outdated_at.map_or(wait, |_| Duration::ZERO);
             if let Ok(updated) = tokio::time::timeout(wait, &mut update).await {
                 return updated;
             }
-            if let Some(index) = self.shared_index.latest.lock().clone() {
+            let latest = self.shared_index.latest.lock().clone();
+            if let Some(index) = latest.filter(|index| index.fleet.audit().last >= audited) {
                 OUTDATED_AT.with(|at| at.set(outdated_at.or(Some(index.applied_index))));
                 return Ok(index);
             }
@@ -166,5 +177,22 @@ mod tests {
         let (_, consistent, ordinary) = tokio::join!(lists, app.get("/summary?consistent=true"), ordinary);
         assert_eq!([&ordinary, &consistent].map(|it| it.ok(200)["agents"]["total"].clone()), [0, 1]);
         assert_eq!(ordinary.header("ampora-applied-index"), before["applied_index"].to_string());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_waits_for_the_change_of_an_operator() {
+        let app = TestApp::new();
+        let uid = app.add_agent(1, &[]);
+        app.release(uid, ampora_fleet::records::ReleaseReason::Lost);
+        app.get("/summary").await.ok(200);
+        let long_update = app.api.shared_index.update_lock.lock().await;
+        app.write(http::Method::DELETE, &format!("/agents/{uid}")).send().await;
+        assert_eq!(app.api.backend.view().fleet.agents_len(), 0);
+        let end_update = async {
+            tokio::time::sleep(10 * READ_WAIT_MAX).await;
+            drop(long_update);
+        };
+        let (summary, ()) = tokio::join!(app.get("/summary"), end_update);
+        assert_eq!(summary.ok(200)["agents"]["total"], 0);
     }
 }

@@ -100,15 +100,15 @@ fn pattern_keys(expr: &Expr) -> Vec<&Key> {
 fn is_redacted(record: &AgentRecord, key: &Key) -> bool {
     let description = &record.description;
     match key {
-        Key::Field(Field::Name) => ampora_redact::hides_part_of(&description.name),
-        Key::Field(Field::AgentType) => ampora_redact::hides_part_of(&description.agent_type),
-        Key::Field(Field::AgentVersion) => ampora_redact::hides_part_of(&description.agent_version),
+        Key::Field(Field::Name) => ampora_redact::hides_part_of(description.name()),
+        Key::Field(Field::AgentType) => ampora_redact::hides_part_of(description.agent_type()),
+        Key::Field(Field::AgentVersion) => ampora_redact::hides_part_of(description.agent_version()),
         Key::Label(name) | Key::Reported(name) | Key::Server(name) => {
-            let reported = description.labels.iter().map(|label| (&label.key, &label.value));
-            let server_labels = record.server_labels.iter().map(|(key, value)| (key, value));
+            let reported = description.labels().map(|label| (label.key, label.value));
+            let server_labels = record.profile.server_labels.iter().map(|(key, value)| (&**key, &**value));
             reported
                 .chain(server_labels)
-                .any(|(key, value)| key == name && ampora_redact::labelled(key, value) != *value)
+                .any(|(key, value)| *key == **name && ampora_redact::labelled(key, value) != value)
         }
     }
 }

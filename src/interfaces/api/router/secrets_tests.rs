@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ampora_fleet::records::{AgentUpdate, ConfigStatus, Description, Health, Label};
+use ampora_fleet::records::{AgentUpdate, ConfigStatus, Health, LabelFields};
 use ampora_ids::{Fence, InstanceUid, NodeId};
 use ampora_storage_history::event::{EventKind, StreamId};
 use ampora_storage_history::query::{Item, Position};
@@ -90,8 +90,10 @@ fn report_secret(app: &TestApp, uid: InstanceUid, error: &str, document: &str) {
         "healthy": false, "status": error, "last_error": error, "start_time": null, "status_time": null,
         "components": {}, "attributes": {"api_key": SECRET},
     });
-    let mut description = Description::clone(&app.memory.view().fleet.agent(uid).unwrap().description);
-    description.labels.push(Label::cut(format!("zone://u:{SECRET}@h/").into()));
+    let stored = Arc::clone(&app.memory.view().fleet.agent(uid).unwrap().description);
+    let mut description = stored.unpack();
+    description.labels.push(LabelFields::cut(format!("zone://u:{SECRET}@h/").into()));
+    let description = description.pack();
     app.report(
         uid,
         AgentUpdate {

@@ -71,6 +71,10 @@ const ARRIVAL_WORK_BYTES: usize = 24 * 1024;
 /// A socket is charged for its work in steps of this size, so that nearly no heartbeat takes a lock for it.
 const WORK_STEP_BYTES: usize = 16 * 1024;
 
+/// A collector that restarts causes five messages within about this time. A busy node reads and answers them together,
+/// because waking up for a message costs as much as handling it.
+const RESTART_PAUSE: Duration = Duration::from_millis(60);
+
 /// The agent server's interface to the transports.
 #[derive(Clone, Debug)]
 pub struct AgentEndpoint {
@@ -146,6 +150,7 @@ impl AgentHandler for AgentEndpoint {
             agents: AttachedAgents::default(),
             pending_receipts: Vec::new(),
             must_prompt: false,
+            is_restarting: false,
             admitted_messages: 0,
             uncharged_work: 0,
         }
@@ -232,6 +237,12 @@ async fn wait_for_turn(server: &AgentServer, quota_key: QuotaKey, bytes: usize) 
     }
 }
 
+/// Returns `true` if a message says that the collector is about to restart, or has not finished starting.
+fn is_restarting(message: &wire::AgentToServer) -> bool {
+    message.remote_config_status.as_ref().is_some_and(|it| it.status() == wire::RemoteConfigStatuses::Applying)
+        || message.health.as_ref().is_some_and(|health| !health.healthy && health.last_error.is_empty())
+}
+
 /// Wraps the reply to a poll that was forwarded to the node that owns the session.
 fn forwarded_reply(bytes: Bytes) -> MessageReply {
     MessageReply { bytes, malformed: false }
@@ -255,6 +266,8 @@ pub struct AgentSocket {
     pending_receipts: Vec<WriteReceipt>,
     /// Whether to prompt the socket's only agent for a message, so that the reply can assign a new uid.
     must_prompt: bool,
+    /// Whether the last message shows that the agent's collector is restarting.
+    is_restarting: bool,
     /// How many more messages may pass without waiting for the log.
     admitted_messages: u8,
     /// The work since the last step; see [`WORK_STEP_BYTES`].
@@ -266,11 +279,15 @@ impl AgentSocket {
     fn handle_incoming(&mut self, incoming: Result<Incoming, Box<Malformed>>) -> (Reply, bool) {
         let mut agent = None;
         let incoming = incoming.and_then(|incoming| {
+            self.is_restarting = is_restarting(&incoming.message);
             agent = self.agents.get(uids::served_uid(self.source.principal.as_ref(), incoming.uid)).cloned();
             if agent.is_some() {
                 return Ok(incoming);
             }
             self.uncharged_work += ARRIVAL_WORK_BYTES;
+            if !self.agents.is_empty() {
+                self.server.reports.batches.hurry();
+            }
             if self.make_room() { Ok(incoming) } else { Err(too_many_agents(incoming.uid)) }
         });
         let forwarded_source;
@@ -336,7 +353,7 @@ impl AgentSocket {
             // All sockets are woken when the lease is renewed.
             return None;
         }
-        let outgoing = agent.next_unsolicited(self.source.connection(), now)?;
+        let outgoing = self.server.sessions.next_unsolicited(&agent, self.source.connection(), now)?;
         // More pushes may be queued.
         self.wake.wake_for(uid);
         let push = outgoing::build(&self.server, &agent, &self.source, outgoing).await;
@@ -400,6 +417,11 @@ impl AgentConnection for AgentSocket {
             && !is_admitted
             && server.reports.batches.has_backlog(&self.quota_key())
             && server.node.may_act()
+    }
+
+    fn take_read_pause(&mut self) -> Option<Duration> {
+        let is_restarting = std::mem::take(&mut self.is_restarting) && self.agents.len() == 1;
+        (is_restarting && self.server.reports.batches.is_busy()).then_some(RESTART_PAUSE)
     }
 
     fn has_push(&self) -> bool {

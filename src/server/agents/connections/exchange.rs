@@ -258,7 +258,9 @@ async fn prepare(
         ClaimStatus::Owned(_) | ClaimStatus::Pending => {}
     }
     if bridges::may_lack_status(message)
-        && let Some(status) = Box::pin(bridges::implied_status(&server.offers, agent.uid, message)).await
+        && let parts = arrival.parts.get_or_insert_with(|| LargeParts::of_message(agent.uid, message))
+        && let Some(description) = parts.description.clone().filter(|it| it.is_bridge())
+        && let Some(status) = Box::pin(bridges::implied_status(&server.offers, agent.uid, message, description)).await
     {
         arrival.incoming.message.remote_config_status = Some(status);
     }
@@ -373,7 +375,7 @@ fn run_session(
     if let Some(reservation) = reservation {
         state.full_state_reserved = reservation;
     }
-    reports.sessions.schedule(uid, state.session.poll_timeout());
+    reports.sessions.schedule(uid, state);
     outcome
 }
 
@@ -391,7 +393,7 @@ fn record_apply_duration(offers: &Offers, uid: InstanceUid, state: &mut Connecti
         let (_, written_at) = *offered;
         let seconds = Duration::from_millis(now.ms_since(written_at)).as_secs_f64();
         let view = offers.node.consensus.view();
-        let agent_type = view.fleet.agent(uid).map(|record| offers.agent_types.label(&record.description.agent_type));
+        let agent_type = view.fleet.agent(uid).map(|record| offers.agent_types.label(record.description.agent_type()));
         let agent_type = agent_type.unwrap_or_default();
         metrics::histogram!(names::APPLY_DURATION, "agent_type" => agent_type).record(seconds);
     }

@@ -158,7 +158,7 @@ pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
         if let Some(hash) = receipt.offer {
             state.offered = Some(Box::new((hash, now)));
         }
-        server.sessions.schedule(agent.uid, state.session.poll_timeout());
+        server.sessions.schedule(agent.uid, state);
     });
     if let Some(hash) = receipt.offer
         && traces::is_on()

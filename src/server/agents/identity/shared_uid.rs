@@ -50,7 +50,7 @@ pub fn log_uid_replaced(
     };
     tracing::warn!(
         agent.id = %uid,
-        agent.name = &*convert::description(uid, description).name,
+        agent.name = convert::description(uid, description).name(),
         client = source.client.map(tracing::field::display),
         shared.id = %shared_uid,
         "an agent used the uid of another one and now has its own: remove the stored uid from their image"
@@ -70,5 +70,5 @@ pub fn log_indistinguishable_agents(node: &LocalNode, uid: InstanceUid) {
 fn agent_name(node: &LocalNode, uid: InstanceUid) -> std::sync::Arc<str> {
     let view = node.consensus.view();
     let record = view.fleet.agent(uid);
-    record.map(|record| record.description.name.clone()).unwrap_or_default()
+    record.map(|record| record.description.name().into()).unwrap_or_default()
 }

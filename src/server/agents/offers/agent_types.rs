@@ -21,13 +21,12 @@ pub struct AgentTypes {
 
 impl AgentTypes {
     /// Returns the label for an agent type.
-    pub fn label(&self, agent_type: &Arc<str>) -> Arc<str> {
+    pub fn label(&self, agent_type: &str) -> Arc<str> {
         let mut seen = self.seen.lock();
-        if agent_type.is_empty() || (seen.len() >= LABELS_MAX && !seen.contains(agent_type)) {
-            return OTHER.into();
+        if !agent_type.is_empty() && seen.len() < LABELS_MAX && !seen.contains(agent_type) {
+            seen.insert(agent_type.into());
         }
-        seen.insert(agent_type.clone());
-        agent_type.clone()
+        seen.get(agent_type).map_or_else(|| OTHER.into(), Arc::clone)
     }
 }
 
@@ -39,9 +38,9 @@ mod tests {
     fn types_beyond_the_limit_share_a_label() {
         let types = AgentTypes::default();
         for n in 0..LABELS_MAX {
-            assert_eq!(&*types.label(&format!("type{n}").into()), format!("type{n}"));
+            assert_eq!(&*types.label(&format!("type{n}")), format!("type{n}"));
         }
-        assert_eq!(&*types.label(&"one more".into()), OTHER);
-        assert_eq!(&*types.label(&"type0".into()), "type0");
+        assert_eq!(&*types.label("one more"), OTHER);
+        assert_eq!(&*types.label("type0"), "type0");
     }
 }

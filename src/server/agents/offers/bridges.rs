@@ -4,13 +4,14 @@
 //! offer, even of the files that it has. Its effective configuration is exactly those files, so it can stand for the
 //! status.
 
-use ampora_fleet::records::{AgentKind, AgentRecord};
+use std::sync::Arc;
+
+use ampora_fleet::records::{AgentKind, AgentRecord, Description};
 use ampora_ids::InstanceUid;
 use ampora_proto::wire;
 use prost::Message;
 
 use super::Offers;
-use crate::reports::convert;
 
 /// Returns `true` if a message is the full state of an agent that has files, but names no configuration.
 pub(crate) fn may_lack_status(message: &wire::AgentToServer) -> bool {
@@ -23,19 +24,19 @@ fn files_of(message: &wire::AgentToServer) -> Option<&wire::AgentConfigMap> {
     message.effective_config.as_ref()?.config_map.as_ref()
 }
 
-/// Returns the status *applied*, if the message is from a standalone bridge that has the files of its next offer.
+/// Returns the status *applied*, if the bridge with this description is standalone and has the files of its next offer.
 pub(crate) async fn implied_status(
     offers: &Offers,
     uid: InstanceUid,
     message: &wire::AgentToServer,
+    description: Arc<Description>,
 ) -> Option<wire::RemoteConfigStatus> {
-    let description = convert::description(uid, message.agent_description.as_ref()?);
-    if !description.is_bridge() || description.kind() == AgentKind::Bridge {
+    if description.kind() == AgentKind::Bridge {
         return None;
     }
     let (node, fleet) = (&offers.node, offers.node.consensus.view().fleet.clone());
     let stored = fleet.agent_record(uid)?;
-    let mut agent = AgentRecord { description: description.into(), ..AgentRecord::clone(stored) };
+    let mut agent = AgentRecord { description, ..AgentRecord::clone(stored) };
     fleet.note_own_move(stored, &mut agent);
     let hash = agent.hash_of(&fleet.desired(&agent).version?);
     let offer = offers.cache.get(hash, &node.consensus, &node.vault, |_| Some(agent.into())).await.ok()?;

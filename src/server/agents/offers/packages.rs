@@ -54,7 +54,7 @@ pub(super) fn update_session(
     };
     let next = next.map(|(_, file)| file);
     needed.retain(|(_, release)| agent.missing_package(release).is_none_or(|file| has_turn && Some(file) == next));
-    let mut states = agent.packages.iter().flat_map(|packages| &packages.states);
+    let mut states = agent.profile.packages.iter().flat_map(|packages| &packages.states);
     let must_stop = states
         .any(|(hash, it)| matches!(it, PackageState::Downloading(_)) && next.is_none_or(|file| file.hash.0 != *hash));
     // After a restore, nothing is known about what the agent should have.

@@ -43,7 +43,7 @@ impl Suitability {
                 fleet.packages(None).next().and_then(|_| record(fleet)).filter(|it| it.package_platform().is_none());
             agent.and_then(|agent| {
                 let release = find_release(fleet, &agent, hash).filter(|it| it.reference.collector().is_some());
-                Some((Arc::clone(release?), agent.components?, agent))
+                Some((Arc::clone(release?), agent.profile.components?, agent))
             })
         };
         let Some((release, list, agent)) = subject else { return Ok(()) };

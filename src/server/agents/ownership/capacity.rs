@@ -144,7 +144,7 @@ fn evictable_since(fleet: &Fleet, uid: InstanceUid, scope: &Scope) -> Option<Fle
         Scope::Token(id) => token_of(fleet, uid) == Some(id),
     };
     let token_labels = fleet.token_labels(uid);
-    let has_only_token_labels = record.server_labels.iter().all(|label| token_labels.contains(label));
+    let has_only_token_labels = record.profile.server_labels.iter().all(|label| token_labels.contains(label));
     (has_only_token_labels && is_in_scope).then_some(released.at)
 }
 

@@ -188,12 +188,12 @@ fn reconcile(owner: &Arc<Owner>, uid: InstanceUid) {
     let Some(record) = record else {
         return;
     };
-    let deadline = agent.with(|state| {
-        let is_unassigned = desired::update_session(&owner.sessions, &view.fleet, record, state);
-        is_unassigned.then(|| state.session.poll_timeout()).flatten()
+    agent.with(|state| {
+        if desired::update_session(&owner.sessions, &view.fleet, record, state) {
+            // The configuration is no longer assigned. This timer ends any pending push.
+            owner.sessions.schedule(uid, state);
+        }
     });
-    // If the configuration is no longer assigned, this timer ends any pending push.
-    owner.sessions.schedule(uid, deadline);
     agent.wake();
 }
 

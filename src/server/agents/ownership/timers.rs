@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_fleet::records::{ReleaseReason, Transport};
+use ampora_ids::InstanceUid;
+use ampora_time::BootTime;
 use tokio_util::sync::CancellationToken;
 
 use super::{Owner, transitions};
@@ -68,29 +70,25 @@ pub async fn drive(owner: Arc<Owner>, stop: CancellationToken) {
 
 fn fire_due_timers(offers: &Offers) {
     let now = offers.node.clock.boot_time();
-    loop {
-        let uid = {
-            let mut timers = offers.sessions.timers.lock();
-            match timers.first() {
-                Some((at, uid)) if *at <= now => {
-                    let uid = *uid;
-                    timers.pop_first();
-                    uid
-                }
-                Some(_) | None => return,
-            }
-        };
+    // The timers are taken first, because a session may set its next one in the past.
+    let due = {
+        let mut timers = offers.sessions.timers.lock();
+        let later = timers.split_off(&(now + 1, InstanceUid::nil()));
+        std::mem::replace(&mut *timers, later)
+    };
+    for (at, uid) in due {
         let Some(agent) = offers.sessions.registry.get(uid) else {
             continue;
         };
-        let next_at = agent.with(|state| {
+        agent.with(|state| {
+            if state.timer_at == at {
+                state.timer_at = BootTime::MAX;
+            }
             let events = state.session.handle_timeout(now);
             delivery::finish(offers, uid, state, events);
-            state.session.poll_timeout()
+            offers.sessions.schedule(uid, state);
         });
         agent.wake();
-        // Always schedule in the future, so that this loop terminates.
-        offers.sessions.schedule(uid, next_at.map(|at| at.max(now + 1)));
         transitions::drop_if_idle(&offers.sessions, uid);
     }
 }

@@ -16,9 +16,6 @@ use crate::sessions::Sessions;
 use crate::sessions::agent::{Agent, ConnectionState, OTHER_NODE, POLLS};
 use crate::sessions::ownership::{OwnershipAction as Action, OwnershipEvent, SessionEnd};
 
-/// The interval between checks whether a release has been committed.
-const RELEASE_CHECK_MS: u64 = 500;
-
 /// Passes an event to the ownership state machine and performs its actions. Returns `true` if the caller must start a
 /// claim, which only `ClaimWanted` and `SessionEnded` can require.
 pub(crate) fn apply(owner: &Owner, uid: InstanceUid, state: &mut ConnectionState, event: OwnershipEvent) -> bool {
@@ -28,6 +25,13 @@ pub(crate) fn apply(owner: &Owner, uid: InstanceUid, state: &mut ConnectionState
     }
     for action in &actions {
         perform(owner, uid, state, *action);
+    }
+    // A claim that has created the agent's record has stored its bodies too.
+    if let OwnershipEvent::Granted(grant) = event
+        && state.ownership.fence() == Some(grant.fence)
+        && !(grant.created && grant.reported)
+    {
+        owner.reports.arrivals.lock().insert(uid);
     }
     if !state.ownership.is_connected() {
         state.last_seen = state.silent_since();
@@ -69,7 +73,7 @@ fn perform(owner: &Owner, uid: InstanceUid, state: &mut ConnectionState, action:
         Action::ConnectionLost(connection) => {
             state.holder.connection_gone(connection);
             state.session.connection_lost(connection);
-            owner.sessions.schedule(uid, state.session.poll_timeout());
+            owner.sessions.schedule(uid, state);
         }
         Action::Displace => {
             let now = owner.node.clock.boot_time();
@@ -108,12 +112,11 @@ fn begin_session(reports: &Reports, uid: InstanceUid, state: &mut ConnectionStat
     if let Some(record) = record {
         desired::update_session(&reports.sessions, &view.fleet, record, state);
     }
-    reports.sessions.schedule(uid, state.session.poll_timeout());
+    reports.sessions.schedule(uid, state);
     if let Some(socket) = &state.socket {
         socket.wake_for(uid);
     }
     reports.node.changes.agent_arrived(uid);
-    reports.arrivals.lock().insert(uid);
 }
 
 /// Handles a disconnect. Releases the session unless the agent already uses another connection.
@@ -133,12 +136,12 @@ pub fn leave(owner: &Owner, agent: &Agent, connection: ConnectionKey, reason: Re
 /// its session state. The caller must not hold the agent's lock.
 pub(crate) fn drop_if_idle(sessions: &Sessions, uid: InstanceUid) {
     sessions.registry.remove_if(uid, |state| {
-        if !(state.ownership.can_drop() && state.session.can_drop()) {
+        if !state.is_idle() {
             return false;
         }
         let awaits_release = sessions.node.recorded_fence(uid).is_some();
         if awaits_release {
-            sessions.schedule(uid, Some(sessions.node.clock.boot_time() + RELEASE_CHECK_MS));
+            sessions.schedule(uid, state);
         }
         !awaits_release
     });

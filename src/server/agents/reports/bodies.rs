@@ -16,7 +16,7 @@ use std::time::{Duration, SystemTime};
 use ampora_base::net::limits::{ActiveTeams, QuotaKey, SharePermit, SharedLimit};
 use ampora_base::observability::names;
 use ampora_ids::{BodyHash, InstanceUid};
-use ampora_storage::bodies::{BASE_BYTES_MAX, BASE_BYTES_MIN, Bases, Bodies, BodySweep, CompactBody};
+use ampora_storage::bodies::{BASE_BYTES_MAX, BASE_BYTES_MIN, Bases, Bodies, BodyKey, BodySweep, CompactBody};
 use ampora_storage::disk::Disk;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -41,8 +41,11 @@ const TEAM_BYTES_MIN: usize = BACKLOG_BYTES_MAX / 8;
 /// How much is written between two checks of the free space. A check costs more than writing a small body.
 const UNCHECKED_BYTES_MAX: usize = 256 * 1024;
 
-/// How long the writer waits for more jobs. Waking it costs more than writing a small body.
-const LINGER: Duration = Duration::from_millis(5);
+/// How long the writer waits for more jobs. A collector that starts replaces its health several times within this time,
+/// and the replaced bodies are never written.
+const LINGER: Duration = Duration::from_millis(100);
+/// The number of bodies that are written together.
+const BODIES_PER_WRITE: usize = 64;
 
 /// The reported bodies of the agents of this node.
 #[derive(Clone, Debug)]
@@ -127,6 +130,11 @@ impl ReportedBodies {
             self.put_untracked(&reporter.quota_key, hash, body.clone());
             return true;
         }
+        // A body that others have too takes no space, so it is no reason to begin tracking an agent.
+        let is_tracked = self.inner.tracker.lock().has(reporter.uid);
+        if !is_tracked && self.retain_if(hash, || self.inner.files.refresh(hash)) {
+            return true;
+        }
         let mut tracker = self.inner.tracker.lock();
         let replaced = tracker.add(reporter, (kind, hash), body.whole_bytes());
         drop(tracker);
@@ -152,12 +160,16 @@ impl ReportedBodies {
     /// Returns whether a body is stored. If so, only a sweep deletes it from now on, even if the agent that reported it
     /// replaces it.
     pub fn retain(&self, hash: BodyHash) -> bool {
+        self.retain_if(hash, || self.inner.files.contains(hash))
+    }
+
+    fn retain_if(&self, hash: BodyHash, is_written: impl FnOnce() -> bool) -> bool {
         if let Some((queued, _)) = self.inner.backlog.lock().get_mut(&hash) {
             queued.is_tracked = false;
             return true;
         }
         self.inner.tracker.lock().mark_shared(hash);
-        self.inner.files.contains(hash)
+        is_written()
     }
 
     fn write(&self, quota_key: &QuotaKey, hash: BodyHash, body: UnwrittenBody) {
@@ -172,7 +184,7 @@ impl ReportedBodies {
             let Some(permit) = self.inner.backlog_bytes.take_many(quota_key.clone(), bytes) else {
                 drop(backlog);
                 run_inline(|| {
-                    let is_new = self.inner.write(hash, &body.content);
+                    let is_new = self.inner.write(&[(hash, body.content.clone())]).contains(&true);
                     self.inner.update_tracker(hash, &body, is_new);
                 });
                 return;
@@ -182,7 +194,7 @@ impl ReportedBodies {
         match self.jobs.try_send(BodyJob::Write(hash)) {
             Ok(()) => {}
             Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => {
-                run_inline(|| self.inner.write_from_backlog(hash));
+                run_inline(|| self.inner.write_from_backlog(&[hash]));
             }
         }
     }
@@ -196,7 +208,7 @@ impl ReportedBodies {
         &self,
         bytes_max: u64,
         older_than: SystemTime,
-        keep: impl Fn(BodyHash) -> bool,
+        keep: impl Fn(BodyKey) -> bool,
         is_here: impl Fn(InstanceUid) -> bool,
     ) -> io::Result<BodySweep> {
         self.inner.tracker.lock().retain(is_here);
@@ -217,14 +229,18 @@ impl ReportedBodies {
 }
 
 impl BodyWriter {
-    fn write_from_backlog(&self, hash: BodyHash) {
-        let body = self.backlog.lock().get(&hash).map(|(body, _)| body.clone());
-        let Some(body) = body else { return };
-        let is_new = self.write(hash, &body.content);
+    fn write_from_backlog(&self, hashes: &[BodyHash]) {
+        let bodies: Vec<_> = {
+            let backlog = self.backlog.lock();
+            hashes.iter().filter_map(|hash| Some((*hash, backlog.get(hash)?.0.content.clone()))).collect()
+        };
+        let are_new = self.write(&bodies);
         let mut backlog = self.backlog.lock();
-        // Another agent may have reported the same body during the write.
-        if let Some((body, _permit)) = backlog.remove(&hash) {
-            self.update_tracker(hash, &body, is_new);
+        for (at, (hash, _)) in bodies.iter().enumerate() {
+            // Another agent may have reported the same body during the write.
+            if let Some((body, _permit)) = backlog.remove(hash) {
+                self.update_tracker(*hash, &body, are_new.get(at) == Some(&true));
+            }
         }
     }
 
@@ -237,18 +253,17 @@ impl BodyWriter {
         }
     }
 
-    /// Writes a body and returns whether it is new. Drops it if disk space is low, because the remaining space is
+    /// Writes bodies and returns which of them are new. Drops them if disk space is low, because the remaining space is
     /// reserved for the log. A lost body can be requested from the agent again.
-    fn write(&self, hash: BodyHash, body: &CompactBody) -> bool {
-        if !self.has_space_for(body.whole_bytes()) {
-            count_dropped("disk");
-            return false;
+    fn write(&self, bodies: &[(BodyHash, CompactBody)]) -> Vec<bool> {
+        if self.has_space_for(bodies.iter().map(|(_, body)| body.whole_bytes()).sum()) {
+            match self.files.put_all(bodies) {
+                Ok(are_new) => return are_new,
+                Err(error) => tracing::warn!(%error, "cannot store the bodies that agents reported"),
+            }
         }
-        self.files.put_as(hash, body).unwrap_or_else(|error| {
-            count_dropped("disk");
-            tracing::warn!(%error, "cannot store a body that an agent reported");
-            false
-        })
+        bodies.iter().for_each(|_| count_dropped("disk"));
+        Vec::new()
     }
 
     /// Checks the free space, but only once per [`UNCHECKED_BYTES_MAX`] while there is enough.
@@ -263,12 +278,17 @@ impl BodyWriter {
         has_space
     }
 
-    /// Removes a file that was replaced, if nothing else may need it.
+    /// Removes a body that was replaced, if nothing else may need it.
     fn remove(&self, hash: BodyHash) {
-        if !self.tracker.lock().take_unreferenced(hash) {
+        let mut backlog = self.backlog.lock();
+        let Some(is_deletable) = self.tracker.lock().take_unreferenced(hash) else {
             return;
+        };
+        if backlog.get(&hash).is_some_and(|(body, _)| body.is_tracked) {
+            backlog.remove(&hash);
         }
-        if let Err(error) = self.files.remove(hash) {
+        drop(backlog);
+        if is_deletable && let Err(error) = self.files.remove(hash) {
             tracing::warn!(%error, "cannot remove a body that was replaced");
         }
     }
@@ -287,12 +307,14 @@ fn run_inline(job: impl FnOnce()) {
 fn run_jobs(writer: &BodyWriter, jobs: &Receiver<BodyJob>) {
     while let Ok(first) = jobs.recv() {
         std::thread::park_timeout(LINGER);
-        for job in std::iter::once(first).chain(jobs.try_iter()) {
+        let mut unwritten = Vec::new();
+        for job in std::iter::once(first).chain(jobs.try_iter().take(JOBS_MAX)) {
             match job {
-                BodyJob::Write(hash) => writer.write_from_backlog(hash),
+                BodyJob::Write(hash) => unwritten.push(hash),
                 BodyJob::Remove(hash) => writer.remove(hash),
             }
         }
+        unwritten.chunks(BODIES_PER_WRITE).for_each(|hashes| writer.write_from_backlog(hashes));
     }
 }
 

@@ -95,11 +95,11 @@ fn owned_record(node: &LocalNode, uid: InstanceUid) -> Option<Arc<AgentRecord>> 
 /// Returns the bodies of a record that this node lacks, and that `update` does not replace.
 fn missing_bodies(reports: &Reports, record: &AgentRecord, update: &AgentUpdate) -> Vec<BodyHash> {
     let has_other_components =
-        update.components_hash.as_deref().is_some_and(|hash| record.components_hash.as_deref() != Some(hash));
+        update.components_hash.as_deref().is_some_and(|hash| record.profile.components_hash.as_deref() != Some(hash));
     let kept = [
         record.effective.filter(|_| update.effective.is_none()),
         record.health.as_ref().and_then(|health| health.body).filter(|_| update.health.is_none()),
-        record.components.filter(|_| update.components.is_none() && !has_other_components),
+        record.profile.components.filter(|_| update.components.is_none() && !has_other_components),
     ];
     kept.into_iter().flatten().filter(|hash| !reports.bodies.retain(*hash)).collect()
 }

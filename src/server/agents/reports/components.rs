@@ -70,8 +70,8 @@ pub(super) fn share(reports: &Reports, source: &MessageSource, uid: InstanceUid,
 
 fn has_own_list(reports: &Reports, uid: InstanceUid, hash: &[u8]) -> bool {
     let view = reports.node.consensus.view();
-    let record = view.fleet.agent_record(uid).filter(|record| record.components_hash.as_deref() == Some(hash));
-    record.and_then(|record| record.components).is_some_and(|list| reports.bodies.retain(list))
+    let record = view.fleet.agent_record(uid).filter(|record| record.profile.components_hash.as_deref() == Some(hash));
+    record.and_then(|record| record.profile.components).is_some_and(|list| reports.bodies.retain(list))
 }
 
 fn shared_list(reports: &Reports, source: &MessageSource, uid: InstanceUid, hash: &[u8]) -> Option<BodyHash> {
@@ -105,7 +105,7 @@ mod tests {
         if is_asked {
             agent.send(report(names)).await;
         }
-        let list = || nodes.consensus.view().fleet.agent_record(agent.uid)?.components;
+        let list = || nodes.consensus.view().fleet.agent_record(agent.uid)?.profile.components;
         until(|| list().is_some()).await;
         (is_asked, list().unwrap())
     }

@@ -3,13 +3,14 @@
 //! All fields are truncated, so that a record stays within its size limit whatever an agent sends. Texts are redacted
 //! here, before the log, the audit or a backup can copy them. Labels are not: selectors must match them exactly.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use ampora_base::net::limits::QuotaKey;
 use ampora_collector::synopsis;
 use ampora_fleet::records::{
-    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, PackageAggregate, PackageState,
-    PipelineSet,
+    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, DescriptionFields, Health, PackageAggregate,
+    PackageState, PipelineSet,
 };
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::{KEY_BYTES_MAX, REPORTED_ERROR_BYTES_MAX};
@@ -194,13 +195,14 @@ pub fn description(uid: InstanceUid, reported: &wire::AgentDescription) -> Descr
     let attributes = attributes::merged(reported);
     let identity = attributes::identity(&attributes, uid);
     let (labels, truncated) = labels::select_within_limits(attributes, reported);
-    Description {
+    let fields = DescriptionFields {
         name: redacted_prefix(&identity.name, NAME_BYTES_MAX),
         agent_type: redacted_prefix(&identity.agent_type, TYPE_BYTES_MAX),
         agent_version: redacted_prefix(&identity.agent_version, SHORT_TEXT_BYTES_MAX),
         labels,
         truncated,
-    }
+    };
+    fields.pack()
 }
 
 /// Summarizes a health tree, without its time and body.
@@ -275,12 +277,12 @@ fn redacted_excerpt(text: &str, bytes_max: usize) -> Arc<str> {
 }
 
 /// Redacts a name, and keeps its beginning. Selectors compare names, so only a likely secret is removed.
-fn redacted_prefix(text: &str, bytes_max: usize) -> Arc<str> {
+fn redacted_prefix(text: &str, bytes_max: usize) -> Cow<'_, str> {
     let text = ampora_redact::text_at(
         &text[..text.floor_char_boundary(REDACTION_INPUT_BYTES_MAX)],
         ampora_redact::Certainty::Likely,
     );
-    text[..text.floor_char_boundary(bytes_max)].into()
+    if text.len() <= bytes_max { text } else { text[..text.floor_char_boundary(bytes_max)].to_owned().into() }
 }
 
 fn clip_hash(hash: &[u8]) -> Vec<u8> {
@@ -289,6 +291,7 @@ fn clip_hash(hash: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use ampora_fleet::records::Profile;
 
     use ampora_time::BootTime;
 
@@ -315,7 +318,8 @@ mod tests {
         let keys = ["host.name", "service.name", "service.version"];
         let attributes = keys.map(|key| wire::KeyValue { key: key.to_owned(), value: value.clone() });
         let reported = wire::AgentDescription { identifying_attributes: attributes.into(), ..Default::default() };
-        let described = Description { labels: Vec::new(), ..description(InstanceUid::nil(), &reported) };
+        let described =
+            DescriptionFields { labels: Vec::new(), ..description(InstanceUid::nil(), &reported).unpack() }.pack();
         let stored = format!("{:?}", (health(&tree), config_report(&status), described));
         assert_eq!((stored.matches("@db/otel").count(), stored.contains("hunter2")), (6, false), "{stored}");
     }
@@ -375,32 +379,34 @@ mod tests {
         let record = AgentRecord {
             uid,
             description: update.description.unwrap(),
-            server_labels,
+            profile: Arc::new(Profile {
+                server_labels,
+                components_hash: update.components_hash.map(Vec::into_boxed_slice),
+                components: update.effective,
+                packages: update.packages.map(Box::new),
+                custom_capabilities: update.custom_capabilities.unwrap().into(),
+            }),
             capabilities: u64::MAX,
             health: update.health,
-            config: ConfigState {
+            config: Arc::new(ConfigState {
                 reported_hash: Some(config.hash.into()),
                 status: config.status,
                 error: config.error,
                 sent_hash: Some(ConfigHash([1; 32])),
                 failed_hash: Some(ConfigHash([2; 32])),
                 pipelines: Some(PipelineSet::default()),
-            },
+            }),
             rollout_history: Arc::default(),
             effective: update.effective,
-            components_hash: update.components_hash.map(Vec::into_boxed_slice),
-            components: update.effective,
-            packages: update.packages.map(Box::new),
             body_node: ampora_ids::NodeId(u64::MAX),
             session: None,
             released: None,
             first_seen: WallTime::MAX,
             last_change: WallTime::MAX,
-            custom_capabilities: update.custom_capabilities.unwrap().into(),
         };
         let bytes = record_bytes(&record);
         assert!(bytes <= AgentRecord::BYTES_MAX, "{bytes} bytes");
         assert!(bytes > AgentRecord::BYTES_MAX * 9 / 10, "{bytes} bytes");
-        assert!(record.description.truncated);
+        assert!(record.description.is_truncated());
     }
 }

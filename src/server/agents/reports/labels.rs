@@ -5,9 +5,8 @@
 //! missing.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use ampora_fleet::records::Label;
+use ampora_fleet::records::LabelFields;
 use ampora_fleet::state::sizes::label_bytes;
 use ampora_proto::attributes::Attribute;
 use ampora_proto::wire;
@@ -24,7 +23,10 @@ pub const DROPPED_KEYS_BYTES_MAX: usize = 256;
 /// Returns the labels that fit, sorted by key, and whether any attributes were dropped.
 ///
 /// While there is room for its key, a dropped attribute is included as a label without a value.
-pub fn select_within_limits(attributes: Vec<Attribute<'_>>, reported: &wire::AgentDescription) -> (Vec<Label>, bool) {
+pub fn select_within_limits<'a>(
+    attributes: Vec<Attribute<'a>>,
+    reported: &wire::AgentDescription,
+) -> (Vec<LabelFields<'a>>, bool) {
     let identifying = reported.identifying_attributes.iter();
     let identifying: BTreeSet<&str> = identifying.map(|pair| pair.key.as_str()).collect();
     let mut ranked: Vec<_> = attributes
@@ -41,17 +43,17 @@ pub fn select_within_limits(attributes: Vec<Attribute<'_>>, reported: &wire::Age
     let (mut bytes_left, mut key_bytes_left) = (LABELS_BYTES_MAX, DROPPED_KEYS_BYTES_MAX);
     let mut has_dropped = false;
     for ((_, _, bytes), attribute) in ranked {
-        let key: Arc<str> = attribute.key.into();
+        let key = attribute.key;
         if attribute.text.len() <= VALUE_BYTES_MAX && bytes <= bytes_left {
             bytes_left -= bytes;
-            labels.push(Label { key, value: attribute.text.into(), scalar: attribute.scalar });
+            labels.push(LabelFields { key: key.into(), value: attribute.text, scalar: attribute.scalar });
             continue;
         }
         has_dropped = true;
-        let bytes = label_bytes(&key, "");
+        let bytes = label_bytes(key, "");
         if bytes <= key_bytes_left {
             key_bytes_left -= bytes;
-            labels.push(Label::cut(key));
+            labels.push(LabelFields::cut(key.into()));
         }
     }
     labels.sort_by(|a, b| a.key.cmp(&b.key));
@@ -76,9 +78,9 @@ mod tests {
     fn split(description: &wire::AgentDescription) -> (Vec<String>, Vec<String>) {
         let (labels, has_dropped) = select_within_limits(merged(description), description);
         assert!(labels.is_sorted_by(|a, b| a.key < b.key));
-        let (cut, kept): (Vec<_>, Vec<_>) = labels.into_iter().partition(Label::is_cut);
+        let (cut, kept): (Vec<_>, Vec<_>) = labels.into_iter().partition(|label| !label.scalar);
         assert!(has_dropped || cut.is_empty());
-        let keys = |labels: Vec<Label>| labels.iter().map(|label| label.key.to_string()).collect();
+        let keys = |labels: Vec<LabelFields<'_>>| labels.iter().map(|label| label.key.to_string()).collect();
         (keys(kept), keys(cut))
     }
 

@@ -121,6 +121,11 @@ impl PendingReports {
         self.due.next_turn(now)
     }
 
+    /// Returns the number of updates that are due at `now`.
+    pub fn count_due(&mut self, now: BootTime) -> usize {
+        self.due.count_due(now)
+    }
+
     /// Like [`Self::take`], and starts the interval that the agent's next update has to wait.
     pub fn take_and_throttle(&mut self, uid: InstanceUid, now: BootTime) -> Option<AgentUpdate> {
         let update = self.take(uid)?;
@@ -309,10 +314,10 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
         || differs(update.capabilities.as_ref(), Some(&record.capabilities))
         || differs(update.effective.as_ref(), record.effective.as_ref())
         || differs(update.pipelines.as_ref(), config.pipelines.as_ref())
-        || differs(update.components_hash.as_deref(), record.components_hash.as_deref())
-        || differs(update.components.as_ref(), record.components.as_ref())
-        || differs(update.packages.as_ref(), record.packages.as_deref())
-        || differs(update.custom_capabilities.as_deref(), Some(&*record.custom_capabilities));
+        || differs(update.components_hash.as_deref(), record.profile.components_hash.as_deref())
+        || differs(update.components.as_ref(), record.profile.components.as_ref())
+        || differs(update.packages.as_ref(), record.profile.packages.as_deref())
+        || differs(update.custom_capabilities.as_deref(), Some(&*record.profile.custom_capabilities));
     if state_differs {
         return Urgency::State;
     }

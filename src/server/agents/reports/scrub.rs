@@ -118,9 +118,9 @@ pub(crate) fn request_hidden_labels(
     record: &AgentRecord,
     state: &mut ConnectionState,
 ) -> bool {
-    let mut hidden = record.description.labels.iter().filter(|label| label.value.contains(REFERENCE_START));
+    let mut hidden = record.description.labels().filter(|label| label.value.contains(REFERENCE_START));
     let is_needed = fleet.keyring().key.is_some()
-        && hidden.any(|label| sessions.scrubbing.deciding_labels(fleet, record.team()).contains(&label.key));
+        && hidden.any(|label| sessions.scrubbing.deciding_labels(fleet, record.team()).contains(label.key));
     let is_due = !std::mem::replace(&mut state.was_asked_for_labels, is_needed) && is_needed;
     if is_due {
         sessions.request_full_state(record.uid, state);

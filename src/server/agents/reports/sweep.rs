@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ampora_fleet::state::Fleet;
-use ampora_ids::BodyHash;
+use ampora_storage::bodies::BodyKey;
 use tokio_util::sync::CancellationToken;
 
 use super::Reports;
@@ -34,13 +34,13 @@ pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
         let (tasks, reports) = (&reports.node.tasks, reports.clone());
         let sweep_task = tasks.spawn_blocking(move || {
             let mut referenced = referenced_bodies(&view.fleet);
-            referenced.extend(reports.known_components.bodies());
+            referenced.extend(reports.known_components.bodies().into_iter().map(BodyKey::from));
             // An old view keeps every record alive that has been replaced since.
             drop(view);
             referenced.sort_unstable();
             let older_than = now.checked_sub(AGE_MIN).unwrap_or(SystemTime::UNIX_EPOCH);
             let is_served_here = |uid| reports.sessions.registry.get(uid).is_some();
-            let is_referenced = |hash| referenced.binary_search(&hash).is_ok();
+            let is_referenced = |key| referenced.binary_search(&key).is_ok();
             let bodies = &reports.bodies;
             bodies.sweep(BODIES_BYTES_MAX, older_than, is_referenced, is_served_here)
         });
@@ -58,12 +58,9 @@ pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
 }
 
 /// Returns the bodies that records refer to.
-fn referenced_bodies(fleet: &Fleet) -> Vec<BodyHash> {
-    let mut referenced = Vec::new();
-    for agent in fleet.agent_records(None) {
-        referenced.extend(agent.effective);
-        referenced.extend(agent.components);
-        referenced.extend(agent.health.as_ref().and_then(|health| health.body));
-    }
-    referenced
+fn referenced_bodies(fleet: &Fleet) -> Vec<BodyKey> {
+    let of_agents = fleet.agent_records(None).flat_map(|agent| {
+        [agent.effective, agent.profile.components, agent.health.as_ref().and_then(|health| health.body)]
+    });
+    of_agents.flatten().map(BodyKey::from).collect()
 }

@@ -11,7 +11,7 @@ use ampora_ids::{Fence, InstanceUid, RolloutId};
 use ampora_packaging::Choice;
 use ampora_proto::identity::Holder;
 pub use ampora_proto::identity::{OTHER_NODE, POLLS};
-use ampora_proto::session::{ConnectionKey, InstructionError, InstructionId, Outgoing, Session, StoredState};
+use ampora_proto::session::{ConnectionKey, InstructionError, InstructionId, Session, StoredState};
 use ampora_time::{BootTime, WallTime};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -86,6 +86,8 @@ pub struct ConnectionState {
     pub heartbeat_count: u8,
     /// The size that is reserved for the answer to an outstanding request for the agent's full state.
     pub full_state_reserved: ReservedKib,
+    /// The time of the agent's entry in [`super::Sessions::timers`], or [`BootTime::MAX`] if it has none.
+    pub(crate) timer_at: BootTime,
     /// The reports last recorded in history.
     pub(crate) last_reported: LastReported,
 }
@@ -112,6 +114,11 @@ pub(crate) struct KnownSettings {
 }
 
 impl ConnectionState {
+    /// Returns `true` if no connection, claim or instruction needs this state any more.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.ownership.can_drop() && self.session.can_drop()
+    }
+
     /// Returns the boot time at which the connection was last seen to be alive, by a message or a pong.
     pub fn alive_at(&self) -> BootTime {
         self.socket.as_ref().map_or(self.last_seen, |socket| socket.last_pong().max(self.last_seen))
@@ -166,6 +173,7 @@ impl Agent {
                 expects_heartbeats: false,
                 heartbeat_count: 0,
                 full_state_reserved: ReservedKib::default(),
+                timer_at: BootTime::MAX,
                 last_reported: LastReported::default(),
             }),
         }
@@ -208,13 +216,7 @@ impl Agent {
         self.wake();
         Ok(())
     }
-
-    /// Takes the next server-initiated message for the socket `connection`.
-    pub fn next_unsolicited(&self, connection: ConnectionKey, now: BootTime) -> Option<Outgoing> {
-        let mut state = self.state.lock();
-        let uses_connection = state.ownership.uses(connection);
-        let is_owned = state.ownership.is_owned();
-        state.session.set_owned(is_owned);
-        uses_connection.then(|| state.session.next_unsolicited(now)).flatten()
-    }
 }
+
+// With its reference counts, an agent fits an allocation of 640 bytes. The allocator's next size is 768.
+const _: () = assert!(size_of::<Agent>() <= 624);

@@ -154,7 +154,7 @@ fn summary_hash(record: &AgentRecord, kind: EventKind) -> u64 {
             error: record.config.error.clone(),
         })),
         EventKind::EffectiveConfig => record.effective.as_ref().map(hash),
-        EventKind::Packages => record.packages.as_deref().map(hash_counts),
+        EventKind::Packages => record.profile.packages.as_deref().map(hash_counts),
     };
     summary.unwrap_or(0)
 }
@@ -166,13 +166,7 @@ pub(crate) fn hash(value: &impl Hash) -> u64 {
 }
 
 pub(crate) fn hash_description(description: &Description, capabilities: u64) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    let Description { name, agent_type, agent_version, labels, truncated } = description;
-    (name, agent_type, agent_version, truncated, capabilities).hash(&mut hasher);
-    for label in labels {
-        (&label.key, &label.value, label.scalar).hash(&mut hasher);
-    }
-    hasher.finish()
+    hash(&(description, capabilities))
 }
 
 /// Hashes a status. The error is included only for a failure, because the fleet record keeps the old error after the

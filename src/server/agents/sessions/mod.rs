@@ -22,8 +22,8 @@ use std::sync::Arc;
 
 use ampora_base::net::limits::{ActiveTeams, SharedWork};
 use ampora_fleet::records::{AgentRecord, ConfigStatus, Transport};
-use ampora_ids::{InstanceUid, RolloutId};
-use ampora_proto::session::{OwnTelemetry, StoredState, still_unhealthy};
+use ampora_ids::{ConfigHash, InstanceUid, RolloutId};
+use ampora_proto::session::{ConnectionKey, Outgoing, OwnTelemetry, SharedHash, StoredState, still_unhealthy};
 use ampora_proto::wire;
 use ampora_time::BootTime;
 use parking_lot::{Mutex, RwLock};
@@ -34,13 +34,16 @@ use self::registry::{Presence, Registry};
 use self::scrubbing::Scrubbing;
 use crate::node::LocalNode;
 
+/// The interval between checks whether the release of an idle agent has been committed.
+const RELEASE_CHECK_MS: u64 = 500;
+
 /// The agents of this node, with the deadlines and requests that wait for them.
 #[derive(Debug)]
 pub struct Sessions {
     pub(crate) node: Arc<LocalNode>,
     /// Agents served here.
     pub registry: Registry,
-    /// Session deadlines in boot time. Outdated entries are harmless.
+    /// The next deadline of each session, in boot time. Outdated entries are harmless.
     pub timers: Mutex<BTreeSet<(BootTime, InstanceUid)>>,
     /// The rate limiter for full state requests.
     pub full_states: FullStateLimiter,
@@ -54,6 +57,8 @@ pub struct Sessions {
     pub(crate) downloads: Mutex<downloads::Downloads>,
     /// What the searches for secrets in reports share.
     pub(crate) scrubbing: Scrubbing,
+    /// The last desired hash with each first byte.
+    hashes: Mutex<BTreeMap<u8, SharedHash>>,
 }
 
 /// A queue in the memory of a collector, from which the exporter sends nothing.
@@ -76,6 +81,7 @@ impl Sessions {
             stuck_queues: RwLock::default(),
             downloads: Mutex::default(),
             scrubbing: Scrubbing::default(),
+            hashes: Mutex::default(),
         }
     }
 
@@ -100,11 +106,36 @@ impl Sessions {
         self.registry.presence(uid, self.node.clock.boot_time(), window_ms)
     }
 
-    /// Schedules a timer for the agent's session. Does nothing if `at` is `None`.
-    pub(crate) fn schedule(&self, uid: InstanceUid, at: Option<BootTime>) {
-        if let Some(at) = at {
-            self.timers.lock().insert((at, uid));
+    /// Moves the agent's timer to the next deadline of its session. The timer of an idle agent removes it in the end.
+    pub(crate) fn schedule(&self, uid: InstanceUid, state: &mut ConnectionState) {
+        let release_check = state.is_idle().then(|| self.node.clock.boot_time() + RELEASE_CHECK_MS);
+        let at = release_check.or_else(|| state.session.poll_timeout()).unwrap_or(BootTime::MAX);
+        if at != state.timer_at {
+            let mut timers = self.timers.lock();
+            timers.remove(&(std::mem::replace(&mut state.timer_at, at), uid));
+            timers.extend((at != BootTime::MAX).then_some((at, uid)));
         }
+    }
+
+    /// Takes the next server-initiated message for an agent on the socket `connection`.
+    pub fn next_unsolicited(&self, agent: &Agent, connection: ConnectionKey, now: BootTime) -> Option<Outgoing> {
+        let mut state = agent.lock();
+        let is_owned = state.ownership.is_owned();
+        state.session.set_owned(is_owned);
+        let outgoing = state.ownership.uses(connection).then(|| state.session.next_unsolicited(now))?;
+        // A session has no deadlines for offers while the node may not act.
+        self.schedule(agent.uid, &mut state);
+        outgoing
+    }
+
+    /// Returns a hash whose memory the sessions with the same desired configuration share.
+    pub(crate) fn share(&self, ConfigHash(hash): ConfigHash) -> SharedHash {
+        let mut hashes = self.hashes.lock();
+        let shared = hashes.entry(hash[0]).or_default();
+        if **shared != hash {
+            *shared = hash.into();
+        }
+        Arc::clone(shared)
     }
 
     /// Requests the full state of agents whose reports were lost, subject to the rate limit.

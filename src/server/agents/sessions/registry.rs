@@ -2,7 +2,9 @@
 //!
 //! The map is sharded to reduce lock contention, and each shard is sorted for iteration to make that deterministic.
 
-use std::collections::{BTreeSet, HashMap};
+use std::borrow::Borrow;
+use std::collections::{BTreeSet, HashSet};
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +27,31 @@ pub(crate) fn pause_after_scan(usual: Duration, agents: usize) -> Duration {
     usual.max(PAUSE_PER_AGENT.saturating_mul(u32::try_from(agents).unwrap_or(u32::MAX)))
 }
 
-type Shard = RwLock<HashMap<InstanceUid, Arc<Agent>>>;
+type Shard = RwLock<HashSet<ByUid>>;
+
+/// An agent that a set finds by its uid. A map would repeat the uid in each of its places, half of which are empty.
+#[derive(Debug)]
+struct ByUid(Arc<Agent>);
+
+impl Borrow<InstanceUid> for ByUid {
+    fn borrow(&self) -> &InstanceUid {
+        &self.0.uid
+    }
+}
+
+impl Hash for ByUid {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.0.uid.hash(hasher);
+    }
+}
+
+impl PartialEq for ByUid {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.uid == other.0.uid
+    }
+}
+
+impl Eq for ByUid {}
 
 /// A concurrent map from uid to agent.
 #[derive(Debug)]
@@ -81,7 +107,7 @@ impl Registry {
 
     /// Returns the agent if this node serves it.
     pub fn get(&self, uid: InstanceUid) -> Option<Arc<Agent>> {
-        self.shard(uid).read().get(&uid).cloned()
+        self.shard(uid).read().get(&uid).map(|agent| Arc::clone(&agent.0))
     }
 
     /// Returns the agent, creating it with `make` if necessary.
@@ -91,18 +117,21 @@ impl Registry {
         self.get(uid).unwrap_or_else(|| {
             // `make` reads the fleet, so call it without the lock.
             let created = Arc::new(make());
-            self.shard(uid).write().entry(uid).or_insert(created).clone()
+            let mut shard = self.shard(uid).write();
+            let agent = shard.get(&uid).map_or(created, |agent| Arc::clone(&agent.0));
+            shard.insert(ByUid(Arc::clone(&agent)));
+            agent
         })
     }
 
     /// Removes the agent if `is_idle` returns `true`. The closure is called with the agent's lock held.
-    pub fn remove_if(&self, uid: InstanceUid, is_idle: impl FnOnce(&ConnectionState) -> bool) {
+    pub fn remove_if(&self, uid: InstanceUid, is_idle: impl FnOnce(&mut ConnectionState) -> bool) {
         let mut shard = self.shard(uid).write();
         let flag_removed_if_idle = |state: &mut ConnectionState| {
             state.is_removed = is_idle(state);
             state.is_removed
         };
-        if shard.get(&uid).is_some_and(|agent| agent.with(flag_removed_if_idle)) {
+        if shard.get(&uid).is_some_and(|agent| agent.0.with(flag_removed_if_idle)) {
             shard.remove(&uid);
         }
     }
@@ -110,7 +139,7 @@ impl Registry {
     /// Iterates over the agents of each shard, in no particular order. No lock is held between items.
     #[expect(clippy::disallowed_methods, reason = "the callers sort")]
     fn by_shard(&self) -> impl Iterator<Item = Vec<Arc<Agent>>> {
-        self.shards.iter().map(|shard| shard.read().values().cloned().collect())
+        self.shards.iter().map(|shard| shard.read().iter().map(|agent| Arc::clone(&agent.0)).collect())
     }
 
     /// Iterates over the agents whose state satisfies `test`. No lock is held between items.
@@ -141,7 +170,7 @@ impl Registry {
         let mut uids = Vec::new();
         for shard in &self.shards {
             let start = uids.len();
-            uids.extend(shard.read().keys().copied());
+            uids.extend(shard.read().iter().map(|agent| agent.0.uid));
             uids[start..].sort_unstable_by_key(InstanceUid::as_u128);
         }
         uids

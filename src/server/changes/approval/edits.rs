@@ -146,11 +146,12 @@ fn of_secret(before: &Fleet, put: &PutSecret) -> RequestedEdit {
 }
 
 fn of_agent(old: &AgentRecord, new: &AgentRecord) -> RequestedEdit {
-    let [before, after] = [old, new].map(|agent| agent.server_labels.iter().cloned().collect::<BTreeMap<_, _>>());
+    let [before, after] =
+        [old, new].map(|agent| agent.profile.server_labels.iter().cloned().collect::<BTreeMap<_, _>>());
     let set = after.iter().filter(|(key, value)| before.get(*key) != Some(value));
     let set = set.map(|(key, value)| format!("label {key}={}", ampora_redact::labelled(key, value)));
     let removed = before.keys().filter(|key| !after.contains_key(*key)).map(|key| format!("label {key} removed"));
-    let name = format!("{} ({})", ampora_redact::text(&new.description.name), new.uid).trim().into();
+    let name = format!("{} ({})", ampora_redact::text(new.description.name()), new.uid).trim().into();
     RequestedEdit {
         kind: EditedKind::Agent,
         name,

@@ -77,7 +77,7 @@ fn stage_preview(fleet: &Fleet, stage: &Stage, mut added_agents: Vec<UncoveredAg
         agents: connected_count,
         disconnected: added_agents.len() - connected_count,
         examples: examples
-            .map(|agent| StageExample { name: ampora_redact::shared(&agent.description.name), uid: agent.uid })
+            .map(|agent| StageExample { name: ampora_redact::text(agent.description.name()).into(), uid: agent.uid })
             .collect(),
         uids: added_agents.iter().take(UIDS_MAX).map(|agent| agent.uid).collect(),
     }

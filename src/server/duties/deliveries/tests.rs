@@ -73,7 +73,7 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
         until(|| nodes.owner(client.uid) == Some(2)).await;
         let agent = nodes.node(2).sessions.registry.get(client.uid).unwrap();
         until(|| agent.fence().is_some()).await;
-        let unsolicited = agent.next_unsolicited(client.source.connection(), BootTime::ZERO);
+        let unsolicited = nodes.node(2).sessions.next_unsolicited(&agent, client.source.connection(), BootTime::ZERO);
         assert!(unsolicited.is_none_or(|outgoing| outgoing.message.command.is_none()));
         assert_eq!(current_state(), Some(unknown));
         tasks.stop();
@@ -92,7 +92,7 @@ fn restart_succeeds_if_the_agent_reconnects_to_another_node() {
         let agent = nodes.node(2).sessions.registry.get(client.uid).unwrap();
         let mut outgoing = None;
         until(|| {
-            outgoing = agent.next_unsolicited(client.source.connection(), BootTime::ZERO);
+            outgoing = nodes.node(2).sessions.next_unsolicited(&agent, client.source.connection(), BootTime::ZERO);
             outgoing.is_some()
         })
         .await;
@@ -134,7 +134,11 @@ async fn send_restart(nodes: &TestNodes, client: &TestAgent) -> DispatchId {
     let agent = nodes.node(1).sessions.registry.get(client.uid).unwrap();
     let mut outgoing = None;
     until(|| {
-        outgoing = agent.next_unsolicited(client.source.connection(), nodes.node(1).node.clock.boot_time());
+        outgoing = nodes.node(1).sessions.next_unsolicited(
+            &agent,
+            client.source.connection(),
+            nodes.node(1).node.clock.boot_time(),
+        );
         outgoing.is_some()
     })
     .await;

@@ -1,6 +1,6 @@
 //! Tests of the content, redaction and size of events.
 
-use ampora_fleet::records::Label;
+use ampora_fleet::records::{DescriptionFields, LabelFields};
 use ampora_ids::{Fence, InstanceUid};
 use ampora_proto::wire;
 use ampora_storage_history::event::DOCUMENT_BYTES_MAX;
@@ -129,15 +129,19 @@ fn oversized_health_tree_drops_components_and_is_marked_truncated() {
 
 #[test]
 fn events_use_the_field_names_of_the_rest_api() {
-    let label = |key: &str, value: &str| Label { key: key.into(), value: value.into(), scalar: true };
+    let label =
+        |key: &'static str, value: &'static str| LabelFields { key: key.into(), value: value.into(), scalar: true };
     let (body, _) = event_json(AgentEvent::Description {
-        description: Arc::new(Description {
-            name: "web-1".into(),
-            agent_type: "otelcol".into(),
-            agent_version: "1.2".into(),
-            labels: vec![label("env", "prod"), label("dsn", "pg://me:hunter2@db/x")],
-            truncated: false,
-        }),
+        description: Arc::new(
+            DescriptionFields {
+                name: "web-1".into(),
+                agent_type: "otelcol".into(),
+                agent_version: "1.2".into(),
+                labels: vec![label("env", "prod"), label("dsn", "pg://me:hunter2@db/x")],
+                truncated: false,
+            }
+            .pack(),
+        ),
         capabilities: 0x3,
     });
     assert_eq!((&body["name"], &body["agent_type"]), (&"web-1".into(), &"otelcol".into()));

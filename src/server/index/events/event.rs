@@ -37,6 +37,7 @@ pub struct LiveEvent {
 }
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all events are those of agents")]
 pub(super) enum Payload {
     Agent(AgentChange),
     Encoded {
@@ -85,9 +86,9 @@ impl LiveEvent {
 #[derive(Debug)]
 pub struct AgentChange {
     kind: LiveKind,
-    pub(super) before: Option<Arc<IndexedAgent>>,
+    pub(super) before: Option<IndexedAgent>,
     /// The agent after the change. For a forgotten agent, this is its last state before removal.
-    pub agent: Arc<IndexedAgent>,
+    pub agent: IndexedAgent,
     /// The collector component that the agent reports as failing, if known.
     pub component: Option<Arc<str>>,
     /// The index of the batch's first log entry that changed the agent. `None` if the agent was only affected by a
@@ -101,15 +102,14 @@ impl AgentChange {
     /// Returns the agents whose record or state differs between the two indexes, sorted by uid. Agents that were only
     /// affected by a change to their group are omitted.
     pub fn between(old: &AgentIndex, new: &AgentIndex) -> Vec<Self> {
-        let changes = new.changed_since(old).into_iter().filter_map(|uid| {
-            let (before, after) = (old.agent(uid), new.agent(uid));
+        let changes = new.changed_since(old).into_iter().filter_map(|[before, after]| {
             Some(Self {
                 kind: match after {
-                    Some(after) => kind_of_change(before.map(Arc::as_ref), after)?,
+                    Some(after) => kind_of_change(before, after)?,
                     None => LiveKind::AgentForgotten,
                 },
                 before: before.cloned(),
-                agent: Arc::clone(after.or(before)?),
+                agent: after.or(before)?.clone(),
                 component: None,
                 first_index: None,
                 encodings: Default::default(),

@@ -153,7 +153,7 @@ impl Subscription {
                 is_subscribed.then_some(if *role > Role::Viewer { text } else { redacted })
             }
             Payload::Agent(change) => {
-                if uids.as_ref().is_some_and(|uids| !uids.contains(&change.agent.uid)) {
+                if uids.as_ref().is_some_and(|uids| !uids.contains(&change.agent.uid())) {
                     return None;
                 }
                 let matches = filter.matches(&change.agent);

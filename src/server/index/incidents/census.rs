@@ -52,14 +52,14 @@ pub(super) struct Census<'a> {
 impl<'a> Census<'a> {
     pub(super) fn of(index: &'a AgentIndex, context: StateContext) -> Self {
         let (mut census, no_group) = (Self::default(), Arc::from(NO_GROUP));
-        for agent in index.agents(None) {
+        for agent in index.unordered() {
             let group = agent.assignment.group.as_deref().unwrap_or(NO_GROUP);
-            let count = census.counts.entry(group).or_default().entry(agent.record.team().map(|it| &**it)).or_default();
+            let count = census.counts.entry(group).or_default().entry(agent.assignment.team.as_deref()).or_default();
             count.members += 1;
             count.connected += usize::from(agent.state == AgentState::Connected);
             if agent.state != AgentState::Connected {
                 // The agents of a node that has stopped are on their way to another one.
-                let is_missing = agent.state == AgentState::Disconnected || agent.owner.is_some();
+                let is_missing = agent.state == AgentState::Disconnected || agent.owner().is_some();
                 if let Some(ms) =
                     context.ms_missing(&index.fleet, &agent.record).filter(|it| is_missing && *it < MISSED_MS)
                 {
@@ -70,7 +70,7 @@ impl<'a> Census<'a> {
                 census.losing.entry(group).or_default().push(agent);
             }
             let has_sent = agent.flow.state() != FlowState::Off;
-            if !agent.record.reports_own_metrics() && (has_sent || !agent.record.accepts_config()) {
+            if !agent.assignment.reports_own_metrics && (has_sent || !agent.assignment.accepts_config) {
                 let unasked = census.unasked.entry(group).or_default();
                 *unasked = (*unasked).max(if has_sent { Unasked::Sent } else { Unasked::Possible });
             }
@@ -80,6 +80,11 @@ impl<'a> Census<'a> {
             if is_ailing && agent.state != AgentState::Disconnected {
                 census.ailing.push(agent);
             }
+        }
+        // The agents that a symptom names must be the same on every node.
+        census.missing.values_mut().for_each(|agents| agents.sort_by_cached_key(|(_, agent)| agent.uid()));
+        for agents in census.losing.values_mut().chain([&mut census.ailing]) {
+            agents.sort_by_cached_key(|agent| agent.uid());
         }
         census
     }

@@ -45,7 +45,7 @@ pub(super) fn refusals(scene: &Scene<'_>) -> Vec<Observed> {
                 agent.and_then(|agent| words::who(scene.index, &[agent])),
             ]),
             figure: format!("{} refusals", number(refusal.count as usize)).into(),
-            filter: agent.map(|agent| format!("text={}", agent.uid).into()),
+            filter: agent.map(|agent| format!("text={}", agent.uid()).into()),
             since: refusal.since,
             ..symptom(&IncidentKind::Refused, &ConcernCode::Refused)
         };

@@ -87,24 +87,24 @@ pub(super) fn sentences(all: impl IntoIterator<Item = Option<String>>) -> Arc<st
 pub(super) fn who(index: &AgentIndex, affected: &[&IndexedAgent]) -> Option<String> {
     let first = affected.first()?.visible_to(Role::Viewer);
     if affected.len() == 1 {
-        return (!first.description.name.is_empty())
-            .then(|| format!("The agent is {}", quoted(&first.description.name)));
+        return (!first.description.name().is_empty())
+            .then(|| format!("The agent is {}", quoted(first.description.name())));
     }
     if affected.len() > AFFECTED_MAX {
         return None;
     }
-    let reported = first.description.labels.iter().map(|label| (&*label.key, &*label.value));
+    let reported = first.description.labels().map(|label| (label.key, label.value));
     let mut shared: Vec<_> =
-        first.server_labels.iter().map(|(key, value)| (&**key, &**value)).chain(reported).collect();
+        first.profile.server_labels.iter().map(|(key, value)| (&**key, &**value)).chain(reported).collect();
     let has = |agent: &AgentRecord, (key, value): (&str, &str)| agent.label(key) == Some(Some(value));
     for agent in affected {
         shared.retain(|label| has(agent.visible_to(Role::Viewer), *label));
     }
     shared.retain(|(key, value)| key.len() + value.len() <= QUOTED_BYTES_MAX);
     let groups: BTreeSet<_> = affected.iter().map(|agent| &agent.assignment.group).collect();
-    let uids: BTreeSet<_> = affected.iter().filter(|_| !shared.is_empty()).map(|agent| agent.uid).collect();
+    let uids: BTreeSet<_> = affected.iter().filter(|_| !shared.is_empty()).map(|agent| agent.uid()).collect();
     let members: usize = groups.iter().copied().flatten().map(|group| index.count_members(group)).sum();
-    let peers = index.agents(None).filter(|it| groups.contains(&it.assignment.group) && !uids.contains(&it.uid));
+    let peers = index.agents(None).filter(|it| groups.contains(&it.assignment.group) && !uids.contains(&it.uid()));
     let mut has_peers = false;
     for peer in peers.step_by(members / COMPARED_MAX + 1) {
         if shared.is_empty() {

@@ -10,32 +10,24 @@ use ampora_fleet::state::{Fleet, Reason};
 use ampora_ids::{InstanceUid, NodeId, RolloutId};
 
 use super::Trigrams;
+use super::redaction::redact_record;
 use crate::collector::agent_collector;
 use crate::flow::{Standing, Standings};
 use crate::state::{StateContext, condition, config_condition, config_error, is_stranded, keeps_ended_part, withheld};
 
 /// An agent's record, together with the values that depend on the rest of the fleet, such as its group and state.
-///
-/// The order of the fields is fixed, so that those which scans read are neighbors.
-#[derive(Debug, PartialEq, Eq)]
-#[repr(C)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IndexedAgent {
-    /// A copy of the uid in `record`.
-    pub uid: InstanceUid,
     /// The trigrams of the texts that any role can search.
     pub trigrams: Trigrams,
-    /// A copy of the name in `record`. It avoids two cache misses per agent when sorting by name.
-    name: Arc<str>,
-    /// The start of that name, padded with zeros. It avoids the third cache miss for most agents.
+    /// The start of the agent's name, padded with zeros. With it, sorting by name reads few records.
     name_prefix: [u8; 16],
     /// The replicated record, with its secrets.
     pub record: Arc<AgentRecord>,
-    /// The record with secrets redacted from its description, labels and errors. Same as `record` if it has no secrets.
-    pub(crate) redacted: Arc<AgentRecord>,
+    /// The record with secrets redacted from its description, labels and errors; `None` if it has no secrets.
+    redacted: Option<Arc<AgentRecord>>,
     /// The agent's group and desired version.
     pub assignment: Arc<Assignment>,
-    /// The node that owns the agent's session.
-    pub owner: Option<NodeId>,
     /// Whether the agent can be reached.
     pub state: AgentState,
     /// The state combined with the reported health.
@@ -46,12 +38,20 @@ pub struct IndexedAgent {
     pub flow: Standing,
 }
 
-// With its reference counts, an entry fits an allocation of 160 bytes. The allocator's next size is 192.
-const _: () = assert!(size_of::<IndexedAgent>() <= 144);
+// Sixteen entries share an allocation of 1536 bytes. The allocator's next size is 1792.
+const _: () = assert!(size_of::<Option<IndexedAgent>>() <= 88);
 
-/// An agent's group and the configuration that the agent should run. Most members of a group share one value.
+/// An agent's node, its group, and the configuration that it should run. Many members of a group share one value.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub struct Assignment {
+    /// The node that owns the agent's session.
+    pub owner: Option<NodeId>,
+    /// The agent's team. Like the next two fields, it spares a pass over all agents the reading of their records.
+    pub team: Option<Arc<str>>,
+    /// See [`AgentRecord::accepts_config`].
+    pub accepts_config: bool,
+    /// See [`AgentRecord::reports_own_metrics`].
+    pub reports_own_metrics: bool,
     pub group: Option<Arc<str>>,
     pub desired: Option<ReleaseRef>,
     /// The group's release, if the agent is not offered it.
@@ -94,24 +94,30 @@ impl Shortfall {
 
 /// The distinct assignments of the agents in one update of the index.
 #[derive(Default)]
-pub(super) struct Assignments(HashSet<Arc<Assignment>>);
+pub(super) struct Assignments {
+    all: HashSet<Arc<Assignment>>,
+    last: Option<Arc<Assignment>>,
+}
 
 impl Assignments {
     fn intern(&mut self, assignment: Assignment) -> Arc<Assignment> {
-        if let Some(shared) = self.0.get(&assignment) {
-            return Arc::clone(shared);
-        }
-        let shared = Arc::new(assignment);
-        self.0.insert(Arc::clone(&shared));
-        shared
+        // Neighbors are usually alike, and comparing is faster than hashing.
+        let last = self.last.take().filter(|last| **last == assignment);
+        let shared = last.or_else(|| self.all.get(&assignment).cloned()).unwrap_or_else(|| {
+            let shared = Arc::new(assignment);
+            self.all.insert(Arc::clone(&shared));
+            shared
+        });
+        Arc::clone(self.last.insert(shared))
     }
 }
 
 impl IndexedAgent {
+    /// Computes an entry. `previous` is the agent's earlier one, if its description and labels have not changed since.
     pub(super) fn new(
         fleet: &Fleet,
         record: &Arc<AgentRecord>,
-        redacted: Arc<AgentRecord>,
+        previous: Option<&Self>,
         group: Option<&Arc<Group>>,
         context: StateContext,
         standings: &Standings,
@@ -119,28 +125,31 @@ impl IndexedAgent {
     ) -> Self {
         let state = context.state(fleet, record);
         let desired = fleet.desired_in(group.cloned(), record);
-        let name = &record.description.name;
+        let redacted = match previous {
+            Some(previous) if Arc::ptr_eq(&previous.record, record) => previous.redacted.clone(),
+            previous => redact_record(record, previous.map(Self::redacted)),
+        };
+        let (trigrams, name_prefix) = previous.map_or_else(
+            || search_keys(record, redacted.as_deref()),
+            |previous| (previous.trigrams, previous.name_prefix),
+        );
         let may_have_collector =
             desired.assigned().iter().copied().chain(&desired.version).any(|it| it.collector().is_some());
         let collector = may_have_collector.then(|| agent_collector(record, &desired)).filter(|it| it.desired.is_some());
         Self {
-            uid: record.uid,
             record: Arc::clone(record),
-            name: Arc::clone(name),
-            name_prefix: std::array::from_fn(|at| name.as_bytes().get(at).copied().unwrap_or(0)),
-            // If the description contains a secret, disable the trigram shortcut. Otherwise the duration of a viewer's
-            // search could reveal the secret.
-            trigrams: if redacted.description == record.description {
-                Trigrams::of_agent(record)
-            } else {
-                Trigrams::ALL
-            },
+            name_prefix,
+            trigrams,
             redacted,
             state,
             condition: condition(record, state),
             config: config_condition(record, &desired, state),
             flow: standings.of(record, desired.version.as_ref(), state),
             assignment: assignments.intern(Assignment {
+                owner: context.session(fleet, record).map(|session| session.node),
+                team: record.team().cloned(),
+                accepts_config: record.accepts_config(),
+                reports_own_metrics: record.reports_own_metrics(),
                 group: group.map(|group| Arc::clone(&group.name)),
                 withheld: withheld(record, &desired).cloned(),
                 has_failed: desired.has_failed(),
@@ -154,13 +163,27 @@ impl IndexedAgent {
                     .attempt()
                     .and_then(|attempt| fleet.rollout_of(attempt).map(|it| it.id).or(attempt.rollout)),
             }),
-            owner: context.session(fleet, record).map(|session| session.node),
         }
     }
 
-    /// Reads from each cache line of the fields that scans use; see [`super::prefetched`].
-    pub(super) fn touch(&self) -> usize {
-        usize::from(self.uid.as_bytes()[0]) ^ self.name.len() ^ self.condition as usize
+    /// Returns the agent's uid.
+    pub fn uid(&self) -> InstanceUid {
+        self.record.uid
+    }
+
+    /// Returns the node that owns the agent's session.
+    pub fn owner(&self) -> Option<NodeId> {
+        self.assignment.owner
+    }
+
+    /// Returns the record as viewers see it.
+    pub(crate) fn redacted(&self) -> &AgentRecord {
+        self.redacted.as_ref().unwrap_or(&self.record)
+    }
+
+    /// Returns `true` if the entries have the very same record, and equal values beside it.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.record, &other.record) && self == other
     }
 
     /// Returns the state of its configuration.
@@ -177,13 +200,12 @@ impl IndexedAgent {
     ///
     /// Queries read only this record, so no filter, order or count depends on a secret that the caller cannot read.
     pub fn visible_to(&self, role: Role) -> &AgentRecord {
-        if role > Role::Viewer { &self.record } else { &self.redacted }
+        if role > Role::Viewer { &self.record } else { self.redacted() }
     }
 
     /// Returns the name that a role may see.
     pub fn name(&self, role: Role) -> &str {
-        let visible = self.visible_to(role);
-        if std::ptr::eq(visible, &*self.record) { &self.name } else { &visible.description.name }
+        self.visible_to(role).description.name()
     }
 
     /// Returns the first 16 bytes of the name as a big-endian number, unless the role sees a redacted record.
@@ -194,12 +216,12 @@ impl IndexedAgent {
     /// Returns the agent's redacted configuration error, if its configuration has failed.
     pub(crate) fn config_error(&self) -> Option<&Arc<str>> {
         (self.config == ConfigCondition::Failed)
-            .then(|| config_error(&self.redacted, self.assignment.desired.as_ref(), self.assignment.has_failed))
+            .then(|| config_error(self.redacted(), self.assignment.desired.as_ref(), self.assignment.has_failed))
     }
 
     /// Returns the agent's redacted configuration error, or else its health error.
     pub fn error(&self) -> Option<&Arc<str>> {
-        let unhealthy = self.redacted.shown_health().into_iter().filter(|health| !health.healthy);
+        let unhealthy = self.redacted().shown_health().into_iter().filter(|health| !health.healthy);
         let mut errors = self.config_error().into_iter().chain(unhealthy.map(|health| &health.last_error));
         errors.find(|error| !error.is_empty())
     }
@@ -207,12 +229,22 @@ impl IndexedAgent {
     /// Returns `true` if the agent lost its node and is expected to reconnect. If it does not reconnect in time, it
     /// counts as disconnected.
     pub(super) fn is_awaiting_reconnect(&self) -> bool {
-        self.state == AgentState::Stale && self.owner.is_none()
+        self.state == AgentState::Stale && self.owner().is_none()
     }
 
     /// Returns `true` if the agent's state or owner has changed although its record has not.
     pub(super) fn is_outdated(&self, fleet: &Fleet, context: StateContext) -> bool {
         let owner = context.session(fleet, &self.record).map(|session| session.node);
-        owner != self.owner || context.state(fleet, &self.record) != self.state
+        owner != self.owner() || context.state(fleet, &self.record) != self.state
     }
+}
+
+/// Returns the trigrams of an agent, and the start of its name.
+fn search_keys(record: &AgentRecord, redacted: Option<&AgentRecord>) -> (Trigrams, [u8; 16]) {
+    // If the description contains a secret, disable the trigram shortcut. Otherwise the duration of a viewer's search
+    // could reveal the secret.
+    let has_secret = redacted.is_some_and(|redacted| redacted.description != record.description);
+    let name = record.description.name().as_bytes();
+    let name_prefix = std::array::from_fn(|at| name.get(at).copied().unwrap_or(0));
+    (if has_secret { Trigrams::ALL } else { Trigrams::of_agent(record) }, name_prefix)
 }

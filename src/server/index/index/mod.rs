@@ -12,12 +12,12 @@ mod tally;
 mod trigrams;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use ampora_api_types::agents::{Condition, ConfigCondition, ConfigState};
-use ampora_fleet::records::{AgentRecord, Group};
-use ampora_fleet::state::{Fleet, changed_keys, pairs_in};
+use ampora_fleet::records::Group;
+use ampora_fleet::selector::Selector;
+use ampora_fleet::state::{Fleet, Slot, Slots};
 use ampora_ids::{InstanceUid, NodeId, ReleaseId};
 use ampora_time::FleetTime;
 use immutable_chunkmap::map::Map;
@@ -27,14 +27,13 @@ pub use self::entry::{IndexedAgent, Shortfall};
 pub use self::patterns::error_filter;
 pub(crate) use self::patterns::message_pattern;
 pub(crate) use self::prefetch::prefetched;
-use self::redaction::Redactor;
 pub use self::redaction::redacted;
 use self::tally::Tally;
 pub use self::trigrams::Trigrams;
 use crate::flow::{Standing, Standings};
 use crate::state::StateContext;
 
-/// Elements per leaf of the persistent maps. The first change to a shared leaf copies it.
+/// Elements per leaf of the persistent maps of counts. The first change to a shared leaf copies it.
 const LEAF_SIZE: usize = 64;
 
 /// How often the index checks whether agents that lost their node have missed their deadline to reconnect.
@@ -53,9 +52,11 @@ pub struct AgentIndex {
     starting_node: Option<NodeId>,
     /// The standings that owners had reported.
     standings: Standings,
-    /// The agents that `fleet` shows.
+    /// The entries of the agents of all teams, by their slots in `fleet`.
+    entries: Slots<IndexedAgent>,
+    /// The counts of the agents that `fleet` shows.
     shown: Tally,
-    /// The agents of each team that has any.
+    /// The counts of each team that has agents.
     teams: Map<Arc<str>, Arc<Tally>, LEAF_SIZE>,
 }
 
@@ -119,8 +120,8 @@ impl AgentIndex {
 
     /// Returns `true` if both indices are as of the same entry, and have the same entries for their agents.
     pub fn is_same_state(&self, other: &Self) -> bool {
-        let [own, others] = [self, other].map(|index| index.shown.agents.root().map(|root| root.identity()));
-        (self.applied_index, self.checked_at) == (other.applied_index, other.checked_at) && own == others
+        (self.applied_index, self.checked_at) == (other.applied_index, other.checked_at)
+            && self.entries.is_same(&other.entries)
     }
 
     fn is_check_due(&self, context: StateContext) -> bool {
@@ -141,32 +142,33 @@ impl AgentIndex {
             next.checked_at = context.fleet_time;
         }
         let nodes_changed = self.starting_node != context.starting_node || !have_same_nodes(&self.fleet, fleet);
-        let mut uids = fleet.changed_agents(&self.fleet);
-        uids.extend(standings.changed_since(&self.standings));
+        let mut slots = fleet.changed_slots(&self.fleet);
+        slots.extend(standings.changed_since(&self.standings).into_iter().filter_map(|uid| fleet.slot_of(uid)));
         if is_check_due || nodes_changed || !group_changes.is_empty() {
-            let affected = self.agents(None).filter(|agent| {
+            let affected = self.entries.iter().filter(|(_, agent)| {
                 group_changes.may_affect(agent)
                     || (nodes_changed || agent.is_awaiting_reconnect()) && agent.is_outdated(fleet, context)
             });
-            uids.extend(affected.map(|agent| agent.uid));
+            slots.extend(affected.map(|(slot, _)| slot));
         }
-        uids.sort();
-        uids.dedup();
-        let (mut redactor, mut assignments) = (Redactor::default(), Assignments::default());
-        for uid in uids {
-            let new = fleet.agent(uid).map(|record| {
-                let previous = self.agent(uid).filter(|old| have_same_labels(&old.record, record));
+        slots.sort();
+        slots.dedup();
+        let mut assignments = Assignments::default();
+        for slot in slots {
+            let old = self.entries.get(slot);
+            let new = fleet.agent_at(slot).map(|record| {
+                let previous = old.filter(|old| old.uid() == record.uid && old.record.has_labels_of(record));
                 let group = match previous.filter(|old| !group_changes.may_change_group(old)) {
-                    Some(old) => {
-                        let name = old.assignment.group.as_ref();
-                        name.and_then(|name| fleet.group(name))
-                    }
+                    Some(old) => old.assignment.group.as_ref().and_then(|name| fleet.group(name)),
                     None => fleet.group_of(record),
                 };
-                let redacted = redactor.redact_record(record, previous.map(Arc::as_ref));
-                IndexedAgent::new(fleet, record, redacted, group, context, standings, &mut assignments)
+                IndexedAgent::new(fleet, record, previous, group, context, standings, &mut assignments)
             });
-            next.replace(uid, new.map(Arc::new).as_ref());
+            if !are_same(old, new.as_ref()) {
+                new.iter().for_each(|new| next.tally(new, 1));
+                old.iter().for_each(|old| next.tally(old, -1));
+                next.entries.replace(slot, new);
+            }
         }
         next
     }
@@ -183,46 +185,84 @@ impl AgentIndex {
             standings: Standings::default(),
             shown: self.teams.get(team).map(|tally| Tally::clone(tally)).unwrap_or_default(),
             teams: Map::default(),
+            entries: self.entries.clone(),
             ..*self
         }
     }
 
-    /// Replaces an agent's entry, or removes it if `new` is `None`.
-    fn replace(&mut self, uid: InstanceUid, new: Option<&Arc<IndexedAgent>>) {
-        let old = self.shown.replace(uid, new);
-        let [left, entered] = [old.as_ref(), new].map(|agent| agent?.record.team());
-        if let Some(team) = left.filter(|left| Some(*left) != entered)
-            && let Some(tally) = self.teams.get_mut_cow(team)
-        {
-            Arc::make_mut(tally).replace(uid, None);
-            if tally.agents.len() == 0 {
+    /// Adds an agent `delta` times to the counts of the fleet and of its team.
+    fn tally(&mut self, agent: &IndexedAgent, delta: isize) {
+        self.shown.add(agent, delta);
+        if let Some(team) = &agent.assignment.team {
+            let tally = Arc::make_mut(self.teams.get_or_insert_cow(Arc::clone(team), Arc::default));
+            tally.add(agent, delta);
+            if tally.total == 0 {
                 self.teams.remove_cow(team);
             }
         }
-        if let Some(team) = entered {
-            Arc::make_mut(self.teams.get_or_insert_cow(Arc::clone(team), Arc::default)).replace(uid, new);
-        }
+    }
+
+    /// Returns `true` unless the index is narrowed to another team.
+    fn shows(&self, agent: &IndexedAgent) -> bool {
+        self.fleet.scope().is_none_or(|team| agent.assignment.team.as_ref() == Some(team))
+    }
+
+    fn at(&self, slot: Slot) -> Option<&IndexedAgent> {
+        self.entries.get(slot).filter(|agent| self.shows(agent))
     }
 
     /// Returns an agent, or `None` if it is unknown or has no description.
-    pub fn agent(&self, uid: InstanceUid) -> Option<&Arc<IndexedAgent>> {
-        self.shown.agents.get(&uid)
+    pub fn agent(&self, uid: InstanceUid) -> Option<&IndexedAgent> {
+        self.at(self.fleet.slot_of(uid)?)
     }
 
     /// Iterates over the agents after `after`, sorted by uid.
-    pub fn agents(&self, after: Option<InstanceUid>) -> impl Iterator<Item = &Arc<IndexedAgent>> {
-        let range = (after.map_or(Unbounded, Excluded), Unbounded);
-        prefetched(pairs_in(&self.shown.agents, range).map(|(_, agent)| agent), |agent| agent.touch())
+    pub fn agents(&self, after: Option<InstanceUid>) -> impl Iterator<Item = &IndexedAgent> {
+        self.candidates(None, after)
     }
 
-    /// Returns the agents that were recomputed since `old`, sorted.
-    pub(crate) fn changed_since(&self, old: &Self) -> Vec<InstanceUid> {
-        changed_keys(&old.shown.agents, &self.shown.agents)
+    /// Like [`Self::agents`], but leaves out most of those that a selector does not match.
+    pub(crate) fn candidates(
+        &self,
+        selector: Option<&Selector>,
+        after: Option<InstanceUid>,
+    ) -> impl Iterator<Item = &IndexedAgent> + use<'_> {
+        let entries = self.fleet.candidate_slots(selector, after).filter_map(|slot| self.entries.get(slot));
+        prefetched(entries, |agent| agent.condition as usize).filter(|agent| self.shows(agent))
+    }
+
+    /// Iterates over all agents in the order that is fastest, which differs between nodes.
+    pub fn unordered(&self) -> impl Iterator<Item = &IndexedAgent> {
+        let of_team = self.fleet.scope().map(|_| self.agents(None));
+        let all = of_team.is_none().then(|| self.entries.iter().map(|(_, agent)| agent));
+        all.into_iter().flatten().chain(of_team.into_iter().flatten())
+    }
+
+    /// Returns the old and the new entry of each agent that has changed since `old`, sorted by uid.
+    pub(crate) fn changed_since<'a>(&'a self, old: &'a Self) -> Vec<[Option<&'a IndexedAgent>; 2]> {
+        let mut changes = Vec::new();
+        self.entries.compare(&old.entries, |_, before, after| {
+            if are_same(before, after) {
+                return;
+            }
+            let [before, after] = [before, after].map(|it| it.filter(|agent| self.shows(agent)));
+            match before.zip(after) {
+                Some((own, other)) if own.uid() == other.uid() => changes.push((own.uid(), [before, after])),
+                // A snapshot, or an agent that is forgotten and returns, may have moved an agent to another slot.
+                _ => {
+                    changes.extend(before.map(|agent| (agent.uid(), [before, self.agent(agent.uid())])));
+                    changes.extend(after.map(|agent| (agent.uid(), [old.agent(agent.uid()), after])));
+                }
+            }
+        });
+        changes.sort_unstable_by_key(|(uid, _)| *uid);
+        changes.dedup_by_key(|(uid, _)| *uid);
+        changes.into_iter().map(|(_, entries)| entries).collect()
     }
 
     /// Returns the number of agents.
     pub fn total(&self) -> usize {
-        self.shown.agents.len()
+        self.shown.total
     }
 
     /// Returns the number of agents with the given condition.
@@ -267,9 +307,8 @@ fn have_same_nodes(a: &Fleet, b: &Fleet) -> bool {
     a.eq(b)
 }
 
-/// Returns `true` if no selector can tell the records apart.
-fn have_same_labels(a: &AgentRecord, b: &AgentRecord) -> bool {
-    a.description == b.description && a.server_labels == b.server_labels
+fn are_same(a: Option<&IndexedAgent>, b: Option<&IndexedAgent>) -> bool {
+    a.zip(b).map_or(a.is_none() && b.is_none(), |(a, b)| a.is_same(b))
 }
 
 impl From<&AgentIndex> for ampora_raft::View {

@@ -1,119 +1,80 @@
 //! Decides what a viewer sees of an agent's record. The index redacts records when they enter it, so that queries do
 //! not have to.
 
-use std::collections::HashMap;
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use ampora_fleet::records::{AgentRecord, Description, Failure, Label};
-
-use super::IndexedAgent;
-
-/// The maximum number of cached results. No eviction is needed, because frequent texts usually enter the cache before
-/// it is full.
-const CACHE_MAX: usize = 4096;
-
-type LabelPair = (Arc<str>, Arc<str>);
+use ampora_fleet::records::{AgentRecord, Description, DescriptionFields, LabelFields, Profile};
+use ampora_redact::{hides_part_of, labelled, shared, text};
 
 /// Returns a record as viewers see it, for a record that may not be in the index.
 pub fn redacted(record: &Arc<AgentRecord>) -> Arc<AgentRecord> {
-    Redactor::default().redact_record(record, None)
+    redact_record(record, None).unwrap_or_else(|| Arc::clone(record))
 }
 
-/// Redacts the records of one update, and caches the results for repeated texts.
-#[derive(Default)]
-pub(super) struct Redactor {
-    texts: HashMap<Arc<str>, Arc<str>>,
-    labels: HashMap<LabelPair, LabelPair>,
+/// Returns the record without secrets, or `None` if it has none. `previous` is the redacted form of the agent's earlier
+/// record, if its description and labels have not changed since.
+pub(super) fn redact_record(record: &AgentRecord, previous: Option<&AgentRecord>) -> Option<Arc<AgentRecord>> {
+    let mut redacted = record.clone();
+    // The record is taken apart, so that a new field cannot be overlooked.
+    let AgentRecord {
+        description,
+        profile,
+        health,
+        config,
+        rollout_history,
+        // These fields hold no text.
+        uid: _,
+        capabilities: _,
+        effective: _,
+        body_node: _,
+        session: _,
+        released: _,
+        first_seen: _,
+        last_change: _,
+    } = &mut redacted;
+    *description = previous.map_or_else(|| redact_description(description), |it| Arc::clone(&it.description));
+    // A previous profile has no secrets, so neither has an equal one.
+    if previous.is_none_or(|previous| previous.profile != *profile) {
+        *profile = redact_profile(profile).into();
+    }
+    for text in health.iter_mut().flat_map(|health| [&mut health.status, &mut health.last_error]) {
+        *text = shared(text);
+    }
+    if hides_part_of(&config.error) {
+        Arc::make_mut(config).error = shared(&record.config.error);
+    }
+    if record.attempt().is_some_and(|attempt| attempt.failure.is_some())
+        && let Some(failure) = Arc::make_mut(rollout_history).attempt.as_mut().and_then(|it| it.failure.as_mut())
+    {
+        failure.message = shared(&failure.message);
+    }
+    (redacted != *record).then(|| Arc::new(redacted))
 }
 
-impl Redactor {
-    /// Returns the record without secrets. `previous` is the agent's earlier entry in the index, if its description and
-    /// labels have not changed since.
-    pub(super) fn redact_record(
-        &mut self,
-        record: &Arc<AgentRecord>,
-        previous: Option<&IndexedAgent>,
-    ) -> Arc<AgentRecord> {
-        if let Some(previous) = previous.filter(|previous| Arc::ptr_eq(&previous.record, record)) {
-            return Arc::clone(&previous.redacted);
-        }
-        let mut redacted = AgentRecord::clone(record);
-        // The record is taken apart, so that a new field cannot be overlooked.
-        let AgentRecord {
-            description,
-            server_labels,
-            health,
-            config,
-            rollout_history,
-            custom_capabilities,
-            // These fields hold no text.
-            uid: _,
-            capabilities: _,
-            effective: _,
-            components_hash: _,
-            components: _,
-            packages: _,
-            body_node: _,
-            session: _,
-            released: _,
-            first_seen: _,
-            last_change: _,
-        } = &mut redacted;
-        if let Some(previous) = previous {
-            *description = Arc::clone(&previous.redacted.description);
-            server_labels.clone_from(&previous.redacted.server_labels);
-        } else {
-            *description = Arc::new(self.redact_description(description));
-            for label in server_labels {
-                *label = self.redact_label(&label.0, &label.1);
-            }
-        }
-        let of_health = health.iter_mut().flat_map(|health| [&mut health.status, &mut health.last_error]);
-        for text in of_health.chain(custom_capabilities).chain([&mut config.error]) {
-            *text = self.redact_text(text);
-        }
-        if let Some(failure) = record.attempt().and_then(|attempt| attempt.failure.as_ref())
-            && let Some(attempt) = &mut Arc::make_mut(rollout_history).attempt
-        {
-            attempt.failure = Some(Box::new(Failure { message: self.redact_text(&failure.message), ..**failure }));
-        }
-        if redacted == **record { Arc::clone(record) } else { Arc::new(redacted) }
+fn redact_profile(profile: &Profile) -> Profile {
+    let Profile { server_labels, custom_capabilities, components_hash, components, packages } = profile;
+    Profile {
+        server_labels: server_labels.iter().map(|(key, value)| (shared(key), labelled(key, value).into())).collect(),
+        custom_capabilities: custom_capabilities.iter().map(shared).collect(),
+        components_hash: components_hash.clone(),
+        components: *components,
+        packages: packages.clone(),
     }
+}
 
-    fn redact_description(&mut self, description: &Description) -> Description {
-        let labels = description.labels.iter().map(|label| {
-            let (key, value) = self.redact_label(&label.key, &label.value);
-            Label { key, value, scalar: label.scalar }
-        });
-        Description {
-            labels: labels.collect(),
-            name: ampora_redact::shared(&description.name),
-            agent_type: self.redact_text(&description.agent_type),
-            agent_version: self.redact_text(&description.agent_version),
-            truncated: description.truncated,
-        }
-    }
-
-    fn redact_text(&mut self, text: &Arc<str>) -> Arc<str> {
-        if let Some(hit) = self.texts.get(text) {
-            return Arc::clone(hit);
-        }
-        let redacted = ampora_redact::shared(text);
-        if self.texts.len() < CACHE_MAX {
-            self.texts.insert(Arc::clone(text), Arc::clone(&redacted));
-        }
-        redacted
-    }
-
-    fn redact_label(&mut self, key: &Arc<str>, value: &Arc<str>) -> LabelPair {
-        let label = (Arc::clone(key), Arc::clone(value));
-        if let Some(hit) = self.labels.get(&label) {
-            return hit.clone();
-        }
-        let redacted = (self.redact_text(key), ampora_redact::labelled(key, value));
-        if self.labels.len() < CACHE_MAX {
-            self.labels.insert(label, redacted.clone());
-        }
-        redacted
-    }
+fn redact_description(description: &Arc<Description>) -> Arc<Description> {
+    let labels = description.labels();
+    let labels =
+        labels.map(|it| LabelFields { key: text(it.key), value: labelled(it.key, it.value), scalar: it.scalar });
+    let fields = DescriptionFields {
+        name: text(description.name()),
+        agent_type: text(description.agent_type()),
+        agent_version: text(description.agent_version()),
+        labels: labels.collect(),
+        truncated: description.is_truncated(),
+    };
+    let of_labels = fields.labels.iter().flat_map(|label| [&label.key, &label.value]);
+    let mut texts = of_labels.chain([&fields.name, &fields.agent_type, &fields.agent_version]);
+    if texts.any(|text| matches!(text, Cow::Owned(_))) { fields.pack().into() } else { Arc::clone(description) }
 }

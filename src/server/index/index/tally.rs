@@ -1,10 +1,10 @@
-//! A set of indexed agents with their counts. The index has one for all agents, and one for each team.
+//! The counts of a set of agents. The index has them for all agents, and for each team.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_api_types::agents::{Condition, ConfigCondition, ConfigState};
-use ampora_ids::{InstanceUid, NodeId};
+use ampora_ids::NodeId;
 use immutable_chunkmap::map::Map;
 
 use super::{IndexedAgent, LEAF_SIZE};
@@ -12,7 +12,7 @@ use crate::flow::Standing;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tally {
-    pub(super) agents: Map<InstanceUid, Arc<IndexedAgent>, LEAF_SIZE>,
+    pub(super) total: usize,
     pub(super) by_condition: [usize; Condition::ALL.len()],
     pub(super) by_config: [usize; ConfigCondition::ALL.len()],
     pub(super) by_config_state: [usize; ConfigState::ALL.len()],
@@ -24,39 +24,36 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// Replaces an agent's entry, or removes it if `new` is `None`, and updates all counts. Returns the old entry.
-    pub(super) fn replace(&mut self, uid: InstanceUid, new: Option<&Arc<IndexedAgent>>) -> Option<Arc<IndexedAgent>> {
-        let old = match new {
-            Some(new) => self.agents.insert_cow(uid, Arc::clone(new)),
-            None => self.agents.remove_cow(&uid),
-        };
-        for (agent, delta) in [(old.as_ref(), -1), (new, 1)] {
-            let Some(agent) = agent else { continue };
-            let adjust = |count: &mut usize| *count = count.saturating_add_signed(delta);
-            adjust(&mut self.by_condition[agent.condition as usize]);
-            adjust(&mut self.by_config[agent.config as usize]);
-            adjust(&mut self.by_config_state[agent.config_state() as usize]);
-            if let Some(owner) = agent.owner {
-                adjust(self.by_owner.entry(owner).or_default());
-            }
-            if let Some(group) = &agent.assignment.group {
-                adjust_count(&mut self.by_group, Arc::clone(group), delta);
-            }
-            if agent.condition != Condition::Left {
-                adjust_count(&mut self.by_standing, (agent.assignment.group.clone(), agent.flow), delta);
-            }
-            if agent.is_awaiting_reconnect() {
-                adjust(&mut self.awaiting_reconnect);
-            }
+    /// Adds an agent to all counts `delta` times.
+    pub(super) fn add(&mut self, agent: &IndexedAgent, delta: isize) {
+        let adjust = |count: &mut usize| *count = count.saturating_add_signed(delta);
+        adjust(&mut self.total);
+        adjust(&mut self.by_condition[agent.condition as usize]);
+        adjust(&mut self.by_config[agent.config as usize]);
+        adjust(&mut self.by_config_state[agent.config_state() as usize]);
+        if let Some(owner) = agent.owner() {
+            adjust(self.by_owner.entry(owner).or_default());
         }
-        old
+        if let Some(group) = &agent.assignment.group {
+            adjust_count(&mut self.by_group, group, delta);
+        }
+        if agent.condition != Condition::Left {
+            adjust_count(&mut self.by_standing, &(agent.assignment.group.clone(), agent.flow), delta);
+        }
+        if agent.is_awaiting_reconnect() {
+            adjust(&mut self.awaiting_reconnect);
+        }
     }
 }
 
 /// Adds `delta` to a count. A count that reaches 0 is removed.
-fn adjust_count<K: Ord + Clone>(counts: &mut Map<K, usize, LEAF_SIZE>, key: K, delta: isize) {
-    match counts.get(&key).unwrap_or(&0).saturating_add_signed(delta) {
-        0 => counts.remove_cow(&key),
-        count => counts.insert_cow(key, count),
+fn adjust_count<K: Ord + Clone>(counts: &mut Map<K, usize, LEAF_SIZE>, key: &K, delta: isize) {
+    let count = match counts.get_mut_cow(key) {
+        Some(count) => count,
+        None => counts.get_or_insert_cow(key.clone(), usize::default),
     };
+    *count = count.saturating_add_signed(delta);
+    if *count == 0 {
+        counts.remove_cow(key);
+    }
 }

@@ -18,7 +18,7 @@ impl Trigrams {
     pub(super) fn of_agent(record: &AgentRecord) -> Self {
         let description = &record.description;
         let mut trigrams = Self::default();
-        for text in [&description.name, &description.agent_type, &description.agent_version] {
+        for text in [description.name(), description.agent_type(), description.agent_version()] {
             trigrams.add(&text.to_lowercase());
         }
         trigrams.add(record.uid.hyphenated().encode_lower(&mut InstanceUid::encode_buffer()));

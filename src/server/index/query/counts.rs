@@ -38,7 +38,7 @@ pub fn count(
     let facet_filters: Vec<_> = faceted.map(|column| filter.split_off(column)).collect();
     let mut histograms = vec![Histogram::new(); columns.len()];
     let mut total = 0;
-    for agent in index.agents(None).filter(|agent| filter.matches(agent)) {
+    for agent in index.unordered().filter(|agent| filter.matches(agent)) {
         let mut unmatched_facets = (0..facet_filters.len()).filter(|at| !facet_filters[*at].matches(agent));
         // An agent that fails the filter of exactly one column is counted in that column only.
         let counted_columns = match (unmatched_facets.next(), unmatched_facets.next()) {

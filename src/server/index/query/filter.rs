@@ -17,9 +17,6 @@ use crate::index::{AgentIndex, IndexedAgent, Trigrams};
 /// The maximum number of values for `text` in one filter. Each is searched for in every agent.
 const TEXTS_MAX: usize = 8;
 
-/// The number of candidates that are read from the search index of the fleet at a time.
-const CANDIDATES_STEP: usize = 128;
-
 /// The value of `config` that matches every agent whose field `config.drifted` is set.
 const DRIFTED: &str = "drifted";
 
@@ -117,25 +114,12 @@ impl AgentFilter {
     pub fn first(
         &self,
         index: &AgentIndex,
-        mut after: Option<InstanceUid>,
+        after: Option<InstanceUid>,
         limit: usize,
         accepts: impl Fn(&IndexedAgent) -> bool,
-    ) -> Vec<Arc<IndexedAgent>> {
-        let matches = |agent: &&Arc<IndexedAgent>| self.matches(agent) && accepts(agent);
-        let Some(selector) = self.equality_selector() else {
-            return index.agents(after).filter(matches).take(limit).cloned().collect();
-        };
-        let search = index.fleet.search(Some(&selector));
-        let mut found = Vec::new();
-        loop {
-            let step = search.step(after, CANDIDATES_STEP);
-            let agents = step.agents.iter().filter_map(|record| index.agent(record.uid));
-            found.extend(agents.filter(matches).take(limit - found.len()).cloned());
-            after = step.next;
-            if after.is_none() || found.len() == limit {
-                return found;
-            }
-        }
+    ) -> Vec<IndexedAgent> {
+        let candidates = index.candidates(self.equality_selector().as_ref(), after);
+        candidates.filter(|agent| self.matches(agent) && accepts(agent)).take(limit).cloned().collect()
     }
 
     /// Builds a selector from the filter's equality tests. It matches the unredacted record of every agent that the
@@ -162,8 +146,8 @@ impl AgentFilter {
         let is_hit = |value: Option<&str>| test.holds(value) != is_negative;
         let has_hit = if column == Column::Reserved(ReservedKey::Text) {
             let mut buffer = InstanceUid::encode_buffer();
-            let uid = &*agent.uid.hyphenated().encode_lower(&mut buffer);
-            let texts = [&*record.description.name, uid, &*record.description.agent_type];
+            let uid = &*agent.uid().hyphenated().encode_lower(&mut buffer);
+            let texts = [record.description.name(), uid, record.description.agent_type()];
             texts
                 .into_iter()
                 .any(|text| is_hit(Some(text)) || values(test).iter().any(|part| contains_ignoring_case(text, part)))

@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::collections::BinaryHeap;
-use std::sync::Arc;
 
 use ampora_fleet::records::Role;
 use ampora_fleet::selector::{Field, Key, ReservedKey};
@@ -98,14 +97,14 @@ impl Order {
     pub fn first<'a>(
         &self,
         index: &AgentIndex,
-        agents: impl Iterator<Item = &'a Arc<IndexedAgent>>,
+        agents: impl Iterator<Item = &'a IndexedAgent>,
         after: Option<&SortKey>,
         limit: usize,
-    ) -> Vec<Arc<IndexedAgent>> {
+    ) -> Vec<IndexedAgent> {
         let mut page = BinaryHeap::new();
         let mut key = SortKey::default();
         let reads_names = self.by != SortBy::Uid;
-        let touch = |agent: &&Arc<IndexedAgent>| {
+        let touch = |agent: &&IndexedAgent| {
             if reads_names { agent.name(self.role).bytes().next().map_or(0, usize::from) } else { 0 }
         };
         let (lowest, highest) = (after.map_or(0, SortKey::abbreviation), Cell::new(u128::MAX));
@@ -154,13 +153,13 @@ impl Order {
     }
 
     fn write_key(&self, agent: &IndexedAgent, key: &mut SortKey) {
-        key.uid = agent.uid;
+        key.uid = agent.uid();
         let bytes = &mut key.value;
         bytes.clear();
         // The first byte is 1 if the value is missing.
         bytes.push(0);
         match &self.by {
-            SortBy::Uid => bytes.extend(agent.uid.as_bytes()),
+            SortBy::Uid => bytes.extend(agent.uid().as_bytes()),
             SortBy::LastChange => bytes.extend(agent.record.last_change.as_ms().to_be_bytes()),
             SortBy::Column(Column::Reserved(ReservedKey::State)) => bytes.push(agent.condition as u8),
             // `Config` is the status of the agent's configuration, such as `failed`.

@@ -30,7 +30,7 @@ const IDENTIFYING_KEYS: [&str; 3] = ["name", "host.name", "service.instance.id"]
 /// Suggests completions for `text`, which is a partial key, a partial value, or a key and an operator followed by a
 /// partial value.
 pub fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> Vec<Suggestion> {
-    let agents = index.agents(None).map(|agent| &**agent).filter(|agent| filter.matches(agent));
+    let agents = index.agents(None).filter(|agent| filter.matches(agent));
     if let Some((key, relation, part)) = split_at_relation(text) {
         let column = Column::named(key);
         let mut histogram = Histogram::new();
@@ -101,12 +101,12 @@ fn histograms<'a>(agents: impl Iterator<Item = &'a IndexedAgent>, role: Role) ->
             }
         }
         let record = agent.visible_to(role);
-        let server_labels = record.server_labels.iter().map(|(key, value)| (key, value));
-        let reported_labels = record.description.labels.iter();
+        let server_labels = record.profile.server_labels.iter().map(|(key, value)| (&**key, &**value));
+        let reported_labels = record.description.labels();
         let reported_labels =
-            reported_labels.filter(|label| label.scalar && server_labels.clone().all(|(key, _)| *key != label.key));
-        for (key, value) in reported_labels.map(|label| (&label.key, &label.value)).chain(server_labels.clone()) {
-            if labels.len() < KEYS_MAX || labels.contains_key(&**key) {
+            reported_labels.filter(|label| label.scalar && server_labels.clone().all(|(key, _)| key != label.key));
+        for (key, value) in reported_labels.map(|label| (label.key, label.value)).chain(server_labels.clone()) {
+            if labels.len() < KEYS_MAX || labels.contains_key(key) {
                 count_value(labels.entry(key).or_default(), Cow::Borrowed(value));
             }
         }

@@ -27,7 +27,7 @@ pub(super) const STILL_UNHEALTHY: &str = "the agent is still unhealthy";
 impl Fleet {
     /// Notes that an agent has entered a group by itself, if its labels differ from those in `before` in such a way.
     pub fn note_own_move(&self, before: &AgentRecord, agent: &mut AgentRecord) {
-        if before.description == agent.description && before.server_labels == agent.server_labels {
+        if before.has_labels_of(agent) {
             return;
         }
         let name = |record: &AgentRecord| self.group_of(record).filter(|_| record.is_described()).map(|it| &it.name);
@@ -73,7 +73,8 @@ impl Fleet {
             // An earlier failure of the same files must neither count against this offer nor keep it from being repeated.
             let fails_again = update.config.as_ref().is_some_and(|report| report.status == ConfigStatus::Failed);
             if is_new && !fails_again && update.sent_hash.is_some() && agent.config.failed_hash == update.sent_hash {
-                (agent.config.failed_hash, agent.config.error) = (None, Arc::default());
+                let config = Arc::make_mut(&mut agent.config);
+                (config.failed_hash, config.error) = (None, Arc::default());
             }
         }
         let keeps_files = update.sent_hash.is_none() || update.sent_hash == before.running_hash();
@@ -84,7 +85,9 @@ impl Fleet {
             attempt.bad_health.expects_restart = true;
         }
         // Another collector may have the components that the last one lacked.
-        if before.components != agent.components && !agent.rollout_history.unrenderable.is_empty() && self.has_level_2()
+        if before.profile.components != agent.profile.components
+            && !agent.rollout_history.unrenderable.is_empty()
+            && self.has_level_2()
         {
             Arc::make_mut(&mut agent.rollout_history).unrenderable = Box::default();
         }
@@ -116,7 +119,7 @@ impl Fleet {
         if let Some(mut agent) = self.agents.get(&uid).map(|agent| AgentRecord::clone(agent)) {
             let known = &mut Arc::make_mut(&mut agent.rollout_history).unrenderable;
             *known = known.iter().cloned().chain([offer]).collect();
-            self.agents.suppose(uid, agent);
+            self.agents.suppose(agent);
         }
     }
 
@@ -360,7 +363,7 @@ impl Fleet {
             || agent.rollout_history.unrenderable != before.rollout_history.unrenderable
             || agent.rollout_history.release != before.rollout_history.release
             || agent.package_platform() != before.package_platform()
-            || agent.packages != before.packages && agent.package_platform().is_some();
+            || agent.profile.packages != before.profile.packages && agent.package_platform().is_some();
         cx.effect(Effect::AgentChanged { uid: agent.uid, may_change_desired });
         self.put_agent(cx, agent);
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::effect::Effect;
 use crate::outcome::{ApprovalRejection, Rejection, Removal};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{AgentRecord, AuditAction, DeliveryError, DeliveryState};
+use crate::records::{AuditAction, DeliveryError, DeliveryState};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -37,7 +37,7 @@ impl Command for ForgetAgent {
         let Self { agent: uid, fence } = *self;
         let agent = fleet.agents.get(&uid).ok_or(Rejection::UnknownAgent(uid))?;
         // Before feature level 2, the agent would return without the labels that operators have given it.
-        let returned = AgentRecord { server_labels: fleet.token_labels(uid).to_vec(), ..AgentRecord::clone(agent) };
+        let returned = agent.with_server_labels(fleet.token_labels(uid).to_vec());
         if !fleet.has_level_2()
             && let Some(objection) = fleet.objections_to_labels(agent, &returned).into_iter().next()
         {
@@ -51,9 +51,9 @@ impl Command for ForgetAgent {
         }
         let queued = fleet.queued_dispatches(uid).count() as u64;
         let before = Json::object([
-            ("agent_type", Json::from(&agent.description.agent_type)),
-            ("labels", Json::labels(&agent.server_labels)),
-            ("name", Json::from(&agent.description.name)),
+            ("agent_type", Json::from(agent.description.agent_type())),
+            ("labels", Json::labels(&agent.profile.server_labels)),
+            ("name", Json::from(agent.description.name())),
             ("queued", Json::from(queued)),
         ]);
         cx.audit_in(agent.team(), AuditAction::AgentForget, &uid, before, Json::Null);

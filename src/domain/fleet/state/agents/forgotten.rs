@@ -6,7 +6,7 @@ use ampora_ids::{InstanceUid, NodeId};
 use ampora_time::WallTime;
 
 use super::node_batch::enroll::replace_token_labels;
-use crate::records::{AgentRecord, ConfigState, ForgottenAgent, Labels, RolloutHistory, team_in};
+use crate::records::{AgentRecord, ForgottenAgent, Labels, RolloutHistory, team_in};
 use crate::state::Fleet;
 use crate::state::context::Context;
 use crate::state::leftovers::Leftover;
@@ -32,7 +32,7 @@ impl Fleet {
         let row = ForgottenAgent {
             agent: uid,
             account: self.account_of(uid).cloned().unwrap_or_default(),
-            labels: agent.server_labels.clone(),
+            labels: agent.profile.server_labels.clone(),
             granted: self.granted_labels(uid).to_vec(),
             was_protected: self.is_protected(agent),
             team_since: agent.rollout_history.team_since,
@@ -57,24 +57,20 @@ impl Fleet {
         let mut record = AgentRecord {
             uid,
             description: Arc::default(),
-            server_labels: Vec::new(),
+            profile: Arc::default(),
             capabilities: 0,
             health: None,
-            config: ConfigState::default(),
+            config: Arc::default(),
             rollout_history: Arc::clone(RolloutHistory::blank()),
             effective: None,
-            components_hash: None,
-            components: None,
-            packages: None,
             body_node: node,
             session: None,
             released: None,
             first_seen: wall_time,
             last_change: wall_time,
-            custom_capabilities: Box::default(),
         };
         if let Some(row) = self.forgotten_agent(uid) {
-            record.server_labels = row.labels_of_people().cloned().collect();
+            Arc::make_mut(&mut record.profile).server_labels = row.labels_of_people().cloned().collect();
             let history = Arc::make_mut(&mut record.rollout_history);
             (history.was_protected, history.team_since) = (row.was_protected, row.team_since);
         }
@@ -86,8 +82,9 @@ impl Fleet {
         let row = self.forgotten_agent(uid).filter(|_| self.agent(uid).is_none())?;
         let granted = if self.account_of(uid).is_some() { self.granted_labels(uid) } else { &row.granted };
         let mut record = self.new_record(uid, NodeId(0), WallTime::ZERO);
-        record.server_labels.clone_from(&row.labels);
-        replace_token_labels(&mut record.server_labels, &row.granted, granted);
+        let labels = &mut Arc::make_mut(&mut record.profile).server_labels;
+        labels.clone_from(&row.labels);
+        replace_token_labels(labels, &row.granted, granted);
         Some((record, granted))
     }
 

@@ -9,7 +9,6 @@ mod forgotten;
 pub(crate) mod node_batch;
 pub(crate) mod note_read;
 pub(crate) mod note_silence;
-pub(super) mod postings;
 pub(super) mod search;
 pub(crate) mod stream_logs;
 mod unknown_files;

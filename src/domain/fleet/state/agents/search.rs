@@ -1,18 +1,22 @@
 //! Finds agents by a selector.
 //!
-//! Equality comparisons use an inverted index, so that fetching a page of results takes the same time in a small fleet
-//! and in a large one. The index returns candidates, which are then checked with the selector. Selectors without
-//! equality comparisons check all agents.
+//! Equality comparisons use an inverted index, so that a search reads only the records that are likely to match. The
+//! index returns candidates, which are then checked with the selector. Selectors without equality comparisons check all
+//! agents.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_ids::InstanceUid;
 
-use super::postings::{Postings, TermHash};
 use crate::records::{AgentRecord, TEAM_LABEL};
 use crate::selector::{Expr, Field, Key, Selector, Term, Test};
-use crate::state::{Derived, Fleet, keys_in};
+use crate::state::tables::Agents;
+use crate::state::tables::postings::{Postings, TermHash, Word, field_hash, label_hash, slots_in, word_of};
+use crate::state::{Derived, Fleet, Slot};
+
+/// The number of candidates up to which they are sorted. More are picked from a pass over the sorted uids of the fleet,
+/// which takes a few milliseconds for a million.
+const SORTED_MAX: u32 = if cfg!(test) { 4 } else { 1024 };
 
 /// A search over the agents, sorted by uid.
 #[derive(Debug)]
@@ -20,8 +24,9 @@ pub struct Search<'a> {
     fleet: &'a Fleet,
     /// An agent must match at least one of these selectors. `None` matches every agent.
     selectors: Option<Vec<&'a Selector>>,
-    /// `None` if the search cannot use the index and has to check all agents.
-    plan: Option<SearchPlan>,
+    /// The id of the token with which an agent must be enrolled.
+    token: Option<Arc<str>>,
+    candidates: Candidates,
 }
 
 /// The result of one step of a search.
@@ -33,122 +38,133 @@ pub struct SearchStep<'a> {
     pub next: Option<InstanceUid>,
 }
 
-/// The lists of the inverted index that a search reads, and how they are combined.
+/// The terms of the inverted index that a search reads, and how they are combined.
 #[derive(Debug, PartialEq, Eq)]
 enum SearchPlan {
-    /// Agents that are in the list of this term.
+    /// Agents that have this term.
     One(TermHash),
-    /// Agents that are enrolled with the token of this id.
-    Enrolled(Arc<str>),
     /// The intersection of the results of these plans.
     All(Vec<SearchPlan>),
     /// The union of the results of these plans.
     Any(Vec<SearchPlan>),
 }
 
+/// The agents that a search has to check.
+#[derive(Clone, Debug)]
+enum Candidates {
+    All,
+    Sorted(Arc<[(InstanceUid, Slot)]>),
+    /// One bit for each slot.
+    Bitmap(Arc<[u32]>),
+}
+
 impl Fleet {
     /// Searches for agents that match the selector. `None` matches every agent.
     pub fn search<'a>(&'a self, selector: Option<&'a Selector>) -> Search<'a> {
-        Search {
-            fleet: self,
-            selectors: selector.map(|selector| vec![selector]),
-            plan: self.within_scope(selector.and_then(|selector| SearchPlan::of(selector.expr()))),
-        }
+        let candidates = self.candidates(selector.and_then(|selector| SearchPlan::of(selector.expr())));
+        Search { fleet: self, selectors: selector.map(|selector| vec![selector]), token: None, candidates }
     }
 
     /// Searches for agents that match at least one of the selectors.
     pub fn search_any<'a>(&'a self, selectors: Vec<&'a Selector>) -> Search<'a> {
         let plans = selectors.iter().map(|selector| SearchPlan::of(selector.expr()));
-        let plan = self.within_scope(plans.collect::<Option<_>>().map(SearchPlan::Any));
-        Search { fleet: self, plan, selectors: Some(selectors) }
+        let candidates = self.candidates(plans.collect::<Option<_>>().map(SearchPlan::Any));
+        Search { fleet: self, selectors: Some(selectors), token: None, candidates }
     }
 
-    /// Makes the search of a narrowed fleet skip the agents of other teams, so that its cost does not depend on them.
-    fn within_scope(&self, plan: Option<SearchPlan>) -> Option<SearchPlan> {
-        let Some(team) = self.scope() else {
-            return plan;
-        };
-        Some(SearchPlan::All(plan.into_iter().chain([SearchPlan::One(label_hash(TEAM_LABEL, team))]).collect()))
+    /// Iterates over the slots of the agents that may match a selector, sorted by uid and starting after the uid `after`.
+    /// It reads few records or none, so the caller must check each agent, and also its team.
+    pub fn candidate_slots(
+        &self,
+        selector: Option<&Selector>,
+        after: Option<InstanceUid>,
+    ) -> impl Iterator<Item = Slot> + use<'_> {
+        let candidates = self.candidates(selector.and_then(|selector| SearchPlan::of(selector.expr())));
+        candidates.after(&self.agents, after).map(|(_, slot)| slot)
+    }
+
+    /// Returns the candidates of a plan. A narrowed fleet skips the agents of other teams.
+    fn candidates(&self, plan: Option<SearchPlan>) -> Candidates {
+        let of_team = self.scope().map(|team| SearchPlan::One(label_hash(TEAM_LABEL, team)));
+        if plan.is_none() && of_team.is_none() {
+            return Candidates::All;
+        }
+        let words = SearchPlan::All(plan.into_iter().chain(of_team).collect()).words(self.agents.postings());
+        if words.iter().map(|(_, bits)| bits.count_ones()).sum::<u32>() > SORTED_MAX {
+            let mut bitmap = vec![0; words.last().map_or(0, |(position, _)| *position as usize + 1)];
+            words.into_iter().for_each(|(position, bits)| bitmap[position as usize] = bits);
+            return Candidates::Bitmap(bitmap.into());
+        }
+        let slots = words.into_iter().flat_map(slots_in);
+        let mut sorted: Vec<_> = slots.filter_map(|slot| Some((self.agents.at(slot)?.uid, slot))).collect();
+        sorted.sort_unstable();
+        Candidates::Sorted(sorted.into())
     }
 
     /// Returns `true` if a team has an agent, with or without a description.
     pub(in crate::state) fn has_agents_in(&self, team: &Arc<str>) -> bool {
-        let mut candidates = self.postings_of(label_hash(TEAM_LABEL, team));
-        candidates.any(|uid| self.agent_record(uid).is_some_and(|agent| agent.team() == Some(team)))
-    }
-
-    fn postings_of(&self, term: TermHash) -> impl Iterator<Item = InstanceUid> {
-        let seek = move |from| self.derived.postings.seek(term, from);
-        std::iter::successors(seek(InstanceUid::nil()), move |uid| successor(*uid).and_then(seek))
+        let mut slots = self.agents.postings().words(label_hash(TEAM_LABEL, team)).flat_map(slots_in);
+        slots.any(|slot| self.agents.at(slot).is_some_and(|agent| agent.team() == Some(team)))
     }
 
     /// Iterates over the agents with this name, sorted by uid.
     pub fn agents_named(&self, name: &str) -> impl Iterator<Item = &Arc<AgentRecord>> {
-        self.postings_of(field_hash(Field::Name, name)).filter_map(|uid| self.agent(uid))
+        let candidates =
+            self.candidates(Some(SearchPlan::One(field_hash(Field::Name, name)))).after(&self.agents, None);
+        candidates.filter_map(|(_, slot)| self.agent_at(slot)).filter(move |agent| agent.description.name() == name)
+    }
+}
+
+impl Candidates {
+    /// Iterates over the candidates whose uids are greater than `after`, sorted by uid.
+    fn after(
+        self,
+        agents: &Agents,
+        after: Option<InstanceUid>,
+    ) -> Box<dyn Iterator<Item = (InstanceUid, Slot)> + Send + '_> {
+        match self {
+            Self::All => Box::new(agents.slots_after(after)),
+            Self::Sorted(sorted) => {
+                let start = sorted.partition_point(|(uid, _)| Some(*uid) <= after);
+                Box::new((start..sorted.len()).map(move |at| sorted[at]))
+            }
+            Self::Bitmap(bitmap) => Box::new(agents.slots_after(after).filter(move |(_, slot)| {
+                let (position, bit) = word_of(*slot);
+                bitmap.get(position as usize).is_some_and(|bits| bits & bit != 0)
+            })),
+        }
     }
 }
 
 impl<'a> Search<'a> {
     /// Returns `true` if the search uses the index.
     pub fn is_indexed(&self) -> bool {
-        self.plan.is_some()
+        !matches!(self.candidates, Candidates::All)
     }
 
     /// Narrows the search to the agents that are enrolled with a token. It does not examine the records of others.
     #[must_use]
     pub fn enrolled_with(self, token: &Arc<str>) -> Self {
-        // The last plan yields the candidate, which only the selectors check afterwards.
-        let plans = self.plan.into_iter().chain([SearchPlan::Enrolled(Arc::clone(token))]).collect();
-        Self { plan: Some(SearchPlan::All(plans)), ..self }
+        Self { token: Some(Arc::clone(token)), ..self }
     }
 
     /// Performs one step of the search, starting after the uid `after`. Examines at most `scan_limit` records.
     pub fn step(&self, after: Option<InstanceUid>, scan_limit: usize) -> SearchStep<'a> {
-        match &self.plan {
-            Some(plan) => self.scan_index(plan, after, scan_limit),
-            None => self.scan_all(after, scan_limit),
+        let is_enrolled =
+            |uid| self.token.iter().all(|it| self.fleet.derived.enrolled.contains(&(Arc::clone(it), uid)));
+        let mut candidates =
+            self.candidates.clone().after(&self.fleet.agents, after).filter(|(uid, _)| is_enrolled(*uid));
+        let (mut agents, mut last) = (Vec::new(), None);
+        for (uid, slot) in candidates.by_ref().take(scan_limit) {
+            agents.extend(self.fleet.agent_at(slot).filter(|record| self.is_match(record)));
+            last = Some(uid);
         }
+        SearchStep { agents, next: candidates.next().and(last) }
     }
 
     fn is_match(&self, record: &AgentRecord) -> bool {
         self.selectors.as_ref().is_none_or(|selectors| selectors.iter().any(|selector| selector.matches(record)))
     }
-
-    fn scan_all(&self, after: Option<InstanceUid>, scan_limit: usize) -> SearchStep<'a> {
-        let mut agents = Vec::new();
-        let mut last = None;
-        for (examined, record) in self.fleet.agents(after).enumerate() {
-            if examined == scan_limit {
-                return SearchStep { agents, next: last };
-            }
-            last = Some(record.uid);
-            if self.is_match(record) {
-                agents.push(record);
-            }
-        }
-        SearchStep { agents, next: None }
-    }
-
-    fn scan_index(&self, plan: &SearchPlan, after: Option<InstanceUid>, scan_limit: usize) -> SearchStep<'a> {
-        let mut agents = Vec::new();
-        let mut after = after;
-        for _ in 0..scan_limit {
-            let Some(from) = after.map_or(Some(InstanceUid::nil()), successor) else {
-                return SearchStep { agents, next: None };
-            };
-            let Some(candidate) = plan.seek(&self.fleet.derived, from) else {
-                return SearchStep { agents, next: None };
-            };
-            let record = self.fleet.agent(candidate);
-            agents.extend(record.filter(|record| self.is_match(record)));
-            after = Some(candidate);
-        }
-        SearchStep { agents, next: after }
-    }
-}
-
-fn successor(uid: InstanceUid) -> Option<InstanceUid> {
-    uid.as_u128().checked_add(1).map(InstanceUid::from_u128)
 }
 
 impl SearchPlan {
@@ -187,37 +203,53 @@ impl SearchPlan {
         }
     }
 
-    /// Returns a candidate that is equal to or greater than `from`. No agent between `from` and the candidate matches.
-    fn seek(&self, derived: &Derived, from: InstanceUid) -> Option<InstanceUid> {
+    /// Returns the bitmap of the candidates, in order.
+    fn words(&self, postings: &Postings) -> Vec<Word> {
         match self {
-            SearchPlan::One(term) => derived.postings.seek(*term, from),
-            SearchPlan::Enrolled(token) => {
-                let range = (Arc::clone(token), from)..=(Arc::clone(token), InstanceUid::max());
-                keys_in(&derived.enrolled, range).next().map(|(_, agent)| *agent)
+            Self::One(term) => postings.words(*term).collect(),
+            Self::All(plans) => {
+                let smallest = plans.iter().min_by_key(|plan| plan.estimate(postings));
+                let mut words = smallest.map(|plan| plan.words(postings)).unwrap_or_default();
+                for plan in plans.iter().filter(|plan| Some(*plan) != smallest) {
+                    words.iter_mut().for_each(|(position, bits)| *bits &= plan.bits(postings, *position));
+                    words.retain(|(_, bits)| *bits != 0);
+                }
+                words
             }
-            SearchPlan::All(plans) => plans.iter().try_fold(from, |from, plan| plan.seek(derived, from)),
-            SearchPlan::Any(plans) => plans.iter().filter_map(|plan| plan.seek(derived, from)).min(),
+            Self::Any(plans) => {
+                let mut words: Vec<_> = plans.iter().flat_map(|plan| plan.words(postings)).collect();
+                words.sort_unstable();
+                let runs = words.chunk_by(|a, b| a.0 == b.0);
+                runs.map(|run| (run[0].0, run.iter().fold(0, |sum, (_, bits)| sum | bits))).collect()
+            }
+        }
+    }
+
+    /// Returns one word of [`Self::words`].
+    fn bits(&self, postings: &Postings, position: u32) -> u32 {
+        match self {
+            Self::One(term) => postings.bits(*term, position),
+            Self::All(plans) => plans.iter().fold(u32::MAX, |sum, plan| sum & plan.bits(postings, position)),
+            Self::Any(plans) => plans.iter().fold(0, |sum, plan| sum | plan.bits(postings, position)),
+        }
+    }
+
+    /// Returns an upper bound for the number of words, or a high number if they are many.
+    fn estimate(&self, postings: &Postings) -> usize {
+        match self {
+            Self::One(term) => postings.words(*term).take(SORTED_MAX as usize).count(),
+            Self::All(plans) => plans.iter().map(|plan| plan.estimate(postings)).min().unwrap_or(0),
+            Self::Any(plans) => plans.iter().map(|plan| plan.estimate(postings)).sum(),
         }
     }
 }
 
 impl Derived {
-    /// Builds the indices of all agents, which must be sorted by uid.
-    pub(in crate::state) fn index_all_agents<'a>(&mut self, agents: impl Iterator<Item = &'a Arc<AgentRecord>>) {
-        self.postings = Postings::of(agents.map(|agent| {
-            self.index_rollout_history(None, Some(agent));
-            self.index_undescribed(None, Some(agent));
-            self.index_team(None, Some(agent));
-            (agent.uid, term_hashes(agent))
-        }));
-    }
-
     /// Updates the indices after an agent changed. `old` is `None` if it was added; `new` is `None` if it was removed.
     pub(in crate::state) fn index_agent(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
         self.index_rollout_history(old, new);
         self.index_undescribed(old, new);
         self.index_team(old, new);
-        self.index_terms(old, new);
     }
 
     fn index_undescribed(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
@@ -235,72 +267,4 @@ impl Derived {
             (_, _) => {}
         }
     }
-
-    fn index_terms(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
-        if let (Some(old), Some(new)) = (old, new)
-            && (Arc::ptr_eq(&old.description, &new.description) || old.description == new.description)
-            && old.server_labels == new.server_labels
-        {
-            return;
-        }
-        let before = old.map(term_hashes).unwrap_or_default();
-        let after = new.map(term_hashes).unwrap_or_default();
-        if let Some(old) = old {
-            for removed in before.difference(&after) {
-                self.postings.remove(*removed, old.uid);
-            }
-        }
-        if let Some(new) = new {
-            for added in after.difference(&before) {
-                self.postings.insert(*added, new.uid);
-            }
-        }
-    }
-}
-
-/// Returns the hashes of all terms under which an agent is indexed.
-fn term_hashes(record: &AgentRecord) -> BTreeSet<TermHash> {
-    let description = &record.description;
-    let fields = [
-        (Field::Name, &description.name),
-        (Field::AgentType, &description.agent_type),
-        (Field::AgentVersion, &description.agent_version),
-    ];
-    let server = record.server_labels.iter();
-    let reported = description.labels.iter().filter(|label| {
-        let is_overridden = record.server_labels.iter().any(|(key, _)| *key == label.key);
-        label.scalar && !is_overridden && *label.key != *TEAM_LABEL
-    });
-    fields
-        .into_iter()
-        .map(|(field, value)| field_hash(field, value))
-        .chain(server.map(|(key, value)| label_hash(key, value)))
-        .chain(reported.map(|label| label_hash(&label.key, &label.value)))
-        .collect()
-}
-
-fn field_hash(field: Field, value: &str) -> TermHash {
-    let tag = match field {
-        Field::Name => 1,
-        Field::AgentType => 2,
-        Field::AgentVersion => 3,
-    };
-    hash_term(tag, "", value)
-}
-
-pub(in crate::state) fn label_hash(key: &str, value: &str) -> TermHash {
-    hash_term(0, key, value)
-}
-
-/// Hashes a search term with FNV-1a, and folds the 64-bit result to 32 bits with XOR.
-///
-/// The byte `0xff` separates the key from the value, because it cannot occur in UTF-8.
-fn hash_term(tag: u8, key: &str, value: &str) -> TermHash {
-    let bytes = [tag].into_iter().chain(key.bytes());
-    let sum = bytes
-        .chain([0xff])
-        .chain(value.bytes())
-        .fold(0xcbf2_9ce4_8422_2325_u64, |sum, byte| (sum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
-    let [a, b, c, d, e, f, g, h] = sum.to_le_bytes();
-    u32::from_le_bytes([a, b, c, d]) ^ u32::from_le_bytes([e, f, g, h])
 }

@@ -45,7 +45,7 @@ impl Fleet {
         let has_them = match &update.config {
             Some(report) if self.is_restored() => {
                 let mut unreported = agent.clone();
-                unreported.config.reported_hash.clone_from(&before.config.reported_hash);
+                Arc::make_mut(&mut unreported.config).reported_hash.clone_from(&before.config.reported_hash);
                 self.may_have_unknown_files(Some(&unreported), report)
             }
             // For an agent that cannot report a status, sent counts as applied.

@@ -57,7 +57,9 @@ impl Relabeling<'_> {
 impl AgentRecord {
     /// Returns `true` if the description may be that of a stand-in, and the real agent may be selected by this group.
     pub fn may_return_to(&self, group: &Group) -> bool {
-        self.rollout_history.was_protected && group.admits(self.team()) && group.selector.may_match(&self.server_labels)
+        self.rollout_history.was_protected
+            && group.admits(self.team())
+            && group.selector.may_match(&self.profile.server_labels)
     }
 }
 
@@ -72,7 +74,7 @@ impl Fleet {
     pub(in crate::state) fn objections_to_labels(&self, old: &AgentRecord, new: &AgentRecord) -> Vec<Objection> {
         let mut found = self.objections_as_described(old, new);
         if self.is_protected(old) {
-            found.extend(self.objections_whatever_described(old, &new.server_labels));
+            found.extend(self.objections_whatever_described(old, &new.profile.server_labels));
         }
         // The approver of an open request is shown what it does with the present labels.
         for request in self.change_requests.values().filter(|_| self.has_level_2()) {
@@ -89,7 +91,7 @@ impl Fleet {
 
     /// Returns the objection to any other label of an agent, if new selectors wait for the approval of its group.
     pub(super) fn objection_to_any_label(&self, old: &AgentRecord, new: &AgentRecord) -> Option<Objection> {
-        let group = self.group_of(old).filter(|_| old.server_labels != new.server_labels)?;
+        let group = self.group_of(old).filter(|_| old.profile.server_labels != new.profile.server_labels)?;
         let mut undecided = self.change_requests.values().filter(|request| request.decision.is_none());
         let is_awaited = undecided.any(|it| it.premises.alters_membership && it.groups.contains(&group.name));
         objection(group, ObjectionCause::Members).filter(|_| is_awaited)
@@ -98,7 +100,7 @@ impl Fleet {
     /// Returns the objections of the groups from which the labels could take an agent, or in which they could alter its
     /// files, whatever the agent reports.
     fn objections_whatever_described(&self, agent: &AgentRecord, new: &Labels) -> Vec<Objection> {
-        let old = &agent.server_labels;
+        let old = &agent.profile.server_labels;
         let (labels, team) = (Relabeling([old, new]), team_in(old));
         let admitting: Vec<_> = self.groups.values().filter(|group| group.admits(team)).collect();
         let certain: Vec<_> = admitting.iter().filter(|it| it.selector.matches_by_server_labels(old)).collect();
@@ -137,9 +139,10 @@ impl Fleet {
         new: &AgentRecord,
     ) -> Option<ObjectionCause> {
         let change = request.change.as_ref()?;
-        let (premises, labels) = (&request.premises, Relabeling([&old.server_labels, &new.server_labels]));
+        let (premises, labels) =
+            (&request.premises, Relabeling([&old.profile.server_labels, &new.profile.server_labels]));
         let selects = |it: &Membership, agent: &AgentRecord| {
-            let may_match = agent.rollout_history.was_protected && it.selector.may_match(&agent.server_labels);
+            let may_match = agent.rollout_history.was_protected && it.selector.may_match(&agent.profile.server_labels);
             it.admits(agent.team()) && (may_match || it.selector.matches(agent))
         };
         let mut selecting = premises.memberships.iter().filter(|it| selects(it, old) || selects(it, new)).peekable();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::proposal::{Change, CreateVersion, Edit, PutGroup, PutSecret, SetLabels};
-use crate::records::{AgentRecord, Group, Membership, Premises, ReleaseRef};
+use crate::records::{Group, Membership, Premises, ReleaseRef};
 use crate::state::Fleet;
 use crate::state::limits::DESCRIPTION_BYTES_MAX;
 use crate::state::serializer::Digester;
@@ -50,7 +50,7 @@ impl Fleet {
         for uid in self.changed_agents(before) {
             let homes = [before, self].map(|fleet| fleet.group_of(fleet.agent(uid)?));
             groups.extend(homes.into_iter().flatten().map(|group| Arc::clone(&group.name)));
-            agents.extend(self.agent(uid).map(|it| SetLabels { agent: uid, labels: it.server_labels.clone() }));
+            agents.extend(self.agent(uid).map(|it| SetLabels { agent: uid, labels: it.profile.server_labels.clone() }));
         }
         for edit in &change.edits {
             if let Edit::PutGroup(PutGroup { name, .. }) = edit {
@@ -127,8 +127,8 @@ impl Fleet {
         }
         for SetLabels { agent, labels } in &premises.agents {
             digest.add(&self.agent(*agent).map(|old| {
-                let new = AgentRecord { server_labels: labels.clone(), ..AgentRecord::clone(old) };
-                (&old.server_labels, [&**old, &new].map(|it| self.group_of(it).map(|group| &group.name)))
+                let new = old.with_server_labels(labels.clone());
+                (&old.profile.server_labels, [&**old, &new].map(|it| self.group_of(it).map(|group| &group.name)))
             }));
         }
         if premises.alters_membership {

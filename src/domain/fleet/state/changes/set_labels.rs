@@ -49,17 +49,18 @@ impl SetLabels {
         if !labels_fit(&labels) {
             return Err(Rejection::TooLarge("labels with those of the enrollment token".into()));
         }
-        if stored.server_labels == labels {
+        if stored.profile.server_labels == labels {
             return Ok(());
         }
         let mut agent = (*stored).clone();
-        agent.server_labels = labels;
+        Arc::make_mut(&mut agent.profile).server_labels = labels;
         // A node leaves space for these labels when it stores a report, but `apply` does not rely on that.
         if record_bytes(&agent) > AgentRecord::BYTES_MAX {
             return Err(Rejection::TooLarge("record".into()));
         }
         // The record of a move names both teams, so neither sees it.
-        let [before, after] = [&stored.server_labels, &agent.server_labels].map(|labels| Json::labels(labels));
+        let [before, after] =
+            [&stored.profile.server_labels, &agent.profile.server_labels].map(|labels| Json::labels(labels));
         cx.audit_in(
             agent.team().filter(|team| stored.team() == Some(*team)),
             AuditAction::AgentLabel,

@@ -139,7 +139,7 @@ impl Fleet {
         // A record lacks the labels if it was created while `opamp.auth` was `open`.
         let record = self.agent_record(credential.agent);
         let has_labels =
-            record.is_some_and(|it| credential.labels.iter().all(|label| it.server_labels.contains(label)));
+            record.is_some_and(|it| credential.labels.iter().all(|label| it.profile.server_labels.contains(label)));
         Ok(if has_labels && !is_first_use { Standing::Recorded } else { Standing::Unrecorded })
     }
 }

@@ -74,7 +74,7 @@ impl Command for IssueCredential {
         if let Some(stored) = fleet.agent_record(self.agent) {
             let labeled = fleet.with_granted_labels(cx, (**stored).clone(), &credential.labels);
             let labeled = labeled.ok_or_else(|| Rejection::TooLarge("labels of the agent".into()))?;
-            if labeled.server_labels != stored.server_labels {
+            if labeled.profile.server_labels != stored.profile.server_labels {
                 fleet.put_agent(cx, labeled);
                 cx.effect(Effect::AgentChanged { uid: self.agent, may_change_desired: true });
             }

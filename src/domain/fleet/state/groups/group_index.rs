@@ -15,7 +15,7 @@ use immutable_chunkmap::map::Map;
 use crate::records::{AgentRecord, Group, Membership, TEAM_LABEL};
 use crate::selector::{self, Expr, Key, Selector, Test};
 use crate::state::CHUNK;
-use crate::state::agents::search::label_hash;
+use crate::state::tables::postings::label_hash;
 
 /// The maximum number of index buckets per group. Conditions that would lead to more are not indexed.
 const BUCKETS_MAX: usize = 64;

@@ -127,7 +127,8 @@ impl Fleet {
         // An earlier failure with the same parts must not count against this attempt.
         if agent.has_active_overlay() && self.desired(&agent).version.is_some_and(|release| agent.has_refused(&release))
         {
-            (agent.config.failed_hash, agent.config.error) = (None, Arc::default());
+            let config = Arc::make_mut(&mut agent.config);
+            (config.failed_hash, config.error) = (None, Arc::default());
         }
         self.follow_overlay(&mut agent);
         self.put_followed_agent(cx, &before, agent);

@@ -31,7 +31,7 @@ impl Fleet {
 
     /// Returns the retention that an agent has from its token or rule.
     pub fn own_retention_ms(&self, agent: &AgentRecord) -> Option<u64> {
-        forget_after_seconds(&agent.server_labels).filter(|_| self.has_level_2()).map(|seconds| seconds * 1000)
+        forget_after_seconds(&agent.profile.server_labels).filter(|_| self.has_level_2()).map(|seconds| seconds * 1000)
     }
 
     /// Removes those of `agents` that have been disconnected for their [retention](Self::retention_ms).
@@ -97,7 +97,7 @@ impl Fleet {
 /// Returns `true` if the agent has no server labels and never had a configuration. Removing such an agent loses nothing
 /// that an operator has set up.
 fn is_bare(agent: &AgentRecord) -> bool {
-    agent.server_labels.is_empty() && never_configured(agent)
+    agent.profile.server_labels.is_empty() && never_configured(agent)
 }
 
 /// Returns `true` if the agent was never sent a configuration and never reported one.

@@ -24,7 +24,7 @@ pub(in crate::state) trait Record: Clone + PartialEq + Send + Sync + 'static {
 }
 
 /// An iterator over rows. Its type is the same for all tables.
-type Rows<'a> = Box<dyn Iterator<Item = (RowKey, Row)> + Send + 'a>;
+pub(super) type Rows<'a> = Box<dyn Iterator<Item = (RowKey, Row)> + Send + 'a>;
 
 /// Converts between the records of a container and rows.
 pub(super) trait Container<R: Record> {
@@ -126,11 +126,6 @@ impl<R: Record + HasAudience> Table<R> {
             keys.retain(|key| old.get(key).or(self.get(key)).is_some());
         }
         keys
-    }
-
-    /// Replaces a record in a copy of the fleet that is never stored.
-    pub(in crate::state) fn suppose(&mut self, key: R::Key, record: R) {
-        self.load(key, Arc::new(record));
     }
 
     /// Stores a record, and returns the one that it replaces.

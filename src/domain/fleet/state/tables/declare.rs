@@ -146,8 +146,11 @@ macro_rules! tables {
     };
 }
 
-/// Finds a row whose record contains a different key. Only the records of a `Table` contain their keys.
+/// Finds a row whose record contains a different key. Only the records of `Agents` and of a `Table` contain their keys.
 macro_rules! misfiled {
+    (Agents, $table:expr, $part:ident) => {
+        $table.misfiled()
+    };
     (Table, $table:expr, $part:ident) => {
         $table.misfiled(|record| Clone::clone(&record.$part))
     };

@@ -4,16 +4,19 @@
 //! of that name, whose rows are written, loaded, sent in snapshots, saved in backups and included in the digest.
 //! A table with keys also needs a line in `audiences`, which says which teams see its records.
 
+mod agents;
 mod audiences;
 mod containers;
 mod declare;
 mod key;
+pub(super) mod postings;
 
 use std::sync::Arc;
 
 use ampora_ids::{ChangeRequestId, ConfigHash, DispatchId, InstanceUid, NodeId, ReleaseId, RolloutId, ValueId};
 use bytes::Bytes;
 
+pub(super) use self::agents::Agents;
 use self::containers::{Keyless, OnDisk, Required, Single, Table};
 use crate::proposal::StageEdits;
 use crate::records::*;
@@ -24,7 +27,7 @@ declare::tables! {
     /// A registered node.
     1 nodes: Table<Node> as Node(id: NodeId), parts: 1;
     /// An agent.
-    2 agents: Table<AgentRecord> as Agent(uid: InstanceUid), parts: 3, user_data: "agents";
+    2 agents: Agents<AgentRecord> as Agent(uid: InstanceUid), parts: 3, user_data: "agents";
     /// A configuration with the list of its versions.
     3 configurations: Table<Configuration> as Configuration(name: Arc<str>), parts: 130, user_data: "configurations";
     /// The metadata of a body.

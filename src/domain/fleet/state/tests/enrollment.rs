@@ -55,7 +55,7 @@ impl Log {
     }
 
     pub(super) fn server_labels(&self, n: u64) -> Vec<(Arc<str>, Arc<str>)> {
-        self.fleet.agent_record(uid(n)).unwrap().server_labels.clone()
+        self.fleet.agent_record(uid(n)).unwrap().profile.server_labels.clone()
     }
 }
 
@@ -263,7 +263,7 @@ fn labels_of_a_token_take_precedence_if_not_all_fit() {
     // These operator labels take 390 of the 512 bytes allowed, which leaves no room for the label of token `b`.
     let mut record = (**log.fleet.agent_record(uid(1)).unwrap()).clone();
     let operator_labels = (0..3).map(|n| (Arc::from(format!("o{n}")), Arc::from("x".repeat(128))));
-    record.server_labels = operator_labels.collect();
+    Arc::make_mut(&mut record.profile).server_labels = operator_labels.collect();
     let entry = stamped(FleetTime::ZERO, None, Proposal::SweepTokens(SweepTokens { limit: 1 }));
     let mut cx = crate::state::context::Context::new(99, FleetTime::ZERO, DeadlineTime::from_ms(0), &entry);
     log.fleet.put_agent(&mut cx, record);

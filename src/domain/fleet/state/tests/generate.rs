@@ -58,9 +58,20 @@ fn status() -> impl Strategy<Value = ConfigStatus> {
 
 fn update() -> impl Strategy<Value = AgentUpdate> {
     let description = (text(), text(), vec((text(), text()), 0..4)).prop_map(|(kind, env, more)| {
-        let label = |(key, value)| Label { key, value, scalar: true };
+        let label = |(key, value): (Arc<str>, Arc<str>)| LabelFields {
+            key: key.to_string().into(),
+            value: value.to_string().into(),
+            scalar: true,
+        };
         let labels = [(Arc::from("env"), env)].into_iter().chain(more);
-        Arc::new(Description { agent_type: kind, labels: labels.map(label).collect(), ..web_description() })
+        Arc::new(
+            DescriptionFields {
+                agent_type: (*kind).into(),
+                labels: labels.map(label).collect(),
+                ..web_description().unpack()
+            }
+            .pack(),
+        )
     });
     let health = (any::<bool>(), text()).prop_map(|(healthy, status)| Health {
         healthy,

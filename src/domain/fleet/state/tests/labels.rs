@@ -26,14 +26,14 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
     let applied = log.apply(set_labels(1, &server_labels));
     applied.outcome.check().unwrap();
     assert_eq!(applied.effects.len(), 1, "the effect reports a possible change of group");
-    let stored = log.fleet.agent_record(uid(1)).unwrap().server_labels.clone();
+    let stored = log.fleet.agent_record(uid(1)).unwrap().profile.server_labels.clone();
     let pair = |key: &str, value: &str| (Arc::from(key), Arc::from(value));
     assert_eq!(stored, [pair("env", "prod"), pair("zone", "a")]);
     assert_eq!(group(&log, 1).as_deref(), Some("prod"), "a server label overrides the reported label");
     assert_eq!(log.apply(set_labels(1, &server_labels)).effects, [], "nothing changed");
     let rename = SessionOp::Rename { from: uid(1), to: uid(2) };
     assert_eq!(log.apply_batch(vec![rename]), [OpOutcome::Done]);
-    assert_eq!(log.fleet.agent_record(uid(2)).unwrap().server_labels, stored);
+    assert_eq!(log.fleet.agent_record(uid(2)).unwrap().profile.server_labels, stored);
     log.outcome(set_labels(2, &[])).check().unwrap();
     assert_eq!(group(&log, 2).as_deref(), Some("reported"));
     let unknown = log.outcome(set_labels(1, &[]));
@@ -66,14 +66,20 @@ fn labels_count_towards_the_size_of_the_record() {
     let mut log = Log::with_node();
     log.add_agent(1, "dev");
     let mut update = env_update("dev");
-    let label =
-        |n: usize, bytes: usize| Label { key: n.to_string().into(), value: "x".repeat(bytes).into(), scalar: true };
+    let label = |n: usize, bytes: usize| LabelFields {
+        key: n.to_string().into(),
+        value: "x".repeat(bytes).into(),
+        scalar: true,
+    };
     let base_bytes = record_bytes(log.fleet.agent_record(uid(1)).unwrap());
     // Two large reported labels fill the record almost to its size limit.
-    update.description = Some(Arc::new(Description {
-        labels: vec![label(1, 1_000), label(2, AgentRecord::BYTES_MAX - base_bytes - 1_030)],
-        ..web_description()
-    }));
+    update.description = Some(Arc::new(
+        DescriptionFields {
+            labels: vec![label(1, 1_000), label(2, AgentRecord::BYTES_MAX - base_bytes - 1_030)],
+            ..web_description().unpack()
+        }
+        .pack(),
+    ));
     assert_eq!(log.apply_batch(vec![report(1, update)]), [OpOutcome::Done]);
     let refused = log.outcome(set_labels(1, &[("zone", "somewhere"), ("team", "somebody-else")]));
     assert!(matches!(refused, Outcome::Rejected(Rejection::TooLarge(_))), "{refused:?}");

@@ -40,7 +40,9 @@ use crate::proposal::{
     Assign, CreateDispatch, CreateVersion, Edit, Entry, Idempotency, Mark, MarkDeliveries, MarkTo, NodeBatch, Origin,
     Proposal, PutGroup, RegisterNode, Retention, SessionOp, SetLabels, StageBody,
 };
-use crate::records::{Action, AgentUpdate, DeliveryState, Description, Label, Pace, Synopsis, Target, Transport};
+use crate::records::{
+    Action, AgentUpdate, DeliveryState, Description, DescriptionFields, LabelFields, Pace, Synopsis, Target, Transport,
+};
 use crate::selector::Selector;
 
 /// A fleet, together with the index and time that are needed to apply the next log entry to it.
@@ -239,14 +241,14 @@ fn report(n: u64, update: AgentUpdate) -> SessionOp {
 
 /// Builds a description with the name `web-1` and no labels.
 fn web_description() -> Description {
-    Description { name: "web-1".into(), ..Description::default() }
+    DescriptionFields { name: "web-1".into(), ..DescriptionFields::default() }.pack()
 }
 
 /// Builds a report with all capabilities and a description that has the label `env`.
 fn env_update(env: &str) -> AgentUpdate {
-    let label = Label { key: "env".into(), value: env.into(), scalar: true };
+    let label = LabelFields { key: "env".into(), value: env.into(), scalar: true };
     AgentUpdate {
-        description: Some(Arc::new(Description { labels: vec![label], ..web_description() })),
+        description: Some(Arc::new(DescriptionFields { labels: vec![label], ..web_description().unpack() }.pack())),
         capabilities: Some(u64::MAX),
         ..AgentUpdate::default()
     }

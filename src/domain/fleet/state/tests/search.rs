@@ -41,17 +41,24 @@ fn fleet(agents: Vec<(u64, Labels, bool, Labels)>) -> Fleet {
     let base_record = (**log.fleet.agent_record(uid(0)).unwrap()).clone();
     let mut rows = std::collections::BTreeMap::new();
     for (n, reported, scalar, server) in agents {
-        let label = |(key, value)| Label { key, value, scalar };
+        let label = |(key, value): (Arc<str>, Arc<str>)| LabelFields {
+            key: key.to_string().into(),
+            value: value.to_string().into(),
+            scalar,
+        };
         let record = AgentRecord {
             uid: uid(n),
-            description: Arc::new(Description {
-                agent_type: reported.get("team").cloned().unwrap_or_default(),
-                labels: reported.into_iter().map(label).collect(),
-                ..web_description()
-            }),
-            server_labels: server.into_iter().collect(),
+            description: Arc::new(
+                DescriptionFields {
+                    agent_type: reported.get("team").map(ToString::to_string).unwrap_or_default().into(),
+                    labels: reported.into_iter().map(label).collect(),
+                    ..web_description().unpack()
+                }
+                .pack(),
+            ),
+
             session: None,
-            ..base_record.clone()
+            ..base_record.with_server_labels(server.into_iter().collect())
         };
         rows.insert(RowKey::Agent(record.uid), Row::Agent(Arc::new(record)));
     }

@@ -128,7 +128,7 @@ fn reports_replace_only_the_fields_that_they_contain() {
     let health = agent.health.clone().unwrap();
     // `since` remains the wall time of the first report, because the agent has been unhealthy since then.
     assert_eq!((&*health.last_error, health.since), ("b", WallTime::from_ms(1_005_000)));
-    assert_eq!((agent.capabilities, agent.description.labels.len()), (u64::MAX, 1));
+    assert_eq!((agent.capabilities, agent.description.labels().count()), (u64::MAX, 1));
     // A repeated report changes nothing and has no effects.
     let number = log.last_batch + 1;
     let again = log.apply(batch(NODE, log.epoch(), number, vec![report(1, unhealthy("b"))]));
@@ -163,9 +163,11 @@ fn a_report_that_makes_the_record_too_large_is_rejected() {
     let before = log.fleet.agent_record(uid(1)).cloned();
     // A hash may have at most 64 bytes.
     let large = AgentUpdate { components_hash: Some(vec![1; 65]), ..AgentUpdate::default() };
-    let label = |n: u32| Label { key: format!("key-{n}").into(), value: "v".repeat(100).into(), scalar: true };
+    let label = |n: u32| LabelFields { key: format!("key-{n}").into(), value: "v".repeat(100).into(), scalar: true };
     let many_labels = AgentUpdate {
-        description: Some(Arc::new(Description { labels: (0..80).map(label).collect(), ..web_description() })),
+        description: Some(Arc::new(
+            DescriptionFields { labels: (0..80).map(label).collect(), ..web_description().unpack() }.pack(),
+        )),
         ..AgentUpdate::default()
     };
     let outcomes = log.apply_batch(vec![report(1, large), report(1, many_labels)]);
@@ -198,8 +200,7 @@ fn an_agent_is_visible_once_it_has_a_description() {
     assert_eq!((log.fleet.agents_len(), log.fleet.agent_records_len()), (2, 2));
     // A delayed claim does not overwrite newer data.
     log.apply_batch(vec![claim_described(2, env_update("dev"))]);
-    let labels = &log.fleet.agent(uid(2)).unwrap().description.labels;
-    assert_eq!(&*labels[0].value, "prod");
+    assert_eq!(log.fleet.agent(uid(2)).unwrap().label("env"), Some(Some("prod")));
     // If the first report is too large, the session is granted, and the description follows later.
     let large = AgentUpdate { components_hash: Some(vec![1; 65]), ..env_update("prod") };
     let granted = log.apply_batch(vec![claim_described(3, large)]);

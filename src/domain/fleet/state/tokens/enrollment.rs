@@ -130,11 +130,11 @@ impl Fleet {
     pub(in crate::state) fn would_need_approval(&self, uid: InstanceUid, labels: &[(Arc<str>, Arc<str>)]) -> bool {
         let would_object = |agent: &AgentRecord, granted: &[_]| {
             // Each poll with a foreign certificate comes here.
-            if granted == labels && labels.iter().all(|label| agent.server_labels.contains(label)) {
+            if granted == labels && labels.iter().all(|label| agent.profile.server_labels.contains(label)) {
                 return false;
             }
             let mut enrolled = agent.clone();
-            replace_token_labels(&mut enrolled.server_labels, granted, labels);
+            replace_token_labels(&mut Arc::make_mut(&mut enrolled.profile).server_labels, granted, labels);
             !self.objections_to_labels(agent, &enrolled).is_empty()
         };
         self.agent(uid).is_some_and(|agent| would_object(agent, self.granted_labels(uid)))
@@ -266,7 +266,7 @@ impl Fleet {
         let (Some(record), Some(binding)) = (self.agent_record(agent), self.enrollments.get(&agent)) else {
             return false;
         };
-        let mut labels = record.server_labels.iter();
+        let mut labels = record.profile.server_labels.iter();
         labels.all(|label| binding.labels.contains(label)) && never_configured(record)
     }
 

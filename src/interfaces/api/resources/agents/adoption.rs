@@ -1,7 +1,5 @@
 //! `GET /agents/{uid}/adoption`: drafts a configuration from an agent's effective configuration.
 
-use std::sync::Arc;
-
 use ampora_api_types::agents::{AdoptedFile, Adoption, AgentState};
 use ampora_base::tasks::heavy;
 use ampora_collector::adopt::adopt;
@@ -75,8 +73,8 @@ fn staleness(record: &AgentRecord, state: AgentState) -> Option<&'static str> {
 
 /// Returns the draft, and whether it may show values that redaction hides.
 fn draft(record: &AgentRecord, reported: &[ReportedFile], threshold: Certainty) -> (Adoption, bool) {
-    let labels = record.description.labels.iter();
-    let labels = labels.map(|label| (Arc::clone(&label.key), ampora_redact::labelled(&label.key, &label.value)));
+    let labels = record.description.labels();
+    let labels = labels.map(|label| (label.key.into(), ampora_redact::labelled(label.key, label.value).into()));
     let sources: Vec<_> = reported.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
     let telemetry_url = record.rollout_history.telemetry.as_ref().map(|offer| &*offer.url);
     let adopted = adopt(&sources, &labels.collect(), telemetry_url, threshold);

@@ -66,7 +66,7 @@ fn redacted_files(layers: Vec<(Layer, Files)>, record: &AgentRecord) -> Result<V
     }
     let composition = Composition::lenient(&redacted).map_err(|error| error.to_string())?;
     let files = composition.fill(|kind, name| match kind {
-        ValueKind::Label => record.label(name).flatten().map(|value| ampora_redact::labelled(name, &value.into())),
+        ValueKind::Label => record.label(name).flatten().map(|value| ampora_redact::labelled(name, value).into()),
         ValueKind::Secret | ValueKind::Variable => Some(Arc::from(ampora_redact::REPLACEMENT)),
     });
     let describe = |file: &File| {

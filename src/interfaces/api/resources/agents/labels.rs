@@ -93,7 +93,7 @@ fn keep_team(view: &View, uid: InstanceUid, labels: &mut BTreeMap<Arc<str>, Arc<
 /// Refuses another retention than the agent has.
 fn keep_retention(view: &View, uid: InstanceUid, labels: &BTreeMap<Arc<str>, Arc<str>>) -> Result<(), Problem> {
     match labels.get_key_value(FORGET_AFTER_LABEL).zip(view.fleet.agent(uid)) {
-        Some(((key, value), agent)) if !agent.server_labels.contains(&(Arc::clone(key), Arc::clone(value))) => {
+        Some(((key, value), agent)) if !agent.profile.server_labels.contains(&(Arc::clone(key), Arc::clone(value))) => {
             let detail = "only an enrollment token or rule sets this label, with --forget-after";
             Err(Problem::at(Code::ValidationFailed, label_pointer(key), detail))
         }
@@ -105,7 +105,7 @@ fn keep_retention(view: &View, uid: InstanceUid, labels: &BTreeMap<Arc<str>, Arc
 fn refuse_guesses(labels: &BTreeMap<Arc<str>, Arc<str>>) -> Result<(), Problem> {
     let mut labels = labels.iter();
     match labels.find(|(key, value)| {
-        ampora_redact::is_sensitive_selector(key) || ampora_redact::labelled(key, value) != **value
+        ampora_redact::is_sensitive_selector(key) || ampora_redact::labelled(key, value) != ***value
     }) {
         Some((key, _)) => {
             let detail = "a label that may hold a secret requires the operator role";

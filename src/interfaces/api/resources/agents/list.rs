@@ -99,7 +99,7 @@ impl Criteria {
         let contains = |part: &str| {
             let description = &record.description;
             let texts =
-                [&*description.name, &description.agent_type, &description.agent_version, &agent.uid.to_string()];
+                [description.name(), description.agent_type(), description.agent_version(), &agent.uid().to_string()];
             texts.iter().any(|text| contains_ignoring_case(text, part))
         };
         agent.trigrams.may_contain(&self.trigrams)
@@ -110,18 +110,17 @@ impl Criteria {
     }
 
     /// Returns the first `limit` matching agents that follow the key `after` in `order`.
-    fn find(&self, index: &AgentIndex, order: &Order, after: Option<&SortKey>, limit: usize) -> Vec<Arc<IndexedAgent>> {
+    fn find(&self, index: &AgentIndex, order: &Order, after: Option<&SortKey>, limit: usize) -> Vec<IndexedAgent> {
         let matches_all = self.is_empty();
-        let matches = |agent: &&Arc<IndexedAgent>| {
-            matches_all || self.filter.matches(agent) && self.meets_other_conditions(agent)
-        };
+        let matches =
+            |agent: &&IndexedAgent| matches_all || self.filter.matches(agent) && self.meets_other_conditions(agent);
         if let Some(uids) = &self.uids {
             let selected = uids.iter().filter_map(|uid| index.agent(*uid));
             order.first(index, selected.filter(matches), after, limit)
         } else if order.is_by_uid() {
             self.filter.first(index, after.map(|key| key.uid), limit, |agent| self.meets_other_conditions(agent))
         } else {
-            order.first(index, index.agents(None).filter(matches), after, limit)
+            order.first(index, index.unordered().filter(matches), after, limit)
         }
     }
 }
@@ -158,7 +157,7 @@ async fn list_current(api: &Api, query: &AgentListQuery, role: Role) -> Result<(
     let is_unfiltered = criteria.is_empty() && query.selector.is_none();
     let scan = api.scan(move |index| {
         let found = criteria.find(&index, &order, after.as_ref(), page.limit + 1);
-        let key_of = |agent: &Arc<IndexedAgent>| order.key(agent);
+        let key_of = |agent: &IndexedAgent| order.key(agent);
         let (agents, next_token) = page.take(found.into_iter(), |agent| key_of(agent).to_bytes());
         let keys = agents.iter().map(key_of).map(|key| (key.to_ordered_bytes(), key.to_bytes())).collect();
         (agents, next_token, keys, index)

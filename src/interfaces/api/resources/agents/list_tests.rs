@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_fleet::proposal::{LeaveNode, NoteSilence, Proposal, SilenceNote};
-use ampora_fleet::records::{AgentUpdate, ConfigStatus, Description, Health, ReleaseReason};
+use ampora_fleet::records::{AgentUpdate, ConfigStatus, DescriptionFields, Health, ReleaseReason};
 use ampora_ids::{Epoch, InstanceUid, NodeId};
 use ampora_index::index::AgentIndex;
 use http::Method;
@@ -115,7 +115,8 @@ async fn small_pages_have_the_order_of_one_large_page_even_if_names_begin_alike(
     for number in 7..150 {
         let mut name = "a".repeat(rng.random_range(1..18));
         name.extend((0..rng.random_range(0..3)).map(|_| ['\0', 'b', 'é'][rng.random_range(0..3)]));
-        let description = Some(Arc::new(Description { name: name.into(), ..Description::default() }));
+        let description =
+            Some(Arc::new(DescriptionFields { name: name.into(), ..DescriptionFields::default() }.pack()));
         app.report(app.add_agent(number, &[]), AgentUpdate { description, ..AgentUpdate::default() });
         app.report_health(uid(number), if rng.random() { "" } else { "disk full" });
     }
@@ -130,8 +131,12 @@ async fn small_pages_have_the_order_of_one_large_page_even_if_names_begin_alike(
 async fn sorted_pages_list_each_agent_once() {
     let app = app_with_agents().await;
     assert_eq!(app.list_agents("sort=-last_change").await[0], 3);
-    let description =
-        Description { name: "z".repeat(250).into(), agent_version: "0.99.0".into(), ..Description::default() };
+    let description = DescriptionFields {
+        name: "z".repeat(250).into(),
+        agent_version: "0.99.0".into(),
+        ..DescriptionFields::default()
+    }
+    .pack();
     app.report(uid(6), AgentUpdate { description: Some(Arc::new(description)), ..AgentUpdate::default() });
     for (sort, expected) in [
         ("-uid", [6, 5, 4, 3, 2, 1]),
@@ -186,7 +191,9 @@ async fn facets_ignore_their_own_condition_and_rare_values_are_summed() {
 async fn versions_are_compared_in_filters_groups_and_suggestions() {
     let app = TestApp::new();
     for (number, version) in (1..).zip(["0.99.0", "v0.149.0", "0.164.0", "0.164.0", "latest"]) {
-        let description = Description { name: "a".into(), agent_version: version.into(), ..Description::default() };
+        let description =
+            DescriptionFields { name: "a".into(), agent_version: version.into(), ..DescriptionFields::default() }
+                .pack();
         let update = AgentUpdate { description: Some(Arc::new(description)), ..AgentUpdate::default() };
         app.report(app.add_agent(number, &[]), update);
     }

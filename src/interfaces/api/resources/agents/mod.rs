@@ -177,7 +177,7 @@ pub(crate) fn authorize_selector(selector: Option<&str>, role: Role) -> Result<(
 
 /// Returns the redacted name of an agent, if it is known and has one.
 pub(crate) fn agent_name(fleet: &Fleet, uid: InstanceUid) -> Option<Arc<str>> {
-    Some(ampora_redact::shared(&fleet.agent(uid)?.description.name)).filter(|name| !name.is_empty())
+    Some(ampora_redact::text(fleet.agent(uid)?.description.name()).into())
 }
 
 /// Parses a UID path parameter.
@@ -340,19 +340,19 @@ async fn components(
 ) -> Result<Json<Components>, Problem> {
     let access = RawAccess::authorize(&query, &reader)?;
     let record = find_agent(&api.backend.view(), &uid)?;
-    if record.components_hash.is_none() && record.components.is_none() {
+    if record.profile.components_hash.is_none() && record.profile.components.is_none() {
         return Err(not_reported("its components"));
     }
-    let note = raw_read_note(&record, RawBody::Components, record.components);
+    let note = raw_read_note(&record, RawBody::Components, record.profile.components);
     access.audit(&api, &reader, note).await?;
-    let (components, is_truncated) = match record.components {
+    let (components, is_truncated) = match record.profile.components {
         Some(hash) => read_reported_json(&api, ReportedKind::Components, body_ref(&record, hash), access).await?,
         None => (Value::Null, false),
     };
     Ok(Json(Components {
         truncated: is_truncated.then_some(true),
         components,
-        hash: record.components_hash.as_ref().map(hex::encode),
+        hash: record.profile.components_hash.as_ref().map(hex::encode),
         region: None,
     }))
 }

@@ -102,18 +102,18 @@ impl<'a> AgentPresenter<'a> {
         let error = config_error.into_iter().chain(health_error).find(|error| !error.is_empty());
         Agent {
             instance_uid: record.uid,
-            name: description.name.clone(),
-            agent_type: description.agent_type.clone(),
-            agent_version: description.agent_version.clone(),
+            name: description.name().into(),
+            agent_type: description.agent_type().into(),
+            agent_version: description.agent_version().into(),
             state: state.into(),
             left: record.has_left(),
             transport: transport.map(|transport| transport_name(transport).into()),
             owner_node: valid_session.map(|session| session.node.0),
             fence: valid_session.map(|session| session.fence.0),
-            labels: description.intact_labels().map(|label| (label.key.clone(), label.value.clone())).collect(),
-            labels_truncated: description.truncated,
-            labels_cut: description.cut_keys().cloned().collect(),
-            server_labels: shown.server_labels.iter().cloned().collect(),
+            labels: description.intact_labels().map(|label| (label.key.into(), label.value.into())).collect(),
+            labels_truncated: description.is_truncated(),
+            labels_cut: description.cut_keys().map(Arc::from).collect(),
+            server_labels: shown.profile.server_labels.iter().cloned().collect(),
             token_labels: self.token_labels(record, role),
             credential: credential::describe(&self.view.fleet, record.uid, self.api.backend.now().wall_time),
             capabilities: capability_names(record.capabilities),
@@ -131,7 +131,7 @@ impl<'a> AgentPresenter<'a> {
             error_filter: error.as_deref().map(error_filter),
             packages: packages(record),
             collector: Some(AgentCollector {
-                running: description.agent_version.clone(),
+                running: description.agent_version().into(),
                 ..agent_collector(record, &self.view.fleet.desired(record))
             }),
             group: self.view.fleet.group_of(record).map(|group| group.name.clone()),
@@ -152,7 +152,7 @@ impl<'a> AgentPresenter<'a> {
         if role > Role::Viewer {
             return labels.cloned().collect();
         }
-        labels.map(|(key, value)| (ampora_redact::shared(key), ampora_redact::labelled(key, value))).collect()
+        labels.map(|(key, value)| (ampora_redact::shared(key), ampora_redact::labelled(key, value).into())).collect()
     }
 
     fn config(&self, record: &AgentRecord, state: AgentState) -> AgentConfig {
@@ -203,7 +203,7 @@ impl<'a> AgentPresenter<'a> {
 }
 
 fn packages(record: &AgentRecord) -> Option<AgentPackages> {
-    let packages = record.packages.as_ref()?;
+    let packages = record.profile.packages.as_ref()?;
     Some(AgentPackages {
         offered_hash: hex::encode(&packages.offered_hash),
         installed: packages.installed,

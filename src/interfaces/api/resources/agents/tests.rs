@@ -75,7 +75,7 @@ async fn drift_follows_the_latest_status_report() {
     let assert_condition = |capabilities, config, state, drifted, why| {
         let mut record = record();
         record.capabilities = capabilities;
-        record.config = config;
+        record.config = Arc::new(config);
         let found = config_condition(&record, &desired, state);
         assert_eq!((found.is_drifted(), found), (drifted, why), "{record:?}");
         let unassigned_condition = config_condition(&record, &Desired::default(), state);

@@ -57,7 +57,7 @@ async fn record_includes_all_hashed_fields() {
 async fn a_record_about_an_agent_has_its_name() {
     let app = TestApp::new();
     let uid = app.add_agent(1, &[("host.name", "web-1")]);
-    let name = app.memory.view().fleet.agent(uid).unwrap().description.name.clone();
+    let name = app.memory.view().fleet.agent(uid).unwrap().description.name().to_owned();
     app.write(Method::PUT, &format!("/agents/{uid}/labels")).json(&json!({"ring": "1"})).send().await.ok(200);
     assert_eq!(items(&app, "/audit").await[0]["agent_name"], *name);
 }

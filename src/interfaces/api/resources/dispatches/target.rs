@@ -15,6 +15,7 @@ use ampora_fleet::records::{Bulk, BulkProgress, Dispatch, DispatchState, Role, S
 use ampora_fleet::selector::Selector;
 use ampora_fleet::state::limits::DELIVERIES_STEP;
 use ampora_ids::{DispatchId, InstanceUid};
+use ampora_index::index::IndexedAgent;
 use futures_util::future::try_join_all;
 
 use super::recipients::Recipients;
@@ -69,7 +70,7 @@ pub(super) async fn resolve(target: NewTarget, api: &Api) -> Result<(TargetChoic
             let filter = parse_filter(Some(&text), "/target/filter", Role::Operator)?;
             let scan = api.scan(move |index| {
                 let agents = index.agents(None).filter(|agent| filter.matches(agent));
-                agents.map(|agent| agent.uid).collect::<Vec<_>>()
+                agents.map(IndexedAgent::uid).collect::<Vec<_>>()
             });
             let mut chosen = scan.await?;
             chosen.retain(|uid| !except.contains(uid));

@@ -93,7 +93,7 @@ pub(super) fn between(api: &Api, old: &Observation, new: &Observation, agent_cha
     builder.add_request_events();
     for mut change in agent_changes {
         change.component = api.state::<FaultCache>().get(&change.agent.record);
-        change.first_index = builder.unreported.remove(&Subject::Agent(change.agent.uid));
+        change.first_index = builder.unreported.remove(&Subject::Agent(change.agent.uid()));
         has_unlogged_changes |= change.first_index.is_none();
         builder.events.push(change.into());
     }

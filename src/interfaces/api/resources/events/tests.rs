@@ -3,7 +3,7 @@
 use std::task::Poll;
 use std::time::Duration;
 
-use ampora_fleet::records::{AgentUpdate, Description, ReleaseReason, Role};
+use ampora_fleet::records::{AgentUpdate, DescriptionFields, ReleaseReason, Role};
 use axum::body::{Body, BodyDataStream};
 use futures_util::StreamExt;
 use http::{Method, Request};
@@ -308,7 +308,7 @@ async fn viewers_cannot_read_secrets_or_probe_them_with_filters() {
     let mut viewer = Client::open(&app, "").await;
     let mut guesser = Client::open(&app, "kinds=agent.*&filter=name%3D~*S3C*").await;
     let uid = app.add_agent(1, &[]);
-    let description = Description { name: "http://u:S3CRET@h/".into(), ..Description::default() };
+    let description = DescriptionFields { name: "http://u:S3CRET@h/".into(), ..DescriptionFields::default() }.pack();
     app.report(uid, AgentUpdate { description: Some(description.into()), ..AgentUpdate::default() });
     app.report_health(uid, "password=S3CRET");
     app.set_group("g", json!({"selector": "password=S3CRET"})).await;

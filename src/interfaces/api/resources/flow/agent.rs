@@ -1,7 +1,5 @@
 //! `GET /agents/{uid}/flow` and `GET /agents/{uid}/logs`, which ask the agent's owner.
 
-use std::sync::Arc;
-
 use ampora_api_types::flow::{
     AgentFlow, AgentLogs, AgentLogsQuery, ExporterFlow, FlowSeries, FlowState, LogLine, ProcessorFlow, ReceiverFlow,
     SilenceCause, VersionMarker,
@@ -22,11 +20,11 @@ use crate::http::extract::{PathParams, QueryParams};
 use crate::http::problem::{Code, Problem};
 use crate::resources::agents::parse_uid;
 
-async fn find(api: &Api, uid: &str) -> Result<(Fleet, Arc<IndexedAgent>), Problem> {
+async fn find(api: &Api, uid: &str) -> Result<(Fleet, IndexedAgent), Problem> {
     let (uid, index) = (parse_uid(uid)?, api.index().await?);
     let agent =
         index.agent(uid).ok_or_else(|| Problem::new(Code::AgentNotFound, format_args!("there is no agent {uid}")))?;
-    Ok((index.fleet.clone(), Arc::clone(agent)))
+    Ok((index.fleet.clone(), agent.clone()))
 }
 
 /// `GET /agents/{uid}/flow`.
@@ -37,10 +35,10 @@ pub(super) async fn flow(
     let (fleet, agent) = find(&api, &uid).await?;
     let is_asked =
         !matches!(agent.flow, Standing::Off | Standing::Silent(SilenceCause::Offline | SilenceCause::NoCapability));
-    let figures = match agent.owner.filter(|_| is_asked) {
+    let figures = match agent.owner().filter(|_| is_asked) {
         None => None,
         Some(owner) => {
-            let Answer::Agent(figures) = ask(&api, owner, Question::Agent(agent.uid)).await? else {
+            let Answer::Agent(figures) = ask(&api, owner, Question::Agent(agent.uid())).await? else {
                 return Err(owner_unavailable());
             };
             figures
@@ -158,11 +156,11 @@ pub(super) async fn logs(
     QueryParams(query): QueryParams<AgentLogsQuery>,
 ) -> Result<Json<AgentLogs>, Problem> {
     let (fleet, agent) = find(&api, &uid).await?;
-    let stream = fleet.log_stream(agent.uid, api.backend.now().fleet_time);
-    let page = match agent.owner.filter(|_| stream.is_some()) {
+    let stream = fleet.log_stream(agent.uid(), api.backend.now().fleet_time);
+    let page = match agent.owner().filter(|_| stream.is_some()) {
         None => LogPage::default(),
         Some(owner) => {
-            let question = Question::Log { uid: agent.uid, after: query.after.unwrap_or(0) };
+            let question = Question::Log { uid: agent.uid(), after: query.after.unwrap_or(0) };
             let Answer::Log(page) = ask(&api, owner, question).await? else { return Err(owner_unavailable()) };
             page
         }

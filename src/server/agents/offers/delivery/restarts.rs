@@ -51,11 +51,11 @@ pub(super) fn timeout_error(fleet: &Fleet, uid: InstanceUid, wall_time: WallTime
 /// Finds an agent with the same name and type that first appeared after the restart.
 fn find_successor<'a>(fleet: &'a Fleet, agent: &AgentRecord, wall_time: WallTime) -> Option<&'a AgentRecord> {
     let since = wall_time - (RESTART_CONFIRM_MS + EARLY_START_TOLERANCE_MS);
-    let same_name = fleet.agents_named(&agent.description.name);
+    let same_name = fleet.agents_named(agent.description.name());
     let mut recent = same_name.take(SAME_NAME_MAX).filter(|other| {
         other.uid != agent.uid
             && other.first_seen >= since
-            && other.description.agent_type == agent.description.agent_type
+            && other.description.agent_type() == agent.description.agent_type()
     });
     recent.next().map(|other| &**other)
 }

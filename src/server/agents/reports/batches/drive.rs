@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ampora_cluster::origin;
@@ -13,9 +14,11 @@ use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::outcome::{OpOutcome, Rejection};
 use ampora_fleet::proposal::{NodeBatch, SessionOp};
 use ampora_fleet::records::SessionRecord;
+use ampora_fleet::state::limits::OPS_PROPOSED_MAX;
 use ampora_ids::{Epoch, InstanceUid};
 use ampora_raft::ProposeError;
 use ampora_time::BootTime;
+use ampora_time::Clock;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +30,43 @@ use crate::reports::{Reports, admission};
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 
+/// The time between two looks at a queue that fills.
+const GATHER_STEP: Duration = Duration::from_millis(4);
+/// The number of such steps after which a batch is proposed. A claim has time for several times as many.
+const GATHER_STEPS_MAX: u32 = 12;
+/// The size of a batch that shows a busy node.
+const BUSY_BATCH_OPS: usize = 16;
+
 impl Batcher {
+    /// Waits while more operations keep arriving, up to a full batch.
+    ///
+    /// A log entry costs as much processor time as dozens of operations in it, and the reports of one agent merge while
+    /// they wait. Nothing waits on a quiet node, because its queue is empty after a commit.
+    async fn gather(&self, clock: &dyn Clock) {
+        let mut before = (!self.is_busy()).then_some(0);
+        for _ in 0..GATHER_STEPS_MAX {
+            let waiting = self.queue.lock().count_waiting(clock.boot_time());
+            if Some(waiting) <= before
+                || waiting >= OPS_PROPOSED_MAX
+                || self.holds_up_gateway.swap(false, Ordering::Relaxed)
+            {
+                return;
+            }
+            before = Some(waiting);
+            tokio::time::sleep(GATHER_STEP).await;
+        }
+    }
+
+    /// Notes that a gateway is about to wait for a claim. The next batch does not wait for more operations.
+    pub(crate) fn hurry(&self) {
+        self.holds_up_gateway.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether operations arrive by the hundreds in a second.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.last_batch_len.load(Ordering::Relaxed) >= BUSY_BATCH_OPS
+    }
+
     /// Returns how overdue the oldest pending report is, in milliseconds.
     pub fn lag_ms(&self, now: BootTime) -> u64 {
         let due_at = self.queue.lock().reports.next_due();
@@ -52,6 +91,7 @@ pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
         let now = if is_stopping { SHUTDOWN_TIME } else { reports.node.clock.boot_time() };
         let batch = batches.next_batch(now, !reports.node.consensus.is_store_behind());
         batches.wake_gateways(batch.ops.len());
+        batches.last_batch_len.store(batch.ops.len(), Ordering::Relaxed);
         if batch.ops.is_empty() {
             if is_stopping {
                 return;
@@ -73,6 +113,7 @@ pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
                     drop(commit(&reports.node, number, batch, &mut withheld, &stop).await);
                     number += 1;
                 }
+                stop.run_until_cancelled(batches.gather(&*reports.node.clock)).await;
             }
             BatchResult::Fenced(batch) => {
                 reports.sessions.request_full_states(batches.requeue(batch));

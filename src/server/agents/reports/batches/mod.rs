@@ -12,7 +12,7 @@ mod session_ops;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
 use ampora_base::net::limits::QuotaKey;
@@ -59,6 +59,10 @@ pub struct Batcher {
     has_room: Notify,
     /// The number of queued session operations, for readers that take no lock.
     backlog: AtomicUsize,
+    /// The number of operations in the last batch; 0 once there is nothing to propose.
+    last_batch_len: AtomicUsize,
+    /// Whether a gateway waits for an operation, and its other agents with it.
+    holds_up_gateway: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -360,6 +364,11 @@ impl Batcher {
 }
 
 impl OpQueue {
+    /// Returns the number of operations that are due.
+    fn count_waiting(&mut self, now: BootTime) -> usize {
+        self.session_ops.len() + self.reports.count_due(now)
+    }
+
     /// Drops the operations that do not survive a new epoch.
     fn drop_ops_of_ended_epoch(&mut self) {
         let mut dropped = self.retain_ops(QueuedOp::survives_epoch);

@@ -61,7 +61,7 @@ impl BodyReporter {
             now,
             effective: record.and_then(|record| record.effective),
             health: record.and_then(|record| record.health.as_ref()?.body),
-            components: record.and_then(|record| record.components),
+            components: record.and_then(|record| record.profile.components),
         }
     }
 
@@ -137,11 +137,16 @@ impl BodyTracker {
         }
     }
 
-    /// Stops tracking a body if it is unreferenced. Returns `true` if it was unreferenced and its file may be deleted.
-    pub(super) fn take_unreferenced(&mut self, hash: BodyHash) -> bool {
+    /// Returns whether an agent is tracked.
+    pub(super) fn has(&self, uid: InstanceUid) -> bool {
+        self.agents.contains_key(&uid)
+    }
+
+    /// Stops tracking a body if it is unreferenced, and returns whether its file may be deleted. Returns `None` otherwise.
+    pub(super) fn take_unreferenced(&mut self, hash: BodyHash) -> Option<bool> {
         match self.bodies.entry(hash) {
-            Entry::Occupied(body) if body.get().references == 0 => body.remove().is_deletable,
-            Entry::Occupied(_) | Entry::Vacant(_) => false,
+            Entry::Occupied(body) if body.get().references == 0 => Some(body.remove().is_deletable),
+            Entry::Occupied(_) | Entry::Vacant(_) => None,
         }
     }
 
@@ -225,7 +230,7 @@ mod tests {
         let replaced = tracker.add(reporter, (BodyKind::Effective, hash(n)), 1_000);
         tracker.mark_created(hash(n));
         let mut replaced = replaced.unwrap();
-        replaced.retain(|hash| tracker.take_unreferenced(*hash));
+        replaced.retain(|hash| tracker.take_unreferenced(*hash) == Some(true));
         replaced
     }
 
@@ -254,7 +259,7 @@ mod tests {
             let body = (BodyKind::Effective, hash(n));
             let replaced = tracker.add(&agent(1, None), body, 1_000);
             let replaced = replaced.unwrap();
-            assert!(replaced.iter().all(|hash| !tracker.take_unreferenced(*hash)));
+            assert!(replaced.iter().all(|hash| tracker.take_unreferenced(*hash) != Some(true)));
         }
         for n in 1..=2 {
             add(&mut tracker, &agent(1, None), n);

@@ -42,7 +42,7 @@ fn record(client: &TestAgent) -> Arc<AgentRecord> {
 async fn wait_for_new_body_node(client: &TestAgent) {
     until(|| record(client).body_node == client.server.node.id).await;
     let record = record(client);
-    for hash in [record.effective, record.components, record.health.as_ref().unwrap().body] {
+    for hash in [record.effective, record.profile.components, record.health.as_ref().unwrap().body] {
         assert!(client.server.reports.bodies.get(hash.unwrap()).unwrap().is_some());
     }
 }

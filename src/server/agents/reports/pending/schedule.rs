@@ -34,6 +34,13 @@ impl Schedule {
     /// Passes the turn to the next quota key with a report that is due at `now`. Returns it, and its agent that has
     /// waited longest.
     pub(super) fn next_turn(&mut self, now: BootTime) -> Option<(QuotaKey, InstanceUid)> {
+        self.count_due(now);
+        let (quota_key, (due_at, uid), ()) = self.ready.next_turn()?;
+        (due_at <= now).then_some((quota_key, uid))
+    }
+
+    /// Makes the reports ready that are due at `now`, and returns the number of all that are ready.
+    pub(super) fn count_due(&mut self, now: BootTime) -> usize {
         if now > self.ready_at {
             let newly_due = (Excluded((self.ready_at, InstanceUid::max())), Included((now, InstanceUid::max())));
             for (entry, quota_key) in self.entries.range(newly_due) {
@@ -41,8 +48,7 @@ impl Schedule {
             }
             self.ready_at = now;
         }
-        let (quota_key, (due_at, uid), ()) = self.ready.next_turn()?;
-        (due_at <= now).then_some((quota_key, uid))
+        self.ready.len()
     }
 
     /// Returns the earliest due time.

@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_fleet::records::{
-    Attempt, BadHealth, ConfigReport, ConfigState, ConfigStatus, Description, Health, RolloutHistory,
-};
+use ampora_fleet::records::{Attempt, BadHealth, ConfigReport, ConfigStatus, Description, Health, RolloutHistory};
 use ampora_ids::{ConfigHash, NodeId, ReleaseId};
 use ampora_time::{BootTime, FleetTime, WallTime};
 
@@ -27,21 +25,17 @@ fn record() -> AgentRecord {
     AgentRecord {
         uid: UID,
         description: Arc::new(Description::default()),
-        server_labels: Vec::new(),
+        profile: Arc::default(),
         capabilities: 1,
         health: Some(health(true, "")),
-        config: ConfigState::default(),
+        config: Arc::default(),
         rollout_history: Arc::default(),
         effective: None,
-        components_hash: None,
-        components: None,
-        packages: None,
         body_node: NodeId(1),
         session: None,
         released: None,
         first_seen: WallTime::ZERO,
         last_change: WallTime::ZERO,
-        custom_capabilities: Box::default(),
     }
 }
 
@@ -108,12 +102,12 @@ fn cleared_failure_is_proposed_again() {
         config: Some(ConfigReport { hash: vec![1; 32], status: ConfigStatus::Failed, error: Arc::from("") }),
         ..AgentUpdate::default()
     };
-    record.config.status = ConfigStatus::Failed;
-    record.config.reported_hash = Some([1; 32].into());
-    record.config.failed_hash = Some(ampora_ids::ConfigHash([1; 32]));
+    Arc::make_mut(&mut record.config).status = ConfigStatus::Failed;
+    Arc::make_mut(&mut record.config).reported_hash = Some([1; 32].into());
+    Arc::make_mut(&mut record.config).failed_hash = Some(ampora_ids::ConfigHash([1; 32]));
     reports.add(UID, quota_key(), failed(), Some(&record), BootTime::ZERO);
     assert!(reports.take_next_due(BootTime::MAX).is_none());
-    record.config.failed_hash = None;
+    Arc::make_mut(&mut record.config).failed_hash = None;
     reports.add(UID, quota_key(), failed(), Some(&record), BootTime::ZERO);
     assert!(reports.take_next_due(BootTime::ZERO).is_some());
 }
@@ -156,8 +150,8 @@ fn change_reverted_while_pending_is_not_proposed() {
 fn status_that_reverts_an_update_in_flight_is_proposed() {
     let (mut reports, record) = (PendingReports::default(), record());
     let mut applied = record;
-    applied.config.reported_hash = Some([1].into());
-    applied.config.status = ConfigStatus::Applied;
+    Arc::make_mut(&mut applied.config).reported_hash = Some([1].into());
+    Arc::make_mut(&mut applied.config).status = ConfigStatus::Applied;
     reports.add(UID, quota_key(), status_update(ConfigStatus::Applying), Some(&applied), BootTime::ZERO);
     assert!(reports.take_next_due(BootTime::ZERO).is_some());
     // The second status reverts the first, which is still in flight.

@@ -180,7 +180,7 @@ fn capabilities_are_recorded_with_the_description() {
         else {
             panic!("{events:?}");
         };
-        assert_eq!((&*description.name, *capabilities), ("host", agent.capabilities));
+        assert_eq!((description.name(), *capabilities), ("host", agent.capabilities));
     });
 }
 

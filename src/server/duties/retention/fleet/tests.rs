@@ -10,7 +10,7 @@ use ampora_fleet::proposal::{
     CreateDispatch, CreateVersion, Edit, Entry, ExpireDeliveries, Idempotency, NodeBatch, Proposal, RegisterNode,
     SessionOp, SetLabels, StageBody,
 };
-use ampora_fleet::records::{Action, AgentUpdate, Description, ReleaseReason, Synopsis, Target, Transport};
+use ampora_fleet::records::{Action, AgentUpdate, DescriptionFields, ReleaseReason, Synopsis, Target, Transport};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::{DISPATCH_KEPT_MS, KEY_KEPT_MS, VERSIONS_KEPT};
 use ampora_history::event::{AgentEvent, DisconnectReason};
@@ -99,7 +99,7 @@ impl TestFleet {
     }
 
     fn connect(&mut self, n: u128) {
-        let description = Description { name: "web-1".into(), ..Description::default() };
+        let description = DescriptionFields { name: "web-1".into(), ..DescriptionFields::default() }.pack();
         let granted = self.batch(SessionOp::Claim {
             uid: uid(n),
             expect: None,

@@ -98,7 +98,11 @@ impl Fleet {
         labels: &[(Arc<str>, Arc<str>)],
     ) -> Option<AgentRecord> {
         let mut record = before.clone();
-        replace_token_labels(&mut record.server_labels, self.granted_labels(before.uid), labels);
+        replace_token_labels(
+            &mut Arc::make_mut(&mut record.profile).server_labels,
+            self.granted_labels(before.uid),
+            labels,
+        );
         note_team(cx, &before, &mut record);
         self.note_own_move(&before, &mut record);
         record.last_change = cx.wall_time;

@@ -9,7 +9,7 @@ use ampora_time::WallTime;
 
 use super::Owner;
 use crate::outcome::OpOutcome;
-use crate::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Health};
+use crate::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Health, Profile};
 use crate::state::Fleet;
 use crate::state::agents::attempts::STILL_UNHEALTHY;
 use crate::state::context::Context;
@@ -59,37 +59,46 @@ pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_t
     if let Some(health) = &update.health {
         agent.health = Some(merge_health(agent.health.as_ref(), health, wall_time));
     }
-    // Record the offer before the status: if an update contains both, the offer happened first.
-    if let Some(hash) = update.sent_hash {
-        agent.config.sent_hash = Some(hash);
-        agent.config.pipelines = None;
-    }
     if let Some(offer) = update.sent_telemetry.as_ref().filter(|offer| **offer != agent.rollout_history.telemetry) {
         Arc::make_mut(&mut agent.rollout_history).telemetry.clone_from(offer);
     }
+    agent.effective = update.effective.or(agent.effective);
     let is_unhealthy = agent.is_unhealthy();
+    apply_to_config(Arc::make_mut(&mut agent.config), update, is_unhealthy);
+    let has_components = update.components_hash.is_some() || update.components.is_some();
+    if has_components || update.packages.is_some() || update.custom_capabilities.is_some() {
+        apply_to_profile(Arc::make_mut(&mut agent.profile), update);
+    }
+}
+
+fn apply_to_config(config: &mut ConfigState, update: &AgentUpdate, is_unhealthy: bool) {
+    // Record the offer before the status: if an update contains both, the offer happened first.
+    if let Some(hash) = update.sent_hash {
+        config.sent_hash = Some(hash);
+        config.pipelines = None;
+    }
     if let Some(report) = &update.config {
-        apply_config_report(&mut agent.config, report, is_unhealthy);
+        apply_config_report(config, report, is_unhealthy);
     }
-    clear_resolved_failure(&mut agent.config, is_unhealthy);
-    if let Some(effective) = update.effective {
-        agent.effective = Some(effective);
-        agent.config.pipelines = update.pipelines;
+    clear_resolved_failure(config, is_unhealthy);
+    if update.effective.is_some() {
+        config.pipelines = update.pipelines;
     }
+}
+
+fn apply_to_profile(profile: &mut Profile, update: &AgentUpdate) {
     if let Some(hash) = &update.components_hash
-        && agent.components_hash.as_deref() != Some(hash)
+        && profile.components_hash.as_deref() != Some(hash)
     {
-        agent.components_hash = Some(hash.as_slice().into());
-        agent.components = None;
+        profile.components_hash = Some(hash.as_slice().into());
+        profile.components = None;
     }
-    if let Some(components) = update.components {
-        agent.components = Some(components);
-    }
+    profile.components = update.components.or(profile.components);
     if let Some(packages) = &update.packages {
-        agent.packages = Some(Box::new(packages.clone()));
+        profile.packages = Some(Box::new(packages.clone()));
     }
     if let Some(names) = &update.custom_capabilities {
-        agent.custom_capabilities = names.as_slice().into();
+        profile.custom_capabilities = names.as_slice().into();
     }
 }
 
@@ -152,8 +161,8 @@ fn clear_resolved_failure(config: &mut ConfigState, is_unhealthy: bool) {
 pub(super) fn is_within_limits(agent: &AgentRecord) -> bool {
     let opaque_hashes = [
         agent.config.reported_hash.as_deref(),
-        agent.components_hash.as_deref(),
-        agent.packages.as_ref().map(|packages| packages.offered_hash.as_slice()),
+        agent.profile.components_hash.as_deref(),
+        agent.profile.packages.as_ref().map(|packages| packages.offered_hash.as_slice()),
     ];
     let health = agent.health.as_ref();
     let texts =
@@ -161,6 +170,6 @@ pub(super) fn is_within_limits(agent: &AgentRecord) -> bool {
     opaque_hashes.into_iter().flatten().all(|hash| hash.len() <= OPAQUE_HASH_BYTES_MAX)
         && texts.into_iter().flatten().all(|text| text.len() <= DETAIL_BYTES_MAX)
         && agent.rollout_history.telemetry.as_ref().is_none_or(|offer| offer.url.len() <= TELEMETRY_URL_BYTES_MAX)
-        && agent.packages.as_ref().is_none_or(|packages| packages.is_within_limits())
+        && agent.profile.packages.as_ref().is_none_or(|packages| packages.is_within_limits())
         && record_bytes(agent) <= AgentRecord::BYTES_MAX
 }

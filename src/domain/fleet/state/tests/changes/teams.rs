@@ -84,8 +84,8 @@ impl Log {
 #[test]
 fn a_group_has_only_agents_of_its_team_or_of_the_teams_that_it_lists() {
     let mut log = Log::with_teams();
-    let claim = Label { key: TEAM_LABEL.into(), value: "pay".into(), scalar: true };
-    let description = Some(Arc::new(Description { labels: vec![claim], ..web_description() }));
+    let claim = LabelFields { key: TEAM_LABEL.into(), value: "pay".into(), scalar: true };
+    let description = Some(Arc::new(DescriptionFields { labels: vec![claim], ..web_description().unpack() }.pack()));
     log.update(3, AgentUpdate { description, ..AgentUpdate::default() });
     assert_eq!(log.groups_of_agents(), ["pay", "web", "g", "g"]);
     assert!(!selector("ampora.team=pay").matches(log.agent(3)));

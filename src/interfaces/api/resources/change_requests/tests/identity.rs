@@ -83,7 +83,7 @@ async fn a_host_that_was_off_for_long_returns_with_its_team_and_labels() {
     site.app.get(&format!("/agents/{uid}")).await.problem(404, "agent_not_found");
     site.connect(uid, &token, &[]);
     let after = site.app.memory.view().fleet.agent(uid).cloned().unwrap();
-    assert_eq!(after.server_labels, before.server_labels);
+    assert_eq!(after.profile.server_labels, before.profile.server_labels);
     assert_eq!(after.rollout_history.team_since, before.rollout_history.team_since);
     assert_eq!(site.group_of(uid).as_deref(), Some("db"));
 }

@@ -1,6 +1,6 @@
 //! Tests that a finding about a setting is an error only for agents whose release the table describes.
 
-use ampora_fleet::records::{AgentUpdate, Description, Label};
+use ampora_fleet::records::{AgentUpdate, DescriptionFields, LabelFields};
 use http::Method;
 use serde_json::json;
 
@@ -21,9 +21,14 @@ async fn app() -> TestApp {
     let current = format!("{}.1", table["release"].as_str().unwrap());
     for (number, name, version) in [(1, "current", &*current), (2, "older", "0.149.0")] {
         let uid = app.add_agent(number, &[]);
-        let labels = vec![Label { key: "env".into(), value: name.into(), scalar: true }];
-        let description =
-            Description { name: name.into(), agent_version: version.into(), labels, ..Description::default() };
+        let labels = vec![LabelFields { key: "env".into(), value: name.into(), scalar: true }];
+        let description = DescriptionFields {
+            name: name.into(),
+            agent_version: version.into(),
+            labels,
+            ..DescriptionFields::default()
+        }
+        .pack();
         app.report(uid, AgentUpdate { description: Some(description.into()), ..AgentUpdate::default() });
         app.upload_version(name, VALID).await;
         let group = json!({"selector": format!("env={name}"), "configuration": {"name": name}});
