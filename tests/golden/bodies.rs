@@ -14,9 +14,9 @@ fn a_recorded_pack_stays_readable() {
     let dir = tempfile::tempdir().unwrap();
     let (bodies, mut bases) = (Bodies::open(dir.path()).unwrap(), Bases::default());
     for body in &samples[..3] {
-        bodies.put_as(BodyHash::of(body), &bases.compact((), BodyHash::of(body), body)).unwrap();
+        bodies.put_all(&[(BodyHash::of(body), bases.compact((), BodyHash::of(body), body))]).remove(0).unwrap();
     }
-    bodies.put_as(BodyHash::of(&samples[3]), &samples[3].clone().into()).unwrap();
+    bodies.put_all(&[(BodyHash::of(&samples[3]), samples[3].clone().into())]).remove(0).unwrap();
     drop(bodies);
     for name in ["00000001.index", "00000001.pack"] {
         let path = dir.path().join(name);

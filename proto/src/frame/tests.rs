@@ -260,16 +260,15 @@ fn the_retry_delay_under_overload_is_in_nanoseconds() {
 /// Repeated messages are recognized by their digest, so similar messages must have different digests.
 #[test]
 fn the_digest_depends_on_every_byte_and_the_length() {
-    let base = vec![0_u8; 40];
-    let mut digests = vec![digest(&base)];
-    for at in 0..40 {
-        for bit in 0..8 {
-            let mut other = base.clone();
-            other[at] ^= 1 << bit;
+    let mut digests = Vec::from_iter((0..600).map(|length| digest(&vec![0; length])));
+    // The longer input is hashed in lanes, and has words and bytes left over.
+    for length in [40, 571] {
+        for bit in 0..8 * length {
+            let mut other = vec![0_u8; length];
+            other[bit / 8] ^= 1 << (bit % 8);
             digests.push(digest(&other));
         }
     }
-    digests.extend((0..40).map(|length| digest(&base[..length])));
     let count = digests.len();
     digests.sort_unstable();
     digests.dedup();

@@ -28,6 +28,9 @@ use crate::disk::{create_private_dir, remove_file};
 /// than writing this many bytes.
 const PACKED_BYTES_MAX: usize = 16 * 1024;
 
+/// The size from which bodies are appended to a pack without waiting for more. It bounds the time under the lock.
+const WRITE_BYTES: usize = 256 * 1024;
+
 /// The bodies of one node. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Bodies {
@@ -79,39 +82,35 @@ impl Bodies {
         &self.dir
     }
 
-    /// Stores a body under its hash, or only marks it as recent if it is already stored. Returns whether the body is
-    /// new. A body with a wrong hash counts as damaged.
+    /// Stores bodies under their hashes, or only marks them as recent if they are already stored. A body with a wrong hash
+    /// counts as damaged.
     ///
-    /// # Errors
-    /// Fails if the body cannot be written.
-    pub fn put_as(&self, hash: BodyHash, body: &CompactBody) -> io::Result<bool> {
-        Ok(self.put_all(&[(hash, body.clone())])?.contains(&true))
-    }
-
-    /// Like [`Bodies::put_as`], for several bodies, which share their system calls.
-    ///
-    /// # Errors
-    /// Fails if a body cannot be written. Others may then be missing too.
-    pub fn put_all(&self, bodies: &[(BodyHash, CompactBody)]) -> io::Result<Vec<bool>> {
-        let (mut are_new, mut packed) = (Vec::new(), Vec::new());
-        for (hash, body) in bodies {
+    /// Returns for each body whether it is new, or why it cannot be written.
+    pub fn put_all(&self, bodies: &[(BodyHash, CompactBody)]) -> Vec<Result<bool, Arc<io::Error>>> {
+        let (mut results, mut unpacked, mut unpacked_bytes) = (Vec::new(), Vec::new(), 0);
+        for (at, (hash, body)) in bodies.iter().enumerate() {
             let family = body.base().map(|base| base.hash).filter(|base| base != hash).map(Family::Base);
-            are_new.push(if self.packs.lock().mark_recent(*hash) {
-                false
+            results.push(if self.packs.lock().mark_recent(*hash) {
+                Ok(false)
             } else if family.is_none() && body.whole_bytes() > PACKED_BYTES_MAX {
-                self.files.put(*hash, &body.to_bytes())?
+                self.files.put(*hash, &body.to_bytes()).map_err(Arc::new)
             } else {
-                packed.push((*hash, body, family));
-                true
+                unpacked.push((at, (*hash, body.to_bytes(), family)));
+                unpacked_bytes += body.whole_bytes();
+                Ok(true)
             });
+            if unpacked_bytes >= WRITE_BYTES || at + 1 == bodies.len() && !unpacked.is_empty() {
+                let (positions, packed): (Vec<_>, Vec<_>) = unpacked.drain(..).unzip();
+                unpacked_bytes = 0;
+                if let Err(error) = self.packs.lock().put(packed.into_iter()).map_err(Arc::new) {
+                    positions.into_iter().for_each(|at| results[at] = Err(Arc::clone(&error)));
+                }
+            }
         }
-        if !packed.is_empty() {
-            self.packs.lock().put(packed.into_iter().map(|(hash, body, family)| (hash, body.to_bytes(), family)))?;
-        }
-        Ok(are_new)
+        results
     }
 
-    /// Removes a body that [`Bodies::put_as`] reported as new. It is not an error if the body is not stored.
+    /// Removes a body that [`Bodies::put_all`] reported as new. It is not an error if the body is not stored.
     ///
     /// # Errors
     /// Fails if the disk fails.

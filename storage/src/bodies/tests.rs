@@ -31,7 +31,7 @@ fn body(number: u32, size: usize) -> Vec<u8> {
 /// Stores a body. Returns its hash, and whether it is new.
 fn store(bodies: &Bodies, body: &[u8]) -> (BodyHash, bool) {
     let hash = BodyHash::of(body);
-    (hash, bodies.put_as(hash, &Bytes::copy_from_slice(body).into()).unwrap())
+    (hash, bodies.put_all(&[(hash, Bytes::copy_from_slice(body).into())]).remove(0).unwrap())
 }
 
 fn put(bodies: &Bodies, number: u32, size: usize) -> BodyHash {
@@ -112,7 +112,7 @@ fn a_damaged_body_is_missing_until_it_is_stored_again() {
 fn put_similar(bodies: &Bodies, bases: &mut Bases<()>, host: u32) -> BodyHash {
     let body = Bytes::from(format!("host: <{host}>\n{}", "same: value\n".repeat(2_000)));
     let hash = BodyHash::of(&body);
-    bodies.put_as(hash, &bases.compact((), hash, &body)).unwrap();
+    bodies.put_all(&[(hash, bases.compact((), hash, &body))]).remove(0).unwrap();
     hash
 }
 

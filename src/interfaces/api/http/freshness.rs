@@ -10,7 +10,7 @@ use http::uri::PathAndQuery;
 use http::{HeaderName, HeaderValue, Method, Uri};
 
 use crate::Api;
-use crate::http::index::with_bounded_wait;
+use crate::http::auth::Caller;
 use crate::http::problem::{Code, Problem};
 
 /// The query parameter that requests a linearizable read.
@@ -26,8 +26,11 @@ pub(crate) const STALE: HeaderName = HeaderName::from_static("ampora-stale");
 /// Runs the handler of a read, and adds the freshness headers. With `consistent=true`, first waits until this node has
 /// caught up with the leader.
 pub(crate) async fn serve_read(api: &Api, mut request: Request, next: Next) -> Response {
+    let actor = request.extensions().get::<Caller>().map(|caller| caller.actor.clone()).unwrap_or_default();
     if request.method() != Method::GET {
-        return next.run(request).await;
+        let response = next.run(request).await;
+        api.note_write(&actor);
+        return response;
     }
     let (consistent, uri) = match split_consistent(request.uri()) {
         Ok(split) => split,
@@ -40,7 +43,8 @@ pub(crate) async fn serve_read(api: &Api, mut request: Request, next: Next) -> R
     // Read the status first, so that the response is at least as current as its headers claim.
     let status = api.backend.status();
     let read = next.run(request);
-    let (mut response, outdated_at) = if consistent { (read.await, None) } else { with_bounded_wait(read).await };
+    let (mut response, outdated_at) =
+        if consistent { (read.await, None) } else { api.with_bounded_wait(&actor, read).await };
     let headers = response.headers_mut();
     headers.insert(APPLIED_INDEX, HeaderValue::from(status.applied_index.min(outdated_at.unwrap_or(u64::MAX))));
     if let Some(contact_ms) = status.leader_contact_ms {

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ampora_index::index::AgentIndex;
@@ -16,23 +17,29 @@ use crate::http::problem::Problem;
 /// The maximum number of queries that scan the index at the same time. This leaves the other cores for serving agents.
 const SCANS_MAX: usize = 2;
 
-/// The time for which an ordinary read waits for the reports of agents to reach the index.
+/// The time for which an ordinary read waits for the index.
 const READ_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The same in a large fleet. An update takes long there while a rollout is under way, and that is when operators need
-/// to see the fleet.
+/// The same in a large fleet, if the index lacks no change of an operator. An update
+/// takes long there while a rollout is under way, and that is when operators need to see the fleet.
 const LARGE_READ_WAIT_MAX: Duration = Duration::from_millis(30);
 /// The number of agents from which a fleet is large.
 const LARGE_FLEET: usize = 20_000;
 
-tokio::task_local! {
-    /// Set during [`with_bounded_wait`]. The last log entry of the first outdated index that the request has used.
-    static OUTDATED_AT: Cell<Option<u64>>;
+/// The number of callers whose writes are told apart. Callers that share a place wait for each other's writes.
+const WRITERS: usize = 256;
+
+/// A read that does not wait long for the index.
+#[derive(Clone, Copy)]
+struct BoundedRead {
+    /// The log entry that the index must have in any case, because the caller has written it.
+    own_write: u64,
+    /// The last log entry of the first outdated index that the request has used.
+    outdated_at: Option<u64>,
 }
 
-/// Runs a read that takes the previous index instead of waiting long, provided that this index has all changes of
-/// operators. If it has done so, also returns the last log entry of that index.
-pub(super) async fn with_bounded_wait<T>(read: impl Future<Output = T>) -> (T, Option<u64>) {
-    OUTDATED_AT.scope(Cell::new(None), async { (read.await, OUTDATED_AT.with(Cell::get)) }).await
+tokio::task_local! {
+    /// Set during [`Api::with_bounded_wait`].
+    static READ: Cell<BoundedRead>;
 }
 
 /// The latest index, and the limits on its use.
@@ -43,6 +50,8 @@ pub(crate) struct SharedIndex {
     scan_permits: Arc<Semaphore>,
     /// Lets only one count or suggestion query run at a time, so that one of `scan_permits` remains for list queries.
     count_limiter: Arc<Semaphore>,
+    /// The last log entry that this node had applied when it answered a write, by a hash of the caller.
+    writes: [AtomicU64; WRITERS],
 }
 
 impl Default for SharedIndex {
@@ -52,11 +61,29 @@ impl Default for SharedIndex {
             update_lock: Arc::default(),
             scan_permits: Arc::new(Semaphore::new(SCANS_MAX)),
             count_limiter: Arc::new(Semaphore::new(1)),
+            writes: [const { AtomicU64::new(0) }; WRITERS],
         }
     }
 }
 
 impl Api {
+    fn last_write_of(&self, actor: &str) -> &AtomicU64 {
+        let hash = actor.bytes().fold(0, |hash: usize, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
+        &self.shared_index.writes[hash % WRITERS]
+    }
+
+    /// Notes that a caller has written, so that its later reads show the result however long that takes.
+    pub(super) fn note_write(&self, actor: &str) {
+        self.last_write_of(actor).fetch_max(self.backend.view().applied_index, Ordering::Relaxed);
+    }
+
+    /// Runs a read that takes the previous index instead of waiting long. If it has done so, also returns the last log
+    /// entry of that index.
+    pub(super) async fn with_bounded_wait<T>(&self, actor: &str, read: impl Future<Output = T>) -> (T, Option<u64>) {
+        let bounds = BoundedRead { own_write: self.last_write_of(actor).load(Ordering::Relaxed), outdated_at: None };
+        READ.scope(Cell::new(bounds), async { (read.await, READ.with(Cell::get).outdated_at) }).await
+    }
+
     /// Returns the current context for deriving agent states.
     pub(crate) fn state_context(&self) -> StateContext {
         let now = self.backend.now();
@@ -69,7 +96,7 @@ impl Api {
     }
 
     /// Returns the agent index, updated with every log entry that this node had applied before the call, except
-    /// [`with_bounded_wait`].
+    /// [`Self::with_bounded_wait`].
     pub(crate) async fn index(&self) -> Result<Arc<AgentIndex>, Problem> {
         Ok(self.visible_part(self.whole().whole_index().await?))
     }
@@ -89,20 +116,26 @@ impl Api {
 
     async fn whole_index(&self) -> Result<Arc<AgentIndex>, Problem> {
         let mut update = std::pin::pin!(self.update_index());
-        if let Ok(outdated_at) = OUTDATED_AT.try_with(Cell::get) {
-            // Every change of an operator leaves an audit record, through whichever node it was made.
-            let (agents, audited) = {
+        if let Ok(read) = READ.try_with(Cell::get) {
+            let latest = || self.shared_index.latest.lock().clone();
+            let wait = {
+                // Every change of an operator leaves an audit record, through whichever node it was made.
                 let fleet = &self.backend.view().fleet;
-                (fleet.agent_records_len(), fleet.audit().last)
+                let has_changes = latest().is_some_and(|index| index.fleet.audit().last >= fleet.audit().last);
+                if has_changes && fleet.agent_records_len() >= LARGE_FLEET {
+                    LARGE_READ_WAIT_MAX
+                } else {
+                    READ_WAIT_MAX
+                }
             };
-            let wait = if agents < LARGE_FLEET { READ_WAIT_MAX } else { LARGE_READ_WAIT_MAX };
-            let wait = outdated_at.map_or(wait, |_| Duration::ZERO);
-            if let Ok(updated) = tokio::time::timeout(wait, &mut update).await {
+            if let Ok(updated) =
+                tokio::time::timeout(read.outdated_at.map_or(wait, |_| Duration::ZERO), &mut update).await
+            {
                 return updated;
             }
-            let latest = self.shared_index.latest.lock().clone();
-            if let Some(index) = latest.filter(|index| index.fleet.audit().last >= audited) {
-                OUTDATED_AT.with(|at| at.set(outdated_at.or(Some(index.applied_index))));
+            if let Some(index) = latest().filter(|index| index.applied_index >= read.own_write) {
+                let outdated_at = read.outdated_at.or(Some(index.applied_index));
+                READ.with(|cell| cell.set(BoundedRead { outdated_at, ..read }));
                 return Ok(index);
             }
         }
@@ -180,7 +213,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_read_waits_for_the_change_of_an_operator() {
+    async fn a_read_waits_for_a_write_of_its_caller() {
         let app = TestApp::new();
         let uid = app.add_agent(1, &[]);
         app.release(uid, ampora_fleet::records::ReleaseReason::Lost);

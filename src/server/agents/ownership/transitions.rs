@@ -26,10 +26,10 @@ pub(crate) fn apply(owner: &Owner, uid: InstanceUid, state: &mut ConnectionState
     for action in &actions {
         perform(owner, uid, state, *action);
     }
-    // A claim that has created the agent's record has stored its bodies too.
+    // A claim that has created the agent's record has stored its bodies too, unless the disk refuses them.
     if let OwnershipEvent::Granted(grant) = event
         && state.ownership.fence() == Some(grant.fence)
-        && !(grant.created && grant.reported)
+        && (!grant.created || !grant.reported || owner.reports.bodies.is_dropping())
     {
         owner.reports.arrivals.lock().insert(uid);
     }

@@ -10,6 +10,7 @@ mod tracker;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::{Duration, SystemTime};
 
@@ -19,7 +20,7 @@ use ampora_ids::{BodyHash, InstanceUid};
 use ampora_storage::bodies::{BASE_BYTES_MAX, BASE_BYTES_MIN, Bases, Bodies, BodyKey, BodySweep, CompactBody};
 use ampora_storage::disk::Disk;
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use self::tracker::BodyTracker;
@@ -41,9 +42,13 @@ const TEAM_BYTES_MIN: usize = BACKLOG_BYTES_MAX / 8;
 /// How much is written between two checks of the free space. A check costs more than writing a small body.
 const UNCHECKED_BYTES_MAX: usize = 256 * 1024;
 
-/// How long the writer waits for more jobs. A collector that starts replaces its health several times within this time,
+/// How long the writer waits for more jobs. Waking it costs more than writing a small body.
+const LINGER: Duration = Duration::from_millis(5);
+/// The pause after a round of a busy writer. A collector that starts replaces its health several times within this time,
 /// and the replaced bodies are never written.
-const LINGER: Duration = Duration::from_millis(100);
+const BUSY_PAUSE: Duration = Duration::from_millis(100);
+/// The number of bodies in one round from which the writer is busy.
+const BUSY_BODIES: usize = 16;
 /// The number of bodies that are written together.
 const BODIES_PER_WRITE: usize = 64;
 
@@ -71,6 +76,10 @@ struct BodyWriter {
     backlog: Mutex<BTreeMap<BodyHash, (UnwrittenBody, SharePermit)>>,
     backlog_bytes: SharedLimit,
     tracker: Mutex<BodyTracker>,
+    /// Locked for writing from the decision to remove a body until the body is gone.
+    removal: RwLock<()>,
+    /// Whether the last write has dropped a body.
+    is_dropping: AtomicBool,
     /// The bases of effective configurations, by quota key and shape.
     bases: Mutex<Bases<(QuotaKey, shape::Shape)>>,
 }
@@ -100,6 +109,8 @@ impl ReportedBodies {
             backlog: Mutex::default(),
             backlog_bytes: SharedLimit::new(BACKLOG_BYTES_MAX, SHARE_PERCENT),
             tracker: Mutex::default(),
+            removal: RwLock::default(),
+            is_dropping: AtomicBool::default(),
             bases: Mutex::default(),
         });
         let (jobs, receiver) = sync_channel(JOBS_MAX);
@@ -132,7 +143,8 @@ impl ReportedBodies {
         }
         // A body that others have too takes no space, so it is no reason to begin tracking an agent.
         let is_tracked = self.inner.tracker.lock().has(reporter.uid);
-        if !is_tracked && self.retain_if(hash, || self.inner.files.refresh(hash)) {
+        let is_stored = |_removal| self.retain_if(hash, || self.inner.files.refresh(hash));
+        if !is_tracked && self.inner.removal.try_read().is_some_and(is_stored) {
             return true;
         }
         let mut tracker = self.inner.tracker.lock();
@@ -155,6 +167,11 @@ impl ReportedBodies {
     pub fn put_untracked(&self, quota_key: &QuotaKey, hash: BodyHash, content: CompactBody) {
         self.inner.tracker.lock().mark_shared(hash);
         self.write(quota_key, hash, UnwrittenBody { content, is_tracked: false });
+    }
+
+    /// Returns whether the disk has refused the latest bodies.
+    pub(crate) fn is_dropping(&self) -> bool {
+        self.inner.is_dropping.load(Ordering::Relaxed)
     }
 
     /// Returns whether a body is stored. If so, only a sweep deletes it from now on, even if the agent that reported it
@@ -256,14 +273,15 @@ impl BodyWriter {
     /// Writes bodies and returns which of them are new. Drops them if disk space is low, because the remaining space is
     /// reserved for the log. A lost body can be requested from the agent again.
     fn write(&self, bodies: &[(BodyHash, CompactBody)]) -> Vec<bool> {
-        if self.has_space_for(bodies.iter().map(|(_, body)| body.whole_bytes()).sum()) {
-            match self.files.put_all(bodies) {
-                Ok(are_new) => return are_new,
-                Err(error) => tracing::warn!(%error, "cannot store the bodies that agents reported"),
-            }
+        let has_space = self.has_space_for(bodies.iter().map(|(_, body)| body.whole_bytes()).sum());
+        let results = if has_space { self.files.put_all(bodies) } else { Vec::new() };
+        if let Some(error) = results.iter().find_map(|result| result.as_ref().err()) {
+            tracing::warn!(%error, "cannot store a body that an agent reported");
         }
-        bodies.iter().for_each(|_| count_dropped("disk"));
-        Vec::new()
+        let dropped = bodies.len() - results.iter().flatten().count();
+        (0..dropped).for_each(|_| count_dropped("disk"));
+        self.is_dropping.store(dropped > 0, Ordering::Relaxed);
+        results.into_iter().map(Result::unwrap_or_default).collect()
     }
 
     /// Checks the free space, but only once per [`UNCHECKED_BYTES_MAX`] while there is enough.
@@ -280,6 +298,7 @@ impl BodyWriter {
 
     /// Removes a body that was replaced, if nothing else may need it.
     fn remove(&self, hash: BodyHash) {
+        let _removal = self.removal.write();
         let mut backlog = self.backlog.lock();
         let Some(is_deletable) = self.tracker.lock().take_unreferenced(hash) else {
             return;
@@ -315,6 +334,9 @@ fn run_jobs(writer: &BodyWriter, jobs: &Receiver<BodyJob>) {
             }
         }
         unwritten.chunks(BODIES_PER_WRITE).for_each(|hashes| writer.write_from_backlog(hashes));
+        if unwritten.len() >= BUSY_BODIES {
+            std::thread::park_timeout(BUSY_PAUSE);
+        }
     }
 }
 
@@ -323,107 +345,4 @@ fn count_dropped(reason: &'static str) {
 }
 
 #[cfg(test)]
-mod tests {
-
-    use ampora_time::BootTime;
-
-    use super::*;
-
-    fn start(watermark: Option<u64>) -> (tempfile::TempDir, ReportedBodies) {
-        let dir = tempfile::tempdir().unwrap();
-        let files = Bodies::open(dir.path()).unwrap();
-        let disk = Disk::new(dir.path(), watermark);
-        (dir, ReportedBodies::start_on(files, disk).unwrap())
-    }
-
-    fn put(bodies: &ReportedBodies, agent: &BodyReporter, kind: BodyKind, body: Bytes) -> Option<BodyHash> {
-        let hash = BodyHash::of(&body);
-        bodies.put(agent, kind, hash, &body.into()).then_some(hash)
-    }
-
-    /// Waits for the writer to finish and returns the sizes of all files.
-    async fn wait_for_files(dir: &tempfile::TempDir, bodies: &ReportedBodies, expected_count: usize) -> Vec<u64> {
-        let mut found = Vec::new();
-        for _ in 0..500 {
-            let shards = std::fs::read_dir(dir.path()).unwrap().flatten();
-            let shards = shards.filter_map(|shard| std::fs::read_dir(shard.path()).ok());
-            let sizes = shards.flatten().flatten().map(|file| file.metadata());
-            found = sizes.flatten().map(|metadata| metadata.len()).collect();
-            if bodies.inner.backlog.lock().is_empty() && found.len() == expected_count {
-                break;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        found
-    }
-
-    /// An agent whose reports keep changing must not fill the disk.
-    #[tokio::test]
-    async fn disk_usage_of_an_agent_with_changing_reports_is_bounded() {
-        let (dir, bodies) = start(Some(1));
-        let agent = BodyReporter::new(InstanceUid::from_u128(1), QuotaKey::default(), None, BootTime::ZERO);
-        let report = |n: u32| {
-            let mut body = vec![0; 1024 * 1024];
-            body[..4].copy_from_slice(&n.to_be_bytes());
-            put(&bodies, &agent, BodyKind::Effective, body.into())
-        };
-        let accepted: Vec<_> = (0..100).map_while(report).collect();
-        // The rate limit allows 16 MiB per minute, and only the newest two bodies are kept.
-        assert_eq!(accepted.len(), 16);
-        let newest = accepted.last().unwrap();
-        assert_eq!(wait_for_files(&dir, &bodies, 2).await, [1024 * 1024; 2]);
-        assert!(bodies.get(*newest).unwrap().is_some());
-        let other = BodyReporter::new(InstanceUid::from_u128(2), QuotaKey::default(), None, BootTime::ZERO);
-        let other = put(&bodies, &other, BodyKind::Health, Bytes::from_static(b"fine"));
-        assert!(other.is_some(), "the limit should not affect other agents");
-    }
-
-    #[tokio::test]
-    async fn a_body_that_a_new_agent_shares_is_not_deleted_when_another_agent_replaces_it() {
-        for is_new_agent_first in [false, true] {
-            let (dir, bodies) = start(Some(1));
-            let report = |agent: u128, number: u8| {
-                let mut reporter =
-                    BodyReporter::new(InstanceUid::from_u128(agent), QuotaKey::default(), None, BootTime::ZERO);
-                reporter.is_new_agent = agent == 2;
-                put(&bodies, &reporter, BodyKind::Effective, vec![number; 20_000].into())
-            };
-            let shared = report(if is_new_agent_first { 2 } else { 1 }, 0);
-            report(if is_new_agent_first { 1 } else { 2 }, 0);
-            let replaced = (1..=3).map(|number| report(1, number)).collect::<Vec<_>>()[0];
-            wait_for_files(&dir, &bodies, 3).await;
-            let is_stored = |hash: Option<BodyHash>| bodies.get(hash.unwrap()).unwrap().is_some();
-            assert_eq!([is_stored(shared), is_stored(replaced)], [true, false]);
-        }
-    }
-
-    #[tokio::test]
-    async fn remaining_disk_space_is_reserved_for_the_log() {
-        let free = Disk::new(&std::env::temp_dir(), None).state();
-        let free = free.unwrap().free_bytes;
-        let (dir, bodies) = start(Some(free / 2));
-        let agent = BodyReporter::new(InstanceUid::from_u128(1), QuotaKey::default(), None, BootTime::ZERO);
-        let hash = put(&bodies, &agent, BodyKind::Health, Bytes::from_static(b"fine"));
-        wait_for_files(&dir, &bodies, 0).await;
-        let hash = hash.unwrap();
-        assert_eq!(bodies.get(hash).unwrap(), None);
-    }
-
-    #[test]
-    fn a_team_that_fills_its_part_of_the_backlog_writes_its_bodies_itself_and_others_do_not() {
-        let ((_dir, started), teams) = (start(Some(1)), ActiveTeams::default());
-        // No thread takes these jobs.
-        let (jobs, _receiver) = sync_channel(JOBS_MAX);
-        let bodies = ReportedBodies { jobs, ..started };
-        bodies.divide_among(&teams);
-        teams.set(100);
-        let is_queued = |team: &str, number: u8| {
-            let body = Bytes::from(vec![number; 1 << 20]);
-            let (hash, quota_key) = (BodyHash::of(&body), QuotaKey::account(number.to_string()));
-            bodies.put_untracked(&quota_key.in_team(Some(team.into())), hash, body.into());
-            bodies.inner.backlog.lock().contains_key(&hash)
-        };
-        assert_eq!((1..=12).filter(|number| is_queued("hostile", *number)).count(), 7);
-        assert!(is_queued("quiet", 0));
-    }
-}
+mod tests;

@@ -55,7 +55,7 @@ pub struct AgentIndex {
     /// The entries of the agents of all teams, by their slots in `fleet`.
     entries: Slots<IndexedAgent>,
     /// The counts of the agents that `fleet` shows.
-    shown: Tally,
+    shown: Arc<Tally>,
     /// The counts of each team that has agents.
     teams: Map<Arc<str>, Arc<Tally>, LEAF_SIZE>,
 }
@@ -183,7 +183,7 @@ impl AgentIndex {
         Self {
             fleet: self.fleet.narrowed(team),
             standings: Standings::default(),
-            shown: self.teams.get(team).map(|tally| Tally::clone(tally)).unwrap_or_default(),
+            shown: self.teams.get(team).cloned().unwrap_or_default(),
             teams: Map::default(),
             entries: self.entries.clone(),
             ..*self
@@ -192,7 +192,7 @@ impl AgentIndex {
 
     /// Adds an agent `delta` times to the counts of the fleet and of its team.
     fn tally(&mut self, agent: &IndexedAgent, delta: isize) {
-        self.shown.add(agent, delta);
+        Arc::make_mut(&mut self.shown).add(agent, delta);
         if let Some(team) = &agent.assignment.team {
             let tally = Arc::make_mut(self.teams.get_or_insert_cow(Arc::clone(team), Arc::default));
             tally.add(agent, delta);
@@ -233,13 +233,17 @@ impl AgentIndex {
 
     /// Iterates over all agents in the order that is fastest, which differs between nodes.
     pub fn unordered(&self) -> impl Iterator<Item = &IndexedAgent> {
-        let of_team = self.fleet.scope().map(|_| self.agents(None));
+        let of_team = self.fleet.scope().map(|team| self.fleet.slots_of_team(team).filter_map(|slot| self.at(slot)));
         let all = of_team.is_none().then(|| self.entries.iter().map(|(_, agent)| agent));
         all.into_iter().flatten().chain(of_team.into_iter().flatten())
     }
 
     /// Returns the old and the new entry of each agent that has changed since `old`, sorted by uid.
     pub(crate) fn changed_since<'a>(&'a self, old: &'a Self) -> Vec<[Option<&'a IndexedAgent>; 2]> {
+        // Any change of an entry replaces the counts of its team, so a quiet team does not pay for a busy one.
+        if Arc::ptr_eq(&self.shown, &old.shown) || self.total() + old.total() == 0 {
+            return Vec::new();
+        }
         let mut changes = Vec::new();
         self.entries.compare(&old.entries, |_, before, after| {
             if are_same(before, after) {

@@ -18,14 +18,15 @@ use crate::state::{Derived, Fleet, Slot};
 /// which takes a few milliseconds for a million.
 const SORTED_MAX: u32 = if cfg!(test) { 4 } else { 1024 };
 
+/// The number of candidates among which [`Search::enrolled_with`] looks. Agents can cause such a search.
+const ENROLLMENT_CHECKS_MAX: usize = 4096;
+
 /// A search over the agents, sorted by uid.
 #[derive(Debug)]
 pub struct Search<'a> {
     fleet: &'a Fleet,
     /// An agent must match at least one of these selectors. `None` matches every agent.
     selectors: Option<Vec<&'a Selector>>,
-    /// The id of the token with which an agent must be enrolled.
-    token: Option<Arc<str>>,
     candidates: Candidates,
 }
 
@@ -62,14 +63,14 @@ impl Fleet {
     /// Searches for agents that match the selector. `None` matches every agent.
     pub fn search<'a>(&'a self, selector: Option<&'a Selector>) -> Search<'a> {
         let candidates = self.candidates(selector.and_then(|selector| SearchPlan::of(selector.expr())));
-        Search { fleet: self, selectors: selector.map(|selector| vec![selector]), token: None, candidates }
+        Search { fleet: self, selectors: selector.map(|selector| vec![selector]), candidates }
     }
 
     /// Searches for agents that match at least one of the selectors.
     pub fn search_any<'a>(&'a self, selectors: Vec<&'a Selector>) -> Search<'a> {
         let plans = selectors.iter().map(|selector| SearchPlan::of(selector.expr()));
         let candidates = self.candidates(plans.collect::<Option<_>>().map(SearchPlan::Any));
-        Search { fleet: self, selectors: Some(selectors), token: None, candidates }
+        Search { fleet: self, selectors: Some(selectors), candidates }
     }
 
     /// Iterates over the slots of the agents that may match a selector, sorted by uid and starting after the uid `after`.
@@ -95,16 +96,24 @@ impl Fleet {
             words.into_iter().for_each(|(position, bits)| bitmap[position as usize] = bits);
             return Candidates::Bitmap(bitmap.into());
         }
-        let slots = words.into_iter().flat_map(slots_in);
-        let mut sorted: Vec<_> = slots.filter_map(|slot| Some((self.agents.at(slot)?.uid, slot))).collect();
+        self.sorted(words.into_iter().flat_map(slots_in), |_| true)
+    }
+
+    fn sorted(&self, slots: impl Iterator<Item = Slot>, is_wanted: impl Fn(InstanceUid) -> bool) -> Candidates {
+        let agents = slots.filter_map(|slot| Some((self.agents.at(slot)?.uid, slot)));
+        let mut sorted: Vec<_> = agents.filter(|(uid, _)| is_wanted(*uid)).collect();
         sorted.sort_unstable();
         Candidates::Sorted(sorted.into())
     }
 
+    /// Iterates over the slots of a team's agents, and rarely of others, in no particular order.
+    pub fn slots_of_team(&self, team: &str) -> impl Iterator<Item = Slot> + use<'_> {
+        self.agents.postings().words(label_hash(TEAM_LABEL, team)).flat_map(slots_in)
+    }
+
     /// Returns `true` if a team has an agent, with or without a description.
     pub(in crate::state) fn has_agents_in(&self, team: &Arc<str>) -> bool {
-        let mut slots = self.agents.postings().words(label_hash(TEAM_LABEL, team)).flat_map(slots_in);
-        slots.any(|slot| self.agents.at(slot).is_some_and(|agent| agent.team() == Some(team)))
+        self.slots_of_team(team).any(|slot| self.agents.at(slot).is_some_and(|agent| agent.team() == Some(team)))
     }
 
     /// Iterates over the agents with this name, sorted by uid.
@@ -142,18 +151,25 @@ impl<'a> Search<'a> {
         !matches!(self.candidates, Candidates::All)
     }
 
-    /// Narrows the search to the agents that are enrolled with a token. It does not examine the records of others.
+    /// Narrows the search to the agents that are enrolled with a token. It looks only among the first few thousand
+    /// candidates, in the order in which they came.
     #[must_use]
     pub fn enrolled_with(self, token: &Arc<str>) -> Self {
-        Self { token: Some(Arc::clone(token)), ..self }
+        let slots: Box<dyn Iterator<Item = Slot>> = match &self.candidates {
+            Candidates::Bitmap(bitmap) => {
+                Box::new((0..).zip(bitmap.iter().copied()).filter(|it| it.1 != 0).flat_map(slots_in))
+            }
+            others @ (Candidates::All | Candidates::Sorted(_)) => {
+                Box::new(others.clone().after(&self.fleet.agents, None).map(|(_, slot)| slot))
+            }
+        };
+        let is_enrolled = |uid| self.fleet.derived.enrolled.contains(&(Arc::clone(token), uid));
+        Self { candidates: self.fleet.sorted(slots.take(ENROLLMENT_CHECKS_MAX), is_enrolled), ..self }
     }
 
     /// Performs one step of the search, starting after the uid `after`. Examines at most `scan_limit` records.
     pub fn step(&self, after: Option<InstanceUid>, scan_limit: usize) -> SearchStep<'a> {
-        let is_enrolled =
-            |uid| self.token.iter().all(|it| self.fleet.derived.enrolled.contains(&(Arc::clone(it), uid)));
-        let mut candidates =
-            self.candidates.clone().after(&self.fleet.agents, after).filter(|(uid, _)| is_enrolled(*uid));
+        let mut candidates = self.candidates.clone().after(&self.fleet.agents, after);
         let (mut agents, mut last) = (Vec::new(), None);
         for (uid, slot) in candidates.by_ref().take(scan_limit) {
             agents.extend(self.fleet.agent_at(slot).filter(|record| self.is_match(record)));

@@ -137,3 +137,15 @@ fn a_search_ends_after_the_highest_uid() {
     let step = fleet.search(Some(&env_a)).step(Some(InstanceUid::max()), 9);
     assert!(step.agents.is_empty() && step.next.is_none());
 }
+
+#[test]
+fn agents_that_are_alike_share_their_parts_even_across_entries() {
+    let mut log = Log::with_node();
+    for number in [1, 2] {
+        log.claim(number);
+        log.apply_batch(vec![report(number, AgentUpdate { sent_hash: Some(ConfigHash([1; 32])), ..env_update("a") })]);
+    }
+    let [one, two] = [1, 2].map(|number| log.fleet.agent(uid(number)).unwrap());
+    assert!(Arc::ptr_eq(&one.profile, &two.profile) && Arc::ptr_eq(&one.config, &two.config));
+    assert!(Arc::ptr_eq(&one.description.shape, &two.description.shape));
+}

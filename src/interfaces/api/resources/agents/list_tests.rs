@@ -354,6 +354,11 @@ async fn an_updated_index_equals_a_rebuilt_one() {
             )
         });
         assert_eq!(a, b, "step {step}");
+        // A snapshot puts the same agents into other slots.
+        let installed = ampora_fleet::state::Fleet::load(updated.fleet.rows()).unwrap();
+        let moved = updated.advance(&installed, 0, app.api.state_context(), &app.api.backend.flow().standings);
+        assert_eq!((Vec::from_iter(moved.agents(None)), moved.total()), (a.0, updated.total()), "step {step}");
+        assert_eq!(ampora_index::events::AgentChange::between(&updated, &moved).len(), 0, "step {step}");
     }
     let precomputed = app.get("/agents/counts?by=state,config").await.ok(200);
     assert_eq!(precomputed, app.get("/agents/counts?by=state,config&filter=name").await.ok(200));

@@ -42,7 +42,7 @@ impl Batcher {
     ///
     /// A log entry costs as much processor time as dozens of operations in it, and the reports of one agent merge while
     /// they wait. Nothing waits on a quiet node, because its queue is empty after a commit.
-    async fn gather(&self, clock: &dyn Clock) {
+    pub(super) async fn gather(&self, clock: &dyn Clock) {
         let mut before = (!self.is_busy()).then_some(0);
         for _ in 0..GATHER_STEPS_MAX {
             let waiting = self.queue.lock().count_waiting(clock.boot_time());

@@ -123,3 +123,31 @@ fn reports_are_held_while_a_claim_is_pending() {
     assert_eq!(next_ops().len(), 1, "the batch should contain only the claim");
     assert_eq!(next_ops().len(), 0);
 }
+
+/// Returns how many claims are queued when the next batch may be taken, while one arrives in each of some milliseconds.
+async fn gathered(batcher: &Batcher, arrivals: u128) -> usize {
+    let arriving = async {
+        for agent in 1..=arrivals {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            claim(batcher, agent, "a");
+        }
+        std::future::pending().await
+    };
+    tokio::select! { biased; () = batcher.gather(&ampora_base::clock::SystemClock) => {}, () = arriving => {} }
+    batcher.backlog_len()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_waits_for_a_while_if_operations_keep_arriving_and_no_gateway_waits() {
+    let with_claim = || {
+        let batcher = Batcher::default();
+        claim(&batcher, 0, "a");
+        batcher
+    };
+    assert_eq!(gathered(&Batcher::default(), 300).await, 0);
+    assert_eq!(gathered(&with_claim(), 10).await, 11);
+    assert!((40..70).contains(&gathered(&with_claim(), 300).await));
+    let of_gateway = with_claim();
+    of_gateway.hurry();
+    assert_eq!(gathered(&of_gateway, 300).await, 1);
+}
