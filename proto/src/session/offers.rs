@@ -23,10 +23,13 @@
 //! For an agent that does not report its configuration status, the written hash counts as the reported one (C-124).
 
 mod attribution;
+mod retries;
 
-use ampora_time::BootTime;
 use std::sync::Arc;
 
+use ampora_time::BootTime;
+
+use self::retries::UNREPORTED_TRIES_MAX;
 use super::{StoredState, TURN_WAIT_MS, Transport};
 use crate::capabilities::agent;
 use crate::wire;
@@ -40,10 +43,6 @@ pub const OFFER_RETRY_MAX_MS: u64 = 3_600_000;
 /// The first retry delay for polling agents. They report a status with their next request, so a missing status means
 /// that the reply with the offer was lost.
 pub const OFFER_RETRY_POLL_MS: u64 = 10_000;
-/// The first retry delay for polling agents that cannot report a configuration status.
-const OFFER_RETRY_UNREPORTED_MS: u64 = 30_000;
-/// How many times one hash is offered to a polling agent that cannot report a configuration status.
-const UNREPORTED_TRIES_MAX: u8 = 3;
 /// How long an agent must be healthy after a failure before the configuration is offered once more.
 ///
 /// An agent also becomes healthy when its supervisor falls back to the previous configuration, and must not get a retry
@@ -465,42 +464,4 @@ impl LastOffer {
             follows_open_offer: false,
         }
     }
-
-    /// Returns `true` if the agent applied the offer and then ran for a while before restarting.
-    fn ran_before_restart(&self, now: BootTime) -> bool {
-        let age_ms = now.ms_since(self.at);
-        self.applied && self.restarted && age_ms >= OFFER_RETRY_FIRST_MS
-    }
-
-    /// When to repeat this offer, by the table in the module documentation: `None` for never, [`BootTime::ZERO`] for
-    /// immediately.
-    fn due_at(&self, recipient: Recipient) -> Option<BootTime> {
-        let retry_at = |tries: u8| self.at + retry_delay_ms(tries);
-        let is_polling = recipient.transport == Transport::Http;
-        if !self.written {
-            Some(retry_at(self.tries))
-        } else if self.lost || self.superseded && recipient.reports_status() {
-            Some(if self.tries <= 1 { BootTime::ZERO } else { retry_at(self.tries - 1) })
-        } else if !recipient.reports_status() {
-            let is_repeated = is_polling && self.tries < UNREPORTED_TRIES_MAX;
-            let wait_ms = OFFER_RETRY_UNREPORTED_MS.saturating_mul(u64::from(self.tries));
-            is_repeated.then(|| self.at + wait_ms)
-        } else if self.tries == 0 {
-            Some(BootTime::ZERO)
-        } else if self.answered {
-            None
-        } else if !is_polling {
-            Some(retry_at(self.tries))
-        } else if self.tries == 1 {
-            Some(self.at + OFFER_RETRY_POLL_MS)
-        } else {
-            Some(retry_at(self.tries - 1))
-        }
-    }
-}
-
-/// The delay before the next offer after `tries` offers. The first offer counts as 1.
-fn retry_delay_ms(tries: u8) -> u64 {
-    let doublings = u32::from(tries.saturating_sub(1)).min(10);
-    (OFFER_RETRY_FIRST_MS << doublings).min(OFFER_RETRY_MAX_MS)
 }

@@ -77,7 +77,7 @@ pub fn count_members_by_group(index: &AgentIndex, names: &[Arc<str>]) -> BTreeMa
     if groups.is_empty() {
         return BTreeMap::new();
     }
-    for agent in index.agents(None) {
+    for agent in index.unordered() {
         if let Some((group, counts)) = agent.assignment.group.as_ref().and_then(|name| groups.get_mut(name)) {
             counts.add(fleet, group, &agent.record, agent.assignment.has_failed);
         }

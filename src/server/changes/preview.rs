@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ampora_api_types::agents::Condition;
 use ampora_api_types::group_preview::PreviewAgent;
 use ampora_fleet::records::{AgentRecord, Group};
 use ampora_fleet::state::Fleet;
 use ampora_ids::InstanceUid;
-use ampora_index::index::{AgentIndex, Shortfall};
+use ampora_index::index::{AgentIndex, IndexedAgent, Shortfall};
 use ampora_rollouts::impact::AgentImpact;
 use futures_util::future::BoxFuture;
 
@@ -51,6 +52,13 @@ struct PreviewedAgent {
     is_connected: bool,
 }
 
+impl PreviewedAgent {
+    fn member(agent: &IndexedAgent) -> Self {
+        let is_affected = agent.assignment.shortfall == Some(Shortfall::Outdated);
+        Self { is_member: true, is_affected, is_connected: agent.owner().is_some() }
+    }
+}
+
 impl Preview {
     /// Previews a group as it is. Reads the records only of listed agents, and of those that another group may have
     /// taken.
@@ -60,17 +68,22 @@ impl Preview {
         let is_rival = |name: &&Arc<str>| fleet.group(name).is_none_or(|other| other.may_take_from(group));
         let rivals: BTreeSet<_> = index.groups_with_members().filter(is_rival).collect();
         let mut preview = Self::default();
-        for agent in index.agents(None) {
+        for agent in index.unordered() {
             let Some(name) = &agent.assignment.group else { continue };
             if *name == group.name {
-                let shortfall = agent.assignment.shortfall;
-                let is_affected = shortfall == Some(Shortfall::Outdated);
-                let verdict = PreviewedAgent { is_member: true, is_affected, is_connected: agent.owner().is_some() };
-                preview.unable.add(shortfall);
-                preview.add([fleet, fleet], agent.uid(), &agent.record, verdict, page);
+                preview.unable.add(agent.assignment.shortfall);
+                if agent.condition != Condition::Left {
+                    preview.count(PreviewedAgent::member(agent));
+                }
             } else if rivals.contains(name) && group.selects(&agent.record) {
                 preview.taken_by.add(name);
             }
+        }
+        let is_listed = |agent: &IndexedAgent| {
+            agent.assignment.group.as_ref() == Some(&group.name) && agent.condition != Condition::Left
+        };
+        for agent in index.first(Some(&group.selector), page.after, page.limit + 1, is_listed) {
+            preview.list([fleet, fleet], &agent.record, PreviewedAgent::member(agent), page);
         }
         preview
     }
@@ -96,29 +109,25 @@ impl Preview {
                     }
                     let is_affected = AgentImpact::of(before, after, record).is_changed();
                     let verdict = PreviewedAgent { is_member, is_affected, is_connected: before.session_valid(record) };
-                    preview.add([before, after], record.uid, record, verdict, page);
+                    if !record.has_left() {
+                        preview.count(verdict);
+                        preview.list([before, after], record, verdict, page);
+                    }
                 }
             }
             preview
         })
     }
 
-    /// Counts an agent, and lists it if it belongs on the page. Only then is its record read.
-    fn add(
-        &mut self,
-        fleets: [&Fleet; 2],
-        uid: InstanceUid,
-        record: &AgentRecord,
-        it: PreviewedAgent,
-        page: PreviewPage,
-    ) {
-        if record.has_left() {
-            return;
-        }
+    fn count(&mut self, it: PreviewedAgent) {
         self.matched += usize::from(it.is_member);
         self.would_change += usize::from(it.is_affected && it.is_connected);
         self.disconnected += usize::from(it.is_affected && !it.is_connected);
-        if !(it.is_member || it.is_affected) || page.after.is_some_and(|after| uid <= after) {
+    }
+
+    /// Lists an agent if it belongs on the page. Agents must come in the order of their uids.
+    fn list(&mut self, fleets: [&Fleet; 2], record: &AgentRecord, it: PreviewedAgent, page: PreviewPage) {
+        if !(it.is_member || it.is_affected) || page.after.is_some_and(|after| record.uid <= after) {
             return;
         }
         if self.items.len() < page.limit {

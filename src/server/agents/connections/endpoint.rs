@@ -29,6 +29,9 @@ use super::attached::AttachedAgents;
 use super::exchange::{self, Attachment, Reply};
 use super::forward::{self, ForwardResult};
 use super::outgoing::{self, WriteReceipt};
+use super::work::{
+    ARRIVAL_WORK_BYTES, MESSAGE_WORK_BYTES, POLL_WORK_BYTES, SOCKET_WORK_BYTES, WORK_STEP_BYTES, wait_for_turn,
+};
 use crate::flow;
 use crate::identity::gateway::{ConnectRequest, Gateway};
 use crate::identity::{authentication, enrollment, issuance, revocation, uids};
@@ -52,24 +55,6 @@ const NO_FORWARDED_TOKEN: &str = "the gateway has not forwarded the enrollment t
 
 /// The range of the jitter, in seconds, added to the one-second retry delay of a poll that was not processed.
 const POLL_RETRY_JITTER_SECONDS: u64 = 4;
-
-/// The work that a message causes beside its content, as an amount of input; see [`SharedWork`]. These prices come from
-/// `load shares --attacks`, and include the work of the log, the index and the history.
-///
-/// [`SharedWork`]: ampora_base::net::limits::SharedWork
-const MESSAGE_WORK_BYTES: usize = 768;
-
-/// The same for a poll.
-const POLL_WORK_BYTES: usize = 2 * 1024;
-
-/// The same for opening and closing a socket.
-const SOCKET_WORK_BYTES: usize = 16 * 1024;
-
-/// The same for the first message of an agent on a socket, which causes a claim.
-const ARRIVAL_WORK_BYTES: usize = 24 * 1024;
-
-/// A socket is charged for its work in steps of this size, so that nearly no heartbeat takes a lock for it.
-const WORK_STEP_BYTES: usize = 16 * 1024;
 
 /// A collector that restarts causes five messages within about this time. A busy node reads and answers them together,
 /// because waking up for a message costs as much as handling it.
@@ -226,14 +211,6 @@ impl AgentHandler for AgentEndpoint {
         }
         exchange::record_latency(started);
         Ok(MessageReply { bytes: reply.bytes, malformed })
-    }
-}
-
-/// Charges work, and waits while its team is beyond its share of the processors.
-async fn wait_for_turn(server: &AgentServer, quota_key: QuotaKey, bytes: usize) {
-    let pause = server.sessions.work.charge(&quota_key, bytes, server.node.clock.boot_time());
-    if !pause.is_zero() {
-        tokio::time::sleep(pause).await;
     }
 }
 

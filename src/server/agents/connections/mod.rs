@@ -9,3 +9,4 @@ pub mod endpoint;
 pub mod exchange;
 pub mod forward;
 pub mod outgoing;
+mod work;

@@ -77,7 +77,7 @@ fn arrivals(scene: &Scene<'_>) -> BTreeMap<Place, Vec<u64>> {
     let mut ages = BTreeMap::<Place, Vec<u64>>::new();
     let groups: BTreeSet<_> = scene.census.missing.keys().map(|(_, group)| &**group).collect();
     let connected =
-        scene.index.agents(None).take_while(|_| !groups.is_empty()).filter(|it| it.state == AgentState::Connected);
+        scene.index.unordered().take_while(|_| !groups.is_empty()).filter(|it| it.state == AgentState::Connected);
     for agent in connected.filter(|it| groups.contains(it.assignment.group.as_deref().unwrap_or_default())) {
         let place = (agent.record.team().cloned(), agent.assignment.group.clone().unwrap_or_default());
         ages.entry(place).or_default().push(scene.now.ms_since(agent.record.first_seen));

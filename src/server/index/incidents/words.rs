@@ -104,9 +104,9 @@ pub(super) fn who(index: &AgentIndex, affected: &[&IndexedAgent]) -> Option<Stri
     let groups: BTreeSet<_> = affected.iter().map(|agent| &agent.assignment.group).collect();
     let uids: BTreeSet<_> = affected.iter().filter(|_| !shared.is_empty()).map(|agent| agent.uid()).collect();
     let members: usize = groups.iter().copied().flatten().map(|group| index.count_members(group)).sum();
-    let peers = index.agents(None).filter(|it| groups.contains(&it.assignment.group) && !uids.contains(&it.uid()));
+    let peers = index.unordered().filter(|it| groups.contains(&it.assignment.group));
     let mut has_peers = false;
-    for peer in peers.step_by(members / COMPARED_MAX + 1) {
+    for peer in peers.step_by(members / COMPARED_MAX + 1).filter(|it| !uids.contains(&it.uid())) {
         if shared.is_empty() {
             break;
         } else if peer.record.team() == first.team() {

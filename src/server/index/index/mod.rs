@@ -36,6 +36,10 @@ use crate::state::StateContext;
 /// Elements per leaf of the persistent maps of counts. The first change to a shared leaf copies it.
 const LEAF_SIZE: usize = 64;
 
+/// The number of agents that a search visits in the order of their uids, for each agent that it should find. That order
+/// jumps through memory. The order of slots, in which it visits the rest, is ten times as fast, but cannot stop early.
+const VISITS_BY_UID: usize = 32;
+
 /// How often the index checks whether agents that lost their node have missed their deadline to reconnect.
 const DEADLINE_CHECK_INTERVAL_MS: u64 = 1_000;
 
@@ -216,19 +220,27 @@ impl AgentIndex {
         self.at(self.fleet.slot_of(uid)?)
     }
 
-    /// Iterates over the agents after `after`, sorted by uid.
-    pub fn agents(&self, after: Option<InstanceUid>) -> impl Iterator<Item = &IndexedAgent> {
-        self.candidates(None, after)
-    }
-
-    /// Like [`Self::agents`], but leaves out most of those that a selector does not match.
-    pub(crate) fn candidates(
+    /// Returns, sorted by uid, the first `limit` agents after `after` that `accepts`. If it accepts only agents that
+    /// match a selector, that selector spares it most others.
+    pub fn first(
         &self,
         selector: Option<&Selector>,
         after: Option<InstanceUid>,
-    ) -> impl Iterator<Item = &IndexedAgent> + use<'_> {
-        let entries = self.fleet.candidate_slots(selector, after).filter_map(|slot| self.entries.get(slot));
-        prefetched(entries, |agent| agent.condition as usize).filter(|agent| self.shows(agent))
+        limit: usize,
+        accepts: impl Fn(&IndexedAgent) -> bool,
+    ) -> Vec<&IndexedAgent> {
+        let accepted = |slot| self.at(slot).filter(|agent| accepts(agent));
+        let mut slots = self.fleet.candidate_slots(selector, after);
+        let visits = limit.min(1024) * VISITS_BY_UID;
+        let mut found: Vec<_> = slots.by_ref().take(visits).filter_map(accepted).take(limit).collect();
+        if found.len() < limit {
+            let mut rest: Vec<_> = slots.zip(0_u32..).collect();
+            rest.sort_unstable();
+            let mut hits: Vec<_> = rest.into_iter().filter_map(|(slot, rank)| Some((rank, accepted(slot)?))).collect();
+            hits.sort_unstable_by_key(|(rank, _)| *rank);
+            found.extend(hits.into_iter().map(|(_, agent)| agent).take(limit - found.len()));
+        }
+        found
     }
 
     /// Iterates over all agents in the order that is fastest, which differs between nodes.

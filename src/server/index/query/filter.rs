@@ -118,8 +118,8 @@ impl AgentFilter {
         limit: usize,
         accepts: impl Fn(&IndexedAgent) -> bool,
     ) -> Vec<IndexedAgent> {
-        let candidates = index.candidates(self.equality_selector().as_ref(), after);
-        candidates.filter(|agent| self.matches(agent) && accepts(agent)).take(limit).cloned().collect()
+        let matches = |agent: &IndexedAgent| self.matches(agent) && accepts(agent);
+        index.first(self.equality_selector().as_ref(), after, limit, matches).into_iter().cloned().collect()
     }
 
     /// Builds a selector from the filter's equality tests. It matches the unredacted record of every agent that the

@@ -30,7 +30,7 @@ const IDENTIFYING_KEYS: [&str; 3] = ["name", "host.name", "service.instance.id"]
 /// Suggests completions for `text`, which is a partial key, a partial value, or a key and an operator followed by a
 /// partial value.
 pub fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> Vec<Suggestion> {
-    let agents = index.agents(None).filter(|agent| filter.matches(agent));
+    let agents = index.unordered().filter(|agent| filter.matches(agent));
     if let Some((key, relation, part)) = split_at_relation(text) {
         let column = Column::named(key);
         let mut histogram = Histogram::new();

@@ -72,6 +72,24 @@ async fn filters_select_by_reserved_keys_and_labels() {
 }
 
 #[tokio::test]
+async fn a_search_finds_rare_agents_in_the_order_of_their_uids() {
+    let app = TestApp::new();
+    // Slots are given in the order of arrival.
+    for number in (1..=200).rev() {
+        app.add_agent(number, &[]);
+    }
+    let index = app.api.index().await.unwrap();
+    let first = |after: Option<u128>, limit| {
+        let found =
+            index.first(None, after.map(uid), limit, |agent| [3, 120, 150, 180].map(uid).contains(&agent.uid()));
+        Vec::from_iter(found.iter().map(|agent| agent.uid()))
+    };
+    assert_eq!(first(None, 3), [3, 120, 150].map(uid));
+    assert_eq!(first(Some(120), 1), [uid(150)]);
+    assert_eq!(first(Some(3), 4), [120, 150, 180].map(uid));
+}
+
+#[tokio::test]
 async fn invalid_queries_and_reserved_keys_in_groups_are_refused() {
     let app = app_with_agents().await;
     for filter in ["state!=helthy", "config=none", "a=", "text in (a,b,c,d,e,f,g,h,i)"] {
@@ -345,7 +363,7 @@ async fn an_updated_index_equals_a_rebuilt_one() {
         let [a, b] = [&*updated, &rebuilt].map(|index| {
             let counts = (index.count_members("g1"), index.count_owned(NodeId(1)));
             (
-                Vec::from_iter(index.agents(None)),
+                index.first(None, None, usize::MAX, |_| true),
                 ampora_api_types::agents::ConfigState::ALL
                     .iter()
                     .map(|it| index.count_config_state(*it))
@@ -357,7 +375,11 @@ async fn an_updated_index_equals_a_rebuilt_one() {
         // A snapshot puts the same agents into other slots.
         let installed = ampora_fleet::state::Fleet::load(updated.fleet.rows()).unwrap();
         let moved = updated.advance(&installed, 0, app.api.state_context(), &app.api.backend.flow().standings);
-        assert_eq!((Vec::from_iter(moved.agents(None)), moved.total()), (a.0, updated.total()), "step {step}");
+        assert_eq!(
+            (moved.first(None, None, usize::MAX, |_| true), moved.total()),
+            (a.0, updated.total()),
+            "step {step}"
+        );
         assert_eq!(ampora_index::events::AgentChange::between(&updated, &moved).len(), 0, "step {step}");
     }
     let precomputed = app.get("/agents/counts?by=state,config").await.ok(200);

@@ -69,8 +69,8 @@ pub(super) async fn resolve(target: NewTarget, api: &Api) -> Result<(TargetChoic
             // Only operators and administrators can create dispatches, and filters work the same for both roles.
             let filter = parse_filter(Some(&text), "/target/filter", Role::Operator)?;
             let scan = api.scan(move |index| {
-                let agents = index.agents(None).filter(|agent| filter.matches(agent));
-                agents.map(IndexedAgent::uid).collect::<Vec<_>>()
+                let agents = index.first(None, None, usize::MAX, |agent| filter.matches(agent));
+                agents.into_iter().map(IndexedAgent::uid).collect::<Vec<_>>()
             });
             let mut chosen = scan.await?;
             chosen.retain(|uid| !except.contains(uid));

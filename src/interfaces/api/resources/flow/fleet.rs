@@ -111,7 +111,7 @@ fn of_board(
 async fn of_owners(mut overview: Overview, api: &Api, filter: AgentFilter) -> Result<FleetFlow, Problem> {
     let scan = api.scan(move |index| {
         let (mut census, mut owners) = (Census::default(), BTreeMap::<NodeId, Vec<_>>::new());
-        for agent in index.agents(None).filter(|agent| filter.matches(agent) && !agent.record.has_left()) {
+        for agent in index.unordered().filter(|agent| filter.matches(agent) && !agent.record.has_left()) {
             census.add(agent.assignment.group.as_ref(), agent.flow, 1);
             if let Some(owner) = agent.owner().filter(|_| agent.flow.state() != FlowState::Off) {
                 owners.entry(owner).or_default().push(agent.uid());
