@@ -4,8 +4,8 @@ use super::tree::Tree;
 
 const INDEX: &str = "docs/README.md";
 
-/// Most words in all pages for users, as `wc -w` counts them. The documentation of version 0.2.0 had this many.
-const WORDS_MAX: usize = 58_000;
+/// Most words in all pages for users, as `wc -w` counts them. The documentation of version 0.3.0 had this many.
+const WORDS_MAX: usize = 52_000;
 
 /// Most lines of the README, so that it fits a screen.
 const README_LINES_MAX: usize = 50;
