@@ -33,6 +33,9 @@ pub fn expected(mutant: Mutant) -> &'static [&'static str] {
         Mutant::EvidenceIgnored => &["stage_needs_evidence"],
         Mutant::QuarantineLeftBehind => &["quarantine_holds"],
         Mutant::CanariesNotReplaced => &["good_release_completes"],
+        Mutant::UsedPackageDeleted => &["package_kept"],
+        Mutant::IncidentRepeated => &["incident_once"],
+        Mutant::ReleaseRenumbered => &["one_number"],
         Mutant::MovesNotAnnounced | Mutant::NewcomersAdmitted => &[],
     }
 }
@@ -73,6 +76,9 @@ mod tests {
             "stage_needs_evidence",
             "quarantine_holds",
             "good_release_completes",
+            "package_kept",
+            "incident_once",
+            "one_number",
         ] {
             let mut mutants = Mutant::VARIANTS.iter();
             assert!(mutants.any(|mutant| expected(*mutant) == [name]), "{name}");

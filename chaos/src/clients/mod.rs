@@ -55,6 +55,7 @@ impl Clients {
             operator::Role::Registers,
             operator::Role::Registers,
             operator::Role::LinkedGroups,
+            operator::Role::Objects,
         ];
         for (number, role) in (2_000..).zip(operators) {
             self.tasks.spawn(operator::run(self.clone(), number, role, Rng::new(seed, number)));

@@ -4,6 +4,7 @@
 //! by compare-and-set. A *register* is a group whose priority serves as a stored value. A request that receives no
 //! response is retried with the same idempotency key.
 
+mod objects;
 pub(super) mod staged;
 
 use std::sync::Arc;
@@ -11,7 +12,8 @@ use std::time::Duration;
 
 use ampora_fleet::outcome::{Outcome, Rejection};
 use ampora_fleet::proposal::{
-    Assign, Change, CreateDispatch, CreateVersion, Edit, Idempotency, Origin, Proposal, PutGroup, StageBody, StageEdits,
+    Assign, Change, CreateDispatch, CreateVersion, Edit, Idempotency, Origin, Proposal, ProposerKind, PutGroup,
+    StageBody, StageEdits,
 };
 use ampora_fleet::records::{Action, FileMeta, Pace, Synopsis, Target};
 use ampora_fleet::selector::Selector;
@@ -47,6 +49,8 @@ pub(super) enum Role {
     Registers,
     /// Changes several groups together.
     LinkedGroups,
+    /// Changes packages, policies, samples and incidents.
+    Objects,
 }
 
 struct Operator {
@@ -65,7 +69,7 @@ pub(super) async fn run(clients: Clients, number: u64, role: Role, rng: Rng) {
             Role::Configurations => operator.rng.millis(2_000, 9_000),
             Role::Dispatches => operator.rng.millis(300, 2_500),
             Role::Registers => operator.rng.millis(20, 600),
-            Role::LinkedGroups => operator.rng.millis(500, 3_000),
+            Role::LinkedGroups | Role::Objects => operator.rng.millis(500, 3_000),
         };
         tokio::time::sleep(pause).await;
         round += 1;
@@ -74,6 +78,7 @@ pub(super) async fn run(clients: Clients, number: u64, role: Role, rng: Rng) {
             Role::Dispatches => operator.instruct(round).await,
             Role::Registers => operator.compare_and_set().await,
             Role::LinkedGroups => operator.change_linked_groups(round).await,
+            Role::Objects => operator.change_objects(round).await,
         }
     }
 }
@@ -102,11 +107,9 @@ impl Operator {
     /// Sends a request to a random node, without retrying.
     async fn propose_once(&mut self, origin: &Origin, proposal: &Proposal) -> Result<Committed, ProposeError> {
         let (reply_tx, reply_rx) = oneshot::channel();
-        let request = OperatorRequest::Propose {
-            origin: origin.clone(),
-            proposal: Box::new(proposal.clone().by_operator("10.0.0.1".into())),
-            reply_tx,
-        };
+        let is_of_system = proposal.proposer() == ProposerKind::System;
+        let proposal = if is_of_system { proposal.clone() } else { proposal.clone().by_operator("10.0.0.1".into()) };
+        let request = OperatorRequest::Propose { origin: origin.clone(), proposal: Box::new(proposal), reply_tx };
         self.send_to_random_node(request)?;
         match tokio::time::timeout(TIMEOUT, reply_rx).await {
             Ok(Ok(result)) => result,

@@ -32,6 +32,8 @@ pub enum Acked {
     Dispatch(DispatchId),
     /// A group has this revision or a later one.
     Group(Arc<str>, u64),
+    /// A policy exists.
+    Policy(Arc<str>),
 }
 
 impl Acked {
@@ -43,6 +45,7 @@ impl Acked {
             }),
             Self::Dispatch(id) => fleet.dispatch(*id).is_some(),
             Self::Group(name, revision) => fleet.group(name).is_some_and(|group| group.revision >= *revision),
+            Self::Policy(name) => fleet.policy(name).is_some(),
         }
     }
 }

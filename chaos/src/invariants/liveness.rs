@@ -108,7 +108,8 @@ fn unfinished_dispatch(fleet: &Fleet) -> Option<String> {
 
 /// Finds a rollout that has neither settled nor ended. One whose working agents are outnumbered waits for an operator.
 fn unfinished_rollout(fleet: &Fleet) -> Option<String> {
-    let mut unsettled = fleet.open_rollouts().filter(|open| open.settled_at.is_none());
+    let mut unsettled =
+        fleet.open_rollouts().filter(|open| open.settled_at.is_none() && *open.group != *super::UPGRADED_GROUP);
     let rollout = unsettled.find(|open| open.progress.obstacle != Some(Obstacle::Outnumbered))?;
     Some(describe(rollout))
 }

@@ -9,6 +9,7 @@ mod bad_change_contained;
 mod bounded;
 pub mod liveness;
 mod no_early_expiry;
+mod objects;
 mod one_holder;
 mod one_owner;
 mod reads_linearizable;
@@ -31,6 +32,7 @@ use ampora_fleet::state::Fleet;
 use ampora_ids::{Fence, InstanceUid, NodeId};
 use ampora_raft::{EntryChanges, View};
 pub use bounded::Sizes;
+pub use objects::UPGRADED_GROUP;
 use parking_lot::Mutex;
 pub use reads_linearizable::{Call, Op};
 pub use stages::{Allowed, StageBounds};
@@ -117,6 +119,7 @@ impl Oracle {
             state.stages.on_row_changed(&changed, state.bad_change_contained.bad_hashes());
         }
         all_or_nothing::check(&self.trace, &state.fleet);
+        objects::check(&self.trace, &state.fleet);
     }
 
     /// Called when a node has sent bytes to an agent, while the agent's session is still current.

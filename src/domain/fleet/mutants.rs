@@ -72,6 +72,12 @@ pub enum Mutant {
     CanariesNotReplaced,
     /// The effect of a change overlooks agents that change groups.
     MovesNotAnnounced,
+    /// A package is deleted although a group needs it.
+    UsedPackageDeleted,
+    /// A repeated proposal opens an incident a second time.
+    IncidentRepeated,
+    /// A group that returns to a release gives it another number.
+    ReleaseRenumbered,
 }
 
 #[cfg(feature = "mutants")]

@@ -10,6 +10,7 @@ use super::Fleet;
 use super::context::Context;
 use super::limits::{INCIDENT_KEPT_MS, INCIDENTS_MAX, INCIDENTS_STEP, SYMPTOM_BYTES_MAX};
 use super::sizes::encoded_bytes;
+use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{Incident, NoticeKind, Subject, Symptom};
@@ -46,7 +47,9 @@ impl Command for NoteIncidents {
                 IncidentStep::Open(symptom) => {
                     let is_same =
                         |it: &Symptom| (&it.team, it.causes.first()) == (&symptom.team, symptom.causes.first());
-                    if !fleet.open_incidents().any(|open| is_same(&open.symptom)) {
+                    if !fleet.open_incidents().any(|open| is_same(&open.symptom))
+                        || mutants::is_active(Mutant::IncidentRepeated)
+                    {
                         let opened = fleet.add_incident(cx, Symptom::clone(symptom), None);
                         opened.inspect(|incident| fleet.announce_incident(cx, incident));
                     }

@@ -10,6 +10,7 @@ use super::context::{Context, check_length};
 use super::limits::{DETAIL_BYTES_MAX, KEY_BYTES_MAX};
 use super::{Desired, Fleet, limit_reached};
 use crate::effect::Effect;
+use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
@@ -93,7 +94,7 @@ impl Command for DeletePackage {
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let id = &self.id;
         check_length(id, KEY_BYTES_MAX, "name of a package")?;
-        if let Some(group) = fleet.groups_with_package(id).next() {
+        if let Some(group) = fleet.groups_with_package(id).find(|_| !mutants::is_active(Mutant::UsedPackageDeleted)) {
             return Err(PackageRejection::InUse(Arc::clone(id), Arc::clone(&group.name)).into());
         }
         let package = fleet.packages.remove(cx, id).ok_or_else(|| PackageRejection::Unknown(Arc::clone(id)))?;

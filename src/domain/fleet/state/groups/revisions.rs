@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ampora_ids::ReleaseId;
 
+use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
 use crate::records::{Explanation, Group, Release, ReleaseRef, Revision};
 use crate::state::Fleet;
@@ -104,7 +105,8 @@ impl Fleet {
         reference: &ReleaseRef,
         earlier: Option<&Release>,
     ) -> Option<Revision> {
-        let stored = self.releases.get(&reference.id).filter(|_| self.revision_of(group, reference.id).is_none())?;
+        let is_new = self.revision_of(group, reference.id).is_none() || mutants::is_active(Mutant::ReleaseRenumbered);
+        let stored = self.releases.get(&reference.id).filter(|_| is_new)?;
         let release = Release { reference: reference.clone(), variables: stored.variables.clone() };
         Some(Revision {
             group: Arc::clone(group),
