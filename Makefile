@@ -189,11 +189,11 @@ trouble: tests/kit/postgres/install.sh
 	tests/kit/postgres/install.sh
 	TROUBLE_AGENTS=$(TROUBLE_AGENTS) cargo test --locked --release --test system history::outages:: -- --test-threads 1
 
-# Runs three nodes with real and simulated supervisors, while versions change and nodes are killed. Prints a table.
+# Runs three nodes with real and simulated supervisors, while revisions change and nodes are killed. Prints a table.
 # AMPORA_BUILD names a server that is already built.
 SOAK_MINUTES ?= 60
 SOAK_AGENTS ?= 5000
-soak: setup-test
+soak: test-build
 	$(if $(AMPORA_BUILD),,cargo build --locked --release)
 	AMPORA_BUILD=$(or $(AMPORA_BUILD),$(TARGET)/release/ampora) SOAK_MINUTES=$(SOAK_MINUTES) SOAK_AGENTS=$(SOAK_AGENTS) \
 		cargo test --workspace --locked --test system -- ::soak:: --nocapture

@@ -28,6 +28,12 @@ static AMPORA: LazyLock<Program> = LazyLock::new(|| {
     Program::new(std::env::var_os("AMPORA_BUILD").unwrap_or_else(|| env!("CARGO_BIN_EXE_ampora").into()))
 });
 
+/// The program from which tests upgrade: the file in `AMPORA_OLD_BUILD`, which `make nightly` sets to the last release in
+/// `.ci/releases`. Without it, [`AMPORA`] plays both parts, which checks the procedure but not the compatibility.
+static OLD_AMPORA: LazyLock<Program> = LazyLock::new(|| {
+    std::env::var_os("AMPORA_OLD_BUILD").filter(|path| !path.is_empty()).map_or_else(|| AMPORA.clone(), Program::new)
+});
+
 /// `ampora-supervisor`, which `cargo test --workspace --no-run` builds with the tests of its own crate.
 static SUPERVISOR: LazyLock<Program> =
     LazyLock::new(|| Program::new(concat!(env!("CARGO_BIN_EXE_ampora"), "-supervisor")));

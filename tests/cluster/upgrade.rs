@@ -1,21 +1,16 @@
-//! Upgrades three nodes one by one, from the build in `AMPORA_OLD_BUILD` to this one.
-//!
-//! `make nightly` sets the variable to the last release in `.ci/releases`. If it is empty, this build plays both parts,
-//! which checks the procedure but not the compatibility.
+//! Upgrades three nodes one by one, from an earlier build to this one.
 
 mod nightly {
-    use ampora_test_kit::{Agent, Program};
+    use ampora_test_kit::Agent;
 
-    use crate::AMPORA;
+    use crate::{AMPORA, OLD_AMPORA};
 
     #[test]
     fn a_rolling_upgrade_keeps_changes_and_agents() {
-        let old = std::env::var_os("AMPORA_OLD_BUILD").filter(|path| !path.is_empty());
-        let old = old.map_or_else(|| AMPORA.clone(), Program::new);
-        let mut cluster = old.cluster_of_three(&[]);
+        let mut cluster = OLD_AMPORA.cluster_of_three(&[]);
         let mut agent = Agent::connected("edge", cluster[1].opamp_addr);
         // Node 3 is also downgraded once, which must be possible until the upgrade is finalized.
-        let steps = [(3, &*AMPORA), (3, &old), (3, &*AMPORA), (2, &*AMPORA), (1, &*AMPORA)];
+        let steps = [(3, &*AMPORA), (3, &*OLD_AMPORA), (3, &*AMPORA), (2, &*AMPORA), (1, &*AMPORA)];
         for (step, (slot, program)) in (1..).zip(steps) {
             cluster.stop(slot);
             let hash = cluster[cluster.other_node(slot)].assign("edge", &format!("step: {step}\n"));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ampora_api_types::agents::{Agent, AgentState};
 use ampora_api_types::packages::CollectorState;
 use ampora_api_types::rollouts::RolloutState;
-use ampora_test_kit::{Output, Signal, Signer, TIMEOUT, eventually, is_healthy, runs_desired};
+use ampora_test_kit::{Node, Output, Signal, Signer, TIMEOUT, eventually, is_healthy, runs_desired};
 
 use super::clients::{CollectorVersion, Settings, Supervisor, SupervisorKind, Transport};
 use super::data_gate::site::{GROUP, Layout, Route, Site};
@@ -49,6 +49,13 @@ pub(super) fn until_all_run(site: &Site, package: &str) -> Vec<Agent> {
             && agent.collector.as_ref().filter(is_meant).is_some_and(|it| it.state == CollectorState::Running)
     };
     site.node().within(3 * TIMEOUT).until_agents("all run the package", |agents| agents.iter().all(runs))
+}
+
+/// Uploads the real collector behind a script, which runs `line` before a start but not before a check.
+pub(super) fn upload_wrapper(signer: &Signer, node: &Node, package: &str, line: &str) {
+    let program = CollectorVersion::Common.build("collector").join("otelcol");
+    let text = format!("#!/bin/sh\ncase $1 in --config*) {line};; esac\nexec {} \"$@\"\n", program.display());
+    signer.upload_script(node, package, &text).succeeded();
 }
 
 /// Returns the state in which the open rollout of the group ends or stops.

@@ -8,7 +8,7 @@ use ampora_api_types::agents::{Agent, AgentState};
 use ampora_api_types::flow::{FlowState, SHOW_AGENT_FLOW, Telemetry};
 use ampora_api_types::groups::PutGroup;
 use ampora_test_kit::requests::{assigning_at_once, put_group};
-use ampora_test_kit::{Cluster, Node, Process, TIMEOUT, free_port, is_healthy, proxy, runs};
+use ampora_test_kit::{Cluster, Node, Process, Program, TIMEOUT, free_port, is_healthy, proxy, runs};
 
 use super::traffic::Traffic;
 use crate::AMPORA;
@@ -62,8 +62,13 @@ impl Site {
 
     /// Like [`Self::start`], with supervisors of this kind.
     pub(crate) fn start_as(kind: &SupervisorKind, layout: Layout, settings: &[&str]) -> Self {
+        Self::start_on(&AMPORA, kind, layout, settings)
+    }
+
+    /// Like [`Self::start_as`], with nodes of this program.
+    pub(crate) fn start_on(program: &Program, kind: &SupervisorKind, layout: Layout, settings: &[&str]) -> Self {
         let settings = [&["opamp.auth=open", "opamp.trusted_proxies=127.0.0.1"], settings].concat();
-        let (mut cluster, dir) = (AMPORA.cluster_of_one(&settings), TestDir::new());
+        let (mut cluster, dir) = (program.cluster_of_one(&settings), TestDir::new());
         cluster.keep_addresses(1);
         if layout.route != Route::OnlyNode {
             cluster.join_two();

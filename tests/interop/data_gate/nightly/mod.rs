@@ -1,5 +1,6 @@
 //! The tests that take minutes.
 
+mod earlier_build;
 mod outages;
 mod own_readers;
 mod pipelines;

@@ -12,7 +12,7 @@ use super::{GOOD, SHORT};
 use crate::AMPORA;
 use crate::interop::clients::{CollectorVersion, Supervisor};
 use crate::interop::data_gate::site::{GROUP, Layout, Route, Site};
-use crate::interop::packages::{outcome, trusting, until_all_run};
+use crate::interop::packages::{outcome, trusting, until_all_run, upload_wrapper};
 
 /// A site whose hosts run the package `otelcol@0.164.0`.
 struct Hosts {
@@ -34,11 +34,8 @@ impl Hosts {
         hosts
     }
 
-    /// Uploads the real collector behind a script, which runs `line` before a start but not before a check.
     fn upload_wrapper(&self, package: &str, line: &str) {
-        let program = CollectorVersion::Common.build("collector").join("otelcol");
-        let text = format!("#!/bin/sh\ncase $1 in --config*) {line};; esac\nexec {} \"$@\"\n", program.display());
-        self.signer.upload_script(self.trials.site.node(), package, &text).succeeded();
+        upload_wrapper(&self.signer, self.trials.site.node(), package, line);
     }
 
     /// Starts the rollout of a package to half of the hosts, and returns its ID.
