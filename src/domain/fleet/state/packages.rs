@@ -132,7 +132,8 @@ impl Fleet {
             let open = self.open_rollout(&group.name).into_iter();
             let targets = open.clone().flat_map(|open| &open.rollback_targets).filter_map(|it| self.releases.get(it));
             let of_rollout = open.flat_map(|open| open.from.iter().chain([&open.to]));
-            let releases = group.releases().chain(of_rollout).chain(targets.map(|it| &it.reference));
+            let of_group = self.running_releases(group).chain(&group.previous);
+            let releases = of_group.chain(of_rollout).chain(targets.map(|it| &it.reference));
             releases.filter_map(ReleaseRef::collector).any(|collector| collector.package.to_string() == id)
         })
     }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use ampora_fleet::proposal::{CreateEnrollmentToken, PutGroup, PutRolloutRules, PutTeam};
+use ampora_fleet::proposal::{CreateEnrollmentToken, DeleteConfiguration, PutGroup, PutRolloutRules, PutTeam};
 use ampora_fleet::records::{ALL_TEAMS, Approval, RolloutRules, TEAM_LABEL};
 use ampora_fleet::state::FEATURE_LEVEL;
 use ampora_test_pipelines::{Edit as Leak, Outage};
@@ -265,6 +265,8 @@ fn a_returned_team_stays_without_the_version_until_it_is_lifted() {
     let mut twice = world.clone();
     twice.spoil_on(10..51, 3, Flaw::Rejected);
     twice.settle(put("prod").version(3).start(plan([percent(100, 30)])));
+    let deletion = twice.commit(DeleteConfiguration { name: "v1".into() }).check();
+    assert!(matches!(deletion, Err(Rejection::ConfigurationInUse { .. })), "the team still runs it");
     let newest = enroll(&mut twice, 1, "t1");
     assert_eq!((running(&twice, 10..newest.end, 1), twice.running(3)), (42, 10));
 

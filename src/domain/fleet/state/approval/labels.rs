@@ -122,13 +122,12 @@ impl Fleet {
     /// keeping what it has.
     fn releases_open_to<'a>(&'a self, group: &'a Group, agent: &AgentRecord) -> impl Iterator<Item = &'a ReleaseRef> {
         let replaced = self.open_rollout(&group.name).and_then(|open| open.from.as_ref());
-        let of_teams = self.teams_left_out(group).filter_map(|stop| self.release_kept_by(stop));
         let own = [agent.rollout_history.release, agent.attempt().and_then(|attempt| attempt.rollback_target)];
         let own = own.into_iter().flatten().filter_map(|id| Some(&self.release(id)?.reference));
         // A release from elsewhere reaches no agent that has strayed.
         let has_strayed = agent.rollout_history.has_strayed;
         let own = own.filter(move |it| !has_strayed || self.revision_of(&group.name, it.id).is_some());
-        group.releases().chain(replaced).chain(of_teams).chain(own)
+        self.running_releases(group).chain(&group.previous).chain(replaced).chain(own)
     }
 
     /// Returns the way in which the other labels of an agent would alter the outcome of a request.

@@ -92,7 +92,7 @@ impl Fleet {
             parts.any(|part| part.configuration == version.configuration && part.version == version.version)
         };
         let mut groups = self.groups.values();
-        let running = groups.find(|it| it.assigned.iter().chain(&it.settled).any(is_version) || is_temporary(it));
+        let running = groups.find(|it| self.running_releases(it).any(is_version) || is_temporary(it));
         running.map(|group| &group.name).or_else(|| {
             // Another team may have equal files under its own name.
             let owner = self.configuration(&version.configuration).and_then(|stored| stored.team.as_ref());
@@ -119,7 +119,7 @@ impl Fleet {
     /// Removes some of the releases that are no longer needed. They may contain secrets. The number is limited, but
     /// exceeds that of the releases which the entry has `added`.
     pub(in crate::state) fn drop_unused_releases(&mut self, cx: &mut Context<'_>, added: usize) {
-        let of_groups = self.groups.values().flat_map(|it| it.assigned.iter().chain(&it.settled).chain(&it.previous));
+        let of_groups = self.groups.values().flat_map(|it| self.running_releases(it).chain(&it.previous));
         let of_rollouts = self.open_rollouts().flat_map(|open| open.from.iter().chain([&open.to]));
         let rollback_targets = self.open_rollouts().flat_map(|open| open.rollback_targets.iter().copied());
         let used: BTreeSet<_> =

@@ -27,6 +27,15 @@ impl Fleet {
         Some(&self.release(stop.kept?)?.reference)
     }
 
+    /// Iterates over the assigned and the settled release of a group, and over those that stopped teams run instead.
+    pub(in crate::state) fn running_releases<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = &'a ReleaseRef> {
+        let own = group.assigned.iter().chain(&group.settled);
+        own.flat_map(move |release| {
+            let stops = self.stopped_teams(group).iter().filter(move |stop| stop.release == release.id);
+            [release].into_iter().chain(stops.filter_map(move |stop| self.release_kept_by(stop)))
+        })
+    }
+
     pub(in crate::state) fn stopped_teams(&self, group: &Group) -> &[StoppedTeam] {
         group.rollout.and_then(|id| self.rollout(id)).map_or(&[], |latest| &latest.stopped_teams)
     }

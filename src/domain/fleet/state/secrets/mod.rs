@@ -123,7 +123,7 @@ impl Fleet {
         let of_groups = self
             .groups
             .values()
-            .flat_map(|group| group.assigned.iter().chain(&group.settled).map(move |release| (&group.name, release)));
+            .flat_map(move |group| self.running_releases(group).map(move |release| (&group.name, release)));
         let of_rollouts = self.open_rollouts().flat_map(move |open| {
             let rollback_targets =
                 open.rollback_targets.iter().filter_map(|id| self.releases.get(id)).map(|it| &it.reference);
