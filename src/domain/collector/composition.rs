@@ -11,7 +11,7 @@ use ampora_fleet::records::{
 use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
 
-use crate::generated::{self, Generated};
+use crate::generated::Generated;
 use crate::parts::{self, MergeError, Merged, Origin};
 use crate::secrets::{self, Form, HostError, SecretUse, Untraceable};
 use crate::template::{Place, Problem, Template, ValueError, ValueKind};
@@ -142,16 +142,10 @@ impl Composition {
             filled.push((layer, files));
         }
         let all: Vec<_> = filled.iter().map(|(layer, files)| layer.as_part(files)).collect();
-        let mut merged = match all.split_first() {
-            Some((base, parts)) if is_lenient => parts::merge_leniently(base.name, base.files, parts)?,
-            Some((base, parts)) => parts::merge(base.name, base.files, parts)?,
+        let merged = match all.split_first() {
+            Some((base, parts)) => parts::merge_all(base.name, base.files, parts, is_lenient, generated)?,
             None => parts::merge("", &Files::default(), &[])?,
         };
-        let added = (generated != Generated::default()).then(|| generated::part(&merged.files, generated)).flatten();
-        if let Some((files, (base, parts))) = added.as_ref().zip(all.split_first()) {
-            let added = parts::Part { name: generated::PART_NAME, files, overrides: true, rules: FileRules::Second };
-            merged = parts::merge(base.name, base.files, &[parts, &[added]].concat())?;
-        }
         // A temporary part may have later rules than the release, and must not change how that is filled in.
         let mut sources = layers.iter().map(|(layer, _)| &layer.source);
         let rules = sources.find(|source| !source.is_fixed()).map_or(FileRules::First, |source| source.rules);

@@ -21,6 +21,7 @@ use ampora_proto::config::{BODY_BYTES_MAX, File, Files};
 
 pub use self::judge::Located;
 use self::judge::RemarkKind;
+use crate::generated::{self, Generated};
 use crate::template::Place;
 use crate::tree::{SourceRange, YamlNode};
 use crate::{bridge, check, files, yaml};
@@ -114,7 +115,7 @@ impl Merged {
 /// # Errors
 /// Returns the first conflict or unreadable file, or the limit that is exceeded. Without parts, it never fails.
 pub fn merge(name: &str, files: &Files, parts: &[Part<'_>]) -> Result<Merged, MergeError> {
-    merge_all(name, files, parts, false)
+    merge_all(name, files, parts, false, Generated::default())
 }
 
 /// Like [`merge`], but the later part wins every conflict.
@@ -125,35 +126,73 @@ pub fn merge(name: &str, files: &Files, parts: &[Part<'_>]) -> Result<Merged, Me
 /// # Errors
 /// Returns the first unreadable file, or the limit that is exceeded.
 pub fn merge_leniently(name: &str, files: &Files, parts: &[Part<'_>]) -> Result<Merged, MergeError> {
-    merge_all(name, files, parts, true)
+    merge_all(name, files, parts, true, Generated::default())
 }
 
-fn merge_all(name: &str, files: &Files, parts: &[Part<'_>], is_lenient: bool) -> Result<Merged, MergeError> {
-    let (configuration, mut remarks) = (name.into(), Vec::new());
-    if parts.is_empty() {
-        return Ok(Merged { files: files.clone(), configuration, origins: Vec::new(), remarks });
-    } else if parts.iter().filter(|part| part.name != crate::generated::PART_NAME).count() > PARTS_MAX {
+/// Merges the parts, and then the part that Ampora generates for the result. Each file is merged once.
+pub(crate) fn merge_all(
+    name: &str,
+    files: &Files,
+    parts: &[Part<'_>],
+    is_lenient: bool,
+    generated: Generated,
+) -> Result<Merged, MergeError> {
+    if parts.len() > PARTS_MAX {
         return Err(MergeError::TooMany);
     }
-    let mut names = FileNames::default();
-    let mut root = names.read(name, files)?;
-    for part in parts {
+    let (tree, merged) = if parts.is_empty() {
+        (None, Merged { files: files.clone(), configuration: name.into(), origins: Vec::new(), remarks: Vec::new() })
+    } else {
+        let mut tree = Tree::new(name, files)?;
+        parts.iter().try_for_each(|part| tree.add(part, is_lenient))?;
+        let merged = tree.to_merged(name, files)?;
+        (Some(tree), merged)
+    };
+    let added = (generated != Generated::default()).then(|| generated::part(&merged.files, generated)).flatten();
+    let Some(added) = added else { return Ok(merged) };
+    let mut tree = tree.map_or_else(|| Tree::new(name, files), Ok)?;
+    tree.add(&Part { name: generated::PART_NAME, files: &added, overrides: true, rules: FileRules::Second }, false)?;
+    tree.to_merged(name, files)
+}
+
+/// A configuration with the parts that have been added to it so far.
+struct Tree {
+    names: FileNames,
+    root: YamlNode,
+    remarks: Vec<(RemarkKind, Origin)>,
+}
+
+impl Tree {
+    fn new(name: &str, files: &Files) -> Result<Self, MergeError> {
+        let mut names = FileNames::default();
+        let root = names.read(name, files)?;
+        Ok(Self { names, root, remarks: Vec::new() })
+    }
+
+    fn add(&mut self, part: &Part<'_>, is_lenient: bool) -> Result<(), MergeError> {
+        let Self { names, root, remarks } = self;
         let later = names.read(part.name, part.files)?;
-        let found = combine::combine(&mut root, later, part, is_lenient).map_err(|conflict| MergeError::Conflict {
+        let found = combine::combine(root, later, part, is_lenient).map_err(|conflict| MergeError::Conflict {
             path: conflict.path,
             aspect: conflict.aspect,
             earlier: names.origin(conflict.earlier),
             later: names.origin(conflict.later),
         })?;
         remarks.extend(found.into_iter().map(|(kind, at)| (kind, names.origin(at))));
+        Ok(())
     }
-    let (text, lines) = write::write(&root).ok_or(MergeError::TooLarge)?;
-    yaml::read(text.as_bytes()).map_err(|_| MergeError::TooLarge)?;
-    let last = files.iter().max_by_key(|file| check::merge_order(&file.name));
-    let file_name = last.map(|file| file.name.clone()).unwrap_or_default();
-    let file = File { name: file_name, content_type: "text/yaml".to_owned(), body: text.into() };
-    let files = Files::new(vec![file]).map_err(|_| MergeError::TooLarge)?;
-    Ok(Merged { files, configuration, origins: lines.into_iter().map(|at| names.origin(at)).collect(), remarks })
+
+    /// Writes the tree. `name` and `files` are those of the configuration.
+    fn to_merged(&self, name: &str, files: &Files) -> Result<Merged, MergeError> {
+        let (text, lines) = write::write(&self.root).ok_or(MergeError::TooLarge)?;
+        yaml::read(text.as_bytes()).map_err(|_| MergeError::TooLarge)?;
+        let last = files.iter().max_by_key(|file| check::merge_order(&file.name));
+        let file_name = last.map(|file| file.name.clone()).unwrap_or_default();
+        let file = File { name: file_name, content_type: "text/yaml".to_owned(), body: text.into() };
+        let files = Files::new(vec![file]).map_err(|_| MergeError::TooLarge)?;
+        let origins = lines.into_iter().map(|at| self.names.origin(at)).collect();
+        Ok(Merged { files, configuration: name.into(), origins, remarks: self.remarks.clone() })
+    }
 }
 
 /// The source and the name of each file that has been read, by the index that positions hold.
