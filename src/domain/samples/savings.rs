@@ -169,7 +169,7 @@ impl Target {
                 )
             }
             Self::Attribute(field) => {
-                let key = field.trim_start_matches("attributes.");
+                let key = field.strip_prefix("attributes.").unwrap_or(field);
                 (
                     key.to_owned(),
                     format!("Drop the attribute {key}"),
