@@ -1,6 +1,6 @@
 //! The rules that turn collectors' own metrics into rates and verdicts. This crate has no I/O and reads no clock.
 //!
-//! Any node decodes a request into a [`Sample`]. The agent's owner records it in the agent's [`Track`], which gives a
+//! Any node decodes a request into an [`Export`]. The agent's owner records it in the agent's [`Track`], which gives a
 //! [`Report`] for the agent's page, a [`Delta`] for the [`Sums`] of groups and destinations, and [`Evidence`] for the
 //! data gate, [`verdict`]. A [`Series`] keeps the rates of one group or destination for a week, and a
 //! [`SourceWatch`] tells when a source has fallen silent.
@@ -8,13 +8,13 @@
 //! `docs/reference/data-gate.md` explains the gate.
 
 mod decode;
+mod export;
 mod gate;
 mod hour;
 mod loss;
 mod packed;
 mod process;
 mod report;
-mod sample;
 mod series;
 mod signal;
 mod silence;
@@ -31,11 +31,11 @@ pub use self::{
         DecodeError, Level, LogLine, MAX_LINE_BYTES, MAX_LINES, MAX_REQUEST_BYTES, ServiceCount, decode_counts,
         decode_instance_id, decode_logs, decode_metrics,
     },
+    export::{Export, Kind, MAX_COMPONENTS, MAX_NAME_BYTES, Reading},
     gate::{Canary, Change, Difference, Evidence, Figures, Judgment, SignalFigures, Verdict, verdict},
     hour::AgentPoint,
     loss::{Cause, Loss},
     report::{Delivery, Delta, ExporterRates, ProcessorRates, ReceiverRates, Report, State},
-    sample::{Kind, MAX_COMPONENTS, MAX_NAME_BYTES, Reading, Sample},
     series::{Point, Series},
     signal::{Counts, Outcomes, PerSignal, Rates, Signal},
     silence::{Activity, SourceWatch},

@@ -5,8 +5,8 @@ use std::{fmt, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    export::Kind,
     process::{Component, Process, Step},
-    sample::Kind,
     signal::Signal,
 };
 

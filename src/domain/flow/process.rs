@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    sample::{Kind, MAX_COMPONENTS, MAX_COUNT, Reading},
+    export::{Kind, MAX_COMPONENTS, MAX_COUNT, Reading},
     signal::{Counts, Signal},
 };
 

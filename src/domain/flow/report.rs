@@ -6,9 +6,9 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    export::Kind,
     loss::{Loss, SUFFERING_PERCENT},
     process::{Component, Process},
-    sample::Kind,
     signal::{Counts, PerSignal, Rates, Signal, per_second},
     wiring::Wiring,
 };
@@ -87,7 +87,7 @@ pub struct ExporterRates {
     pub id: Arc<str>,
     /// The signal.
     pub signal: Signal,
-    /// The `host:port`, if a sample has named it.
+    /// The `host:port`, if an export has named it.
     pub destination: Option<Arc<str>>,
     /// Items that it counts as sent, per second.
     pub sent: f64,

@@ -1,16 +1,16 @@
-//! Real and made-up samples for the tests.
+//! Real and made-up exports for the tests.
 
 use ampora_time::WallTime;
 use bytes::Bytes;
 
-use crate::{Kind, Reading, Sample, Signal, decode_metrics};
+use crate::{Export, Kind, Reading, Signal, decode_metrics};
 
 /// Returns a request that a real collector sent.
 pub(crate) fn request(name: &str) -> Bytes {
     std::fs::read(format!("{}/fixtures/{name}.bin", env!("CARGO_MANIFEST_DIR"))).unwrap().into()
 }
 
-pub(crate) fn real(name: &str) -> Sample {
+pub(crate) fn real(name: &str) -> Export {
     decode_metrics(request(name)).unwrap().unwrap()
 }
 
@@ -23,10 +23,10 @@ pub(crate) fn reading(kind: Kind, id: &str, passed: u64, dropped: u64) -> Readin
     Reading { passed, dropped, ..Reading::new(kind, Signal::Logs, id) }
 }
 
-/// Returns the sample of a collector that has accepted and sent `items` log records. Its times are in seconds.
-pub(crate) fn healthy(start: u64, at: u64, items: u64) -> Sample {
+/// Returns the export of a collector that has accepted and sent `items` log records. Its times are in seconds.
+pub(crate) fn healthy(start: u64, at: u64, items: u64) -> Export {
     let readings = vec![reading(Kind::Receiver, "otlp", items, 0), reading(Kind::Exporter, "out", items, 0)];
-    Sample { start: second(start), at: second(at), readings, ..Sample::default() }
+    Export { start: second(start), at: second(at), readings, ..Export::default() }
 }
 
 /// Encodes a value as nodes do, checks that it decodes to the same, and returns its size.

@@ -5,11 +5,11 @@ use std::{num::NonZeroU64, sync::Arc};
 use ampora_time::WallTime;
 
 use crate::{
+    export::Export,
     gate::{DEFAULT_INTERVAL_MS, Evidence, Past, overdue_ms},
     hour::{AgentPoint, Hour},
     process::Process,
     report::{Delta, Report, State, Window},
-    sample::Sample,
     signal::{PerSignal, Signal},
     wiring::Wiring,
 };
@@ -45,7 +45,7 @@ pub struct Track {
 /// The latest export.
 #[derive(Clone, Copy, Debug)]
 struct Latest {
-    /// The two times of the sample.
+    /// The two times of the export.
     start: WallTime,
     at: WallTime,
     /// The same two instants by the owner's clock.
@@ -82,27 +82,27 @@ impl Track {
     }
 
     /// Says whether the current process runs a proven release. The data gate compares only with such a process, or a
-    /// second attempt with the same fault would look as good as the first. Call it before each sample and evidence.
+    /// second attempt with the same fault would look as good as the first. Call it before each export and evidence.
     pub fn set_proven(&mut self, is_proven: bool) {
         self.is_proven = is_proven;
     }
 
-    /// Sets the meaning of the counters. Call it before each sample.
+    /// Sets the meaning of the counters. Call it before each export.
     pub fn set_wiring(&mut self, wiring: &Arc<Wiring>) {
         self.wiring = Arc::clone(wiring);
     }
 
-    /// Takes a sample that arrived at `now`, and returns the items since the previous one.
+    /// Takes an export that arrived at `now`, and returns the items since the previous one.
     ///
-    /// Returns `None` for a duplicate, for a sample that a later one has overtaken, for counters that fell or grew
-    /// absurdly, and for the first sample of a process whose earlier exports went to another owner.
-    pub fn record(&mut self, sample: &Sample, now: WallTime) -> Option<Delta> {
-        let uptime_ms = sample.at.ms_since(sample.start);
+    /// Returns `None` for a duplicate, for an export that a later one has overtaken, for counters that fell or grew
+    /// absurdly, and for the first export of a process whose earlier exports went to another owner.
+    pub fn record(&mut self, export: &Export, now: WallTime) -> Option<Delta> {
+        let uptime_ms = export.at.ms_since(export.start);
         let (began, elapsed_ms, cpu_before) = match self.latest {
-            Some(latest) if latest.start == sample.start => {
-                (latest.began, Some(self.elapsed_ms(&latest, sample, now)?), latest.cpu_ms)
+            Some(latest) if latest.start == export.start => {
+                (latest.began, Some(self.elapsed_ms(&latest, export, now)?), latest.cpu_ms)
             }
-            Some(latest) if self.is_from_earlier_process(&latest, sample, now) => return None,
+            Some(latest) if self.is_from_earlier_process(&latest, export, now) => return None,
             latest => {
                 let watched_ms = now.ms_since(latest.map_or(self.watched_since, |latest| latest.arrived));
                 let is_new = uptime_ms <= watched_ms.max(DEFAULT_INTERVAL_MS).saturating_add(MAX_DELAY_MS);
@@ -110,9 +110,9 @@ impl Track {
                 (now - uptime_ms, Some(uptime_ms).filter(|ms| is_new && *ms > 0), Some(0))
             }
         };
-        let cpu_cores = || Some(sample.cpu_ms?.checked_sub(cpu_before?)? as f64 / elapsed_ms? as f64);
+        let cpu_cores = || Some(export.cpu_ms?.checked_sub(cpu_before?)? as f64 / elapsed_ms? as f64);
         let cpu_cores = cpu_cores().filter(|cores| *cores <= MAX_CORES);
-        let Sample { start, at, memory_bytes, cpu_ms, .. } = *sample;
+        let Export { start, at, memory_bytes, cpu_ms, .. } = *export;
         self.latest = Some(Latest {
             start,
             at,
@@ -122,7 +122,7 @@ impl Track {
             cpu_ms,
             cpu_cores,
         });
-        if !self.process.advance(&sample.readings, elapsed_ms) {
+        if !self.process.advance(&export.readings, elapsed_ms) {
             return None;
         }
         self.interval_ms = self.process.usual_length_ms().unwrap_or(self.interval_ms);
@@ -138,20 +138,20 @@ impl Track {
         Some(delta)
     }
 
-    /// Returns the time since the latest export of the same process; `None` if the sample is not later.
-    fn elapsed_ms(&self, latest: &Latest, sample: &Sample, now: WallTime) -> Option<u64> {
-        let (by_agent, by_owner) = (sample.at.ms_since(latest.at), now.ms_since(latest.arrived));
+    /// Returns the time since the latest export of the same process; `None` if the export is not later.
+    fn elapsed_ms(&self, latest: &Latest, export: &Export, now: WallTime) -> Option<u64> {
+        let (by_agent, by_owner) = (export.at.ms_since(latest.at), now.ms_since(latest.arrived));
         if by_agent > 0 {
             let has_jumped = by_agent.abs_diff(by_owner) > MAX_DELAY_MS && by_owner > 0;
             return Some(if has_jumped { by_owner } else { by_agent });
         }
-        // The sample was overtaken, unless it comes so late that the agent's clock must have been set back.
-        (sample.at != latest.at && by_owner > MAX_DELAY_MS.min(self.interval_ms / 2)).then_some(by_owner)
+        // The export was overtaken, unless it comes so late that the agent's clock must have been set back.
+        (export.at != latest.at && by_owner > MAX_DELAY_MS.min(self.interval_ms / 2)).then_some(by_owner)
     }
 
-    fn is_from_earlier_process(&self, latest: &Latest, sample: &Sample, now: WallTime) -> bool {
-        (self.previous_start == sample.start && sample.start > WallTime::ZERO)
-            || (sample.start < latest.start && now.ms_since(latest.arrived) < MAX_DELAY_MS)
+    fn is_from_earlier_process(&self, latest: &Latest, export: &Export, now: WallTime) -> bool {
+        (self.previous_start == export.start && export.start > WallTime::ZERO)
+            || (export.start < latest.start && now.ms_since(latest.arrived) < MAX_DELAY_MS)
     }
 
     fn end_process(&mut self) {

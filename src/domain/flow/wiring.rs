@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    sample::Kind,
+    export::Kind,
     signal::{PerSignal, Signal},
 };
 

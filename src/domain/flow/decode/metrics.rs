@@ -1,4 +1,4 @@
-//! Reduces a request with a collector's own metrics to a sample.
+//! Reduces a request with a collector's own metrics to an export.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use super::{
     otlp::{self, AGGREGATION_TEMPORALITY_DELTA, KeyValue, Metric, NumberDataPoint, Points},
 };
 use crate::{
+    export::{Export, Kind, MAX_COMPONENTS, MAX_COUNT, MAX_NAME_BYTES, Reading},
     packed::whole,
-    sample::{Kind, MAX_COMPONENTS, MAX_COUNT, MAX_NAME_BYTES, Reading, Sample},
     signal::Signal,
     wiring::TAIL_SAMPLER,
 };
@@ -27,7 +27,7 @@ use crate::{
 ///
 /// # Errors
 /// Fails if the request is too large or malformed.
-pub fn decode_metrics(body: Bytes) -> Result<Option<Sample>, DecodeError> {
+pub fn decode_metrics(body: Bytes) -> Result<Option<Export>, DecodeError> {
     let mut builder = Builder::default();
     otlp::for_each(body, |metric: Metric, _| {
         let (Some(meaning), Some(points)) = (meaning(&metric.name), metric.sum.or(metric.gauge)) else {
@@ -99,7 +99,7 @@ fn meaning(name: &[u8]) -> Option<Meaning> {
 
 #[derive(Default)]
 struct Builder {
-    sample: Sample,
+    export: Export,
     /// The earliest start of any series. Series of one process start a few milliseconds apart.
     start: Option<WallTime>,
     components: Vec<Partial>,
@@ -128,11 +128,11 @@ impl Builder {
         if start != WallTime::ZERO {
             self.start = Some(self.start.map_or(start, |earliest| earliest.min(start)));
         }
-        self.sample.at = self.sample.at.max(at);
+        self.export.at = self.export.at.max(at);
         match meaning {
             Meaning::Uptime => {}
-            Meaning::Memory => self.sample.memory_bytes = Some(whole(value)),
-            Meaning::Cpu => self.sample.cpu_ms = Some(whole(value * 1000.0)),
+            Meaning::Memory => self.export.memory_bytes = Some(whole(value)),
+            Meaning::Cpu => self.export.cpu_ms = Some(whole(value * 1000.0)),
             Meaning::TracesDecided => {
                 let is_sampled = Attributes::decode(Kind::Processor, point.attributes)?.is_sampled;
                 let traces = &mut self.traces_decided[usize::from(is_sampled)];
@@ -171,7 +171,7 @@ impl Builder {
         self.components.last_mut()
     }
 
-    fn finish(self) -> Option<Sample> {
+    fn finish(self) -> Option<Export> {
         let mut readings: Vec<_> = self.components.into_iter().map(Partial::finish).collect();
         let decided: f64 = self.traces_decided.iter().map(|traces| *traces as f64).sum();
         if decided > 0.0 && readings.len() < MAX_COMPONENTS {
@@ -185,7 +185,7 @@ impl Builder {
             let [dropped, passed] = self.traces_decided.map(|traces| whole(traces as f64 * per_trace));
             readings.push(Reading { passed, dropped, ..Reading::new(Kind::Processor, Signal::Traces, TAIL_SAMPLER) });
         }
-        Some(Sample { start: self.start.filter(|_| !self.has_invalid_count)?, readings, ..self.sample })
+        Some(Export { start: self.start.filter(|_| !self.has_invalid_count)?, readings, ..self.export })
     }
 }
 

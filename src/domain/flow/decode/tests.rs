@@ -5,7 +5,7 @@ use prost::Message;
 
 use super::{otlp::*, *};
 use crate::{
-    Kind, MAX_COMPONENTS, MAX_NAME_BYTES, Reading, Sample, Signal,
+    Export, Kind, MAX_COMPONENTS, MAX_NAME_BYTES, Reading, Signal,
     testing::{self, encoded_bytes, reading, real},
 };
 
@@ -46,7 +46,7 @@ fn readings(metrics: Vec<Bytes>) -> Vec<Reading> {
     decode_metrics(request(metrics)).unwrap().map(|sample| sample.readings).unwrap_or_default()
 }
 
-fn of(sample: &Sample, kind: Kind) -> Vec<(&str, u64, u64)> {
+fn of(sample: &Export, kind: Kind) -> Vec<(&str, u64, u64)> {
     let readings = sample.readings.iter().filter(|reading| reading.kind == kind);
     readings.map(|reading| (&*reading.id, reading.passed, reading.dropped)).collect()
 }

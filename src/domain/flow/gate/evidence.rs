@@ -6,10 +6,10 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    export::Kind,
     hour::MINUTE_MS,
     loss::{Cause, Loss, SUFFERING_PERCENT},
     process::{Component, INTERVALS, Process},
-    sample::Kind,
     signal::{Counts, PerSignal, Signal},
 };
 

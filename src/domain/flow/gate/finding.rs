@@ -8,10 +8,10 @@ use super::{
     evidence::{Evidence, MIN_ITEMS, Past, PastComponent},
 };
 use crate::{
+    export::Kind,
     loss::{Cause, Loss, SUFFERING_PERCENT},
     packed::whole,
     process::{Component, INTERVALS, Process},
-    sample::Kind,
     signal::Signal,
 };
 

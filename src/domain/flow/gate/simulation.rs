@@ -8,7 +8,7 @@ use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use super::{Canary, Change, Judgment, Verdict, verdict};
 use crate::{
-    Kind, Reading, Sample, Track,
+    Export, Kind, Reading, Track,
     testing::{reading, second},
 };
 
@@ -250,7 +250,7 @@ impl<'a> Agent<'a> {
         if self.release.reports && !self.rollout.exports_dropped.contains(&now) {
             let exists = |reading: &&Reading| reading.passed + reading.dropped > 0 || reading.queue_capacity > 0;
             let readings = self.readings.iter().filter(exists).cloned().collect();
-            let sample = Sample { start: second(self.start), at: second(now), readings, ..Sample::default() };
+            let sample = Export { start: second(self.start), at: second(now), readings, ..Export::default() };
             // The last export of a process arrives after the offer, and the next process begins after that.
             self.track.record(&sample, second(now) + 100);
         }

@@ -7,8 +7,8 @@ use super::{
     finding::Case,
 };
 use crate::{
+    export::Kind,
     loss::{Cause, Loss},
-    sample::Kind,
     signal::Signal,
 };
 

@@ -7,7 +7,7 @@ use super::{
     *,
 };
 use crate::{
-    Sample, Track,
+    Export, Track,
     testing::{encoded_bytes, healthy, real, second},
 };
 
@@ -211,7 +211,7 @@ fn a_killed_node_does_not_hide_that_the_new_version_never_exports() {
 }
 
 /// Returns a canary that is offered the release at second 1000, and whose owner has had it since second 950.
-fn moved_canary(samples: &[Sample], now: u64) -> Canary {
+fn moved_canary(samples: &[Export], now: u64) -> Canary {
     let mut track = Track::new(second(950));
     samples.iter().for_each(|sample| drop(track.record(sample, sample.at)));
     Canary {

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Records a sample that arrives at a second, and returns the interval's length in seconds and its accepted items.
-fn record(track: &mut Track, sample: &Sample, arrival: u64) -> Option<(u64, u64)> {
+fn record(track: &mut Track, sample: &Export, arrival: u64) -> Option<(u64, u64)> {
     track.record(sample, second(arrival)).map(|delta| (delta.elapsed_ms / 1000, delta.signals.logs.accepted))
 }
 

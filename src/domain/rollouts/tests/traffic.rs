@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 use ampora_collector::topology::Topology;
 use ampora_fleet::records::{AgentRecord, Offer};
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Difference, Sample, Track};
+use ampora_flow::{Difference, Export, Track};
 use ampora_test_pipelines::{Config, Edit, Outage, Pipeline, Process, Weather};
 use ampora_time::{FleetTime, WallTime};
 use rand::Rng;
@@ -94,7 +94,7 @@ impl Collector {
         self.offer.get_or_insert((self.started, fleet.given_offer(record)));
         self.track.set_wiring(&topology(*config).wiring);
         self.track
-            .record(&Sample { start: self.started, at: now, readings: process.readings(), ..Sample::default() }, now);
+            .record(&Export { start: self.started, at: now, readings: process.readings(), ..Export::default() }, now);
     }
 }
 

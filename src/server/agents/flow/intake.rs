@@ -12,7 +12,7 @@ use ampora_base::observability::exports::{ExportOutcome, count_exports};
 use ampora_fleet::records::Principal;
 use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Reading, Sample, decode_instance_id, decode_logs, decode_metrics};
+use ampora_flow::{Export, Reading, decode_instance_id, decode_logs, decode_metrics};
 use ampora_ids::{InstanceUid, NodeId};
 use ampora_opamp::{BadExport, ExportKind, ExportOrigin, Exporter};
 use bytes::Bytes;
@@ -53,7 +53,7 @@ const LINES_BYTES: usize = IN_FLIGHT_BYTES / 32;
 const NAMESAKES_MAX: usize = 256;
 
 /// A sample that waits, with its agent and its part of the queue.
-type Waiting = (InstanceUid, (Sample, SharePermit));
+type Waiting = (InstanceUid, (Export, SharePermit));
 
 /// The samples that wait to be passed on.
 #[derive(Debug)]
@@ -83,7 +83,7 @@ impl Intake {
     }
 
     /// Queues a sample. Returns `false` if it does not fit into the share of its sender.
-    fn push(&self, uid: InstanceUid, quota_key: &QuotaKey, sample: Sample) -> bool {
+    fn push(&self, uid: InstanceUid, quota_key: &QuotaKey, sample: Export) -> bool {
         let permit = self.queued_bytes.take_many(quota_key.clone(), charged_bytes(&sample));
         permit.is_some_and(|permit| self.queue.try_send((uid, (sample, permit))).is_ok())
     }
@@ -113,7 +113,7 @@ fn memory_limit(bytes: usize, teams: &ActiveTeams) -> SharedLimit {
     limit
 }
 
-fn charged_bytes(sample: &Sample) -> usize {
+fn charged_bytes(sample: &Export) -> usize {
     let bytes = |it: &Reading| size_of::<Reading>() + it.id.len() + it.destination.as_deref().map_or(0, str::len);
     sample.readings.iter().map(bytes).sum::<usize>().max(SAMPLE_BYTES_MIN)
 }
@@ -219,7 +219,7 @@ pub(super) async fn drive(flow: &Arc<Flow>, stop: &CancellationToken) {
                         ))
                     });
                     let (samples, permits) = admitted.unzip();
-                    forward(flow, node, Message::Samples(samples), permits);
+                    forward(flow, node, Message::Exports(samples), permits);
                 }
             }
         }
@@ -265,7 +265,7 @@ mod tests {
         let intake = Intake::new(&ActiveTeams::default());
         let sender =
             |team: &str, number: u128| QuotaKey::account((number % 100).to_string()).in_team(Some(team.into()));
-        let push = |team, number| intake.push(InstanceUid::from_u128(number), &sender(team, number), Sample::default());
+        let push = |team, number| intake.push(InstanceUid::from_u128(number), &sender(team, number), Export::default());
         let queued = (0..20_000).filter(|number| push("hostile", *number)).count();
         assert!(queued > QUEUE_MAX * 8 / 10 && push("quiet", 0), "{queued}");
         for kind in [ExportKind::Metrics, ExportKind::Logs] {

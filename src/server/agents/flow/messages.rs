@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ampora_base::tasks::heavy;
 use ampora_cluster::peer::{PeerAnswer, PeerCall};
-use ampora_flow::{Evidence, LogLine, Sample, Series, TapPoint};
+use ampora_flow::{Evidence, Export, LogLine, Series, TapPoint};
 use ampora_ids::{InstanceUid, NodeId};
 use ampora_index::flow::{Answer, Digest, Question, Sightings, Subject};
 use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
@@ -25,8 +25,8 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// A message to another node. New variants belong at the end.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Message {
-    /// Samples of the receiver's agents.
-    Samples(Vec<(InstanceUid, Sample)>),
+    /// Exports of the receiver's agents.
+    Exports(Vec<(InstanceUid, Export)>),
     /// Redacted lines of one of the receiver's agents.
     Lines(InstanceUid, Vec<LogLine>),
     /// The digest of the sender's agents.
@@ -78,7 +78,7 @@ pub async fn serve(flow: &Arc<Flow>, from: NodeId, message: Bytes) -> Option<Byt
 
 async fn handle(flow: &Arc<Flow>, from: NodeId, message: Message) -> Option<Reply> {
     match message {
-        Message::Samples(samples) => tracks::record(flow, samples).await,
+        Message::Exports(samples) => tracks::record(flow, samples).await,
         Message::Lines(uid, lines) => flow.logs.append(uid, lines, flow.node.clock.wall_time()),
         Message::Digest(digest) => flow.digests.insert(from, digest, flow.node.clock.boot_time()),
         Message::Sightings(sightings) => flow.sightings.insert(from, sightings, flow.node.clock.boot_time()),

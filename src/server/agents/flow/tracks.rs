@@ -10,7 +10,7 @@ use ampora_collector::destinations::Outlets;
 use ampora_collector::own_metrics::Obstacle;
 use ampora_fleet::records::{AgentRecord, Offer, SessionRecord};
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Counts, Evidence, Kind, PerSignal, Sample, Signal, State, TAIL_SAMPLER, Track};
+use ampora_flow::{Counts, Evidence, Export, Kind, PerSignal, Signal, State, TAIL_SAMPLER, Track};
 use ampora_ids::{BodyHash, InstanceUid};
 use ampora_index::flow::{AgentFigures, Digest, Figures, HourSums, NO_GROUP, Sightings, SourceRate, Standing};
 use ampora_time::{FleetTime, WallTime};
@@ -128,7 +128,7 @@ impl Watched {
     fn record(
         &mut self,
         fleet: &Fleet,
-        mut sample: Sample,
+        mut sample: Export,
         current: Process,
         now: WallTime,
     ) -> Option<PerSignal<Counts>> {
@@ -242,7 +242,7 @@ fn owned<'a>(node: &LocalNode, fleet: &'a Fleet, uid: InstanceUid) -> Option<&'a
 }
 
 /// Records samples of this node's agents.
-pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Sample)>) {
+pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Export)>) {
     let (fleet, now) = (flow.node.consensus.view().fleet.clone(), flow.node.clock.wall_time());
     let mut items = BTreeMap::<Arc<str>, PerSignal<Counts>>::new();
     for (uid, sample) in samples {

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use ampora_base::tasks::Tasks;
 use ampora_fleet::records::{AgentRecord, ConfigReport, Group, Health, Principal, ReleaseRef};
 use ampora_fleet::state::Fleet;
-use ampora_flow::Sample;
+use ampora_flow::Export;
 use ampora_ids::{InstanceUid, ValueId};
 use ampora_proto::wire::{self, any_value::Value};
 use ampora_raft::View;
@@ -184,7 +184,7 @@ impl Scrub {
     }
 
     /// Drops the destinations that may have a value. The owner of the agent then takes them from the configuration.
-    pub(crate) fn sample(&self, sample: &mut Sample) {
+    pub(crate) fn sample(&self, sample: &mut Export) {
         for reading in &mut sample.readings {
             reading.destination.take_if(|it| self.must_hide(it.as_bytes()));
         }

@@ -73,7 +73,7 @@ fn a_destination_that_may_have_a_value_is_dropped() {
             destination: Some(format!("{host}.example:443").into()),
             ..Reading::new(Kind::Exporter, Signal::Logs, "otlp")
         };
-        let mut sample = Sample { readings: [VALUE, "otlp"].map(reading).into(), ..Sample::default() };
+        let mut sample = Export { readings: [VALUE, "otlp"].map(reading).into(), ..Export::default() };
         scrub.sample(&mut sample);
         Vec::from_iter(sample.readings.iter().map(|reading| reading.destination.is_some()))
     };

@@ -16,7 +16,7 @@ pub(crate) const MAX_COUNT: u64 = 1 << 53;
 
 /// One export. Its times come from the collector's clock, which may be wrong.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sample {
+pub struct Export {
     /// The start of the counters. Another value means another process.
     pub start: WallTime,
     /// The time of the export.
