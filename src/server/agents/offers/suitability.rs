@@ -4,13 +4,17 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use ampora_base::tasks::heavy;
+use ampora_collector::components::Component;
 use ampora_collector::composition::Layer;
 use ampora_collector::files::check_files;
+use ampora_collector::generated::required_for_volume;
 use ampora_fleet::records::{AgentRecord, Release};
 use ampora_fleet::state::Fleet;
 use ampora_history::reported;
 use ampora_ids::{BodyHash, ConfigHash};
+use ampora_proto::config::Files;
 use lru::LruCache;
+use serde_json::Value;
 use tokio::sync::Mutex;
 
 use super::cache::{OfferError, find_release, read_files};
@@ -68,7 +72,7 @@ async fn find_missing(
     let (reports, release) = (Arc::clone(reports), Arc::clone(release));
     let search = heavy(move || {
         let list = reported::components(reports.bodies.get(list).ok()??).ok()?;
-        let missing = check_files(&files).required.into_iter().find(|component| component.is_missing(&list));
+        let missing = first_missing(&files, release.reference.counts_volume(), &list);
         // Viewers read the reason, and the value of a variable may be secret.
         let is_hidden = |name: &str| release.variables.values().any(|value| value.contains(name));
         Some(missing.map(|it| {
@@ -76,4 +80,22 @@ async fn find_missing(
         }))
     });
     search.await.ok()?
+}
+
+/// Returns a component that an offer of these files needs, and that the list lacks. Only the offer has the counters.
+fn first_missing(files: &Files, counts_volume: bool, list: &Value) -> Option<Component> {
+    let counters = required_for_volume().into_iter().filter(|_| counts_volume);
+    check_files(files).required.into_iter().chain(counters).find(|component| component.is_missing(list))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_collector_needs_the_counters_only_in_a_group_with_volume() {
+        let list = serde_json::json!({"connectors": {"components": {"forward": {}}}});
+        let missing = |counts_volume| first_missing(&Files::default(), counts_volume, &list).map(|it| it.name);
+        assert_eq!([false, true].map(missing), [None, Some("count".to_owned())]);
+    }
 }
