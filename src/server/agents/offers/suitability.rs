@@ -64,22 +64,24 @@ impl Suitability {
 /// Names a component that the list lacks, if there is one. Returns `None` if the files or the list cannot be read.
 async fn find_missing(
     reports: &Arc<Reports>,
-    release: &Arc<Release>,
+    release: &Release,
     agent: &AgentRecord,
     list: BodyHash,
 ) -> Option<Option<String>> {
-    let files = read_files(Layer::of_agent(release, agent), &reports.node.consensus).await.ok()?;
-    let (reports, release) = (Arc::clone(reports), Arc::clone(release));
+    // The list comes first. Without it, nothing is cached, and each offer would merge the files under the lock.
+    let holder = Arc::clone(reports);
+    let list = heavy(move || reported::components(holder.bodies.get(list).ok()??).ok()).await.ok()??;
+    let (layers, counts_volume) = (Layer::of_agent(release, agent), release.reference.counts_volume());
+    let files = read_files(layers.clone(), &reports.node.consensus).await.ok()?;
     let search = heavy(move || {
-        let list = reported::components(reports.bodies.get(list).ok()??).ok()?;
-        let missing = first_missing(&files, release.reference.counts_volume(), &list);
         // Viewers read the reason, and the value of a variable may be secret.
-        let is_hidden = |name: &str| release.variables.values().any(|value| value.contains(name));
-        Some(missing.map(|it| {
+        let is_hidden =
+            |name: &str| layers.iter().flat_map(|it| it.variables.values()).any(|value| value.contains(name));
+        first_missing(&files, counts_volume, &list).map(|it| {
             format!("{} {}", it.kind.name(), if is_hidden(&it.name) { ampora_redact::REPLACEMENT } else { &it.name })
-        }))
+        })
     });
-    search.await.ok()?
+    search.await.ok()
 }
 
 /// Returns a component that an offer of these files needs, and that the list lacks. Only the offer has the counters.
