@@ -17,7 +17,7 @@ use ampora_proto::config::Files;
 use ampora_rollouts::impact::PartSet;
 
 use crate::effect::Comparison;
-use crate::in_use::{COMBINATIONS_MAX, Combination, Members, layers_of};
+use crate::in_use::{COMBINATIONS_MAX, Combination, Members, layers_of, stored};
 use crate::members::visit_members;
 use crate::render::Renderer;
 use crate::{ChangeContext, ChangeError, RequestedChange, secrets};
@@ -103,10 +103,7 @@ pub(crate) async fn check(
     }
     let names: BTreeSet<_> = comparison.groups.iter().chain(restricted.iter().copied()).collect();
     for group in names.into_iter().filter_map(|name| after.group(name)) {
-        let Some(release) = after.target_release(group).and_then(|target| after.release(target.id)) else { continue };
-        // The stored release may have the names under which another group was assigned the same files.
-        let reference = after.target_release(group).unwrap_or(&release.reference).clone();
-        let release = Release { reference, variables: release.variables.clone() };
+        let Some(release) = after.target_release(group).and_then(|target| stored(after, target)) else { continue };
         let starts = comparison.started.iter().any(|started| started.group == group.name && !started.is_revert);
         // A temporary part must not stand in the way of a release. It is withdrawn if it conflicts with one.
         let temporary = if comparison.new_temporary_parts(group).next().is_some() { &group.temporary[..] } else { &[] };

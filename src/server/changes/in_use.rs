@@ -53,6 +53,11 @@ impl Members {
     }
 }
 
+/// Returns a release under the names that it has in its group. Another group may have stored the same files.
+pub(crate) fn stored(fleet: &Fleet, reference: &ReleaseRef) -> Option<Release> {
+    Some(Release { reference: reference.clone(), variables: fleet.release(reference.id)?.variables.clone() })
+}
+
 /// Returns the layers of a combination, in the order in which they are merged.
 pub(crate) fn layers_of(release: &Release, temporary: &[Arc<TemporaryPart>], (own, added): Combination) -> Vec<Layer> {
     let mut layers = Layer::of_release(release, |index, _| own.contains(index));
@@ -68,8 +73,7 @@ pub fn list_combinations<'a>(fleet: &'a Fleet, group: &'a Group) -> BoxFuture<'a
         let (mut list, mut known) = (GroupCombinations::default(), Vec::new());
         let next = group.next().filter(|_| fleet.assigned_quarantine(group).is_none());
         for reference in group.settled.iter().chain(next) {
-            let Some(stored) = fleet.release(reference.id) else { continue };
-            let release = Release { reference: reference.clone(), variables: stored.variables.clone() };
+            let Some(release) = stored(fleet, reference) else { continue };
             let mut combinations = Members::of(fleet, &group.name, reference, &group.temporary).await.combinations;
             if combinations.is_empty() && reference.parts().iter().all(|part| part.selector.is_none()) {
                 combinations.insert((reference.parts().iter().map(|_| true).collect(), PartSet::default()));

@@ -16,6 +16,7 @@ use ampora_proto::config::Files;
 use futures_util::future::BoxFuture;
 
 use crate::groups::revision_name;
+use crate::in_use::stored;
 use crate::versions::{decode_files, find_configuration, find_version, read_files};
 use crate::{Bodies, ChangeError};
 
@@ -45,12 +46,11 @@ impl Stack {
     ) -> BoxFuture<'a, Result<Self, ChangeError>> {
         Box::pin(async move {
             let reference = release.or(group.settled.as_ref()).or(group.assigned.as_ref());
-            let stored = reference.and_then(|reference| fleet.release(reference.id));
             let none = || ChangeError::invalid("/config", format!("the group {} has no configuration", group.name));
-            let release = stored.ok_or_else(none)?;
+            let release = reference.and_then(|reference| stored(fleet, reference)).ok_or_else(none)?;
             let agent = taps.iter().find_map(|tap| fleet.agent(tap.agent)).cloned();
             let applies = |part: &Part| agent.as_ref().map_or(part.selector.is_none(), |agent| part.applies_to(agent));
-            let mut wanted = Layer::of_release(release, |_, part| applies(part));
+            let mut wanted = Layer::of_release(&release, |_, part| applies(part));
             wanted.extend(group.temporary.iter().filter(|it| applies(&it.part)).map(|it| Layer::of_temporary(it)));
             let mut layers = Vec::new();
             for layer in wanted {

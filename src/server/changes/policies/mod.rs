@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ampora_api_types::policies::Violation;
 use ampora_collector::composition::Layer;
-use ampora_fleet::records::{Group, Policy, Release, ReleaseRef, Source};
+use ampora_fleet::records::{Group, Policy, Release, Source};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_policy::{Facts, group_value};
@@ -19,7 +19,7 @@ use futures_util::future::BoxFuture;
 pub(crate) use self::of_change::{audit_edit, judge_change};
 use self::reader::{Dossier, Reader};
 use crate::drafts::{Draft, JUDGED_MAX};
-use crate::in_use::{Members, layers_of};
+use crate::in_use::{Members, layers_of, stored};
 use crate::possible::{self, Step};
 use crate::{Bodies, ChangeError, hidden};
 
@@ -99,11 +99,6 @@ fn facts(group: &Group) -> Facts {
         group: Some(group_value(group, group.collector())),
         ..Facts::default()
     }
-}
-
-/// Returns a release under the names that it has in its group. Another group may have stored the same files.
-fn stored(fleet: &Fleet, reference: &ReleaseRef) -> Option<Release> {
-    Some(Release { reference: reference.clone(), variables: fleet.release(reference.id)?.variables.clone() })
 }
 
 /// Returns the layers that members have of a release, or will have.

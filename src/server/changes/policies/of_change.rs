@@ -14,9 +14,10 @@ use ampora_proto::config::Files;
 use ampora_rollouts::impact::Impact;
 
 use super::reader::{Dossier, Reader};
-use super::{facts, in_use, stored};
+use super::{facts, in_use};
 use crate::content::Additions;
 use crate::effect::Comparison;
+use crate::in_use::stored;
 use crate::possible::{self, Step};
 use crate::{ChangeContext, ChangeError};
 

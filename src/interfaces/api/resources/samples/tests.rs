@@ -1,5 +1,9 @@
 //! Tests who gets taps, and who may open them. `tests/interop/samples` has the records.
 
+use std::collections::BTreeMap;
+
+use ampora_api_types::replays::ReplayConfig;
+use ampora_changes::replays::Stack;
 use ampora_changes::taps::TapSearch;
 use ampora_fleet::proposal::{MoveSamples, SampleStep, SetFeatureLevel, Step};
 use ampora_fleet::records::{AgentUpdate, ConfigStatus, ReleaseReason};
@@ -104,6 +108,20 @@ async fn only_an_administrator_switches_samples_on_and_approval_sees_a_destinati
     assert_eq!(site.app.get("/samples").await.ok(200)["items"], json!([]));
     let request = site.call("admin", "PUT /groups/prod", on).await.ok(202);
     assert!(request.to_string().contains("may send records to Ampora"), "{request}");
+}
+
+#[tokio::test]
+async fn a_replay_replaces_the_named_version_although_another_group_has_the_same_files() {
+    let Site { app, .. } = Site::new("v0.146.0").await;
+    app.upload_version("copy", PIPELINE).await;
+    let group = json!({"selector": "env=test", "pace": "all-at-once", "configuration": {"name": "copy"}});
+    app.set_group("test", group).await;
+    app.upload_version("edge", &PIPELINE.replace("a.example", "b.example")).await;
+    let (fleet, no_files) = (app.memory.view().fleet, BTreeMap::new());
+    let running = Stack::of((&app.api, &no_files), &fleet, (fleet.group("prod").unwrap(), None), &[]).await.unwrap();
+    let config = ReplayConfig { name: Some("edge".into()), version: Some(2), part: true, ..ReplayConfig::default() };
+    let files = running.changed(&app.api, &fleet, config).await.unwrap().merge().await.unwrap();
+    assert!(files.iter().any(|file| String::from_utf8_lossy(&file.body).contains("b.example")));
 }
 
 #[tokio::test]
