@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_base::observability::exports::{ExportOutcome, count_exports};
-use ampora_fleet::records::AgentRecord;
+use ampora_fleet::records::{AgentRecord, Group};
 use ampora_fleet::state::Fleet;
 use ampora_flow::volume::{Ledger, OTHER, Place, Size, Window};
 use ampora_flow::{MAX_NAME_BYTES, TapPoint, decode_counts};
@@ -43,12 +43,12 @@ impl Volume {
     }
 
     pub(super) fn lacks_sizes(&self, fleet: &Fleet, agent: &AgentRecord, point: &TapPoint, now: WallTime) -> bool {
-        places(fleet, agent, point).any(|place| self.ledger.lock().lacks_sizes(place, now))
+        places(counting_group(fleet, agent), agent, point).any(|place| self.ledger.lock().lacks_sizes(place, now))
     }
 
     /// Notes the sizes of the records in a batch from an exit, and nothing else of them.
     pub(super) fn measure(&self, fleet: &Fleet, agent: &AgentRecord, point: &TapPoint, batch: Batch, now: WallTime) {
-        let places: Vec<_> = places(fleet, agent, point).collect();
+        let places: Vec<_> = places(counting_group(fleet, agent), agent, point).collect();
         let records = if places.is_empty() { Vec::new() } else { batch.into_records() };
         for place in places {
             let sizes = records.iter().map(|it| (name(it.service().as_bytes()), Size { records: 1, bytes: it.bytes }));
@@ -57,9 +57,17 @@ impl Volume {
     }
 }
 
-/// Returns the places of the records that pass a point of an agent, if its group has volume on.
-fn places<'a>(fleet: &'a Fleet, agent: &'a AgentRecord, point: &'a TapPoint) -> impl Iterator<Item = Place<'a>> {
-    let group = fleet.group_of(agent).filter(|group| group.volume);
+/// Returns the group of an agent, if it has volume on.
+fn counting_group<'a>(fleet: &'a Fleet, agent: &'a AgentRecord) -> Option<&'a Group> {
+    fleet.group_of(agent).filter(|group| group.volume).map(|group| &**group)
+}
+
+/// Returns the places of the records that pass a point of an agent. Without a group, they have none.
+fn places<'a>(
+    group: Option<&'a Group>,
+    agent: &'a AgentRecord,
+    point: &'a TapPoint,
+) -> impl Iterator<Item = Place<'a>> {
     let place =
         move |destination| Some(Place { team: agent.team(), group: &group?.name, signal: point.signal, destination });
     point.destinations.iter().filter_map(place)
@@ -77,7 +85,7 @@ fn name(bytes: &[u8]) -> &str {
 pub(super) fn take(flow: &Flow, sender: &Exporter, uid: InstanceUid, body: Bytes) -> Result<(), BadExport> {
     let points = taps::points(sender).ok_or(BadExport::Malformed)?;
     let (fleet, now) = (&flow.node.consensus.view().fleet, flow.node.clock.wall_time());
-    let Some(agent) = fleet.agent(uid).filter(|agent| fleet.group_of(agent).is_some_and(|group| group.volume)) else {
+    let Some((agent, group)) = fleet.agent(uid).and_then(|agent| Some((agent, counting_group(fleet, agent)?))) else {
         count_exports(ExportOutcome::Unwanted, 1);
         return Ok(());
     };
@@ -86,7 +94,7 @@ pub(super) fn take(flow: &Flow, sender: &Exporter, uid: InstanceUid, body: Bytes
         counts.iter_mut().filter(|it| scrub.must_hide(&it.service)).for_each(|it| it.service = OTHER.into());
     }
     for (index, point) in points.iter().enumerate() {
-        for place in places(fleet, agent, point) {
+        for place in places(Some(group), agent, point) {
             let own = counts.iter().filter(|count| count.point == index);
             flow.volume.ledger.lock().count(place, own.map(|count| (name(&count.service), count.records)), now);
         }
