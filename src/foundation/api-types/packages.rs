@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use ampora_packaging::PackageId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -29,6 +30,12 @@ pub struct PackageVersion {
     pub name: String,
     /// A semantic version, such as `0.164.0`.
     pub version: String,
+}
+
+impl From<&PackageId> for PackageVersion {
+    fn from(package: &PackageId) -> Self {
+        Self { name: package.name().to_owned(), version: package.version().to_string() }
+    }
 }
 
 impl fmt::Display for PackageVersion {

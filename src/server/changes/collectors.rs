@@ -55,11 +55,6 @@ pub fn edit(fleet: &Fleet, put: &PutGroup, collector: Option<Arc<Collector>>) ->
     Ok(fleet.has_level_2().then(|| Edit::SetCollector { group: Arc::clone(&put.name), collector }))
 }
 
-/// Returns a collector as the API names it.
-pub fn package_version(package: &PackageId) -> PackageVersion {
-    PackageVersion { name: package.name().to_owned(), version: package.version().to_string() }
-}
-
 /// Names a collector, or its absence, in a sentence.
 pub(crate) fn text(collector: Option<&Arc<Collector>>) -> String {
     let platforms =

@@ -30,7 +30,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         applied_index: None,
         changed_at: rfc3339(group.changed_at),
         changed_by: group.changed_by.clone(),
-        collector: group.collector().map(|it| ampora_changes::collectors::package_version(&it.package)),
+        collector: group.collector().map(|it| (&it.package).into()),
         configuration: group.assigned.as_ref().map(revision),
         confirmed: counts.confirmed,
         disconnected: counts.disconnected,

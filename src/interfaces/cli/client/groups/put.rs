@@ -171,9 +171,8 @@ fn setting<T>(option: &str, value: Option<T>, is_unset: bool, empty: T) -> Resul
 
 impl PutArgs {
     fn collector(&self) -> Result<Option<Option<PackageVersion>>, ClientError> {
-        let named =
-            |it: &PackageId| Some(PackageVersion { name: it.name().to_owned(), version: it.version().to_string() });
-        setting("collector", self.collector.as_ref().map(named), self.unset.contains(&Unset::Collector), None)
+        let named = self.collector.as_ref().map(|package| Some(PackageVersion::from(package)));
+        setting("collector", named, self.unset.contains(&Unset::Collector), None)
     }
 
     /// Builds the request body from the options that were given, apart from the variables and the parts, which depend
