@@ -20,8 +20,8 @@ const HEAD_BYTES: u64 = 20;
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     /// The file cannot be read or decompressed, or the program cannot be written.
-    #[error("cannot unpack the file")]
-    Io(#[from] io::Error),
+    #[error("cannot unpack the file: {0}")]
+    Io(io::Error),
     /// The file or its content exceeds this number of bytes.
     #[error("the file has or unpacks to more than {0} bytes")]
     TooLarge(u64),
@@ -31,6 +31,12 @@ pub enum ArchiveError {
     /// The archive has a second program.
     #[error("the archive holds several programs; pack the collector alone")]
     SeveralPrograms,
+}
+
+impl From<io::Error> for ArchiveError {
+    fn from(error: io::Error) -> Self {
+        Self::Io(error)
+    }
 }
 
 /// The facts about the file of a package.

@@ -62,11 +62,10 @@ impl PackageStore {
         let received = self.folder.receive(manifest.file, chunks).await?;
         let path = received.path().to_owned();
         let unpacked = blocking(move || Ok(archive::unpack(File::open(path)?, io::sink()))).await?;
-        let with_cause = |error: archive::ArchiveError| match std::error::Error::source(&error) {
-            Some(cause) => format!("{error}: {cause}"),
-            None => error.to_string(),
-        };
-        unpacked.map_err(with_cause).and_then(|it| compare(manifest, &it)).map_err(UploadError::Invalid)?;
+        unpacked
+            .map_err(|error| error.to_string())
+            .and_then(|it| compare(manifest, &it))
+            .map_err(UploadError::Invalid)?;
         self.announce(manifest.file);
         blocking(move || received.commit()).await?;
         let spread = self.spread(manifest.file).await;

@@ -191,6 +191,5 @@ fn read_package(
 }
 
 fn unusable(path: &Path, error: &dyn std::error::Error) -> ClientError {
-    let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
-    ClientError::Usage(format!("{}: {error}{cause}", path.display()))
+    ClientError::Usage(format!("{}: {error}", path.display()))
 }
