@@ -1,6 +1,5 @@
 //! `ampora timeline`: changes, rollouts and incidents by the clock.
 
-use ampora_api_types::groups::SHOW_GROUP;
 use ampora_api_types::timeline::{EventKind, LIST_TIMELINE, Timeline, TimelineQuery};
 
 use super::args::{TimeRangeArgs, WatchArgs, described, parse_name};
@@ -75,15 +74,8 @@ pub(super) async fn run(context: &CommandContext, args: TimelineArgs) -> Result<
     let TimeRangeArgs { since, until } = args.span;
     let kind = (!args.kind.is_empty()).then(|| joined(&args.kind, ","));
     let query = TimelineQuery { since, until, group: args.group, agent, kind, text: args.text, ..Default::default() };
-    let fetch = async || {
-        let limit = args.limit.unwrap_or(DEFAULT_LIMIT);
-        let reply = context.client.list(LIST_TIMELINE.call().query(&query), Some(limit)).await?;
-        // Fail if the group does not exist, because an empty list would hide a typo in its name.
-        if let Some(group) = query.group.as_ref().filter(|_| reply.body.items.is_empty()) {
-            context.client.call(SHOW_GROUP.at([group])).await?;
-        }
-        Ok(reply)
-    };
+    let limit = args.limit.unwrap_or(DEFAULT_LIMIT);
+    let fetch = async || context.client.list(LIST_TIMELINE.call().query(&query), Some(limit)).await;
     watch::show(context, args.watch, VIEW, fetch).await
 }
 
