@@ -103,10 +103,11 @@ pub(in crate::client) fn merged_files(
             (PutGroup { configuration, ..PutGroup::default() }, directory)
         }
     };
-    let layers = read_layers(&layout, &group, path)?.filter(|layers| !layers.is_empty());
-    let layers = layers.ok_or_else(|| invalid(path, "the directory does not have all files of the group"))?;
+    let layers = read_layers(&layout, &group, path)?.unwrap_or_default();
     let all = Vec::from_iter(layers.iter().filter(|layer| layer.selector.is_none()).map(Layer::as_part));
-    let merged = parts::merge(all[0].name, all[0].files, &all[1..]).map_err(|error| invalid(path, error))?;
+    let (base, rest) =
+        all.split_first().ok_or_else(|| invalid(path, "the directory does not have all files of the group"))?;
+    let merged = parts::merge(base.name, base.files, rest).map_err(|error| invalid(path, error))?;
     Ok(Some((name.to_owned(), merged.files)))
 }
 
@@ -179,4 +180,24 @@ fn combinations(layers: &[Layer]) -> Vec<(Judged, bool)> {
         (files, all.len() == layers.len())
     };
     sets.into_iter().map(merge).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn a_group_whose_only_part_has_a_selector_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        for (folder, text) in
+            [("configurations", "a: 1"), ("groups", "{selector: '*', parts: [{name: edge, selector: rack=7}]}")]
+        {
+            fs::create_dir(directory.path().join(folder)).unwrap();
+            fs::write(directory.path().join(folder).join("edge.yaml"), text).unwrap();
+        }
+        let error = merged_files(directory.path(), &[]).unwrap_err().to_string();
+        assert!(error.ends_with("does not have all files of the group"), "{error}");
+    }
 }
