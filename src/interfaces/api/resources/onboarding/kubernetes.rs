@@ -10,7 +10,7 @@ use ampora_api_types::enrollment_rules::{JwtRule, NewEnrollmentRule};
 use ampora_api_types::onboarding::{CollectorRole, Onboarding, OnboardingQuery, OnboardingRule, OnboardingStep};
 use ampora_changes::names::validate_name;
 use ampora_credentials::rules::placeholders;
-use ampora_fleet::records::{Attestation, FORGET_AFTER_LABEL};
+use ampora_fleet::records::{self, Attestation, FORGET_AFTER_LABEL};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use url::Url;
@@ -143,8 +143,11 @@ fn rule(
     let subject = format!("system:serviceaccount:{NAMESPACE}:{}", name(role));
     let identity = if role == CollectorRole::Node { NODE_CLAIM } else { POD_CLAIM };
     let fleet = &api.backend.view().fleet;
-    let team = fleet.scope().map(|team| team.to_string().into());
-    let forget_after_seconds = fleet.has_level_2().then_some(FORGET_AFTER_SECONDS);
+    // A request cannot name these two settings, so a stored rule keeps them.
+    let stored = fleet.enrollment_rule(&rule_name);
+    let team = fleet.scope().or(stored.and_then(|rule| rule.team())).cloned();
+    let stored_seconds = stored.and_then(|rule| records::forget_after_seconds(&rule.labels));
+    let forget_after_seconds = stored_seconds.or(fleet.has_level_2().then_some(FORGET_AFTER_SECONDS));
     let mut command = format!("ampora admin enrollment rules put {rule_name}{}", option("issuer", issuer));
     command += &format!(" \\\n  --audience={AUDIENCE} --identity={identity} --claim=sub={subject} \\\n ");
     command.extend(labels.iter().map(|(key, value)| option("label", &format!("{key}={value}"))));
@@ -237,6 +240,8 @@ fn split_image(image: &str) -> (&str, &str, &str) {
 
 #[cfg(test)]
 mod tests {
+    use ampora_fleet::proposal::SetFeatureLevel;
+    use ampora_fleet::state::FEATURE_LEVEL;
     use ampora_oidc::OwnCluster;
     use ampora_test_kit::TestProvider;
     use http::Method;
@@ -288,6 +293,18 @@ mod tests {
         app.request(Method::PUT, "/api/v1/enrollment-rules/k8s-eu-node").role("admin").json(&body).send().await.ok(201);
         let again = show(&app, "cluster=eu&labels=%7B%22a%22:%22b%22%7D").await;
         assert_eq!(again["rule"]["body"]["jwt"], body["jwt"]);
+    }
+
+    #[tokio::test]
+    async fn a_repetition_keeps_the_team_of_the_rule_and_its_time_to_forget() {
+        let app = TestApp::with(Settings { agents_enroll: true, ..Settings::default() });
+        app.apply(SetFeatureLevel { level: FEATURE_LEVEL }.into());
+        app.as_admin(Method::PUT, "/teams/pay").json(&json!({})).send().await.ok(201);
+        let query = "cluster=eu&issuer=https://eu.example";
+        let mut body = show(&app, query).await["rule"]["body"].clone();
+        (body["team"], body["forget_after_seconds"]) = (json!("pay"), json!(600));
+        app.as_admin(Method::PUT, "/enrollment-rules/k8s-eu-node").json(&body).send().await.ok(201);
+        assert_eq!(show(&app, query).await["rule"]["body"], body);
     }
 
     #[tokio::test]
