@@ -87,8 +87,12 @@ impl Shown {
 
 /// The place of an incident in a list: open ones first, of those the errors, and then the newest.
 fn rank(Incident { id, symptom, until, .. }: &Incident) -> [u8; 9] {
-    let mut rank = [if until.is_some() { 2 } else { u8::from(!symptom.is_error) }; 9];
-    rank[1..].copy_from_slice(&(u64::MAX - id).to_be_bytes());
+    rank_of(if until.is_some() { 2 } else { u8::from(!symptom.is_error) }, u64::MAX - id)
+}
+
+fn rank_of(class: u8, place: u64) -> [u8; 9] {
+    let mut rank = [class; 9];
+    rank[1..].copy_from_slice(&place.to_be_bytes());
     rank
 }
 
@@ -144,12 +148,15 @@ async fn list(
     let after = query.r#continue.as_deref().map(|token| page.key_in(token)).transpose()?;
     let concerns = |symptom: &Symptom| group.is_none_or(|group| symptom.groups.iter().any(|it| **it == *group));
     let mut local = unrecorded(&api, &view.fleet, &api.backend.status(), &symptoms);
-    local.retain(|it| after.is_none() && concerns(&it.symptom));
+    local.retain(|it| concerns(&it.symptom));
+    // They come before all recorded ones, whose ranks count down from the highest number.
+    let local = (0_u64..).zip(local).map(|(place, it)| (rank_of(0, place), it));
+    let is_later = |rank: &[u8; 9]| after.as_deref().is_none_or(|after| rank[..] > *after);
     let wanted = view.fleet.incidents().filter(|it| (wants_closed || it.until.is_none()) && concerns(&it.symptom));
     let mut ranked: Vec<_> = wanted.map(|it| (rank(it), it)).collect();
-    ranked.retain(|(rank, _)| after.as_deref().is_none_or(|after| rank[..] > *after));
+    ranked.retain(|(rank, _)| is_later(rank));
     ranked.sort_unstable_by_key(|(rank, _)| *rank);
     let recorded = ranked.into_iter().map(|(rank, incident)| (rank, Shown::of(incident, &symptoms)));
-    let all = local.into_iter().map(|it| ([0; 9], it)).chain(recorded);
+    let all = local.filter(|(rank, _)| is_later(rank)).chain(recorded);
     Ok(page.respond(view.applied_index, all, |(rank, _)| *rank, |(_, incident)| incident.body()))
 }

@@ -226,7 +226,10 @@ async fn create(
     let query = UploadQuery { comment: Some("from starter parts".to_owned()), team: team.clone(), allow_empty: None };
     let call = CREATE_VERSION.at([name]).query(&query).at_revision(Some(0)).raw_body("text/yaml", yaml.into());
     let created = context.client.call(call).await?;
-    let Some(selector) = selector else { return context.show(&created, UNASSIGNED) };
+    let Some(selector) = selector else {
+        context.show(&created, UNASSIGNED)?;
+        return say(format!("assign it with: {}", group_command(name, "KEY=VALUE", team.as_deref())));
+    };
     let group = PutGroup {
         selector: Some(selector.clone()),
         configuration: Some(Some(VersionName { name: name.clone(), version: Some(1) }.into())),
@@ -242,19 +245,13 @@ async fn create(
     let finish = if is_requested || is_denied {
         String::new()
     } else {
-        format!("; finish with: {}", group_command(name, selector))
+        format!("; finish with: {}", group_command(name, selector, team.as_deref()))
     };
     made.push(format!("{name}@1{finish}"));
     context.show(&result?, groups::CREATED)
 }
 
-const UNASSIGNED: Renderers<CreatedVersion> = Renderers {
-    text: |created, _| {
-        let command = group_command(&cell(&created.version.name), "KEY=VALUE");
-        format!("{}\nassign it with: {command}\n", created_text(created))
-    },
-    ..CREATED
-};
+const UNASSIGNED: Renderers<CreatedVersion> = Renderers { text: |created, _| created_text(created) + "\n", ..CREATED };
 
 fn created_text(created: &CreatedVersion) -> String {
     let name = cell(&created.version.name);
@@ -263,8 +260,9 @@ fn created_text(created: &CreatedVersion) -> String {
 }
 
 /// Returns the command that does what `--selector` does.
-fn group_command(name: &str, selector: &str) -> String {
-    format!("ampora groups put {name} --selector '{selector}' --config {name} --observe flow")
+fn group_command(name: &str, selector: &str, team: Option<&str>) -> String {
+    let team = team.map(|team| format!(" --team {team}")).unwrap_or_default();
+    format!("ampora groups put {name} --selector '{selector}' --config {name} --observe flow{team}")
 }
 
 #[cfg(test)]
