@@ -15,6 +15,7 @@ mod storage;
 mod supervisor;
 
 use std::ffi::OsString;
+use std::io::Read as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -27,6 +28,9 @@ use tracing_subscriber::prelude::*;
 
 use crate::packages::Trust;
 use crate::settings::Settings;
+
+/// The most that `enroll` reads of the supervisor's record, which holds up to four offers.
+const RECORD_BYTES_MAX: u64 = 128 << 20;
 
 /// Runs and upgrades an OpenTelemetry Collector for Ampora.
 #[derive(Debug, Parser)]
@@ -99,8 +103,9 @@ fn environment() -> Environment {
 
 fn enroll(args: &EnrollArgs, own: &OwnArgs) -> anyhow::Result<()> {
     let running = Settings::read(&args.supervisor_config, environment()).ok().and_then(|settings| {
-        let record: machine::Record =
-            prost::Message::decode(&*std::fs::read(settings.storage.join(storage::RECORD)).ok()?).ok()?;
+        let (file, mut bytes) = (settings::open(&settings.storage.join(storage::RECORD)).ok()?, Vec::new());
+        file.take(RECORD_BYTES_MAX).read_to_end(&mut bytes).ok()?;
+        let record: machine::Record = prost::Message::decode(&*bytes).ok()?;
         Some((machine::choice_of(&record.working?).ok()??, settings.storage))
     });
     if let Some(((choice, storage), (keys, min_version))) = running.zip(own.new_trust())

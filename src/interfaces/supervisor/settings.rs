@@ -10,6 +10,7 @@ use std::time::Duration;
 use ampora_proto::capabilities::agent;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
+use rustix::fs::{Mode, OFlags};
 use tracing::Level;
 use url::Url;
 use uuid::Uuid;
@@ -138,7 +139,13 @@ impl Settings {
 
 /// Reads a file that a person has written.
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
-    ampora_files::read_text(File::open(path)?, FILE_BYTES_MAX)
+    ampora_files::read_text(open(path)?, FILE_BYTES_MAX)
+}
+
+/// Opens a file without waiting. The collector's user may have put a pipe in its place, and `enroll` reads it as root.
+pub(crate) fn open(path: &Path) -> io::Result<File> {
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+    Ok(File::from(rustix::fs::open(path, flags, Mode::empty())?))
 }
 
 /// The settings that have not been taken yet, by their dotted keys. A single value is a list of one.
@@ -280,6 +287,15 @@ mod tests {
         assert_eq!(settings.headers["authorization"], "Bearer secret");
         assert_eq!(settings.args, ["core", "a:b", "${env:TEAM}", "$X", "7"]);
         assert_eq!(settings.config_apply_timeout, Duration::from_millis(61_500));
+    }
+
+    #[test]
+    fn reading_ends_at_a_pipe_and_at_an_endless_file() {
+        let home = tempfile::tempdir().unwrap();
+        let pipe = home.path().join("pipe");
+        rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, Mode::RWXU).unwrap();
+        assert_eq!(read_text(&pipe).unwrap(), "");
+        assert_eq!(read_text(Path::new("/dev/zero")).unwrap_err().kind(), io::ErrorKind::FileTooLarge);
     }
 
     #[test]

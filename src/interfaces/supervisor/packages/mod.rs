@@ -25,7 +25,7 @@ use self::download::{Download, STALL, unwritable};
 pub(crate) use self::trust::Trust;
 use crate::collector::Program;
 use crate::machine::Failure;
-use crate::settings::Settings;
+use crate::settings::{Settings, read_text};
 
 /// The file beside a program, with all its signatures, so that the host may come to trust another key. No package has such a name.
 const SIGNATURE: &str = ".signature";
@@ -56,7 +56,7 @@ impl Packages {
     pub(crate) fn open(settings: Arc<Settings>, trust: Trust) -> Self {
         let directory = settings.storage.join("packages");
         let verified = |folder: PathBuf| {
-            let text = crate::settings::read_text(&folder.join(SIGNATURE)).ok()?;
+            let text = read_text(&folder.join(SIGNATURE)).ok()?;
             let choice = choice_of(&text.lines().find_map(|line| line.parse().ok())?);
             let signature = trust.verify(&choice, text.as_bytes());
             let signature = signature.inspect_err(|it| tracing::warn!("not using {}: {}", choice.package, it.1));
@@ -212,8 +212,8 @@ impl Packages {
 
 /// Checks that a host could still run a stored package with other keys or another minimum.
 pub(crate) fn check_trust(storage: &Path, choice: &Choice, trust: &Trust) -> Result<(), Failure> {
-    let signatures = fs::read(folder_of(&storage.join("packages"), choice).join(SIGNATURE));
-    signatures.map_or(Ok(()), |signatures| trust.verify(choice, &signatures).map(drop))
+    let signatures = read_text(&folder_of(&storage.join("packages"), choice).join(SIGNATURE));
+    signatures.map_or(Ok(()), |signatures| trust.verify(choice, signatures.as_bytes()).map(drop))
 }
 
 fn choice_of(signature: &Signature) -> Choice {
