@@ -151,10 +151,11 @@ fn traffic_and_policies_reach_the_pods() {
 
 #[test]
 fn the_pod_that_applies_a_directory_has_its_files_and_serves_no_traffic() {
-    let maps = format!("{MINIMAL},apply.tokenSecret=ci,apply.configMaps.groups=a,apply.configMaps.teams/pay/groups=b");
+    let maps =
+        format!("{MINIMAL},apply.tokenSecret=ci,apply.configMaps.groups=a,apply.configMaps.teams/pay_eu/groups=b");
     for (values, from, mounts) in [
         (EVERYTHING, "--from=/fleet/current/prod", &["/fleet", "/run/ampora/ca", "/run/ampora/values"][..]),
-        (&maps, "--from=/fleet", &["/fleet/groups", "/fleet/teams/pay/groups"]),
+        (&maps, "--from=/fleet", &["/fleet/groups", "/fleet/teams/pay_eu/groups"]),
     ] {
         let release = Release::render(values);
         let pod = &release.find("Deployment", "prod-ampora-apply").unwrap()["spec"]["template"];
@@ -164,6 +165,8 @@ fn the_pod_that_applies_a_directory_has_its_files_and_serves_no_traffic() {
         let mounted =
             mounted.filter(|mount| items(&pod["spec"]["volumes"]).iter().any(|it| it["name"] == mount["name"]));
         assert_eq!(Vec::from_iter(mounted.map(|mount| text(&mount["mountPath"]))), mounts);
+        let is_label = |name: &str| name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+        assert!(items(&pod["spec"]["volumes"]).iter().all(|volume| is_label(text(&volume["name"]))));
         assert!(!selects(&release.find("Service", "prod-ampora-admin").unwrap()["spec"]["selector"], pod));
         let allowed = release.spec("NetworkPolicy")["ingress"][1]["from"].as_array();
         assert!(allowed.is_none_or(|peers| selects(&peers[1]["podSelector"]["matchLabels"], pod)));

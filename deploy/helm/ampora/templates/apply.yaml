@@ -60,7 +60,7 @@ spec:
             - {name: checkout, mountPath: /fleet, readOnly: true}
             {{- end }}
             {{- range $folder, $_ := $apply.configMaps }}
-            - {name: {{ replace "/" "-" $folder | quote }}, mountPath: {{ print "/fleet/" $folder | quote }}, readOnly: true}
+            - {name: folder-{{ sha256sum $folder | trunc 12 }}, mountPath: {{ print "/fleet/" $folder | quote }}, readOnly: true}
             {{- end }}
             {{- range $volume, $secret := $secrets }}
             {{- if $secret }}
@@ -90,7 +90,7 @@ spec:
         - {name: scratch, emptyDir: {}}
         {{- end }}
         {{- range $folder, $map := $apply.configMaps }}
-        - {name: {{ replace "/" "-" $folder | quote }}, configMap: {name: {{ quote $map }}}}
+        - {name: folder-{{ sha256sum $folder | trunc 12 }}, configMap: {name: {{ quote $map }}}}
         {{- end }}
         {{- range $volume, $secret := $secrets }}
         {{- if $secret }}
