@@ -24,7 +24,7 @@ export const APPROVALS: Record<Group['approval'], { label: string; description: 
 
 type RequestView = Omit<StateView, 'about'>
 
-export const REQUEST_STATES: Record<ChangeRequest['state'], RequestView> = {
+const REQUEST_STATES: Record<ChangeRequest['state'], RequestView> = {
   open: { label: 'Waits for approval', tone: 'busy', icon: IconGitPullRequest },
   applied: { label: 'Approved', tone: 'ok', icon: IconCircleCheckFilled },
   rejected: { label: 'Rejected', tone: 'bad', icon: IconCircleXFilled },

@@ -127,7 +127,7 @@ export const worstSignal = (toneOf: (signal: Signal) => Tone) =>
   SIGNALS.toSorted((a, b) => WORST_FIRST.indexOf(toneOf(a)) - WORST_FIRST.indexOf(toneOf(b)))[0]!
 
 /** Returns a clause such as "7.5 % of all log records are lost", if the rates or the data gate show a loss. */
-export function lossClause(flow: FleetFlow, held: HeldRollout[], signal: Signal) {
+function lossClause(flow: FleetFlow, held: HeldRollout[], signal: Signal) {
   const [rates, items] = [flow.signals[signal], ITEMS[signal]]
   if (!losesAnywhere(flow, signal)) {
     const blamed = blamedFor(held, signal)

@@ -117,7 +117,7 @@ function Row({ event }: { event: TimelineEvent }) {
             </span>
             {comment && <q>{comment}</q>}
           </span>
-          <span className={`quiet clip ${classes.by}`}>{by}</span>
+          <span className="quiet clip">{by}</span>
           <IconChevronRight size={14} aria-hidden />
         </summary>
         {isOpen && <Details event={event} />}
