@@ -43,15 +43,17 @@ export const matchingMembersQuery = (group: string, selector: string) =>
     ...BY_EVENTS,
   })
 
-/** The numbers of disconnected agents in the groups that have the most. */
-export const disconnectedQuery = queryOptions({
-  queryKey: ['agents', 'counts', 'disconnected'],
-  queryFn: async ({ signal }) => {
-    const query = { filter: `state=disconnected, ${NOT_LEFT}`, by: 'group' }
-    return (await unwrap(api.GET('/api/v1/agents/counts', { params: { query }, signal }))).by.group ?? {}
-  },
-  ...BY_EVENTS,
-})
+/** The numbers of matching agents in the groups that have the most. */
+export const groupCountsQuery = (filter: string) =>
+  queryOptions({
+    queryKey: ['agents', 'counts', { byGroup: filter }],
+    queryFn: async ({ signal }) => {
+      const query = { filter, by: 'group' }
+      return (await unwrap(api.GET('/api/v1/agents/counts', { params: { query }, signal }))).by.group ?? {}
+    },
+    placeholderData: keepPreviousData,
+    ...BY_EVENTS,
+  })
 
 /** A complete term to add or, if `term` is missing, a key that still needs a value. */
 export interface Suggestion {

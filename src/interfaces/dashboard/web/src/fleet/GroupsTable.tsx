@@ -1,6 +1,6 @@
 import { useQuery } from '@tanstack/react-query'
 import { Link } from '@tanstack/react-router'
-import { disconnectedQuery } from '~/api/counts'
+import { groupCountsQuery } from '~/api/counts'
 import { flowQuery } from '~/api/flow'
 import { IS_ALL, SCOPE } from '~/api/scope'
 import { summaryQuery } from '~/api/summary'
@@ -21,6 +21,7 @@ import table from '~/ui/Table.module.css'
 import { useNow } from '~/ui/Time'
 import { Toned } from '~/ui/Toned'
 import { ToneIcon } from '~/ui/ToneIcon'
+import { usePresent } from './present'
 import classes from './GroupsTable.module.css'
 
 interface Props {
@@ -37,7 +38,7 @@ export function GroupsTable({ groups, totals }: Props) {
   const incidents = incidentsOf(attention)
   const rollouts = useOpenRollouts()
   // The counts of several clusters cannot be told apart.
-  const away = useQuery({ ...disconnectedQuery, enabled: !IS_ALL }).data
+  const away = useQuery({ ...groupCountsQuery(usePresent('state=disconnected')), enabled: !IS_ALL }).data
   const flow = useQuery({ ...flowQuery(), enabled: Boolean(totals) }).data
   const isOld = isStale(flow?.at ?? null, useNow())
   const team = useTeam()
