@@ -110,8 +110,8 @@ impl StateMachine {
         let Proposal::NoteProgress(note) = proposal else {
             return;
         };
-        if index <= self.last_replayed_index {
-            // Digests in replayed entries may come from another program version, so they are not comparable.
+        if index <= self.last_replayed_index || !crate::note_progress::all_run_this_version(&self.fleet) {
+            // A node also meets the digests of other versions when it catches up after its own upgrade.
             return;
         }
         if let Some(digest) = note.digest {

@@ -3,7 +3,6 @@
 //! Every ten seconds the leader records which entries each member has confirmed. From time to time, it also records a
 //! digest of the fleet. Each node compares that digest with its own.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_fleet::proposal::NoteProgress;
@@ -53,7 +52,7 @@ impl RecordedProgress {
         let is_digest_current = self.digest_request.as_ref().is_some_and(|(requested_at, requested_epochs)| {
             *requested_epochs == live_epochs && !has_elapsed(*requested_at, DIGEST_PERIOD_MS)
         });
-        let takes_digest = !is_digest_current && all_run_same_version(fleet);
+        let takes_digest = !is_digest_current && all_run_this_version(fleet);
         let digest = own_digest.filter(|(index, _)| *index > self.digest_index);
         let is_due = self.recorded_at.is_none_or(|recorded_at| has_elapsed(recorded_at, RECORD_PERIOD_MS));
         if !is_due && !takes_digest && digest.is_none() {
@@ -70,12 +69,10 @@ impl RecordedProgress {
     }
 }
 
-/// Returns `true` if all live nodes run the same version. Digests are not comparable otherwise, because program
-/// versions may differ in how they apply an entry.
-fn all_run_same_version(fleet: &Fleet) -> bool {
-    let mut versions = fleet.nodes().filter(|node| node.live).map(|node| Arc::clone(&node.version));
-    let first = versions.next();
-    versions.all(|version| Some(version) == first)
+/// Returns `true` if all nodes last ran the version of this program. Digests are not comparable otherwise, because versions
+/// may differ in how they apply an entry. A node that is down counts too, since it applies the entry when it returns.
+pub(super) fn all_run_this_version(fleet: &Fleet) -> bool {
+    fleet.nodes().all(|node| &*node.version == env!("CARGO_PKG_VERSION"))
 }
 
 /// The confirmed index of each member, voters first. Members without a known index are omitted.

@@ -33,7 +33,7 @@ fn register_node(id: u64) -> Proposal {
     Proposal::RegisterNode(RegisterNode {
         node: NodeId(id),
         name: format!("n{id}").into(),
-        version: "1".into(),
+        version: env!("CARGO_PKG_VERSION").into(),
         opamp_address: "a:1".into(),
         admin_address: "a:2".into(),
     })

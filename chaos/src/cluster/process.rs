@@ -253,7 +253,7 @@ async fn register(consensus: &Consensus, node: NodeId) -> Epoch {
         let proposal = Proposal::RegisterNode(RegisterNode {
             node,
             name: format!("n{node}").into(),
-            version: "1".into(),
+            version: env!("CARGO_PKG_VERSION").into(),
             opamp_address: "".into(),
             admin_address: "".into(),
         });

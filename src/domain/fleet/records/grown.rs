@@ -4,11 +4,13 @@
 //! An older program cannot read such a record, so the new fields must keep their defaults until the feature level is raised.
 //! See `docs/adr/2026-11-24-codec-and-versioning.md`.
 
+use serde::ser::SerializeTuple;
+
 /// The type of a field that has values to spare.
 pub(super) trait Flag: Sized {
     type Stored;
 
-    fn store(self, has_grown: bool) -> Self::Stored;
+    fn store<S: SerializeTuple>(self, has_grown: bool, fields: &mut S) -> Result<(), S::Error>;
 
     /// Returns the value, and whether new fields follow.
     fn read(stored: Self::Stored) -> Option<(Self, bool)>;
@@ -18,8 +20,8 @@ pub(super) trait Flag: Sized {
 impl Flag for bool {
     type Stored = u8;
 
-    fn store(self, has_grown: bool) -> u8 {
-        u8::from(self) + 2 * u8::from(has_grown)
+    fn store<S: SerializeTuple>(self, has_grown: bool, fields: &mut S) -> Result<(), S::Error> {
+        fields.serialize_element(&(u8::from(self) + 2 * u8::from(has_grown)))
     }
 
     fn read(stored: u8) -> Option<(Self, bool)> {
@@ -31,8 +33,13 @@ impl Flag for bool {
 impl Flag for u32 {
     type Stored = u64;
 
-    fn store(self, has_grown: bool) -> u64 {
-        u64::from(self) | u64::from(has_grown) << Self::BITS
+    fn store<S: SerializeTuple>(self, has_grown: bool, fields: &mut S) -> Result<(), S::Error> {
+        // Digests and sizes do see the width.
+        if has_grown {
+            fields.serialize_element(&(u64::from(self) | 1 << Self::BITS))
+        } else {
+            fields.serialize_element(&self)
+        }
     }
 
     fn read(stored: u64) -> Option<(Self, bool)> {
@@ -63,7 +70,7 @@ macro_rules! grown_layout {
                     let has_grown = $(!is_default(&self.$added))||+;
                     let mut fields = serializer.serialize_tuple(FIELDS)?;
                     $(fields.serialize_element(&self.$before)?;)*
-                    fields.serialize_element(&self.$flag.store(has_grown))?;
+                    self.$flag.store(has_grown, &mut fields)?;
                     $(fields.serialize_element(&self.$after)?;)*
                     if has_grown {
                         $(fields.serialize_element(&self.$added)?;)+

@@ -266,3 +266,19 @@ impl Digester {
         Sha256::digest(self.0).into()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::PackageAggregate;
+
+    #[test]
+    fn a_record_without_its_new_fields_has_the_digest_that_it_had_before_it_grew() {
+        let record =
+            PackageAggregate { offered_hash: vec![7], installed: 1, pending: 2, failed: 3, states: Vec::new() };
+        let (mut present, mut earlier) = (Digester::default(), Digester::default());
+        present.add(&record);
+        earlier.add(&(vec![7_u8], 1_u32, 2_u32, 3_u32));
+        assert_eq!(present.finish(), earlier.finish());
+    }
+}
