@@ -58,6 +58,16 @@ fn a_refused_group_names_what_exists_and_how_to_finish() {
 }
 
 #[test]
+fn a_group_that_a_policy_denies_leaves_nothing_in_the_way_of_the_corrected_command() {
+    let node = AMPORA.start(&[]);
+    run_line(&node, "admin policies install allowed-destinations --allow allowed.example").ok();
+    let line = format!("configs new pods {OPTIONS} --selector env=x");
+    let error = run_with_input(&node, &words(&line), KEY).failed(1);
+    assert!(error.contains("policy_denied") && !error.contains("created so far"), "{error}");
+    run_with_input(&node, &words(&line.replace("otlp.example", "allowed.example")), KEY).ok();
+}
+
+#[test]
 fn no_key_is_stored_unless_all_are_valid_and_the_hint_creates_a_group() {
     let node = AMPORA.start(&[]);
     std::fs::write(node.home().join("key"), "short").unwrap();

@@ -6,12 +6,14 @@ use std::path::{Path, PathBuf};
 
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::client::CallError;
-use ampora_api_types::configurations::{CREATE_VERSION, CreatedVersion, SHOW_CONFIGURATION, UploadQuery};
+use ampora_api_types::configurations::{
+    CREATE_VERSION, CreatedVersion, DELETE_CONFIGURATION, SHOW_CONFIGURATION, UploadQuery,
+};
 use ampora_api_types::endpoint::{Call, Request};
 use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups::{PUT_GROUP, PutGroup, SHOW_GROUP};
 use ampora_api_types::problem::Code;
-use ampora_api_types::secrets::{PUT_SECRET, PutSecret, SHOW_SECRET, SecretQuery};
+use ampora_api_types::secrets::{DELETE_SECRET, PUT_SECRET, PutSecret, SHOW_SECRET, SecretQuery};
 use ampora_api_types::starters::{Starter, StarterChoice, StarterFieldKind, StarterFile};
 use ampora_collector::starters::{self, StarterError};
 use ampora_fleet::selector::Selector;
@@ -218,8 +220,8 @@ async fn create(
     made: &mut Vec<String>,
 ) -> Result<(), CliError> {
     let say = |text: String| if context.output.is_human_readable() { print(&(text + "\n")) } else { Ok(()) };
-    for (secret, body) in new_secrets {
-        context.client.call(PUT_SECRET.at([&secret]).body(&body)).await?;
+    for (secret, body) in &new_secrets {
+        context.client.call(PUT_SECRET.at([secret]).body(body)).await?;
         made.push(format!("the secret {secret}"));
         say(format!("secret {secret} created"))?;
     }
@@ -241,13 +243,21 @@ async fn create(
     let result = context.client.call(PUT_GROUP.at([name]).at_revision(Some(0)).body(&group)).await;
     // The approval of a change request creates the group.
     let is_requested = matches!(result, Err(ClientError::Call(CallError::NeedsApproval(_))));
-    let is_denied = result.as_ref().is_err_and(|error| error.is_refused_with(Code::PolicyDenied));
-    let finish = if is_requested || is_denied {
+    let finish = if is_requested {
         String::new()
     } else {
         format!("; finish with: {}", group_command(name, selector, team.as_deref()))
     };
     made.push(format!("{name}@1{finish}"));
+    // A policy demands other files, and the command that writes those needs the names.
+    if result.as_ref().is_err_and(|error| error.is_refused_with(Code::PolicyDenied)) {
+        context.client.call(DELETE_CONFIGURATION.at([name])).await?;
+        made.pop();
+        for (secret, _) in new_secrets.iter().rev() {
+            context.client.call(DELETE_SECRET.at([secret]).query(&SecretQuery { team: team.clone() })).await?;
+            made.pop();
+        }
+    }
     context.show(&result?, groups::CREATED)
 }
 
