@@ -10,8 +10,9 @@ use ampora_api_types::apply::{PlannedKind, SkippedGroup};
 use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups as rest;
 use ampora_fleet::proposal::{Assign, Claim, Declaration, Edit, PutGroup};
-use ampora_fleet::records::{Group, ObjectKind, Pace, ReleaseRef};
+use ampora_fleet::records::{Group, ObjectKind, Pace, ReleaseRef, RolloutState};
 use ampora_fleet::state::Fleet;
+use ampora_ids::RolloutId;
 
 use super::differences::{group_differences, planned_deletion, planned_put};
 use super::{Planner, locate_error};
@@ -28,6 +29,14 @@ pub(super) struct DeclaredGroup {
     release: Option<ReleaseRef>,
     /// The edits that add settings to `put`.
     additions: Vec<Edit>,
+}
+
+impl DeclaredGroup {
+    /// Returns `true` if this is the declaration of `group`, and changes its files apart from the values of secrets.
+    pub(super) fn gives_other_files(&self, fleet: &Fleet, group: &Group) -> bool {
+        let releases = self.release.as_ref().zip(fleet.target_release(group));
+        self.put.name == group.name && releases.is_some_and(|(new, old)| !new.has_inputs_of(old))
+    }
 }
 
 impl Planner<'_> {
@@ -78,7 +87,9 @@ impl Planner<'_> {
                     }
                     None => self.result.unchanged += 1,
                 }
-            } else if let Some(reason) = self.foreign_rollout(&name) {
+            } else if let Some(reason) =
+                self.foreign_rollout(&name).or_else(|| self.held_value(stored?, release.as_ref()?))
+            {
                 self.result.skipped.push(SkippedGroup { group, reason });
             } else {
                 differing.push(DeclaredGroup { put, parts, release, additions });
@@ -95,6 +106,21 @@ impl Planner<'_> {
         let (id, cluster) = (open.id, open.cluster.as_ref()?);
         (!self.request.change.replaces.contains(&id))
             .then(|| format!("cluster {cluster} runs rollout {id} in it; wait for its end, or add `--replaces {id}`"))
+    }
+
+    /// Returns the group's paused rollout, if that changes more than secrets and the request does not replace it.
+    pub(super) fn paused_rollout(&self, group: &Group) -> Option<RolloutId> {
+        let open = self.before.fleet.open_rollout(&group.name).filter(|open| open.state == RolloutState::Paused)?;
+        let only_renews = group.settled.as_ref().is_some_and(|settled| differs_only_in_secrets(settled, &open.to));
+        (!only_renews && !self.request.change.replaces.contains(&open.id)).then_some(open.id)
+    }
+
+    /// Returns the reason to skip a group whose paused rollout only the new value of a secret would set going again.
+    fn held_value(&self, group: &Group, release: &ReleaseRef) -> Option<String> {
+        let id = self.paused_rollout(group)?;
+        differs_only_in_secrets(group.assigned.as_ref()?, release).then(|| {
+            format!("rollout {id} is paused, so a secret's new value waits; resume it, roll it back, or add `--replaces {id}`")
+        })
     }
 
     /// Plans the whole change, and describes its groups.
@@ -251,6 +277,10 @@ fn is_unchanged(group: &Group, put: &PutGroup, release: Option<&ReleaseRef>) -> 
         && put.variables.as_ref().is_none_or(|values| *values == group.variables)
         && (put.telemetry, put.addresses.as_ref()) == (Some(group.telemetry), Some(&group.addresses))
         && release == group.assigned.as_ref()
+}
+
+fn differs_only_in_secrets(old: &ReleaseRef, new: &ReleaseRef) -> bool {
+    new.has_inputs_of(old) && new.collector() == old.collector() && !new.secret_values().eq(old.secret_values())
 }
 
 /// Returns the reason why a group must not get its declared release.

@@ -7,6 +7,7 @@ mod pinned;
 mod prune;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use ampora_api_types::apply::{ApplyRequest, ApplyResult, PlannedKind};
 use ampora_api_types::changes::ChangeQuery;
@@ -17,6 +18,7 @@ use futures_util::future::BoxFuture;
 pub(crate) use self::differences::group_differences;
 pub use self::differences::{planned_deletion, planned_put};
 pub use self::prune::prune_configurations;
+use crate::secrets::outdated_secrets;
 use crate::sources::NamedSource;
 use crate::{ChangeContext, ChangeError, Planned, RequestedChange, hidden};
 
@@ -54,26 +56,8 @@ pub fn plan<'a>(
     source: Option<&'a NamedSource>,
 ) -> BoxFuture<'a, Result<(Planned, ApplyResult), ChangeError>> {
     Box::pin(async move {
-        let mut planner = Planner {
-            context,
-            before: view,
-            with_versions: view.clone(),
-            request: RequestedChange::new(Vec::new(), query)?.expecting(declared.expected_drop)?,
-            result: ApplyResult::default(),
-            merged: merged_configurations(&declared),
-            added: Vec::new(),
-            has_hidden: false,
-            source,
-            listed: listed_objects(&declared),
-        };
-        planner.request.refuses_errors = !declared.allow_errors;
-        planner.resolve_pinned(&mut declared).await?;
         let listed_groups: BTreeSet<_> = declared.groups.keys().cloned().collect();
-        for (name, version) in declared.configurations {
-            let added = planner.add_version(&name, version, declared.allow_errors).await;
-            planner.result.unchanged += usize::from(!added.map_err(locate_error(PlannedKind::Configuration, &name))?);
-        }
-        let groups = planner.compare_groups(declared.groups).await?;
+        let (mut planner, groups) = Planner::compare(context, view, &mut declared, query, source).await?;
         let deleted = if declared.prune { planner.unlisted_groups() } else { Vec::new() };
         let planned = planner.plan_groups(groups, &deleted).await;
         let mut planned = planned.map_err(|error| locate_in_groups(&listed_groups, error))?;
@@ -87,6 +71,66 @@ pub fn plan<'a>(
         }
         Ok((planned, planner.result))
     })
+}
+
+/// Returns the declared groups that must not get the new value of a secret by itself.
+///
+/// These are the groups that also get other files, for which alone the value may be meant, and those whose rollout is paused.
+/// `view` has the values, but no group has them yet.
+///
+/// # Errors
+/// Fails like [`plan`] if a declared object is not valid.
+pub fn groups_to_leave_out<'a>(
+    context: &'a ChangeContext<'a>,
+    view: &'a View,
+    declared: &'a ApplyRequest,
+    query: &'a ChangeQuery,
+) -> BoxFuture<'a, Result<BTreeSet<Arc<str>>, ChangeError>> {
+    Box::pin(async move {
+        let fleet = &view.fleet;
+        let listed = declared.groups.keys().filter_map(|name| fleet.group(name));
+        let outdated: Vec<_> = listed.filter(|group| outdated_secrets(fleet, group).next().is_some()).collect();
+        if outdated.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        let (planner, differing) = Planner::compare(context, view, &mut declared.clone(), query, None).await?;
+        let left_out = outdated.into_iter().filter(|group| {
+            planner.paused_rollout(group).is_some() || differing.iter().any(|it| it.gives_other_files(fleet, group))
+        });
+        Ok(left_out.map(|group| Arc::clone(&group.name)).collect())
+    })
+}
+
+impl<'a> Planner<'a> {
+    /// Takes the configurations and groups out of `declared`. Adds the new versions, and returns the groups that differ.
+    async fn compare(
+        context: &'a ChangeContext<'a>,
+        view: &'a View,
+        declared: &mut ApplyRequest,
+        query: &ChangeQuery,
+        source: Option<&'a NamedSource>,
+    ) -> Result<(Self, Vec<groups::DeclaredGroup>), ChangeError> {
+        let mut planner = Self {
+            context,
+            before: view,
+            with_versions: view.clone(),
+            request: RequestedChange::new(Vec::new(), query)?.expecting(declared.expected_drop)?,
+            result: ApplyResult::default(),
+            merged: merged_configurations(declared),
+            added: Vec::new(),
+            has_hidden: false,
+            source,
+            listed: listed_objects(declared),
+        };
+        planner.request.refuses_errors = !declared.allow_errors;
+        planner.resolve_pinned(declared).await?;
+        for (name, version) in std::mem::take(&mut declared.configurations) {
+            let added = planner.add_version(&name, version, declared.allow_errors).await;
+            planner.result.unchanged += usize::from(!added.map_err(locate_error(PlannedKind::Configuration, &name))?);
+        }
+        let groups = planner.compare_groups(std::mem::take(&mut declared.groups)).await?;
+        Ok((planner, groups))
+    }
 }
 
 /// Returns the configurations and groups of a request, without the versions that groups pin.

@@ -1,6 +1,6 @@
 //! Turns a request for secrets into one change: the encrypted values, and one new release for each group that uses any.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_api_types::changes::ChangeQuery;
@@ -33,6 +33,8 @@ pub struct SecretRequest {
     pub source: Option<Arc<str>>,
     /// Whether a value that was revoked is refused. A directory may still hold it.
     pub refuses_revoked: bool,
+    /// The groups that get no release from this request. `apply` gives them the values together with their new files.
+    pub left_out: BTreeSet<Arc<str>>,
 }
 
 /// The request for one secret.
@@ -50,12 +52,11 @@ impl SecretRequest {
     /// # Errors
     /// Fails if the value or a host is not valid. The error does not quote the value.
     pub fn one(name: Arc<str>, body: rest::PutSecret, query: ChangeQuery) -> Result<Self, ChangeError> {
-        Ok(Self {
-            secrets: vec![NamedSecret::new(name, body, String::new())?],
-            query,
-            source: None,
-            refuses_revoked: false,
-        })
+        Ok(Self::of(vec![NamedSecret::new(name, body, String::new())?], query))
+    }
+
+    fn of(secrets: Vec<NamedSecret>, query: ChangeQuery) -> Self {
+        Self { secrets, query, source: None, refuses_revoked: false, left_out: BTreeSet::new() }
     }
 
     /// Validates a request for several secrets.
@@ -70,7 +71,7 @@ impl SecretRequest {
             let name = body.team.as_ref().and_then(|team| key.strip_prefix(&format!("{team}/"))).unwrap_or(&key);
             NamedSecret::new(validate_name(name, "/secrets")?, body, format!("/secrets/{}", key.replace('/', "~1")))
         });
-        Ok(Self { secrets: secrets.collect::<Result<_, _>>()?, query, source: None, refuses_revoked: false })
+        Ok(Self::of(secrets.collect::<Result<_, _>>()?, query))
     }
 
     /// Iterates over the team, if the request names it, and the name of each secret.
@@ -136,7 +137,7 @@ impl SecretRequest {
             }
         }
         let mut renewals = Vec::new();
-        for (group, names, is_due) in users.into_values() {
+        for (group, names, is_due) in users.into_values().filter(|(it, ..)| !self.left_out.contains(&it.name)) {
             if is_due || names.len() > 1 && !has_tried_together(fleet, group, &names) {
                 let renewal = |secret| Edit::RenewSecret { group: Arc::clone(&group.name), secret: Arc::clone(secret) };
                 renewals.extend(names.into_iter().map(renewal));

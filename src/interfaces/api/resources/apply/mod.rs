@@ -1,6 +1,7 @@
 //! `POST /apply`: makes the cluster match a declared state.
 //!
-//! All new versions and all edits of groups are one change, and all new values of secrets another before it. The objects of
+//! All new versions and all edits of groups are one change, and all new values of secrets another before it. A group
+//! that gets both has one new revision, so that its old files never hold the new values. The objects of
 //! administrators and pruned configurations take entries of their own. The whole request is rehearsed before the first.
 
 mod objects;
@@ -99,8 +100,9 @@ async fn apply(
     let selectors = state.groups.iter().flat_map(|(name, group)| group_selectors(group, &format!("/groups/{name}")));
     let selectors = selectors.collect();
     authorize_change(&api, selectors, write.caller.role).await?;
-    let declared = Declared::new(&api.backend.view().fleet, state, query, write.caller.role)?;
+    let mut declared = Declared::new(&api.backend.view().fleet, state, query, write.caller.role)?;
     if declared.query.is_dry_run() {
+        declared.leave_out_groups(&api, &write).await?;
         let result = Run { api: &api, write: &write, declared: &declared }.rehearse(true).await?;
         declared.check_planned(&result)?;
         return Ok(Json(ApplyResult { dry_run: true, ..result }));
@@ -108,6 +110,8 @@ async fn apply(
     let mut notifications = declared.state.notifications.values();
     if declared.secrets.is_some() || notifications.any(|it| it.url.is_some() || it.signing_secret.is_some()) {
         prepare_to_encrypt(&api, &mut write).await?;
+        api.backend.read_barrier().await?;
+        declared.leave_out_groups(&api, &write).await?;
     }
     Ok(Json(Run { api: &api, write: &write, declared: &declared }.perform().await?))
 }
@@ -143,6 +147,15 @@ impl Declared {
         let commit = query.commit.as_deref().map(str::trim).filter(|commit| !commit.is_empty()).map(Arc::from);
         let is_rebuild = fleet.scope().is_none() && fleet.groups(None).next().is_none();
         Ok(Self { source: name.map(|name| NamedSource { name, commit }), state, query, secrets, role, is_rebuild })
+    }
+
+    /// Keeps the change of the secrets away from the groups that get their values with the change of the groups, or later.
+    async fn leave_out_groups(&mut self, api: &Api, write: &WriteRequest) -> Result<(), Problem> {
+        let Some(secrets) = &mut self.secrets else { return Ok(()) };
+        secrets.left_out = self.state.groups.keys().map(|name| name.as_str().into()).collect();
+        let left_out = Run { api, write, declared: self }.groups_to_leave_out().await?;
+        self.secrets.iter_mut().for_each(|secrets| secrets.left_out.clone_from(&left_out));
+        Ok(())
     }
 
     /// Returns `true` if the request may change more than configurations and groups.

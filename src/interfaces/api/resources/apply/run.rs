@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_api_types::apply::{ApplyResult, PlannedChange, PlannedKind, SkippedGroup};
-use ampora_changes::apply::planned_put;
+use ampora_changes::apply::{groups_to_leave_out, planned_put};
 use ampora_changes::policies::present_violations;
 use ampora_changes::secrets::outdated_secrets;
 use ampora_changes::{ChangeContext, Planned};
@@ -83,6 +83,17 @@ impl Run<'_> {
         Ok(result)
     }
 
+    /// Finds the groups that must not get the new values of the secrets by themselves.
+    pub(super) async fn groups_to_leave_out(&self) -> Result<BTreeSet<Arc<str>>, Problem> {
+        let Declared { secrets: Some(secrets), state, query, .. } = self.declared else { return Ok(BTreeSet::new()) };
+        let context = self.api.change_context_for(self.write.step_origin(), self.write.caller.role);
+        let (start, mut unused) = (self.api.backend.view(), ApplyResult::default());
+        let (view, _) = self.plan_objects(&context, start, Phase::Before, &mut unused).await?;
+        let after = secrets.plan(&context, &view).await?.after;
+        let view = View { applied_index: after.applied_index + 1, fleet: after.fleet };
+        Ok(groups_to_leave_out(&context, &view, state, query).await?)
+    }
+
     /// Makes the changes. If some need approval, the others are still made, and the error has the first request.
     pub(super) async fn perform(&self) -> Result<ApplyResult, NotMade> {
         let (mut others, mut requests) = (ApplyResult::default(), Vec::new());
@@ -101,7 +112,8 @@ impl Run<'_> {
                 match run_change(self.api, &self.step("secrets"), secrets, false).await {
                     Ok(Ran::Made(made)) => others.secrets_effect = Some(made.effect),
                     Ok(Ran::Tried(..)) => {}
-                    Err(NotMade::Requested(request)) => requests.push(request),
+                    // Without the values, new files would hold those of the old ones.
+                    Err(NotMade::Requested(request)) if secrets.left_out.is_empty() => requests.push(request),
                     Err(failed) => return Err(failed),
                 }
             }

@@ -110,6 +110,46 @@ async fn a_source_does_not_prune_a_later_object_of_the_same_name() {
     assert_eq!(apply(&app, "", &directory("a: 1\n")).await.ok(200)["changes"], json!([]));
 }
 
+fn with_key(host: &str, value: &str) -> Value {
+    let mut body = directory(&format!("host: {host}\nkey: ${{ampora:secret.key}}\n"));
+    body["secrets"] = json!({"key": {"value": value}});
+    body
+}
+
+#[tokio::test]
+async fn new_files_and_a_new_value_make_one_revision() {
+    let site = owned().await;
+    apply(&site.app, "", &with_key("old", "key of the old")).await.ok(200);
+    let revisions = || site.app.memory.view().fleet.revisions("prod").count();
+    let before = revisions();
+    apply(&site.app, "", &with_key("new", "key of the new")).await.ok(200);
+    assert_eq!(revisions(), before + 1);
+    let again = apply(&site.app, "", &with_key("new", "key of the new")).await.ok(200);
+    assert_eq!((&again["changes"], &again["skipped"]), (&json!([]), &json!([])));
+}
+
+#[tokio::test]
+async fn a_new_value_waits_for_a_paused_rollout_and_holds_up_nothing_else() {
+    let site = owned().await;
+    let staged = |value| {
+        let mut body = with_key("a", value);
+        body["groups"]["prod"]["pace"] = json!("slow-start");
+        body
+    };
+    apply(&site.app, "", &staged("first value")).await.ok(200);
+    let open = || site.app.memory.view().fleet.open_rollout("prod").map(|open| open.id).unwrap();
+    let id = open();
+    site.app.write(Method::POST, &format!("/rollouts/{id}/pause")).send().await.ok(200);
+    let mut body = staged("second value");
+    body["configurations"]["other"] = version("b: 1\n");
+    let result = apply(&site.app, "", &body).await.ok(200);
+    assert_eq!(field_of_changes(&result, "name"), ["key", "other"]);
+    assert!(result["skipped"][0]["reason"].as_str().unwrap().contains("is paused") && open() == id, "{result}");
+
+    site.app.write(Method::POST, &format!("/rollouts/{id}/resume")).send().await.ok(200);
+    assert_eq!(field_of_changes(&apply(&site.app, "", &body).await.ok(200), "name"), ["prod"]);
+}
+
 #[tokio::test]
 async fn a_secret_is_stored_with_its_file_and_rotated_but_a_revoked_value_never_returns() {
     let site = owned().await;
