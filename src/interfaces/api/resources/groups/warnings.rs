@@ -7,7 +7,7 @@ use ampora_changes::versions::read_files;
 use ampora_collector::check::SourceFile;
 use ampora_collector::own_metrics;
 use ampora_collector::parts::{Part, merge_leniently};
-use ampora_fleet::records::{Group, ReleaseRef, Role};
+use ampora_fleet::records::{Group, ReleaseRef, Role, TEAM_LABEL};
 use ampora_fleet::state::Fleet;
 
 use super::{kinds, named_files};
@@ -82,7 +82,10 @@ fn reported_labels_warning(fleet: &Fleet, group: &Group, role: Role) -> Option<S
         );
     }
     // The tokens whose labels do not decide whether an agent matches the selector.
-    let mut permissive = tokens.filter(|token| group.selector.depends_on_reports(token.labels));
+    let mut permissive = tokens.filter(|token| {
+        let team = token.labels.iter().find(|(key, _)| **key == *TEAM_LABEL).map(|(_, team)| team);
+        group.admits(team) && group.selector.depends_on_reports(token.labels)
+    });
     let mut listed: Vec<_> = permissive.by_ref().take(LISTED_TOKENS_MAX).collect();
     listed.sort_by_key(|token| token.name);
     let names: Vec<_> =
