@@ -9,7 +9,7 @@ use ampora_api_types::flow::FlowState;
 use ampora_api_types::incidents::IncidentKind;
 use ampora_api_types::sentences::{agents, number};
 use ampora_api_types::summary::ConcernCode;
-use ampora_fleet::records::{Group, Symptom};
+use ampora_fleet::records::{self, Group, Symptom};
 use ampora_time::WallTime;
 
 use super::census::Place;
@@ -274,7 +274,9 @@ fn ailment_symptom(
 ) -> Option<Symptom> {
     let began = |agent: &IndexedAgent| {
         let health = agent.record.health.as_ref().filter(|_| ailment.code == ConcernCode::Unhealthy);
-        health.map_or(agent.record.last_change, |health| health.since)
+        // The `since` of a collector that starts may be that of the shutdown before it.
+        let ill = health.filter(|health| health.condition() != records::Condition::Starting);
+        ill.map_or(agent.record.last_change, |health| health.since)
     };
     let first = affected.iter().min_by_key(|agent| began(agent))?;
     let message = first.error().filter(|_| ailment.is_reported());

@@ -51,11 +51,14 @@ impl Recorder {
                 let mut fitting = related.filter(|it| {
                     it.until.is_none() == is_open && (!is_own || it.symptom.causes.first() == symptom.causes.first())
                 });
-                let Some(incident) = fitting.find(|it| (is_open || *is_ripe) && taken.insert(it.id)) else {
+                // A warning neither brings an error back nor takes its text, which is the only record of it.
+                let is_milder = |it: &Incident| it.symptom.is_error && !symptom.is_error;
+                let Some(incident) = fitting.find(|it| (is_open || *is_ripe && !is_milder(it)) && taken.insert(it.id))
+                else {
                     return true;
                 };
                 let names = |it: &'_ Symptom| (Arc::clone(&it.kind), it.is_error, it.causes.first().cloned());
-                if !is_open || *is_ripe && names(&incident.symptom) != names(symptom) {
+                if !is_open || *is_ripe && !is_milder(incident) && names(&incident.symptom) != names(symptom) {
                     steps.push(IncidentStep::Continue(incident.id, Box::new(symptom.clone())));
                 }
                 false

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_fleet::records::Group;
+use ampora_fleet::records::{Group, Symptom};
 use ampora_fleet::state::Fleet;
 use ampora_flow::{Activity, Signal, SourceWatch};
 use ampora_time::WallTime;
@@ -29,6 +29,9 @@ const PRESENT: Activity = Activity::Active { rate: 1e9, age_ms: 0 };
 pub struct Watches {
     observed_at: WallTime,
     groups: BTreeMap<Arc<str>, GroupWatch>,
+    /// Whether this process has observed anything. Until then, the watches are as they were last saved.
+    #[serde(skip)]
+    has_observed: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -42,6 +45,11 @@ struct GroupWatch {
 /// Returns the cause under which an incident remembers a silent source.
 pub(super) fn cause_of(group: &str, source: &str) -> Arc<str> {
     format!("silent/{group}/{source}").into()
+}
+
+/// Iterates over the group and the name of each silent source that a symptom remembers.
+fn silent_sources(symptom: &Symptom) -> impl Iterator<Item = (&str, &str)> {
+    symptom.causes.iter().filter_map(|cause| cause.strip_prefix("silent/")?.split_once('/'))
 }
 
 /// Returns the signal of a source, and its receiver if it has one.
@@ -64,7 +72,8 @@ impl Watches {
 
     pub(super) fn observe(&mut self, fleet: &Fleet, board: &Board, census: &Census<'_>, now: WallTime) {
         let was_listening = now.abs_diff(std::mem::replace(&mut self.observed_at, now)) <= GAP_MS;
-        if !was_listening {
+        if !std::mem::replace(&mut self.has_observed, true) || !was_listening {
+            self.end_closed_silences(fleet, now);
             self.adopt_open_incidents(fleet);
         }
         self.groups.retain(|name, watch| {
@@ -106,10 +115,26 @@ impl Watches {
         });
     }
 
+    /// Ends the silences whose incidents were closed while this node was not listening. Otherwise it would open them again.
+    fn end_closed_silences(&mut self, fleet: &Fleet, now: WallTime) {
+        for (symptom, until) in fleet.incidents().filter_map(|it| Some((&it.symptom, it.until?))) {
+            for (name, source) in silent_sources(symptom) {
+                let watch = self.groups.get_mut(name).and_then(|watch| watch.sources.get_mut(source));
+                if let Some((watch, group)) = watch.zip(fleet.group(name))
+                    && watch.silent_since().is_some_and(|since| since <= until)
+                {
+                    let activity = Activity::Active { rate: watch.usual_rate(), age_ms: now.ms_since(until) };
+                    watch.observe(activity, now, u64::from(group.silence_seconds()) * 1000);
+                    watch.observe(Activity::Unknown, now, 0);
+                }
+            }
+        }
+    }
+
     /// Takes over the silences that other nodes have found while this one was not listening. Otherwise it would close them.
     fn adopt_open_incidents(&mut self, fleet: &Fleet) {
         for symptom in fleet.open_incidents().map(|incident| &incident.symptom) {
-            for (name, source) in symptom.causes.iter().filter_map(|it| it.strip_prefix("silent/")?.split_once('/')) {
+            for (name, source) in silent_sources(symptom) {
                 if let Some(group) = fleet.group(name) {
                     let sources = &mut self.watch_of(group).sources;
                     let known = sources.entry(source.into()).or_insert_with(|| SourceWatch::silent(symptom.since));

@@ -142,6 +142,37 @@ async fn a_source_that_stops_beside_others_is_a_silence_until_it_returns() {
 }
 
 #[tokio::test]
+async fn a_silence_that_is_over_stays_closed_and_keeps_its_text() {
+    let mut node = Watched::steady().await;
+    node.receive(&[("otlp", 0.0), ("file_log", 0.0)]);
+    node.run(600);
+    let saved = serde_json::to_string(&node.watches).unwrap();
+    node.receive(&[("otlp", 90.0), ("file_log", 10.0)]);
+    node.run(30);
+
+    // The node is killed, and returns with the watches that it has saved. It has no figures yet.
+    (node.watches, node.recorder) = (serde_json::from_str(&saved).unwrap(), Default::default());
+    node.receive(&[]);
+    node.run(30);
+    assert!(node.texts().await.is_empty());
+    node.run(900);
+    assert_eq!(node.column("/incidents?state=all", "kind").await, ["not_listening", "silence"]);
+}
+
+#[tokio::test]
+async fn a_supervisor_that_returns_after_a_shutdown_has_time_to_start() {
+    let mut node = Watched::new().await;
+    node.app.report_health(node.agents[0], ampora_fleet::records::SHUTDOWN_ERROR);
+    node.app.release(node.agents[0], ReleaseReason::Goodbye);
+    node.run(600);
+    node.app.report_health(node.app.add_agent(1, &[("env", "prod")]), ampora_fleet::records::SHUTDOWN_ERROR);
+    node.run(20);
+    assert_eq!(node.steps, 0);
+    node.run(60);
+    assert_eq!(node.column("/incidents", "kind").await, ["agents_failing"]);
+}
+
+#[tokio::test]
 async fn a_removed_receiver_and_a_group_without_the_alarm_are_no_silence() {
     let mut node = Watched::steady().await;
     node.receive(&[("otlp", 90.0)]);
