@@ -14,7 +14,8 @@ const LANES_BYTES_MIN: usize = 512;
 
 /// Hashes `bytes`. The value is the same on every machine. It is neither stored nor sent to another node.
 pub fn digest(bytes: &[u8]) -> u64 {
-    let mut state = SEED ^ length_u64(bytes);
+    // Unmixed, a difference in the length could cancel one in the first word.
+    let mut state = mix(SEED ^ length_u64(bytes));
     let (words, rest) = bytes.as_chunks::<8>();
     // The processor computes the lanes side by side, which matters for an effective configuration.
     let (rows, words) = if bytes.len() < LANES_BYTES_MIN { (&[][..], words) } else { words.as_chunks::<LANES>() };
