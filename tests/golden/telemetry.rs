@@ -61,7 +61,7 @@ fn messages() -> Value {
     let sample = json!({"start": 1, "at": 2, "readings": readings, "memory_bytes": 3, "cpu_ms": 4});
     let lines = ["debug", "info", "warn", "error"].map(line);
     json!({
-        "samples": {"Samples": [[UID, sample]]},
+        "samples": {"Exports": [[UID, sample]]},
         "lines": {"Lines": [UID, lines]},
         "question.agent": {"Question": {"Agent": UID}},
         "question.selection": {"Question": {"Selection": {"uids": [UID], "with_hour": true}}},

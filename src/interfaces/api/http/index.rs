@@ -222,10 +222,10 @@ mod tests {
         app.write(http::Method::DELETE, &format!("/agents/{uid}")).send().await;
         assert_eq!(app.api.backend.view().fleet.agents_len(), 0);
         let end_update = async {
-            tokio::time::sleep(10 * READ_WAIT_MAX).await;
+            tokio::time::sleep(2 * READ_WAIT_MAX).await;
             drop(long_update);
         };
-        let (summary, ()) = tokio::join!(app.get("/summary"), end_update);
+        let (summary, ()) = tokio::join!(app.write(http::Method::GET, "/summary").send(), end_update);
         assert_eq!(summary.ok(200)["agents"]["total"], 0);
     }
 }

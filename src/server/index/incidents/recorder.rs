@@ -51,14 +51,15 @@ impl Recorder {
                 let mut fitting = related.filter(|it| {
                     it.until.is_none() == is_open && (!is_own || it.symptom.causes.first() == symptom.causes.first())
                 });
-                // A warning neither brings an error back nor takes its text, which is the only record of it.
-                let is_milder = |it: &Incident| it.symptom.is_error && !symptom.is_error;
-                let Some(incident) = fitting.find(|it| (is_open || *is_ripe && !is_milder(it)) && taken.insert(it.id))
+                // A lack of figures neither brings a silence back nor takes its text, which is the only record of it.
+                let is_blind = *symptom.kind == *IncidentKind::NotListening.as_str();
+                let knows_less = |it: &Incident| is_blind && it.symptom.kind != symptom.kind;
+                let Some(incident) = fitting.find(|it| (is_open || *is_ripe && !knows_less(it)) && taken.insert(it.id))
                 else {
                     return true;
                 };
                 let names = |it: &'_ Symptom| (Arc::clone(&it.kind), it.is_error, it.causes.first().cloned());
-                if !is_open || *is_ripe && !is_milder(incident) && names(&incident.symptom) != names(symptom) {
+                if !is_open || *is_ripe && !knows_less(incident) && names(&incident.symptom) != names(symptom) {
                     steps.push(IncidentStep::Continue(incident.id, Box::new(symptom.clone())));
                 }
                 false
