@@ -50,7 +50,7 @@ pub fn first_problem(state: &ClusterState<'_>) -> Option<String> {
     agents
         .find_map(|agent| agent_problem(fleet, agent, state.bad))
         .or_else(|| unfinished_dispatch(fleet))
-        .or_else(|| unfinished_rollout(fleet))
+        .or_else(|| unfinished_rollout(fleet, state.agents))
         .or_else(|| index_mismatch(state))
 }
 
@@ -106,11 +106,16 @@ fn unfinished_dispatch(fleet: &Fleet) -> Option<String> {
     unfinished.map(|dispatch| format!("dispatch {} is {:?}", dispatch.id, dispatch.counts))
 }
 
-/// Finds a rollout that has neither settled nor ended. One whose working agents are outnumbered waits for an operator.
-fn unfinished_rollout(fleet: &Fleet) -> Option<String> {
+/// Finds a rollout that has neither settled nor ended, and that does not wait for an operator. It may wait if its working
+/// agents are outnumbered, or if it suspects an outage while agents really are unhealthy.
+fn unfinished_rollout(fleet: &Fleet, agents: &[AgentState]) -> Option<String> {
+    let may_wait = |obstacle| match obstacle {
+        Obstacle::Outage => agents.iter().any(|agent| !agent.healthy),
+        obstacle => obstacle == Obstacle::Outnumbered,
+    };
     let mut unsettled =
         fleet.open_rollouts().filter(|open| open.settled_at.is_none() && *open.group != *super::UPGRADED_GROUP);
-    let rollout = unsettled.find(|open| open.progress.obstacle != Some(Obstacle::Outnumbered))?;
+    let rollout = unsettled.find(|open| !open.progress.obstacle.is_some_and(may_wait))?;
     Some(describe(rollout))
 }
 

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use ampora_fleet::proposal::{
     Assign, Change, Claim, Declaration, DeletePackage, Edit, IncidentStep, NoteIncidents, Observe, PutGroup,
-    PutPackage, PutPolicy, TakeSample,
+    PutPackage, PutPolicy, SetFeatureLevel, TakeSample,
 };
 use ampora_fleet::records::{Collector, Explanation, ObjectKind, Pace, Policy, Symptom};
 use ampora_fleet::selector::Selector;
+use ampora_fleet::state::FEATURE_LEVEL;
 use ampora_flow::Signal;
 use ampora_ids::NodeId;
 
@@ -19,6 +20,18 @@ use crate::invariants::{Acked, UPGRADED_GROUP};
 const NAMES: u64 = 3;
 
 impl Operator {
+    /// Raises the feature level: in most runs at once, as a new cluster does, and otherwise in the midst of the faults.
+    pub(super) async fn finalize_upgrade(&mut self) {
+        if self.rng.chance(250) {
+            tokio::time::sleep(self.rng.millis(0, 40_000)).await;
+        }
+        while !self.clients.have_faults_ended() {
+            if self.request_without_key(SetFeatureLevel { level: FEATURE_LEVEL }.into()).await.is_some() {
+                return;
+            }
+        }
+    }
+
     pub(super) async fn change_objects(&mut self, round: u64) {
         let number = self.rng.below(NAMES);
         match self.rng.below(8) {
