@@ -144,7 +144,9 @@ fn loss_symptom(scene: &Scene<'_>, losses: &[(Option<Arc<str>>, Loss<'_>)]) -> O
         since: first.since,
         ..symptom(&kind, &code)
     };
-    let is_ripe = all().any(|loss| loss.is_silent || scene.now.ms_since(loss.since) >= loss.hold_ms);
+    // No agent can return while the cluster is down, so only the time in which this node has listened counts.
+    let away_ms = |loss: &Loss<'_>| scene.now.ms_since(loss.since).min(scene.watches.listening_ms());
+    let is_ripe = all().any(|loss| loss.is_silent || away_ms(loss) >= loss.hold_ms);
     Some(Observed { symptom, is_ripe })
 }
 

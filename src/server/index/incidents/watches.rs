@@ -29,9 +29,9 @@ const PRESENT: Activity = Activity::Active { rate: 1e9, age_ms: 0 };
 pub struct Watches {
     observed_at: WallTime,
     groups: BTreeMap<Arc<str>, GroupWatch>,
-    /// Whether this process has observed anything. Until then, the watches are as they were last saved.
+    /// The time since which this process has observed without a gap. Before that, the watches are as they were last saved.
     #[serde(skip)]
-    has_observed: bool,
+    listening_since: Option<WallTime>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -64,6 +64,11 @@ impl Watches {
         self.groups.is_empty()
     }
 
+    /// Returns the time for which this node has observed without a gap.
+    pub(super) fn listening_ms(&self) -> u64 {
+        self.listening_since.map_or(0, |since| self.observed_at.ms_since(since))
+    }
+
     /// Iterates over the silent sources of a group, each with its name and the time of its last items.
     pub(super) fn silent(&self, group: &str) -> impl Iterator<Item = (&str, WallTime, &SourceWatch)> {
         let sources = self.groups.get(group).into_iter().flat_map(|watch| &watch.sources);
@@ -72,7 +77,8 @@ impl Watches {
 
     pub(super) fn observe(&mut self, fleet: &Fleet, board: &Board, census: &Census<'_>, now: WallTime) {
         let was_listening = now.abs_diff(std::mem::replace(&mut self.observed_at, now)) <= GAP_MS;
-        if !std::mem::replace(&mut self.has_observed, true) || !was_listening {
+        if self.listening_since.is_none() || !was_listening {
+            self.listening_since = Some(now);
             self.end_closed_silences(fleet, now);
             self.adopt_open_incidents(fleet);
         }

@@ -206,6 +206,19 @@ async fn the_loss_of_all_agents_takes_one_step_for_their_group() {
 }
 
 #[tokio::test]
+async fn agents_have_time_to_return_after_the_only_node_was_down() {
+    let mut node = Watched::steady().await;
+    node.agents.iter().for_each(|uid| node.app.release(*uid, ReleaseReason::Drained));
+    node.receive(&[]);
+    node.app.advance_fleet_time(600_000);
+    node.app.advance_wall_time(600_000);
+    node.run(100);
+    assert_eq!(node.steps, 0);
+    node.run(40);
+    assert_eq!(node.column("/incidents", "title").await, ["prod has no connected agent"]);
+}
+
+#[tokio::test]
 async fn a_group_whose_agents_have_moved_is_not_silent() {
     let mut node = Watched::steady().await;
     node.app.set_group("next", json!({"selector": "env=prod", "priority": 5})).await;
