@@ -103,8 +103,8 @@ impl<'a> TapSearch<'a> {
             row.failure.take_if(|(failed, _)| group.assigned.iter().chain(&group.settled).all(|it| it.id != *failed));
             if row.failure.as_ref().is_none_or(|(failed, _)| group.settled.as_ref().is_some_and(|it| it.id != *failed))
             {
-                let is_new = move |uid| earlier.iter().all(|tap| tap.agent != uid);
-                row.taps.extend(self.find(None, TAPS_MAX - row.taps.len(), is_new).await);
+                let is_wanted = move |uid| earlier.iter().all(|tap| tap.agent != uid) && !self.awaits_collector(uid);
+                row.taps.extend(self.find(None, TAPS_MAX - row.taps.len(), is_wanted).await);
             } else {
                 row.taps.retain(|tap| fleet.agent(tap.agent).is_some_and(|agent| agent.tap().is_some()));
             }
@@ -135,6 +135,12 @@ impl<'a> TapSearch<'a> {
             && agent.profile.components == Some(tap.components)
             && self.collector_of(agent) == tap.collector
             && self.is_member(agent)
+    }
+
+    /// Returns `true` if a rollout has yet to give the agent another collector. A tap would restart it in vain.
+    fn awaits_collector(&self, uid: InstanceUid) -> bool {
+        let target = self.fleet.agent(uid).zip(self.fleet.target_release(self.group));
+        target.is_some_and(|(agent, release)| agent.collector_tag(release) != self.collector_of(agent))
     }
 
     /// Returns the tag of the collector that the agent should run.

@@ -137,6 +137,22 @@ async fn a_standing_tap_leaves_a_new_collector_and_an_agent_that_stays_away() {
 }
 
 #[tokio::test]
+async fn an_agent_that_waits_for_its_upgrade_is_not_restarted_for_a_tap() {
+    let site = Site::with_samples("v0.146.0").await;
+    site.app.add_package("otelcol@0.164.0", "linux-amd64");
+    for number in 1..=5 {
+        let uid = site.app.add_agent(number, &[("env", "prod"), (ampora_packaging::PLATFORM_ATTRIBUTE, "linux-amd64")]);
+        site.app.report(uid, AgentUpdate { capabilities: Some(0x101b), ..AgentUpdate::default() });
+    }
+    assert_eq!(site.place_taps().await, [1, 2, 3]);
+    let collector = json!({"name": "otelcol", "version": "0.164.0"});
+    site.app.set_group("prod", json!({"pace": "slow-start", "collector": collector})).await;
+    site.app.release(site.agents[0], ReleaseReason::Lost);
+    site.app.advance_fleet_time(121_000);
+    assert_eq!(site.plan().await, [2, 3]);
+}
+
+#[tokio::test]
 async fn a_tap_that_fails_is_removed_and_tried_on_no_further_agent() {
     let site = Site::with_samples("v0.146.0").await;
     assert_eq!(site.plan().await, [1, 2, 3]);
