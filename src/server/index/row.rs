@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ampora_api_types::agents::{AgentRow, DesiredVersion, RowConfig, RowHealth};
 use ampora_fleet::records::{AgentRecord, ReleaseRef, Role};
+use ampora_fleet::state::Fleet;
 use ampora_time::timestamp::rfc3339;
 
 use crate::index::IndexedAgent;
@@ -15,8 +16,19 @@ pub fn desired_version(agent: &AgentRecord, version: &ReleaseRef) -> DesiredVers
     DesiredVersion { name: Arc::clone(&version.configuration), version: version.version, parts }
 }
 
+/// Returns the number of the revision that an agent should run.
+pub fn revision_number(fleet: &Fleet, agent: &IndexedAgent) -> Option<u32> {
+    let (group, release) = agent.assignment.group.as_ref().zip(agent.assignment.desired.as_ref())?;
+    Some(fleet.revision_of(group, release.id)?.number)
+}
+
 /// Returns the row as a role may see it, without labels. `component` is the failing component.
-pub fn agent_row(agent: &IndexedAgent, role: Role, component: Option<Arc<str>>) -> AgentRow {
+pub fn agent_row(
+    agent: &IndexedAgent,
+    role: Role,
+    component: Option<Arc<str>>,
+    revision_number: Option<u32>,
+) -> AgentRow {
     let description = &agent.visible_to(role).description;
     AgentRow {
         instance_uid: agent.uid(),
@@ -36,6 +48,7 @@ pub fn agent_row(agent: &IndexedAgent, role: Role, component: Option<Arc<str>>) 
             state: Some(agent.config_state()),
             why: agent.config,
             desired: agent.assignment.desired.as_ref().map(|it| desired_version(&agent.record, it)),
+            revision_number,
             withheld: agent.assignment.withheld.as_ref().map(|it| desired_version(&agent.record, it)),
             error: agent.config_error().cloned().unwrap_or_default(),
         },

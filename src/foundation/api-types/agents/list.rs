@@ -161,6 +161,10 @@ pub struct RowConfig {
     pub state: Option<super::ConfigState>,
     pub why: ConfigCondition,
     pub desired: Option<DesiredVersion>,
+    /// The revision of its group that the agent should run. Omitted if it has no number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub revision_number: Option<u32>,
     /// The version that is assigned to the agent's group, if the agent is not offered it. `why` gives the reason. Null
     /// if the agent is stranded on that version.
     #[serde(default)]

@@ -11,7 +11,7 @@ use ampora_time::timestamp::rfc3339;
 use serde::Serialize;
 
 use crate::index::{AgentIndex, IndexedAgent};
-use crate::row::agent_row;
+use crate::row::{agent_row, revision_number};
 
 /// The estimated memory usage of an agent event: its text, and the records that it keeps alive.
 const AGENT_EVENT_BYTES: usize = 1536;
@@ -91,6 +91,7 @@ pub struct AgentChange {
     pub agent: IndexedAgent,
     /// The collector component that the agent reports as failing, if known.
     pub component: Option<Arc<str>>,
+    revision_number: Option<u32>,
     /// The index of the batch's first log entry that changed the agent. `None` if the agent was only affected by a
     /// timeout or a change of its node.
     pub first_index: Option<u64>,
@@ -111,6 +112,7 @@ impl AgentChange {
                 before: before.cloned(),
                 agent: after.or(before)?.clone(),
                 component: None,
+                revision_number: after.and_then(|agent| revision_number(&new.fleet, agent)),
                 first_index: None,
                 encodings: Default::default(),
             })
@@ -122,7 +124,7 @@ impl AgentChange {
     pub(super) fn text(&self, at: WallTime, role: Role, matches_filter: bool) -> &Arc<str> {
         let is_redacted = !std::ptr::eq(self.agent.visible_to(role), &*self.agent.record);
         self.encodings[usize::from(is_redacted)][usize::from(matches_filter)].get_or_init(|| {
-            let mut row = agent_row(&self.agent, role, self.component.clone());
+            let mut row = agent_row(&self.agent, role, self.component.clone(), self.revision_number);
             row.matches = (!matches_filter).then_some(false);
             encode(self.kind, at, &row)
         })

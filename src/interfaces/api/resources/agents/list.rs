@@ -10,7 +10,7 @@ use ampora_fleet::selector::{Key, Selector};
 use ampora_ids::InstanceUid;
 use ampora_index::index::{AgentIndex, IndexedAgent, Trigrams};
 use ampora_index::query::{AgentFilter, Order, SortKey, contains_ignoring_case};
-use ampora_index::row::agent_row;
+use ampora_index::row::{agent_row, revision_number};
 use axum::extract::State;
 use axum::{Extension, Json};
 
@@ -171,7 +171,8 @@ async fn list_current(api: &Api, query: &AgentListQuery, role: Role) -> Result<(
         if query.fields.is_none() {
             return AgentItem::Full(Box::new(presenter.agent_in_state(&agent.record, agent.state, role)));
         }
-        let mut row = agent_row(agent, role, api.state::<FaultCache>().get(&agent.record));
+        let component = api.state::<FaultCache>().get(&agent.record);
+        let mut row = agent_row(agent, role, component, revision_number(&view.fleet, agent));
         row.last_seen = Some(presenter.last_seen(&agent.record).0);
         row.labels.extend(labels.iter().filter_map(|key| {
             let value = Key::named(key).value(agent.visible_to(role))??;

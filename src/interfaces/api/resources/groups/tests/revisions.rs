@@ -51,6 +51,15 @@ async fn only_what_a_group_has_never_run_takes_a_number() {
 }
 
 #[tokio::test]
+async fn rows_of_agents_tell_two_revisions_of_one_version_apart() {
+    let node = Watched::new().await;
+    node.app.set_group("prod", json!({"telemetry": "off", "pace": "slow-start"})).await;
+    node.app.take_step("prod", Step::Open { threshold: 0, named: vec![node.agents[0]], size: 1 });
+    let configs = node.column("/agents?fields=row&limit=2", "config").await;
+    assert_eq!(Vec::from_iter(configs.iter().map(|it| it["revision_number"].clone())), [2, 1]);
+}
+
+#[tokio::test]
 async fn going_back_to_what_is_gone_is_refused_and_changes_nothing() {
     let node = Watched::new().await;
     let store = async |value: &str, revoke_old: bool| {
