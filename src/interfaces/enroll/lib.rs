@@ -81,7 +81,7 @@ pub struct EnrollArgs {
     /// Configuration for the collector until the supervisor first reaches the cluster; the file need not exist
     #[arg(long, value_name = "FILE", requires = "run")]
     fallback: Option<PathBuf>,
-    /// Label that the agent reports; may be repeated
+    /// Label that the agent reports, unless the token sets this key; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = parse_label)]
     labels: Vec<(String, String)>,
     /// How long to keep trying while the cluster is busy or does not answer
