@@ -322,6 +322,21 @@ tests:
               summary: The collectors of edge refuse or fail to deliver over 5 % of their logs.
               action: ampora flow names the destination; ampora agents list --filter flow=losing lists the agents
 
+  - name: AmporaPackageMissing
+    interval: 1m
+    input_series:
+      - {series: 'ampora_package_files_missing{job="ampora",instance="a"}', values: '1x120'}
+      - {series: 'ampora_package_files_missing{job="ampora",instance="b"}', values: '0x60 1x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaPackageMissing, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaPackageMissing
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning}
+            exp_annotations:
+              summary: Every node lacks the file of a collector, so new hosts cannot download it.
+              action: upload it again with ampora admin packages put
+
   - name: AmporaSilence and AmporaIncident
     interval: 1m
     input_series:

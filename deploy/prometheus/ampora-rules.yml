@@ -252,6 +252,14 @@ groups:
           summary: No scheduled backup has succeeded for two intervals.
           action: follow docs/runbooks/backup-overdue.md
 
+      - alert: AmporaPackageMissing
+        expr: min by (job, namespace) (ampora_package_files_missing{job="ampora"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Every node lacks the file of a collector, so new hosts cannot download it.
+          action: upload it again with ampora admin packages put
+
       - alert: AmporaHistoryDelayed
         expr: ampora_history_lag_seconds{job="ampora"} > 300
         for: 10m
