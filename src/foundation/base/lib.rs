@@ -4,6 +4,7 @@ pub mod access;
 pub mod clock;
 pub mod config;
 pub mod entropy;
+pub mod loopback;
 pub mod net;
 pub mod observability;
 pub mod process;

@@ -1,7 +1,8 @@
 //! The proxy that the environment names for the way to the cluster. A service does not inherit that environment.
 
+use ampora_base::loopback::has_loopback_host;
 use hyper_util::client::proxy::matcher::Matcher;
-use url::{Host, Url};
+use url::Url;
 
 use crate::{Environment, variable};
 
@@ -11,17 +12,12 @@ pub(super) struct Proxy(Vec<(&'static str, String)>);
 impl Proxy {
     /// Returns the proxy through which `url` is reached. Like the supervisor, it uses none for its own machine.
     pub(super) fn on_way_to(url: &Url, environment: &Environment) -> Option<Self> {
-        let is_local = match url.host()? {
-            Host::Domain(name) => name == "localhost",
-            Host::Ipv4(address) => address.is_loopback(),
-            Host::Ipv6(address) => address.is_loopback(),
-        };
         let variable = |name: &str| variable(environment, name).or_else(|| variable(environment, &name.to_lowercase()));
         // A supervisor does not know `ALL_PROXY`.
         let [http, https] = ["HTTP_PROXY", "HTTPS_PROXY"].map(|name| variable(name).or_else(|| variable("ALL_PROXY")));
         let values = [http, https, variable("NO_PROXY")].map(Option::unwrap_or_default);
         let matcher = Matcher::builder().http(values[0]).https(values[1]).no(values[2]).build();
-        matcher.intercept(&url.as_str().parse().ok()?).filter(|_| !is_local)?;
+        matcher.intercept(&url.as_str().parse().ok()?).filter(|_| !has_loopback_host(url))?;
         let variables = ["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"].into_iter().zip(values.map(str::to_owned));
         Some(Self(variables.filter(|(_, value)| !value.is_empty()).collect()))
     }

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use ampora_base::loopback::has_loopback_host;
 use anyhow::{Context as _, Result};
 use reqwest::header::RETRY_AFTER;
 use reqwest::{Certificate, Client, ClientBuilder, Identity, Response, redirect};
-use url::{Host, Url};
+use url::Url;
 
 use crate::settings::{Pem, Tls, read_text};
 
@@ -60,12 +61,7 @@ impl Credentials {
             builder = builder.identity(Identity::from_pem(identity.as_bytes()).context("bad client certificate")?);
         }
         // Go, and so the stock supervisor, never uses a proxy for its own host.
-        let is_local = match url.host() {
-            Some(Host::Ipv4(address)) => address.is_loopback(),
-            Some(Host::Ipv6(address)) => address.is_loopback(),
-            host => host == Some(Host::Domain("localhost")),
-        };
-        Ok(if is_local { builder.no_proxy() } else { builder })
+        Ok(if has_loopback_host(url) { builder.no_proxy() } else { builder })
     }
 }
 

@@ -163,7 +163,7 @@ impl<'a> Renderer<'a> {
         to: &mut Assign,
     ) -> Result<Option<RenderedRelease>, ChangeError> {
         let fleet = self.fleet;
-        let group = fleet.group(name).ok_or_else(|| Rejection::UnknownGroup(Arc::clone(name)))?;
+        let group = fleet.existing_group(name)?;
         let mut earlier = group.settled.iter().filter(|_| group.next().is_some()).chain(&group.previous);
         let known = earlier.find(|it| *to == Assign::version(Arc::clone(&it.configuration), Some(it.version)));
         let known = known.filter(|it| fleet.release(it.id).is_some());

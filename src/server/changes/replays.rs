@@ -133,11 +133,3 @@ impl Stack {
         Ok(filled.unwrap_or_else(|_| composition.template().files().clone()))
     }
 }
-
-/// Returns a group by its name.
-///
-/// # Errors
-/// Fails if it does not exist.
-pub fn find_group<'a>(fleet: &'a Fleet, name: &str) -> Result<&'a Arc<Group>, ChangeError> {
-    Ok(fleet.group(name).ok_or_else(|| Rejection::UnknownGroup(name.into()))?)
-}

@@ -7,6 +7,7 @@ use ampora_ids::{ConfigHash, DispatchId, Epoch, InstanceUid, NodeId};
 use ampora_time::DeadlineTime;
 
 use super::{Fleet, Slot};
+use crate::outcome::Rejection;
 use crate::records::{
     AgentRecord, BodyMeta, Configuration, Delivery, Dispatch, FleetMeta, Group, Node, RolloutRules, SessionRecord,
     Token,
@@ -102,6 +103,14 @@ impl Fleet {
     /// Returns a group.
     pub fn group(&self, name: &str) -> Option<&Arc<Group>> {
         self.groups.get(name)
+    }
+
+    /// Returns a group that must exist.
+    ///
+    /// # Errors
+    /// Fails if it does not.
+    pub fn existing_group(&self, name: &str) -> Result<&Arc<Group>, Rejection> {
+        self.group(name).ok_or_else(|| Rejection::UnknownGroup(name.into()))
     }
 
     /// Iterates over the groups, sorted by name and starting after the name `after`.

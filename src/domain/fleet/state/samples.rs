@@ -90,7 +90,7 @@ impl Command for TakeSample {
         if taps.len() > TAPS_MAX || wanted > SAMPLE_RECORDS_MAX || seconds > SAMPLE_SECONDS_MAX {
             return Err(Rejection::TooLarge("sample".into()));
         }
-        let team = fleet.group(&group).ok_or_else(|| Rejection::UnknownGroup(Arc::clone(&group)))?.team.clone();
+        let team = fleet.existing_group(&group)?.team.clone();
         if !fleet.group(&group).is_some_and(|it| it.samples) || fleet.samples.get(&id).is_some() {
             return Err(Rejection::ChangeOutdated);
         }

@@ -5,9 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use url::{Host, Url};
+use url::Url;
 
 use super::Config;
+use crate::loopback::has_loopback_host;
 
 /// Maximum size of `node.json`, which only holds a few addresses.
 const NODE_FILE_BYTES_MAX: u64 = 64 * 1024;
@@ -89,13 +90,7 @@ fn connect_address(listen: SocketAddr) -> SocketAddr {
 
 /// Returns the port of `url`, or `None` if its host is not a loopback address.
 fn loopback_port(url: &str) -> Option<u16> {
-    let url = Url::parse(url).ok()?;
-    let is_loopback = match url.host()? {
-        Host::Ipv4(ip) => ip.is_loopback(),
-        Host::Ipv6(ip) => ip.to_canonical().is_loopback(),
-        Host::Domain(name) => name == "localhost",
-    };
-    url.port_or_known_default().filter(|_| is_loopback)
+    Url::parse(url).ok().filter(has_loopback_host)?.port_or_known_default()
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ampora_api_types::replays::{ChangeReplay, Replay, ReplayFocus};
 use ampora_base::tasks::heavy;
-use ampora_changes::replays::{Stack, find_group};
+use ampora_changes::replays::Stack;
 use ampora_changes::{Bodies, Planned};
 use ampora_fleet::proposal::{SampleUse, UseSample};
 use ampora_fleet::records::{Role, Sample};
@@ -184,7 +184,7 @@ async fn replay_group(
 ) -> ChangeReplay {
     let replaying = async {
         let (after, bodies) = (&planned.after.fleet, (api as &dyn Bodies, &planned.new_files));
-        let [old, new] = [find_group(before, &sample.group)?, find_group(after, &sample.group)?];
+        let [old, new] = [before.existing_group(&sample.group)?, after.existing_group(&sample.group)?];
         let old = Stack::of(bodies, before, (old, None), &sample.taps).await?;
         api.settings.collectors.choose(old.collector_version()).await?;
         let new = Stack::of(bodies, after, (new, new.assigned.as_ref()), &sample.taps).await?;

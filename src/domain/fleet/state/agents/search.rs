@@ -147,7 +147,8 @@ impl Candidates {
 
 impl<'a> Search<'a> {
     /// Returns `true` if the search uses the index.
-    pub fn is_indexed(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_indexed(&self) -> bool {
         !matches!(self.candidates, Candidates::All)
     }
 

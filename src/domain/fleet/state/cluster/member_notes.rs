@@ -33,13 +33,6 @@ impl Fleet {
         })
     }
 
-    /// Returns the removed node that had this key, or `None` if that node has since joined again with the same key.
-    pub fn removed_peer(&self, key: &[u8; 32]) -> Option<NodeId> {
-        let removed = self.removed_peers().filter(|(_, other)| other == key);
-        let last = removed.last().map(|(node, _)| node);
-        last.filter(|_| self.peer_with_key(key).is_none())
-    }
-
     /// Records the removal of a node.
     pub(in crate::state) fn record_node_removal(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let key = self.peer(node).map(|peer| peer.key);

@@ -1,12 +1,13 @@
 //! `oidc.*`: the identity provider at which people sign in.
 
-use url::{Host, Url};
+use url::Url;
 
 use crate::config::{
     Secret,
     key::section,
     syntax::{list, secret, text},
 };
+use crate::loopback::has_loopback_host;
 
 /// Maximum number of entries in `oidc.scopes`.
 const SCOPES_MAX: usize = 32;
@@ -59,10 +60,5 @@ pub fn check_issuer(text: &str) -> Result<(), String> {
 /// Returns whether nobody on the network can read or forge an exchange with `url`: it uses HTTPS or stays on this
 /// machine.
 pub fn is_protected(url: &Url) -> bool {
-    let is_loopback = url.host().is_some_and(|host| match host {
-        Host::Domain(name) => name == "localhost",
-        Host::Ipv4(address) => address.is_loopback(),
-        Host::Ipv6(address) => address.is_loopback(),
-    });
-    url.scheme() == "https" || (url.scheme() == "http" && is_loopback)
+    url.scheme() == "https" || (url.scheme() == "http" && has_loopback_host(url))
 }

@@ -59,10 +59,7 @@ pub(super) async fn check_draft(
     let survey = match (scope.group, scope.selector) {
         (None, None) => ComponentSurvey::default(),
         (Some(name), None) => {
-            let group = view.fleet.group(&name).cloned().ok_or_else(|| {
-                let detail = format!("there is no group {name:?}");
-                Problem::new(Code::GroupNotFound, detail)
-            })?;
+            let group = Arc::clone(view.fleet.existing_group(&name)?);
             // The variables are only checked, not substituted. Otherwise, viewers could read their values in the
             // response.
             let undefined = undefined_variables(&files, &name, view.fleet.variables(&name));

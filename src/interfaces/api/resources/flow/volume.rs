@@ -7,7 +7,6 @@ use ampora_api_types::flow::Signal;
 use ampora_api_types::samples::MEASURE;
 use ampora_api_types::sentences::enumerated;
 use ampora_api_types::volume::{RevisionVolume, Volume, VolumeBy, VolumeQuery, VolumeRates, VolumeRow};
-use ampora_changes::replays::find_group;
 use ampora_fleet::records::{self, VolumeFigure};
 use ampora_fleet::state::Fleet;
 use ampora_flow::volume::{Rate, rates};
@@ -35,7 +34,7 @@ pub(super) async fn show(
     QueryParams(query): QueryParams<VolumeQuery>,
 ) -> Result<Json<Volume>, Problem> {
     let (fleet, now) = (api.backend.view().fleet, api.backend.now().wall_time);
-    let named = query.group.as_deref().map(|name| find_group(&fleet, name)).transpose()?;
+    let named = query.group.as_deref().map(|name| fleet.existing_group(name)).transpose()?;
     let groups = fleet.groups(None).filter(|group| group.volume && named.is_none_or(|named| named.name == group.name));
     let (mut windows, mut starting) = (BTreeMap::new(), BTreeSet::new());
     for group in groups {

@@ -122,7 +122,7 @@ fn parse_target(api: &Api, name: &str, text: &str) -> Result<Assign, Problem> {
         return target.ok_or_else(|| invalid("to must be NUMBER or NAME@NUMBER"));
     };
     let view = api.backend.view();
-    let group = view.fleet.group(name).ok_or_else(|| Rejection::UnknownGroup(name.into()))?;
+    let group = view.fleet.existing_group(name)?;
     let own = group.assigned.as_ref().or(group.previous.as_ref());
     let own = own.ok_or_else(|| invalid("the group has no configuration, so to must be NAME@NUMBER"))?;
     Ok(Assign::version(Arc::clone(&own.configuration), Some(number)))

@@ -67,7 +67,7 @@ async fn show(
     reader: ReadRequest,
 ) -> Result<Response, Problem> {
     let view = api.backend.view();
-    let group = find_group(&view, &name)?;
+    let group = view.fleet.existing_group(&name)?;
     Ok(with_etag(StatusCode::OK, detailed_body(&api, &view, group, None, reader.caller.role).await))
 }
 
@@ -78,16 +78,11 @@ async fn combinations(
     reader: ReadRequest,
 ) -> Result<Json<GroupCombinations>, Problem> {
     let view = api.backend.view();
-    let mut list = list_combinations(&view.fleet, find_group(&view, &name)?).await;
+    let mut list = list_combinations(&view.fleet, view.fleet.existing_group(&name)?).await;
     if reader.caller.role == Role::Viewer {
         list.versions.iter_mut().for_each(|version| response::hide_values(&mut version.variables));
     }
     Ok(Json(list))
-}
-
-fn find_group<'a>(view: &'a View, name: &str) -> Result<&'a Group, Problem> {
-    let group = view.fleet.group(name).map(Arc::as_ref);
-    group.ok_or_else(|| Problem::new(Code::GroupNotFound, format_args!("there is no group {name:?}")))
 }
 
 /// Builds the representation of one group with its counts and warnings, redacted for `role`.

@@ -66,8 +66,7 @@ async fn list(
     read: ReadRequest,
 ) -> Result<Json<PolicyList>, Problem> {
     let (view, name) = (api.backend.view(), query.group.as_deref());
-    let group =
-        name.map(|name| view.fleet.group(name).ok_or_else(|| Rejection::UnknownGroup(name.into()))).transpose()?;
+    let group = name.map(|name| view.fleet.existing_group(name)).transpose()?;
     let page = PageRequest::new(LIST_POLICIES.signature.path, query.limit.as_deref(), &[name])?;
     let after: Option<String> = page.after(query.r#continue.as_deref())?;
     let policies = view.fleet.policies(after.as_deref()).filter(|it| group.is_none_or(|group| it.reaches(group)));

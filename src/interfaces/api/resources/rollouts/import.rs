@@ -223,7 +223,7 @@ async fn check_group(
     start: &PutGroup,
 ) -> Result<(), Problem> {
     let group = &start.name;
-    let stored = fleet.group(group).ok_or_else(|| Rejection::UnknownGroup(group.clone()))?;
+    let stored = fleet.existing_group(group)?;
     if stored.plan.is_some() && own_plan(start).is_some() {
         let detail = format!("group {group} has a plan, which another cluster must follow: omit the stages");
         return Err(Problem::at(Code::RegionForbidden, "/stages", detail));

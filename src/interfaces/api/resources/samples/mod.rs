@@ -17,7 +17,6 @@ use ampora_api_types::samples::{
     self as rest, DELETE_SAMPLE, EXPORT_SAMPLE, GroupSamples, LIST_RECORDS, LIST_SAMPLES, SHOW_GROUP_SAMPLES,
     SHOW_SAMPLE, SampleList, SamplePoint, SampleState, SensitiveCount, TAKE_SAMPLE, TappedAgent,
 };
-use ampora_changes::replays::find_group;
 use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::{SampleUse, UseSample};
 use ampora_fleet::records::{AgentRecord, Group, Sample, Tap, TapShape};
@@ -91,7 +90,7 @@ async fn of_group(
     QueryParams(NoQuery {}): QueryParams<NoQuery>,
 ) -> Result<Json<GroupSamples>, Problem> {
     let fleet = api.backend.view().fleet;
-    let group = find_group(&fleet, &name)?;
+    let group = fleet.existing_group(&name)?;
     let taps = tapped_agents(&fleet, fleet.group_taps(&name).map_or(&[], |row| &row.taps));
     let samples = fleet.samples().filter(|sample| sample.group == group.name).cloned().collect();
     Ok(Json(GroupSamples {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_api_types::samples::{MergedConfig, NewSampleExport, RecordList, RecordQuery, SampleExport};
-use ampora_changes::replays::{Stack, find_group};
+use ampora_changes::replays::Stack;
 use ampora_fleet::proposal::{SampleUse, UseSample};
 use ampora_fleet::records::Role;
 use ampora_fleet::state::limits::SAMPLE_RECORDS_MAX;
@@ -69,7 +69,7 @@ pub(super) async fn export(
     }
     let (sample, fleet, mut configs) = (find(&api, &id).await?, api.backend.view().fleet, Vec::new());
     for config in wanted {
-        let running = (&**find_group(&fleet, &sample.group)?, None);
+        let running = (&**fleet.existing_group(&sample.group)?, None);
         let stack = Stack::of((&api, &BTreeMap::new()), &fleet, running, &sample.taps).await?;
         let stack = stack.changed(&api, &fleet, config).await?;
         let files = stack.merge().await?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ampora_api_types::paging::NoQuery;
 use ampora_api_types::replays::{NewReplay, Replay, SavingList};
 use ampora_api_types::samples::MEASURE;
-use ampora_changes::replays::{Stack, find_group};
+use ampora_changes::replays::Stack;
 use ampora_fleet::proposal::{SampleUse, UseSample};
 use ampora_fleet::records::Sample;
 use ampora_proto::config::{File, Files};
@@ -22,7 +22,7 @@ use crate::http::replay::{run, subject};
 
 async fn running(api: &Api, sample: &Sample) -> Result<Stack, Problem> {
     let fleet = api.backend.view().fleet;
-    Ok(Stack::of((api, &BTreeMap::new()), &fleet, (find_group(&fleet, &sample.group)?, None), &sample.taps).await?)
+    Ok(Stack::of((api, &BTreeMap::new()), &fleet, (fleet.existing_group(&sample.group)?, None), &sample.taps).await?)
 }
 
 pub(super) async fn replay(

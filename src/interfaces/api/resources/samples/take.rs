@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_api_types::samples::{self as rest, NewSample, TakeSampleQuery};
 use ampora_api_types::sentences::{agents, enumerated};
-use ampora_changes::replays::{Stack, find_group};
+use ampora_changes::replays::Stack;
 use ampora_changes::taps::TapSearch;
 use ampora_collector::generated::tapped_signals;
 use ampora_fleet::proposal::TakeSample;
@@ -51,7 +51,7 @@ pub(super) async fn take(
     if !is_dry_run && write.earlier_outcome(&view.fleet)?.is_some_and(|outcome| outcome.check().is_ok()) {
         return Ok((StatusCode::CREATED, Json(describe_one(&api, &id).await?)));
     }
-    let group = find_group(&view.fleet, &name)?;
+    let group = view.fleet.existing_group(&name)?;
     if !group.samples {
         return Err(Problem::new(Code::SampleUnavailable, no_taps(&view.fleet, group)));
     }

@@ -98,13 +98,11 @@ fn a_transfer_leaves_a_record_and_returns_its_term() {
 }
 
 #[test]
-fn a_removed_node_is_recognized_by_its_key_until_it_joins_again() {
+fn the_key_of_a_removed_node_is_kept_and_may_join_again() {
     let mut log = Log::with_two_nodes();
     log.outcome(set_role(SECOND, MemberRole::Learner, MemberRole::Learner));
     assert_eq!(log.remove_node(2), Outcome::Done);
     assert!(!log.fleet.is_demoted(SECOND));
-    assert_eq!(log.fleet.removed_peer(&[2; 32]), Some(SECOND));
-    assert_eq!(log.fleet.removed_peer(&[1; 32]), None, "it is a current node");
     assert!(log.fleet.removed_peers().eq([(SECOND, [2; 32])]));
     match log.fleet.row(&RowKey::MemberNote(SECOND)) {
         Some(Row::MemberNote(note)) => {
@@ -114,9 +112,8 @@ fn a_removed_node_is_recognized_by_its_key_until_it_joins_again() {
     }
     assert_eq!(log.reloaded(), log.fleet);
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(3));
-    assert_eq!(log.fleet.removed_peer(&[2; 32]), None, "it joined again as node 3");
     assert_eq!(log.remove_node(3), Outcome::Done);
-    assert_eq!(log.fleet.removed_peer(&[2; 32]), Some(NodeId(3)));
+    assert!(log.fleet.removed_peers().eq([(SECOND, [2; 32]), (NodeId(3), [2; 32])]));
 }
 
 #[test]

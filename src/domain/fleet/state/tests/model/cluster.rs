@@ -23,10 +23,8 @@ pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
     for id in &before.cluster_head().removed {
         assert!(after.is_removed(*id), "the id of node {id} was reused");
     }
-    for (id, key) in after.removed_peers() {
+    for (id, _) in after.removed_peers() {
         assert!(after.is_removed(id), "node {id} still exists");
-        let removed_node = after.removed_peer(&key);
-        assert_eq!(removed_node.is_none(), after.peer_with_key(&key).is_some());
     }
     assert!(after.demoted_nodes().all(|id| !after.is_removed(id)));
     assert!(after.removed_peers().count() <= after.cluster_head().removed.len());
