@@ -11,7 +11,7 @@ use crate::proposal::{
 };
 use crate::records::{
     Account, Approval, ExpectedDrop, Gate, GateAction, LabelUse, Part, PersonName, Progress, RolloutRules, Source,
-    StagedPlan, TemporaryPart, Variables,
+    StagedPlan, StoppedTeam, TemporaryPart, Variables,
 };
 use crate::state::tests::changes::canary_plan;
 
@@ -194,6 +194,13 @@ pub(in crate::state::tests) fn rollouts() -> impl Strategy<Value = Proposal> {
         1 => agents().prop_map(Step::Replace),
         1 => agents().prop_map(Step::MarkFailed),
         2 => (prop::sample::select(&Gate::ALL[..]), any::<u32>()).prop_map(|(gate, agents)| Step::Stop { gate, agents }),
+        1 => (prop::sample::select(&Gate::ALL[..]), text(), any::<bool>())
+            .prop_map(|(gate, reason, may_roll_back)| Step::Halt { gate, agents: 1, reason, may_roll_back }),
+        1 => text().prop_map(Step::AskToRestart),
+        1 => (option::of(name()), text(), any::<bool>()).prop_map(|(team, reason, is_returned)| {
+            let (release, at) = (Default::default(), Default::default());
+            Step::StopTeam(StoppedTeam { team, release, gate: None, reason, is_returned, at, kept: None })
+        }),
         8 => prop::sample::select(vec![Step::Soak, Step::Suspend, Step::Pass, Step::Settle, Step::End]),
     ];
     let one_move =
