@@ -233,7 +233,13 @@ impl AgentIndex {
         let mut slots = self.fleet.candidate_slots(selector, after);
         let visits = limit.min(1024) * VISITS_BY_UID;
         let mut found: Vec<_> = slots.by_ref().take(visits).filter_map(accepted).take(limit).collect();
-        if found.len() < limit {
+        if found.len() < limit && selector.is_none() {
+            // Listing the remaining uids would take longer than looking at every agent.
+            let hits = self.unordered().filter(|agent| accepts(agent)).map(|agent| (agent.uid(), agent));
+            let mut hits: Vec<_> = hits.filter(|(uid, _)| Some(*uid) > after).collect();
+            hits.sort_unstable_by_key(|(uid, _)| *uid);
+            found = hits.into_iter().map(|(_, agent)| agent).take(limit).collect();
+        } else if found.len() < limit {
             let mut rest: Vec<_> = slots.zip(0_u32..).collect();
             rest.sort_unstable();
             let mut hits: Vec<_> = rest.into_iter().filter_map(|(slot, rank)| Some((rank, accepted(slot)?))).collect();

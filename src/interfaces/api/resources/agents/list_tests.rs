@@ -80,9 +80,13 @@ async fn a_search_finds_rare_agents_in_the_order_of_their_uids() {
     }
     let index = app.api.index().await.unwrap();
     let first = |after: Option<u128>, limit| {
-        let found =
-            index.first(None, after.map(uid), limit, |agent| [3, 120, 150, 180].map(uid).contains(&agent.uid()));
-        Vec::from_iter(found.iter().map(|agent| agent.uid()))
+        let [plain, selected] = [None, Some(ampora_fleet::selector::Selector::everyone())].map(|selector| {
+            let found = index
+                .first(selector.as_ref(), after.map(uid), limit, |it| [3, 120, 150, 180].map(uid).contains(&it.uid()));
+            Vec::from_iter(found.iter().map(|agent| agent.uid()))
+        });
+        assert_eq!(plain, selected);
+        plain
     };
     assert_eq!(first(None, 3), [3, 120, 150].map(uid));
     assert_eq!(first(Some(120), 1), [uid(150)]);
