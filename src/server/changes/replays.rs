@@ -8,7 +8,6 @@ use ampora_base::tasks::heavy;
 use ampora_collector::composition::{Composition, Layer};
 use ampora_collector::replay::PLACEHOLDER;
 use ampora_collector::template::ValueKind;
-use ampora_fleet::outcome::Rejection;
 use ampora_fleet::records::{AgentRecord, Group, Part, ReleaseRef, Source, Tap};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;

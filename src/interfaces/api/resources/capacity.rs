@@ -32,7 +32,7 @@ const RESOURCES: &[Resource] = &[
         name: "agents",
         unit: CapacityUnit::Agents,
         knob: "agents.max",
-        advice: "Raise it and agents.max_per_token, at 3 kB of memory per agent, or lower agents.forget_after_seconds.",
+        advice: "Raise it and agents.max_per_token, at 2 kB of memory per agent, or lower agents.forget_after_seconds.",
     },
     Resource {
         name: "memory",

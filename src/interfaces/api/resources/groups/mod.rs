@@ -30,7 +30,7 @@ use crate::http::backend::View;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest};
 use crate::http::paging::{PageKeys, PageRequest, name_contains};
 use crate::http::precondition;
-use crate::http::problem::{Code, Problem};
+use crate::http::problem::Problem;
 
 /// `GET /groups`: lists the groups, sorted by name.
 async fn list(

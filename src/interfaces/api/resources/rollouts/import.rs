@@ -16,7 +16,6 @@ use ampora_changes::names::{parse_selector, validate_name};
 use ampora_changes::rollouts::plan::to_edit;
 use ampora_changes::versions::{file_metadata, hash_files, is_stored, synopsis};
 use ampora_changes::{ChangeContext, OnMissing, Planned, RequestedChange};
-use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::{Assign, CreateVersion, Edit, PutGroup};
 use ampora_fleet::records::{Gate, GateAction, Gates, StagedPlan};
 use ampora_fleet::state::Fleet;
