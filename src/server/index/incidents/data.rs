@@ -8,6 +8,7 @@ use ampora_api_types::incidents::IncidentKind;
 use ampora_api_types::sentences::{agents, enumerated};
 use ampora_api_types::summary::ConcernCode;
 use ampora_fleet::records::{Group, NoticeKind, Symptom};
+use ampora_fleet::state::Fleet;
 use ampora_flow::{Rates, Signal};
 
 use super::watches::{self, AGENTS, FIGURES, parse_source};
@@ -18,7 +19,7 @@ use crate::flow::SharedLoss;
 /// The maximum number of destinations of one team for which a loss is a symptom.
 const LOSSES_MAX: usize = 10;
 
-/// The maximum number of silent sources that a symptom remembers, and of those that it names.
+/// The maximum number of silent sources that a symptom remembers, and of the sources or destinations that it names.
 const SOURCES_MAX: usize = 16;
 const NAMED_MAX: usize = 3;
 
@@ -34,9 +35,28 @@ enum Leak<'a> {
 struct Losses<'a> {
     by_signal: BTreeMap<Signal, SharedLoss>,
     groups: BTreeSet<&'a Arc<str>>,
+    /// The destinations. There are several only if one rollout may have caused their losses.
+    destinations: BTreeSet<&'a Arc<str>>,
 }
 
-impl Losses<'_> {
+impl<'a> Losses<'a> {
+    /// Returns the only group, if its open rollout began before these losses.
+    fn suspected_group(&self, fleet: &Fleet) -> Option<&'a Arc<str>> {
+        let group = *self.groups.first().filter(|_| self.groups.len() == 1)?;
+        let started_at = fleet.open_rollout(group)?.started_at;
+        self.by_signal.values().all(|loss| loss.since >= started_at).then_some(group)
+    }
+
+    /// Adds the losses of the same agents at another place.
+    fn join(&mut self, other: Self) {
+        for (signal, loss) in other.by_signal {
+            let known = self.by_signal.entry(signal).or_insert(loss);
+            *known = SharedLoss { agents: known.agents.max(loss.agents), since: known.since.min(loss.since) };
+        }
+        self.groups.extend(other.groups);
+        self.destinations.extend(other.destinations);
+    }
+
     /// Returns the number of agents that lose the most affected signal. An agent may lose several.
     fn agents(&self) -> usize {
         self.by_signal.values().map(|loss| loss.agents).max().unwrap_or(0)
@@ -53,6 +73,7 @@ pub(super) fn losses(scene: &Scene<'_>) -> Vec<Observed> {
             let losses = teams.entry(team).or_default().entry(leak).or_default();
             losses.by_signal.entry(place.signal).and_modify(|known| known.merge(*loss)).or_insert(*loss);
             losses.groups.insert(&place.group);
+            losses.destinations.extend(&place.destination);
         }
     }
     let mut found = Vec::new();
@@ -60,27 +81,35 @@ pub(super) fn losses(scene: &Scene<'_>) -> Vec<Observed> {
         // A full queue makes receivers refuse, which is the same cause.
         let sending = leaks.iter().filter(|(leak, _)| matches!(leak, Leak::Destination(_)));
         let sending: BTreeSet<_> = sending.flat_map(|(_, losses)| losses.groups.iter().copied()).collect();
-        let mut leaks: Vec<_> =
-            leaks.iter().filter(|(leak, _)| !matches!(leak, Leak::Group(group) if sending.contains(group))).collect();
-        leaks.sort_by_key(|(_, losses)| Reverse(losses.agents()));
-        let symptoms = leaks.into_iter().take(LOSSES_MAX).map(|(leak, losses)| loss(scene, *leak, losses));
+        let leaks =
+            leaks.into_iter().filter(|(leak, _)| !matches!(leak, Leak::Group(group) if sending.contains(group)));
+        // So is a revision that breaks several exporters.
+        let mut joined = BTreeMap::<_, Losses<'_>>::new();
+        for (leak, losses) in leaks {
+            joined.entry(losses.suspected_group(fleet).map_or(leak, Leak::Group)).or_default().join(losses);
+        }
+        let mut leaks = Vec::from_iter(joined.values());
+        leaks.sort_by_key(|losses| Reverse(losses.agents()));
+        let symptoms = leaks.into_iter().take(LOSSES_MAX).map(|losses| loss(scene, losses));
         found.extend(symptoms.map(|it| scene.held(Symptom { team: team.cloned(), ..it }, scene.hold_ms)));
     }
     found
 }
 
-fn loss(scene: &Scene<'_>, leak: Leak<'_>, losses: &Losses<'_>) -> Symptom {
+fn loss(scene: &Scene<'_>, losses: &Losses<'_>) -> Symptom {
     let (groups, signals) = (&losses.groups, BTreeSet::from_iter(losses.by_signal.keys().copied()));
     let listed = words::listed(groups.iter().copied());
-    let (cause, destination) = match leak {
-        Leak::Destination(name) => (format!("loss/{}", quoted(name)), Some(quoted(name))),
-        Leak::Group(name) => (format!("loss within {name}"), None),
+    let destinations = Vec::from_iter(losses.destinations.iter().take(NAMED_MAX).map(|name| quoted(name)));
+    let (causes, place): (Vec<_>, _) = if destinations.is_empty() {
+        (groups.iter().map(|name| format!("loss within {name}")).collect(), "inside the collector".to_owned())
+    } else {
+        let causes = destinations.iter().map(|name| format!("loss/{name}"));
+        (causes.collect(), format!("on the way to {}", enumerated(&destinations)))
     };
     // The gate may yet blame an open rollout.
     let open = listed.iter().filter_map(|group| scene.index.fleet.open_rollout(group));
     let suspects = open.map(|rollout| rollouts::cause_of(&rollout.group, rollout.to.id));
     let (subject, verb) = (agents(losses.agents()), if losses.agents() == 1 { "loses" } else { "lose" });
-    let place = destination.as_ref().map_or("inside the collector".to_owned(), |name| format!("on the way to {name}"));
     let affected: Vec<_> =
         groups.iter().filter_map(|group| scene.census.losing.get(&***group)).flatten().copied().collect();
     // Other agents of these groups may lose data elsewhere.
@@ -89,7 +118,7 @@ fn loss(scene: &Scene<'_>, leak: Leak<'_>, losses: &Losses<'_>) -> Symptom {
         lost_share(scene, groups, &signals).unwrap_or_else(|| (subject.as_str().into(), "".into()));
     Symptom {
         is_error: true,
-        causes: [cause.into()].into_iter().chain(suspects).collect(),
+        causes: causes.into_iter().map(Arc::from).chain(suspects).collect(),
         groups: listed,
         title: words::about(groups, ["loses", "lose"], &words::signals(&signals)),
         detail: sentences([Some(format!("{subject} {verb} {} {place}", words::signals(&signals))), who]),
@@ -98,7 +127,7 @@ fn loss(scene: &Scene<'_>, leak: Leak<'_>, losses: &Losses<'_>) -> Symptom {
         agents: u32::try_from(losses.agents()).unwrap_or(u32::MAX),
         filter: Some(words::filter("flow=losing", groups)),
         signals,
-        destination: destination.map(Arc::from),
+        destination: destinations.first().filter(|_| destinations.len() == 1).map(|name| name.as_str().into()),
         since: losses.by_signal.values().map(|loss| loss.since).min().unwrap_or_default(),
         twin: Some(NoticeKind::DataLoss),
         ..symptom(&IncidentKind::DataLoss, &ConcernCode::DataLoss)

@@ -120,6 +120,29 @@ async fn groups_that_lose_data_to_one_destination_are_one_incident() {
 }
 
 #[tokio::test]
+async fn the_destinations_that_fail_during_a_rollout_are_one_incident() {
+    let mut node = Watched::new().await;
+    let lose = |node: &Watched, board: &mut Board, destination: &str, signal| {
+        let place = FlowKey { destination: Some(destination.into()), signal, group: "prod".into() };
+        board.figures.losses.insert(place, SharedLoss { agents: 2, since: node.app.memory.now().wall_time });
+    };
+    let mut board = Board::default();
+    lose(&node, &mut board, "earlier:443", Signal::Logs);
+    node.run(10);
+    node.app.upload_version("edge", "a: 2\n").await;
+    node.app.set_group("prod", json!({"configuration": {"name": "edge"}})).await;
+    lose(&node, &mut board, "a:443", Signal::Logs);
+    lose(&node, &mut board, "b:443", Signal::Traces);
+    node.app.set_flow(board);
+    node.run(60);
+    let texts = [
+        "prod loses traces and logs. 2 agents lose traces and logs on the way to a:443 and b:443.",
+        "prod loses logs. 2 agents lose logs on the way to earlier:443.",
+    ];
+    assert_eq!(node.texts().await, texts);
+}
+
+#[tokio::test]
 async fn a_source_that_stops_beside_others_is_a_silence_until_it_returns() {
     let mut node = Watched::steady().await;
     node.receive(&[("otlp", 90.0), ("file_log", 0.0)]);
