@@ -56,10 +56,10 @@ impl Fleet {
                 let of_release = self.rollouts(None).filter(|it| it.group == group.name && it.to.id == release.id);
                 let first = of_release.last().map(|it| (it.started_at, Arc::clone(&it.started_by)));
                 let (created_at, by) = first.unwrap_or((group.changed_at, Arc::default()));
-                if let Some(revision) = self.new_revision(cx, &group.name, release, earlier.as_deref()) {
+                if let Some(revision) = self.new_revision(cx, &group.name, release, earlier.as_ref()) {
                     self.put_revision(cx, Revision { created_at, by, ..revision });
                 }
-                earlier = self.releases.get(&release.id).cloned();
+                earlier = self.release_under_own_name(release);
             }
         }
     }
@@ -78,8 +78,8 @@ impl Fleet {
         let group = self.groups.get(name).cloned();
         if let Some(assigned) = group.as_ref().and_then(|group| group.assigned.as_ref()) {
             let old = before.group(name).map(Arc::as_ref).or(renamed);
-            let earlier = old.and_then(|old| before.releases.get(&before.target_release(old)?.id));
-            if let Some(revision) = self.new_revision(cx, name, assigned, earlier.map(Arc::as_ref)) {
+            let earlier = old.and_then(|old| before.release_under_own_name(before.target_release(old)?));
+            if let Some(revision) = self.new_revision(cx, name, assigned, earlier.as_ref()) {
                 self.put_revision(cx, Revision { explanation: explanation.clone(), ..revision });
             } else if let Some(known) = self.revision_of(name, assigned.id)
                 && known.release.reference != *assigned
@@ -97,6 +97,11 @@ impl Fleet {
         }
     }
 
+    /// Returns a stored release with the names of `reference`. Another group may have stored equal files under other names.
+    fn release_under_own_name(&self, reference: &ReleaseRef) -> Option<Release> {
+        Some(Release { reference: reference.clone(), variables: self.releases.get(&reference.id)?.variables.clone() })
+    }
+
     /// Returns the next revision of a group, unless the group has this release under a number already.
     fn new_revision(
         &self,
@@ -106,8 +111,7 @@ impl Fleet {
         earlier: Option<&Release>,
     ) -> Option<Revision> {
         let is_new = self.revision_of(group, reference.id).is_none() || mutants::is_active(Mutant::ReleaseRenumbered);
-        let stored = self.releases.get(&reference.id).filter(|_| is_new)?;
-        let release = Release { reference: reference.clone(), variables: stored.variables.clone() };
+        let release = self.release_under_own_name(reference).filter(|_| is_new)?;
         Some(Revision {
             group: Arc::clone(group),
             number: self.revisions(group).last().map_or(1, |newest| newest.number.saturating_add(1)),

@@ -51,6 +51,19 @@ async fn only_what_a_group_has_never_run_takes_a_number() {
 }
 
 #[tokio::test]
+async fn a_summary_has_the_names_of_its_group_although_another_has_the_same_files() {
+    let node = Watched::new().await;
+    node.app.upload_version("copy", "a: 1\n").await;
+    let copy = json!({"selector": "env=test", "telemetry": "on", "configuration": {"name": "copy"}});
+    node.app.set_group("test", copy).await;
+    for (group, name) in [("prod", "edge"), ("test", "copy")] {
+        node.app.upload_version(name, &format!("{name}: 2\n")).await;
+        let changed = node.app.set_group(group, json!({"configuration": {"name": name}})).await;
+        assert_eq!(changed["revision_summary"], format!("{name}@1 → {name}@2"));
+    }
+}
+
+#[tokio::test]
 async fn rows_of_agents_tell_two_revisions_of_one_version_apart() {
     let node = Watched::new().await;
     node.app.set_group("prod", json!({"telemetry": "off", "pace": "slow-start"})).await;
