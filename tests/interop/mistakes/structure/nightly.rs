@@ -4,10 +4,12 @@ use super::{Mistake, assert_both_refuse};
 use crate::interop::clients::CollectorVersion;
 
 const VALID: &str = "\
-receivers: {file_log: {include: [a.log]}}
+extensions: {file_storage: {directory: .}}
+receivers: {file_log: {include: [a.log], storage: file_storage}}
 exporters: {nop: }
 connectors: {forward: , count: }
 service:
+  extensions: [file_storage]
   pipelines:
     logs/in: {receivers: [file_log], exporters: [forward]}
     logs/out: {receivers: [forward], exporters: [nop, count]}
