@@ -104,7 +104,7 @@ fn system_audit_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
             let events = before.open_rollouts().filter(|old| {
                 let new = after.rollout(old.id).unwrap();
                 let has_opened_stage = new.staged_plan().is_some() && new.stages.len() > old.stages.len();
-                !new.is_open() || new.gate != old.gate || has_opened_stage
+                !new.is_open() || new.gate != old.gate || new.state != old.state || has_opened_stage
             });
             events.count()
         }
