@@ -77,6 +77,12 @@ impl Symptom {
         self.team == other.team && self.causes.iter().any(|cause| other.causes.contains(cause))
     }
 
+    /// Returns `true` if agents lose data. They go on doing so while a gate keeps the rollout that caused it paused.
+    pub(crate) fn is_loss(&self) -> bool {
+        self.twin == Some(NoticeKind::DataLoss)
+            || self.twin == Some(NoticeKind::RolloutPaused) && !self.signals.is_empty()
+    }
+
     /// Returns the affected group, if there is exactly one.
     pub fn only_group(&self) -> Option<&Arc<str>> {
         self.groups.first().filter(|_| self.groups.len() == 1)

@@ -47,17 +47,21 @@ impl Notice {
             || matches!(&self.subject, Subject::Incident(incident) if incident.symptom.groups.contains(group))
     }
 
-    /// Returns the kind of another notice that tells of the same start or end.
-    pub(super) fn twin(&self) -> Option<NoticeKind> {
-        let Subject::Incident(incident) = &self.subject else { return None };
-        match (self.kind, incident.symptom.twin?) {
-            (NoticeKind::IncidentOpened, twin) => Some(twin),
-            (NoticeKind::IncidentClosed, NoticeKind::DataLoss) => Some(NoticeKind::DataLossEnded),
-            (NoticeKind::IncidentClosed, NoticeKind::NodeDown) => Some(NoticeKind::NodeUp),
-            (NoticeKind::IncidentClosed, NoticeKind::RolloutPaused) => Some(NoticeKind::RolloutResumed),
-            (NoticeKind::IncidentClosed, _) => Some(NoticeKind::RolloutRolledBack),
-            _ => None,
-        }
+    /// Iterates over the kinds of the notices that tell of the same start or end, and take precedence over this one.
+    pub(super) fn twins(&self) -> impl Iterator<Item = NoticeKind> {
+        let incident = if let Subject::Incident(incident) = &self.subject { Some(incident) } else { None };
+        let kinds = incident.into_iter().flat_map(|incident| {
+            let starts = incident.symptom.twin.into_iter();
+            let starts = starts.chain(incident.symptom.is_loss().then_some(NoticeKind::DataLoss));
+            starts.map(|start| match (start, incident.until) {
+                (start, None) => start,
+                (NoticeKind::DataLoss, _) => NoticeKind::DataLossEnded,
+                (NoticeKind::NodeDown, _) => NoticeKind::NodeUp,
+                (NoticeKind::RolloutPaused, _) => NoticeKind::RolloutResumed,
+                _ => NoticeKind::RolloutRolledBack,
+            })
+        });
+        kinds.take_while(|kind| *kind != self.kind)
     }
 }
 

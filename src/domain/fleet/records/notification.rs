@@ -37,7 +37,7 @@ impl Notification {
             && notice.is_for(team.as_ref())
             && group.as_ref().is_none_or(|group| notice.concerns(group))
             && wants(notice.kind)
-            && !notice.twin().is_some_and(wants)
+            && !notice.twins().any(wants)
     }
 }
 

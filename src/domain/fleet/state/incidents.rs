@@ -137,6 +137,11 @@ impl Fleet {
         } else {
             // Those who have heard of the start must hear of the end in the same way.
             new.symptom.twin = old.symptom.twin;
+            match (old.symptom.is_loss(), new.symptom.is_loss()) {
+                (true, false) => new.symptom.signals.clone_from(&old.symptom.signals),
+                (false, true) => self.announce_as(cx, NoticeKind::DataLoss, &Arc::new(new.clone())),
+                _ => {}
+            }
         }
         self.incidents.put(cx, id, new);
     }
@@ -146,11 +151,15 @@ impl Fleet {
             None => (NoticeKind::IncidentOpened, NoticeKind::DataLoss),
             Some(_) => (NoticeKind::IncidentClosed, NoticeKind::DataLossEnded),
         };
-        let symptom = &incident.symptom;
+        self.announce_as(cx, kind, incident);
         // Rollouts and nodes announce themselves.
-        for kind in [kind].into_iter().chain((symptom.twin == Some(NoticeKind::DataLoss)).then_some(of_loss)) {
-            let subject = Subject::Incident(Arc::clone(incident));
-            self.announce(cx, kind, symptom.team.clone(), symptom.only_group().cloned(), subject);
+        if incident.symptom.is_loss() {
+            self.announce_as(cx, of_loss, incident);
         }
+    }
+
+    fn announce_as(&mut self, cx: &mut Context<'_>, kind: NoticeKind, incident: &Arc<Incident>) {
+        let (symptom, subject) = (&incident.symptom, Subject::Incident(Arc::clone(incident)));
+        self.announce(cx, kind, symptom.team.clone(), symptom.only_group().cloned(), subject);
     }
 }

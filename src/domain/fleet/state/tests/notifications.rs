@@ -1,15 +1,16 @@
 //! Tests which events become notices, and how long the notices stay.
 
+use ampora_flow::Signal;
 use ampora_ids::KeyId;
 
 use super::changes::canary_plan;
 use super::*;
 use crate::outcome::Rejection;
 use crate::proposal::{
-    DeleteNotification, DrainNode, DropNotices, LeaveNode, NoteAttempt, NoteLosses, PutKeyring, PutNotification,
-    RolloutCommand, Start, Step, Tick,
+    DeleteNotification, DrainNode, DropNotices, IncidentStep, LeaveNode, NoteAttempt, NoteIncidents, NoteLosses,
+    PutKeyring, PutNotification, RolloutCommand, SetFeatureLevel, Start, Step, Tick,
 };
-use crate::records::{Gate, GateAction, GroupLoss, MessageFormat, NotificationSettings, Sealed};
+use crate::records::{Gate, GateAction, GroupLoss, MessageFormat, NoticeKind, NotificationSettings, Sealed, Symptom};
 use crate::state::limits::{LOSSES_STEP, NOTICE_KEPT_MS, NOTICES_MAX};
 
 const KEY: KeyId = KeyId([0; 16]);
@@ -113,6 +114,30 @@ fn a_notification_gets_only_later_notices_of_its_kinds_and_group() {
     (0..2).for_each(|_| drop(log.apply(log.next_attempt("group", None))));
     log.subscribe("group", "*", None);
     assert!(log.backlog("group").is_empty());
+}
+
+#[test]
+fn a_loss_behind_a_paused_rollout_reaches_every_receiver_once() {
+    let paused = Symptom { twin: Some(NoticeKind::RolloutPaused), ..Symptom::default() };
+    let losing = Symptom { signals: [Signal::Logs].into(), ..paused.clone() };
+    let blocked = Symptom { twin: Some(NoticeKind::RolloutRollingBack), ..Symptom::default() };
+    for (first, second) in [(losing.clone(), blocked), (paused, losing)] {
+        let mut log = Log::notifying();
+        log.outcome(SetFeatureLevel { level: 2 }.into()).check().unwrap();
+        log.subscribe("losses", "data_loss.*", None);
+        log.subscribe("both", "data_loss.*,incident.*", None);
+        let note = |log: &mut Log, step| log.outcome(NoteIncidents { steps: vec![step] }.into()).check().unwrap();
+        let starts_as_loss = first.is_loss();
+        note(&mut log, IncidentStep::Open(Box::new(first)));
+        let id = log.fleet.incidents().next().unwrap().id;
+        note(&mut log, IncidentStep::Continue(id, Box::new(second)));
+        note(&mut log, IncidentStep::Close(id, WallTime::ZERO));
+        assert_eq!(log.backlog("losses"), ["data_loss", "data_loss.ended"]);
+        let told = ["incident.opened", "data_loss", "data_loss.ended"];
+        assert_eq!(log.backlog("both"), told[usize::from(starts_as_loss)..]);
+        // This receiver hears of the pause from the rollout.
+        assert!(log.backlog("all").is_empty());
+    }
 }
 
 #[test]
