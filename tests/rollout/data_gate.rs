@@ -273,7 +273,7 @@ mod nightly {
             site.collectors.iter_mut().for_each(|collector| collector.work(site.clock, true));
             receiver.messages().pop()
         });
-        assert_eq!((&message["type"], &message["data"]["signals"]), (&"data_loss".into(), &json!(["logs"])));
+        assert_eq!((&message["type"], &message["data"]["signals"]), (&"data_loss".into(), &["logs"].into()));
         assert!(message["text"].as_str().unwrap().starts_with("all loses logs"), "{message}");
     }
 }

@@ -27,7 +27,7 @@ fn routes() -> Vec<Route> {
         Route::new(SHOW_GROUP, VIEWER, show)
             .across_regions(AcrossRegions::Object)
             .returns(200, "The group")
-            .response_header("ETag", ETAG_DESCRIPTION)
+            .optional_response_header("ETag", "The revision, for use in `If-Match`. It is absent with `region`.")
             .errors(&[Code::GroupNotFound, Code::InvalidParameter]),
         describe_change(Route::change(PUT_GROUP, change::put))
             .description(
