@@ -104,7 +104,8 @@ fn system_audit_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
             let events = before.open_rollouts().filter(|old| {
                 let new = after.rollout(old.id).unwrap();
                 let has_opened_stage = new.staged_plan().is_some() && new.stages.len() > old.stages.len();
-                !new.is_open() || new.gate != old.gate || new.state != old.state || has_opened_stage
+                let has_stopped = new.gate != old.gate || new.stopped_teams != old.stopped_teams;
+                new.state != old.state || has_stopped || has_opened_stage
             });
             events.count()
         }
