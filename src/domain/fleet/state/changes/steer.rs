@@ -55,12 +55,15 @@ impl Fleet {
             (Do::Pause, _) => self.pause(cx, rollout),
             (Do::Resume, _) => {
                 audit_rollout(self, cx, AuditAction::RolloutResume, &rollout);
-                let (counted_since, offering_since) = (cx.fleet_time, cx.fleet_time);
+                let offering_since = cx.fleet_time;
                 let is_losing = rollout.progress.data.as_ref().is_some_and(|it| it.judgment.verdict == Verdict::Losing);
                 let accepts_loss = is_losing && rollout.gate == Some(Gate::Data);
                 let loss_accepted_at = accepts_loss.then_some(cx.fleet_time).or(rollout.loss_accepted_at);
+                // Another cluster must not get around the gates by a pause of its own.
+                let keeps_evidence = change.cluster.is_some() && rollout.gate.is_none() && self.has_level_2();
+                let counted_since = if keeps_evidence { rollout.counted_since } else { cx.fleet_time };
                 let mut resumed = Rollout { gate: None, counted_since, loss_accepted_at, offering_since, ..rollout };
-                resumed.stopped_teams.retain(|it| it.is_returned || it.release != resumed.to.id);
+                resumed.stopped_teams.retain(|it| keeps_evidence || it.is_returned || it.release != resumed.to.id);
                 self.set_rollout_state(cx, resumed, Is::Running, "");
             }
             (Do::RollBack, _) => self.roll_back_for_operator(cx, AuditAction::RolloutRollback, &rollout),

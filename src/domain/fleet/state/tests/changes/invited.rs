@@ -4,8 +4,8 @@ use ampora_time::DeadlineTime;
 
 use super::*;
 use crate::outcome::RegionRejection;
-use crate::proposal::{ChangeRegion, RegionStep};
-use crate::records::{Grant, Invitation, StagedPlan};
+use crate::proposal::{ChangeRegion, RegionStep, SetFeatureLevel};
+use crate::records::{Grant, Invitation, StagedPlan, StoppedTeam};
 
 fn change_region(log: &mut Log, step: RegionStep) {
     let change = ChangeRegion { name: "us".into(), own_name: Some("eu".into()), step };
@@ -97,6 +97,21 @@ fn an_invited_cluster_cannot_overrule_a_gate_of_the_standing_plan() {
     let resume = Edit::Steer { rollout, command: RolloutCommand::Resume };
     assert_eq!(log.change(by_us(resume.clone())), Err(RegionRejection::StandingStage(rollout).into()));
     log.change(resume).unwrap();
+}
+
+#[test]
+fn a_pause_by_an_invited_cluster_leaves_the_gates_their_evidence() {
+    let mut log = invited(Grant::Rollouts);
+    log.outcome(SetFeatureLevel { level: 2 }.into()).check().unwrap();
+    log.change(by_us(Edit::PutGroup(start(2, Some(canary_plan(GateAction::RollBack)))))).unwrap();
+    let (rollout, release, at) = (log.newest().id, log.newest().to.id, log.newest().counted_since);
+    let stop = StoppedTeam { team: None, release, gate: None, reason: "".into(), is_returned: false, at, kept: None };
+    assert!(log.step(OPEN) && log.step(Step::StopTeam(stop)));
+    log.fleet_time += 1000;
+    for command in [RolloutCommand::Pause, RolloutCommand::Resume] {
+        log.change(by_us(Edit::Steer { rollout, command })).unwrap();
+    }
+    assert_eq!((log.newest().teams_left_out().count(), log.newest().counted_since), (1, at));
 }
 
 #[test]
