@@ -84,7 +84,9 @@ impl Refusal {
             Some(Code::SecretsKeyMissing) => "write the key to the node's key file; it reads the file every second",
             Some(Code::ComponentsMissing) => "use --allow-missing to assign it anyway",
             Some(Code::ConfigurationInUse) => "assign something else first: `ampora groups put GROUP --config NAME`",
-            Some(Code::RolloutOpen) => "wait for it, roll it back, or end it with --replaces ID",
+            Some(Code::RolloutOpen) => {
+                "wait for it, roll it back, or end it with --replaces ID, which undoes none of its changes"
+            }
             Some(Code::NothingToRevert) => "`ampora rollouts history GROUP` lists the revisions for --to-revision N",
             Some(Code::VersionQuarantined) => {
                 "`ampora rollouts retry GROUP` unblocks the revision, and offers it again if it is still assigned"

@@ -66,6 +66,9 @@ impl Fleet {
                 resumed.stopped_teams.retain(|it| keeps_evidence || it.is_returned || it.release != resumed.to.id);
                 self.set_rollout_state(cx, resumed, Is::Running, "");
             }
+            (Do::RollBack, _) if self.has_level_2() && rollout.from.as_ref().is_some_and(|it| self.is_revoked(it)) => {
+                return Err(Rejection::SecretRevoked(rollout.group));
+            }
             (Do::RollBack, _) => self.roll_back_for_operator(cx, AuditAction::RolloutRollback, &rollout),
             (Do::Advance { stage }, _) => self.advance(cx, rollout, stage)?,
             (Do::Cancel, _) if rollout.may_have_offered() => return Err(Rejection::RolloutStarted(id)),

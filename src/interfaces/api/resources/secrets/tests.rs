@@ -192,7 +192,11 @@ async fn a_revert_refuses_a_revoked_value_while_the_new_one_is_rolled_out() {
     let (app, _) = app().await;
     put(&app, "?now=leak", json!({"value": "second value", "revoke_old": true})).await.ok(200);
     app.write(Method::POST, "/groups/prod/revert").send().await.problem(409, "secret_revoked");
-    assert_eq!(app.get("/rollouts").await.ok(200)["items"][0]["renewed_secrets"], json!(["key"]));
+    let rollout = app.get("/rollouts").await.ok(200)["items"][0].take();
+    assert_eq!(rollout["renewed_secrets"], json!(["key"]));
+    app.apply(ampora_fleet::proposal::SetFeatureLevel { level: 2 }.into());
+    let by_id = format!("/rollouts/{}/rollback", rollout["id"].as_str().unwrap());
+    app.write(Method::POST, &by_id).send().await.problem(409, "secret_revoked");
 }
 
 #[tokio::test]
