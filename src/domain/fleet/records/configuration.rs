@@ -22,6 +22,13 @@ pub struct Configuration {
 }
 
 impl Configuration {
+    /// Returns `true` if an invited cluster has sent all versions.
+    pub fn is_imported_from(&self, cluster: &str) -> bool {
+        let author_suffix = format!("@{cluster}");
+        self.name.strip_prefix(cluster).is_some_and(|rest| rest.starts_with('.'))
+            && self.versions.iter().all(|version| version.created_by.ends_with(&author_suffix))
+    }
+
     /// Returns one of the versions as a release without a team, variables and telemetry.
     pub fn reference_to(&self, version: &Version) -> ReleaseRef {
         let Version { number, hash, synopsis, .. } = *version;

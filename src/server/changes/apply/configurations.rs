@@ -56,6 +56,12 @@ impl Planner<'_> {
             if change.details.is_empty() && is_usable {
                 return Ok(false);
             }
+            // A local version would keep that cluster from sending further ones.
+            let mut clusters = self.before.fleet.regions().invitations.keys();
+            if let Some(cluster) = clusters.find(|it| existing.as_ref().is_some_and(|own| own.is_imported_from(it))) {
+                self.result.warnings.push(format!("the configuration {name} is left as cluster {cluster} has sent it"));
+                return Ok(false);
+            }
             change.details.insert(0, format!("version: {newest} -> {}", newest.saturating_add(1)));
         }
         change.findings = validate_files(&files, allow_empty).await?;

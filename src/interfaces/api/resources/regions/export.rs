@@ -120,7 +120,8 @@ pub(crate) async fn start_rollout(
     let send = |files| {
         let team = configuration.team.as_deref().map(str::to_owned);
         let body = ExportedRollout { rollout: rollout.clone(), team, hash: hash.clone(), files };
-        let query = ChangeQuery { dry_run: Some(query.is_dry_run()), ..ChangeQuery::default() };
+        let (comment, commit) = (query.comment.clone(), query.commit.clone());
+        let query = ChangeQuery { dry_run: Some(query.is_dry_run()), comment, commit, ..ChangeQuery::default() };
         post_to_region(api, &remote, write, IMPORT_ROLLOUT.call().query(&query).body(&body).request)
     };
     let answer = match send(None).await {

@@ -259,11 +259,11 @@ async fn check_group(
 /// If the configuration exists, all its versions must come from `cluster`. Otherwise, `cluster` must have stored fewer
 /// than [`CONFIGURATIONS_MAX`] configurations.
 fn check_destination(fleet: &Fleet, cluster: &str, name: &str) -> Result<(), Problem> {
-    let (prefix, author_suffix) = (format!("{cluster}."), format!("@{cluster}"));
+    let prefix = format!("{cluster}.");
     let stored_count =
         fleet.configurations(Some(&prefix)).take_while(|existing| existing.name.starts_with(&prefix)).count();
     let detail = match fleet.configuration(name) {
-        Some(existing) if !existing.versions.iter().all(|version| version.created_by.ends_with(&author_suffix)) => {
+        Some(existing) if !existing.is_imported_from(cluster) => {
             format!("{name} has versions of local operators")
         }
         None if stored_count >= CONFIGURATIONS_MAX => {

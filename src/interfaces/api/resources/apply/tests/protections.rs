@@ -1,7 +1,7 @@
 //! Tests that `apply` moves agents in one step, and undoes no protection.
 
 use ampora_fleet::proposal::{Assign, Change, ChangeRegion, Edit, PutGroup, RegionStep, Start};
-use ampora_fleet::records::{Gate, Grant, Invitation};
+use ampora_fleet::records::{Gate, Grant, Invitation, Role};
 use ampora_time::DeadlineTime;
 
 use super::*;
@@ -129,9 +129,7 @@ async fn a_quarantine_survives_a_rename_and_ends_with_a_new_release() {
     assert_eq!(app.desired_version(agents[0]).unwrap(), "edge@3");
 }
 
-#[tokio::test]
-async fn the_rollout_of_another_cluster_ends_only_if_it_is_named() {
-    let (app, _, mut body) = running_app().await;
+fn invite_us(app: &TestApp) {
     let invitation = Invitation {
         hash: [1; 32],
         expires_at: DeadlineTime::from_ms(1_000_000),
@@ -144,6 +142,24 @@ async fn the_rollout_of_another_cluster_ends_only_if_it_is_named() {
     app.apply(
         ChangeRegion { name: "us".into(), own_name: Some("eu".into()), step: RegionStep::Invite(invitation) }.into(),
     );
+}
+
+#[tokio::test]
+async fn the_configuration_of_another_cluster_gets_no_local_version() {
+    let app = TestApp::new();
+    invite_us(&app);
+    app.add_token("ada@us", Role::Operator, None);
+    let upload = app.request(Method::POST, "/api/v1/configurations/us.edge/versions").role("ada@us");
+    upload.raw("text/yaml", "a: 9").send().await.ok(201);
+    let result = apply(&app, "", &json!({"configurations": {"us.edge": version("a: 8")}})).await.ok(200);
+    assert_eq!(result["warnings"], json!(["the configuration us.edge is left as cluster us has sent it"]));
+    assert_eq!(app.get("/configurations/us.edge").await.ok(200)["newest"], 1);
+}
+
+#[tokio::test]
+async fn the_rollout_of_another_cluster_ends_only_if_it_is_named() {
+    let (app, _, mut body) = running_app().await;
+    invite_us(&app);
     app.upload_version("us.edge", "a: 9").await;
     let (assign, start) = (Assign::version("us.edge", None), Some(Start::default()));
     let start = Edit::PutGroup(PutGroup { name: "prod".into(), assign, start, ..PutGroup::default() });
