@@ -99,7 +99,7 @@ fn the_timeline_has_comments_and_a_revision_has_its_commit() {
     assert_contains(&timeline("--since 1h --kind change,rollout"), &["\"merged\"", "\"elsewhere\"", "lab revision 1"]);
     assert!(!timeline("--group prod").contains("elsewhere"));
     assert!(!timeline("--kind incident").contains("elsewhere"));
-    assert_eq!(timeline("--until 1h"), "there are no such events\n");
+    assert_eq!(timeline("--until 1h"), "there are no such events; times are in UTC\n");
     assert_contains(&timeline("--agent 01010101"), &["prod revision 1"]);
     assert_contains(&timeline("--group lab -o csv"), &["at,id,", ",elsewhere,"]);
 }

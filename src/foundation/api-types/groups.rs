@@ -308,6 +308,10 @@ pub struct Group {
     pub revision_summary: Option<Arc<str>>,
     /// The id of the open rollout.
     pub rollout: Option<String>,
+    /// The state of that rollout. Omitted without one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub rollout_state: Option<crate::rollouts::RolloutState>,
     /// The five most common versions among connected members.
     pub running: Vec<RunningVersion>,
     pub selector: Arc<str>,

@@ -239,7 +239,12 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
 
 /// Formats the revision that is fully rolled out, and any that is rolling out or blocked.
 fn assigned_text(group: &Group) -> String {
-    let state = if is_quarantined(group) { "blocked" } else { "rolling out" };
+    let is_paused = group.rollout_state == Some(ampora_api_types::rollouts::RolloutState::Paused);
+    let state = match (is_quarantined(group), is_paused) {
+        (true, _) => "blocked",
+        (false, true) => "paused",
+        (false, false) => "rolling out",
+    };
     match (&group.settled, &group.next) {
         (None, None) => "nothing is assigned".to_owned(),
         (Some(settled), None) => cell(settled.full_name()),

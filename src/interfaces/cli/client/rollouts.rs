@@ -294,6 +294,9 @@ fn argument(group: &str, id: &str) -> String {
 
 /// Says how an ended rollout fell short, or returns `None` if it has succeeded.
 fn failure_text(rollout: &Rollout) -> Option<String> {
+    if rollout.state == RolloutState::Succeeded && !rollout.stopped_teams.is_empty() {
+        return Some(format!("the rollout of {} has left out some teams", title(rollout)));
+    }
     let stranded = stranded_text(&rollout.counts).map(|text| format!(": {text}")).unwrap_or_default();
     let text = format!("the rollout of {} ended as {}{stranded}", title(rollout), spaced(&rollout.state));
     (rollout.state != RolloutState::Succeeded).then_some(text)

@@ -58,7 +58,7 @@ const VIEW: Renderers<Timeline> = Renderers {
                 Some(comment) => format!("{} \"{comment}\"", event.text),
                 None => event.text.clone(),
             })
-            .render("there are no such events")
+            .render("there are no such events; times are in UTC")
     },
     names: |timeline| timeline.items.iter().map(|event| cell(&event.id)).collect(),
 };

@@ -10,6 +10,7 @@ use ampora_changes::parts::parts_body;
 use ampora_changes::sources::ownership;
 use ampora_fleet::records::{Group, ObjectKind, Quarantined, ReleaseRef, Role, Rollout, RolloutPlan, Variables};
 use ampora_fleet::state::Fleet;
+use ampora_rollouts::phase;
 use ampora_time::timestamp::rfc3339;
 
 use crate::resources::rollouts::plan_body;
@@ -53,6 +54,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         revision_number: target.revision_number,
         revision_summary: target.revision_summary,
         rollout: fleet.open_rollout(&group.name).map(|open| open.id.to_string()),
+        rollout_state: fleet.open_rollout(&group.name).map(|open| phase::state(open)),
         running: counts
             .most_common_versions(fleet, group)
             .into_iter()
