@@ -62,6 +62,11 @@ impl<'a> Jwt<'a> {
         self.claims.get("iss").and_then(Value::as_str).unwrap_or_default()
     }
 
+    /// Returns `true` if the JWT states a claim. It serves only to tell whom a refusal concerns.
+    pub fn alleges(&self, name: &str, value: &str) -> bool {
+        Claims::new(self.claims.clone()).has(name, value)
+    }
+
     /// Returns the claims if one of the issuer's keys has signed them. It does not check them.
     pub(crate) fn signed_claims(&self, keys: &[Key]) -> Result<Claims, Refusal> {
         let id = self.header.kid.as_deref();

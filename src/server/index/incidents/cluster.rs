@@ -41,7 +41,8 @@ pub(super) fn refusals(scene: &Scene<'_>) -> Vec<Observed> {
             groups: words::listed(agent.and_then(|agent| agent.assignment.group.as_ref())),
             title: "Hosts or pods keep being refused".into(),
             detail: sentences([
-                Some(format!("The reason is: {}", quoted(reason))),
+                // The reason is a fixed text of ours, which redaction would mangle.
+                Some(format!("The reason is: {reason}")),
                 agent.and_then(|agent| words::who(scene.index, &[agent])),
             ]),
             figure: format!("{} refusals", number(refusal.count as usize)).into(),

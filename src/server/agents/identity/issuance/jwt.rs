@@ -20,7 +20,7 @@ pub(super) async fn attest(identities: &Identities, jwt: &Jwt<'_>) -> Result<(In
     let fleet = identities.node.consensus.view().fleet.clone();
     let now = Moment { boot_time: identities.node.clock.boot_time(), wall_time: identities.node.clock.wall_time() };
     let (mut reason, mut has_outage) = (Refusal::untrusted(jwt).to_string(), false);
-    let (mut tried, mut text) = (None, UNKNOWN_KEY);
+    let (mut tried, mut text) = (None::<Option<_>>, UNKNOWN_KEY);
     for rule in fleet.enrollment_rules(None).cloned().collect::<Vec<_>>() {
         let Attestation::Jwt { issuer, audience, claims: wanted, identity, keys } = &rule.attestation else {
             continue;
@@ -55,7 +55,9 @@ pub(super) async fn attest(identities: &Identities, jwt: &Jwt<'_>) -> Result<(In
             },
         };
         reason = format!("rule {}: {fault}", rule.name);
-        tried = Some(rule.team().cloned());
+        // Teams may share an issuer, so a refusal concerns only the team whose rule is meant for this JWT.
+        let is_meant = wanted.iter().all(|(name, value)| jwt.alleges(name, value));
+        tried = Some(tried.flatten().or_else(|| rule.team().filter(|_| is_meant).cloned()));
     }
     if has_outage {
         return Err(Failure::Unavailable(
