@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_fleet::records::{Group, VolumeFigure};
+use ampora_fleet::records::{Group, Rollout, VolumeFigure};
 use ampora_fleet::state::Fleet;
 use ampora_flow::volume::{self, Tallies, Window};
 use ampora_ids::NodeId;
@@ -15,19 +15,28 @@ use super::{Answer, Question};
 /// The time within which the collectors of a rollout that goes to all at once have usually restarted.
 const RESTART_MS: u64 = 10_000;
 
-/// Returns the latest window before `now` in which a group has counted, and no rollout has started. A collector that
+/// Returns the latest window before `now` in which a whole group has counted, and no rollout has started. A collector that
 /// restarts sends its counts early and then late, which would distort the rate.
 pub fn window(fleet: &Fleet, group: &Group, now: WallTime) -> Option<Window> {
     let mut to = now;
     for rollout in fleet.rollouts(None).filter(|it| it.group == group.name && it.started_at < now) {
         if !rollout.to.counts_volume() {
             return Window::between(rollout.changed_at, to).filter(|_| rollout.is_withdrawn());
-        } else if let Some(window) = Window::between(rollout.started_at + RESTART_MS, to) {
+        } else if let Some(window) = Window::between(all_count_since(rollout)? + RESTART_MS, to) {
             return Some(window);
         }
         to = rollout.started_at;
     }
     Window::between(group.created_at, to).filter(|_| to == now)
+}
+
+/// Returns the time from which all members count under a rollout; `None` while it is still switching the counting on.
+fn all_count_since(rollout: &Rollout) -> Option<WallTime> {
+    if rollout.from.as_ref().is_some_and(|from| from.counts_volume()) {
+        return Some(rollout.started_at);
+    }
+    let (settled_at, changed_at) = (rollout.settled_at?, rollout.changed_at_fleet);
+    Some(rollout.changed_at + settled_at.ms_since(changed_at) - changed_at.ms_since(settled_at))
 }
 
 /// Asks all nodes for their counts. Also returns the nodes that lack some, or that do not answer.

@@ -43,7 +43,8 @@ pub(super) async fn show(
             None => drop(starting.insert(&group.name)),
         }
     }
-    let mut notes = Vec::from_iter(note(&starting, "has no figures yet: the first take about a minute and a half"));
+    let mut notes =
+        Vec::from_iter(note(&starting, "has no figures yet: they come a minute and a half after all its agents count"));
     if windows.is_empty() {
         let off = "volume is off: `ampora groups put GROUP --observe volume` makes the collectors count their records";
         notes.extend(starting.is_empty().then(|| off.to_owned()));

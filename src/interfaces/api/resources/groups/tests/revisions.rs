@@ -25,6 +25,23 @@ impl Watched {
 }
 
 #[tokio::test]
+async fn volume_counts_only_from_the_time_at_which_every_member_does() {
+    let mut node = Watched::new().await;
+    node.app.set_group("prod", json!({"volume": "on", "pace": "slow-start"})).await;
+    let minutes = |node: &Watched| {
+        let (fleet, now) = (node.app.memory.view().fleet, node.app.memory.now().wall_time);
+        ampora_index::flow::volume::window(&fleet, fleet.group("prod").unwrap(), now).map(|window| window.minutes)
+    };
+    node.run(300);
+    assert_eq!(minutes(&node), None);
+    node.app.open_to_all("prod", 10);
+    node.app.take_step("prod", Step::Settle);
+    node.run(100);
+    node.settle();
+    assert_eq!(minutes(&node), Some(1));
+}
+
+#[tokio::test]
 async fn only_what_a_group_has_never_run_takes_a_number() {
     let node = Watched::new().await;
     node.app.upload_version("edge", "a: ${ampora:size}\n").await;
