@@ -201,6 +201,8 @@ fn units_are_installed_once_and_a_renewal_restarts_nothing() {
     assert_eq!(host.enroll(&options, &token), uid);
     assert_eq!(host.take_systemctl_calls().join("\n"), calls("start"));
     assert_contains(&host.read("units/ampora-renew.timer"), &["OnUnitActiveSec=21600\n"]);
+    let state = host.settings()["agent"]["env"]["OTELCOL_STATE"].to_string();
+    assert_contains(&state, &["/supervisor-store/collector"]);
     let trusted = host.settings()["agent"]["env"]["SSL_CERT_DIR"].to_string();
     assert_contains(&trusted, &["/supervisor.ampora:${env:SSL_CERT_DIR:-/etc/ssl/certs:"]);
     assert_eq!(trusted.matches("supervisor.ampora").count(), 1);

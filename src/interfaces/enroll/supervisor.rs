@@ -30,7 +30,10 @@ agent:
 /// The supervisor's own default for `storage.directory`.
 const DEFAULT_STORAGE: &str = "/var/lib/otelcol/supervisor";
 
-/// The file in that directory which holds the uid.
+/// The variable that names the directory in which the starters keep queues and offsets.
+const STATE_VARIABLE: &str = "OTELCOL_STATE";
+
+/// The file in the storage directory which holds the uid.
 const STATE_FILE: &str = "persistent_state.yaml";
 
 /// The file in that directory which holds the last configuration from the cluster.
@@ -116,6 +119,10 @@ impl<'a> SupervisorFile<'a> {
             let directory =
                 args.storage_dir.clone().or(configured.map(beside)).unwrap_or_else(|| DEFAULT_STORAGE.into());
             self.set_path(&["storage", "directory"], &files::absolute(&directory)?);
+        }
+        // The starters keep their queues in the default directory, which such a host may be unable to write.
+        if self.is_new() && args.storage_dir.is_some() && !self.environment.contains_key(STATE_VARIABLE) {
+            self.set_path(&["agent", "env", STATE_VARIABLE], &self.storage().join("collector"));
         }
         for (key, value) in &args.labels {
             // The supervisor would expand `${…}`.
