@@ -206,7 +206,10 @@ async fn replay_group(
         Ok(Ok(Replay { summary, findings, exporters, expected_drop, .. })) => {
             let expected_drop =
                 expected_drop.filter(|_| exporters.iter().any(|it| it.counts.before() >= ENOUGH_RECORDS));
-            ChangeReplay { exporters, expected_drop, ..empty(&summary, findings.iter().any(|finding| !finding.known)) }
+            let drops_too_much =
+                exporters.iter().any(|it| it.errors_dropped > 0 || it.counts.before() > 0 && it.counts.after() == 0);
+            let warns = drops_too_much || findings.iter().any(|finding| !finding.known);
+            ChangeReplay { exporters, expected_drop, ..empty(&summary, warns) }
         }
         // The reason may quote the values of variables, and every viewer reads a change request.
         Ok(Err(problem)) if [Code::ReplayFailed, Code::ValidationFailed].contains(&problem.code()) => {

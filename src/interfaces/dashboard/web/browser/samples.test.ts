@@ -149,6 +149,7 @@ it('a comparison names the sampler that would drop everything', async () => {
 it('a saving opens as a draft, which is tried as a part and is not saved', async () => {
   await press(page, 'Find savings', 'Show the part drop-debug-search…', 'Open in the editor')
   await page.locator('.cm-line', { hasText: 'filter/drop-debug-search:' }).waitFor()
+  await sees(page, 'No problems found')
   await page.getByText('Try on a sample').click()
   await sees(page, /^The draft drops 50 of the 150 records/)
   await sees(page, 'Dropped by filter/drop-debug-search')
@@ -216,6 +217,14 @@ it('the settings of a group switch samples, and take volume away with flow', asy
   await press(page, /^Save$/)
   await page.getByRole('dialog').waitFor({ state: 'detached' })
   expect(await node.get('/groups/lab')).toMatchObject({ telemetry: 'off', volume: 'off', samples: 'on' })
+})
+
+it('a file without receivers is rolled out as a part, and replaces nothing', async () => {
+  await node.call('PUT', '/configurations/cut', { files: [{ body: stringify({ processors: { batch: {} } }) }] })
+  await open(page, '/configurations/cut')
+  await press(page, 'Roll out version 1…')
+  await page.getByRole('dialog').getByLabel('Group', { exact: true }).selectOption('prod')
+  await sees(page, /^as a part/)
 })
 
 it('a restart loses the sample, and a node without a collector shows only what was tapped', async () => {

@@ -2,10 +2,10 @@ import { Checkbox, NativeSelect } from '@mantine/core'
 import { useQuery } from '@tanstack/react-query'
 import { useNavigate, type LinkProps } from '@tanstack/react-router'
 import { useState, type ReactNode } from 'react'
-import { configurationQuery } from '~/api/configurations'
+import { configurationQuery, versionTextQuery } from '~/api/configurations'
 import { groupsQuery, putGroup } from '~/api/groups'
 import type { Effect, Group } from '~/api/types'
-import { usesOf, withVersion } from '~/domain/parts'
+import { looksLikePart, usesOf, withVersion } from '~/domain/parts'
 import { failuresOf } from '~/parts/Failures'
 import dialog from '~/ui/Dialog.module.css'
 import { LinkButton } from '~/ui/LinkButton'
@@ -49,8 +49,12 @@ function useChoices({ source, group: given }: Props) {
   const group = given ?? groups?.find((candidate) => candidate.name === chosen)
   const own = uses.filter((use) => use.group.name === group?.name)
   const canChoose = Boolean(group?.configuration) && !own.length
-  // A configuration that other groups have as a part is rarely complete.
-  const isPart = canChoose ? (addsPart ?? uses.some(({ part }) => part)) : Boolean(own[0]?.part)
+  const text = useQuery({ ...versionTextQuery(name, version ?? 0), enabled: canChoose && Boolean(version) })
+  // A configuration without receivers, or one that other groups have as a part, is rarely complete.
+  const seemsPart =
+    uses.some(({ part }) => part) ||
+    (/^(processors|exporters|service):/m.test(text.data ?? '') && looksLikePart([{ body: text.data }]))
+  const isPart = canChoose ? (addsPart ?? seemsPart) : Boolean(own[0]?.part)
 
   const isTaken = groups?.some((one) => one.name === fresh.name)
 
@@ -63,6 +67,7 @@ function useChoices({ source, group: given }: Props) {
     if (chosen === NEW) return create(fresh)
     if (!group) return 'Choose a group, or a new one.'
     if (!version) return 'Choose a configuration to see the effect.'
+    if (text.isLoading) return 'Reading the version…'
     if (own.length && own.every((use) => use.version === version))
       return `${group.name} already has ${name}@${version}.`
     const plan = { pace: group.plan ? undefined : pace }

@@ -69,5 +69,9 @@ function Row({ violation, of }: { violation: Violation; of: Props['of'] }) {
 
 /** The reason why the node refuses a change. */
 export const RefusalReason = ({ problem }: { problem: ApiError }) => (
-  <div role="alert">{problem.policies.length ? <Violations items={problem.policies} /> : problem.message}</div>
+  <div role="alert">
+    {problem.policies.length ? <Violations items={problem.policies} /> : problem.message}
+    {problem.code === 'components_missing' &&
+      problem.details.map(({ detail }) => <p key={detail}>{sentence(detail)}</p>)}
+  </div>
 )

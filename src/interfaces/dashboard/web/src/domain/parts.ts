@@ -46,7 +46,8 @@ export function withVersion(parts: Part[], name: string, version: number): Part[
 }
 
 /** Guesses whether files are meant as a part. A whole configuration has receivers. */
-export const looksLikePart = (files: File[]) => !files.some(({ body }) => /^receivers:|"receivers"/m.test(body ?? ''))
+export const looksLikePart = (files: Pick<File, 'body'>[]) =>
+  !files.some(({ body }) => /^receivers:|"receivers"/m.test(body ?? ''))
 
 /** Splits `NAME@VERSION`. */
 export function parseSource(source: string) {

@@ -5,7 +5,7 @@ import { Link } from '@tanstack/react-router'
 import { useMemo, useState } from 'react'
 import { availableComponentsQuery, checkQuery, configurationQuery, settingsQuery } from '~/api/configurations'
 import { groupsQuery } from '~/api/groups'
-import type { File, Finding } from '~/api/types'
+import type { CheckResult, File, Finding } from '~/api/types'
 import { PipelineGraph } from '~/collector/PipelineGraph'
 import { Diff } from '~/diff/Diff'
 import { looksLikePart, usesOf } from '~/domain/parts'
@@ -31,6 +31,15 @@ interface Props {
 
 type View = 'edit' | 'pipelines' | 'changes' | 'sample'
 
+/** The rules whose findings the group's configuration may resolve. */
+const RULES_OF_THE_WHOLE =
+  /^(incomplete_pipeline|missing_(extension|setting)|no_pipelines|one_sided_connector|(undefined|unused)_component)$/
+
+const asPart = (result: CheckResult): CheckResult => ({
+  ...result,
+  findings: result.findings.filter(({ rule }) => !RULES_OF_THE_WHOLE.test(rule)),
+})
+
 const titleOf = (file: File) => file.name || 'Main file'
 
 export function Editor({ name, base, newest, original }: Props) {
@@ -41,11 +50,11 @@ export function Editor({ name, base, newest, original }: Props) {
   const [settled] = useDebouncedValue(files, CHECK_AFTER_MS)
   const groups = useQuery(groupsQuery()).data ?? []
   const group = usesOf(name, groups)[0]?.group.name
-  const check = useQuery(checkQuery(name, settled, group))
+  const isNewPart = !base && looksLikePart(original) && looksLikePart(files)
+  const check = useQuery({ ...checkQuery(name, settled, group), select: isNewPart ? asPart : undefined })
   const available = useQuery(availableComponentsQuery(group)).data
   const settings = useQuery(settingsQuery()).data
   const stored = useQuery({ ...configurationQuery(name), enabled: base > 0 }).data
-  const isNewPart = !base && looksLikePart(original) && looksLikePart(files)
   const file = files[open]!
   const findings = useMemo(
     () => check.data?.findings.filter((finding) => finding.file === file.name) ?? [],
@@ -99,8 +108,7 @@ export function Editor({ name, base, newest, original }: Props) {
           <FailureNote failures={failuresOf(stored?.failures, base)} />
           {isNewPart && view !== 'sample' && (
             <Note tone="busy" title="No group has this part yet">
-              The checks take it for a whole configuration, so they miss its receivers and exporters. A sample shows
-              what it does in a group.
+              Its pipelines are checked when you add it to a group. A sample shows what it does there.
             </Note>
           )}
           {files.length > 1 && view !== 'sample' && (
@@ -145,7 +153,7 @@ export function Editor({ name, base, newest, original }: Props) {
             newest={newest}
             files={files}
             isChanged={files.some(({ body }, index) => body !== original[index]?.body)}
-            errors={check.data?.findings.filter(({ severity }) => severity === 'error' && !isNewPart) ?? []}
+            errors={check.data?.findings.filter(({ severity }) => severity === 'error') ?? []}
           />
           {/* The findings come last, because their height changes while the user reaches for the button. */}
           <Checks result={check.data} problem={check.error?.message} onShow={show} />
