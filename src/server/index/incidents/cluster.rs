@@ -6,7 +6,7 @@ use ampora_api_types::summary::ConcernCode;
 use ampora_fleet::records::{NoticeKind, Symptom};
 use ampora_time::FleetTime;
 
-use super::words::{self, quoted, sentences};
+use super::words::{self, sentences};
 use super::{Observed, Scene, symptom};
 
 /// The fewest refusals that are a symptom. A supervisor that restarts may meet its own old connection once or twice.

@@ -65,6 +65,7 @@ async fn group_has_all_fields_and_current_counts() {
         "quarantined": null,
         "quarantined_hashes": [],
         "rollout": rollouts["items"][0]["id"],
+        "rollout_state": rollouts["items"][0]["state"],
         "running": [{"name": "edge", "version": 1, "hash": hash, "agents": 1}],
         "revision_number": null,
         "revision_summary": null,

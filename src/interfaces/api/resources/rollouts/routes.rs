@@ -43,10 +43,12 @@ fn routes() -> Vec<Route> {
             .description("A rollout that may have reached every agent cannot be paused, and keeps its state.")
             .returns(200, "All open rollouts"),
         describe_command(Route::write(RESUME_ROLLOUT, OPERATOR, resume)).description("The gates count from zero."),
-        describe_command(Route::change(ROLL_BACK_ROLLOUT, rollback)).description(
-            "Every agent that was sent the version returns to what it ran before: connected agents immediately, \
+        describe_command(Route::change(ROLL_BACK_ROLLOUT, rollback))
+            .description(
+                "Every agent that was sent the version returns to what it ran before: connected agents immediately, \
                  and others when they connect. A dry run answers with the rollout as it would be.",
-        ),
+            )
+            .errors(&[Code::SecretRevoked]),
         describe_command(Route::write(ADVANCE_ROLLOUT, OPERATOR, advance))
             .description(
                 "Ends the current stage, or batch of slow start. The next one opens at once, or when the change \

@@ -76,6 +76,8 @@ fn a_revision_without_a_number_is_named_by_its_version() {
     let group = rolling_out();
     let group = Group { settled: group.settled.map(plain), next: group.next.map(plain), ..group };
     assert_eq!(assigned_text(&group), "edge@2 (edge@3, rolling out)");
+    let paused = Group { rollout_state: Some(ampora_api_types::rollouts::RolloutState::Paused), ..group };
+    assert_eq!(assigned_text(&paused), "edge@2 (edge@3, paused)");
 }
 
 #[test]
@@ -189,6 +191,7 @@ fn group() -> Group {
         revision_summary: None,
         silence_seconds: 300,
         rollout: None,
+        rollout_state: None,
         running: Vec::new(),
         selector: "env=prod".into(),
         settled: Some(version("edge", 2)),

@@ -5,6 +5,7 @@ use ampora_fleet::state::FEATURE_LEVEL;
 use ampora_fleet::state::limits::REVISIONS_KEPT;
 
 use super::*;
+use crate::http::backend::Backend;
 use crate::testing::incidents::Watched;
 
 const REVISIONS: &str = "/groups/prod/revisions";
