@@ -35,8 +35,10 @@ impl Fleet {
             name(agent).filter(|entered| Some(*entered) != name(before) || before.team() != agent.team())
         {
             let settled = self.groups.get(entered).and_then(|group| group.settled.as_ref());
+            let meets_first_release = self.has_level_2() && self.open_rollout(entered).is_some_and(|it| it.is_active());
             let rollout_history = Arc::make_mut(&mut agent.rollout_history);
-            rollout_history.is_native = settled.is_some_and(|settled| rollout_history.release != Some(settled.id));
+            rollout_history.is_native =
+                settled.map_or(meets_first_release, |settled| rollout_history.release != Some(settled.id));
             rollout_history.group = Some(Arc::clone(entered));
         }
     }

@@ -188,7 +188,11 @@ impl Fleet {
         let may_offer = open.may_offer() || is_paused && mutants::is_active(Mutant::PauseIgnored);
         // Two kinds of agents do not wait for a group's first release: one without a configuration has nothing to lose,
         // and a new one may end before any stage reaches it.
-        let is_new = || self.has_level_2() && agent.first_seen > open.started_at && agent.attempt().is_none();
+        // The two times may come from different clocks, so the log must also show that it came during a rollout.
+        let is_new = || {
+            let has_arrived = agent.rollout_history.is_native && agent.first_seen > open.started_at;
+            self.has_level_2() && has_arrived && agent.attempt().is_none()
+        };
         let is_covered =
             || open.stage_of(agent).is_some() || group.settled.is_none() && (agent.is_unconfigured() || is_new());
         let is_reached = agent.attempt().is_some_and(|attempt| open.has_made(attempt));

@@ -81,6 +81,26 @@ fn a_newer_release_replaces_the_one_being_rolled_out() {
     assert_eq!(log.group().next(), None, "a new pace applies to the open rollout");
 }
 
+#[test]
+fn a_clock_that_goes_back_does_not_make_old_agents_new() {
+    let mut log = Log::with_node();
+    log.outcome(crate::proposal::SetFeatureLevel { level: 2 }.into()).check().unwrap();
+    let add = |log: &mut Log, n| {
+        log.add_agent(n, "prod");
+        log.report_status(n, 9, ConfigStatus::Applied);
+    };
+    add(&mut log, 1);
+    log.add_version("edge", 1);
+    log.put(create("g", "*", 1)).unwrap();
+    add(&mut log, 2);
+    let gets_it = |n| {
+        let first_seen = log.newest().started_at + 60_000;
+        let agent = crate::records::AgentRecord { first_seen, ..crate::records::AgentRecord::clone(log.agent(n)) };
+        log.fleet.desired(&agent).version.is_some()
+    };
+    assert_eq!([1, 2].map(gets_it), [false, true]);
+}
+
 /// An agent without a configuration has nothing that a bad release could break, so it does not wait for its batch.
 #[test]
 fn agents_without_a_configuration_get_the_first_release_immediately() {
