@@ -161,12 +161,13 @@ const STEPS: [(&str, &str); 8] = [
     ("batch/small", "{send_batch_size: 1000, timeout: 1ms}"),
 ];
 
-/// Sends requests through a collector that runs the configuration as it is, and returns the file that it has written.
-fn deliver(place: &Workplace, yaml: &str, requests: &[Value]) -> String {
+/// Sends requests through a collector that runs the configuration as it is, and returns the number of records that it
+/// has written. It must write at least `expected`.
+fn deliver(place: &Workplace, yaml: &str, requests: &[Value], expected: usize) -> usize {
     let port = free_port();
     let yaml = yaml.replace("{http: }", &format!("{{http: {{endpoint: '127.0.0.1:{port}'}}}}"));
-    let yaml =
-        yaml.replace("endpoint: 'https://store.example'", "path: real/sample.jsonl").replace("otlp_http", "file");
+    let file = "path: real/sample.jsonl, flush_interval: 10ms";
+    let yaml = yaml.replace("endpoint: 'https://store.example'", file).replace("otlp_http", "file");
     place.write("real/sample.jsonl", "");
     place.write("collector.yaml", &(yaml + "  telemetry: {metrics: {level: none}}\n"));
     let mut command = Command::new(&place.collector);
@@ -179,9 +180,15 @@ fn deliver(place: &Workplace, yaml: &str, requests: &[Value]) -> String {
     for (request, signal) in requests.iter().zip(SIGNALS.iter().cycle()) {
         send(http_client().post(format!("http://127.0.0.1:{port}/v1/{signal}")).json(request)).expect_success();
     }
+    let written = || -> usize {
+        let text = place.read("real/sample.jsonl");
+        text.lines().filter_map(|line| serde_json::from_str(line).ok()).map(|it| items_in(&it) as usize).sum()
+    };
+    // All signals share the file, and a shutdown can lose the last batch of one of them.
+    eventually("the collector has written as many records as the replay", || written() >= expected);
     collector.signal(Signal::TERM);
     collector.wait_for_exit();
-    place.read("real/sample.jsonl")
+    written()
 }
 
 /// Returns the signal and the fields of each record that a configuration delivers from `FOLDER/sample.jsonl`, sorted.
@@ -214,9 +221,8 @@ proptest! {
         let requests: Vec<_> = firsts.iter().flat_map(|it| [shop::spans(*it), shop::metrics(*it), shop::logs(*it)]).collect();
         let (place, yaml) = (Workplace::new(), with_processors(&SIGNALS, &steps));
         place.write_sample("tried/sample.jsonl", &requests);
-        let (real, tried) = (deliver(&place, &yaml, &requests), replayed(&place, "tried", &yaml));
-        let count: u32 = real.lines().map(|line| items_in(&serde_json::from_str(line).unwrap())).sum();
-        prop_assert_eq!(tried.len(), count as usize);
+        let tried = replayed(&place, "tried", &yaml);
+        prop_assert_eq!(tried.len(), deliver(&place, &yaml, &requests, tried.len()));
         let real = replayed(&place, "real", &with_processors(&SIGNALS, &[]));
         prop_assert_eq!(tried.iter().zip(&real).find(|(tried, real)| tried != real), None);
     }
