@@ -15,7 +15,7 @@ use ampora_proto::wire::{AgentDescription, AgentToServer};
 use ampora_test_kit::Signal;
 use ampora_test_kit::postgres::{Listen, Server, Version, sql_at};
 use ampora_test_kit::requests::{assigning_at_once, put_group};
-use ampora_test_kit::{Api, Cluster, Process, TestProvider, source};
+use ampora_test_kit::{Agent, Api, Cluster, Process, Signer, TestProvider, script_of_size, source};
 use prost::Message;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -157,6 +157,7 @@ fn every_alert_fires_and_every_panel_has_data() {
     }
     trigger_node_alerts(&prometheus, &mut cluster);
     trigger_certificate_alert(&prometheus);
+    trigger_incident_and_package_alerts(&prometheus);
     prometheus.wait_for_alerts(&Vec::from_iter(alert_names(RULES, "alert: Ampora")));
 }
 
@@ -284,5 +285,44 @@ fn trigger_certificate_alert(prometheus: &Prometheus) {
         curl.args(["--header", "content-type: application/x-protobuf", "--data-binary", "@message"]);
         output(curl.arg(format!("{url}/v1/opamp")).current_dir(files.dir())).unwrap();
         prometheus.has_fired("AgentCertificatesExpire")
+    });
+}
+
+/// Scrapes two nodes of their own. One loses its agents and a package, and the other keeps refusing a cloned host.
+fn trigger_incident_and_package_alerts(prometheus: &Prometheus) {
+    let (open, guarded) = (AMPORA.start(&[]), AMPORA.start(&["opamp.auth=token", "rollout.confirm_timeout_seconds=1"]));
+    let scrape = |node: &ampora_test_kit::Node| {
+        let targets = json!([{"targets": [node.admin_addr]}]);
+        fs::write(prometheus.home.path().join("targets.json"), targets.to_string()).unwrap();
+    };
+    scrape(&open);
+    open.assign("quiet", "a: 1\n");
+    open.run(&["groups", "put", "quiet", "--silence", "5s"]);
+    let agents = open.simulate_agents("--count 2 --label conf=quiet --seed 6");
+    open.until("/groups/quiet", "the agents run the revision", |group| group["confirmed"] == 2);
+    Signer::new(&AMPORA).upload_script(&open, "otelcol@1.0.0", &script_of_size(100)).succeeded();
+    prometheus.assert_fires_after(&["PackageMissing"], || {
+        let files = fs::read_dir(open.data_dir().join("packages")).unwrap();
+        files.for_each(|file| fs::remove_file(file.unwrap().path()).unwrap());
+    });
+    drop(agents);
+    prometheus.wait_for_alerts(&["Silence"]);
+
+    scrape(&guarded);
+    let host = Host::new(&guarded.home().join("host"), ["/bin/true"; 2].map(Into::into));
+    let uid = host.enroll(&format!("--url=ws://{}", guarded.opamp_addr), &exchange_token(&guarded));
+    let mut clones = ["original", "clone"].map(|name| {
+        let mut agent = Agent::new(name);
+        agent.headers.push(("authorization", format!("Bearer {}", host.read("supervisor.ampora/secret").trim())));
+        agent.labels.push(("host.name".to_owned(), name.to_owned()));
+        agent.uid = uid;
+        agent.connect(guarded.opamp_addr);
+        agent
+    });
+    wait_for("Incident", || {
+        for agent in &mut clones {
+            agent.try_hello();
+        }
+        prometheus.has_fired("Incident")
     });
 }
