@@ -281,6 +281,26 @@ fn a_running_collector_is_taken_over_only_if_asked() {
 }
 
 #[test]
+fn a_refused_jwt_is_an_incident_of_the_team_that_it_is_meant_for() {
+    let provider = TestProvider::start();
+    let node = AMPORA.start(&["opamp.auth=token", "rollout.confirm_timeout_seconds=1"]);
+    for (team, subject) in [("pay", 1), ("web", 2)] {
+        node.run(&["admin", "teams", "put", team]);
+        let options = format!("--issuer {} --audience ampora --claim sub={subject} --identity pod", provider.url);
+        node.run(&Vec::from_iter(format!("admin enrollment rules put {team} --team {team} {options}").split(' ')));
+    }
+    let (host, expired) = (new_host(&node, "host"), provider.jwt(&json!({"sub": "1", "pod": "a", "exp": 1})));
+    let token = node.post("/tokens", &json!({"name": "pay", "role": "viewer", "team": "pay"})).expect_success();
+    let mut pay = ampora_test_kit::Api::clone(&node);
+    token["token"].as_str().unwrap().clone_into(&mut pay.token);
+    let incident = eventually("the incident", || {
+        host.try_enroll(&format!("--url=ws://{}", node.opamp_addr), &expired).failed(1);
+        pay.get("/incidents")["items"].get(0).cloned()
+    });
+    assert_contains(incident["text"].as_str().unwrap(), &["the node's log has the reason"]);
+}
+
+#[test]
 fn a_jwt_gives_each_identity_one_uid_and_the_labels_of_its_rule() {
     let (provider, (node, _, url)) = (TestProvider::start(), start());
     let rule = format!(

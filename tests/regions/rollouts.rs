@@ -119,7 +119,8 @@ fn a_region_adds_its_own_parts_and_no_conflict_confirms_a_guess() {
         assert_eq!(us[1].call(&dry_run.returning::<RolloutPreview>()).to.parts, ["local@1"]);
     }
     us[1].create_version("edge", "a: 2");
-    us[1].call(&start(&plan("dev")));
+    let commented = ChangeQuery { comment: Some("ticket 77".to_owned()), ..ChangeQuery::default() };
+    assert_eq!(us[1].call(&start(&plan("dev")).query(&commented)).comment.as_deref(), Some("ticket 77"));
     agent.wait_for_offers(2);
     let shown = us[1].read(&SHOW_DESIRED_CONFIG.at([&agent.uid.to_string()]).in_region("eu"));
     assert_eq!(shown.sources, ["us.edge@1", "local@1"]);
