@@ -377,9 +377,12 @@ impl<'a> Planner<'a> {
         if missing == 0 && !adds_taker {
             return None;
         }
-        // No gate would stop a bad release that moves from guest to guest.
+        // No gate would stop a bad release that moves from guest to guest, or among agents that are unhealthy anyway.
+        // An empty stage takes unhealthy agents all the same, because the release may be their cure.
         let picked = self.census.coverage.pick(missing.max(1), |agent| {
-            agent.is_healthy && (!agent.is_guest || stage[Guest] == 0) && !(adds_taker && agent.keeps_collector)
+            (agent.is_healthy || stage.present() == 0)
+                && (!agent.is_guest || stage[Guest] == 0)
+                && !(adds_taker && agent.keeps_collector)
         });
         (!picked.is_empty()).then(|| Step::Replace(staying.map(|(uid, _)| *uid).chain(picked).collect()))
     }

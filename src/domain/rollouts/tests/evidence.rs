@@ -196,6 +196,27 @@ fn other_members_replace_canaries_that_left_cleanly() {
 }
 
 #[test]
+fn an_unhealthy_member_replaces_an_absent_canary_if_there_is_no_other() {
+    let mut world = prod(0, 10);
+    let change = || put("prod").version(2).start(plan([percent(10, 30), percent(100, 0)]));
+    let mut trial = world.clone();
+    trial.edit(change());
+    trial.run(5);
+    world.disconnect(trial.runners(2), ReleaseReason::Goodbye);
+    world.spoil(1, Flaw::UnhealthyFrom(0));
+    world.run(60);
+    let mut incurable = world.clone();
+    world.edit(change());
+    assert_succeeds(&mut world);
+    assert_eq!(world.running(2), 9);
+
+    incurable.spoil(2, Flaw::UnhealthyFrom(0));
+    incurable.edit(change());
+    incurable.run(600);
+    assert_eq!(incurable.reached(2), 1);
+}
+
+#[test]
 fn other_members_replace_canaries_that_were_revoked() {
     let mut world = prod(0, 10);
     world.edit(put("prod").version(2).start(plan([percent(20, 60), percent(100, 0)])));
