@@ -9,6 +9,7 @@ use ampora_fleet::records::{
 };
 use ampora_fleet::state::{Basis, Desired, Fleet, Reason};
 use ampora_ids::{BodyHash, ConfigHash, Fence, InstanceUid};
+use ampora_time::FleetTime;
 
 use super::traffic::Collector;
 
@@ -213,6 +214,12 @@ impl Agent {
         self.session.as_ref().is_some_and(|it| !it.is_stale && !it.is_outdated && it.reports.is_empty())
     }
 
+    /// Returns `true` if the record of an offer of these files is on its way to the log.
+    pub(super) fn has_unlogged_offer(&self, files: Files) -> bool {
+        let mut reports = self.session.iter().flat_map(|session| &session.reports);
+        reports.any(|(_, update, _)| update.sent_hash == Some(files.hash()))
+    }
+
     /// Returns `true` if its reports say that it works with these files.
     pub(super) fn works_with(&self, files: Files) -> bool {
         self.is_present()
@@ -358,16 +365,11 @@ impl Agent {
         }
     }
 
-    /// Removes the reports that have reached the log by this time, in order.
-    pub(super) fn arrived_reports(&mut self, now: u64) -> Vec<AgentUpdate> {
-        let mut arrived = Vec::new();
-        while let Some((_, update, condition)) =
-            self.session.as_mut().and_then(|session| session.reports.pop_front_if(|(at, ..)| *at <= now))
-        {
-            self.known = condition;
-            arrived.push(update);
-        }
-        arrived
+    /// Removes the next report that has reached the log by this time.
+    pub(super) fn arrived_report(&mut self, now: u64) -> Option<AgentUpdate> {
+        let (_, update, condition) = self.session.as_mut()?.reports.pop_front_if(|(at, ..)| *at <= now)?;
+        self.known = condition;
+        Some(update)
     }
 
     /// Returns the offer that is due, by the rules of `src/server/agents/offers/desired.rs` and `proto/src/session/offers.rs`.
@@ -376,9 +378,13 @@ impl Agent {
             && !matches!(self.kind, Kind::Poller(interval) if !(now - self.booted_at).is_multiple_of(interval));
         let session =
             self.session.as_mut().filter(|session| is_listening && session.is_outdated && !session.is_stale)?;
-        let record = fleet.agent(self.uid).filter(|it| !self.is_stuck || fleet.rollout_sparing_queues(it).is_none())?;
+        let (record, mut updates) = (fleet.agent(self.uid)?, session.reports.iter().map(|(_, update, _)| update));
+        let pending = updates.rfind(|update| update.sent_hash.is_some());
+        let offered = pending.and_then(|offer| fleet.with_offer(FleetTime::from_ms(now * 1_000), record, offer));
+        let record = Some(offered.as_ref().unwrap_or(record))
+            .filter(|it| !self.is_stuck || fleet.rollout_sparing_queues(it).is_none())?;
         session.is_outdated = false;
-        let mut described = AgentRecord { description: Arc::clone(&self.description), ..(**record).clone() };
+        let mut described = AgentRecord { description: Arc::clone(&self.description), ..record.clone() };
         fleet.note_own_move(record, &mut described);
         let Desired { version, basis, reason, .. } = fleet.desired(&described);
         let (hash, telemetry) = version.map(|it| (it.hash, it.telemetry && self.collector.is_some()))?;

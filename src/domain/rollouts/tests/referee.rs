@@ -20,7 +20,11 @@ pub(super) const PROVEN: &str = "no stage passes without a working agent";
 pub(super) const QUARANTINED: &str = "no quarantined version is offered";
 pub(super) const RESTORED: &str = "rolled_back is true of every connected agent";
 pub(super) const COMPLETED: &str = "a good release completes";
+pub(super) const STEADY: &str = "an agent's files come to rest";
 pub(super) const EXPLAINED: &str = "the reason why an agent does not get its release is true";
+
+/// How often an agent's files may change without an edit, a step or a move: to a release, and back after a failure.
+const SWITCHES_MAX: u32 = 2;
 
 /// The number of events that a failure shows.
 const EVENTS_SHOWN: usize = 80;
@@ -57,6 +61,10 @@ struct Account {
     has_stopped_team: bool,
     /// Whether it has been away since a restore.
     is_unheard: bool,
+    /// Whether the cluster can know that it has files. A restore forgets that of an agent which reports no status.
+    has_files: bool,
+    /// How often its files have changed since the last edit, step or move.
+    switches: u32,
 }
 
 fn files(release: &ReleaseRef) -> Files {
@@ -103,16 +111,20 @@ impl Referee {
         }
         account.barred.retain(|_, groups| group_of(fleet, agent).is_some_and(|it| groups.first() == Some(&it.name)));
         account.forgotten.clear();
+        account.switches = 0;
     }
 
     pub(super) fn reported(&mut self, agent: &Agent) {
         if let Some(account) = self.accounts.get_mut(&agent.uid) {
             account.is_unheard &= agent.session.is_none();
+            account.has_files |= agent.kind != Kind::WithoutStatus && agent.known.files.is_some();
         }
-        if !matches!(agent.known.health, Wellness::Healthy | Wellness::ShutDown)
-            && agent.known.status != ConfigStatus::Applying
-            || agent.known.status == ConfigStatus::Failed
-        {
+        let is_unhealthy = match agent.known.health {
+            Wellness::Healthy | Wellness::ShutDown => false,
+            Wellness::Starting => agent.known.status != ConfigStatus::Applying,
+            Wellness::Down | Wellness::Ill(_) | Wellness::Pods(_) => true,
+        };
+        if is_unhealthy || agent.known.status == ConfigStatus::Failed {
             let account = self.accounts.entry(agent.uid).or_default();
             account.may_return = true;
             account.troubled_by.extend(agent.known.files);
@@ -132,6 +144,7 @@ impl Referee {
             }
             let (left, entered) = (before.group_of(record), after.group_of(record));
             account.forgotten.clear();
+            account.switches = 0;
             account.barred.retain(|_, groups| {
                 groups.extend(entered.map(|group| Arc::clone(&group.name)));
                 !lifted.iter().any(|name| groups.contains(*name))
@@ -163,9 +176,10 @@ impl Referee {
             account.forgotten.extend(std::mem::replace(&mut account.barred, earlier.barred).into_keys());
             account.announced.extend(earlier.announced);
             account.may_return |= earlier.may_return;
+            account.has_files = earlier.has_files;
             // No rollout answers for an offer that the backup does not know.
             account.offered_by.take_if(|id| Some(*id) != earlier.offered_by);
-            (account.returns_from, account.is_unheard) = (None, true);
+            (account.returns_from, account.is_unheard, account.switches) = (None, true, 0);
         }
     }
 
@@ -180,12 +194,15 @@ impl Referee {
         if !(account.announced.contains(&offer) || is_no_change || account.may_return && (has_had_it || is_settled)) {
             self.fail(ANNOUNCED, &who);
         }
-        if self.moved.get(&agent.uid).is_some_and(|settled| *settled != Some(offer)) && current.is_some() && !has_had_it
+        if self.moved.get(&agent.uid).is_some_and(|settled| *settled != Some(offer)) && account.has_files && !has_had_it
         {
             self.fail(PLANNED, &who);
         }
         if account.barred.contains_key(&offer) || account.forgotten.contains(&offer) {
             self.fail(QUARANTINED, &who);
+        }
+        if account.switches >= SWITCHES_MAX && current != Some(offer) {
+            self.fail(STEADY, &who);
         }
         let account = self.accounts.entry(agent.uid).or_default();
         if let Some(current) = current.filter(|current| *current != offer) {
@@ -193,7 +210,9 @@ impl Referee {
                 account.announced.remove(&current);
             }
             account.may_return = false;
+            account.switches += 1;
         }
+        account.has_files = true;
         account.returns_from = account.offered_by.filter(|_| has_had_it);
         account.offered_by = group.and_then(|group| group.rollout).filter(|_| !has_had_it);
     }
@@ -202,6 +221,7 @@ impl Referee {
     pub(super) fn stepped(&mut self, now: u64, fleet: &Fleet, agents: &[Agent], rollout: &Rollout, step: &Step) {
         let (group, release) = (&rollout.group, files(&rollout.to));
         self.note(now, format_args!("rollout {} of {release:?} in {group}: {step:?}, {:?}", rollout.id, rollout.state));
+        self.accounts.values_mut().for_each(|account| account.switches = 0);
         let is_member = |agent: &&Agent| group_of(fleet, agent).is_some_and(|it| it.name == *group);
         if matches!(step, Step::Pass) || rollout.state == RolloutState::Succeeded {
             let are_jobs = agents.iter().all(|agent| agent.kind == Kind::Job);
@@ -215,9 +235,11 @@ impl Referee {
                 account.may_return |= agent.files() == Some(release);
                 if is_member(&agent) {
                     account.announced.extend(rollout.from.iter().map(files));
-                    // The members that ran the release before the rollout keep it.
-                    let ran_it = agent.files() == Some(release) && account.offered_by != Some(rollout.id);
-                    if !ran_it && rollout.from.as_ref().map(files) != Some(release) {
+                    // The members that ran the release before the rollout keep it, and so do those that have no other.
+                    let has_no_other = rollout.from.is_none() && agent.offers.iter().all(|(_, it)| *it == release);
+                    let keeps_it =
+                        agent.files() == Some(release) && (account.offered_by != Some(rollout.id) || has_no_other);
+                    if !keeps_it && rollout.from.as_ref().map(files) != Some(release) {
                         account.barred.insert(release, [Arc::clone(group)].into());
                     }
                 }
@@ -229,7 +251,8 @@ impl Referee {
                 account.may_return |= stop.is_returned;
             }
         } else if rollout.state == RolloutState::RolledBack {
-            for agent in agents.iter().filter(|agent| agent.is_present()) {
+            // A rollback waits only a second for offers to reach the log. It cannot know of one that takes longer.
+            for agent in agents.iter().filter(|agent| agent.is_present() && !agent.has_unlogged_offer(release)) {
                 self.check_restored(fleet, agent, rollout);
                 let is_returning = self.accounts[&agent.uid].returns_from == Some(rollout.id) && is_member(&agent);
                 // A supervisor calls the files that it runs failed while a component is ill.

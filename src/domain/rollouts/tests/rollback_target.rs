@@ -106,6 +106,18 @@ fn a_rollback_returns_an_agent_whose_offer_reaches_the_log_late() {
 }
 
 #[test]
+fn an_agent_keeps_an_offer_that_a_pause_overtakes_on_its_way_to_the_log() {
+    let mut world = prod(1, 2);
+    world.agents[0].lag = 2;
+    world.edit(put("prod").version(2).start(canaries_first(60)));
+    world.run(2);
+    let offers = world.offers();
+    world.edit(Edit::PauseAll);
+    world.run(60);
+    assert_eq!((world.offers(), world.running(2)), (offers, 1));
+}
+
+#[test]
 fn deleting_or_unassigning_a_group_rolls_its_canaries_back() {
     for edit in [delete("prod"), put("prod").unassigned().into()] {
         let mut world = soaking(3, 3, 60);

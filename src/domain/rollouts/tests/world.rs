@@ -319,10 +319,10 @@ impl World {
     pub(super) fn deliver_reports(&mut self, agents: Range<usize>, until: u64) -> bool {
         let mut ops = Vec::new();
         for agent in &mut self.agents[agents] {
-            for update in agent.arrived_reports(until) {
+            while let Some(update) = agent.arrived_report(until) {
                 ops.push(SessionOp::Report { uid: agent.uid, update: Box::new(update) });
+                self.referee.reported(agent);
             }
-            self.referee.reported(agent);
         }
         for ops in ops.chunks(100) {
             assert!(self.batch(ops.to_vec()).iter().all(|outcome| *outcome == OpOutcome::Done));

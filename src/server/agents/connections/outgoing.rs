@@ -173,13 +173,15 @@ pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
         note_offer(&server.flow, agent.uid, matches!(sent_telemetry, Some(Some(_))));
     }
     let update = AgentUpdate { sent_hash, sent_telemetry, ..AgentUpdate::default() };
-    server.reports.batches.report(
-        agent.uid,
-        agent.with(|state| state.quota_key(&server.node, Some(agent.uid))),
-        update,
-        &server.node.consensus,
-        now,
-    );
+    let quota_key = agent.with(|state| {
+        if sent_hash.is_some() {
+            state.pending_offer = Some(Box::new(update.clone()));
+        } else if let Some(offer) = &mut state.pending_offer {
+            offer.sent_telemetry.clone_from(&update.sent_telemetry);
+        }
+        state.quota_key(&server.node, Some(agent.uid))
+    });
+    server.reports.batches.report(agent.uid, quota_key, update, &server.node.consensus, now);
 }
 
 /// Starts the span of an offer in the trace of the rollout that caused it, or from which the agent returns.

@@ -2,7 +2,8 @@
 //!
 //! The description holds the labels that decide which group, and so which configuration, an agent gets. Committing it
 //! to the replicated log takes milliseconds, or seconds if it changes often. In the meantime, the agent must not get an
-//! offer based on its old labels. An agent without a description gets no offer.
+//! offer based on its old labels. An agent without a description gets no offer. The agent's last offer counts before it
+//! is committed too.
 
 use std::borrow::Cow;
 
@@ -50,6 +51,12 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
     if scrub::request_hidden_labels(sessions, fleet, record, state) {
         return false;
     }
+    let offered = state
+        .pending_offer
+        .as_ref()
+        .and_then(|offer| fleet.with_offer(sessions.node.consensus.fleet_time(), record, offer));
+    state.pending_offer.take_if(|_| offered.is_none());
+    let record = offered.as_ref().unwrap_or(record);
     // The description is no longer pending once the record contains it.
     state.pending_description.take_if(|latest| **latest == *record.description);
     let latest = match &state.pending_description {

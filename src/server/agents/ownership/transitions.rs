@@ -109,6 +109,8 @@ fn begin_session(reports: &Reports, uid: InstanceUid, state: &mut ConnectionStat
     let record = view.fleet.agent_record(uid).map(|record| &**record);
     recorder::record_connected(reports, uid, state, fence, record);
     state.session.set_owned(true);
+    // Another node may have made later offers.
+    state.pending_offer = None;
     if let Some(record) = record {
         desired::update_session(&reports.sessions, &view.fleet, record, state);
     }

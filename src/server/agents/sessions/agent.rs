@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ampora_base::net::limits::QuotaKey;
-use ampora_fleet::records::{Description, Principal, Transport};
+use ampora_fleet::records::{AgentUpdate, Description, Principal, Transport};
 use ampora_ids::{Fence, InstanceUid, RolloutId};
 use ampora_packaging::Choice;
 use ampora_proto::identity::Holder;
@@ -58,6 +58,8 @@ pub struct ConnectionState {
     pub client: Option<IpAddr>,
     /// The latest description, until it is committed to the fleet.
     pub pending_description: Option<Arc<Description>>,
+    /// The record of the last offer, until it is committed to the fleet.
+    pub pending_offer: Option<Box<AgentUpdate>>,
     /// The last rollout for which the session has forgotten an earlier failure; 0 if there was none.
     pub retried_for: RolloutId,
     /// Whether the fleet record describes another agent that used this uid in the meantime.
@@ -160,6 +162,7 @@ impl Agent {
                 client: None,
                 pending_description: None,
                 retried_for: RolloutId::default(),
+                pending_offer: None,
                 record_is_foreign: false,
                 was_withheld: false,
                 was_asked_for_labels: false,

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use ampora_ids::InstanceUid;
-use ampora_time::WallTime;
+use ampora_time::{FleetTime, WallTime};
 
 use super::Owner;
 use crate::outcome::OpOutcome;
@@ -17,6 +17,21 @@ use crate::state::limits::{DETAIL_BYTES_MAX, OPAQUE_HASH_BYTES_MAX, TELEMETRY_UR
 use crate::state::sizes::record_bytes;
 
 impl Fleet {
+    /// Returns a record as it will be once an offer reaches the log; `None` if it shows that offer already.
+    ///
+    /// A session decides on this record. Otherwise a pause would take back an offer that is on its way to the log, whose
+    /// arrival would bring the release again, and so on for as long as one of the offers is on its way.
+    pub fn with_offer(&self, now: FleetTime, stored: &AgentRecord, offer: &AgentUpdate) -> Option<AgentRecord> {
+        let has_telemetry = offer.sent_telemetry.as_ref().is_none_or(|it| *it == stored.rollout_history.telemetry);
+        if stored.config.sent_hash == offer.sent_hash && has_telemetry {
+            return None;
+        }
+        let mut agent = stored.clone();
+        apply_update(&mut agent, offer, stored.last_change);
+        self.update_rollout_state(now, stored, offer, &mut agent);
+        Some(agent)
+    }
+
     pub(super) fn report(
         &mut self,
         cx: &mut Context<'_>,
