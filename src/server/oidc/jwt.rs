@@ -7,7 +7,7 @@ use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::claims::Claims;
 use crate::error::{Refusal, quoted};
@@ -24,7 +24,7 @@ pub struct Jwt<'a> {
     signed: &'a str,
     signature: &'a str,
     header: Header,
-    claims: Map<String, Value>,
+    claims: Claims,
 }
 
 #[derive(Deserialize)]
@@ -46,12 +46,12 @@ impl<'a> Jwt<'a> {
         let read = || {
             let (signed, signature) = text.rsplit_once('.').filter(|_| text.len() <= JWT_BYTES_MAX)?;
             let (header, claims) = signed.split_once('.')?;
-            Some(Self { signed, signature, header: decode(header)?, claims: decode(claims)? })
+            Some(Self { signed, signature, header: decode(header)?, claims: Claims::new(decode(claims)?) })
         };
         let jwt = read().ok_or(Refusal::Malformed)?;
         match jwt.header.alg.parse::<Algorithm>() {
             Err(_) if jwt.header.alg != ES512 => Err(Refusal::Malformed),
-            _ if !jwt.claims.get("iss").is_some_and(Value::is_string) => Err(Refusal::Claim("iss")),
+            _ if jwt.claims.text("iss").is_none() => Err(Refusal::Claim("iss")),
             Ok(algorithm) if algorithm.family() == AlgorithmFamily::Hmac => Err(jwt.wrong_algorithm()),
             _ => Ok(jwt),
         }
@@ -59,12 +59,12 @@ impl<'a> Jwt<'a> {
 
     /// Returns the issuer that the JWT names. It serves only to look up whether that issuer is trusted.
     pub fn alleged_issuer(&self) -> &str {
-        self.claims.get("iss").and_then(Value::as_str).unwrap_or_default()
+        self.claims.issuer()
     }
 
     /// Returns `true` if the JWT states a claim. It serves only to tell whom a refusal concerns.
     pub fn alleges(&self, name: &str, value: &str) -> bool {
-        Claims::new(self.claims.clone()).has(name, value)
+        self.claims.has(name, value)
     }
 
     /// Returns the claims if one of the issuer's keys has signed them. It does not check them.
@@ -74,7 +74,7 @@ impl<'a> Jwt<'a> {
         named.peek().ok_or_else(|| Refusal::UnknownKey(quoted(id.unwrap_or_default())))?;
         let mut verdicts = named.filter_map(|key| key.has_signed(self)).peekable();
         verdicts.peek().ok_or_else(|| self.wrong_algorithm())?;
-        verdicts.any(|has_signed| has_signed).then(|| Claims::new(self.claims.clone())).ok_or(Refusal::Signature)
+        verdicts.any(|has_signed| has_signed).then(|| self.claims.clone()).ok_or(Refusal::Signature)
     }
 
     fn wrong_algorithm(&self) -> Refusal {

@@ -189,9 +189,7 @@ impl Fleet {
             |release: Option<&ReleaseRef>| named.as_ref().is_none_or(|it| release.is_some_and(|r| r.id == it.id));
         let open = self.open_rollout(name).filter(|open| open.is_active() && !open.is_revert).cloned();
         if let Some(open) = open.filter(|open| leads_to(open.from.as_ref())) {
-            if open.from.as_ref().is_some_and(|from| self.is_revoked(from)) {
-                return Err(Rejection::SecretRevoked(Arc::clone(name)));
-            }
+            self.check_not_revoked(name, open.from.as_ref())?;
             self.take_over(cx, open.id);
             self.roll_back_for_operator(cx, AuditAction::GroupRevert, &open);
             return Ok(());
@@ -205,9 +203,8 @@ impl Fleet {
             let target = target.ok_or_else(nothing_to_revert)?;
             if self.quarantine(name, target.id).is_some() {
                 return Err(Rejection::VersionQuarantined(Arc::clone(name)));
-            } else if self.is_revoked(&target) {
-                return Err(Rejection::SecretRevoked(Arc::clone(name)));
             }
+            self.check_not_revoked(name, Some(&target))?;
             session.intents.entry(Arc::clone(name)).or_default().cause = Cause::Reverted;
             Some(target)
         };

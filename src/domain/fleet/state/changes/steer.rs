@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Change;
 use crate::outcome::Rejection;
-use crate::records::{AuditAction, Gate, Rollout, RolloutPlan, RolloutState, StageState};
+use crate::records::{AuditAction, Gate, ReleaseRef, Rollout, RolloutPlan, RolloutState, StageState};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -66,10 +66,13 @@ impl Fleet {
                 resumed.stopped_teams.retain(|it| keeps_evidence || it.is_returned || it.release != resumed.to.id);
                 self.set_rollout_state(cx, resumed, Is::Running, "");
             }
-            (Do::RollBack, _) if self.has_level_2() && rollout.from.as_ref().is_some_and(|it| self.is_revoked(it)) => {
-                return Err(Rejection::SecretRevoked(rollout.group));
+            (Do::RollBack, _) => {
+                // Nodes of feature level 1 do not check this.
+                if self.has_level_2() {
+                    self.check_not_revoked(&rollout.group, rollout.from.as_ref())?;
+                }
+                self.roll_back_for_operator(cx, AuditAction::RolloutRollback, &rollout);
             }
-            (Do::RollBack, _) => self.roll_back_for_operator(cx, AuditAction::RolloutRollback, &rollout),
             (Do::Advance { stage }, _) => self.advance(cx, rollout, stage)?,
             (Do::Cancel, _) if rollout.may_have_offered() => return Err(Rejection::RolloutStarted(id)),
             (Do::Cancel, _) => self.cancel(cx, rollout),
@@ -92,6 +95,15 @@ impl Fleet {
                 self.pause(cx, (*rollout).clone());
             }
             self.append_audit_record(cx);
+        }
+    }
+
+    /// Refuses to return a group to a release with a revoked secret.
+    pub(super) fn check_not_revoked(&self, group: &Arc<str>, target: Option<&ReleaseRef>) -> Result<(), Rejection> {
+        if target.is_some_and(|it| self.is_revoked(it)) {
+            Err(Rejection::SecretRevoked(Arc::clone(group)))
+        } else {
+            Ok(())
         }
     }
 
