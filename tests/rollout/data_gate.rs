@@ -274,6 +274,11 @@ mod nightly {
             receiver.messages().pop()
         });
         assert_eq!((&message["type"], &message["data"]["signals"]), (&"data_loss".into(), &["logs"].into()));
-        assert!(message["text"].as_str().unwrap().starts_with("all loses logs"), "{message}");
+        assert_eq!(message["text"], "all loses logs on revision 1.");
+        let reason = message["reason"].as_str().unwrap();
+        assert!(
+            reason.contains("on 4 of 4 agents") && reason.contains("queue size. The rollout is paused."),
+            "{reason}"
+        );
     }
 }

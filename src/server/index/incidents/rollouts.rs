@@ -12,7 +12,7 @@ use ampora_flow::Verdict;
 use ampora_ids::ReleaseId;
 use ampora_time::WallTime;
 
-use super::words::{self, quoted, release_name, sentences};
+use super::words::{self, quoted, quoted_reason, release_name, sentences};
 use super::{Observed, Scene, data, symptom};
 
 /// The time after a rollback within which agents report that their loss has ended.
@@ -85,7 +85,7 @@ fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Symptom {
     Symptom {
         is_error: counts.stranded > 0,
         title: format!("{name} could not roll out {}", release_name(fleet, name, release)).into(),
-        detail: sentences([Some(quoted(&quarantine.reason())), aftermath, summary]),
+        detail: sentences([Some(quoted_reason(&quarantine.reason())), aftermath, summary]),
         message: Some(ampora_redact::shared(&quarantine.message)),
         figure: if quarantine.failures > 0 { agents(quarantine.failures as usize).into() } else { Arc::default() },
         baseline: if counts.agents > 0 {
@@ -113,7 +113,7 @@ fn paused(scene: &Scene<'_>, rollout: &Rollout) -> Option<Symptom> {
     let summary = change_in(fleet, group, &rollout.to);
     let paused = Symptom {
         title: format!("A gate has paused {group} {name}").into(),
-        detail: sentences([Some(quoted(&rollout.reason)), summary.clone()]),
+        detail: sentences([Some(quoted_reason(&rollout.reason)), summary.clone()]),
         message: Some(ampora_redact::shared(&rollout.reason)),
         figure: agents(counts.confirmed as usize).into(),
         baseline: format!("of {} have it", number(counts.agents as usize)).into(),
@@ -137,7 +137,7 @@ fn paused(scene: &Scene<'_>, rollout: &Rollout) -> Option<Symptom> {
     Some(Symptom {
         is_error: true,
         title: format!("{group} loses {} on {name}", words::signals(&signals)).into(),
-        detail: sentences([Some(quoted(&rollout.reason)), Some("The rollout is paused".to_owned()), summary]),
+        detail: sentences([Some(quoted_reason(&rollout.reason)), Some("The rollout is paused".to_owned()), summary]),
         agents: judgment.new.losing,
         figure,
         baseline,

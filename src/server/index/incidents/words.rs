@@ -15,6 +15,9 @@ use crate::index::{AgentIndex, IndexedAgent};
 /// The maximum size of a quotation, and of a label that is named.
 const QUOTED_BYTES_MAX: usize = 200;
 
+/// The maximum size of the reason of a gate.
+const REASON_BYTES_MAX: usize = 500;
+
 /// The most affected agents in which a shared label is looked for.
 const AFFECTED_MAX: usize = 20_000;
 
@@ -69,9 +72,18 @@ pub(super) fn release_name(fleet: &Fleet, group: &str, release: &ReleaseRef) -> 
 
 /// Turns a text of an agent or a gate into one redacted line of limited length.
 pub(super) fn quoted(text: &str) -> String {
+    line_of(text, QUOTED_BYTES_MAX)
+}
+
+/// Does the same with the reason of a gate, which ends with its advice.
+pub(super) fn quoted_reason(reason: &str) -> String {
+    line_of(reason, REASON_BYTES_MAX)
+}
+
+fn line_of(text: &str, bytes_max: usize) -> String {
     let mut line = ampora_redact::text(text).split_whitespace().collect::<Vec<_>>().join(" ");
-    if line.len() > QUOTED_BYTES_MAX {
-        line.truncate(line.floor_char_boundary(QUOTED_BYTES_MAX));
+    if line.len() > bytes_max {
+        line.truncate(line.floor_char_boundary(bytes_max));
         line.push('…');
     }
     line
