@@ -25,6 +25,9 @@ pub struct CheckScope {
     /// Reports the components that members of this group lack.
     #[param(example = "prod")]
     pub group: Option<String>,
+    /// Checks the files as a part: what the configuration of a group may supply is no finding.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub part: bool,
     /// Reports the components that are missing on agents that match this selector.
     #[param(format = "ampora-selector", example = "env=prod")]
     pub selector: Option<String>,

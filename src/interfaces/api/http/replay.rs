@@ -206,6 +206,7 @@ async fn replay_group(
         Ok(Ok(Replay { summary, findings, exporters, expected_drop, .. })) => {
             let expected_drop =
                 expected_drop.filter(|_| exporters.iter().any(|it| it.counts.before() >= ENOUGH_RECORDS));
+            // The findings speak of single processors, but a changed pipeline or route drops records too.
             let drops_too_much =
                 exporters.iter().any(|it| it.errors_dropped > 0 || it.counts.before() > 0 && it.counts.after() == 0);
             let warns = drops_too_much || findings.iter().any(|finding| !finding.known);

@@ -106,14 +106,14 @@ async fn check(
         return Err(Problem::at(Code::ValidationFailed, "/configuration", "a configuration needs a group"));
     }
     let mut checked = run_collector_checks(files.clone()).await?;
-    let Some(group) = scope.group.as_ref().and_then(|name| fleet.group(name)) else { return Ok(checked) };
-    if let Some(configuration) = &scope.configuration {
+    let group = scope.group.as_ref().and_then(|name| fleet.group(name));
+    if let Some((group, configuration)) = group.zip(scope.configuration.as_ref()) {
         let draft = Draft { configuration, files, hides_secrets: role == Role::Viewer };
         if draft.judge_in(api, fleet, group, &mut checked).await? {
             return Ok(checked);
         }
     }
-    if group.assigned.as_ref().is_some_and(|release| !release.parts().is_empty()) {
+    if scope.part || group.and_then(|group| group.assigned.as_ref()).is_some_and(|it| !it.parts().is_empty()) {
         checked.report.findings.retain(holds_for_part);
     }
     Ok(checked)

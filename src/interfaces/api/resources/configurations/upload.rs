@@ -39,6 +39,7 @@ pub(super) fn parse_draft(write: &WriteRequest, scope: CheckScope) -> Result<(Fi
         configuration: scope.configuration.or(form.configuration),
         group: scope.group.or(form.group),
         selector: scope.selector.or(form.selector),
+        ..scope
     };
     Ok((decode_files(form.files)?, scope))
 }

@@ -73,6 +73,18 @@ async fn check_reports_pipelines_and_missing_components() {
 }
 
 #[tokio::test]
+async fn check_of_a_part_reports_only_what_no_group_can_resolve() {
+    let app = app();
+    let part = "processors: {batch: {timeut: 1s}}\nservice: {pipelines: {logs: {processors: [batch]}}}\n";
+    let rules = async |query| {
+        let checked = check(&app, query, json!({"files": [{"body": part}]})).await.ok(200);
+        Vec::from_iter(checked["findings"].as_array().unwrap().iter().map(|finding| finding["rule"].clone()))
+    };
+    assert!(rules("").await.contains(&"incomplete_pipeline".into()));
+    assert_eq!(rules("?part=true").await, ["unknown_setting"]);
+}
+
+#[tokio::test]
 async fn assignment_with_missing_components_requires_allow_missing() {
     let app = app();
     app.upload_version("edge", KAFKA).await;

@@ -51,9 +51,7 @@ function useChoices({ source, group: given }: Props) {
   const canChoose = Boolean(group?.configuration) && !own.length
   const text = useQuery({ ...versionTextQuery(name, version ?? 0), enabled: canChoose && Boolean(version) })
   // A configuration without receivers, or one that other groups have as a part, is rarely complete.
-  const seemsPart =
-    uses.some(({ part }) => part) ||
-    (/^(processors|exporters|service):/m.test(text.data ?? '') && looksLikePart([{ body: text.data }]))
+  const seemsPart = uses.some(({ part }) => part) || looksLikePart([{ body: text.data }])
   const isPart = canChoose ? (addsPart ?? seemsPart) : Boolean(own[0]?.part)
 
   const isTaken = groups?.some((one) => one.name === fresh.name)

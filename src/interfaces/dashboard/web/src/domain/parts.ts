@@ -45,9 +45,11 @@ export function withVersion(parts: Part[], name: string, version: number): Part[
     : [...parts, { name, version }]
 }
 
-/** Guesses whether files are meant as a part. A whole configuration has receivers. */
-export const looksLikePart = (files: Pick<File, 'body'>[]) =>
-  !files.some(({ body }) => /^receivers:|"receivers"/m.test(body ?? ''))
+/** Guesses whether files are meant as a part. It has sections of a collector's configuration, but no receivers. */
+export function looksLikePart(files: Pick<File, 'body'>[]) {
+  const has = (section: RegExp) => files.some(({ body }) => section.test(body ?? ''))
+  return has(/^(processors|exporters|connectors|extensions|service):/m) && !has(/^receivers:|"receivers"/m)
+}
 
 /** Splits `NAME@VERSION`. */
 export function parseSource(source: string) {

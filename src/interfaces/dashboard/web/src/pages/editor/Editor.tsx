@@ -5,7 +5,7 @@ import { Link } from '@tanstack/react-router'
 import { useMemo, useState } from 'react'
 import { availableComponentsQuery, checkQuery, configurationQuery, settingsQuery } from '~/api/configurations'
 import { groupsQuery } from '~/api/groups'
-import type { CheckResult, File, Finding } from '~/api/types'
+import type { File, Finding } from '~/api/types'
 import { PipelineGraph } from '~/collector/PipelineGraph'
 import { Diff } from '~/diff/Diff'
 import { looksLikePart, usesOf } from '~/domain/parts'
@@ -31,15 +31,6 @@ interface Props {
 
 type View = 'edit' | 'pipelines' | 'changes' | 'sample'
 
-/** The rules whose findings the group's configuration may resolve. */
-const RULES_OF_THE_WHOLE =
-  /^(incomplete_pipeline|missing_(extension|setting)|no_pipelines|one_sided_connector|(undefined|unused)_component)$/
-
-const asPart = (result: CheckResult): CheckResult => ({
-  ...result,
-  findings: result.findings.filter(({ rule }) => !RULES_OF_THE_WHOLE.test(rule)),
-})
-
 const titleOf = (file: File) => file.name || 'Main file'
 
 export function Editor({ name, base, newest, original }: Props) {
@@ -51,7 +42,7 @@ export function Editor({ name, base, newest, original }: Props) {
   const groups = useQuery(groupsQuery()).data ?? []
   const group = usesOf(name, groups)[0]?.group.name
   const isNewPart = !base && looksLikePart(original) && looksLikePart(files)
-  const check = useQuery({ ...checkQuery(name, settled, group), select: isNewPart ? asPart : undefined })
+  const check = useQuery(checkQuery(name, settled, group, isNewPart))
   const available = useQuery(availableComponentsQuery(group)).data
   const settings = useQuery(settingsQuery()).data
   const stored = useQuery({ ...configurationQuery(name), enabled: base > 0 }).data
