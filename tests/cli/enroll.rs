@@ -12,11 +12,10 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::assert_contains;
-use super::host::{Host, exchange_token};
+use super::host::{Host, SECRET, exchange_token};
 use crate::AMPORA;
 use crate::listeners::certificates::Home;
 
-pub(super) const SECRET: &str = "supervisor.ampora/secret";
 const PENDING: &str = "supervisor.ampora/pending";
 
 /// Returns a host whose programs never run.
@@ -84,16 +83,7 @@ fn a_host_gets_one_secret_however_often_it_enrolls() {
 #[test]
 fn a_cloned_host_that_keeps_being_refused_is_an_incident() {
     let node = AMPORA.start(&["opamp.auth=token", "rollout.confirm_timeout_seconds=1"]);
-    let host = new_host(&node, "host");
-    let uid = host.enroll(&format!("--url=ws://{}", node.opamp_addr), &exchange_token(&node));
-    let mut clones = ["original", "clone"].map(|name| {
-        let mut agent = ampora_test_kit::Agent::new(name);
-        agent.headers.push(("authorization", format!("Bearer {}", host.read(SECRET).trim())));
-        agent.labels.push(("host.name".to_owned(), name.to_owned()));
-        agent.uid = uid;
-        agent.connect(node.opamp_addr);
-        agent
-    });
+    let mut clones = new_host(&node, "host").enroll_and_clone(&node);
     let incident = eventually("the incident", || {
         for agent in &mut clones {
             agent.try_hello();

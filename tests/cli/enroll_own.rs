@@ -10,8 +10,8 @@ use ampora_test_kit::{Node, Output};
 use rustix::fs::{XattrFlags, setxattr};
 
 use super::assert_contains;
-use super::enroll::{SECRET, run_collector, start};
-use super::host::Host;
+use super::enroll::{run_collector, start};
+use super::host::{Host, SECRET};
 
 const UNIT: &str = "units/opampsupervisor.service";
 const KEYS: &str = "keys/trusted.pem";

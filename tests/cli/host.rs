@@ -5,11 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use ampora_api_types::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
-use ampora_test_kit::{Node, Output, source};
+use ampora_test_kit::{Agent, Node, Output, source};
 use serde_json::Value;
 use uuid::Uuid;
 
 use crate::{AMPORA, SUPERVISOR};
+
+/// The file with the secret of an enrolled host.
+pub(crate) const SECRET: &str = "supervisor.ampora/secret";
 
 /// Creates a token that only `ampora enroll` can use, and returns its secret.
 pub(crate) fn exchange_token(node: &Node) -> String {
@@ -71,6 +74,19 @@ impl Host {
     #[track_caller]
     pub(crate) fn enroll(&self, options: &str, token: &str) -> Uuid {
         self.try_enroll(options, token).succeeded().split(' ').nth(1).unwrap().parse().unwrap()
+    }
+
+    /// Enrolls the host, and connects two agents that share its identity, as after its disk was cloned.
+    pub(crate) fn enroll_and_clone(&self, node: &Node) -> [Agent; 2] {
+        let uid = self.enroll(&format!("--url=ws://{}", node.opamp_addr), &exchange_token(node));
+        ["original", "clone"].map(|name| {
+            let mut agent = Agent::new(name);
+            agent.headers.push(("authorization", format!("Bearer {}", self.read(SECRET).trim())));
+            agent.labels.push(("host.name".to_owned(), name.to_owned()));
+            agent.uid = uid;
+            agent.connect(node.opamp_addr);
+            agent
+        })
     }
 
     /// Returns the text of a file; empty if it does not exist.

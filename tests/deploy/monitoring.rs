@@ -15,14 +15,14 @@ use ampora_proto::wire::{AgentDescription, AgentToServer};
 use ampora_test_kit::Signal;
 use ampora_test_kit::postgres::{Listen, Server, Version, sql_at};
 use ampora_test_kit::requests::{assigning_at_once, put_group};
-use ampora_test_kit::{Agent, Api, Cluster, Process, Signer, TestProvider, script_of_size, source};
+use ampora_test_kit::{Api, Cluster, Process, Signer, TestProvider, script_of_size, source};
 use prost::Message;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{items, output, text, wait_for};
 use crate::AMPORA;
-use crate::cli::host::{Host, exchange_token};
+use crate::cli::host::{Host, SECRET, exchange_token};
 use crate::listeners::certificates::{Authority, Home};
 
 const RULES: &str = include_str!("../../deploy/prometheus/ampora-rules.yml");
@@ -272,7 +272,7 @@ fn trigger_certificate_alert(prometheus: &Prometheus) {
     let (host, url) =
         (Host::new(files.dir(), ["/bin/true"; 2].map(Into::into)), format!("https://{}", node.opamp_addr));
     let uid = host.enroll(&format!("--url={url} --ca-file=ca.pem"), &exchange_token(&node));
-    let secret = host.read("supervisor.ampora/secret");
+    let secret = host.read(SECRET);
     host.enroll("--certificate", "");
     let (instance_uid, agent_description) = (uid.as_bytes().to_vec().into(), Some(AgentDescription::default()));
     let message = AgentToServer { instance_uid, agent_description, ..AgentToServer::default() };
@@ -310,15 +310,7 @@ fn trigger_incident_and_package_alerts(prometheus: &Prometheus) {
 
     scrape(&guarded);
     let host = Host::new(&guarded.home().join("host"), ["/bin/true"; 2].map(Into::into));
-    let uid = host.enroll(&format!("--url=ws://{}", guarded.opamp_addr), &exchange_token(&guarded));
-    let mut clones = ["original", "clone"].map(|name| {
-        let mut agent = Agent::new(name);
-        agent.headers.push(("authorization", format!("Bearer {}", host.read("supervisor.ampora/secret").trim())));
-        agent.labels.push(("host.name".to_owned(), name.to_owned()));
-        agent.uid = uid;
-        agent.connect(guarded.opamp_addr);
-        agent
-    });
+    let mut clones = host.enroll_and_clone(&guarded);
     wait_for("Incident", || {
         for agent in &mut clones {
             agent.try_hello();

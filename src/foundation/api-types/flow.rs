@@ -248,9 +248,10 @@ pub struct FlowQuery {
     pub signal: Option<Signal>,
     /// The start of the series, at most 7 days ago: an RFC 3339 time, or an age such as `24h`. Rates are then means
     /// over the series. By default, rates are current and the series covers an hour.
-    #[param(example = "24h")]
+    #[param(format = "ampora-time-or-age", example = "24h")]
     pub since: Option<String>,
     /// The end of the series, in the same form. It needs `since`, and defaults to now.
+    #[param(format = "ampora-time-or-age")]
     pub until: Option<String>,
 }
 

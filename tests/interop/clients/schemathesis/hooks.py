@@ -25,6 +25,7 @@ TOKENS = set(there("tokens", "id"))
 SELECTORS = ["*", "env=prod", "env in (prod,staging) && !legacy", "team=core || name =~ host-*"]
 
 schemathesis.openapi.format("ampora-selector", st.sampled_from(SELECTORS))
+schemathesis.openapi.format("ampora-time-or-age", st.sampled_from(["5m", "24h", "2026-11-25T17:00:00Z"]))
 # only the server makes them: they come with the pages of its answers
 schemathesis.openapi.format("ampora-continue", st.nothing())
 schemathesis.openapi.format("uuid", st.one_of(st.sampled_from(AGENTS), st.uuids().map(str)))

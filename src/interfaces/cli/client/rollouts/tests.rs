@@ -3,7 +3,9 @@
 use ampora_api_types::data_gate::{DataSide, DataVerdict, ExpectedDrop, RolloutData};
 use ampora_api_types::flow::Signal;
 use ampora_api_types::rollout_plans::{OnGate, RolloutWindow, StageAdvance, Weekday};
-use ampora_api_types::rollouts::{GateValue, RolloutFailure, RolloutPlan, RolloutStage, StageGates, StageState};
+use ampora_api_types::rollouts::{
+    GateValue, RolloutFailure, RolloutPlan, RolloutStage, StageGates, StageState, StoppedTeam,
+};
 use insta::assert_snapshot;
 use uuid::Uuid;
 
@@ -150,6 +152,9 @@ fn only_a_rollout_that_has_succeeded_is_no_failure() {
     let text = |state| failure_text(&Rollout { state, ..rollout() });
     assert_eq!(text(RolloutState::Succeeded), None);
     assert_eq!(text(RolloutState::RolledBack).unwrap(), "the rollout of prod revision 6 ended as rolled back");
+    let stopped_teams = vec![StoppedTeam { gate: None, reason: String::new(), returned: true, team: None }];
+    let partial = Rollout { state: RolloutState::Succeeded, stopped_teams, ..rollout() };
+    assert_eq!(failure_text(&partial).unwrap(), "the rollout of prod revision 6 has left out some teams");
     let mut failed = Rollout { state: RolloutState::Failed, ..rollout() };
     failed.counts.stranded = 1;
     let stranded = "1 agent could not return to an earlier configuration";

@@ -227,6 +227,19 @@ it('a file without receivers is rolled out as a part, and replaces nothing', asy
   await sees(page, /^as a part/)
 })
 
+it('a refusal names the component that the collector lacks', async () => {
+  const body = stringify({
+    ...edge(port),
+    exporters: { debug: {}, splunk_hec: { token: '${env:T}', endpoint: 'https://a' } },
+  })
+  await node.call('PUT', '/configurations/wide', { files: [{ body }] })
+  await open(page, '/configurations/wide')
+  await press(page, 'Roll out version 1…')
+  await page.getByRole('dialog').getByLabel('Group', { exact: true }).selectOption('prod')
+  await sees(page, 'This change cannot be made')
+  expect(await page.getByRole('dialog').getByRole('alert').innerText()).toContain('splunk_hec')
+})
+
 it('a restart loses the sample, and a node without a collector shows only what was tapped', async () => {
   await node.program.stop('SIGKILL')
   node = await AmporaNode.serve(['opamp.auth=open', `opamp.listen=${node.opampAddress}`], node.directory)
