@@ -7,6 +7,8 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 # .ci/setup links a newer Go here if the system's Go is too old.
 export PATH := $(abspath $(TARGET))/tools/bin:$(PATH)
 NPM := npm --prefix src/interfaces/dashboard/web
+# Naming a test selects the features that tests use, so the programs share their build with the tests.
+BUILD_PROGRAMS := cargo build --workspace --locked --bin ampora --bin ampora-supervisor --test tidy
 DENY_VERSION := 0.20.2
 DENY := $(TARGET)/tools/cargo-deny-$(DENY_VERSION)/bin/cargo-deny
 FUZZ_VERSION := 0.13.2
@@ -146,23 +148,40 @@ chaos-ci: simulator
 NIGHTLY_SEEDS ?= 300
 NIGHTLY_MODEL_CASES ?= 5000
 NIGHTLY_FUZZ_SECONDS ?= 300
-nightly: setup-nightly test-all-build simulator $(FUZZER) $(DENY) $(if $(COLLECTOR_FILES),collector-files)
+# Tests of real programs mostly wait. Simulations do not depend on real time, so they use the processor time that is left.
+NIGHTLY_REAL := nightly-system nightly-supervisor nightly-replays nightly-dashboard $(if $(KUBELET_ELSEWHERE),,test-kubelet)
+NIGHTLY_SIMULATED := nightly-rollouts nightly-chaos
+.PHONY: $(NIGHTLY_REAL) $(NIGHTLY_SIMULATED)
+
+nightly: setup-nightly test-all-build $(DENY) $(if $(COLLECTOR_FILES),collector-files)
 	.ci/advisories $(DENY) --if-reachable
-	$(MAKE) hotpath-node
+	printf '%s $(MAKE) --keep-going %s\n' 0 '$(strip $(NIGHTLY_REAL))' 19 '$(NIGHTLY_SIMULATED)' | xargs -P 2 -L 1 nice -n
+	$(MAKE) --keep-going hotpath-node fuzz FUZZ_SECONDS=$(NIGHTLY_FUZZ_SECONDS)
+
+nightly-system: setup-nightly test-all-build
 	tests/interop/build.sh collector-pipelines collector-starters kafka
 	old="$${AMPORA_OLD_BUILD:-$$(.ci/last-release)}" && AMPORA_OLD_BUILD="$$old" AMPORA_KILLS=100 \
 		cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS) crash::kills::
+
+nightly-supervisor: test-all-build
 	AMPORA_SUPERVISOR=ours cargo test --workspace --locked --test system -- $(SUPERVISED_INTEROP) $(INTEROP) --skip nightly
+
+nightly-replays: test-build
 	REPLAY_CASES=100 cargo test --workspace --locked --test system -- a_replay_equals
+
+nightly-dashboard: test-build
 	$(NPM) run nightly
-	$(if $(KUBELET_ELSEWHERE),,$(MAKE) test-kubelet)
+
+nightly-rollouts:
 	cargo test --workspace --locked --lib -- gate::false_alarms::nightly::
 	cargo test -p ampora-rollouts --locked --profile sim --lib -- study::nightly::
-	PROPTEST_CASES=$(NIGHTLY_MODEL_CASES) PROPTEST_RNG_SEED=$$(date +%s) cargo test --workspace --locked --lib random_changes
-	cargo test -p ampora-rollouts --locked --features mutants every_mutant
+	PROPTEST_CASES=$(NIGHTLY_MODEL_CASES) PROPTEST_RNG_SEED=$$(date +%s) \
+		cargo test -p ampora-rollouts --locked --profile sim --lib random_changes
+	cargo test -p ampora-rollouts --locked --profile sim --lib --features mutants every_mutant
+
+nightly-chaos: simulator
 	$(SIMULATOR) same 1 2 3 4 5 6 7 8
 	$(SIMULATOR) sweep --seeds $(NIGHTLY_SEEDS) --first 1 --mutants
-	FUZZER=$(FUZZER) tests/fuzz/run.sh $(NIGHTLY_FUZZ_SECONDS)
 
 # Compares `ampora configs check` with `otelcol validate` on the YAML files below COLLECTOR_FILES.
 collector-files:
@@ -230,20 +249,20 @@ images: dist
 # Runs the chart and the collectors' recipes under a real kubelet. tests/kubelet/test.sh says what it needs.
 test-kubelet: setup-build
 	tests/interop/build.sh supervisor collector-starters
-	cargo build --locked
+	$(BUILD_PROGRAMS)
 	tests/kubelet/test.sh $(TARGET)/debug/ampora $(TARGET)/interop/bin/opampsupervisor $(TARGET)/interop/bin/starters/otelcol
 
 # Tests the Helm chart, the alerts, the packages and the setup of a bare machine. Takes a few minutes and needs root on Debian.
 test-deploy: setup-deploy
 	tests/deploy/helm/build.sh
 	cargo test --workspace --locked --test system -- deploy:: --test-threads 1
-	cargo build --locked -p ampora-supervisor
+	$(BUILD_PROGRAMS)
 	tests/deploy/packages.sh $(TARGET)/debug/ampora
 	tests/deploy/setup.sh
 
 # Tests scheduled backups to a real S3 server. Needs rclone 1.65 or later.
 test-s3:
-	cargo build --locked
+	$(BUILD_PROGRAMS)
 	tests/operations/s3.sh $(TARGET)/debug/ampora
 
 run:
