@@ -53,7 +53,7 @@ pub(crate) struct Departures {
     pub(crate) last_at: FleetTime,
     /// Whether an agent that was offered the release has confirmed it, or has stayed since an earlier one.
     has_stayers: bool,
-    /// The members of the control that have confirmed a release, and those that will not.
+    /// The members of the control that have confirmed a release, and those that ended without answering their offer.
     confirmed: u32,
     unconfirmed: u32,
 }
@@ -155,7 +155,8 @@ impl Departures {
             let has_confirmed =
                 agent.running_hash().is_some() || agent.attempt().is_some_and(|it| it.confirmed_at.is_some());
             self.confirmed += u32::from(has_confirmed);
-            self.unconfirmed += u32::from(!has_confirmed && (is_stale || released.is_some()));
+            let owes_answer = !has_confirmed && agent.config.sent_hash.is_some() && agent.config.failed_hash.is_none();
+            self.unconfirmed += u32::from(owes_answer && (is_stale || released.is_some()));
         }
     }
 

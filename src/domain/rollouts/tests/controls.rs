@@ -220,3 +220,26 @@ fn finalizing_an_upgrade_stalls_no_rollout() {
     world.commit(SetFeatureLevel { level: 2 }).check().unwrap();
     assert_succeeds(&mut world);
 }
+
+#[test]
+fn pods_that_were_offered_nothing_are_no_short_jobs() {
+    let mut world = World::new();
+    let pods = world.join(5, Kind::Supervisor, "env=prod");
+    world.disconnect(pods, ReleaseReason::Goodbye);
+    world.edit(put("prod").selector("env=prod"));
+    world.edit(put("prod").version(1).start(plan([percent(10, 0), percent(100, 0)])));
+    world.run(300);
+    assert_eq!(world.rollout("prod").progress.obstacle, Some(Obstacle::NoAgent));
+}
+
+#[test]
+fn pods_that_fail_with_the_old_release_are_no_short_jobs() {
+    let mut world = prod(0, 1);
+    world.relabel(0, "env=dev");
+    world.spoil(1, Flaw::Rejected);
+    world.join(5, Kind::Pod, "env=prod");
+    world.run(120);
+    world.edit(put("prod").version(2).start(canaries_first(0)));
+    world.run(300);
+    assert_eq!(world.reached(2), 0, "no canary has tried it");
+}
