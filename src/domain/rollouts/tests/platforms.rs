@@ -117,6 +117,20 @@ fn a_pause_after_the_last_stage_gives_new_pods_the_last_finished_version() {
 }
 
 #[test]
+fn new_pods_do_not_wait_for_a_blocked_version_during_such_a_pause() {
+    let mut world = fleet(Platform::Deployment, 20);
+    world.spoil(3, Flaw::Rejected);
+    world.settle(put("prod").version(3));
+    world.spoil(2, Flaw::Evicted);
+    world.edit(put("prod").version(2));
+    outcome(&mut world);
+    world.edit(put("prod").version(3));
+    // The referee checks the reasons.
+    world.run(120);
+    assert_eq!(world.running(1), 20);
+}
+
+#[test]
 fn a_container_that_is_killed_again_and_again_is_rolled_back_with_that_reason() {
     let mut world = fleet(Platform::DaemonSet, 5);
     world.spoil(2, Flaw::Killed);

@@ -291,3 +291,40 @@ fn a_huge_rollback_waits_longer_for_its_agents() {
         assert_eq!((step_after(limit_ms - 1), step_after(limit_ms)), (None, Some(Step::End)), "{agents}");
     }
 }
+
+#[test]
+fn a_rollback_takes_back_a_late_offer_although_the_former_group_has_that_release() {
+    let mut world = prod(1, 2);
+    world.agents[0].lag = 2;
+    let first = put("first").selector("canary=yes").priority(1).version(2);
+    world.apply([first.into(), put("prod").version(2).into()]);
+    world.run(1);
+    world.steer("first", RolloutCommand::RollBack).unwrap();
+    world.finish();
+    assert_eq!(world.runners(1), [0]);
+}
+
+#[test]
+fn a_new_agent_that_has_failed_is_not_shown_as_waiting_for_the_same_release() {
+    let mut world = prod(0, 2);
+    world.join(1, Kind::Supervisor, "env=dev");
+    world.settle(put("dev").selector("env=dev").version(2));
+    world.apply([delete("dev"), put("prod").selector("*").standing_plan(canaries_first(60)).into()]);
+    let new = world.join(1, Kind::Supervisor, "env=prod");
+    world.spoil_on(new.clone(), 1, Flaw::Rejected);
+    world.run(5);
+    assert!(world.fleet.desired(world.fleet.agent(world.agents[new.start].uid).unwrap()).has_failed());
+}
+
+#[test]
+fn a_pause_leaves_an_agent_alone_that_has_run_the_release_since_before_a_restore() {
+    let mut world = prod(0, 1);
+    let backup = world.clone();
+    world.settle(put("prod").version(2));
+    world.restore(&backup);
+    world.edit(revert("prod", Some(2)));
+    world.join(2, Kind::Pod, "env=prod");
+    world.run_until(300, "departures pause the rollout", |world| world.rollout("prod").gate.is_some());
+    world.run(5);
+    assert!(world.runners(2).contains(&0));
+}

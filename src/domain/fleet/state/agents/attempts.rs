@@ -188,7 +188,12 @@ impl Fleet {
         // The agent may have left the group that made the offer, and that group may have been deleted.
         let groups = [desired.group.as_ref().map(|group| &group.name), before.rollout_history.group.as_ref()];
         let recent = || self.rollouts(None).take(GROUPS_MAX).filter(|it| it.to.may_reach(agent) && is_meant(&it.to));
-        let maker = recent().find(|rollout| groups.contains(&Some(&rollout.group))).or_else(|| recent().next())?;
+        // If both groups have the release, the present one must be able to take it back.
+        let latest = desired.group.as_ref().and_then(|group| group.rollout).filter(|_| self.has_level_2());
+        let maker = recent()
+            .find(|rollout| Some(rollout.id) == latest && rollout.settled_at.is_none())
+            .or_else(|| recent().find(|rollout| groups.contains(&Some(&rollout.group))))
+            .or_else(|| recent().next())?;
         Some((maker.to.id, Basis::Rollout(maker.id)))
     }
 

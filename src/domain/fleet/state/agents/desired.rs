@@ -147,7 +147,8 @@ impl Fleet {
         // A gate has paused the settled release, so members that do not have it yet get the last finished one.
         let during_pause = open.filter(|_| given.is_ok()).and_then(|open| self.release_during_pause(open, agent));
         if let Some(from) = during_pause.filter(|from| self.stop_for(group, agent, from.id).is_none()) {
-            return keep(Some(from), Reason::Waiting, open.map(|open| open.id));
+            let reason = self.assigned_quarantine(group).map_or(Reason::Waiting, |_| Reason::Quarantined);
+            return keep(Some(from), reason, open.map(|open| open.id));
         }
 
         // 6. An agent on which that release has failed returns to an earlier one, if there is any.
@@ -169,12 +170,18 @@ impl Fleet {
             Err(_) => (None, Basis::Kept),
         };
 
-        // 8. If that is not the assigned release, the reason is its quarantine, or else the first refusal above.
+        // 8. If that is not the assigned release, the reason is its quarantine, its failure, or else the first refusal above.
         let is_rolled_out = under_way.is_some_and(|open| open.to.id == assigned.id);
         let reason = if release.is_some_and(|release| release.id == assigned.id) {
             None
         } else if !is_rolled_out && self.assigned_quarantine(group).is_some() {
             Some(if agent.has_kind_for(assigned) { Reason::Quarantined } else { Reason::WrongKind })
+        } else if release.is_none()
+            && is_coming
+            && self.has_level_2()
+            && self.has_failed_with(agent, assigned, Basis::Settled)
+        {
+            Some(Reason::Failed)
         } else {
             of_rollout.and_then(Result::err).or(given.err())
         };
@@ -211,7 +218,7 @@ impl Fleet {
     /// Returns the release that a rollout replaces, if a gate has paused its watch and the agent is new or still runs it.
     fn release_during_pause<'a>(&self, open: &'a Rollout, agent: &AgentRecord) -> Option<&'a ReleaseRef> {
         let from = open.from.as_ref().filter(|_| open.settled_at.is_some() && open.gate.is_some())?;
-        let lacks_it = agent.rollout_history.release.map_or_else(|| !agent.stays_on(&open.to), |id| id == from.id);
+        let lacks_it = agent.rollout_history.release.map_or_else(|| !agent.runs(&open.to), |id| id == from.id);
         let has_tried = agent.attempt().is_some_and(|attempt| open.has_made(attempt));
         let is_due = self.has_level_2() && from.id != open.to.id && lacks_it && !has_tried;
         (is_due && !is_restarted_bridge(agent) && self.check_may_give(agent, from).is_ok()).then_some(from)
