@@ -275,11 +275,13 @@ fn play(case: &Case) {
     world.connect(living(&world));
     world.run(10);
     // A restore leaves agents with whatever they run.
-    if !case.actions.iter().any(|(action, _)| matches!(action, Action::Restore)) {
+    let is_restored = case.actions.iter().any(|(action, _)| matches!(action, Action::Restore));
+    if !is_restored {
         world.referee.check_results(&world.fleet, &world.agents);
     }
-    // The gates need a past to tell the short lives of pods from evictions.
-    world.run(if world.agents.iter().any(|agent| agent.kind == Kind::Pod) { 200 } else { 0 });
+    // The gates need a past to tell the short lives of pods from evictions. It must outweigh what a restore has lost.
+    let past = 200 + if is_restored { world.now } else { 0 };
+    world.run(if world.agents.iter().any(|agent| agent.kind == Kind::Pod) { past } else { 0 });
     complete(&mut world, case.last_plan);
 }
 

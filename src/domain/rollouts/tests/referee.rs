@@ -23,8 +23,9 @@ pub(super) const COMPLETED: &str = "a good release completes";
 pub(super) const STEADY: &str = "an agent's files come to rest";
 pub(super) const EXPLAINED: &str = "the reason why an agent does not get its release is true";
 
-/// How often an agent's files may change without an edit, a step or a move: to a release, and back after a failure.
-const SWITCHES_MAX: u32 = 2;
+/// How often an agent's files may change without an edit, a step or a move: back to its rollback target, on to the
+/// settled release, and back again if that fails.
+const SWITCHES_MAX: u32 = 3;
 
 /// The number of events that a failure shows.
 const EVENTS_SHOWN: usize = 80;
@@ -49,8 +50,10 @@ struct Account {
     may_return: bool,
     /// The files with which it has failed or been unhealthy.
     troubled_by: BTreeSet<Files>,
-    /// The latest rollout of its group at its last offer, unless it had had those files before.
+    /// The rollout that has offered it new files, until it returns to earlier ones.
     offered_by: Option<RolloutId>,
+    /// The groups in which it was offered each of its files.
+    offered_in: BTreeSet<(Files, Arc<str>)>,
     /// The value of `offered_by` before the last offer, if that offer was a return to earlier files.
     returns_from: Option<RolloutId>,
     /// The quarantined files, each with the groups in which `lift` frees it.
@@ -63,6 +66,8 @@ struct Account {
     is_unheard: bool,
     /// Whether the cluster can know that it has files. A restore forgets that of an agent which reports no status.
     has_files: bool,
+    /// The group that it last entered by itself. It is no newcomer there, even after an edit has moved it out and back.
+    home: Option<Arc<str>>,
     /// How often its files have changed since the last edit, step or move.
     switches: u32,
 }
@@ -100,6 +105,7 @@ impl Referee {
     pub(super) fn moved_by_itself(&mut self, fleet: &Fleet, agent: &Agent) {
         let account = self.accounts.entry(agent.uid).or_default();
         account.announced.extend(releases_of(group_of(fleet, agent)));
+        account.home = group_of(fleet, agent).map(|group| Arc::clone(&group.name)).or(account.home.take());
         let paused = group_of(fleet, agent).and_then(|it| fleet.open_rollout(&it.name)).filter(|it| it.gate.is_some());
         account.announced.extend(paused.and_then(|it| it.from.as_ref()).map(files));
         let (group, record) = (group_of(fleet, agent), fleet.agent(agent.uid));
@@ -125,10 +131,21 @@ impl Referee {
             Wellness::Down | Wellness::Ill(_) | Wellness::Pods(_) => true,
         };
         if is_unhealthy || agent.known.status == ConfigStatus::Failed {
-            let account = self.accounts.entry(agent.uid).or_default();
-            account.may_return = true;
-            account.troubled_by.extend(agent.known.files);
+            self.troubled(agent);
         }
+    }
+
+    /// Notes a new connection. An agent that is starting then looks like a container that was killed.
+    pub(super) fn connected(&mut self, agent: &Agent) {
+        if agent.known.health == Wellness::Starting && agent.known.files.is_some() {
+            self.troubled(agent);
+        }
+    }
+
+    fn troubled(&mut self, agent: &Agent) {
+        let account = self.accounts.entry(agent.uid).or_default();
+        account.may_return = true;
+        account.troubled_by.extend(agent.known.files);
     }
 
     pub(super) fn changed(&mut self, now: u64, before: &Fleet, after: &Fleet, change: &Change, impact: &Impact) {
@@ -162,10 +179,20 @@ impl Referee {
         self.moved.clear();
     }
 
-    /// Notes that a change is about to overtake the offers that have not reached the log. It may take them back.
+    /// Notes that a change is about to overtake the offers that have not reached the log. It may take them back, and its
+    /// preview cannot know that the agent has left the files that the log shows.
     pub(super) fn overtake(&mut self, agents: &[Agent]) {
         for agent in agents.iter().filter(|agent| agent.known.files != agent.files()) {
-            self.accounts.entry(agent.uid).or_default().may_return = true;
+            let account = self.accounts.entry(agent.uid).or_default();
+            account.may_return = true;
+            account.announced.extend(agent.known.files);
+        }
+    }
+
+    /// Notes that a node dies. No rollout answers for the offers that it has not logged.
+    pub(super) fn node_dies(&mut self, agents: &[Agent]) {
+        for agent in agents.iter().filter(|agent| agent.files().is_some_and(|it| agent.has_unlogged_offer(it))) {
+            self.accounts.entry(agent.uid).or_default().offered_by = None;
         }
     }
 
@@ -194,11 +221,18 @@ impl Referee {
         if !(account.announced.contains(&offer) || is_no_change || account.may_return && (has_had_it || is_settled)) {
             self.fail(ANNOUNCED, &who);
         }
-        if self.moved.get(&agent.uid).is_some_and(|settled| *settled != Some(offer)) && account.has_files && !has_had_it
-        {
+        let withdrawn = account.offered_by.and_then(|id| fleet.rollout(id)).filter(|it| it.is_withdrawn());
+        let mut homes = account.home.iter().chain(withdrawn.map(|it| &it.group));
+        let is_at_home = is_settled && homes.any(|home| group.is_some_and(|group| group.name == *home));
+        let is_newcomer = self.moved.get(&agent.uid).is_some_and(|settled| *settled != Some(offer)) && !is_at_home;
+        if is_newcomer && account.has_files && !has_had_it {
             self.fail(PLANNED, &who);
         }
-        if account.barred.contains_key(&offer) || account.forgotten.contains(&offer) {
+        // An agent without working files has nothing to lose by earlier files, or by those of its new group.
+        let works = account.has_files && current.is_some_and(|it| !account.troubled_by.contains(&it));
+        let is_barred = account.barred.contains_key(&offer) || account.forgotten.contains(&offer);
+        let is_last_resort = !works && current != Some(offer) && (is_settled || has_had_it);
+        if is_barred && !is_last_resort {
             self.fail(QUARANTINED, &who);
         }
         if account.switches >= SWITCHES_MAX && current != Some(offer) {
@@ -213,8 +247,11 @@ impl Referee {
             account.switches += 1;
         }
         account.has_files = true;
+        account.offered_in.extend(group.map(|group| (offer, Arc::clone(&group.name))));
         account.returns_from = account.offered_by.filter(|_| has_had_it);
-        account.offered_by = group.and_then(|group| group.rollout).filter(|_| !has_had_it);
+        let latest = group.and_then(|group| fleet.rollout(group.rollout?)).filter(|_| !has_had_it);
+        account.offered_by =
+            latest.filter(|it| files(&it.to) == offer || account.offered_by == Some(it.id)).map(|it| it.id);
     }
 
     /// Checks a step of the planner. `rollout` is the record after the step.
@@ -239,7 +276,9 @@ impl Referee {
                     let has_no_other = rollout.from.is_none() && agent.offers.iter().all(|(_, it)| *it == release);
                     let keeps_it =
                         agent.files() == Some(release) && (account.offered_by != Some(rollout.id) || has_no_other);
-                    if !keeps_it && rollout.from.as_ref().map(files) != Some(release) {
+                    // It may still be the rollback target of a member that has had it in another group.
+                    let has_brought_it = account.offered_in.iter().any(|(it, name)| *it == release && name != group);
+                    if !keeps_it && !has_brought_it && rollout.from.as_ref().map(files) != Some(release) {
                         account.barred.insert(release, [Arc::clone(group)].into());
                     }
                 }
@@ -301,9 +340,10 @@ impl Referee {
     fn check_restored(&self, fleet: &Fleet, agent: &Agent, rollout: &Rollout) {
         let release = files(&rollout.to);
         if agent.known.files == Some(release) && self.accounts[&agent.uid].offered_by == Some(rollout.id) {
-            let of_other_group = releases_of(group_of(fleet, agent).filter(|it| it.name != rollout.group));
+            let is_retried = fleet.open_rollout(&rollout.group).is_some_and(|open| open.is_active());
+            let given = releases_of(group_of(fleet, agent).filter(|it| it.name != rollout.group || is_retried));
             let settled = fleet.group(&rollout.group).and_then(|group| group.settled.as_ref());
-            if !of_other_group.chain(rollout.from.iter().chain(settled).map(files)).any(|it| it == release) {
+            if !given.chain(rollout.from.iter().chain(settled).map(files)).any(|it| it == release) {
                 self.fail(RESTORED, &name(agent.uid));
             }
         }
@@ -321,10 +361,11 @@ impl Referee {
             }
             let group = group_of(fleet, agent).filter(|group| group.settled.is_some());
             let latest = group.and_then(|group| fleet.rollout(group.rollout?));
+            // A quarantine follows its agents into their next group, and then holds for all of its members.
             if let Some(release) = latest.filter(|it| it.state == RolloutState::Succeeded).map(|it| files(&it.to))
                 && agent.files() != Some(release)
                 && !account.troubled_by.contains(&release)
-                && !account.barred.contains_key(&release)
+                && !self.stopped.contains(&release)
             {
                 self.fail(COMPLETED, &name(agent.uid));
             }

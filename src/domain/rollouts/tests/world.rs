@@ -142,6 +142,7 @@ impl World {
         let register = RegisterNode { node: NODE, name, version, opamp_address, admin_address };
         let Outcome::Registered { epoch } = self.commit(register) else { panic!("the node was rejected") };
         self.forget_traffic();
+        self.referee.node_dies(&self.agents);
         (self.epoch, self.batches, self.planning_since) = (epoch, 0, self.fleet_time());
         (0..self.agents.len()).filter(|index| self.agents[*index].session.take().is_some()).collect()
     }
@@ -193,6 +194,7 @@ impl World {
             }
             self.agents[index].report(self.now);
             self.deliver_reports(index..index + 1, u64::MAX);
+            self.referee.connected(&self.agents[index]);
         }
     }
 
