@@ -128,15 +128,28 @@ async fn volume_step(
                 !rollout.is_open() || counts.confirmed >= counts.agents.saturating_sub(counts.silent).max(1);
             (has_arrived && now.ms_since(rollout.settled_at?) < AFTER_MS).then_some(())?;
             let window = Window::between(*arrivals.entry(rollout.id).or_insert(wall_time), wall_time)?;
-            let quality = |figure: VolumeFigure| (figure.bytes.is_some(), figure.minutes);
             let known = noted.after.map(quality);
             let best = (noted.before.bytes.is_some() || known.is_some_and(|it| it.0), window.minutes);
             known.is_none_or(|known| known < best).then_some(())?;
-            let after = figure(flow, fleet, group, window, true).await.filter(|after| Some(quality(*after)) > known)?;
+            let after = figure(flow, fleet, group, window, true)
+                .await
+                .filter(|after| noted.after.is_none_or(|it| refines(*after, it)))?;
             RevisionVolume { after: Some(after), ..noted }
         }
     };
     Some(SampleStep::NoteVolume(Arc::clone(&group.name), revision.number, noted))
+}
+
+fn quality(figure: VolumeFigure) -> (bool, u32) {
+    (figure.bytes.is_some(), figure.minutes)
+}
+
+/// Returns `true` if a figure should replace an earlier one of the same revision.
+///
+/// Further minutes that lower the records by more than a tenth show a fall of the traffic, which is no saving.
+fn refines(new: VolumeFigure, known: VolumeFigure) -> bool {
+    let adds_bytes = new.bytes.is_some() && known.bytes.is_none();
+    adds_bytes || quality(new) > quality(known) && new.records >= known.records - known.records / 10
 }
 
 /// Returns the volume of a group, unless the counts of a node are missing.
@@ -151,4 +164,18 @@ async fn figure(
     let (tallies, missing) =
         volume::gather(fleet, &windows, now, |node, question| flow::ask(flow, node, question)).await;
     missing.is_empty().then(|| volume::figure(&tallies, window, is_after))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_after_the_first_minute_adds_nothing_to_a_saving() {
+        let figure = |records, minutes| VolumeFigure { records, bytes: Some(100 * records), minutes };
+        let known = figure(1_000, 1);
+        let later = [figure(500, 2), figure(800, 5), figure(1_000, 1), figure(950, 2), figure(2_000, 2)];
+        assert_eq!(later.map(|new| refines(new, known)), [false, false, false, true, true]);
+        assert!(refines(figure(800, 1), VolumeFigure { bytes: None, ..known }));
+    }
 }
