@@ -207,6 +207,20 @@ it('volume is off, and then has rows that say which sizes are rough or unknown',
   expect(await defects(page)).toEqual([])
 })
 
+it('the page of a rollout shows what its revision has saved', async () => {
+  await node.call('PUT', '/groups/lab', { selector: 'env=lab', priority: 1, configuration: { name: 'edge' } })
+  await page.route('**/api/v1/groups/lab/revisions', async (route) => {
+    const json = await (await route.fetch()).json()
+    const [before, after] = [8_000, 4_000].map((bytes) => ({ records_per_second: 40, bytes_per_second: bytes }))
+    json.items[0].volume = { before, after, measure: 'OTLP', summary: 'half the bytes' }
+    await route.fulfill({ json })
+  })
+  await open(page, '/rollouts')
+  await page.getByRole('link', { name: /^lab/ }).first().click()
+  await page.waitForURL(/rollouts\/\d+/)
+  await sees(page, /^Half the bytes.*from 8.*kB\/s to 4.*kB\/s/)
+})
+
 it('the settings of a group switch samples, and take volume away with flow', async () => {
   await page.unrouteAll({ behavior: 'ignoreErrors' })
   await open(page, '/groups/lab')

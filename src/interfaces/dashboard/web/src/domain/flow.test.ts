@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import type { Incident } from '~/api/types'
-import { balanceOf, flowText, signalTone, surplusName, worstSignal } from './flow'
+import { balanceOf, flowText, signalTone, worstSignal } from './flow'
 import { edge, evidence, fleet, group, paused, rates } from './flow-samples'
 
 it('names the share and the place of a loss, and opens on its signal', () => {
@@ -63,11 +63,6 @@ it('does not say that a signal arrives while the data gate blames a rollout for 
 it('says so if everything is filtered, and does not call that fine', () => {
   const flow = fleet({}, rates({ accepted: 80, filtered: 80 }))
   expect([signalTone(flow, [], 'logs'), flowText(flow, [])]).toEqual(['off', 'All log records are filtered.'])
-})
-
-it('speaks of copies only if a group has several targets', () => {
-  const name = (from: string) => surplusName(fleet({ edges: [edge('a', 'x:1', 1), edge(from, 'y:1', 1)] }), 'logs')
-  expect([name('b'), name('a')]).toEqual(['From queues', 'Copied or from queues'])
 })
 
 const SENDING = { accepted: 5, sent: 5 }

@@ -186,12 +186,6 @@ export function balanceOf({ accepted, sent, filtered, failed, unconfirmed }: Rat
   return { undelivered: isReal ? Math.max(0, rest) : 0, surplus: isReal ? Math.max(0, -rest) : 0 }
 }
 
-/** Names the items that leave in excess of those received. Only a group with several targets can make copies. */
-export function surplusName({ edges }: FleetFlow, signal: Signal) {
-  const senders = edges.filter((edge) => edge.signal === signal).map(({ region, from }) => `${region} ${from}`)
-  return new Set(senders).size < senders.length ? 'Copied or from queues' : 'From queues'
-}
-
 /**
  * Returns the items per second that wait for the target of an edge. No metric counts them, so they are the items that
  * the group has not passed on, up to the part of the agents that lose data there.

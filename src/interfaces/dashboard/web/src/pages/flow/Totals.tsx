@@ -1,6 +1,6 @@
 import type { FleetFlow, Signal } from '~/api/types'
 import { rate } from '~/domain/figures'
-import { balanceOf, FLOW_STATES, surplusName } from '~/domain/flow'
+import { balanceOf, FLOW_STATES } from '~/domain/flow'
 import { Swatch, type Outcome } from '~/flow/Swatch'
 import classes from './FlowPage.module.css'
 
@@ -22,7 +22,7 @@ export function Totals({ flow, signal, subject }: { flow: FleetFlow; signal: Sig
     <p className={classes.totals}>
       {subject && <b>{subject}:</b>}
       {term('', 'Accepted', rates.accepted)}
-      {surplus > 0 && term('+', surplusName(flow, signal), surplus)}
+      {surplus > 0 && term('+', 'Copied or from queues', surplus)}
       {term('≈', 'Delivered', rates.sent, 'sent')}
       {rates.unconfirmed > 0 &&
         term('+', 'Cannot be judged', rates.unconfirmed, 'unconfirmed', FLOW_STATES.cannot_be_judged.about)}

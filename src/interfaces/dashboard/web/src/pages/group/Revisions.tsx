@@ -7,11 +7,11 @@ import { rolloutQuery } from '~/api/rollouts'
 import { SCOPE } from '~/api/scope'
 import type { Group, Revision, Rollout } from '~/api/types'
 import { RollBackDialog } from '~/changes/RollBackDialog'
-import { dataSize, rate } from '~/domain/figures'
-import { capitalize, count, sentence, versionName } from '~/domain/format'
+import { count, sentence, versionName } from '~/domain/format'
 import { knownVersions } from '~/domain/group'
 import { isOpen, rolloutView } from '~/domain/rollout'
 import type { Tone } from '~/domain/tones'
+import { VolumeChange } from '~/flow/VolumeChange'
 import { RevisionDiff } from '~/parts/RevisionDiff'
 import { RoleButton } from '~/session/RoleButton'
 import { Dialog } from '~/ui/Dialog'
@@ -123,7 +123,11 @@ function Row({ revision, group, rollout, onCompare, onGoBack }: RowProps) {
           <div>
             {summary ?? configuration.revision_summary ?? versionName(configuration)}
             {comment && <p className="quiet">{comment}</p>}
-            {volume && <VolumeChange volume={volume} />}
+            {volume && (
+              <p className={classes.detail}>
+                <VolumeChange volume={volume} />
+              </p>
+            )}
           </div>
         </div>
       </td>
@@ -164,21 +168,6 @@ function Row({ revision, group, rollout, onCompare, onGoBack }: RowProps) {
         )}
       </td>
     </tr>
-  )
-}
-
-/** The volume of the group before and after the rollout of a revision. */
-function VolumeChange({ volume: { summary, before, after, measure } }: { volume: NonNullable<Revision['volume']> }) {
-  const [earlier, later] = [before.bytes_per_second, after.bytes_per_second]
-  return (
-    <p className={classes.detail}>
-      <b>{capitalize(summary)}.</b> Records went from {rate(before.records_per_second)} to{' '}
-      {rate(after.records_per_second)}
-      {earlier !== null &&
-        later !== null &&
-        `, and bytes from ${dataSize(earlier)}/s to ${dataSize(later)}/s as ${measure}`}
-      .
-    </p>
   )
 }
 
