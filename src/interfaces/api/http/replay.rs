@@ -214,7 +214,8 @@ async fn replay_group(
         }
         // The reason may quote the values of variables, and every viewer reads a change request.
         Ok(Err(problem)) if [Code::ReplayFailed, Code::ValidationFailed].contains(&problem.code()) => {
-            empty("the replay has failed; `ampora samples replay` shows why", true)
+            let command = format!("ampora samples replay {id} --config NAME");
+            empty(&format!("the replay has failed; `{command}` shows why, with `--part` for a new part"), true)
         }
         Ok(Err(problem)) => empty(&format!("the change was not replayed: {}", problem.detail()), false),
         Err(_) => empty("the change was not replayed, because that took too long", false),
