@@ -173,7 +173,7 @@ nightly-dashboard: test-build
 	$(NPM) run nightly
 
 nightly-rollouts:
-	cargo test --workspace --locked --lib -- gate::false_alarms::nightly::
+	cargo test -p ampora-flow --locked --profile sim --lib -- gate::false_alarms::nightly::
 	cargo test -p ampora-rollouts --locked --profile sim --lib -- study::nightly::
 	PROPTEST_CASES=$(NIGHTLY_MODEL_CASES) PROPTEST_RNG_SEED=$$(date +%s) \
 		cargo test -p ampora-rollouts --locked --profile sim --lib random_changes
