@@ -277,7 +277,7 @@ mod nightly {
         assert_eq!(message["text"], "all loses logs on revision 1.");
         let reason = message["reason"].as_str().unwrap();
         assert!(
-            reason.contains("on 4 of 4 agents") && reason.contains("queue size. The rollout is paused."),
+            reason.contains("on 4 of 4 agents") && reason.contains("automatic rollback. The rollout is paused."),
             "{reason}"
         );
     }
