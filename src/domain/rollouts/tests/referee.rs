@@ -164,7 +164,9 @@ impl Referee {
             account.switches = 0;
             account.barred.retain(|_, groups| {
                 groups.extend(entered.map(|group| Arc::clone(&group.name)));
-                !lifted.iter().any(|name| groups.contains(*name))
+                // Outside all groups, an agent carries only the quarantines of a group that has given it files.
+                let is_carried = entered.is_some() || account.offered_in.iter().any(|(_, name)| groups.contains(name));
+                is_carried && !lifted.iter().any(|name| groups.contains(*name))
             });
             if let Some(entered) = entered.filter(|entered| left.is_none_or(|left| left.name != entered.name))
                 && after.open_rollout(&entered.name).is_none_or(|open| open.plan != RolloutPlan::AllAtOnce)
@@ -355,7 +357,8 @@ impl Referee {
             let account = &self.accounts[&agent.uid];
             let giver = account.offered_by.and_then(|id| fleet.rollout(id));
             // An agent that left cleanly and has no rollback target does not count as stranded.
-            let giver = giver.filter(|giver| giver.from.as_ref().is_some_and(|from| agent.has_had(files(from))));
+            let has_run = |from| agent.offers.windows(2).any(|it| it[0].1 == files(from) && it[0].0 < it[1].0);
+            let giver = giver.filter(|giver| giver.from.as_ref().is_some_and(has_run));
             if let Some(giver) = giver.filter(|giver| giver.state == RolloutState::RolledBack) {
                 self.check_restored(fleet, agent, giver);
             }
