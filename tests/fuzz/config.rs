@@ -4,6 +4,8 @@
 #[expect(dead_code, unused_imports, reason = "this build compiles the loader without the rest of the node")]
 #[path = "../../src/foundation/base/config/mod.rs"]
 mod config;
+#[path = "../../src/foundation/base/loopback.rs"]
+mod loopback;
 #[path = "targets/config.rs"]
 mod target;
 
