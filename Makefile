@@ -151,12 +151,14 @@ NIGHTLY_FUZZ_SECONDS ?= 300
 # Tests of real programs mostly wait. Simulations do not depend on real time, so they use the processor time that is left.
 NIGHTLY_REAL := nightly-system nightly-supervisor nightly-replays nightly-dashboard $(if $(KUBELET_ELSEWHERE),,test-kubelet)
 NIGHTLY_SIMULATED := nightly-rollouts nightly-chaos
-.PHONY: $(NIGHTLY_REAL) $(NIGHTLY_SIMULATED)
+.PHONY: nightly-tests $(NIGHTLY_REAL) $(NIGHTLY_SIMULATED)
 
 nightly: setup-nightly test-all-build $(DENY) $(if $(COLLECTOR_FILES),collector-files)
 	.ci/advisories $(DENY) --if-reachable
+	$(MAKE) --keep-going nightly-tests hotpath-node fuzz FUZZ_SECONDS=$(NIGHTLY_FUZZ_SECONDS)
+
+nightly-tests:
 	printf '%s $(MAKE) --keep-going %s\n' 0 '$(strip $(NIGHTLY_REAL))' 19 '$(NIGHTLY_SIMULATED)' | xargs -P 2 -L 1 nice -n
-	$(MAKE) --keep-going hotpath-node fuzz FUZZ_SECONDS=$(NIGHTLY_FUZZ_SECONDS)
 
 nightly-system: setup-nightly test-all-build
 	tests/interop/build.sh collector-pipelines collector-starters kafka
