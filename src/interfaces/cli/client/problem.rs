@@ -19,7 +19,7 @@ impl Refusal {
     /// Returns whether the detail makes the title redundant.
     fn is_title_redundant(&self) -> bool {
         self.problem.code.ends_with("_not_found")
-            || self.problem.detail.starts_with(&self.problem.title)
+            || !self.problem.title.is_empty() && self.problem.detail.starts_with(&self.problem.title)
             || [
                 Code::AgentConnected,
                 Code::CommentRequired,
