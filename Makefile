@@ -147,6 +147,7 @@ chaos-ci: simulator
 # Checks that take too long for every change.
 NIGHTLY_SEEDS ?= 300
 NIGHTLY_MODEL_CASES ?= 5000
+NIGHTLY_MODEL_SEED ?= $(shell date +%s)
 NIGHTLY_FUZZ_SECONDS ?= 300
 # Tests of real programs mostly wait. Simulations do not depend on real time, so they use the processor time that is left.
 NIGHTLY_REAL := nightly-system nightly-supervisor nightly-replays nightly-dashboard $(if $(KUBELET_ELSEWHERE),,test-kubelet)
@@ -175,10 +176,10 @@ nightly-dashboard: test-build
 	$(NPM) run nightly
 
 nightly-rollouts:
+	PROPTEST_CASES=$(NIGHTLY_MODEL_CASES) PROPTEST_RNG_SEED=$(NIGHTLY_MODEL_SEED) \
+		cargo test -p ampora-rollouts --locked --profile sim --lib random_changes
 	cargo test -p ampora-flow --locked --profile sim --lib -- gate::false_alarms::nightly::
 	cargo test -p ampora-rollouts --locked --profile sim --lib -- study::nightly::
-	PROPTEST_CASES=$(NIGHTLY_MODEL_CASES) PROPTEST_RNG_SEED=$$(date +%s) \
-		cargo test -p ampora-rollouts --locked --profile sim --lib random_changes
 	cargo test -p ampora-rollouts --locked --profile sim --lib --features mutants every_mutant
 
 nightly-chaos: simulator
