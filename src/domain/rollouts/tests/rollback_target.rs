@@ -328,3 +328,30 @@ fn a_pause_leaves_an_agent_alone_that_has_run_the_release_since_before_a_restore
     world.run(5);
     assert!(world.runners(2).contains(&0));
 }
+
+#[test]
+fn a_deleted_group_takes_back_a_late_offer_although_the_former_group_starts_that_release() {
+    let mut world = prod(1, 2);
+    world.agents[0].lag = 2;
+    world.edit(put("first").selector("canary=yes").priority(1).version(2));
+    world.run(1);
+    world.apply([delete("first"), put("prod").selector("env=prod,canary!=yes").version(2).into()]);
+    world.run(60);
+    assert_eq!((world.reached(2), world.runners(1)), (3, vec![0]));
+}
+
+#[test]
+fn a_release_that_was_withdrawn_and_then_settled_is_a_rollback_target() {
+    let mut world = World::new();
+    world.edit(put("dev").selector("env=dev").version(2).standing_plan(plan([percent(100, 60)])));
+    world.join(1, Kind::Supervisor, "env=dev");
+    world.run(5);
+    world.edit(delete("dev"));
+    world.edit(put("dev").selector("env=dev").version(2).pace(Pace::AllAtOnce));
+    world.edit(put("dev").version(3).standing_plan(plan([percent(100, 60)])));
+    world.run(5);
+    assert_eq!(world.running(3), 1);
+    world.edit(put("dev").unassigned());
+    world.run(10);
+    assert_eq!(world.running(2), 1);
+}

@@ -11,7 +11,7 @@ use ampora_time::FleetTime;
 use super::desired::Basis;
 use crate::effect::Effect;
 use crate::records::{
-    Admission, AgentRecord, AgentUpdate, Attempt, ConfigStatus, Gate, Offer, ReleaseRef, Unrenderable,
+    Admission, AgentRecord, AgentUpdate, Attempt, ConfigStatus, Gate, Offer, ReleaseRef, Rollout, Unrenderable,
 };
 use crate::rows::RowKey;
 use crate::state::Fleet;
@@ -188,10 +188,13 @@ impl Fleet {
         // The agent may have left the group that made the offer, and that group may have been deleted.
         let groups = [desired.group.as_ref().map(|group| &group.name), before.rollout_history.group.as_ref()];
         let recent = || self.rollouts(None).take(GROUPS_MAX).filter(|it| it.to.may_reach(agent) && is_meant(&it.to));
-        // If both groups have the release, the present one must be able to take it back.
-        let latest = desired.group.as_ref().and_then(|group| group.rollout).filter(|_| self.has_level_2());
+        // If several groups have the release, the offer belongs to the rollout that can take it back.
+        let can_take_back = |rollout: &Rollout| match &desired.group {
+            Some(group) => group.rollout == Some(rollout.id) && rollout.settled_at.is_none(),
+            None => rollout.is_open() && !rollout.is_active(),
+        };
         let maker = recent()
-            .find(|rollout| Some(rollout.id) == latest && rollout.settled_at.is_none())
+            .find(|rollout| self.has_level_2() && can_take_back(rollout))
             .or_else(|| recent().find(|rollout| groups.contains(&Some(&rollout.group))))
             .or_else(|| recent().next())?;
         Some((maker.to.id, Basis::Rollout(maker.id)))
@@ -220,8 +223,10 @@ impl Fleet {
         };
         // The agent was not offered the releases that changed nothing for it, but it has run them.
         let from = rollout.and_then(|id| self.rollout(id)?.from.as_ref());
-        let skipped =
-            from.filter(|from| agent.rollout_history.release.is_some_and(|id| id != from.id) && agent.runs(from));
+        // One of them may have been withdrawn from it, and settled since.
+        let works = self.has_level_2() && attempt.is_some_and(|it| it.failure.is_none());
+        let skipped = from
+            .filter(|from| agent.rollout_history.release.is_some_and(|id| id != from.id || works) && agent.runs(from));
         let rollback_target = skipped.filter(|from| from.id != release).map(|from| from.id);
         let rollback_target = rollback_target
             .or_else(|| self.rollback_target_of(agent))
