@@ -223,7 +223,11 @@ impl Referee {
         if !(account.announced.contains(&offer) || is_no_change || account.may_return && (has_had_it || is_settled)) {
             self.fail(ANNOUNCED, &who);
         }
-        let withdrawn = account.offered_by.and_then(|id| fleet.rollout(id)).filter(|it| it.is_withdrawn());
+        let has_given_files = |it: &Rollout| {
+            let given = (files(&it.to), Arc::clone(&it.group));
+            account.offered_by == Some(it.id) || current == Some(given.0) && account.offered_in.contains(&given)
+        };
+        let withdrawn = fleet.rollouts(None).filter(|it| it.is_withdrawn() && has_given_files(it));
         let mut homes = account.home.iter().chain(withdrawn.map(|it| &it.group));
         let is_at_home = is_settled && homes.any(|home| group.is_some_and(|group| group.name == *home));
         let is_newcomer = self.moved.get(&agent.uid).is_some_and(|settled| *settled != Some(offer)) && !is_at_home;
@@ -359,6 +363,8 @@ impl Referee {
             // An agent that left cleanly and has no rollback target does not count as stranded.
             let has_run = |from| agent.offers.windows(2).any(|it| it[0].1 == files(from) && it[0].0 < it[1].0);
             let giver = giver.filter(|giver| giver.from.as_ref().is_some_and(has_run));
+            // An operator may have deleted that target while the agent was away.
+            let giver = giver.filter(|giver| giver.from.iter().all(|from| fleet.release(from.id).is_some()));
             if let Some(giver) = giver.filter(|giver| giver.state == RolloutState::RolledBack) {
                 self.check_restored(fleet, agent, giver);
             }
