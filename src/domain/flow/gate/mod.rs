@@ -165,7 +165,7 @@ impl Vote {
             !evidence.is_fresh() && confirmed_ms_ago.is_some_and(|ms| ms >= overdue_ms(evidence.interval_ms));
         match &evidence.past {
             _ if is_overdue && (evidence.past.is_some() || evidence.restarted) => Self::Stopped,
-            Some(past) if !Signal::ALL.into_iter().any(|signal| past.was_active(signal)) => Self::Idle,
+            Some(_) if canary.was_idle() => Self::Idle,
             Some(_) => Self::Awaited,
             None if evidence.is_fresh() || evidence.is_awaited() => Self::Awaited,
             None if evidence.taken_over_ms.is_none() => Self::Mute,
@@ -191,6 +191,11 @@ impl Vote {
 }
 
 impl Canary {
+    /// Returns `true` if the agent is known to have had no traffic before its offer.
+    pub fn was_idle(&self) -> bool {
+        self.evidence.past.as_ref().is_some_and(|past| !Signal::ALL.into_iter().any(|signal| past.was_active(signal)))
+    }
+
     fn lacks_past(&self) -> bool {
         self.evidence.past.as_ref().is_none_or(|past| past.is_brief)
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use ampora_fleet::proposal::Step;
 use ampora_fleet::records::{DataCheck, Gate, Obstacle, Rollout, RolloutState};
-use ampora_flow::Verdict;
+use ampora_flow::{Counts, Verdict};
 use ampora_ids::RolloutId;
 use ampora_time::FleetTime;
 
@@ -49,6 +49,8 @@ pub struct DataReading {
     at: FleetTime,
     /// `None` if an operator has accepted a loss, and no agent has been offered the release since.
     check: Option<Arc<DataCheck>>,
+    /// Whether the earlier stages had only idle agents, so that the current one is the first that can show a loss.
+    follows_idle_stages: bool,
 }
 
 impl DataReading {
@@ -104,6 +106,14 @@ impl<'a> DataGate<'a> {
         self.applies && self.reading.is_none()
     }
 
+    /// Returns `true` if the stored verdict says that the release has met no traffic yet, although the group has some.
+    pub(crate) fn has_missed_traffic(&self) -> bool {
+        self.rollout.progress.data.as_ref().is_some_and(|check| {
+            check.judgment.verdict == Verdict::TooLittleTraffic
+                && check.judgment.old.signals.iter().any(|(_, figures)| figures.per_minute != Counts::default())
+        })
+    }
+
     /// Returns the verdict to store with the census. `step` is the step that the planner takes.
     pub(crate) fn to_store(&self, step: Option<&Step>) -> Option<Arc<DataCheck>> {
         let stored = self.rollout.progress.data.as_ref();
@@ -143,7 +153,7 @@ impl<'a> DataGate<'a> {
         };
         let awaits_verdict = match rollout.settled_at {
             Some(at) => self.now < self.upgraded_at.unwrap_or(at).max(at).max(rollout.counted_since) + PATIENCE_MS,
-            None => rollout.stages.len() == 1 || requires_data,
+            None => rollout.stages.len() == 1 || reading.follows_idle_stages || requires_data,
         };
         match reading.check.as_ref()?.judgment.verdict {
             Verdict::Ok => None,

@@ -194,7 +194,14 @@ impl DataSample {
         let check = DataCheck { judgment, examples, at: wall_time, at_fleet: now, doubted_since };
         // After an operator has accepted a loss, the gate has nothing to say until further agents get the release.
         let is_moot = new.is_empty() && rollout.loss_accepted_at.is_some_and(|at| at > FleetTime::ZERO);
-        DataReading { revision: rollout.revision, at: now, check: (!is_moot).then(|| Arc::new(check)) }
+        let mut passed = new.iter().filter(|canary| canary.has_passed).peekable();
+        let follows_idle_stages = passed.peek().is_some() && passed.all(Canary::was_idle);
+        DataReading {
+            revision: rollout.revision,
+            at: now,
+            check: (!is_moot).then(|| Arc::new(check)),
+            follows_idle_stages,
+        }
     }
 
     /// Judges all agents together, and those with the same parts and collector by themselves, because these may reach only a

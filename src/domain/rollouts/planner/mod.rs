@@ -272,8 +272,9 @@ impl<'a> Planner<'a> {
         }
         // Polling agents that have ended take no place, so the batch makes up for their share.
         let awake = (covered.present() - covered[Dormant]).max(1);
-        let size =
-            u64::from(covered[Works].max(FIRST_BATCH.saturating_sub(awake))) * u64::from(awake + covered[Dormant]);
+        // Idle canaries do not justify the jump to a full first batch, which is all of a small group.
+        let least = if self.data_gate.has_missed_traffic() { 0 } else { FIRST_BATCH.saturating_sub(awake) };
+        let size = u64::from(covered[Works].max(least)) * u64::from(awake + covered[Dormant]);
         let size = u32::try_from(size / u64::from(awake)).unwrap_or(ready).clamp(1, ready);
         Next::Take(Step::Open { threshold: census.coverage.threshold_for_connected(size), named: Vec::new(), size })
     }

@@ -181,6 +181,23 @@ fn without_traffic_a_stage_passes_at_once_unless_the_plan_requires_data() {
 }
 
 #[test]
+fn an_idle_canary_does_not_let_a_loss_reach_the_whole_group() {
+    for stages in [None, Some(plan([percent(10, 0), percent(20, 0), percent(100, 0)]))] {
+        let mut world = reporting(0, 10);
+        world.traffic.pattern = Pattern::Steady;
+        world.traffic.edits.insert(2, Leak::DeadPort);
+        let mut trial = world.clone();
+        trial.edit(put("prod").version(2).start(stages.clone()));
+        trial.run(10);
+        world.agents[trial.runners(2)[0]].collector.as_mut().unwrap().rate = 0;
+        world.run(600);
+        world.edit(put("prod").version(2).start(stages));
+        until_stopped(&mut world);
+        assert_eq!((status(&world), world.reached(2)), (PAUSED, 2));
+    }
+}
+
+#[test]
 fn a_group_without_telemetry_has_no_verdict_unless_its_plan_requires_data() {
     let mut world = prod(2, 2);
     assert_eq!(status(&world).2, None);

@@ -52,7 +52,7 @@ impl Default for Pattern {
 pub(super) struct Collector {
     track: Track,
     /// The mean of its items per second, if agents differ in it.
-    rate: u64,
+    pub(super) rate: u64,
     /// An outage that this collector alone reports.
     pub(super) outage: Option<Outage>,
     /// The process with its configuration, and the agent's number of offers and its boot time when it started.
