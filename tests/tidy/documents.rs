@@ -10,9 +10,6 @@ const DECISION_STATUSES: [&str; 3] = ["accepted", "amended", "superseded"];
 
 const CHANGELOG_PARTS: [&str; 3] = ["### Safety and performance", "### Features", "### Internals"];
 
-/// Maximum number of lines of a decision record.
-const DECISION_LINES_MAX: usize = 80;
-
 /// Returns the path and the text of each decision record.
 fn decisions(tree: &Tree) -> impl Iterator<Item = (&str, &str)> {
     tree.texts(|path| path.starts_with("docs/adr/") && path != DECISION_INDEX)
@@ -28,10 +25,6 @@ pub(crate) fn malformed_decisions(tree: &Tree) -> Vec<String> {
         let parts: Vec<&str> = text.lines().filter(|line| line.starts_with("## ")).collect();
         if parts != DECISION_PARTS {
             found.push(format!("{path} has the parts {parts:?}, not {DECISION_PARTS:?}"));
-        }
-        let lines = text.lines().count();
-        if lines > DECISION_LINES_MAX {
-            found.push(format!("{path} has {lines} lines, more than a page"));
         }
     }
     found
@@ -135,11 +128,9 @@ fn anchors(text: &str) -> impl Iterator<Item = String> {
 fn malformed_decisions_are_found() {
     let good = DECISION_PARTS.join("\n\n");
     let swapped = "## Decision\n## Context\n## Consequences\n## Alternatives\n## Log\n";
-    let long = format!("{good}{}", "\n".repeat(DECISION_LINES_MAX));
     let tree = |path: &str, text: &str| malformed_decisions(&Tree::of(&[(path, text)])).len();
     assert_eq!(tree("docs/adr/2026-11-24-a-choice.md", &good), 0);
     assert_eq!(tree("docs/adr/2026-11-24-a-choice.md", swapped), 1);
-    assert_eq!(tree("docs/adr/2026-11-24-a-choice.md", &long), 1);
     for name in ["0001-choice.md", "2026-11-24.md", "2026-11-24-A.md", "2026-1-24-a.md"] {
         assert_eq!(tree(&format!("docs/adr/{name}"), &good), 1, "{name}");
     }

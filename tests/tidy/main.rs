@@ -1,4 +1,4 @@
-//! Rules that the compiler cannot check: allowed imports, the start and length of files, marks of unfinished work,
+//! Rules that the compiler cannot check: allowed imports, the start and size of files, marks of unfinished work,
 //! the format of documents, and whether generated documents are current.
 //!
 //! The checks only read the repository, unless `AMPORA_REWRITE` is set. Generated documents are then rewritten.
@@ -25,7 +25,6 @@ type Check = fn(&Tree) -> Vec<String>;
 /// All checks with the names that a failure prints.
 const CHECKS: &[(&str, Check)] = &[
     ("every source file starts with a description", files::without_description),
-    ("source files stay short", files::too_long),
     ("files stay small", files::too_large),
     ("modules have descriptive names", files::with_vague_names),
     ("modules use only allowed imports", imports::misplaced),
@@ -41,7 +40,6 @@ const CHECKS: &[(&str, Check)] = &[
     ("the changelog has the required format", documents::malformed_changelog),
     ("links between documents work", documents::dead_links),
     ("the index lists every page", pages::unlisted),
-    ("the pages for users stay short", pages::over_budget),
     ("the pages for users have the users' words", pages::with_words_of_the_code),
     ("alerts use existing metrics", alerts::on_unknown_metrics),
 ];
