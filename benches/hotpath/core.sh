@@ -4,8 +4,8 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 # Measure the same build profile that is released.
-cargo build --locked --quiet --release -p ampora-hotpath
-program="${CARGO_TARGET_DIR:-target}/release/hotpath"
+cargo build --locked --quiet --profile dist -p ampora-hotpath
+program="${CARGO_TARGET_DIR:-target}/dist/hotpath"
 
 instructions() {
 	valgrind --tool=callgrind --callgrind-out-file=/dev/null "$program" "$1" "$2" 2>&1 |

@@ -10,8 +10,8 @@ readonly AGENTS=200 STARTS_PER_SECOND=20
 # Each phase has a fixed length, because asking the node for progress would cost instructions.
 readonly PHASE_SECONDS=25
 
-[ -n "${AMPORA_BUILD:-}" ] || cargo build --locked --quiet --release
-ampora="$(realpath "${AMPORA_BUILD:-${CARGO_TARGET_DIR:-target}/release/ampora}")"
+[ -n "${AMPORA_BUILD:-}" ] || cargo build --locked --quiet --profile dist
+ampora="$(realpath "${AMPORA_BUILD:-${CARGO_TARGET_DIR:-target}/dist/ampora}")"
 unset AMPORA_BUILD
 work="$(mktemp -d)"
 profiles="$(realpath "${AMPORA_PROFILES:-$work}")"

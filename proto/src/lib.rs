@@ -10,6 +10,7 @@ pub mod excerpt;
 pub mod frame;
 pub mod identity;
 pub mod session;
+#[rustfmt::skip]
 pub mod wire;
 
 /// Identifies an agent. Any 16 bytes except all zeros.

@@ -64,7 +64,7 @@ macro_rules! open {
     };
 }
 
-/// Creates a row that other tests cover: `elsewhere!(320, "derived", "…", "tests/interop/libraries.rs",
+/// Creates a row that other tests cover: `elsewhere!(320, "derived", "…", "tests/system/interop/libraries.rs",
 /// ["python_http::receives_configurations"])`.
 macro_rules! elsewhere {
     ($id:literal, $strength:literal, $text:literal, $file:literal, [$($name:literal),+]) => {

@@ -14,9 +14,6 @@ mount --rbind /sys "$root/sys"
 mount_toolchain
 inside update-ca-certificates >/dev/null
 git clone --quiet . "$root/src"
-# A shared build cache of Go saves compiling two collectors and two supervisors.
-go_cache="${XDG_CACHE_HOME:-$HOME/.cache}/go-build"
-[ ! -d "$go_cache" ] || mount --mkdir --bind "$go_cache" "$root/tmp/.cache/go-build"
 
 echo "== make try"
 # Job control gives the command a process group, which gets the interrupt like one in a terminal.
@@ -31,7 +28,7 @@ inside bash -euo pipefail -c '
 	[[ $page == *"<script"* ]]
 	kill -INT -- -$!
 	wait
-	sed -n "/Running/,\$p" /tmp/try.log
+	sed -n "/Finished/,\$p" /tmp/try.log
 '
 echo "== make try passed after $SECONDS s"
 

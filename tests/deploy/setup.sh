@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the set-up steps of `make try` and `make test-all` on a Debian that has nothing but git, curl and make.
+# Runs the set-up steps of `make try`, `make test` and `make test-all` on a Debian that has nothing but git, curl and make.
 # shellcheck source=tests/deploy/roots.sh
 . "$(dirname "$0")/roots.sh"
 
@@ -27,8 +27,6 @@ mount_toolchain
 inside "${make[@]}" setup-build
 inside sh -c 'cd /src && cargo new --quiet hello && cd hello && cargo run --quiet && npm --version'
 fails inside sh -c 'command -v go'
-inside "${make[@]}" setup-test
-fails inside sh -c 'command -v mvn'
 inside "${make[@]}" setup-test-all
 contains "$(inside "${make[@]}" --eval 'versions: ; GOTOOLCHAIN=local go version; mvn -version' versions)" 'go1\.26' Maven
 

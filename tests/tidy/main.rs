@@ -14,6 +14,7 @@ mod layers;
 mod manifests;
 mod pages;
 mod release;
+mod suites;
 mod tree;
 mod words;
 
@@ -34,6 +35,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("crates have only allowed dependencies", manifests::rule_violations),
     ("pinned dependencies have exact versions", manifests::inexact_versions),
     ("mutants are disabled by default", manifests::mutants),
+    ("a command runs every test", suites::never_run),
     ("there are no marks of unfinished work", words::unfinished),
     ("decisions have the required format", documents::malformed_decisions),
     ("the index lists every decision", documents::unlisted_decisions),

@@ -21,5 +21,5 @@ runs:
     - name: Install the tools
       shell: bash
       run: |
-        .ci/setup test
+        .ci/setup test-all
         rustup component add clippy rustfmt

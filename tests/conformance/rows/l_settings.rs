@@ -23,14 +23,14 @@ pub(crate) const ROWS: &[Row] = &[
         144,
         "derived",
         "If no kind applies to the agent, connection settings stay unset.",
-        "tests/rollout/telemetry.rs",
+        "tests/system/rollout/telemetry.rs",
         ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
     ),
     elsewhere!(
         145,
         "must",
         "The hash is set and covers all settings of the agent, including omitted ones.",
-        "tests/rollout/telemetry.rs",
+        "tests/system/rollout/telemetry.rs",
         ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
     ),
     row!(146, "derived", "The hash is the same on every node and after a restart.", c_146_same_hash_everywhere),
@@ -38,7 +38,7 @@ pub(crate) const ROWS: &[Row] = &[
         147,
         "derived",
         "The hash changes whenever anything in the offer changes.",
-        "tests/rollout/telemetry.rs",
+        "tests/system/rollout/telemetry.rs",
         ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
     ),
     row!(
@@ -65,7 +65,7 @@ pub(crate) const ROWS: &[Row] = &[
         151,
         "derived",
         "An offer carries all settings that apply to the agent.",
-        "tests/rollout/telemetry.rs",
+        "tests/system/rollout/telemetry.rs",
         ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
     ),
     row!(
@@ -91,7 +91,7 @@ pub(crate) const ROWS: &[Row] = &[
         155,
         "derived",
         "Headers may repeat a key; their values are secrets.",
-        "tests/rollout/telemetry.rs",
+        "tests/system/rollout/telemetry.rs",
         ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
     ),
     elsewhere!(

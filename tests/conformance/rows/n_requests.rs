@@ -107,21 +107,21 @@ pub(crate) const ROWS: &[Row] = &[
         198,
         "SHOULD",
         "Telemetry settings are sent again when the destination changes.",
-        "tests/rollout/telemetry.rs",
+        "tests/system/rollout/telemetry.rs",
         ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
     ),
     elsewhere!(
         199,
         "SHOULD NOT",
         "Telemetry settings are not sent again while unchanged.",
-        "tests/rollout/telemetry.rs",
+        "tests/system/rollout/telemetry.rs",
         ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
     ),
     elsewhere!(
         200,
         "MUST",
         "The endpoint is a full OTLP/HTTP URL with its path.",
-        "tests/rollout/telemetry.rs",
+        "tests/system/rollout/telemetry.rs",
         ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
     ),
     row!(201, "SHOULD", "The endpoint is https, if agents connect over TLS.", c_201_https_with_tls),
@@ -136,7 +136,7 @@ pub(crate) const ROWS: &[Row] = &[
         203,
         "derived",
         "A signal is only switched off explicitly.",
-        "tests/rollout/telemetry.rs",
+        "tests/system/rollout/telemetry.rs",
         ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
     ),
     open!(

@@ -1,4 +1,4 @@
-//! Q. Packages: offers, statuses and downloads. `tests/interop/libraries.rs` tries them with the syncer of opamp-go.
+//! Q. Packages: offers, statuses and downloads. `tests/system/interop/libraries.rs` tries them with the syncer of opamp-go.
 
 use std::fs;
 

@@ -36,7 +36,7 @@ pub(crate) const ROWS: &[Row] = &[
         320,
         "derived",
         "CI tests at least one client that is not written in Go.",
-        "tests/interop/libraries.rs",
+        "tests/system/interop/libraries.rs",
         [
             "node_http::receives_configurations",
             "python_http::receives_configurations",

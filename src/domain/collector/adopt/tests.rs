@@ -1,4 +1,4 @@
-//! Tests of adoption with handwritten reports in the format of collector 0.164. `tests/interop/adoption.rs` uses
+//! Tests of adoption with handwritten reports in the format of collector 0.164. `tests/system/interop/adoption.rs` uses
 //! reports from real collectors.
 
 use super::*;

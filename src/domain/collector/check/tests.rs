@@ -1,4 +1,4 @@
-//! Tests of the rules. `tests/interop/mistakes/structure.rs` compares them with a real collector.
+//! Tests of the rules. `tests/system/interop/mistakes/structure.rs` compares them with a real collector.
 
 use super::{CheckReport, Severity, SourceFile, Unchecked, check};
 

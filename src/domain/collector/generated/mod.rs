@@ -24,7 +24,7 @@ use crate::own_metrics::{BASE_URL, CREDENTIAL};
 use crate::pipelines::{self, Pipeline};
 use crate::tree::YamlNode;
 
-/// The modules of `failover` with which `tests/interop/samples` has shown the standing tap to be harmless.
+/// The modules of `failover` with which `tests/system/interop/samples` has shown the standing tap to be harmless.
 const TESTED_FAILOVERS: [&str; 1] =
     ["github.com/open-telemetry/opentelemetry-collector-contrib/connector/failoverconnector v0.146.0"];
 

@@ -1,4 +1,4 @@
-//! Tests the rewiring of pipelines. `tests/interop/samples` runs the results in real collectors.
+//! Tests the rewiring of pipelines. `tests/system/interop/samples` runs the results in real collectors.
 
 use ampora_fleet::records::{Source, Variables};
 use ampora_ids::ConfigHash;

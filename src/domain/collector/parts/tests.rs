@@ -1,4 +1,4 @@
-//! Tests of merging. `tests/interop/parts.rs` gives merged files to a real collector.
+//! Tests of merging. `tests/system/interop/parts.rs` gives merged files to a real collector.
 
 use proptest::prelude::*;
 

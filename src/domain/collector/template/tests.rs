@@ -1,4 +1,4 @@
-//! Tests of filling references. `tests/interop/parts.rs` repeats the central property with a real collector.
+//! Tests of filling references. `tests/system/interop/parts.rs` repeats the central property with a real collector.
 
 use proptest::prelude::*;
 

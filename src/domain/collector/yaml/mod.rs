@@ -1,7 +1,7 @@
 //! Parses YAML the way the collector does.
 //!
 //! The collector's parser, go-yaml, decodes the first document of a file, which must be a map with string keys. Both
-//! go-yaml and the parser used here derive from libyaml; `tests/interop/yaml.rs` compares them.
+//! go-yaml and the parser used here derive from libyaml; `tests/system/interop/yaml.rs` compares them.
 //!
 //! Time and memory are bounded: nesting is checked before parsing, and the number of nodes during
 //! decoding.

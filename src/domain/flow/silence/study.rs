@@ -83,43 +83,6 @@ fn feed(watch: &mut SourceWatch, minute: u64, items: u32) -> bool {
     watch.silent_since().is_some()
 }
 
-/// From the second week on, a copy of each steady source is stopped for good about once a day.
-#[test]
-fn a_month_has_few_false_incidents_and_misses_few_stops() {
-    let (sources, mut falsely_silent, mut delays) = (200, Vec::new(), Vec::new());
-    for seed in 0..sources {
-        // A node begins to watch a source with its first items.
-        let mut source = Source::new(seed);
-        let first = (0..).find(|minute| source.items(*minute) > 0).unwrap();
-        let mut watch = SourceWatch::new(at(first), false);
-        let (mut was_silent, mut active_minutes) = (false, 0);
-        for minute in first..DAYS * DAY_MINUTES {
-            let items = source.items(minute);
-            let is_silent = feed(&mut watch, minute, items);
-            let is_judged = minute >= 7 * DAY_MINUTES;
-            if is_judged && is_silent && !was_silent && falsely_silent.last() != Some(&(seed, source.rhythm)) {
-                falsely_silent.push((seed, source.rhythm));
-            }
-            (was_silent, active_minutes) = (is_silent, if items >= 600 { active_minutes + 1 } else { 0 });
-            if is_judged && active_minutes > 30 && source.random.random_range(0..DAY_MINUTES) == 0 {
-                let mut stopped = watch.clone();
-                delays.push((1..7 * DAY_MINUTES).find(|delay| feed(&mut stopped, minute + delay, 0)));
-            }
-        }
-    }
-    let within = |minutes| delays.iter().flatten().filter(|delay| **delay <= minutes).count();
-    let figures = format!(
-        "false: {falsely_silent:?}; of {} stops, {} found within 6 minutes, {} within a day, {} within a week",
-        delays.len(),
-        within(6),
-        within(DAY_MINUTES),
-        within(7 * DAY_MINUTES)
-    );
-    assert!(delays.len() > 2000 && falsely_silent.len() as u64 * 100 <= sources, "{figures}");
-    assert!(within(7 * DAY_MINUTES) * 100 >= delays.len() * 99 && within(6) * 100 >= delays.len() * 80, "{figures}");
-    eprintln!("{figures}");
-}
-
 /// Feeds stretches of `(minutes, items)`, and returns the minutes at which the source fell silent.
 fn silences(stretches: &[(u64, u32)]) -> Vec<u64> {
     let (mut watch, mut was_silent) = (SourceWatch::new(at(0), false), false);
@@ -164,4 +127,48 @@ fn the_time_without_reports_is_no_pause() {
     assert_eq!((91..100).find(|minute| feed(&mut watch, *minute, 0)), Some(95));
     watch.observe(Activity::Unknown, at(100), SPAN_MS);
     assert_eq!(watch.silent_since(), Some(at(90)));
+}
+
+mod slow {
+    use super::*;
+
+    /// From the second week on, a copy of each steady source is stopped for good about once a day.
+    #[test]
+    fn a_month_has_few_false_incidents_and_misses_few_stops() {
+        let (sources, mut falsely_silent, mut delays) = (200, Vec::new(), Vec::new());
+        for seed in 0..sources {
+            // A node begins to watch a source with its first items.
+            let mut source = Source::new(seed);
+            let first = (0..).find(|minute| source.items(*minute) > 0).unwrap();
+            let mut watch = SourceWatch::new(at(first), false);
+            let (mut was_silent, mut active_minutes) = (false, 0);
+            for minute in first..DAYS * DAY_MINUTES {
+                let items = source.items(minute);
+                let is_silent = feed(&mut watch, minute, items);
+                let is_judged = minute >= 7 * DAY_MINUTES;
+                if is_judged && is_silent && !was_silent && falsely_silent.last() != Some(&(seed, source.rhythm)) {
+                    falsely_silent.push((seed, source.rhythm));
+                }
+                (was_silent, active_minutes) = (is_silent, if items >= 600 { active_minutes + 1 } else { 0 });
+                if is_judged && active_minutes > 30 && source.random.random_range(0..DAY_MINUTES) == 0 {
+                    let mut stopped = watch.clone();
+                    delays.push((1..7 * DAY_MINUTES).find(|delay| feed(&mut stopped, minute + delay, 0)));
+                }
+            }
+        }
+        let within = |minutes| delays.iter().flatten().filter(|delay| **delay <= minutes).count();
+        let figures = format!(
+            "false: {falsely_silent:?}; of {} stops, {} found within 6 minutes, {} within a day, {} within a week",
+            delays.len(),
+            within(6),
+            within(DAY_MINUTES),
+            within(7 * DAY_MINUTES)
+        );
+        assert!(delays.len() > 2000 && falsely_silent.len() as u64 * 100 <= sources, "{figures}");
+        assert!(
+            within(7 * DAY_MINUTES) * 100 >= delays.len() * 99 && within(6) * 100 >= delays.len() * 80,
+            "{figures}"
+        );
+        eprintln!("{figures}");
+    }
 }

@@ -298,30 +298,33 @@ proptest! {
     }
 }
 
-/// A mutant affects every test in the process, so this test must run alone.
+/// A mutant affects every test in the process, so `make nightly` runs this module alone.
 #[cfg(feature = "mutants")]
-#[test]
-fn every_mutant_breaks_its_promise() {
+mod mutants {
     use ampora_fleet::mutants::{self, Mutant};
     use proptest::strategy::ValueTree;
 
-    use super::referee::{ANNOUNCED, PLANNED, PROVEN, QUARANTINED, RESTORED};
+    use super::*;
+    use crate::tests::referee::{ANNOUNCED, PLANNED, PROVEN, QUARANTINED, RESTORED};
 
-    for (mutant, rule) in [
-        (Mutant::MovesNotAnnounced, ANNOUNCED),
-        (Mutant::NewcomersAdmitted, PLANNED),
-        (Mutant::EvidenceIgnored, PROVEN),
-        (Mutant::QuarantineLeftBehind, QUARANTINED),
-        (Mutant::RollbackEndsEarly, RESTORED),
-        (Mutant::CanariesNotReplaced, COMPLETED),
-    ] {
-        mutants::activate(mutant);
-        let mut runner = proptest::test_runner::TestRunner::new(config(0));
-        let is_caught = (0..1_000).any(|_| {
-            let case = case().new_tree(&mut runner).unwrap().current();
-            let panic = std::panic::catch_unwind(|| play(&case)).err();
-            panic.is_some_and(|panic| panic.downcast_ref::<String>().is_some_and(|message| message.contains(rule)))
-        });
-        assert!(is_caught, "{mutant} must break the rule that {rule}");
+    #[test]
+    fn every_mutant_breaks_its_promise() {
+        for (mutant, rule) in [
+            (Mutant::MovesNotAnnounced, ANNOUNCED),
+            (Mutant::NewcomersAdmitted, PLANNED),
+            (Mutant::EvidenceIgnored, PROVEN),
+            (Mutant::QuarantineLeftBehind, QUARANTINED),
+            (Mutant::RollbackEndsEarly, RESTORED),
+            (Mutant::CanariesNotReplaced, COMPLETED),
+        ] {
+            mutants::activate(mutant);
+            let mut runner = proptest::test_runner::TestRunner::new(config(0));
+            let is_caught = (0..1_000).any(|_| {
+                let case = case().new_tree(&mut runner).unwrap().current();
+                let panic = std::panic::catch_unwind(|| play(&case)).err();
+                panic.is_some_and(|panic| panic.downcast_ref::<String>().is_some_and(|message| message.contains(rule)))
+            });
+            assert!(is_caught, "{mutant} must break the rule that {rule}");
+        }
     }
 }

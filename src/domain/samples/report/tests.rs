@@ -1,4 +1,5 @@
-//! Tests reports on runs whose results are written by hand. `tests/interop/samples` gets them from real collectors.
+//! Tests reports on runs whose results are written by hand. `tests/system/interop/samples` gets them from real
+//! collectors.
 
 use ampora_collector::replay::{Build, Plan};
 use ampora_proto::config::{File, Files};

@@ -72,7 +72,8 @@ async fn no_route_shows_or_changes_anything_outside_the_team() {
             if !route.is_open_to_teams {
                 response.problem(403, "forbidden");
             } else if method == Method::GET && route.endpoint.path.starts_with("/api/v1/samples/{id}/") {
-                // This node has neither records nor a collector. `tests/interop/samples` reads them as another team.
+                // This node has neither records nor a collector. `tests/system/interop/samples` reads them as another
+                // team.
                 assert!(["sample_lost", "replay_unavailable"].iter().any(|code| text.contains(code)), "{text}");
             } else if method == Method::GET {
                 assert_eq!(response.status, 200, "{target}: {text}");

@@ -1,4 +1,4 @@
-//! Starts proxies in front of a cluster of three nodes, without TLS, which `tests/listeners` covers.
+//! Starts proxies in front of a cluster of three nodes, without TLS, which `tests/system/listeners` covers.
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -14,7 +14,7 @@ exec 9>"${TMPDIR:-/tmp}/ampora-proxies.lock"
 if command -v flock >/dev/null; then flock 9; fi
 missing || exit 0
 if ! command -v apt-get >/dev/null; then
-	echo "nginx and haproxy are needed by tests/listeners: install them" >&2
+	echo "nginx and haproxy are needed by tests/system/listeners: install them" >&2
 	exit 1
 fi
 echo "nginx or haproxy is missing; both are installed now, which needs the rights of root" >&2

@@ -1,4 +1,4 @@
-//! Tests the findings about settings. `tests/interop/settings.rs` compares the rules with a real collector.
+//! Tests the findings about settings. `tests/system/interop/settings.rs` compares the rules with a real collector.
 
 use super::SETTING_RULES;
 use crate::check::{Finding, Severity, SourceFile, Unchecked, check};

@@ -117,56 +117,6 @@ const AUDITED_SYSTEM_KINDS: &[&str] = &[
     "RegisterNode",
 ];
 
-#[test]
-fn any_log_preserves_the_invariants() {
-    let (effective, audited) = (KindCounts::default(), KindCounts::default());
-    let must_be_audited = Mutex::new(BTreeSet::from_iter(AUDITED_SYSTEM_KINDS.iter().copied()));
-    let config = Config { cases: 300, failure_persistence: None, ..Config::default() };
-    // Nine entries in ten are adjusted by `aim` to refer to existing objects. Otherwise most would be rejected.
-    let logs = prop::collection::vec((entry(), prop::bool::weighted(0.9)), 1..120);
-    // The seed is fixed, because other random logs may lack a kind of proposal by chance.
-    let rng = TestRng::deterministic_rng(config.rng_algorithm);
-    let result = TestRunner::new_with_rng(config, rng).run(&logs, |entries| {
-        let mut checked = CheckedLog::default();
-        // Three logs in four start with a rollout. In one of these three, the rollout has already failed.
-        if entries.len() % 4 != 0 {
-            for entry in rollout_prefix(entries.len() % 4 == 1) {
-                let applied = checked.apply(&entry);
-                count_kind(&KindCounts::default(), &audited, &entry, &applied);
-            }
-        }
-        for (mut entry, uses_existing_objects) in entries {
-            if uses_existing_objects {
-                aim(&mut entry, &checked.fleet);
-            }
-            let applied = checked.apply(&entry);
-            count_kind(&effective, &audited, &entry, &applied);
-            let proposal = entry.proposal.inner();
-            if proposal.proposer() == ProposerKind::Operator {
-                must_be_audited.lock().unwrap().insert(proposal.name());
-            }
-        }
-        Ok(())
-    });
-    if let Err(error) = result {
-        panic!("{error}");
-    }
-    // Random logs rarely let a node fail and return.
-    let (mut checked, register) = (CheckedLog::default(), rollout_prefix(false).swap_remove(0).proposal);
-    let tick = Proposal::from(Tick { ttl_ms: 10, renewals: Vec::new() });
-    for (ms, proposal) in [(0, register.clone()), (0, tick.clone()), (60_000, tick), (60_000, register)] {
-        let entry = stamped(FleetTime::from_ms(ms), None, proposal);
-        count_kind(&effective, &audited, &entry, &checked.apply(&entry));
-    }
-    let effective = effective.into_inner().unwrap();
-    let missing: BTreeSet<_> = Proposal::NAMES.iter().copied().filter(|name| !effective.contains_key(name)).collect();
-    assert_eq!(missing, UNCOUNTED_KINDS.into(), "kinds that never took effect");
-    assert!(effective.values().all(|count| *count >= 5), "{effective:?}");
-    let audited = audited.into_inner().unwrap();
-    let kinds: BTreeSet<_> = audited.keys().copied().collect();
-    assert_eq!(kinds, must_be_audited.into_inner().unwrap(), "kinds that left a record: {audited:?}");
-}
-
 /// Random logs of all kinds contain few changes, so this test draws only those, with steps of rollouts and reports.
 #[test]
 fn any_order_of_changes_preserves_the_invariants() {
@@ -206,5 +156,60 @@ proptest! {
         if let Some((copy, text_when_copied)) = copy {
             prop_assert_eq!(format!("{copy:?}"), text_when_copied);
         }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn any_log_preserves_the_invariants() {
+        let (effective, audited) = (KindCounts::default(), KindCounts::default());
+        let must_be_audited = Mutex::new(BTreeSet::from_iter(AUDITED_SYSTEM_KINDS.iter().copied()));
+        let config = Config { cases: 300, failure_persistence: None, ..Config::default() };
+        // Nine entries in ten are adjusted by `aim` to refer to existing objects. Otherwise most would be rejected.
+        let logs = prop::collection::vec((entry(), prop::bool::weighted(0.9)), 1..120);
+        // The seed is fixed, because other random logs may lack a kind of proposal by chance.
+        let rng = TestRng::deterministic_rng(config.rng_algorithm);
+        let result = TestRunner::new_with_rng(config, rng).run(&logs, |entries| {
+            let mut checked = CheckedLog::default();
+            // Three logs in four start with a rollout. In one of these three, the rollout has already failed.
+            if entries.len() % 4 != 0 {
+                for entry in rollout_prefix(entries.len() % 4 == 1) {
+                    let applied = checked.apply(&entry);
+                    count_kind(&KindCounts::default(), &audited, &entry, &applied);
+                }
+            }
+            for (mut entry, uses_existing_objects) in entries {
+                if uses_existing_objects {
+                    aim(&mut entry, &checked.fleet);
+                }
+                let applied = checked.apply(&entry);
+                count_kind(&effective, &audited, &entry, &applied);
+                let proposal = entry.proposal.inner();
+                if proposal.proposer() == ProposerKind::Operator {
+                    must_be_audited.lock().unwrap().insert(proposal.name());
+                }
+            }
+            Ok(())
+        });
+        if let Err(error) = result {
+            panic!("{error}");
+        }
+        // Random logs rarely let a node fail and return.
+        let (mut checked, register) = (CheckedLog::default(), rollout_prefix(false).swap_remove(0).proposal);
+        let tick = Proposal::from(Tick { ttl_ms: 10, renewals: Vec::new() });
+        for (ms, proposal) in [(0, register.clone()), (0, tick.clone()), (60_000, tick), (60_000, register)] {
+            let entry = stamped(FleetTime::from_ms(ms), None, proposal);
+            count_kind(&effective, &audited, &entry, &checked.apply(&entry));
+        }
+        let effective = effective.into_inner().unwrap();
+        let missing: BTreeSet<_> =
+            Proposal::NAMES.iter().copied().filter(|name| !effective.contains_key(name)).collect();
+        assert_eq!(missing, UNCOUNTED_KINDS.into(), "kinds that never took effect");
+        assert!(effective.values().all(|count| *count >= 5), "{effective:?}");
+        let audited = audited.into_inner().unwrap();
+        let kinds: BTreeSet<_> = audited.keys().copied().collect();
+        assert_eq!(kinds, must_be_audited.into_inner().unwrap(), "kinds that left a record: {audited:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! Tests of `POST /apply`. `tests/cli/directory.rs` covers files and their errors.
+//! Tests of `POST /apply`. `tests/system/cli/directory.rs` covers files and their errors.
 
 mod protections;
 mod sources;

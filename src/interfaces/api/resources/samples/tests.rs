@@ -1,4 +1,4 @@
-//! Tests who gets taps, and who may open them. `tests/interop/samples` has the records.
+//! Tests who gets taps, and who may open them. `tests/system/interop/samples` has the records.
 
 use std::collections::BTreeMap;
 

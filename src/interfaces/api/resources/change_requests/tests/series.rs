@@ -296,21 +296,25 @@ async fn replay(steps: impl IntoIterator<Item = Step>) {
     }
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { cases: 96, max_shrink_iters: 200, ..ProptestConfig::default() })]
+mod slow {
+    use super::*;
 
-    #[test]
-    fn no_series_of_one_operator_gives_a_protected_host_what_no_one_else_has_seen(
-        approval in select(&["always", "destinations"][..]),
-        steps in prop::collection::vec(step(), 10..40),
-    ) {
-        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-            let mut world = World::new(approval).await;
-            let end = (0..REPORTED.len()).flat_map(|host| [Step::CallOnHost(host, "DELETE", "/credential"), Step::Connect(host)]);
-            for step in steps.into_iter().chain(end) {
-                world.take(&step).await?;
-            }
-            Ok::<(), TestCaseError>(())
-        })?;
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 96, max_shrink_iters: 200, ..ProptestConfig::default() })]
+
+        #[test]
+        fn no_series_of_one_operator_gives_a_protected_host_what_no_one_else_has_seen(
+            approval in select(&["always", "destinations"][..]),
+            steps in prop::collection::vec(step(), 10..40),
+        ) {
+            tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+                let mut world = World::new(approval).await;
+                let end = (0..REPORTED.len()).flat_map(|host| [Step::CallOnHost(host, "DELETE", "/credential"), Step::Connect(host)]);
+                for step in steps.into_iter().chain(end) {
+                    world.take(&step).await?;
+                }
+                Ok::<(), TestCaseError>(())
+            })?;
+        }
     }
 }

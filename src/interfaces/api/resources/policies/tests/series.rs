@@ -157,11 +157,15 @@ async fn play(moves: &[Move]) -> Result<(), TestCaseError> {
     Ok(())
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { cases: 128, max_shrink_iters: 300, ..ProptestConfig::default() })]
+mod slow {
+    use super::*;
 
-    #[test]
-    fn no_series_of_calls_makes_an_agent_newly_break_a_policy(moves in prop::collection::vec(moves(), 10..40)) {
-        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(play(&moves))?;
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 128, max_shrink_iters: 300, ..ProptestConfig::default() })]
+
+        #[test]
+        fn no_series_of_calls_makes_an_agent_newly_break_a_policy(moves in prop::collection::vec(moves(), 10..40)) {
+            tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(play(&moves))?;
+        }
     }
 }

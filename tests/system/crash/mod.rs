@@ -1,0 +1,10 @@
+//! Crash tests with the real program on a real disk: killing it at random moments under load, a full disk, and
+//! unusable data directories.
+#![expect(clippy::print_stdout, reason = "a test prints its seed and the size of its load")]
+
+mod directory;
+pub(crate) mod disk;
+mod kills;
+mod load;
+mod mount;
+mod nightly;

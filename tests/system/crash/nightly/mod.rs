@@ -1,0 +1,3 @@
+//! Crash tests that mount file systems on loop devices.
+
+mod power_cuts;
