@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Runs `make try` and `make test` from start to finish, in a clone of HEAD on a Debian that has nothing but git, curl and make.
+# Root installs the compilers. Both commands then run as an ordinary user, without Go, Postgres or a browser.
 # shellcheck source=tests/deploy/roots.sh
 . "$(dirname "$0")/roots.sh"
 
@@ -15,9 +16,15 @@ mount_toolchain
 inside update-ca-certificates >/dev/null
 git clone --quiet . "$root/src"
 
+echo "== set-up"
+inside make -C /src setup-build
+inside find /src /tmp -path '*/toolchains/*' -prune -o -exec chown --no-dereference nobody {} +
+as_user() { inside setpriv --reuid nobody --regid nogroup --clear-groups "$@"; }
+echo "== set-up passed after $SECONDS s"
+
 echo "== make try"
 # Job control gives the command a process group, which gets the interrupt like one in a terminal.
-inside bash -euo pipefail -c '
+as_user bash -euo pipefail -c '
 	set -m
 	make -C /src try >/tmp/try.log 2>&1 &
 	until link="$(grep -Eom 1 "http://127[^ ]*#[^ ]+" /tmp/try.log)"; do
@@ -33,5 +40,5 @@ inside bash -euo pipefail -c '
 echo "== make try passed after $SECONDS s"
 
 echo "== make test"
-inside make -C /src test
+as_user make -C /src test
 echo "== both commands passed after $SECONDS s"
