@@ -45,12 +45,10 @@ test: test-quick test-web ## runs the quick tests, which need no root, Go, Postg
 check: PROFILE = iterate
 check: format lint-clippy check-tests check-web ## formats, lints and tests what your edits can affect
 
-fix: web-tools ## formats the sources, and updates the generated files
-	cargo fmt --all
+fix: format format-web ## formats the sources, and updates the generated files
 	cargo fmt --manifest-path tests/fuzz/Cargo.toml
 	AMPORA_REWRITE=1 $(TEST) --test tidy -- generated::
 	AMPORA_REWRITE=1 $(TEST) --test conformance
-	$(NPM) run format
 	$(NPM) run types
 
 test-all: test test-slow test-system test-browser ## adds real collectors, Postgres and the browser to the quick tests; needs root
@@ -97,8 +95,12 @@ check-tests: setup-build
 	@test -d $(TARGET)/iterate || echo "The first check compiles everything with optimization. On two cores, that takes half an hour."
 	.ci/run-tests --changed $(QUICK_TESTS)
 
+# The working directory tells `if-changed` which files to watch.
 check-web: web-tools
-	cd $(WEB) && $(CURDIR)/.ci/if-changed sh -c 'npm run format && npm run check && npm test -- --dir src'
+	cd $(WEB) && $(CURDIR)/.ci/if-changed $(MAKE) -C $(CURDIR) format-web lint-web test-web
+
+format-web: web-tools
+	$(NPM) run format
 
 # --- The gate's other checks ---
 
