@@ -4,8 +4,11 @@ use std::time::Duration;
 
 use ampora_test_kit::{Outcome, within};
 
-/// Time limit for conditions. It is longer than any delay of the server (5 s before the second report of an agent),
-/// and allows for a busy machine.
+/// Time limit for conditions. It is longer than the server's delay of 5 s before the second report of an agent, and
+/// allows for a busy machine.
+///
+/// It is shorter than the server's default timers of 30 s, so a test notices if a condition only comes true by one of
+/// them. A test that waits for a timer of more than 5 s uses [`ampora_test_kit::eventually`] instead.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Number of responses that even a stalled client receives: one before the stall, the stalled one, and one after it.

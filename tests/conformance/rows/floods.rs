@@ -5,7 +5,7 @@
 use std::net::TcpStream;
 use std::time::Duration;
 
-use ampora_test_kit::{Stopwatch, pause};
+use ampora_test_kit::{Stopwatch, eventually, pause};
 use prost::Message;
 
 use crate::agent::{Agent, PROTOBUF, Via};
@@ -200,7 +200,8 @@ fn unread_admin_responses_time_out() {
         // send as much as the server accepts
         while http.try_send(&request.repeat(100)) {}
     }
-    until("the connections are closed", || closed_connections(&server, "admin", "unread") >= 3.0);
+    // The server must first fill the buffers of the connections, and then waits for ten seconds.
+    eventually("the connections are closed", || closed_connections(&server, "admin", "unread") >= 3.0);
     let growth = server.peak_memory().saturating_sub(initial_peak);
     assert!(growth < 64 * 1024 * 1024, "{growth} bytes");
 }

@@ -1,5 +1,6 @@
 //! Forgetting agents (removing their records from the fleet), and what happens when they connect again.
 
+use ampora_test_kit::eventually;
 use http::StatusCode;
 
 use crate::agent::{Agent, Via};
@@ -33,7 +34,7 @@ fn restarts_with_a_new_uid_leave_one_agent() {
     }
     let mut last = Agent::introduced(&server, Via::WebSocket);
     assert!(total() > Some(1), "disconnected agents are kept for a while");
-    until("one agent", || {
+    eventually("one agent", || {
         assert_eq!(last.send_heartbeat().error_response, None);
         total() == Some(1)
     });

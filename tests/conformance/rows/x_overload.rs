@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use ampora_proto::wire::server_error_response::Details;
 use ampora_proto::wire::{RemoteConfigStatuses, ServerErrorResponseType};
+use ampora_test_kit::eventually;
 use serde_json::json;
 
 use crate::agent::{Agent, BOTH, PROTOBUF, Via};
-use crate::deadline::until;
 use crate::http::{self, Response};
 use crate::messages;
 use crate::row::{Row, open, row};
-use crate::server::{self, Server};
+use crate::server::Server;
 use crate::ws::UPGRADE;
 
 pub(crate) const ROWS: &[Row] = &[
@@ -53,7 +53,8 @@ pub(crate) const ROWS: &[Row] = &[
 
 /// Slow start first offers the configuration to ten agents, and doubles that number once they have confirmed it.
 fn c_311_slow_start() {
-    let server = server::shared();
+    // On a shared server, each batch would wait for the changes and rollouts of all other tests.
+    let server = Server::start(&[]);
     let label = messages::name();
     let mut agents: Vec<_> =
         (0..25).map(|_| Agent::with_uid(&server, Via::WebSocket, messages::uid(), label.clone())).collect();
@@ -72,7 +73,7 @@ fn c_311_slow_start() {
     server.put_group_with(&label, &group);
     let mut offered = BTreeSet::new();
     for window in [10, 20, 25] {
-        until("the next batch", || {
+        eventually("the next batch", || {
             for (number, agent) in agents.iter_mut().enumerate() {
                 let messages = agent.drain();
                 if messages.iter().any(|message| message.remote_config.is_some()) {
@@ -80,7 +81,7 @@ fn c_311_slow_start() {
                 }
             }
             assert!(offered.len() <= window, "{} of {window}", offered.len());
-            (offered.len() == window).then_some(())
+            if offered.len() == window { Ok(()) } else { Err(format!("{} of {window} offers", offered.len())) }
         });
         for (number, agent) in agents.iter_mut().enumerate() {
             let replies = agent.send_heartbeats(2);
