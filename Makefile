@@ -51,7 +51,7 @@ fix: format format-web ## formats the sources, and updates the generated files
 	AMPORA_REWRITE=1 $(TEST) --test conformance
 	$(NPM) run types
 
-test-all: test test-slow test-system test-browser ## adds real collectors, Postgres and the browser to the quick tests; needs root
+test-all: setup-test-all test test-slow test-system test-browser ## adds real collectors, Postgres and the browser to the quick tests; needs root
 
 # --- The parts of `test` and `test-all` ---
 
@@ -95,9 +95,10 @@ check-tests: setup-build
 	@test -d $(TARGET)/iterate || echo "The first check compiles everything with optimization. On two cores, that takes half an hour."
 	.ci/run-tests --changed $(QUICK_TESTS)
 
-# The working directory tells `if-changed` which files to watch.
+# The working directory tells `if-changed` which files to watch. The inner make inherits no options, because with -n or -i
+# it would succeed without a check, and `if-changed` would remember that.
 check-web: web-tools
-	cd $(WEB) && $(CURDIR)/.ci/if-changed $(MAKE) -C $(CURDIR) format-web lint-web test-web
+	cd $(WEB) && MAKEFLAGS= $(CURDIR)/.ci/if-changed make -C $(CURDIR) format-web lint-web test-web
 
 format-web: web-tools
 	$(NPM) run format
@@ -115,7 +116,7 @@ lint-format:
 	cargo fmt --all --check
 	cargo fmt --manifest-path tests/fuzz/Cargo.toml --check
 
-lint-clippy:
+lint-clippy: setup-build
 	.ci/clippy
 
 lint-doc:
@@ -179,8 +180,8 @@ NIGHTLY_MODEL_CASES ?= 5000
 NIGHTLY_MODEL_SEED ?= $(shell date +%s)
 NIGHTLY_FUZZ_SECONDS ?= 300
 
-nightly: setup-nightly system-tools $(DENY) $(if $(COLLECTOR_FILES),collector-files) ## runs the checks that take too long for every change; takes hours
-	$(MAKE) nightly-advisories nightly-tests hotpath-node fuzz FUZZ_SECONDS=$(NIGHTLY_FUZZ_SECONDS)
+nightly: setup-nightly system-tools $(DENY) ## runs the checks that take too long for every change; takes hours
+	$(MAKE) $(if $(COLLECTOR_FILES),collector-files) nightly-advisories nightly-tests hotpath-node fuzz FUZZ_SECONDS=$(NIGHTLY_FUZZ_SECONDS)
 
 nightly-advisories: $(DENY)
 	.ci/advisories $(DENY) --if-reachable
