@@ -25,6 +25,10 @@ fn main() -> ExitCode {
         let _ = writeln!(std::io::stderr(), "{error}");
         return ExitCode::FAILURE;
     }
+    // Tests of rolling upgrades let this build play the next version. No released build has debug assertions.
+    if cfg!(debug_assertions) && std::env::var_os("TEST_AS_NEXT_AMPORA").is_some() {
+        ampora_fleet::state::Feature::enable_test_level();
+    }
     let server = LocalServer { dashboard: Dashboard(ampora_dashboard::FILES) };
     let Err(error) = ampora_cli::run(args::parse(arguments), &process_context(), &server) else {
         return ExitCode::SUCCESS;

@@ -29,7 +29,7 @@ use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_history::reported;
 use ampora_ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
 use ampora_index::flow::{Answer, Board, Question};
-use ampora_index::incidents::Symptoms;
+use ampora_index::incidents::Alerts;
 use ampora_proto::wire;
 use ampora_raft::{Consensus, RowStore};
 use ampora_secrets::Vault;
@@ -285,8 +285,8 @@ impl Backend for NodeBackend {
         self.server.get().map(|server| server.flow.board()).unwrap_or_default()
     }
 
-    fn symptoms(&self) -> Arc<Symptoms> {
-        self.server.get().map(|server| Arc::clone(&server.flow.symptoms.read())).unwrap_or_default()
+    fn alerts(&self) -> Arc<Alerts> {
+        self.server.get().map(|server| Arc::clone(&server.flow.alerts.read())).unwrap_or_default()
     }
 
     fn ask_owner(&self, owner: NodeId, question: Question) -> BoxFuture<'_, Option<Answer>> {

@@ -65,12 +65,12 @@ pub(super) fn start(
     duties
 }
 
-/// Starts the tasks that read through the API: the choice of taps, and the search for symptoms. The drain waits for
+/// Starts the tasks that read through the API: the choice of taps, and the search for alerts. The drain waits for
 /// that search, because it saves a file.
 pub(super) fn start_watching(config: &Config, server: &AgentServer, api: ampora_api::Api) {
     let (tasks, data_dir) = (&server.node.tasks, config.node.data_dir.clone());
     tasks.spawn(samples::watch(server.flow.clone(), api.clone(), tasks.stopping()));
-    let index: incidents::IndexSource = Box::new(move || Box::pin(api.clone().index_for_symptoms()));
+    let index: incidents::IndexSource = Box::new(move || Box::pin(api.clone().index_for_alerts()));
     tasks.spawn(incidents::watch(server.flow.clone(), index, data_dir, tasks.stopping()));
 }
 

@@ -16,7 +16,7 @@ use ampora_cluster::{KeySharing, origin, seeds};
 use ampora_fleet::outcome::{JoinGrant, Rejection};
 use ampora_fleet::proposal::RedeemJoinToken;
 use ampora_fleet::records::Peer;
-use ampora_fleet::state::{FEATURE_LEVEL, Fleet};
+use ampora_fleet::state::{Feature, Fleet};
 use ampora_history::reader::HistoryReader;
 use ampora_ids::{BodyHash, InstanceUid, KeyId, NodeId};
 use ampora_raft::{Consensus, ProposeError, RaftRequest, RaftResponse};
@@ -227,7 +227,7 @@ impl PeerHandler for PeerService {
         }
         let hello = Hello {
             version: env!("CARGO_PKG_VERSION").into(),
-            level: FEATURE_LEVEL,
+            level: Feature::newest_level(),
             cluster_id,
             node: log.map(|(consensus, _)| consensus.status().node).or(self.stored_node_id),
         };

@@ -14,11 +14,9 @@ use ampora_cluster::identity::NodeIdentity;
 use ampora_cluster::origin;
 use ampora_cluster::{Bootstrap, Peering};
 use ampora_fleet::outcome::Rejection;
-use ampora_fleet::proposal::{
-    Command, Initialize, Origin, PutPeer, PutRolloutRules, PutToken, RegisterNode, SetFeatureLevel,
-};
+use ampora_fleet::proposal::{Command, Initialize, Origin, PutPeer, PutRolloutRules, PutToken, RegisterNode};
 use ampora_fleet::records::{HashKey, RolloutRules};
-use ampora_fleet::state::FEATURE_LEVEL;
+use ampora_fleet::state::Feature;
 use ampora_ids::{Epoch, NodeId};
 use ampora_raft::{Consensus, ConsensusConfig, EffectSink, LogLimits, ProposeError, Timings};
 use ampora_storage::store::Store;
@@ -177,12 +175,16 @@ pub(super) async fn register(
     if consensus.view().fleet.meta().lineage == 0 {
         let lineage = u128::from_be_bytes(entropy::bytes());
         let hash_key = HashKey(entropy::bytes());
-        match propose_at_startup(consensus, node, Initialize { lineage, hash_key }).await {
+        match propose_at_startup(
+            consensus,
+            node,
+            Initialize { lineage, hash_key, feature_level: Feature::newest_level() },
+        )
+        .await
+        {
             Ok(()) | Err(RunError::Refused(Rejection::AlreadyInitialized)) => {}
             Err(error) => return Err(error),
         }
-        let level = FEATURE_LEVEL;
-        propose_at_startup(consensus, node, SetFeatureLevel { level }).await?;
     }
     let proposal = RegisterNode {
         node,

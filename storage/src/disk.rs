@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-use ampora_fleet::state::FIRST_LEVEL;
+use ampora_fleet::state::Feature;
 
 use crate::format;
 
@@ -42,7 +42,7 @@ pub struct DiskState {
 impl Disk {
     /// Creates a handle for the disk that holds `path`. `watermark` replaces the default watermark.
     pub fn new(path: &Path, watermark: Option<u64>) -> Self {
-        Self { path: path.to_owned(), watermark, format_level: Arc::new(FIRST_LEVEL.into()) }
+        Self { path: path.to_owned(), watermark, format_level: Arc::new(Feature::Base.level().into()) }
     }
 
     /// Marks the directory as requiring a feature level. Call this before writing rows of that level.

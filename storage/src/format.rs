@@ -6,27 +6,25 @@
 use std::io;
 use std::path::Path;
 
-use ampora_fleet::state::{FEATURE_LEVEL, first_version};
+use ampora_fleet::state::Feature;
 
 /// The text with which the file starts.
 const PREFIX: &str = "ampora data";
 
-/// The highest number in a file of the retired format, which lacks the words `feature level`.
-const RETIRED_MAX: u16 = 5;
-
 /// The name that [`ampora_files::replace`] gives the file while it is written.
 pub(crate) const FORMAT_TEMP_FILE: &str = "format.new";
 
-/// Tells an operator how to leave the retired format of data directories and backups behind.
-pub(crate) const WAY_ACROSS: &str = "run `ampora export` against a node of the version that wrote it, then start this \
-                                     version with an empty data directory and run `ampora apply`";
+/// Tells an operator how to carry over the data of a version whose formats this one cannot use.
+pub const MIGRATION_STEPS: &str = "with ampora 0.4.0, run `ampora cluster finalize-upgrade`, `ampora secrets key export` \
+    and `ampora cluster backup save`; then run `ampora cluster backup restore` of this version with an empty data \
+    directory, and let the other nodes join with empty ones (see docs/guides/upgrading.md)";
 
 /// The format that the file declares for its directory.
 #[derive(Debug)]
 pub(crate) enum Format {
     /// This program can read the directory.
     Readable,
-    /// The directory is older than the first feature level.
+    /// The directory is older than [`Feature::Base`].
     Retired,
     /// A newer program wrote the directory, and described its format with this text.
     Newer(String),
@@ -40,13 +38,10 @@ pub(crate) fn read(path: &Path) -> io::Result<Format> {
     let Some(found) = text.strip_prefix(PREFIX).map(str::trim) else {
         return Ok(Format::Foreign);
     };
-    let starts_within = |text: &str, max: u16| {
-        let number = text.split(' ').next().and_then(|number| number.parse::<u16>().ok());
-        number.is_some_and(|number| number <= max)
-    };
-    Ok(match found.strip_prefix("feature level ") {
-        Some(level) if starts_within(level, FEATURE_LEVEL) => Format::Readable,
-        None if starts_within(found.trim_start_matches("level "), RETIRED_MAX) => Format::Retired,
+    let level = found.strip_prefix("feature level ").and_then(|rest| rest.split(' ').next()?.parse::<u16>().ok());
+    Ok(match level {
+        Some(level) if level < Feature::Base.level() => Format::Retired,
+        Some(level) if level <= Feature::newest_level() => Format::Readable,
         Some(_) | None => Format::Newer(found.to_owned()),
     })
 }
@@ -55,7 +50,8 @@ pub(crate) fn read(path: &Path) -> io::Result<Format> {
 ///
 /// The file is replaced atomically. A partial file would make the directory look as if another program had created it.
 pub(crate) fn write(path: &Path, level: u16) -> io::Result<()> {
-    let remark = first_version(level).map(|version| format!(" (needs ampora {version} or later)"));
+    let remark =
+        Feature::with_level(level).map(|feature| format!(" (needs ampora {} or later)", feature.first_version()));
     let text = format!("{PREFIX} feature level {level}{}\n", remark.unwrap_or_default());
     ampora_files::replace(&path.join("format"), text.as_bytes())
 }

@@ -19,3 +19,5 @@ pub mod replay;
 pub mod restore;
 pub mod rows;
 pub mod store;
+
+pub use format::MIGRATION_STEPS;

@@ -6,13 +6,13 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ampora_fleet::state::{FEATURE_LEVEL, FIRST_LEVEL};
+use ampora_fleet::state::Feature;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
 use crate::disk::{Disk, DiskState};
 use crate::flush::{FlushTimer, Flusher, untimed};
-use crate::format::{self, FORMAT_TEMP_FILE, Format, WAY_ACROSS};
+use crate::format::{self, FORMAT_TEMP_FILE, Format, MIGRATION_STEPS};
 use crate::kv::{FatalErrorHandler, Kv, SledKv};
 use crate::log::Log;
 use crate::rows::Rows;
@@ -67,10 +67,13 @@ pub enum OpenError {
     #[error("a restore into {0} did not finish: empty the directory and restore the backup again")]
     Unfinished(PathBuf),
     /// The directory has the format from before the first feature level.
-    #[error("{0} has an older format that this program cannot read, and was left unchanged: {WAY_ACROSS}")]
+    #[error("{0} has an older format that this program cannot read, and was left unchanged: {MIGRATION_STEPS}")]
     Retired(PathBuf),
     /// A newer program wrote the directory.
-    #[error("{path} has format {found}, this program reads up to level {FEATURE_LEVEL}: use a newer ampora")]
+    #[error(
+        "{path} has format {found}, this program reads up to level {}: use a newer ampora",
+        Feature::newest_level()
+    )]
     Newer {
         /// The directory.
         path: PathBuf,
@@ -151,7 +154,7 @@ impl Store {
                 .map_err(io("mark the directory"))?;
         }
         if is_new {
-            format::write(path, FIRST_LEVEL).map_err(io("write the format"))?;
+            format::write(path, Feature::Base.level()).map_err(io("write the format"))?;
         }
         let kv = SledKv::open(&path.join("store"), options.on_fatal_error.clone()).map_err(io("open the store"))?;
         let kv = Arc::new(kv);
@@ -402,11 +405,11 @@ mod tests {
 
     #[test]
     fn a_directory_of_the_retired_format_is_refused_unchanged() {
-        for text in ["ampora data 1\n", "ampora data 5 (a remark)\n", "ampora data level 1\n"] {
+        for text in ["ampora data feature level 1\n", "ampora data feature level 2 (needs ampora 0.4.0 or later)\n"] {
             let dir = tempfile::tempdir().unwrap();
             std::fs::write(dir.path().join("format"), text).unwrap();
             let refused = Store::open(dir.path(), &StoreOptions::default()).unwrap_err().to_string();
-            assert!(refused.contains("`ampora export`") && refused.contains("`ampora apply`"), "{refused}");
+            assert!(refused.contains("backup save") && refused.contains("backup restore"), "{refused}");
             assert_eq!(check_version(dir.path()).unwrap_err().to_string(), refused);
             assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
             assert_eq!(std::fs::read_to_string(dir.path().join("format")).unwrap(), text);
@@ -418,10 +421,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(dir.path(), &StoreOptions::default()).unwrap();
         let text = std::fs::read_to_string(dir.path().join("format")).unwrap();
-        assert_eq!(text, "ampora data feature level 1 (needs ampora 0.3.0 or later)\n");
-        store.disk.raise_format(FEATURE_LEVEL).unwrap();
+        assert_eq!(text, "ampora data feature level 3 (needs ampora 0.5.0 or later)\n");
+        store.disk.raise_format(Feature::newest_level()).unwrap();
         check_version(dir.path()).unwrap();
-        store.disk.raise_format(FEATURE_LEVEL + 1).unwrap();
+        store.disk.raise_format(Feature::newest_level() + 1).unwrap();
         assert!(matches!(check_version(dir.path()), Err(OpenError::Newer { .. })));
     }
 }

@@ -5,9 +5,9 @@ use std::fmt::Debug;
 use ampora_fleet::outcome::ApprovalRejection;
 use ampora_fleet::proposal::{Assign, Edit, IncidentStep, NoteIncidents, Proposal, Step};
 use ampora_fleet::records::{
-    Admission, BadHealth, Explanation, FileRules, ForgottenAgent, Gate, Group, HashKey, Health, Illness, Incident,
-    Membership, NoticeKind, Obstacle, Pace, PolicyMode, Premises, Release, Revision, Rollout, RolloutHistory,
-    StoppedTeam, Subject, Symptom,
+    Admission, Alert, BadHealth, Explanation, FileRules, ForgottenAgent, Gate, Group, HashKey, Health, Illness,
+    Incident, Membership, NoticeKind, Obstacle, Pace, PolicyMode, Premises, Release, Revision, Rollout, RolloutHistory,
+    StoppedTeam, Subject,
 };
 use ampora_fleet::rows::Row;
 use ampora_flow::{Cause, Delivery, Signal, State, Verdict};
@@ -50,7 +50,7 @@ fn explanation() -> Explanation {
 }
 
 fn incident() -> Incident {
-    let symptom = Symptom {
+    let alert = Alert {
         kind: "data_loss".into(),
         code: "code".into(),
         is_error: true,
@@ -71,13 +71,13 @@ fn incident() -> Incident {
         since: WallTime::from_ms(5),
         twin: Some(NoticeKind::DataLoss),
     };
-    Incident { id: 268, symptom, until: Some(WallTime::from_ms(6)), changed_at: FleetTime::from_ms(7), relapses: 2 }
+    Incident { id: 268, alert, until: Some(WallTime::from_ms(6)), changed_at: FleetTime::from_ms(7), relapses: 2 }
 }
 
 pub(super) fn note_incidents() -> Proposal {
-    let symptom = || Box::new(incident().symptom);
-    let (open, close) = (IncidentStep::Open(symptom()), IncidentStep::Close(2, WallTime::from_ms(6)));
-    NoteIncidents { steps: vec![open, IncidentStep::Continue(1, symptom()), close] }.into()
+    let alert = || Box::new(incident().alert);
+    let (open, close) = (IncidentStep::Open(alert()), IncidentStep::Close(2, WallTime::from_ms(6)));
+    NoteIncidents { steps: vec![open, IncidentStep::Continue(1, alert()), close] }.into()
 }
 
 fn forgotten() -> Row {

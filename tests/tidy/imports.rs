@@ -24,7 +24,7 @@ const RULES: &[(&str, &[&str], &str)] = &[
     ),
     (
         "bincode::",
-        &["storage/src/codec.rs", "src/domain/flow/testing.rs"],
+        &["storage/src/codec/", "src/domain/flow/testing.rs"],
         "use `ampora_storage::codec`, which sets limits and writes envelopes",
     ),
     ("env::var_os", READS_ENVIRONMENT, "pass the environment as an argument"),

@@ -63,9 +63,6 @@ struct Operator {
 /// Runs an operator until fault injection ends.
 pub(super) async fn run(clients: Clients, number: u64, role: Role, rng: Rng) {
     let mut operator = Operator { clients, rng, name: format!("{role:?}-{number}").to_lowercase(), calls: 0 };
-    if matches!(role, Role::Objects) {
-        operator.finalize_upgrade().await;
-    }
     let mut round = 0;
     while !operator.clients.have_faults_ended() {
         let pause = match role {

@@ -10,7 +10,7 @@ use ampora_cluster::identity::NodeIdentity;
 use ampora_cluster::{RestartCheck, drive_members, origin, rebuild, rendezvous, run_restart_checks};
 use ampora_fleet::proposal::{Proposal, PutPeer};
 use ampora_fleet::records::Peer;
-use ampora_fleet::state::FEATURE_LEVEL;
+use ampora_fleet::state::Feature;
 use ampora_ids::NodeId;
 use ampora_raft::{BootstrapMode, Consensus};
 use ampora_storage::flush::Flusher;
@@ -107,7 +107,7 @@ pub(super) fn spawn(environment: &Environment, consensus: &Consensus, tasks: &Ta
 
     let log = consensus.clone();
     tasks.spawn(async move {
-        let own = Peer { id: node, key: key(node), address: addresses.of(node), level: FEATURE_LEVEL };
+        let own = Peer { id: node, key: key(node), address: addresses.of(node), level: Feature::newest_level() };
         loop {
             tokio::time::sleep(PERIOD).await;
             let view = log.view();

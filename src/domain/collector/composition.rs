@@ -54,7 +54,7 @@ impl Layer {
 
     /// Returns the layer as a part with these files.
     pub fn as_part<'a>(&'a self, files: &'a Files) -> parts::Part<'a> {
-        parts::Part { name: &self.name, files, overrides: self.overrides, rules: self.source.rules }
+        parts::Part { name: &self.name, files, overrides: self.overrides }
     }
 
     fn of_part(part: &Part, variables: &Variables) -> Self {

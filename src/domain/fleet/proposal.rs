@@ -1,7 +1,7 @@
 //! Proposals: the commands that change the fleet, and the log entries made from them.
 //!
-//! Each kind of proposal is a type with its own file in [`crate::state`]. That file states who may propose it, its
-//! feature level and its output, and applies it. This module lists the kinds and re-exports their types.
+//! Each kind of proposal is a type with its own file in [`crate::state`]. That file states who may propose it
+//! and its output, and applies it. This module lists the kinds by their features, and re-exports their types.
 //!
 //! Entries are stored, so new variants must be added at the end of an enum. This also applies to the enums inside a
 //! proposal.
@@ -21,7 +21,7 @@ pub use crate::state::agents::note_silence::SilenceNote;
 pub use crate::state::approval::decide_request::Answer;
 pub use crate::state::backups::note_snapshot::SnapshotStep;
 pub use crate::state::changes::{
-    Arrival, Assign, Edit, Observe, PutGroup, PutSecret, Rendered, RolloutCommand, SetLabels, Start,
+    Arrival, Assign, Edit, PutGroup, PutSecret, Rendered, RolloutCommand, SetLabels, Start,
 };
 pub use crate::state::credentials::issue_credential::EnrollmentGrant;
 pub use crate::state::dispatches::mark_deliveries::{Mark, MarkTo};
@@ -32,7 +32,7 @@ pub use crate::state::regions::change_region::RegionStep;
 pub use crate::state::rollouts::move_rollouts::{RolloutMove, Step};
 pub use crate::state::samples::{SampleStep, SampleUse};
 pub use crate::state::sources::{Claim, Declaration};
-use crate::state::{Context, Fleet};
+use crate::state::{Context, Feature, Fleet};
 use ampora_ids::TraceContext;
 
 /// A log entry: a proposal with its time and origin.
@@ -95,9 +95,6 @@ pub trait Command: Into<Proposal> {
     /// The kind of caller that may make this proposal.
     const PROPOSER: ProposerKind;
 
-    /// The lowest feature level at which every voter can apply this proposal, ignoring a proposal that it wraps.
-    const LEVEL: u16;
-
     /// The result of the proposal if it takes effect.
     type Output: Output;
 
@@ -116,12 +113,15 @@ pub trait Command: Into<Proposal> {
 /// The output of a committed proposal of the kind `C`, or why the fleet rejected it.
 pub type CommandResult<C> = Result<<C as Command>::Output, Rejection>;
 
-/// Declares [`Proposal`] from a list of `Variant(Payload) in module`.
+/// Declares [`Proposal`] from one list of `Variant(Payload) in module` for each [`Feature`].
 ///
 /// The module, a path below [`crate::state`], defines a type that has the variant's name and implements [`Command`].
 /// The payload is that type, or a `Box` of it.
 macro_rules! proposals {
-    ($($(#[$cfg:meta])? $name:ident($payload:ty) in $($module:ident)::+,)+) => {
+    ($($feature:ident { $($(#[$cfg:meta])? $name:ident($payload:ty) in $($module:ident)::+,)+ })+) => {
+        proposals! { @flat $($($(#[$cfg])? $feature $name($payload) in $($module)::+,)+)+ }
+    };
+    (@flat $($(#[$cfg:meta])? $feature:ident $name:ident($payload:ty) in $($module:ident)::+,)+) => {
         $($(#[$cfg])? pub use crate::state::$($module)::+::$name;)+
 
         /// A change to the fleet.
@@ -152,10 +152,10 @@ macro_rules! proposals {
                 }
             }
 
-            /// See [`Command::LEVEL`].
+            /// The lowest feature level at which every voter can apply this proposal, ignoring one that it wraps.
             fn own_level(&self) -> u16 {
                 match self {
-                    $($(#[$cfg])? Self::$name(_) => $name::LEVEL,)+
+                    $($(#[$cfg])? Self::$name(_) => Feature::$feature.level(),)+
                 }
             }
 
@@ -178,92 +178,96 @@ macro_rules! proposals {
     };
 }
 
-// The position in this list is the encoded tag. Append new proposals, and never remove or reorder any.
+// The position in this list is the encoded tag. Append new proposals under a new feature, and never remove or
+// reorder any.
 proposals! {
-    #[cfg(test)]
-    NextFeature(NextFeature) in tests::levels,
-    Initialize(Initialize) in cluster::initialize,
-    RegisterNode(RegisterNode) in cluster::register_node,
-    NodeBatch(NodeBatch) in agents::node_batch,
-    StageBody(StageBody) in configurations::stage_body,
-    CreateVersion(CreateVersion) in configurations::create_version,
-    StageEdits(StageEdits) in changes::stage_edits,
-    Change(Change) in changes,
-    CreateDispatch(CreateDispatch) in dispatches::create_dispatch,
-    ExpandDispatch(ExpandDispatch) in dispatches::expand_dispatch,
-    MarkDeliveries(MarkDeliveries) in dispatches::mark_deliveries,
-    CancelDispatch(CancelDispatch) in dispatches::cancel_dispatch,
-    ExpireDeliveries(ExpireDeliveries) in dispatches::expire_deliveries,
-    PutToken(PutToken) in tokens::put_token,
-    ByOperator(ByOperator) in audit::by_operator,
-    TrimAudit(TrimAudit) in audit::trim_audit,
-    NoteRead(NoteRead) in agents::note_read,
-    ForgetAgent(ForgetAgent) in agents::forget_agent,
-    Retention(Retention) in retention,
-    MoveRollouts(MoveRollouts) in rollouts::move_rollouts,
-    PutRolloutRules(PutRolloutRules) in rollouts::put_rollout_rules,
-    CreateToken(CreateToken) in tokens::create_token,
-    DeleteToken(DeleteToken) in tokens::delete_token,
-    CreateEnrollmentToken(CreateEnrollmentToken) in tokens::create_enrollment_token,
-    DeleteEnrollmentToken(DeleteEnrollmentToken) in tokens::delete_enrollment_token,
-    SweepTokens(SweepTokens) in tokens::sweep_tokens,
-    NoteSnapshot(NoteSnapshot) in backups::note_snapshot,
-    LeaderStart(LeaderStart) in cluster::leader_start,
-    Tick(Tick) in cluster::tick,
-    DrainNode(DrainNode) in cluster::drain_node,
-    LeaveNode(LeaveNode) in cluster::leave_node,
-    AcquireLease(AcquireLease) in leases::acquire_lease,
-    ReleaseLease(ReleaseLease) in leases::release_lease,
-    UnderLease(UnderLease) in leases::under_lease,
-    PutPeer(PutPeer) in cluster::put_peer,
-    CreateJoinToken(CreateJoinToken) in cluster::create_join_token,
-    RedeemJoinToken(RedeemJoinToken) in cluster::redeem_join_token,
-    RemoveNode(RemoveNode) in cluster::remove_node,
-    SetFeatureLevel(SetFeatureLevel) in cluster::set_feature_level,
-    SetMemberRole(SetMemberRole) in cluster::set_member_role,
-    TransferLeader(TransferLeader) in cluster::transfer_leader,
-    NoteProgress(NoteProgress) in cluster::note_progress,
-    NoteClock(NoteClock) in cluster::note_clock,
-    NoteVersionRead(NoteVersionRead) in configurations::note_version_read,
-    DeleteJoinToken(DeleteJoinToken) in cluster::delete_join_token,
-    DeleteConfiguration(DeleteConfiguration) in configurations::delete_configuration,
-    ChangeBrowserSessions(ChangeBrowserSessions) in tokens::change_browser_sessions,
-    NoteSilence(NoteSilence) in agents::note_silence,
-    MoveDispatch(MoveDispatch) in dispatches::move_dispatch,
-    ChangeRegion(Box<ChangeRegion>) in regions::change_region,
-    NoteBackup(NoteBackup) in backups::note_backup,
-    StreamLogs(StreamLogs) in agents::stream_logs,
-    MoveOverlays(MoveOverlays) in groups::move_overlays,
-    PutKeyring(PutKeyring) in secrets::put_keyring,
-    NoteKeyExport(NoteKeyExport) in secrets::note_key_export,
-    PutTeam(PutTeam) in teams::put_team,
-    DeleteTeam(DeleteTeam) in teams::delete_team,
-    PutRoleBinding(PutRoleBinding) in people::put_role_binding,
-    DeleteRoleBinding(DeleteRoleBinding) in people::delete_role_binding,
-    SignInPerson(SignInPerson) in people::sign_in_person,
-    DeletePerson(DeletePerson) in people::delete_person,
-    PutNotification(PutNotification) in notifications::put_notification,
-    DeleteNotification(DeleteNotification) in notifications::delete_notification,
-    NoteAttempt(NoteAttempt) in notifications::note_attempt,
-    DropNotices(DropNotices) in notifications::drop_notices,
-    NoteLosses(NoteLosses) in notifications::note_losses,
-    RequestChange(Box<RequestChange>) in approval::request_change,
-    DecideRequest(DecideRequest) in approval::decide_request,
-    IssueCredential(Box<IssueCredential>) in credentials::issue_credential,
-    RevokeAgents(RevokeAgents) in credentials::revoke_agents,
-    ResetCredential(ResetCredential) in credentials::reset_credential,
-    PutEnrollmentRule(Box<PutEnrollmentRule>) in credentials::put_enrollment_rule,
-    DeleteEnrollmentRule(DeleteEnrollmentRule) in credentials::delete_enrollment_rule,
-    PutAuthority(PutAuthority) in credentials::put_authority,
-    NoteIncidents(NoteIncidents) in incidents,
-    PutPolicy(PutPolicy) in policies,
-    DeletePolicy(DeletePolicy) in policies,
-    DeleteSource(DeleteSource) in sources,
-    TakeSample(TakeSample) in samples,
-    UseSample(UseSample) in samples,
-    MoveSamples(MoveSamples) in samples,
-    PutPackage(PutPackage) in packages,
-    DeletePackage(DeletePackage) in packages,
+    Base {
+        Initialize(Initialize) in cluster::initialize,
+        RegisterNode(RegisterNode) in cluster::register_node,
+        NodeBatch(NodeBatch) in agents::node_batch,
+        StageBody(StageBody) in configurations::stage_body,
+        CreateVersion(CreateVersion) in configurations::create_version,
+        StageEdits(StageEdits) in changes::stage_edits,
+        Change(Change) in changes,
+        CreateDispatch(CreateDispatch) in dispatches::create_dispatch,
+        ExpandDispatch(ExpandDispatch) in dispatches::expand_dispatch,
+        MarkDeliveries(MarkDeliveries) in dispatches::mark_deliveries,
+        CancelDispatch(CancelDispatch) in dispatches::cancel_dispatch,
+        ExpireDeliveries(ExpireDeliveries) in dispatches::expire_deliveries,
+        PutToken(PutToken) in tokens::put_token,
+        ByOperator(ByOperator) in audit::by_operator,
+        TrimAudit(TrimAudit) in audit::trim_audit,
+        NoteRead(NoteRead) in agents::note_read,
+        ForgetAgent(ForgetAgent) in agents::forget_agent,
+        Retention(Retention) in retention,
+        MoveRollouts(MoveRollouts) in rollouts::move_rollouts,
+        PutRolloutRules(PutRolloutRules) in rollouts::put_rollout_rules,
+        CreateToken(CreateToken) in tokens::create_token,
+        DeleteToken(DeleteToken) in tokens::delete_token,
+        CreateEnrollmentToken(CreateEnrollmentToken) in tokens::create_enrollment_token,
+        DeleteEnrollmentToken(DeleteEnrollmentToken) in tokens::delete_enrollment_token,
+        SweepTokens(SweepTokens) in tokens::sweep_tokens,
+        NoteSnapshot(NoteSnapshot) in backups::note_snapshot,
+        LeaderStart(LeaderStart) in cluster::leader_start,
+        Tick(Tick) in cluster::tick,
+        DrainNode(DrainNode) in cluster::drain_node,
+        LeaveNode(LeaveNode) in cluster::leave_node,
+        AcquireLease(AcquireLease) in leases::acquire_lease,
+        ReleaseLease(ReleaseLease) in leases::release_lease,
+        UnderLease(UnderLease) in leases::under_lease,
+        PutPeer(PutPeer) in cluster::put_peer,
+        CreateJoinToken(CreateJoinToken) in cluster::create_join_token,
+        RedeemJoinToken(RedeemJoinToken) in cluster::redeem_join_token,
+        RemoveNode(RemoveNode) in cluster::remove_node,
+        SetFeatureLevel(SetFeatureLevel) in cluster::set_feature_level,
+        SetMemberRole(SetMemberRole) in cluster::set_member_role,
+        TransferLeader(TransferLeader) in cluster::transfer_leader,
+        NoteProgress(NoteProgress) in cluster::note_progress,
+        NoteClock(NoteClock) in cluster::note_clock,
+        NoteVersionRead(NoteVersionRead) in configurations::note_version_read,
+        DeleteJoinToken(DeleteJoinToken) in cluster::delete_join_token,
+        DeleteConfiguration(DeleteConfiguration) in configurations::delete_configuration,
+        ChangeBrowserSessions(ChangeBrowserSessions) in tokens::change_browser_sessions,
+        NoteSilence(NoteSilence) in agents::note_silence,
+        MoveDispatch(MoveDispatch) in dispatches::move_dispatch,
+        ChangeRegion(Box<ChangeRegion>) in regions::change_region,
+        NoteBackup(NoteBackup) in backups::note_backup,
+        StreamLogs(StreamLogs) in agents::stream_logs,
+        MoveOverlays(MoveOverlays) in groups::move_overlays,
+        PutKeyring(PutKeyring) in secrets::put_keyring,
+        NoteKeyExport(NoteKeyExport) in secrets::note_key_export,
+        PutTeam(PutTeam) in teams::put_team,
+        DeleteTeam(DeleteTeam) in teams::delete_team,
+        PutRoleBinding(PutRoleBinding) in people::put_role_binding,
+        DeleteRoleBinding(DeleteRoleBinding) in people::delete_role_binding,
+        SignInPerson(SignInPerson) in people::sign_in_person,
+        DeletePerson(DeletePerson) in people::delete_person,
+        PutNotification(PutNotification) in notifications::put_notification,
+        DeleteNotification(DeleteNotification) in notifications::delete_notification,
+        NoteAttempt(NoteAttempt) in notifications::note_attempt,
+        DropNotices(DropNotices) in notifications::drop_notices,
+        RequestChange(Box<RequestChange>) in approval::request_change,
+        DecideRequest(DecideRequest) in approval::decide_request,
+        IssueCredential(Box<IssueCredential>) in credentials::issue_credential,
+        RevokeAgents(RevokeAgents) in credentials::revoke_agents,
+        ResetCredential(ResetCredential) in credentials::reset_credential,
+        PutEnrollmentRule(Box<PutEnrollmentRule>) in credentials::put_enrollment_rule,
+        DeleteEnrollmentRule(DeleteEnrollmentRule) in credentials::delete_enrollment_rule,
+        PutAuthority(PutAuthority) in credentials::put_authority,
+        NoteIncidents(NoteIncidents) in incidents,
+        PutPolicy(PutPolicy) in policies,
+        DeletePolicy(DeletePolicy) in policies,
+        DeleteSource(DeleteSource) in sources,
+        TakeSample(TakeSample) in samples,
+        UseSample(UseSample) in samples,
+        MoveSamples(MoveSamples) in samples,
+        PutPackage(PutPackage) in packages,
+        DeletePackage(DeletePackage) in packages,
+    }
+    TestOnly {
+        #[cfg(test)]
+        NextFeature(NextFeature) in tests::levels,
+    }
 }
 
 impl Proposal {

@@ -30,7 +30,7 @@ pub enum Cause {
     Missing,
     /// A receiver that had steady traffic receives nothing.
     Silent,
-    /// A receiver that had steady traffic receives less than half of it. It needs feature level 2, like the next.
+    /// A receiver that had steady traffic receives less than half of it.
     Fallen,
     /// An exporter gets almost none of the items that connectors made for it.
     Unmade,

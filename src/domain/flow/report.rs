@@ -23,7 +23,7 @@ pub enum State {
     Idle,
     /// A component refuses or fails more than 1 % of its items, or an exporter is stuck.
     Losing,
-    /// No loss is known, but an exporter counts items as sent without having delivered them. It needs feature level 2.
+    /// No loss is known, but an exporter counts items as sent without having delivered them.
     CannotBeJudged,
 }
 
@@ -106,7 +106,7 @@ pub enum Delivery {
     Confirmed,
     /// It fails or is stuck.
     Losing,
-    /// Its counters say nothing about the delivery. It needs feature level 2.
+    /// Its counters say nothing about the delivery.
     Unconfirmed,
 }
 

@@ -49,7 +49,7 @@ fn shipped(name: &str) -> NewPolicy {
 fn merged(texts: &[&str]) -> Files {
     let file = |text: &&str| File { name: String::new(), content_type: String::new(), body: (*text).to_owned().into() };
     let all: Vec<_> = texts.iter().map(|it| ampora_proto::config::Files::new(vec![file(it)]).unwrap()).collect();
-    let part = |files| Part { name: "part", files, overrides: false, rules: FileRules::LATEST };
+    let part = |files| Part { name: "part", files, overrides: false };
     Files::Merged(parts::merge("edge", &all[0], &Vec::from_iter(all[1..].iter().map(part))).unwrap())
 }
 

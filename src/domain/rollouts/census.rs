@@ -88,8 +88,6 @@ pub struct Census {
     pub(crate) data_reading: Option<DataReading>,
     data_sample: Option<DataSample>,
     has_dedicated_token: bool,
-    /// Whether all nodes can read the steps of feature level 2.
-    pub(crate) has_level_2: bool,
 }
 
 /// Agents whose failures count as one.
@@ -196,7 +194,6 @@ impl Census {
             data_reading: None,
             data_sample: DataSample::of(rollout),
             has_dedicated_token,
-            has_level_2: fleet.has_level_2(),
         }
     }
 

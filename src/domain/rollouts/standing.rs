@@ -121,7 +121,6 @@ impl Standing {
         let answer_by = attempt.offered_at + rules.confirm_timeout_ms;
         let fails_at = || fleet.fails_at(agent, attempt).map(|(at, _)| at);
         match fleet.counted_condition(agent, &attempt.bad_health) {
-            None if attempt.timed_out_at.is_some() && !fleet.has_level_2() => (Suspect, fails_at()),
             None if agent.runs(&rollout.to) || attempt.timed_out_at.is_some() => (Excused, None),
             None => until(answer_by, Pending, Excused),
             Some(Condition::Healthy | Condition::Starting) if fleet.silence(agent).is_some() => (Stale, None),

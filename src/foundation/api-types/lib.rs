@@ -24,7 +24,6 @@ pub mod client;
 pub mod problem;
 
 pub mod about;
-pub mod activity;
 pub mod agents;
 pub mod apply;
 pub mod audit;

@@ -30,6 +30,28 @@ named_enum! {
     }
 }
 
+named_enum! {
+    /// How good or bad an event is.
+    EventSeverity {
+        /// Data or agents are harmed.
+        Error = "error",
+        /// Something did not go as intended.
+        Warning = "warning",
+        /// A rollout has moved on.
+        Progress = "progress",
+        /// An incident is over.
+        Resolved = "resolved",
+    }
+}
+
+/// A version of a configuration that was saved.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct SavedVersion {
+    /// The name of the configuration.
+    pub name: Arc<str>,
+    pub version: u32,
+}
+
 /// The query of `GET /timeline`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -61,7 +83,7 @@ pub struct TimelineQuery {
 
 page!(Timeline of TimelineEvent: "A page of the timeline, newest first.");
 
-/// Something that happened.
+/// Something that happened. An event never changes afterwards.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct TimelineEvent {
     /// Unique within the timeline.
@@ -75,6 +97,12 @@ pub struct TimelineEvent {
     pub group: Option<Arc<str>>,
     /// The event as a sentence without the name in `by`, such as `Created prod revision 7: added part cut`.
     pub text: String,
+    /// The first part of `text`, which says what happened.
+    pub title: String,
+    /// The rest of `text`.
+    pub detail: Option<String>,
+    /// Null for an event that is neither good nor bad.
+    pub severity: Option<EventSeverity>,
     /// The person or token that caused it.
     pub by: Option<Arc<str>>,
     /// The comment or the reason that they gave.
@@ -85,6 +113,8 @@ pub struct TimelineEvent {
     pub rollout: Option<String>,
     /// The id of the change request that it concerns.
     pub change_request: Option<String>,
-    /// The incident that begins or ends.
+    /// The version that it has saved.
+    pub version: Option<SavedVersion>,
+    /// The incident that begins or ends, as it was then. It names at most 32 of its groups.
     pub incident: Option<Incident>,
 }

@@ -29,7 +29,7 @@ use ampora_fleet::state::Fleet;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_ids::{BodyHash, ConfigHash, Epoch, InstanceUid, NodeId};
 use ampora_index::flow::Board;
-use ampora_index::incidents::Symptoms;
+use ampora_index::incidents::Alerts;
 use ampora_index::index::AgentIndex;
 use ampora_index::state::StateContext;
 use ampora_secrets::Vault;
@@ -208,13 +208,13 @@ impl Backend for MemoryBackend {
         Arc::clone(&self.state.lock().board)
     }
 
-    /// Finds the symptoms anew at each call, and so no silence.
-    fn symptoms(&self) -> Arc<Symptoms> {
+    /// Finds the alerts anew at each call, and so no silence.
+    fn alerts(&self) -> Arc<Alerts> {
         let (View { fleet, applied_index }, board, Now { fleet_time, wall_time, .. }) =
             (self.view(), self.flow(), self.now());
         let context = StateContext { fleet_time, wall_time, ..StateContext::default() };
         let index = AgentIndex::default().advance(&fleet, applied_index, context, &board.standings);
-        Arc::new(Symptoms::find(&index, &board, &mut Default::default(), context))
+        Arc::new(Alerts::find(&index, &board, &mut Default::default(), context))
     }
 
     fn now(&self) -> Now {

@@ -31,28 +31,26 @@ const OFFSETS_FORMS: (u64, u64) = (156, 148);
 /// Returns the collector that a request names.
 ///
 /// # Errors
-/// Fails if the name is not valid, the package does not exist, or the cluster cannot store it yet.
+/// Fails if the name is not valid, or the package does not exist.
 pub fn find(fleet: &Fleet, named: &PackageVersion) -> Result<Arc<Collector>, ChangeError> {
     let id = PackageId::new(&named.name, &named.version).map_err(|error| ChangeError::invalid("/collector", error))?;
-    if !fleet.has_level_2() {
-        return Err(ChangeError::NeedsUpgrade);
-    }
     let found = fleet.package(&id.to_string()).and_then(|package| package.to_collector());
     let unknown =
         || ChangeError::from(Rejection::from(PackageRejection::Unknown(id.to_string().into()))).within("/collector");
     found.map(Arc::new).ok_or_else(unknown)
 }
 
-/// Returns the edit that gives the group of `put` a collector or takes it away, unless the cluster knows none.
+/// Lets an edit give its group a collector, or with `None` each host's own.
 ///
 /// # Errors
 /// Fails if the group gets a collector and has no configuration.
-pub fn edit(fleet: &Fleet, put: &PutGroup, collector: Option<Arc<Collector>>) -> Result<Option<Edit>, ChangeError> {
+pub fn set(fleet: &Fleet, put: &mut PutGroup, collector: Option<Arc<Collector>>) -> Result<(), ChangeError> {
     let keeps_none = put.assign == Assign::Keep && fleet.group(&put.name).is_none_or(|group| group.assigned.is_none());
     if collector.is_some() && (keeps_none || put.assign == Assign::Nothing) {
         return Err(ChangeError::invalid("/collector", "a collector runs a configuration, and the group has none"));
     }
-    Ok(fleet.has_level_2().then(|| Edit::SetCollector { group: Arc::clone(&put.name), collector }))
+    put.collector = Some(collector);
+    Ok(())
 }
 
 /// Names a collector, or its absence, in a sentence.

@@ -8,7 +8,7 @@ use ampora_collector::check::FINDINGS_MAX;
 use ampora_collector::composition::Layer;
 use ampora_collector::files::{CheckedFiles, check_files, holds_for_part};
 use ampora_collector::parts::{self, Located, Part};
-use ampora_fleet::records::{FileRules, Group, Release};
+use ampora_fleet::records::{Group, Release};
 use ampora_fleet::state::Fleet;
 use ampora_proto::config::Files;
 use futures_util::future::BoxFuture;
@@ -63,11 +63,11 @@ impl<'a> Draft<'a> {
                     read.push(layers);
                 }
             }
-            let (is_partial, rules) = (read.len() < count, fleet.file_rules());
+            let is_partial = read.len() < count;
             let mut own =
                 CheckedFiles { report: std::mem::take(&mut checked.report), required: checked.required.clone() };
             let task = heavy(move || {
-                judge(&mut own, &read, rules);
+                judge(&mut own, &read);
                 own
             });
             *checked = task.await.map_err(ChangeError::unchecked)?;
@@ -112,12 +112,12 @@ impl<'a> Draft<'a> {
 }
 
 /// Gives `checked` the findings of all combinations, and the structure of the first.
-fn judge(checked: &mut CheckedFiles, combinations: &[Vec<(Layer, Files)>], rules: FileRules) {
+fn judge(checked: &mut CheckedFiles, combinations: &[Vec<(Layer, Files)>]) {
     let own = std::mem::take(&mut checked.report.findings);
     let mut findings: Vec<_> = own.iter().filter(|it| RULES_OF_THE_TEXT.contains(&&*it.rule)).cloned().collect();
     let mut required = Vec::new();
     for layers in combinations.iter().rev() {
-        let all: Vec<_> = layers.iter().map(|(layer, files)| Part { rules, ..layer.as_part(files) }).collect();
+        let all: Vec<_> = layers.iter().map(|(layer, files)| layer.as_part(files)).collect();
         let Some((base, added)) = all.split_first() else { continue };
         let found = match parts::merge(base.name, base.files, added) {
             Ok(merged) => {

@@ -9,8 +9,8 @@ use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups::{self as rest, GroupVersion};
 use ampora_api_types::rollouts;
 use ampora_collector::variables;
-use ampora_fleet::proposal::{Assign, Edit, Observe, PutGroup};
-use ampora_fleet::records::{Group, Pace, ReleaseRef, RolloutPlan, Variables};
+use ampora_fleet::proposal::{Assign, PutGroup};
+use ampora_fleet::records::{Pace, ReleaseRef, RolloutPlan, Variables};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::SILENCE_SECONDS_MAX;
 use ampora_redact::REPLACEMENT;
@@ -21,10 +21,10 @@ use crate::names::parse_group_selector;
 use crate::rollouts::plan::to_plan;
 
 /// Converts a request into an edit of the group `name`, which must have `revision` if that is given. The parts are left
-/// to [`DeclaredParts`](crate::parts::DeclaredParts).
+/// to [`DeclaredParts`](crate::parts::DeclaredParts), and the collector to [`crate::collectors::set`].
 ///
 /// # Errors
-/// Fails if the variables, the selector, the pace, the plan or the approval are not valid.
+/// Fails if the variables, the selector, the pace, the plan, the approval or the silence are not valid.
 pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -> Result<PutGroup, ChangeError> {
     request.variables.as_ref().map_or(Ok(()), validate_variables)?;
     let selector = request.selector.map(|text| parse_group_selector(&text, "/selector")).transpose()?;
@@ -53,6 +53,10 @@ pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -
     if has_volume && telemetry == Some(false) {
         return Err(ChangeError::invalid("/volume", "volume needs flow, so telemetry must be on too"));
     }
+    if request.silence_seconds.is_some_and(|seconds| seconds > SILENCE_SECONDS_MAX) {
+        let detail = format!("the silence is at most {SILENCE_SECONDS_MAX} seconds");
+        return Err(ChangeError::invalid("/silence_seconds", detail));
+    }
     let addresses = request.addresses.map(|it| normalize_addresses(it, "/addresses")).transpose()?;
     Ok(PutGroup {
         name,
@@ -66,6 +70,10 @@ pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -
         approval,
         variables,
         telemetry,
+        volume: request.volume.map(|switch| switch == Telemetry::On),
+        samples: request.samples.map(|switch| switch == Telemetry::On),
+        silence_seconds: request.silence_seconds,
+        collector: None,
         addresses,
         assign,
         temporary: None,
@@ -148,41 +156,6 @@ pub fn group_revision(fleet: &Fleet, group: &str, release: &ReleaseRef) -> Group
 /// Returns the name of a release in a sentence about its group: `revision 7`, or its versions if it has no number.
 pub fn revision_name(fleet: &Fleet, group: &str, release: &ReleaseRef) -> String {
     group_revision(fleet, group, release).short_name()
-}
-
-/// Returns the edit that gives a group which is put these `silence_seconds`, unless it needs none.
-///
-/// # Errors
-/// Fails if the time is too long, or the cluster cannot store it yet.
-pub fn silence_edit(fleet: &Fleet, group: &Arc<str>, seconds: Option<u32>) -> Result<Option<Edit>, ChangeError> {
-    match seconds {
-        Some(seconds) if seconds > SILENCE_SECONDS_MAX => Err(ChangeError::invalid(
-            "/silence_seconds",
-            format!("the silence is at most {SILENCE_SECONDS_MAX} seconds"),
-        )),
-        Some(seconds) if fleet.has_level_2() => Ok(Some(Edit::SetSilence { group: Arc::clone(group), seconds })),
-        None | Some(Group::SILENCE_SECONDS) => Ok(None),
-        Some(_) => Err(ChangeError::NeedsUpgrade),
-    }
-}
-
-/// Returns the edit that gives a group which is put these switches, unless it needs none.
-///
-/// # Errors
-/// Fails if one is on, and the cluster cannot store it yet.
-pub fn observe_edit(
-    fleet: &Fleet,
-    group: &Arc<str>,
-    [volume, samples]: [Option<Telemetry>; 2],
-) -> Result<Option<Edit>, ChangeError> {
-    let [volume, samples] = [volume, samples].map(|switch| switch.map(|it| it == Telemetry::On));
-    if fleet.has_level_2() {
-        Ok(volume.or(samples).map(|_| Edit::Observe(Observe { group: Arc::clone(group), volume, samples })))
-    } else if [volume, samples].contains(&Some(true)) {
-        Err(ChangeError::NeedsUpgrade)
-    } else {
-        Ok(None)
-    }
 }
 
 /// Returns the name of a rollout's plan in the API.

@@ -36,7 +36,6 @@ mod request;
 mod restarts;
 pub mod revisions;
 pub mod rollouts;
-mod rules;
 pub mod scan;
 pub mod secrets;
 pub mod settings;

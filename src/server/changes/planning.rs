@@ -23,7 +23,7 @@ use crate::render::Renderer;
 use crate::scan::AgentScan;
 use crate::{
     ChangeContext, ChangeError, RequestedChange, collectors, combinations, content, hidden, policies, quarantines,
-    restarts, rules, secrets, sources,
+    restarts, secrets, sources,
 };
 
 /// A change that has passed all checks.
@@ -73,7 +73,7 @@ impl ChangeContext<'_> {
             tokio::task::consume_budget().await;
         }
         let (after, outcome) = self.try_with_arrivals(&staged, &mut request.change).await?;
-        let is_explained = view.fleet.has_level_2() && request.explanation != Explanation::default();
+        let is_explained = request.explanation != Explanation::default();
         if is_explained && !request.change.edits.is_empty() {
             request.change.edits.push(Edit::Explain(request.explanation.clone()));
         }
@@ -108,12 +108,11 @@ impl ChangeContext<'_> {
         let switches = approval::switches(&comparison, &impact, is_reviewed);
         let additions =
             content::describe(self.bodies, &comparison, &switches, &request.new_files, values, &mut effect).await;
-        rules::describe(&mut renderer, &comparison, switches.keys(), hides_values, &mut effect).await;
         effect.policies = policies::judge_change(self, &comparison, (&impact, &additions), &request.new_files).await?;
         if effect.policies.iter().any(|violation| violation.denies) {
             return Err(ChangeError::PolicyDenied(effect.policies.into_iter().filter(|it| it.denies).collect()));
         }
-        change.edits.extend(policies::audit_edit(&effect.policies));
+        change.edits.extend(policies::audit_edits(&effect.policies));
         sources::note_hand_edits(&comparison, &request, &mut effect);
         effect.approval = objections.iter().map(approval::objection_body).collect();
         let comment = Arc::clone(&request.explanation.comment);

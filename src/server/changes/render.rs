@@ -14,6 +14,7 @@ use ampora_collector::variables;
 use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::{Assign, Edit, PutGroup, Rendered};
 use ampora_fleet::records::{FileRules, Part, ReleaseRef, Source, TemporaryPart, Variables};
+use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
@@ -144,13 +145,13 @@ impl<'a> Renderer<'a> {
             requested: put.variables.as_ref().unwrap_or(stored),
             stored,
             secrets_of: None,
-            rules: fleet.file_rules(),
+            rules: FileRules::LATEST,
         };
         if let Some(temporary) = temporary {
             put.temporary = Some(self.render_temporary(temporary, values).await?);
         }
         let telemetry = put.telemetry.unwrap_or_else(|| group.is_some_and(|group| group.telemetry));
-        let known = rules::known_releases(fleet, &put.name, put.selector.as_ref());
+        let known = known_releases(fleet, &put.name, put.selector.as_ref());
         let new = self.render(&mut put.assign, &parts, values, &known).await?;
         Ok(new.map(|new| RenderedRelease { version: new.version.with_telemetry(telemetry), ..new }))
     }
@@ -170,8 +171,7 @@ impl<'a> Renderer<'a> {
         let stored = known.and_then(|it| fleet.release(it.id)).map_or(&group.variables, |it| &it.variables);
         let parts = DeclaredPart::all_of(known.or(group.assigned.as_ref()).map_or(&[], ReleaseRef::parts));
         let (team, secrets_of) = (group.team.as_ref(), fleet.target_release(group));
-        let merged = known.or(group.assigned.as_ref()).filter(|it| !it.parts().is_empty());
-        let rules = merged.map_or(fleet.file_rules(), ReleaseRef::rules);
+        let rules = FileRules::LATEST;
         let values = Values { group: name, team, requested: stored, stored, secrets_of, rules };
         self.render(to, &parts, values, &Vec::from_iter(known)).await
     }
@@ -401,4 +401,15 @@ fn variable_error(group: &Arc<str>, version: &ReleaseRef, files: &Files, error: 
         version,
         names: names.into_iter().map(with_place).collect(),
     }
+}
+
+/// Returns the releases that keep their [rules](FileRules) if a group is assigned their inputs again, the most recent
+/// first. Under other rules they would have another identity, and `apply` would bring back one that was withdrawn or
+/// quarantined. A new group may be one with the same selector under another name.
+fn known_releases<'a>(fleet: &'a Fleet, name: &str, selector: Option<&Selector>) -> Vec<&'a ReleaseRef> {
+    let group = fleet.group(name).or_else(|| fleet.groups(None).find(|group| Some(&group.selector) == selector));
+    let withdrawn = group.and_then(|group| fleet.release(group.withdrawn?)).map(|release| &release.reference);
+    let quarantines = fleet.quarantines(group.map_or(name, |group| &group.name));
+    let quarantined = quarantines.iter().map(|quarantine| &quarantine.release);
+    group.into_iter().flat_map(|group| group.releases()).chain(withdrawn).chain(quarantined).collect()
 }

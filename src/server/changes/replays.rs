@@ -59,8 +59,7 @@ impl Stack {
                 };
                 layers.push((layer, files));
             }
-            let source =
-                Source { rules: fleet.file_rules(), ..Source::fixed(ConfigHash([0; 32]), ConfigHash([0; 32])) };
+            let source = Source { rules: FileRules::LATEST, ..Source::fixed(ConfigHash([0; 32]), ConfigHash([0; 32])) };
             let blank = Layer { name: String::new(), source, variables: group.variables.clone(), overrides: false };
             Ok(Self { name: revision_name(fleet, &group.name, &release.reference), layers, agent, blank })
         })

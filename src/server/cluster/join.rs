@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
-use ampora_fleet::state::FEATURE_LEVEL;
+use ampora_fleet::state::Feature;
 use ampora_ids::NodeId;
 use bytes::Bytes;
 
@@ -214,7 +214,12 @@ async fn try_members(
 
 /// Builds a `Hello` without a node ID, for a caller that may not be a member.
 pub(super) fn hello_request(cluster: u128) -> Hello {
-    Hello { version: env!("CARGO_PKG_VERSION").into(), level: FEATURE_LEVEL, cluster_id: Some(cluster), node: None }
+    Hello {
+        version: env!("CARGO_PKG_VERSION").into(),
+        level: Feature::newest_level(),
+        cluster_id: Some(cluster),
+        node: None,
+    }
 }
 
 /// Builds a join request. `public_key` and `signature` stay empty until the TLS session exists, because the signature
@@ -226,7 +231,7 @@ pub(super) fn join_request(joining_node: &JoiningNode) -> JoinRequest {
         peer_address: joining_node.address.clone(),
         name: joining_node.name.clone(),
         version: env!("CARGO_PKG_VERSION").into(),
-        level: FEATURE_LEVEL,
+        level: Feature,
         wanted: joining_node.requested_id,
     }
 }

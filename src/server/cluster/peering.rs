@@ -12,7 +12,7 @@ use ampora_base::config::Config;
 use ampora_base::entropy::Entropy;
 use ampora_base::tasks::Tasks;
 use ampora_fleet::records::Peer;
-use ampora_fleet::state::{FEATURE_LEVEL, Fleet};
+use ampora_fleet::state::{Feature, Fleet};
 use ampora_ids::NodeId;
 use ampora_raft::Consensus;
 use tokio::runtime::Handle;
@@ -208,7 +208,7 @@ impl Peering {
     /// Returns this node's peer record, if its listener is open.
     pub async fn own_peer(&self, id: NodeId) -> Option<Peer> {
         let address = self.advertised_address.lock().await.clone()?;
-        Some(Peer { id, key: self.key.key_hash(), address, level: FEATURE_LEVEL })
+        Some(Peer { id, key: self.key.key_hash(), address, level: Feature::newest_level() })
     }
 
     /// Replaces the known peers and saves them for the next start. Blocks on file I/O.

@@ -1,4 +1,4 @@
-//! Looks for symptoms on every node, and records the incidents on the node that has the `notifications` duty.
+//! Looks for alerts on every node, and records the incidents on the node that has the `notifications` duty.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,8 +7,7 @@ use std::time::Duration;
 use ampora_agents::flow::Flow;
 use ampora_base::tasks::heavy;
 use ampora_fleet::proposal::NoteIncidents;
-use ampora_fleet::state::limits::INCIDENTS_STEP;
-use ampora_index::incidents::{Recorder, Symptoms, Watches};
+use ampora_index::incidents::{Alerts, Recorder, Watches};
 use ampora_index::index::AgentIndex;
 use ampora_index::state::StateContext;
 use futures_util::future::BoxFuture;
@@ -30,7 +29,7 @@ const SAVE_MS: u64 = 300_000;
 /// Returns the current index of all agents, unless the node is not ready or has no quorum.
 pub type IndexSource = Box<dyn Fn() -> BoxFuture<'static, Option<(Arc<AgentIndex>, StateContext)>> + Send + Sync>;
 
-/// Keeps [`Flow::symptoms`] current until `stop` is cancelled.
+/// Keeps [`Flow::alerts`] current until `stop` is cancelled.
 pub async fn watch(flow: Arc<Flow>, index: IndexSource, data_dir: PathBuf, stop: CancellationToken) {
     let (node, path) = (&flow.node, data_dir.join(FILE));
     let loading = node.tasks.spawn_blocking({
@@ -44,11 +43,10 @@ pub async fn watch(flow: Arc<Flow>, index: IndexSource, data_dir: PathBuf, stop:
         let current = stop.run_until_cancelled(async { (pause.await, index().await).1 }).await;
         if let Some(Some((index, context))) = current.clone() {
             let board = flow.board();
-            let Ok(found) = heavy(move || (Symptoms::find(&index, &board, &mut watches, context), watches)).await
-            else {
+            let Ok(found) = heavy(move || (Alerts::find(&index, &board, &mut watches, context), watches)).await else {
                 return;
             };
-            (*flow.symptoms.write(), watches) = (Arc::new(found.0), found.1);
+            (*flow.alerts.write(), watches) = (Arc::new(found.0), found.1);
         }
         if !watches.is_empty() && (current.is_none() || node.clock.boot_time() >= saved_at + SAVE_MS) {
             let path = path.clone();
@@ -82,18 +80,18 @@ fn save(path: &Path, watches: Watches) -> Watches {
 /// Opens and closes incidents while the lease is held.
 pub(crate) async fn record(lease: &LeaseGuard, flow: &Flow) {
     let (node, mut recorder) = (lease.node(), Recorder::default());
-    // Symptoms from before the lease may be those of a node that was cut off.
-    let mut seen = Arc::clone(&flow.symptoms.read());
+    // Alerts from before the lease may be those of a node that was cut off.
+    let mut seen = Arc::clone(&flow.alerts.read());
     loop {
         tokio::time::sleep(PERIOD_MIN / 2).await;
-        let (symptoms, fleet) = (Arc::clone(&flow.symptoms.read()), node.consensus.view().fleet.clone());
-        if Arc::ptr_eq(&symptoms, &std::mem::replace(&mut seen, Arc::clone(&symptoms))) || !fleet.has_level_2() {
+        let (alerts, fleet) = (Arc::clone(&flow.alerts.read()), node.consensus.view().fleet.clone());
+        if Arc::ptr_eq(&alerts, &std::mem::replace(&mut seen, Arc::clone(&alerts))) {
             continue;
         }
-        let steps = recorder.plan(&fleet, &symptoms, node.consensus.fleet_time(), node.clock.wall_time());
+        let steps = recorder.plan(&fleet, &alerts, node.consensus.fleet_time(), node.clock.wall_time());
         drop(fleet);
-        for steps in steps.chunks(INCIDENTS_STEP) {
-            match lease.propose(NoteIncidents { steps: steps.to_vec() }).await {
+        for batch in NoteIncidents::batches(steps) {
+            match lease.propose(batch).await {
                 Ok(Ok(())) => {}
                 Ok(Err(rejection)) => tracing::error!(%rejection, "incidents were rejected"),
                 Err(error) => {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_fleet::records::{GroupLoss, Incident, MessageFormat, Notice, NoticeKind, Subject, Symptom};
+use ampora_fleet::records::{Alert, Incident, MessageFormat, Notice, NoticeKind, RevisionName, Subject};
 use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
 use aws_lc_rs::digest::{SHA256, digest};
@@ -66,24 +66,17 @@ impl From<&Notice> for Message {
         let (group, predicate) = (notice.group.as_deref(), predicate(notice.kind));
         let (subject, reason, page, mut data) = match &notice.subject {
             Subject::Incident(incident) => about_incident(incident),
-            Subject::Rollout { id, configuration, version, title, actor, reason, confirmed, stranded } => (
-                match group.unwrap_or_default() {
-                    group if title.starts_with(&format!("{group} revision ")) => format!("{title}. The rollout"),
-                    group => format!("The rollout of {title} to {group}"),
+            Subject::Rollout { id, configuration, version, revision, actor, reason, confirmed, stranded } => (
+                match (group.unwrap_or_default(), revision) {
+                    (group, Some(RevisionName { number, summary })) => {
+                        format!("{group} revision {number}: {summary}. The rollout")
+                    }
+                    (group, None) => format!("The rollout of {configuration}@{version} to {group}"),
                 },
                 rollout_reason(notice.kind, actor, &ampora_redact::text(reason), *confirmed, *stranded),
                 format!("/rollouts/{id}"),
                 json!({"rollout": id.to_string(), "configuration": configuration, "version": version}),
             ),
-            Subject::Loss(loss) => {
-                let destinations: Vec<_> = loss.destinations.iter().map(ampora_redact::shared).collect();
-                (
-                    group.map_or("Agents without a group".to_owned(), |group| format!("Agents of {group}")),
-                    loss_reason(loss, &destinations),
-                    "/flow".to_owned(),
-                    json!({"agents": loss.agents, "signals": loss.signals, "destinations": destinations}),
-                )
-            }
             Subject::Node { id, name } => {
                 let is_down = notice.kind == NoticeKind::NodeDown;
                 let reason = if is_down { "it stopped renewing its liveness lease" } else { "it registered again" };
@@ -117,16 +110,16 @@ impl From<&Notice> for Message {
 }
 
 /// Returns the sentence, the reason, the page and the facts of an incident.
-fn about_incident(Incident { id, symptom, until, .. }: &Incident) -> (String, String, String, Value) {
-    let Symptom { kind, title, groups, agents, signals, destination, since, .. } = symptom;
-    let group = symptom.only_group().map(|group| format!("group={group}&")).unwrap_or_default();
-    let (since, severity) = (rfc3339(*since), if symptom.is_error { "error" } else { "warning" });
+fn about_incident(Incident { id, alert, until, .. }: &Incident) -> (String, String, String, Value) {
+    let Alert { code, title, groups, agents, signals, destination, since, .. } = alert;
+    let group = alert.only_group().map(|group| format!("group={group}&")).unwrap_or_default();
+    let (since, severity) = (rfc3339(*since), if alert.is_error { "error" } else { "warning" });
     let (text, reason) = match until {
-        None => (title.to_string(), symptom.detail.to_string()),
+        None => (title.to_string(), alert.detail.to_string()),
         Some(until) => (format!("Over: {title}"), format!("It lasted from {since} to {}.", rfc3339(*until))),
     };
     let data = json!({
-        "incident": id.to_string(), "kind": kind, "severity": severity, "groups": groups, "since": since,
+        "incident": id.to_string(), "kind": code.kind().as_str(), "severity": severity, "groups": groups, "since": since,
         "until": until.map(rfc3339), "agents": agents, "signals": signals, "destinations": destination.as_slice(),
     });
     (text, reason, format!("/timeline?{group}since={since}"), data)
@@ -183,12 +176,6 @@ fn approval_reason(title: Option<&str>, actor: Option<&str>, comment: &str) -> S
         (None, comment) => comment.into_owned(),
     };
     format!("{}\n{remark}", title.unwrap_or_default()).trim().to_owned()
-}
-
-fn loss_reason(loss: &GroupLoss, destinations: &[Arc<str>]) -> String {
-    let signals: Vec<_> = loss.signals.iter().map(|signal| signal.name()).collect();
-    let way = if destinations.is_empty() { "" } else { " on the way to " };
-    format!("at least {} lost {}{way}{}", agents(loss.agents), signals.join(", "), destinations.join(", "))
 }
 
 fn agents(count: u32) -> String {

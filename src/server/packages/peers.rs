@@ -1,4 +1,4 @@
-//! The questions that nodes ask each other about files. They need feature level 2, like any package.
+//! The questions that nodes ask each other about files.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -15,13 +15,14 @@ mod export;
 mod read;
 #[cfg(test)]
 mod tests;
+mod version_0_4;
 mod write;
 
 use std::collections::BTreeMap;
 use std::io;
 
 use ampora_fleet::rows::RowKey;
-use ampora_fleet::state::{FEATURE_LEVEL, Fleet};
+use ampora_fleet::state::{Feature, Fleet};
 use ampora_ids::{KeyId, NodeId};
 use ampora_time::{FleetTime, WallTime};
 use bytes::Bytes;
@@ -30,13 +31,13 @@ pub use read::Reader;
 use serde::{Deserialize, Serialize};
 pub use write::Writer;
 
-use crate::format::WAY_ACROSS;
+use crate::format::MIGRATION_STEPS;
 
 /// The first bytes of a backup. The control characters detect a transfer that converted line endings.
 const MAGIC: [u8; 16] = *b"ampora backup\r\n\x1a";
 
-/// Format version that this program reads and writes.
-pub const FORMAT: u32 = 2;
+/// The format that this program writes. It also reads that of version 0.4.0.
+pub const FORMAT: u32 = 3;
 
 /// Maximum total size of the rows in one chunk. A larger row gets a chunk of its own.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -140,9 +141,15 @@ pub enum BackupError {
     /// The file does not start like a backup.
     #[error("it is not a backup of ampora")]
     NotABackup,
-    /// The backup has the format from before the first feature level.
-    #[error("it has an older format that this program cannot read: {WAY_ACROSS}")]
+    /// The backup is older than a finalized version 0.4.0.
+    #[error("it has an older format that this program cannot read: {MIGRATION_STEPS}")]
     RetiredFormat,
+    /// A backup of version 0.4.0 holds something that this version cannot take over unchanged.
+    #[error("it cannot be converted from version 0.4.0. Resolve this there, and save a new backup:\n  {}", .obstacles.join("\n  "))]
+    NotConvertible {
+        /// Each names an object, and says what to do with it.
+        obstacles: Vec<String>,
+    },
     /// The backup has a newer format.
     #[error("it has backup format {found}, this program reads up to {FORMAT}: use a newer ampora")]
     NewerFormat {
@@ -151,8 +158,9 @@ pub enum BackupError {
     },
     /// The backup needs a newer program.
     #[error(
-        "it was written by ampora {version} at feature level {found}, this program knows up to {FEATURE_LEVEL}: \
-         use a newer ampora"
+        "it was written by ampora {version} at feature level {found}, this program knows up to {Feature}: \
+         use a newer ampora",
+        Feature::newest_level()
     )]
     NewerFeatureLevel {
         /// The feature level of the backup.

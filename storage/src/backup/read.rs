@@ -3,14 +3,17 @@
 //! Every chunk is checked before it is decoded. The end chunk holds a hash of the whole backup, so reading to the end
 //! without an error proves that the backup is intact.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read};
 
 use ampora_fleet::rows::{Row, RowKey};
-use ampora_fleet::state::FEATURE_LEVEL;
+use ampora_fleet::state::Feature;
 use ampora_fleet::state::Interner;
 use ampora_ids::KeyId;
+use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 
+use super::version_0_4::{self, Converter};
 use super::{
     BackupError, CHUNK_PREFIX_BYTES, ENVELOPE_BYTES_MAX, EndChunk, FORMAT, Header, MAGIC, RowCounts, StoredRow,
     Summary, Tag,
@@ -22,6 +25,11 @@ use crate::codec::{EnvelopeKind, decode};
 pub struct Reader<R> {
     input: Input<R>,
     header: Header,
+    /// Set for a backup of version 0.4.0.
+    converter: Option<Converter>,
+    /// The numbers of rows in the file, by the first byte of their keys.
+    stored_counts: BTreeMap<u8, u64>,
+    /// The numbers of rows that were returned.
     counts: RowCounts,
     chunks: u64,
     interner: Interner,
@@ -49,7 +57,7 @@ impl<R: Read> Reader<R> {
         input.sha.update(&magic);
         input.sha.update(&format);
         let format = format.try_into().map_or(u32::MAX, u32::from_be_bytes);
-        if format < FORMAT {
+        if format < version_0_4::FORMAT {
             return Err(BackupError::RetiredFormat);
         }
         if format > FORMAT {
@@ -59,13 +67,18 @@ impl<R: Read> Reader<R> {
         if tag != Tag::Head {
             return Err(damaged(offset, "it does not start with a header"));
         }
-        let header: Header = decode(EnvelopeKind::BackupHead, &envelope).map_err(damaged_at(offset))?;
-        if header.feature_level > FEATURE_LEVEL {
+        let is_old = format == version_0_4::FORMAT;
+        let decode_header = if is_old { version_0_4::decode } else { decode };
+        let mut header: Header = decode_header(EnvelopeKind::BackupHead, &envelope).map_err(damaged_at(offset))?;
+        let converter = if is_old { Some(Converter::new(&mut header)?) } else { None };
+        if header.feature_level > Feature::newest_level() {
             return Err(BackupError::NewerFeatureLevel { found: header.feature_level, version: header.version });
         }
         Ok(Self {
             input,
             header,
+            converter,
+            stored_counts: BTreeMap::new(),
             counts: RowCounts::default(),
             chunks: 0,
             interner: Interner::default(),
@@ -87,7 +100,7 @@ impl<R: Read> Reader<R> {
     /// Returns the rows of the next chunk, or `None` at the end, after everything was verified.
     ///
     /// # Errors
-    /// Fails if the backup is damaged or incomplete, has data after its end, or cannot be read.
+    /// Fails if the backup is damaged or incomplete, has data after its end, or cannot be read or converted.
     pub fn next_rows(&mut self) -> Result<Option<Vec<(RowKey, Row)>>, BackupError> {
         if self.verified_sha256.is_some() {
             return Ok(None);
@@ -96,33 +109,49 @@ impl<R: Read> Reader<R> {
         match tag {
             Tag::Head => Err(damaged(offset, "it has a second header")),
             Tag::Rows => {
-                let stored: Vec<StoredRow> = decode(EnvelopeKind::BackupRows, &envelope).map_err(damaged_at(offset))?;
+                let stored: Vec<StoredRow> = self.decode(EnvelopeKind::BackupRows, &envelope, offset)?;
                 self.chunks += 1;
-                let rows = stored.into_iter().map(|stored| self.decode_row(&stored, offset));
-                rows.collect::<Result<Vec<_>, _>>().map(Some)
+                self.decode_rows(&stored).map(Some).map_err(damaged_at(offset))
             }
             Tag::End => {
-                let end: EndChunk = decode(EnvelopeKind::BackupEnd, &envelope).map_err(damaged_at(offset))?;
+                let end: EndChunk = self.decode(EnvelopeKind::BackupEnd, &envelope, offset)?;
                 self.check_end(&end, offset)?;
+                if let Some(converter) = &self.converter {
+                    converter.finish()?;
+                }
                 self.verified_sha256 = Some(end.sha256);
                 Ok(None)
             }
         }
     }
 
-    fn decode_row(&mut self, stored: &StoredRow, offset: u64) -> Result<(RowKey, Row), BackupError> {
-        let Some(key) = RowKey::from_bytes(&stored.key) else {
-            let version = &self.header.version;
-            let message = format!("a row of an unknown kind, written by ampora {version}");
-            return Err(damaged(offset, &message));
-        };
-        let mut row = decode(EnvelopeKind::Row, &stored.row).map_err(damaged_at(offset))?;
-        self.interner.intern_row(&mut row);
-        self.counts.add(&key);
-        if let Row::Keyring(keyring) = &row {
-            self.secrets_key = keyring.key;
+    fn decode<T: DeserializeOwned>(&self, kind: EnvelopeKind, envelope: &[u8], offset: u64) -> Result<T, BackupError> {
+        let decoded =
+            if self.converter.is_some() { version_0_4::decode(kind, envelope) } else { decode(kind, envelope) };
+        decoded.map_err(damaged_at(offset))
+    }
+
+    fn decode_rows(&mut self, stored_rows: &[StoredRow]) -> io::Result<Vec<(RowKey, Row)>> {
+        let mut rows = Vec::with_capacity(stored_rows.len());
+        for stored in stored_rows {
+            if let Some(converter) = &mut self.converter {
+                converter.convert(stored, &mut rows)?;
+            } else if let Some(key) = RowKey::from_bytes(&stored.key) {
+                rows.push((key, decode(EnvelopeKind::Row, &stored.row)?));
+            } else {
+                let version = &self.header.version;
+                return Err(io::Error::other(format!("a row of an unknown kind, written by ampora {version}")));
+            }
+            *self.stored_counts.entry(stored.key.first().copied().unwrap_or_default()).or_default() += 1;
         }
-        Ok((key, row))
+        for (key, row) in &mut rows {
+            self.interner.intern_row(row);
+            self.counts.add(key);
+            if let Row::Keyring(keyring) = row {
+                self.secrets_key = keyring.key;
+            }
+        }
+        Ok(rows)
     }
 
     fn check_end(&mut self, end: &EndChunk, offset: u64) -> Result<(), BackupError> {
@@ -130,7 +159,7 @@ impl<R: Read> Reader<R> {
         if end.sha256 != sha256 {
             return Err(damaged(offset, "its SHA-256 does not match the data before it"));
         }
-        if end.chunks != self.chunks || end.rows != self.counts.by_key_prefix() {
+        if end.chunks != self.chunks || end.rows != Vec::from_iter(self.stored_counts.clone()) {
             return Err(damaged(offset, "its row counts do not match its rows"));
         }
         if !self.input.read_up_to(1)?.is_empty() {

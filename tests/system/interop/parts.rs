@@ -71,8 +71,7 @@ fn read(files: &[&Files]) -> Value {
 
 fn merged(texts: &[&str]) -> Files {
     let owned: Vec<_> = texts.iter().copied().map(files).collect();
-    let parts: Vec<_> =
-        owned.iter().map(|files| Part { name: "part", files, overrides: false, rules: FileRules::LATEST }).collect();
+    let parts: Vec<_> = owned.iter().map(|files| Part { name: "part", files, overrides: false }).collect();
     merge("base", &files(BASE), &parts).unwrap().files
 }
 

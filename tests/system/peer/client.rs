@@ -87,7 +87,7 @@ pub(crate) fn settings(
 
 /// Returns the TLS settings that nodes use.
 pub(crate) fn as_node(key: &Key) -> ClientConfig {
-    settings(Some(key), &rustls::version::TLS13, Some("ampora-peer/2"))
+    settings(Some(key), &rustls::version::TLS13, Some("ampora-peer/3"))
 }
 
 /// Returns settings that send the certificate of one key and sign with another.

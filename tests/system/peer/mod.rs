@@ -98,7 +98,7 @@ async fn check_handshakes(node: &Node, member: &Key) {
     node.wait_for_refusals(&before, &[("handshake", 1)]).await;
 
     let before = node.refusals();
-    let old = Client::open(node.address, settings(Some(member), &TLS12, Some("ampora-peer/2")));
+    let old = Client::open(node.address, settings(Some(member), &TLS12, Some("ampora-peer/3")));
     let close_reason = old.await.err().expect("only TLS 1.3 is accepted");
     assert_eq!(alert(&close_reason), Some(&rustls::Error::AlertReceived(ProtocolVersion)));
     for protocol in ["h2", "ampora-peer/1"] {
@@ -118,7 +118,7 @@ async fn check_keys(node: &Node, member: &Key) {
     // with TLS 1.3, the handshake of the client is complete before the server has checked its certificate
     for (key, expected) in [(None, CertificateRequired), (Some(Key::new()), AccessDenied)] {
         let before = node.refusals();
-        let settings = settings(key.as_ref(), &TLS13, Some("ampora-peer/2"));
+        let settings = settings(key.as_ref(), &TLS13, Some("ampora-peer/3"));
         let mut client = Client::open(node.address, settings).await.unwrap();
         client.send(&frame(1, 1, &hello())).await;
         let close_reason = client.read_error().await;

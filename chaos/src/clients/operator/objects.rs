@@ -4,12 +4,11 @@
 use std::sync::Arc;
 
 use ampora_fleet::proposal::{
-    Assign, Change, Claim, Declaration, DeletePackage, Edit, IncidentStep, NoteIncidents, Observe, PutGroup,
-    PutPackage, PutPolicy, SetFeatureLevel, TakeSample,
+    Assign, Change, Claim, Declaration, DeletePackage, Edit, IncidentStep, NoteIncidents, PutGroup, PutPackage,
+    PutPolicy, TakeSample,
 };
-use ampora_fleet::records::{Collector, Explanation, ObjectKind, Pace, Policy, Symptom};
+use ampora_fleet::records::{Alert, AlertCode, Cause, Collector, Explanation, ObjectKind, Pace, Policy};
 use ampora_fleet::selector::Selector;
-use ampora_fleet::state::FEATURE_LEVEL;
 use ampora_flow::Signal;
 use ampora_ids::NodeId;
 
@@ -20,18 +19,6 @@ use crate::invariants::{Acked, UPGRADED_GROUP};
 const NAMES: u64 = 3;
 
 impl Operator {
-    /// Raises the feature level: in most runs at once, as a new cluster does, and otherwise in the midst of the faults.
-    pub(super) async fn finalize_upgrade(&mut self) {
-        if self.rng.chance(250) {
-            tokio::time::sleep(self.rng.millis(0, 40_000)).await;
-        }
-        while !self.clients.have_faults_ended() {
-            if self.request_without_key(SetFeatureLevel { level: FEATURE_LEVEL }.into()).await.is_some() {
-                return;
-            }
-        }
-    }
-
     pub(super) async fn change_objects(&mut self, round: u64) {
         let number = self.rng.below(NAMES);
         match self.rng.below(8) {
@@ -52,14 +39,14 @@ impl Operator {
         let claims = vec![(ObjectKind::Group.named(UPGRADED_GROUP), Claim::Matches)];
         let edits = vec![
             Edit::PutGroup(PutGroup {
-                name: Arc::clone(&group),
+                name: group,
                 selector: Selector::parse("nobody=here").ok(),
                 assign: Assign::version("edge", Some(1)),
                 pace: Some(Pace::AllAtOnce),
+                collector: Some(collector),
+                samples: Some(true),
                 ..PutGroup::default()
             }),
-            Edit::SetCollector { group: Arc::clone(&group), collector },
-            Edit::Observe(Observe { group, volume: None, samples: Some(true) }),
             Edit::Explain(Explanation { commit: Some(Arc::clone(&commit)), ..Explanation::default() }),
             Edit::Declare(Declaration { source: "git".into(), commit: Some(commit), claims }),
         ];
@@ -84,11 +71,11 @@ impl Operator {
 
     /// Opens an incident, whether or not its cause has one, and sometimes closes the oldest.
     async fn note_incident(&mut self, number: u64) {
-        let symptom = Symptom { causes: vec![number.to_string().into()], ..Symptom::default() };
-        let mut steps = vec![IncidentStep::Open(Box::new(symptom))];
+        let alert = Alert { causes: vec![Cause::Drift(number.to_string().into())], ..Alert::new(AlertCode::Drift) };
+        let mut steps = vec![IncidentStep::Open(Box::new(alert))];
         let fleet = self.clients.oracle.fleet();
         let oldest = fleet.open_incidents().last().filter(|_| self.rng.chance(300));
-        steps.extend(oldest.map(|it| IncidentStep::Close(it.id, it.symptom.since)));
+        steps.extend(oldest.map(|it| IncidentStep::Close(it.id, it.alert.since)));
         self.request_without_key(NoteIncidents { steps }.into()).await;
     }
 }

@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ampora_fleet::records::FileRules;
-
 use super::ids::{self, id, name};
 use super::{Part, REMARKS_MAX, RemarkKind, position, remove};
 use crate::tree::{OVERRIDE_TAG, SourceRange, YamlNode, YamlValue};
@@ -27,7 +25,6 @@ pub(super) struct Combiner {
     pub(super) has_effect: bool,
     /// Whether the part wins every conflict.
     wins: bool,
-    rules: FileRules,
     remarks: Vec<(RemarkKind, SourceRange)>,
     path: Vec<String>,
 }
@@ -36,16 +33,14 @@ pub(super) struct Combiner {
 pub(super) fn combine(
     earlier: &mut YamlNode,
     mut later: YamlNode,
-    &Part { overrides, rules, .. }: &Part<'_>,
+    &Part { overrides, .. }: &Part<'_>,
     is_lenient: bool,
 ) -> Result<Vec<(RemarkKind, SourceRange)>, Conflict> {
     let wins = overrides || is_lenient;
-    let mut combiner = Combiner { overrides, has_effect: false, wins, rules, remarks: Vec::new(), path: Vec::new() };
-    let start = later.entries().first().map(|(key, _)| key.location).filter(|_| rules != FileRules::First);
-    if rules != FileRules::First {
-        ids::adopt_spellings(earlier, &mut later);
-        remove::remove(&mut combiner, earlier, &mut later);
-    }
+    let mut combiner = Combiner { overrides, has_effect: false, wins, remarks: Vec::new(), path: Vec::new() };
+    let start = later.entries().first().map(|(key, _)| key.location);
+    ids::adopt_spellings(earlier, &mut later);
+    remove::remove(&mut combiner, earlier, &mut later);
     if let (YamlValue::Map(entries), YamlValue::Map(added)) = (&mut earlier.value, later.value) {
         combiner.maps(entries, added)?;
     }
@@ -84,7 +79,7 @@ impl Combiner {
         earlier: &mut (YamlNode, YamlNode),
         (key, later): (YamlNode, YamlNode),
     ) -> Result<(), Conflict> {
-        let replaces = later.tag == Some(OVERRIDE_TAG) && self.rules != FileRules::First;
+        let replaces = later.tag == Some(OVERRIDE_TAG);
         let list = joined_list(&self.path).filter(|_| !replaces);
         let (was_null, is_null) = (earlier.1.is_null(), later.is_null());
         let places = [position(&earlier.0, &earlier.1), position(&key, &later)];
@@ -97,9 +92,7 @@ impl Combiner {
             }
             (YamlValue::List(items), YamlNode { value: YamlValue::List(added), .. }) if list.is_some() => {
                 let are_processors = list == Some("processors");
-                if self.rules == FileRules::First {
-                    join(items, added, are_processors);
-                } else if !self.join_in_order(items, added, are_processors, places[1]) {
+                if !self.join_in_order(items, added, are_processors, places[1]) {
                     return Err(conflict(&self.path, "order"));
                 }
             }
@@ -177,13 +170,6 @@ fn joined_list(path: &[String]) -> Option<&'static str> {
         }
         _ => None,
     }
-}
-
-/// Adds the IDs that a list lacks, by the first rules.
-fn join(items: &mut Vec<YamlNode>, added: Vec<YamlNode>, are_processors: bool) {
-    let mut known: BTreeSet<_> = items.iter().map(id).collect();
-    let last = items.pop_if(|last| are_processors && is_batch(last));
-    items.extend(added.into_iter().filter(|item| known.insert(id(item))).chain(last));
 }
 
 /// Returns whether two values mean the same to a collector. Two spellings of one number count as different.

@@ -1,7 +1,7 @@
 //! Merges a configuration and its parts into one file. `docs/guides/configurations.md` has the rules.
 //!
 //! References are ordinary text here. Nodes merge the files themselves, so the result for given inputs and
-//! [rules](FileRules) must never change.
+//! [rules](ampora_fleet::records::FileRules) must never change.
 
 mod combine;
 mod ids;
@@ -16,7 +16,6 @@ mod write;
 use std::fmt;
 use std::sync::Arc;
 
-use ampora_fleet::records::FileRules;
 use ampora_proto::config::{BODY_BYTES_MAX, File, Files};
 
 pub use self::judge::Located;
@@ -40,8 +39,6 @@ pub struct Part<'a> {
     pub files: &'a Files,
     /// Whether its values replace different earlier ones, instead of conflicting with them.
     pub overrides: bool,
-    /// The rules by which it is merged.
-    pub rules: FileRules,
 }
 
 /// The place where something was written.
@@ -151,7 +148,7 @@ pub(crate) fn merge_all(
     let added = (generated != Generated::default()).then(|| generated::part(&merged.files, generated)).flatten();
     let Some(added) = added else { return Ok(merged) };
     let mut tree = tree.map_or_else(|| Tree::new(name, files), Ok)?;
-    tree.add(&Part { name: generated::PART_NAME, files: &added, overrides: true, rules: FileRules::Second }, false)?;
+    tree.add(&Part { name: generated::PART_NAME, files: &added, overrides: true }, false)?;
     tree.to_merged(name, files)
 }
 

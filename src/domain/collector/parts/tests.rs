@@ -145,7 +145,7 @@ fn the_files_of_one_source_override_each_other_and_stay_as_they_are_without_part
     let alone = merge("base", &base, &[]).unwrap();
     assert_eq!(alone.files, base);
     assert_eq!(alone.origin(&Place { file: "z".to_owned(), line: 2 }).to_string(), "line 2 of z in base");
-    let empty = Part { name: "p", files: &Files::default(), overrides: false, rules: FileRules::LATEST };
+    let empty = Part { name: "p", files: &Files::default(), overrides: false };
     let merged = merge("base", &base, &[empty]).unwrap();
     let shown: Vec<_> = lines(&merged).iter().map(|(line, origin)| format!("{line}, {origin}")).collect();
     assert_eq!(shown, ["a: last, line 2 in base", "b: 1, line 2 of z in base"]);

@@ -182,7 +182,7 @@ fn merge_with_comments(texts: &[String]) -> Result<String, parts::MergeError> {
     // Each text is its own name, so that an origin leads back to it.
     let all = texts.iter().map(|text| Ok((&**text, files(text)?))).collect::<Result<Vec<_>, parts::MergeError>>()?;
     let Some(((base, base_files), rest)) = all.split_first() else { return Ok(String::new()) };
-    let part = |(name, files)| Part { name, files, overrides: false, rules: FileRules::LATEST };
+    let part = |(name, files)| Part { name, files, overrides: false };
     let merged = parts::merge(base, base_files, &rest.iter().map(|it| part((it.0, &it.1))).collect::<Vec<_>>())?;
     let plain: String = merged.files.iter().map(|file| String::from_utf8_lossy(&file.body)).collect();
     let (mut text, mut seen) = (String::new(), BTreeSet::new());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ampora_ids::{BodyHash, ConfigHash, Epoch, Fence, InstanceUid, NodeId};
 use ampora_time::{FleetTime, WallTime};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use super::{
     Attempt, Condition, Description, Health, PackageAggregate, PipelineSet, ReleaseRef, RolloutHistory, TelemetryOffer,
@@ -17,7 +17,7 @@ use super::{
 ///
 /// Every node keeps all records in memory. The parts that many agents have in common are therefore behind an `Arc`, which
 /// the [`Interner`](crate::state::Interner) shares between them, and the fields that most agents lack are boxed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentRecord {
     /// The agent's uid.
     pub uid: InstanceUid,
@@ -51,7 +51,7 @@ pub struct AgentRecord {
 const _: () = assert!(size_of::<AgentRecord>() <= 240);
 
 /// The fields of a record that rarely change, and that are equal for agents with the same token and the same build.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Profile {
     /// Labels given by operators or by the enrollment token, sorted by key. They take precedence over reported labels
     /// with the same key.
@@ -64,44 +64,6 @@ pub struct Profile {
     pub packages: Option<Box<PackageAggregate>>,
     /// Names of the custom capabilities that the agent announced.
     pub custom_capabilities: Box<[Arc<str>]>,
-}
-
-/// The fields of the profile are stored between the others. [`Deserialize`] has the same order.
-impl Serialize for AgentRecord {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Profile { server_labels, components_hash, components, packages, custom_capabilities } = &*self.profile;
-        (
-            (self.uid, &self.description, server_labels, self.capabilities, &self.health, &self.config),
-            (&self.rollout_history, &self.effective, components_hash, components, packages, self.body_node),
-            (&self.session, &self.released, self.first_seen, self.last_change, custom_capabilities),
-        )
-            .serialize(serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for AgentRecord {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (
-            (uid, description, server_labels, capabilities, health, config),
-            (rollout_history, effective, components_hash, components, packages, body_node),
-            (session, released, first_seen, last_change, custom_capabilities),
-        ) = Deserialize::deserialize(deserializer)?;
-        Ok(Self {
-            uid,
-            description,
-            profile: Arc::new(Profile { server_labels, components_hash, components, packages, custom_capabilities }),
-            capabilities,
-            health,
-            config,
-            rollout_history,
-            effective,
-            body_node,
-            session,
-            released,
-            first_seen,
-            last_change,
-        })
-    }
 }
 
 impl AgentRecord {

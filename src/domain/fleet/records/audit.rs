@@ -4,9 +4,12 @@
 
 use std::sync::Arc;
 
+use ampora_ids::{ChangeRequestId, InstanceUid, RolloutId};
 use ampora_time::{DeadlineTime, WallTime};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+
+use super::RevisionName;
 
 /// The head of the audit chain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,11 +53,53 @@ pub struct AuditRecord {
     pub hash: [u8; 32],
     /// The team whose members may read the record. It is no part of the chain, and is not exported.
     pub team: Option<Arc<str>>,
+    /// What the record is about. Like `team`, it is no part of the chain.
+    pub subject: AuditSubject,
+}
+
+/// The objects that an audit record concerns, as they were when it was written. Readers use these facts, and never take
+/// `target` apart.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditSubject {
+    /// The groups. A change of more groups than fit into one `target` is written as several records.
+    pub groups: Vec<Arc<str>>,
+    /// The agent, if there is exactly one.
+    pub agent: Option<InstanceUid>,
+    /// The name that this agent had reported, unredacted.
+    pub agent_name: Option<Arc<str>>,
+    /// The revision of the only group.
+    pub revision: Option<RevisionName>,
+    /// The author of that revision, if this change has created it. An approved change has its approver as the actor.
+    pub revision_created_by: Option<Arc<str>>,
+    /// The rollout.
+    pub rollout: Option<RolloutId>,
+    /// The change request.
+    pub change_request: Option<ChangeRequestId>,
+    /// The name of the configuration and the number of the version that was saved.
+    pub version: Option<(Arc<str>, u32)>,
+    /// The operator's comment on the change that the record belongs to.
+    pub comment: Option<AuditComment>,
+}
+
+impl AuditSubject {
+    /// Returns the subject that is only one group.
+    pub fn group(name: &Arc<str>) -> Self {
+        Self { groups: vec![Arc::clone(name)], ..Self::default() }
+    }
+}
+
+/// An operator's comment on a change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditComment {
+    /// The redacted text.
+    pub text: Arc<str>,
+    /// Whether the record's team may read it. A comment on a change of several owners may describe the others.
+    pub is_for_team: bool,
 }
 
 impl AuditRecord {
     /// The maximum size of a stored record. The limit keeps each record a small value in the store.
-    pub const BYTES_MAX: usize = 4096;
+    pub const BYTES_MAX: usize = 6 * 1024;
 
     /// Computes the hash of the record.
     ///

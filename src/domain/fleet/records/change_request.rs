@@ -7,7 +7,6 @@ use ampora_ids::{ChangeRequestId, RolloutId};
 use ampora_time::{DeadlineTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::grown::grown_layout;
 use super::{Membership, PersonName};
 use crate::proposal::{Change, SetLabels};
 
@@ -111,7 +110,7 @@ pub struct Account {
 }
 
 /// The objects on which the effect of a change depends. The request is outdated as soon as one of them changes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Premises {
     /// The groups that the change edits or that demand approval, and those between which it moves agents.
     pub groups: Vec<Arc<str>>,
@@ -129,8 +128,6 @@ pub struct Premises {
     /// or on all groups if the list is empty because it would be too long.
     pub memberships: Vec<Membership>,
 }
-
-grown_layout!(Premises: [groups, configurations, secrets, agents] alters_membership [digest] + [memberships]);
 
 /// The end of a change request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

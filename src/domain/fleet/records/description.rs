@@ -176,9 +176,25 @@ impl fmt::Debug for Description {
 
 impl Serialize for Description {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        (self.name(), self.agent_type(), self.agent_version(), LabelList(self), self.is_truncated())
-            .serialize(serializer)
+        let fields = BorrowedFields {
+            name: self.name(),
+            agent_type: self.agent_type(),
+            agent_version: self.agent_version(),
+            labels: LabelList(self),
+            truncated: self.is_truncated(),
+        };
+        fields.serialize(serializer)
     }
+}
+
+/// Has the encoding of [`DescriptionFields`], without copying the texts.
+#[derive(Serialize)]
+struct BorrowedFields<'a> {
+    name: &'a str,
+    agent_type: &'a str,
+    agent_version: &'a str,
+    labels: LabelList<'a>,
+    truncated: bool,
 }
 
 struct LabelList<'a>(&'a Description);

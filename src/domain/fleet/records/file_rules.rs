@@ -1,22 +1,20 @@
-//! The rules by which files are merged and filled in, and how a [`Source`] stores them.
+//! The rules by which the files of a release are rendered.
 //!
 //! Nodes make the files of a release themselves, so released rules never change. Better rules get the next number.
 //! See `docs/adr/2026-12-29-rules-of-a-release.md`.
 
-use std::sync::Arc;
-
-use ampora_ids::ConfigHash;
 use serde::{Deserialize, Serialize};
 
-use super::{LabelUse, ReleaseRef, Source, UsedSecrets};
+use super::{ReleaseRef, Source};
 
-/// An edition of the rules for merging parts and filling in values.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+/// An edition of the rules for rendering files. Its number goes into the hashes of offers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum FileRules {
-    /// The rules of version 0.3.0. Files to which the rules make no difference have these too.
+    /// A filled-in value takes its type from its spelling. A configuration to which that makes no difference has these
+    /// rules, so that it is offered under the hash of its files. Parts never have them.
     #[default]
     First = 1,
-    /// A part can order and remove components, and a value gets the type of its setting. They need feature level 2.
+    /// A filled-in value takes the type of its setting.
     Second = 2,
 }
 
@@ -46,46 +44,5 @@ impl ReleaseRef {
             && pairs.all(|(a, b)| {
                 (inputs(&a.source), &a.selector, a.overrides) == (inputs(&b.source), &b.selector, b.overrides)
             })
-    }
-}
-
-/// The bit in the number of the rules that stands for [`Source::counts_volume`].
-const COUNTS_VOLUME: u8 = 64;
-
-/// The bit that says that the key is the text of [`Source::collector`].
-const HAS_COLLECTOR: u8 = 32;
-
-/// The stored form of a [`Source`]. It has no flag that could announce a new field, so later rules are a further label
-/// whose flag holds their number, plus [`COUNTS_VOLUME`] and [`HAS_COLLECTOR`]. An older program refuses that byte.
-#[derive(Serialize, Deserialize)]
-pub(super) struct StoredSource {
-    template: ConfigHash,
-    hash: ConfigHash,
-    labels: Vec<(Arc<str>, u8)>,
-    secrets: UsedSecrets,
-}
-
-impl From<Source> for StoredSource {
-    fn from(Source { template, hash, labels, secrets, rules, counts_volume, collector }: Source) -> Self {
-        let labels = labels.into_iter().map(|label| (label.key, u8::from(label.has_default)));
-        let number = rules as u8 | if counts_volume { COUNTS_VOLUME } else { 0 };
-        let number = number | if collector.is_some() { HAS_COLLECTOR } else { 0 };
-        let key = || collector.map(|it| String::from(Arc::unwrap_or_clone(it)).into()).unwrap_or_default();
-        let rules = (number > 1).then(|| (key(), number));
-        Self { template, hash, labels: labels.chain(rules).collect(), secrets }
-    }
-}
-
-impl TryFrom<StoredSource> for Source {
-    type Error = &'static str;
-
-    fn try_from(StoredSource { template, hash, mut labels, secrets }: StoredSource) -> Result<Self, Self::Error> {
-        let (key, number) = labels.pop_if(|(_, flag)| *flag > 1).unwrap_or_else(|| (Arc::default(), 1));
-        let collector = (number & HAS_COLLECTOR != 0).then(|| key.to_string().try_into().map(Arc::new)).transpose()?;
-        let rules = FileRules::numbered(number & !(COUNTS_VOLUME | HAS_COLLECTOR))
-            .filter(|_| labels.iter().all(|(_, flag)| *flag <= 1));
-        let labels = labels.into_iter().map(|(key, flag)| LabelUse { key, has_default: flag == 1 }).collect();
-        let rules = rules.ok_or("a later version has written this record")?;
-        Ok(Self { template, hash, labels, secrets, rules, counts_volume: number & COUNTS_VOLUME != 0, collector })
     }
 }

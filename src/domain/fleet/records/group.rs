@@ -6,7 +6,6 @@ use ampora_ids::{ReleaseId, RolloutId};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::grown::grown_layout;
 use super::{Approval, ReleaseRef, StagedPlan, TemporaryPart, Variables};
 use crate::selector::Selector;
 
@@ -14,7 +13,7 @@ use crate::selector::Selector;
 ///
 /// An agent belongs to at most one group: the matching one with the highest priority. In a tie, a selector with
 /// conditions takes precedence over `*`, and then the name that sorts first wins.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
     /// The name, which matches `[a-z0-9][a-z0-9._-]{0,62}`.
     pub name: Arc<str>,
@@ -70,13 +69,6 @@ pub struct Group {
     /// Whether some members get taps. It belongs to no release, so that going back cannot switch it on.
     pub samples: bool,
 }
-
-grown_layout!(Group:
-    [name, team, teams, selector, priority, pace, plan, approval, variables] telemetry
-    [addresses, assigned, temporary, settled, previous, withdrawn, admission, rollout, created_at, revision, changed_at,
-        changed_by]
-    + [own_silence_seconds, volume, samples]
-);
 
 impl Group {
     /// The `silence_seconds` of a new group.

@@ -7,8 +7,6 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::grown::grown_layout;
-
 /// The statuses of a collector that starts or stops. A supervisor reports none before its collector runs.
 const TRANSIENT_STATUSES: [&str; 4] = ["", "StatusStarting", "StatusStopping", "StatusStopped"];
 
@@ -19,7 +17,7 @@ const LASTING_STATUSES: [&str; 4] = ["StatusOK", "StatusRecoverableError", "Stat
 pub const SHUTDOWN_ERROR: &str = "Supervisor is shutdown";
 
 /// A summary of a health report. The complete tree is stored as a body.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Health {
     /// Whether the agent is healthy. A bridge is healthy if all pods of its collectors are ready.
     pub healthy: bool,
@@ -34,8 +32,6 @@ pub struct Health {
     /// The components that are ill.
     pub components: Illness,
 }
-
-grown_layout!(Health: [] healthy [status, last_error, since, body] + [components]);
 
 /// The meaning of a health report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,90 +1,107 @@
 //! Incidents: the causes that have needed a person, each with its start and its end.
 //!
-//! Every node finds the symptoms by itself. The fleet records only which of them have lasted, so that all nodes give an
-//! incident the same identity and it is announced once. See `docs/adr/2026-12-29-incidents.md`.
+//! Every node finds the [alerts](Alert) by itself. The fleet records only which of them have lasted, so that all nodes give
+//! an incident the same identity and it is announced once. See `docs/adr/2026-12-29-incidents.md`.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_flow::Signal;
-use ampora_ids::RolloutId;
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::NoticeKind;
+use super::{Alert, AlertCode, NoticeKind};
+use crate::state::limits::NOTICE_GROUPS_MAX;
 
-/// An incident.
+/// An alert that has lasted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incident {
     /// The id, which is higher than that of every earlier incident.
     pub id: u64,
-    /// The symptom when it was last recorded, with the start of the first.
-    pub symptom: Symptom,
+    /// The alert when it was last recorded, with the start of the first and the groups of all.
+    pub alert: Alert,
     /// Wall time of the end; `None` while it is open.
     pub until: Option<WallTime>,
     /// Fleet time at which it was last opened or closed.
     pub changed_at: FleetTime,
-    /// How often its cause has returned soon after the end.
+    /// How often its cause has returned soon after the end. At most [`crate::state::limits::RELAPSES_MAX`].
     pub relapses: u32,
+    /// The code of the alert with which it last opened. Whoever was told of the start is told of the end in the same way.
+    pub opened_as: AlertCode,
+    /// Each time that it opened or closed, oldest first. These are its rows in the timeline, and never change.
+    pub events: Vec<Arc<IncidentEvent>>,
 }
 
-/// Something that is wrong at present. All texts are redacted.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Symptom {
-    /// The name of the kind in the API, such as `data_loss`.
-    pub kind: Arc<str>,
-    /// The finer name under which a summary lists it, such as `config_failed`.
-    pub code: Arc<str>,
-    /// Whether data or agents are harmed now. Otherwise it is a warning.
-    pub is_error: bool,
-    /// The team of the affected agents.
-    pub team: Option<Arc<str>>,
-    /// Whether it concerns the cluster, and so every team.
-    pub is_for_all_teams: bool,
-    /// Names for its possible causes, the likeliest first. Symptoms of one team that share one are the same incident.
-    pub causes: Vec<Arc<str>>,
-    /// The first [`crate::state::limits::NOTICE_GROUPS_MAX`] affected groups.
-    pub groups: Vec<Arc<str>>,
-    /// One sentence without a final stop. It contains nothing that an agent wrote.
-    pub title: Arc<str>,
-    /// Further sentences, which may quote agents.
-    pub detail: Arc<str>,
-    /// The error of an agent, or the reason of a gate.
-    pub message: Option<Arc<str>>,
-    /// The most important figure, with its unit.
-    pub figure: Arc<str>,
-    /// The figure to compare it with.
-    pub baseline: Arc<str>,
-    /// The number of affected agents.
-    pub agents: u32,
-    /// A filter for these agents.
-    pub filter: Option<Arc<str>>,
-    /// The rollout that is involved.
-    pub rollout: Option<RolloutId>,
-    /// The signals that are lost or silent.
-    pub signals: BTreeSet<Signal>,
-    /// The destination on the way to which they are lost.
-    pub destination: Option<Arc<str>>,
-    /// Wall time of the start.
-    pub since: WallTime,
-    /// The kind of notice that tells of the same cause. A notification that wants it gets no other.
-    pub twin: Option<NoticeKind>,
+/// The opening or the closing of an incident.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IncidentEvent {
+    /// Which of the two it is.
+    pub transition: Transition,
+    /// Wall time at which the cause began or ended.
+    pub at: WallTime,
+    /// The alert at that time, for display: without its causes, and with at most [`NOTICE_GROUPS_MAX`] groups.
+    pub alert: Alert,
 }
 
-impl Symptom {
-    /// Returns `true` if both symptoms belong to the same incident.
-    pub fn shares_cause_with(&self, other: &Self) -> bool {
-        self.team == other.team && self.causes.iter().any(|cause| other.causes.contains(cause))
+/// A change between open and closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Transition {
+    /// The incident has begun, or has returned.
+    Opened,
+    /// Its cause has ended.
+    Closed,
+}
+
+impl Incident {
+    /// Returns an incident that `alert` has just opened.
+    pub fn opened(id: u64, alert: Alert, now: FleetTime) -> Self {
+        let since = alert.since;
+        let mut incident =
+            Self { id, opened_as: alert.code, alert, until: None, changed_at: now, relapses: 0, events: Vec::new() };
+        incident.add_event(Transition::Opened, since);
+        incident
+    }
+
+    /// Closes the incident as of a wall time.
+    pub fn close(&mut self, until: WallTime, now: FleetTime) {
+        let until = self.add_event(Transition::Closed, until);
+        self.until = Some(until);
+        self.changed_at = now;
+    }
+
+    /// Opens the incident again, because its cause has been back since a wall time.
+    pub(crate) fn reopen(&mut self, since: WallTime, now: FleetTime) {
+        self.add_event(Transition::Opened, since);
+        self.until = None;
+        self.changed_at = now;
+        self.relapses = self.relapses.saturating_add(1);
+        self.opened_as = self.alert.code;
+    }
+
+    /// Returns the time of the new event, which is not before that of the last one.
+    fn add_event(&mut self, transition: Transition, at: WallTime) -> WallTime {
+        let at = self.events.last().map_or(at, |last| last.at.max(at));
+        let groups = self.alert.groups.iter().take(NOTICE_GROUPS_MAX).cloned().collect();
+        let alert = Alert { causes: Vec::new(), groups, ..self.alert.clone() };
+        self.events.push(Arc::new(IncidentEvent { transition, at, alert }));
+        at
     }
 
     /// Returns `true` if agents lose data. They go on doing so while a gate keeps the rollout that caused it paused.
     pub(crate) fn is_loss(&self) -> bool {
-        self.twin == Some(NoticeKind::DataLoss)
-            || self.twin == Some(NoticeKind::RolloutPaused) && !self.signals.is_empty()
+        self.opened_as == AlertCode::DataLoss
+            || self.opened_as == AlertCode::RolloutPaused && !self.alert.signals.is_empty()
     }
 
-    /// Returns the affected group, if there is exactly one.
-    pub fn only_group(&self) -> Option<&Arc<str>> {
-        self.groups.first().filter(|_| self.groups.len() == 1)
+    /// Returns the kinds of the other notices that tell of the same start or end, the most specific first.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "nothing else has a notice of its own")]
+    pub(super) fn equivalent_notices(&self) -> impl Iterator<Item = NoticeKind> + use<> {
+        let own = match self.opened_as {
+            AlertCode::NodeDown => Some((NoticeKind::NodeDown, NoticeKind::NodeUp)),
+            AlertCode::RolloutPaused => Some((NoticeKind::RolloutPaused, NoticeKind::RolloutResumed)),
+            AlertCode::RevisionBlocked => Some((NoticeKind::RolloutRollingBack, NoticeKind::RolloutRolledBack)),
+            _ => None,
+        };
+        let loss = self.is_loss().then_some((NoticeKind::DataLoss, NoticeKind::DataLossEnded));
+        let is_open = self.until.is_none();
+        own.into_iter().chain(loss).map(move |(start, end)| if is_open { start } else { end })
     }
 }

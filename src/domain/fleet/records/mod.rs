@@ -1,9 +1,11 @@
 //! The records of the fleet, stored as rows.
 //!
-//! A released layout must stay readable. To add a field, give the record a new layout and a conversion, as
-//! `docs/adr/2026-11-24-codec-and-versioning.md` describes.
+//! A released layout must stay readable. A record gains a field at its end, with
+//! `#[serde(default, skip_serializing_if = …)]`, and the field keeps its default until the feature level allows it.
+//! See `docs/adr/2026-11-24-codec-and-versioning.md`.
 
 mod agent;
+mod alert;
 mod apply_source;
 mod audit;
 mod audit_action;
@@ -23,7 +25,6 @@ mod enrollment_rule;
 mod file_rules;
 mod forgotten;
 mod group;
-mod grown;
 mod hash_key;
 mod health;
 mod idempotency;
@@ -62,8 +63,9 @@ pub use agent::{
     AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Offer, Profile, ReleaseReason, Released,
     SessionRecord, Transport,
 };
+pub use alert::{Alert, AlertCode, AlertKind, Cause, WatchedSource};
 pub use apply_source::{ApplySource, Listing, Object, ObjectKind};
-pub use audit::{AuditHead, AuditRecord};
+pub use audit::{AuditComment, AuditHead, AuditRecord, AuditSubject};
 pub use audit_action::AuditAction;
 pub use authority::Authority;
 pub use browser_session::{BrowserChange, BrowserSession, BrowserSessions, LoginLink};
@@ -86,7 +88,7 @@ pub use group::{Admission, Group, Pace};
 pub use hash_key::HashKey;
 pub use health::{Condition, Health, Illness, SHUTDOWN_ERROR, normalized_words, pods};
 pub use idempotency::IdempotencyRow;
-pub use incident::{Incident, Symptom};
+pub use incident::{Incident, IncidentEvent, Transition};
 pub use join_token::JoinToken;
 pub(crate) use kind::KIND_KEYS;
 pub use kind::{AgentKind, ConfigKind};
@@ -96,7 +98,7 @@ pub use liveness::Liveness;
 pub use log_progress::LogProgress;
 pub use member_note::{MemberNote, MemberRole};
 pub use node::{FleetMeta, Node};
-pub use notice::{GroupLoss, Notice, NoticeKind, Outbox, Subject};
+pub use notice::{Notice, NoticeKind, Outbox, Subject};
 pub use notification::{MessageFormat, Notification, NotificationSettings, SendFailure};
 pub use package::{Collector, CollectorFile, Package, PackageAggregate, PackageFile, PackageState};
 pub use peer::Peer;
@@ -106,7 +108,7 @@ pub use recipe::{LabelUse, Overlay, Part, Recipe, Source, TemporaryPart, Unrende
 pub use region::{Grant, Invitation, Region, Regions, Roster};
 pub(crate) use release::LOST_MESSAGE;
 pub use release::{EXITED_MARKER, Quarantined, Quarantines, Release, ReleaseRef, Variables, release_id};
-pub use revision::{Explanation, Revision};
+pub use revision::{Explanation, Revision, RevisionName};
 pub use role_binding::{Claim, RoleBinding};
 pub use rollout::{
     Obstacle, OpenedStage, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan, RolloutRules, RolloutState,

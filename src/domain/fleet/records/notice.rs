@@ -2,15 +2,14 @@
 //!
 //! A notice holds facts. The crate `notifications` puts them into words, so a new wording changes no stored byte.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_flow::Signal;
 use ampora_ids::{ChangeRequestId, NodeId, RolloutId};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Incident, PolicyMode};
+use super::{Incident, PolicyMode, RevisionName};
 
 /// An event that some notification wanted when it happened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +30,9 @@ pub struct Notice {
     pub group: Option<Arc<str>>,
     /// The facts.
     pub subject: Subject,
+    /// If set, only the notifications that are limited to one of these groups get the notice. An incident has spread to
+    /// the groups, and all other notifications have been told of it before.
+    pub only_for_groups: Option<Vec<Arc<str>>>,
 }
 
 impl Notice {
@@ -40,27 +42,21 @@ impl Notice {
             || team.is_none() && !matches!(self.subject, Subject::Approval { is_excerpt: true, .. })
     }
 
-    /// Returns `true` if the event concerns this group. A change can concern several.
-    pub(super) fn concerns(&self, group: &Arc<str>) -> bool {
+    /// Returns `true` if a notification that is limited to this group, or with `None` to no group, may get the notice.
+    pub(super) fn concerns(&self, group: Option<&Arc<str>>) -> bool {
+        let Some(group) = group else { return self.only_for_groups.is_none() };
+        if let Some(groups) = &self.only_for_groups {
+            return groups.contains(group);
+        }
         self.group.as_ref() == Some(group)
             || matches!(&self.subject, Subject::Approval { groups, .. } if groups.contains(group))
-            || matches!(&self.subject, Subject::Incident(incident) if incident.symptom.groups.contains(group))
+            || matches!(&self.subject, Subject::Incident(incident) if incident.alert.affects(group))
     }
 
     /// Iterates over the kinds of the notices that tell of the same start or end, and take precedence over this one.
-    pub(super) fn twins(&self) -> impl Iterator<Item = NoticeKind> {
+    pub(super) fn superseding_kinds(&self) -> impl Iterator<Item = NoticeKind> {
         let incident = if let Subject::Incident(incident) = &self.subject { Some(incident) } else { None };
-        let kinds = incident.into_iter().flat_map(|incident| {
-            let starts = incident.symptom.twin.into_iter();
-            let starts = starts.chain(incident.symptom.is_loss().then_some(NoticeKind::DataLoss));
-            starts.map(|start| match (start, incident.until) {
-                (start, None) => start,
-                (NoticeKind::DataLoss, _) => NoticeKind::DataLossEnded,
-                (NoticeKind::NodeDown, _) => NoticeKind::NodeUp,
-                (NoticeKind::RolloutPaused, _) => NoticeKind::RolloutResumed,
-                _ => NoticeKind::RolloutRolledBack,
-            })
-        });
+        let kinds = incident.into_iter().flat_map(|incident| incident.equivalent_notices());
         kinds.take_while(|kind| *kind != self.kind)
     }
 }
@@ -160,8 +156,8 @@ pub enum Subject {
         configuration: Arc<str>,
         /// The number of the version.
         version: u32,
-        /// The name of the revision. Without one, the version with the first parts that change, as in `edge@3+logs@2`.
-        title: Arc<str>,
+        /// The revision that it rolls out, unless that has been removed.
+        revision: Option<RevisionName>,
         /// The actor that caused the event.
         actor: Arc<str>,
         /// See [`Rollout::reason`](super::Rollout::reason). It may quote an agent.
@@ -171,8 +167,6 @@ pub enum Subject {
         /// The number of agents that keep the release after a rollback.
         stranded: u32,
     },
-    /// A loss of data.
-    Loss(GroupLoss),
     /// A node.
     Node {
         /// The id.
@@ -196,7 +190,7 @@ pub enum Subject {
         /// Whether this is one team's share of a wider change. Notifications without a team get the whole instead.
         is_excerpt: bool,
     },
-    /// An incident.
+    /// An incident, without its events.
     Incident(Arc<Incident>),
     /// A policy.
     Policy {
@@ -209,19 +203,6 @@ pub enum Subject {
         /// The actor that saved or deleted it.
         actor: Arc<str>,
     },
-}
-
-/// The data that the agents of one group lose.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GroupLoss {
-    /// The team of the group. The end of the loss goes to it even if the group has been deleted.
-    pub team: Option<Arc<str>>,
-    /// The number of agents at the place where most of them lose data.
-    pub agents: u32,
-    /// The signals.
-    pub signals: BTreeSet<Signal>,
-    /// The destinations, as the agents name them. At most [`crate::state::limits::LOSS_DESTINATIONS_MAX`].
-    pub destinations: BTreeSet<Arc<str>>,
 }
 
 /// The counters of all notices.

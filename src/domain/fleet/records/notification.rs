@@ -35,9 +35,9 @@ impl Notification {
         let wants = |kind: NoticeKind| kinds.iter().any(|pattern| kind.matches(pattern));
         notice.seq > self.cursor
             && notice.is_for(team.as_ref())
-            && group.as_ref().is_none_or(|group| notice.concerns(group))
+            && notice.concerns(group.as_ref())
             && wants(notice.kind)
-            && !notice.twins().any(wants)
+            && !notice.superseding_kinds().any(wants)
     }
 }
 

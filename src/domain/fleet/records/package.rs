@@ -9,7 +9,6 @@ use ampora_packaging::{Choice, Digest, PLATFORM_ATTRIBUTE, PackageId};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::grown::grown_layout;
 use super::{AgentRecord, HashKey, ReleaseRef, Rollout, Source};
 
 /// One version of a collector.
@@ -104,7 +103,7 @@ impl TryFrom<String> for Collector {
 }
 
 /// A summary of an agent's package statuses.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PackageAggregate {
     /// The hash of the offered packages, as reported by the agent.
     pub offered_hash: Vec<u8>,
@@ -114,11 +113,9 @@ pub struct PackageAggregate {
     pub pending: u32,
     /// The number of packages that failed.
     pub failed: u32,
-    /// The states of up to [`Self::STATES_MAX`] packages, by their hashes. They need feature level 2.
+    /// The states of up to [`Self::STATES_MAX`] packages, by their hashes.
     pub states: Vec<([u8; 32], PackageState)>,
 }
-
-grown_layout!(PackageAggregate: [offered_hash, installed, pending] failed [] + [states]);
 
 impl PackageAggregate {
     /// The maximum number of states. A host is offered four packages at most, and keeps two more by itself.

@@ -10,8 +10,6 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::file_rules::StoredSource;
-use super::grown::grown_layout;
 use super::{AgentRecord, Collector, FileRules, HashKey, ReleaseRef, Tap, TapShape, UsedSecrets, Variables};
 use crate::selector::Selector;
 
@@ -28,7 +26,6 @@ pub struct Recipe {
 
 /// The files of one version with their variables filled in, and the values that they still need.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(into = "StoredSource", try_from = "StoredSource")]
 pub struct Source {
     /// The hash of the stored files.
     pub template: ConfigHash,
@@ -38,7 +35,7 @@ pub struct Source {
     pub labels: Vec<LabelUse>,
     /// The secrets to which the files refer.
     pub secrets: UsedSecrets,
-    /// The rules by which the files are filled in and merged.
+    /// The rules by which the files are rendered.
     pub rules: FileRules,
     /// Whether the components that count records are added to the merged files. Only the base of a recipe sets it.
     pub counts_volume: bool,
@@ -47,7 +44,7 @@ pub struct Source {
 }
 
 /// A label whose value goes into the files.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LabelUse {
     /// The key.
     pub key: Arc<str>,
@@ -82,7 +79,7 @@ pub struct TemporaryPart {
 }
 
 /// The temporary parts and the tap that one agent has been given. They are merged into whichever release the agent runs.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overlay {
     /// See [`Recipe::key`].
     pub key: HashKey,
@@ -99,8 +96,6 @@ pub struct Overlay {
     /// The tap. It comes, goes and takes the blame like a part, but only the offer shows it.
     pub tap: Option<Tap>,
 }
-
-grown_layout!(Overlay: [key, parts, failure] was_failing [sent] + [tap]);
 
 /// An offer that the agent's node could not make, because its parts conflict or a value is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,7 +141,7 @@ impl Part {
 
     /// Returns `true` if the part is able to remove a pipeline or a component.
     pub fn may_remove(&self) -> bool {
-        self.overrides && self.source.rules != FileRules::First
+        self.overrides
     }
 
     /// Returns `true` if both parts do the same to an agent that gets them.

@@ -27,12 +27,21 @@ pub struct Revision {
     pub parent: Option<u32>,
     /// Wall time of the change that made it.
     pub created_at: WallTime,
-    /// The actor that made it; empty if that was before feature level 2 and is not known.
+    /// The actor that made it.
     pub by: Arc<str>,
     /// What the actor said about the change.
     pub explanation: Explanation,
     /// The volume of the group around its latest rollout, if the group counted it.
     pub volume: Option<RevisionVolume>,
+}
+
+/// The number and the summary of a revision, which outlast its record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevisionName {
+    /// See [`Revision::number`].
+    pub number: u32,
+    /// See [`Revision::summary`].
+    pub summary: Arc<str>,
 }
 
 /// An operator's words about a change.
@@ -45,6 +54,11 @@ pub struct Explanation {
 }
 
 impl Revision {
+    /// Returns the number and the summary.
+    pub fn name(&self) -> RevisionName {
+        RevisionName { number: self.number, summary: Arc::clone(&self.summary) }
+    }
+
     /// Returns the key of a revision's row. No name of a group has a slash, so the keys of one group are neighbors.
     pub fn key(group: &str, number: u32) -> Arc<str> {
         format!("{group}/{number:010}").into()

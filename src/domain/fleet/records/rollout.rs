@@ -9,13 +9,12 @@ use ampora_ids::{InstanceUid, ReleaseId, RolloutId, TraceContext};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::grown::grown_layout;
 use super::{
     Admission, Attempt, DataCheck, ExpectedDrop, Gate, GateAction, Gates, PerGate, ReleaseRef, Stage, StagedPlan,
 };
 
 /// A rollout.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollout {
     /// The id, which is higher than that of every earlier rollout.
     pub id: RolloutId,
@@ -86,14 +85,6 @@ pub struct Rollout {
     /// decides, even after its end. At most [`crate::state::limits::STOPPED_TEAMS_MAX`] for each of three releases.
     pub stopped_teams: Vec<StoppedTeam>,
 }
-
-grown_layout!(Rollout:
-    [id, continues, continued_by, group, from, to, plan, plan_of, expected_drop] is_revert
-    [admission, rollback_targets, started_by, cluster, started_at, state, reason, gate, changed_at, changed_at_fleet,
-        revision, failures_seen, counted_since, loss_accepted_at, offering_since, held_until, stages, current_stage,
-        settled_at, progress, trace]
-    + [stopped_teams]
-);
 
 /// A team to which the offers of a release have ended, in a group of several teams.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

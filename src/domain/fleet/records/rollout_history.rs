@@ -6,11 +6,10 @@ use ampora_ids::{ConfigHash, ReleaseId, RolloutId};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::grown::grown_layout;
 use super::{Gate, Illness, Overlay, TelemetryOffer, Unrenderable};
 
 /// What the fleet has given an agent. It belongs to the agent, and so stays true when the agent changes groups.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutHistory {
     /// The group that last gave the agent a release, or that the agent has entered by itself since.
     pub group: Option<Arc<str>>,
@@ -45,12 +44,6 @@ pub struct RolloutHistory {
     pub has_strayed: bool,
 }
 
-grown_layout!(RolloutHistory:
-    [group] is_native
-    [is_unverified, has_unknown_files, has_foreign_files, release, attempt, telemetry, overlay, unrenderable, team_since]
-    + [departures, was_protected, has_strayed]
-);
-
 impl RolloutHistory {
     /// Returns the rollout history of an agent that was never given anything. All such agents share it.
     pub(crate) fn blank() -> &'static Arc<Self> {
@@ -82,7 +75,7 @@ pub struct Attempt {
 }
 
 /// The bad health of an agent since an offer, across reconnects.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BadHealth {
     /// Whether the agent has been unhealthy since before the offer.
     pub precedes_offer: bool,
@@ -103,10 +96,6 @@ pub struct BadHealth {
     /// Whether the previous session ended without a goodbye, and the agent has reported no health since.
     pub was_lost: bool,
 }
-
-grown_layout!(BadHealth:
-    [] precedes_offer [has_worked, expects_restart, episodes, past_ms, since] + [illness_before, was_lost]
-);
 
 /// The failure of a release on one agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

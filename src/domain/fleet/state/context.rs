@@ -8,13 +8,13 @@ use ampora_ids::{DispatchId, TraceContext};
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
 
 use super::Applied;
-use super::audit::{AuditedChange, Json};
-use super::limits::{AUDIT_ROWS, ROWS_MAX, ROWS_RESERVED, SELECTOR_BYTES_MAX, TEXT_BYTES_MAX};
+use super::audit::{AuditedChange, ChangeComment, Json};
+use super::limits::{AUDIT_ROWS, ROWS_MAX, ROWS_RESERVED, SELECTOR_BYTES_MAX};
 use super::sizes::encoded_bytes;
 use crate::effect::Effect;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::Entry;
-use crate::records::AuditAction;
+use crate::records::{AuditAction, AuditSubject};
 use crate::rows::{Row, RowKey};
 use crate::selector::Selector;
 
@@ -40,6 +40,8 @@ pub struct Context<'a> {
     pub(super) trace: Option<&'a TraceContext>,
     /// Whether the entry is only [rehearsed](super::Fleet::rehearse).
     pub(super) is_rehearsal: bool,
+    /// The comment that the audit records of this entry carry.
+    pub(super) comment: Option<ChangeComment>,
     /// The client's address, if an operator made the proposal.
     client_address: Option<&'a Arc<str>>,
     /// The actor for the audit record, if it differs from `actor`.
@@ -67,6 +69,7 @@ impl<'a> Context<'a> {
             request_id: &entry.origin.request_id,
             trace: entry.origin.trace.as_ref(),
             is_rehearsal: false,
+            comment: None,
             client_address: None,
             audit_actor: None,
             change: None,
@@ -137,10 +140,15 @@ impl<'a> Context<'a> {
         if self.client_address.is_none() {
             return;
         }
-        let target = target.to_string();
-        let end = target.floor_char_boundary(TEXT_BYTES_MAX);
         let team = team.or(self.team).cloned();
-        self.change = Some(AuditedChange { team, action, target: target[..end].into(), before, after });
+        self.change = Some(AuditedChange { team, before, ..AuditedChange::event(action, &target.to_string(), after) });
+    }
+
+    /// Names the objects that the change which was reported last concerns.
+    pub(super) fn audit_subject(&mut self, subject: AuditSubject) {
+        if let Some(change) = &mut self.change {
+            change.subject = subject;
+        }
     }
 
     /// Returns the client's address and the change, if an operator made the proposal and changed something.

@@ -1,6 +1,6 @@
 //! `NoteIncidents`: opens and closes incidents, and announces that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_time::WallTime;
@@ -8,12 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use super::Fleet;
 use super::context::Context;
-use super::limits::{INCIDENT_KEPT_MS, INCIDENTS_MAX, INCIDENTS_STEP, SYMPTOM_BYTES_MAX};
+use super::limits::{
+    GROUPS_MAX, INCIDENT_KEPT_MS, INCIDENT_STEPS_BYTES_MAX, INCIDENTS_MAX, INCIDENTS_STEP, RELAPSES_MAX,
+};
 use super::sizes::encoded_bytes;
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{Incident, NoticeKind, Subject, Symptom};
+use crate::records::{Alert, AlertCode, Incident, Notice, NoticeKind, Subject};
 
 /// Records the starts and ends of incidents. Repeating the proposal announces nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,47 +24,53 @@ pub struct NoteIncidents {
     pub steps: Vec<IncidentStep>,
 }
 
+impl NoteIncidents {
+    /// Distributes steps over as many proposals as their number and their size require.
+    pub fn batches(steps: Vec<IncidentStep>) -> Vec<Self> {
+        let mut batches: Vec<Self> = Vec::new();
+        let mut bytes = 0;
+        for step in steps {
+            let step_bytes = encoded_bytes(&step);
+            match batches.last_mut() {
+                Some(last) if last.steps.len() < INCIDENTS_STEP && bytes + step_bytes <= INCIDENT_STEPS_BYTES_MAX => {
+                    last.steps.push(step);
+                    bytes += step_bytes;
+                }
+                Some(_) | None => {
+                    batches.push(Self { steps: vec![step] });
+                    bytes = step_bytes;
+                }
+            }
+        }
+        batches
+    }
+}
+
 /// The change of one incident. New variants must be added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IncidentStep {
     /// Opens an incident, unless an open one has the same first cause.
-    Open(Box<Symptom>),
-    /// Gives the incident with this id another symptom, and opens it again if it was closed.
-    Continue(u64, Box<Symptom>),
+    Open(Box<Alert>),
+    /// Gives the incident with this id another alert, and opens it again if it was closed.
+    Continue(u64, Box<Alert>),
     /// Closes the incident with this id as of a wall time.
     Close(u64, WallTime),
 }
 
 impl Command for NoteIncidents {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 2;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
-        if self.steps.len() > INCIDENTS_STEP || self.steps.iter().any(|it| encoded_bytes(it) > SYMPTOM_BYTES_MAX) {
+        let bytes: usize = self.steps.iter().map(encoded_bytes).sum();
+        if self.steps.len() > INCIDENTS_STEP || bytes > INCIDENT_STEPS_BYTES_MAX {
             return Err(Rejection::TooLarge("incidents".into()));
         }
         for step in &self.steps {
             match step {
-                IncidentStep::Open(symptom) => {
-                    let is_same =
-                        |it: &Symptom| (&it.team, it.causes.first()) == (&symptom.team, symptom.causes.first());
-                    if !fleet.open_incidents().any(|open| is_same(&open.symptom))
-                        || mutants::is_active(Mutant::IncidentRepeated)
-                    {
-                        let opened = fleet.add_incident(cx, Symptom::clone(symptom), None);
-                        opened.inspect(|incident| fleet.announce_incident(cx, incident));
-                    }
-                }
-                IncidentStep::Continue(id, symptom) => fleet.continue_incident(cx, *id, symptom),
-                IncidentStep::Close(id, until) => {
-                    if let Some(open) = fleet.incidents.get(id).filter(|it| it.until.is_none()) {
-                        let until = Some(open.symptom.since.max(*until));
-                        let closed = Arc::new(Incident { until, changed_at: cx.fleet_time, ..Incident::clone(open) });
-                        fleet.incidents.put(cx, *id, Arc::clone(&closed));
-                        fleet.announce_incident(cx, &closed);
-                    }
-                }
+                IncidentStep::Open(alert) => fleet.open_incident(cx, alert),
+                IncidentStep::Continue(id, alert) => fleet.continue_incident(cx, *id, alert),
+                IncidentStep::Close(id, until) => fleet.close_incident(cx, *id, *until),
             }
         }
         Ok(())
@@ -82,84 +90,117 @@ impl Fleet {
 
     /// Records that no node was serving from `since` until now, so that nobody mistakes the gap for silence.
     pub(super) fn note_not_listening(&mut self, cx: &mut Context<'_>, since: WallTime, until: WallTime) {
-        let symptom = Symptom {
-            kind: "not_listening".into(),
-            code: "not_listening".into(),
+        let alert = Alert {
             is_for_all_teams: true,
             title: "Ampora was not listening".into(),
             detail: "The cluster had no leader, so it may have missed losses and silence.".into(),
             since,
-            ..Symptom::default()
+            ..Alert::new(AlertCode::NotListening)
         };
-        self.add_incident(cx, symptom, Some(until));
+        if let Some(mut incident) = self.new_incident(cx, alert) {
+            incident.close(until, cx.fleet_time);
+            self.incidents.put(cx, incident.id, incident);
+        }
     }
 
     /// Removes an incident, and announces its end if it was open.
     pub(super) fn remove_incident(&mut self, cx: &mut Context<'_>, id: u64) {
-        if let Some(open) = self.incidents.get(&id).filter(|it| it.until.is_none()) {
-            let closed = Arc::new(Incident { until: Some(cx.wall_time), ..Incident::clone(open) });
-            self.announce_incident(cx, &closed);
-        }
+        self.close_incident(cx, id, cx.wall_time);
         self.incidents.remove(cx, &id);
     }
 
-    /// Stores a new incident, unless there are too many open ones. Removes one that has expired or whose room is needed.
-    fn add_incident(
-        &mut self,
-        cx: &mut Context<'_>,
-        symptom: Symptom,
-        until: Option<WallTime>,
-    ) -> Option<Arc<Incident>> {
-        let id = self.incidents().next().map_or(0, |newest| newest.id.saturating_add(1)).max(cx.index);
-        let closed = || self.incidents.values().filter(|it| it.until.is_some());
-        let mut spare = closed().next().filter(|oldest| oldest.changed_at + INCIDENT_KEPT_MS <= cx.fleet_time);
-        if spare.is_none() && self.incidents.len() >= INCIDENTS_MAX {
-            let mut teams = BTreeMap::new();
-            closed().for_each(|it| teams.entry(&it.symptom.team).or_insert((0_usize, it)).0 += 1);
-            spare = Some(teams.into_values().max_by_key(|(count, _)| *count)?.1);
+    fn open_incident(&mut self, cx: &mut Context<'_>, alert: &Alert) {
+        let is_same = |open: &Alert| open.team == alert.team && open.causes.first() == alert.causes.first();
+        if self.open_incidents().any(|open| is_same(&open.alert)) && !mutants::is_active(Mutant::IncidentRepeated) {
+            return;
         }
-        if let Some(spare) = spare.map(|it| it.id) {
-            self.incidents.remove(cx, &spare);
+        if let Some(incident) = self.new_incident(cx, alert.clone()) {
+            self.announce_incident(cx, &incident, None);
+            self.incidents.put(cx, incident.id, incident);
         }
-        let incident = Arc::new(Incident { id, symptom, until, changed_at: cx.fleet_time, relapses: 0 });
-        self.incidents.put(cx, id, Arc::clone(&incident));
-        Some(incident)
     }
 
-    fn continue_incident(&mut self, cx: &mut Context<'_>, id: u64, symptom: &Symptom) {
-        let Some(old) = self.incidents.get(&id).filter(|old| old.symptom.team == symptom.team).cloned() else {
+    /// Returns a new incident, unless there are too many open ones. Removes one that has expired or whose room is needed.
+    fn new_incident(&mut self, cx: &mut Context<'_>, alert: Alert) -> Option<Incident> {
+        let id = self.incidents().next().map_or(0, |newest| newest.id.saturating_add(1)).max(cx.index);
+        let closed = || self.incidents.values().filter(|incident| incident.until.is_some());
+        let mut dispensable = closed().next().filter(|oldest| oldest.changed_at + INCIDENT_KEPT_MS <= cx.fleet_time);
+        if dispensable.is_none() && self.incidents.len() >= INCIDENTS_MAX {
+            // The team with the most closed incidents loses its oldest.
+            let mut teams = BTreeMap::new();
+            for incident in closed() {
+                let (count, _oldest) = teams.entry(&incident.alert.team).or_insert((0_usize, incident));
+                *count += 1;
+            }
+            let (_, oldest) = teams.into_values().max_by_key(|(count, _)| *count)?;
+            dispensable = Some(oldest);
+        }
+        if let Some(removed) = dispensable.map(|incident| incident.id) {
+            self.incidents.remove(cx, &removed);
+        }
+        Some(Incident::opened(id, alert, cx.fleet_time))
+    }
+
+    fn continue_incident(&mut self, cx: &mut Context<'_>, id: u64, alert: &Alert) {
+        let Some(old) = self.incidents.get(&id).filter(|old| old.alert.team == alert.team).cloned() else {
             return;
         };
-        let mut new = Incident { symptom: Symptom { since: old.symptom.since, ..symptom.clone() }, ..(*old).clone() };
-        if new.until.take().is_some() {
-            (new.changed_at, new.relapses) = (cx.fleet_time, old.relapses.saturating_add(1));
-            self.announce_incident(cx, &Arc::new(new.clone()));
+        let mut new = Incident::clone(&old);
+        new.alert = Alert { since: old.alert.since, groups: all_groups(&old.alert, alert), ..alert.clone() };
+        if old.until.is_some() {
+            if old.relapses >= RELAPSES_MAX {
+                return self.open_incident(cx, alert);
+            }
+            new.reopen(alert.since, cx.fleet_time);
+            self.announce_incident(cx, &new, None);
         } else {
-            // Those who have heard of the start must hear of the end in the same way.
-            new.symptom.twin = old.symptom.twin;
-            match (old.symptom.is_loss(), new.symptom.is_loss()) {
-                (true, false) => new.symptom.signals.clone_from(&old.symptom.signals),
-                (false, true) => self.announce_as(cx, NoticeKind::DataLoss, &Arc::new(new.clone())),
-                _ => {}
+            if old.is_loss() && !new.is_loss() {
+                // Those who were told of the loss must be told of its end.
+                new.alert.signals.clone_from(&old.alert.signals);
+            } else if !old.is_loss() && new.is_loss() {
+                let notice = self.incident_notice(cx, NoticeKind::DataLoss, &new);
+                self.record_notice(cx, notice);
+            }
+            let reached: Vec<_> = alert.groups.iter().filter(|group| !old.alert.affects(group)).cloned().collect();
+            if !reached.is_empty() {
+                self.announce_incident(cx, &new, Some(&reached));
             }
         }
         self.incidents.put(cx, id, new);
     }
 
-    fn announce_incident(&mut self, cx: &mut Context<'_>, incident: &Arc<Incident>) {
-        let (kind, of_loss) = match incident.until {
-            None => (NoticeKind::IncidentOpened, NoticeKind::DataLoss),
-            Some(_) => (NoticeKind::IncidentClosed, NoticeKind::DataLossEnded),
-        };
-        self.announce_as(cx, kind, incident);
-        // Rollouts and nodes announce themselves.
-        if incident.symptom.is_loss() {
-            self.announce_as(cx, of_loss, incident);
+    fn close_incident(&mut self, cx: &mut Context<'_>, id: u64, until: WallTime) {
+        if let Some(open) = self.incidents.get(&id).filter(|incident| incident.until.is_none()) {
+            let mut closed = Incident::clone(open);
+            closed.close(until, cx.fleet_time);
+            self.announce_incident(cx, &closed, None);
+            self.incidents.put(cx, id, closed);
         }
     }
 
-    fn announce_as(&mut self, cx: &mut Context<'_>, kind: NoticeKind, incident: &Arc<Incident>) {
-        let (symptom, subject) = (&incident.symptom, Subject::Incident(Arc::clone(incident)));
-        self.announce(cx, kind, symptom.team.clone(), symptom.only_group().cloned(), subject);
+    /// Announces that an incident has opened or closed. Rollouts and nodes also announce themselves.
+    fn announce_incident(&mut self, cx: &mut Context<'_>, incident: &Incident, only_for_groups: Option<&[Arc<str>]>) {
+        let (kind, kind_of_loss) = match incident.until {
+            None => (NoticeKind::IncidentOpened, NoticeKind::DataLoss),
+            Some(_) => (NoticeKind::IncidentClosed, NoticeKind::DataLossEnded),
+        };
+        for kind in [kind].into_iter().chain(incident.is_loss().then_some(kind_of_loss)) {
+            let mut notice = self.incident_notice(cx, kind, incident);
+            notice.only_for_groups = only_for_groups.map(<[_]>::to_vec);
+            self.record_notice(cx, notice);
+        }
     }
+
+    fn incident_notice(&self, cx: &Context<'_>, kind: NoticeKind, incident: &Incident) -> Notice {
+        let alert = &incident.alert;
+        let subject = Subject::Incident(Arc::new(Incident { events: Vec::new(), ..incident.clone() }));
+        self.next_notice(cx, kind, alert.team.clone(), alert.only_group().cloned(), subject)
+    }
+}
+
+/// Returns the groups that an incident has affected so far. If there have been more than can exist at a time, it keeps
+/// those of the new alert.
+fn all_groups(old: &Alert, new: &Alert) -> Vec<Arc<str>> {
+    let all: BTreeSet<_> = old.groups.iter().chain(&new.groups).collect();
+    if all.len() > GROUPS_MAX { new.groups.clone() } else { all.into_iter().cloned().collect() }
 }

@@ -1,33 +1,55 @@
 //! Feature levels, which let two versions of the program share one log during an upgrade.
 //!
-//! A version that changes how entries are encoded or applied adds a level, and behaves in the new way only from that
-//! level on. An operator raises the level of the fleet once every node supports it.
+//! A version that changes how entries are encoded or applied adds a [`Feature`], and behaves in the new way only where
+//! [`Fleet::supports`] allows it. An operator raises the level of the fleet once every node runs that version.
+
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::Fleet;
 use crate::proposal::Proposal;
-use crate::records::FileRules;
 
-/// The level of a new fleet, whatever version creates it. `SetFeatureLevel` raises it afterwards.
+/// The name of a feature level. A level includes all lower ones.
 ///
-/// The value must not change, because later versions replay the first entry and must get the same result.
-pub const FIRST_LEVEL: u16 = 1;
-
-/// The level of version 0.4.0: gates that compare with a control, shares of teams, and the second rules for files.
-const SECOND_LEVEL: u16 = 2;
-
-/// The highest feature level that this version supports.
-pub const FEATURE_LEVEL: u16 = SECOND_LEVEL;
-
-/// Returns the first version of the program that supports a feature level, or `None` above [`FEATURE_LEVEL`].
-pub const fn first_version(level: u16) -> Option<&'static str> {
-    match level {
-        ..=FIRST_LEVEL => Some("0.3.0"),
-        SECOND_LEVEL => Some("0.4.0"),
-        _ => None,
-    }
+/// The code for the time before a feature can be deleted once upgrades from its predecessor are no longer supported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    /// The formats and rules of version 0.5.0. Lower levels belong to versions whose formats this one cannot use.
+    Base = 3,
+    /// The level to which tests upgrade. No released program supports it; see [`Feature::enable_test_level`].
+    TestOnly = 1000,
 }
 
-const _: () = assert!(first_version(FEATURE_LEVEL).is_some());
+static HAS_TEST_LEVEL: AtomicBool = AtomicBool::new(false);
+
+impl Feature {
+    /// Returns the feature level: the number that records, files and messages contain.
+    pub const fn level(self) -> u16 {
+        self as u16
+    }
+
+    /// Returns the feature with this level, if this program knows it.
+    pub fn with_level(level: u16) -> Option<Self> {
+        [Self::Base, Self::TestOnly].into_iter().find(|feature| feature.level() == level)
+    }
+
+    /// Returns the first version of the program that supports the feature.
+    pub fn first_version(self) -> &'static str {
+        match self {
+            Self::Base => "0.5.0",
+            Self::TestOnly => "test",
+        }
+    }
+
+    /// Returns the highest feature level that this process supports. `apply` must not depend on it.
+    pub fn newest_level() -> u16 {
+        if HAS_TEST_LEVEL.load(Ordering::Relaxed) { Self::TestOnly.level() } else { Self::Base.level() }
+    }
+
+    /// Makes this process support [`Self::TestOnly`], so that it can play the next version in a rolling upgrade.
+    pub fn enable_test_level() {
+        HAS_TEST_LEVEL.store(true, Ordering::Relaxed);
+    }
+}
 
 /// A proposal needs a feature level that the fleet has not reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -41,19 +63,19 @@ pub struct LevelNotReached {
 }
 
 impl Fleet {
-    /// Returns `true` if every node knows the records and rules of feature level 2.
-    pub fn has_level_2(&self) -> bool {
-        self.meta.feature_level >= SECOND_LEVEL
+    /// Returns `true` if the fleet's level includes a feature, so that every node knows its records and rules.
+    pub fn supports(&self, feature: Feature) -> bool {
+        self.feature_level() >= feature.level()
     }
 
-    /// Returns the newest rules for merging and filling in that every node knows.
-    pub fn file_rules(&self) -> FileRules {
-        if self.has_level_2() { FileRules::Second } else { FileRules::First }
+    fn feature_level(&self) -> u16 {
+        // The stored level is 0 until the fleet is initialized.
+        self.meta.feature_level.max(Feature::Base.level())
     }
 
-    /// The highest feature level that every node supports. A node without peers has only its own program to consider.
-    pub fn supported_level(&self) -> u16 {
-        self.peers().map(|peer| peer.level).min().unwrap_or(FEATURE_LEVEL)
+    /// Returns the highest feature level that every member has announced; `None` for a node without peers.
+    pub fn level_of_members(&self) -> Option<u16> {
+        self.peers().map(|peer| peer.level).min()
     }
 
     /// Checks that every node can apply a proposal. Call this before the proposal enters the log.
@@ -61,8 +83,8 @@ impl Fleet {
     /// # Errors
     /// If the proposal, or one that it wraps, belongs to a higher level than the fleet's.
     pub fn check_level(&self, proposal: &Proposal) -> Result<(), LevelNotReached> {
-        // The level is 0 until the fleet is initialized.
-        let (current, needed) = (self.meta.feature_level.max(FIRST_LEVEL), proposal.level());
+        let current = self.feature_level();
+        let needed = proposal.level();
         if needed > current { Err(LevelNotReached { current, needed }) } else { Ok(()) }
     }
 }

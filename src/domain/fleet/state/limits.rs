@@ -397,12 +397,6 @@ pub const NOTICE_ROWS: usize = 3;
 /// The maximum number of notices that one entry can remove.
 pub const NOTICES_STEP: usize = 256;
 
-/// The maximum number of groups whose losses of data one entry can announce.
-pub const LOSSES_STEP: usize = 64;
-
-/// The maximum number of destinations that a loss of data names.
-pub const LOSS_DESTINATIONS_MAX: usize = 8;
-
 /// The maximum number of open change requests.
 pub const OPEN_REQUESTS_MAX: usize = 200;
 
@@ -442,8 +436,11 @@ pub const INCIDENT_KEPT_MS: u64 = 2_592_000_000;
 /// The maximum number of incidents that one entry opens or closes. Each may cause two notices.
 pub const INCIDENTS_STEP: usize = 16;
 
-/// The maximum encoded size of a symptom.
-pub const SYMPTOM_BYTES_MAX: usize = 15 * 1024;
+/// The maximum size of the steps in one proposal of incidents. One alert that names every group fits.
+pub const INCIDENT_STEPS_BYTES_MAX: usize = 248 * 1024;
+
+/// How often the cause of an incident may return before it opens a new one.
+pub const RELAPSES_MAX: u32 = 15;
 
 /// The shortest time without a leader that is recorded as an incident.
 pub const DOWNTIME_NOTED_MS: u64 = 60_000;

@@ -70,7 +70,7 @@ pub use groups::releases::check_variables_size;
 use immutable_chunkmap::map::Map;
 use immutable_chunkmap::set::Set;
 pub use interner::Interner;
-pub use levels::{FEATURE_LEVEL, FIRST_LEVEL, LevelNotReached, first_version};
+pub use levels::{Feature, LevelNotReached};
 pub use load::LoadError;
 pub use packages::PackageNeed;
 use ranges::{keys_in, pairs_in};

@@ -48,7 +48,6 @@ pub enum PackageRejection {
 
 impl Command for PutPackage {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 2;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
@@ -88,7 +87,6 @@ impl Command for PutPackage {
 
 impl Command for DeletePackage {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 2;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

@@ -29,7 +29,6 @@ pub struct DeletePolicy {
 
 impl Command for PutPolicy {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 2;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
@@ -62,7 +61,6 @@ impl Command for PutPolicy {
 
 impl Command for DeletePolicy {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 2;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

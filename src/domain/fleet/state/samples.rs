@@ -15,7 +15,9 @@ use super::limits::{
 use super::{Fleet, limit_reached};
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{AgentRecord, AuditAction, Group, GroupTaps, Revision, RevisionVolume, Sample, Tap, TapShape};
+use crate::records::{
+    AgentRecord, AuditAction, AuditSubject, Group, GroupTaps, Revision, RevisionVolume, Sample, Tap, TapShape,
+};
 
 /// Opens taps for a new sample. If the group has its maximum of samples, the oldest closed one makes room.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,7 +82,6 @@ pub enum SampleStep {
 
 impl Command for TakeSample {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 2;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
@@ -117,6 +118,7 @@ impl Command for TakeSample {
             ("signal", Json::from(signal.name())),
         ]);
         cx.audit_in(team.as_ref(), AuditAction::SampleTake, &group, Json::Null, details);
+        cx.audit_subject(AuditSubject::group(&group));
         let (opened_at, taken_at, taken_by) = (cx.fleet_time, cx.wall_time, Arc::clone(cx.actor));
         let sample = Sample {
             id,
@@ -139,7 +141,6 @@ impl Command for TakeSample {
 
 impl Command for UseSample {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 2;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
@@ -153,6 +154,7 @@ impl Command for UseSample {
         };
         let details = Json::object([("sample", Json::from(&self.id))]);
         cx.audit_in(sample.team.as_ref(), action, &sample.group, Json::Null, details);
+        cx.audit_subject(AuditSubject::group(&sample.group));
         if self.purpose == SampleUse::Delete {
             fleet.samples.remove(cx, &self.id);
         }
@@ -162,7 +164,6 @@ impl Command for UseSample {
 
 impl Command for MoveSamples {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 2;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

@@ -20,6 +20,9 @@ pub(super) trait Sink {
 
     /// Receives the content of a text or of a byte string.
     fn bytes(&mut self, bytes: &[u8]);
+
+    /// Is told that the fields of a struct follow.
+    fn begin_struct(&mut self) {}
 }
 
 /// Passes the parts of `value` to `sink`, and returns the sink.
@@ -61,7 +64,7 @@ macro_rules! serialize_numbers {
 
 type SerializeResult = Result<(), SerializeError>;
 
-impl<S: Sink> Serializer for &mut SinkSerializer<S> {
+impl<'a, S: Sink> Serializer for &'a mut SinkSerializer<S> {
     type Ok = ();
     type Error = SerializeError;
     type SerializeSeq = Self;
@@ -69,8 +72,8 @@ impl<S: Sink> Serializer for &mut SinkSerializer<S> {
     type SerializeTupleStruct = Self;
     type SerializeTupleVariant = Self;
     type SerializeMap = Self;
-    type SerializeStruct = Self;
-    type SerializeStructVariant = Self;
+    type SerializeStruct = StructSerializer<'a, S>;
+    type SerializeStructVariant = StructSerializer<'a, S>;
 
     serialize_numbers! {
         serialize_i8: i8,
@@ -170,8 +173,8 @@ impl<S: Sink> Serializer for &mut SinkSerializer<S> {
         self.serialize_seq(length)
     }
 
-    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self, SerializeError> {
-        Ok(self)
+    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self::SerializeStruct, SerializeError> {
+        Ok(StructSerializer::new(self))
     }
 
     fn serialize_struct_variant(
@@ -180,9 +183,9 @@ impl<S: Sink> Serializer for &mut SinkSerializer<S> {
         index: u32,
         _: &'static str,
         _: usize,
-    ) -> Result<Self, SerializeError> {
+    ) -> Result<Self::SerializeStructVariant, SerializeError> {
         self.0.prefix(index.into());
-        Ok(self)
+        Ok(StructSerializer::new(self))
     }
 
     fn is_human_readable(&self) -> bool {
@@ -214,14 +217,38 @@ impl_sequence_serializers! {
     SerializeTupleVariant::serialize_field,
 }
 
+/// Passes on the fields of a struct. Omitted fields at its end leave no trace, so a record that has gained fields keeps its
+/// digest and its size while they have their defaults.
+struct StructSerializer<'a, S> {
+    serializer: &'a mut SinkSerializer<S>,
+    /// The number of fields that were omitted since the last one that was passed on.
+    omitted: u64,
+}
+
+impl<'a, S: Sink> StructSerializer<'a, S> {
+    fn new(serializer: &'a mut SinkSerializer<S>) -> Self {
+        serializer.0.begin_struct();
+        Self { serializer, omitted: 0 }
+    }
+}
+
 macro_rules! impl_struct_serializers {
     ($($part:ident,)*) => {
-        $(impl<S: Sink> $part for &mut SinkSerializer<S> {
+        $(impl<S: Sink> $part for StructSerializer<'_, S> {
             type Ok = ();
             type Error = SerializeError;
 
+            #[inline]
             fn serialize_field<T: Serialize + ?Sized>(&mut self, _: &'static str, value: &T) -> SerializeResult {
-                value.serialize(&mut **self)
+                if self.omitted > 0 {
+                    self.serializer.0.number(std::mem::take(&mut self.omitted).to_le_bytes());
+                }
+                value.serialize(&mut *self.serializer)
+            }
+
+            fn skip_field(&mut self, _: &'static str) -> SerializeResult {
+                self.omitted += 1;
+                Ok(())
             }
 
             fn end(self) -> SerializeResult {
@@ -270,15 +297,37 @@ impl Digester {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::PackageAggregate;
+    use crate::state::sizes::encoded_bytes;
+
+    #[derive(serde::Serialize)]
+    struct Released {
+        count: u32,
+    }
+
+    #[derive(serde::Serialize)]
+    struct Grown {
+        count: u32,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        first: Option<u8>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        second: Option<u8>,
+    }
+
+    fn digest(value: &impl Serialize) -> [u8; 32] {
+        let mut digester = Digester::default();
+        digester.add(value);
+        digester.finish()
+    }
 
     #[test]
-    fn a_record_without_its_new_fields_has_the_digest_that_it_had_before_it_grew() {
-        let record =
-            PackageAggregate { offered_hash: vec![7], installed: 1, pending: 2, failed: 3, states: Vec::new() };
-        let (mut present, mut earlier) = (Digester::default(), Digester::default());
-        present.add(&record);
-        earlier.add(&(vec![7_u8], 1_u32, 2_u32, 3_u32));
-        assert_eq!(present.finish(), earlier.finish());
+    fn a_record_keeps_its_digest_and_size_until_a_new_field_is_set() {
+        let released = Released { count: 7 };
+        let grown = Grown { count: 7, first: None, second: None };
+        assert_eq!(digest(&grown), digest(&released));
+        assert_eq!(encoded_bytes(&grown), encoded_bytes(&released));
+
+        let with_first = digest(&Grown { first: Some(1), ..grown });
+        assert_ne!(with_first, digest(&released));
+        assert_ne!(with_first, digest(&Grown { second: Some(1), ..grown }));
     }
 }

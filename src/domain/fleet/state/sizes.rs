@@ -2,12 +2,12 @@
 //!
 //! `apply` accepts or rejects changes based on these sizes, so they must not depend on an encoding library. A number
 //! counts as its longest variable-length form, which has one byte more than the number. A length or a tag counts as one
-//! byte up to 250, and as the longest number beyond that.
+//! byte up to 250, and as the longest number beyond that. A struct has one byte for the number of its fields.
 
 use serde::Serialize;
 
 use super::serializer::{Sink, serialize};
-use crate::records::AgentRecord;
+use crate::records::{AgentRecord, Label};
 
 /// The highest length or tag that is encoded in one byte.
 const SHORT_PREFIX_MAX: u64 = 250;
@@ -21,20 +21,18 @@ pub fn encoded_bytes(value: &(impl Serialize + ?Sized)) -> usize {
 }
 
 /// An upper bound for the size of an encoded agent record, with any session and without its rollout history and
-/// the states of its packages. A claim or
-/// a release therefore never makes a record too large.
+/// the states of its packages. A claim or a release therefore never makes a record too large.
 pub fn record_bytes(agent: &AgentRecord) -> usize {
     let session_bytes = encoded_bytes(&(&agent.session, &agent.released));
     debug_assert!(session_bytes <= SESSION_BYTES);
-    // The states of packages have limits of their own. With their flag, they take at most eight bytes more than alone.
-    let states = agent.profile.packages.iter().filter(|it| !it.states.is_empty());
-    let states_bytes: usize = states.map(|it| encoded_bytes(&it.states) + 8).sum();
+    // The states of packages have limits of their own.
+    let states_bytes = agent.profile.packages.as_ref().map_or(0, |packages| encoded_bytes(&packages.states));
     encoded_bytes(agent) - encoded_bytes(&agent.rollout_history) - session_bytes + SESSION_BYTES - states_bytes
 }
 
-/// An upper bound for the size of an encoded [`crate::records::Label`].
+/// An upper bound for the size of an encoded [`Label`].
 pub fn label_bytes(key: &str, value: &str) -> usize {
-    encoded_bytes(&(key, value, true))
+    encoded_bytes(&Label { key, value, scalar: true })
 }
 
 struct Counter(usize);
@@ -53,5 +51,10 @@ impl Sink for Counter {
     #[inline]
     fn bytes(&mut self, bytes: &[u8]) {
         self.0 += bytes.len();
+    }
+
+    #[inline]
+    fn begin_struct(&mut self) {
+        self.0 += 1;
     }
 }

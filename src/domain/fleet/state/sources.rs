@@ -51,7 +51,6 @@ pub struct DeleteSource {
 
 impl Command for DeleteSource {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 2;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

@@ -30,7 +30,7 @@ pub enum Verdict {
     TooLittleTraffic,
     /// The agents on the new release do not report their metrics, and are not expected to.
     NoTelemetry,
-    /// No loss is known, but the counters of a component would not show one. It needs feature level 2.
+    /// No loss is known, but the counters of a component would not show one.
     CannotBeJudged,
 }
 
@@ -51,19 +51,7 @@ pub struct Judgment {
     pub old: Figures,
 }
 
-impl Judgment {
-    /// Replaces whatever nodes at feature level 1 cannot read by the nearest value that has the same effect.
-    pub fn lower_to_first_level(&mut self) {
-        if self.verdict == Verdict::CannotBeJudged {
-            self.verdict = Verdict::NoTelemetry;
-        }
-        match &mut self.loss {
-            Some(Loss { cause: cause @ Cause::Fallen, .. }) => *cause = Cause::Silent,
-            Some(Loss { cause: cause @ Cause::Unmade, .. }) => *cause = Cause::Missing,
-            Some(_) | None => {}
-        }
-    }
-}
+impl Judgment {}
 
 /// The figures of the agents on one release, between their last two exports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -126,7 +126,6 @@ pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
         [until, schedule_check].into_iter().chain(planner.checks()).chain(teams.iter().flat_map(Teams::checks));
     let Rollout { id, revision, failures_seen, .. } = *rollout;
     let next_move = RolloutMove { rollout: id, revision, failures_seen, progress, step };
-    let next_move = if census.has_level_2 { next_move } else { next_move.at_first_level() };
     Decision {
         rollout_move: Some(next_move).filter(|it| it.step.is_some() || it.progress != rollout.progress),
         check_at: checks.flatten().filter(|at| *at > now.fleet_time).min(),

@@ -39,10 +39,6 @@ impl Planner<'_> {
         let are_lost = reading.has_reached(Gate::Disconnected);
         let is_worse = found.answer == Answer::Worse && agents >= reading.limits.disconnected;
         let may_roll_back = is_worse || are_lost && found.is_unprecedented;
-        if !self.census.has_level_2 {
-            // Older nodes know no pause for weak evidence. Lost agents stop the rollout as they do there.
-            return (may_roll_back || are_lost).then_some(Step::Stop { gate: Gate::Disconnected, agents });
-        }
         let is_due = may_roll_back || (are_lost || self.are_departures_spreading()) && self.rollout.gate.is_none();
         is_due.then(|| {
             let control = match found.answer {
@@ -96,7 +92,7 @@ impl Planner<'_> {
             let restarting = self.census.reached().sum(&[Missing, Pending, Displaced]) + self.census.illnesses.starting;
             let may_recover = restarting >= self.census.illnesses.agents();
             let is_early = self.patience_ends_at().is_some_and(|at| self.now < at);
-            if !is_running || !self.census.has_level_2 || may_recover || is_early {
+            if !is_running || may_recover || is_early {
                 return Next::Blocked(Obstacle::Outage);
             }
             let reason = "Agents are unhealthy in a way that may be an outage, so the version is not blamed";

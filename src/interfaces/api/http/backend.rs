@@ -15,7 +15,7 @@ use ampora_fleet::rows::{Row, RowKey};
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
 use ampora_index::flow::{Answer, Archive, Board, Question};
-use ampora_index::incidents::Symptoms;
+use ampora_index::incidents::Alerts;
 pub use ampora_raft::{Committed, MemberStep, Progress, ProposeError, RaftStatus, View};
 use ampora_secrets::Vault;
 use ampora_storage_history::query::Query;
@@ -59,7 +59,7 @@ pub trait Backend: Send + Sync + 'static {
     }
 
     /// Returns what this node last found to be wrong, in constant time.
-    fn symptoms(&self) -> Arc<Symptoms> {
+    fn alerts(&self) -> Arc<Alerts> {
         Arc::default()
     }
 

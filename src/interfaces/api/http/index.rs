@@ -102,7 +102,7 @@ impl Api {
     }
 
     /// Returns the index of all agents and its context, unless this node is starting or may be behind the others.
-    pub async fn index_for_symptoms(self) -> Option<(Arc<AgentIndex>, StateContext)> {
+    pub async fn index_for_alerts(self) -> Option<(Arc<AgentIndex>, StateContext)> {
         let is_current = self.backend.health().started && self.backend.status().quorum;
         Some((is_current.then(|| self.update_index())?.await.ok()?, self.state_context()))
     }

@@ -14,7 +14,7 @@ use ampora_fleet::rows::{Row, RowKey};
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
 use ampora_index::flow::{Answer, Archive, Board, Question};
-use ampora_index::incidents::Symptoms;
+use ampora_index::incidents::Alerts;
 use ampora_secrets::Vault;
 use ampora_storage_history::query::Query;
 use ampora_time::WallTime;
@@ -57,11 +57,10 @@ impl Backend for TeamBackend {
         Arc::new(Board { figures, missing: board.missing.clone(), ..Board::default() })
     }
 
-    fn symptoms(&self) -> Arc<Symptoms> {
-        let whole = self.whole.symptoms();
-        let own =
-            whole.all.iter().filter(|it| it.symptom.is_for_all_teams || it.symptom.team.as_ref() == Some(&self.team));
-        Arc::new(Symptoms { all: own.cloned().collect(), is_partial: whole.is_partial })
+    fn alerts(&self) -> Arc<Alerts> {
+        let whole = self.whole.alerts();
+        let own = whole.all.iter().filter(|it| it.alert.is_for_all_teams || it.alert.team.as_ref() == Some(&self.team));
+        Arc::new(Alerts { all: own.cloned().collect(), is_partial: whole.is_partial })
     }
 
     fn flow_archive(&self, group: Option<&str>) -> Arc<RwLock<Archive>> {

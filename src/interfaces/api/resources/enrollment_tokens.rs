@@ -157,8 +157,6 @@ pub(super) fn validate_labels(
         let refusal = |detail| Err(Problem::at(Code::ValidationFailed, "/forget_after_seconds", detail));
         if !text.parse().is_ok_and(|seconds| FORGET_AFTER_SECONDS.contains(&seconds)) {
             return refusal("the time after which agents are forgotten must be from a minute to ten years");
-        } else if !api.backend.view().fleet.has_level_2() {
-            return refusal("forget_after_seconds needs `ampora cluster finalize-upgrade`");
         }
     }
     if let Some(team) = team

@@ -1,6 +1,5 @@
 //! The middle layer of the API: one module per resource, with its routes and handlers.
 
-pub(crate) mod activity;
 pub(crate) mod agents;
 pub(crate) mod apply;
 pub(crate) mod audit;
@@ -57,7 +56,6 @@ pub(crate) const ALL: &[Resource] = &[
     regions::RESOURCE,
     incidents::RESOURCE,
     timeline::RESOURCE,
-    activity::RESOURCE,
     audit::RESOURCE,
     teams::RESOURCE,
     role_bindings::RESOURCE,

@@ -4,7 +4,7 @@ use ampora_fleet::proposal::{NoteIncidents, SetFeatureLevel, Step};
 use ampora_fleet::records::ConfigStatus;
 use ampora_fleet::state::FEATURE_LEVEL;
 use ampora_ids::InstanceUid;
-use ampora_index::incidents::{Recorder, Symptoms, Watches};
+use ampora_index::incidents::{Alerts, Recorder, Watches};
 use ampora_index::index::AgentIndex;
 use ampora_index::state::StateContext;
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::{Now, TestApp};
 use crate::http::backend::Backend;
 
-/// The time between two looks for symptoms, in seconds.
+/// The time between two looks for alerts, in seconds.
 const PERIOD: u64 = 10;
 
 /// A node with the group `prod`, whose ten agents run `edge@1`. The first three have the label `rack=a`.
@@ -54,8 +54,8 @@ impl Watched {
                 (self.app.memory.view(), self.app.memory.flow(), self.app.memory.now());
             let context = StateContext { fleet_time, wall_time, ..StateContext::default() };
             let index = AgentIndex::default().advance(&view.fleet, view.applied_index, context, &board.standings);
-            let symptoms = Symptoms::find(&index, &board, &mut self.watches, context);
-            let steps = self.recorder.plan(&view.fleet, &symptoms, fleet_time, wall_time);
+            let alerts = Alerts::find(&index, &board, &mut self.watches, context);
+            let steps = self.recorder.plan(&view.fleet, &alerts, fleet_time, wall_time);
             self.steps += steps.len();
             if !steps.is_empty() {
                 self.app.apply(NoteIncidents { steps }.into()).check().unwrap();

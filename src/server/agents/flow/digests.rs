@@ -87,9 +87,8 @@ async fn exchange(flow: &Arc<Flow>, fleet: Fleet, was_in_use: bool) -> bool {
     let Ok((digest, sightings)) = summing.await else { return was_in_use };
     let is_in_use = has_telemetry || !digest.standings.is_empty() || !sightings.refusals.is_empty();
     if is_in_use || was_in_use {
-        let sightings = fleet.has_level_2().then_some(Message::Sightings(sightings));
-        let (all, nodes) =
-            (Vec::from_iter(sightings.into_iter().chain([Message::Digest(digest)])), other_nodes(&flow.node, &fleet));
+        let all = [Message::Sightings(sightings), Message::Digest(digest)];
+        let nodes = other_nodes(&flow.node, &fleet);
         join_all(nodes.iter().flat_map(|node| all.iter().map(|message| messages::send(flow, *node, message)))).await;
     }
     outlets::load_requested(flow, &fleet).await;

@@ -37,9 +37,9 @@ pub enum Message {
     Evidence(Vec<(InstanceUid, FleetTime)>),
     /// Asks for the [`Reply::Series`] after this one.
     Series(Option<Subject>),
-    /// The sightings of the sender. It needs feature level 2.
+    /// The sightings of the sender.
     Sightings(Arc<Sightings>),
-    /// An encoded request for the sample with this id, which the receiver keeps. It needs feature level 2.
+    /// An encoded request for the sample with this id, which the receiver keeps.
     Tapped(Arc<str>, TapPoint, Bytes),
 }
 

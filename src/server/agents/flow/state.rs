@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use ampora_cluster::peer::Peers;
 use ampora_index::flow::{Board, Digest, Sightings};
-use ampora_index::incidents::Symptoms;
+use ampora_index::incidents::Alerts;
 use parking_lot::RwLock;
 use tokio_util::sync::CancellationToken;
 
@@ -40,7 +40,7 @@ pub struct Flow {
     pub(super) digests: Latest<Digest>,
     pub(super) sightings: Latest<Sightings>,
     /// What this node last found to be wrong. The task that finds it needs the index, and so runs elsewhere.
-    pub symptoms: RwLock<Arc<Symptoms>>,
+    pub alerts: RwLock<Arc<Alerts>>,
     pub(super) board: RwLock<Arc<Board>>,
     /// Whether other nodes may have recorded minutes that the archive lacks.
     pub(super) has_gap: AtomicBool,
@@ -63,7 +63,7 @@ impl Flow {
             volume: Volume::new(sessions.node.clock.wall_time()),
             digests: Latest::default(),
             sightings: Latest::default(),
-            symptoms: RwLock::default(),
+            alerts: RwLock::default(),
             board: RwLock::default(),
             has_gap: AtomicBool::default(),
             is_unsaved: AtomicBool::default(),

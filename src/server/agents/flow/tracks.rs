@@ -147,10 +147,7 @@ impl Watched {
                 reading.id = Arc::clone(id);
             }
         }
-        // Older nodes could not read the states that follow from the wiring.
-        if fleet.has_level_2() {
-            self.track.set_wiring(wiring);
-        }
+        self.track.set_wiring(wiring);
         let delta = self.track.record(&sample, now);
         self.heard_at = Some(now);
         let is_losing = self.track.state(now) == Some(State::Losing);
@@ -184,8 +181,10 @@ impl Watched {
         agent: &AgentRecord,
         now: WallTime,
     ) -> Option<(Standing, StuckQueue)> {
-        let topology =
-            &self.process.as_ref().filter(|_| fleet.has_level_2() && agent.sent_telemetry())?.outlets.topology;
+        if !agent.sent_telemetry() {
+            return None;
+        }
+        let topology = &self.process.as_ref()?.outlets.topology;
         let stuck: Vec<_> = self.track.stuck_exporters(now).filter(|id| topology.has_memory_queue(id)).collect();
         (!stuck.is_empty()).then(|| queues::judge(flow, fleet, agent, topology, &stuck))
     }

@@ -52,8 +52,6 @@ pub struct LargeParts {
     pub description: Option<Arc<Description>>,
     /// The summary of the health, and the encoded `ComponentHealth` message.
     pub health: Option<(Health, Body)>,
-    /// The summary from feature level 2 on, if it differs.
-    refined_health: Option<Box<Health>>,
     /// The encoded `EffectiveConfig` message.
     pub effective: Option<Body>,
     /// The pipelines of the effective configuration, if they are known.
@@ -90,30 +88,15 @@ impl LargeParts {
         }
     }
 
-    /// Takes the health of components and collectors into the summary, if all nodes judge by it.
-    pub fn refine_health(&mut self, fleet: &Fleet) {
-        if let (Some(refined), Some((summary, _)), true) =
-            (self.refined_health.take(), &mut self.health, fleet.has_level_2())
-        {
-            *summary = *refined;
-        }
-    }
-
     fn new(
         uid: InstanceUid,
         reported: Option<&wire::AgentDescription>,
         tree: Option<&wire::ComponentHealth>,
         effective: Option<&wire::EffectiveConfig>,
     ) -> Self {
-        let summary = tree.map(health);
         Self {
-            refined_health: summary
-                .as_ref()
-                .zip(tree)
-                .and_then(|(it, tree)| super::health::refined(it, tree))
-                .map(Box::new),
             description: reported.map(|reported| Arc::new(description(uid, reported))),
-            health: summary.zip(tree.map(Body::of)),
+            health: tree.map(|tree| (health(tree), Body::of(tree))),
             effective: effective.map(Body::of),
             pipelines: effective.and_then(synopsis::reported_pipelines),
         }
@@ -207,12 +190,13 @@ pub fn description(uid: InstanceUid, reported: &wire::AgentDescription) -> Descr
 
 /// Summarizes a health tree, without its time and body.
 fn health(tree: &wire::ComponentHealth) -> Health {
-    Health {
+    let top = Health {
         healthy: tree.healthy,
         status: redacted_excerpt(&tree.status, 2 * SHORT_TEXT_BYTES_MAX),
         last_error: clip_error(&tree.last_error),
         ..Health::default()
-    }
+    };
+    super::health::with_components(top, tree)
 }
 
 /// Converts a configuration status. An unknown status number is treated as unset (C-314).
@@ -259,11 +243,6 @@ fn packages(statuses: &wire::PackageStatuses) -> PackageAggregate {
         totals.states.push((hash, state));
     }
     totals
-}
-
-/// Removes from an update what a node of an earlier feature level could not read.
-pub(super) fn limit_to_level(update: &mut AgentUpdate, fleet: &Fleet) {
-    update.packages.iter_mut().filter(|_| !fleet.has_level_2()).for_each(|packages| packages.states.clear());
 }
 
 /// Redacts and truncates an error for a record.

@@ -3,14 +3,17 @@
 use ampora_fleet::records::{Condition, Health, Illness, pods};
 use ampora_proto::wire::ComponentHealth;
 
-/// Returns the summary as the gates need it, if that differs from the summary of the tree's top.
-pub(super) fn refined(summary: &Health, tree: &ComponentHealth) -> Option<Health> {
-    if let Some((ready, desired)) = collector_pods(tree).filter(|_| tree.healthy) {
-        let status = format!("{ready}/{desired}").into();
-        return Some(Health { healthy: ready >= desired, status, ..summary.clone() });
+/// Completes the summary of a tree's top with what only its components say.
+pub(super) fn with_components(top: Health, tree: &ComponentHealth) -> Health {
+    if tree.healthy
+        && let Some((ready, desired)) = collector_pods(tree)
+    {
+        return Health { healthy: ready >= desired, status: format!("{ready}/{desired}").into(), ..top };
     }
-    let components = (summary.condition() == Condition::Ill).then(|| ill_components(tree, Illness::default()))?;
-    Some(Health { components, ..summary.clone() })
+    if top.condition() == Condition::Ill {
+        return Health { components: ill_components(tree, Illness::default()), ..top };
+    }
+    top
 }
 
 /// Sums up the pods of the operator's bridge, which is always healthy at its top. Only the status of a collector shows
@@ -44,7 +47,7 @@ mod tests {
 
     fn summary(tree: &ComponentHealth) -> Health {
         let top = Health { healthy: tree.healthy, status: tree.status.as_str().into(), ..Health::default() };
-        refined(&top, tree).unwrap_or(top)
+        with_components(top, tree)
     }
 
     #[test]

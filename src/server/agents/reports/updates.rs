@@ -42,9 +42,7 @@ pub(crate) fn first_report(
     reporter.is_new_agent = has_room && agent.with(|state| state.session.last_sequence().is_none());
     let parts = parts.insert(LargeParts::of_message(uid, message));
     parts.compact(&reports.bodies, &reporter.quota_key);
-    parts.refine_health(&view.fleet);
     let mut update = convert::to_update(&reporter, &report, parts, &reports.bodies, wall_time);
-    convert::limit_to_level(&mut update, &view.fleet);
     components::share(reports, source, uid, &mut update);
     Some(Box::new(update))
 }
@@ -60,10 +58,7 @@ pub(crate) fn record_report(
     let mut parts = parts.map_or_else(|| LargeParts::of_report(agent.uid, report), |parts| *parts);
     let (reporter, wall_time) = (reports.body_reporter(agent.uid, source), reports.node.clock.wall_time());
     parts.compact(&reports.bodies, &reporter.quota_key);
-    let view = reports.node.consensus.view();
-    parts.refine_health(&view.fleet);
     let mut update = convert::to_update(&reporter, report, &mut parts, &reports.bodies, wall_time);
-    convert::limit_to_level(&mut update, &view.fleet);
     components::share(reports, source, agent.uid, &mut update);
     update.moves_body_node = body_nodes::completes_move(reports, agent.uid, &update);
     recorder::record_report(reports, agent, &reporter.quota_key, report, &update, &parts);

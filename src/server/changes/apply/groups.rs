@@ -16,7 +16,7 @@ use ampora_ids::RolloutId;
 
 use super::differences::{group_differences, planned_deletion, planned_put};
 use super::{Planner, locate_error};
-use crate::groups::{group_revision, observe_edit, silence_edit, telemetry_name, to_edit};
+use crate::groups::{group_revision, to_edit};
 use crate::names::validate_name;
 use crate::parts::DeclaredParts;
 use crate::render::Renderer;
@@ -27,8 +27,6 @@ pub(super) struct DeclaredGroup {
     put: PutGroup,
     parts: DeclaredParts,
     release: Option<ReleaseRef>,
-    /// The edits that add settings to `put`.
-    additions: Vec<Edit>,
 }
 
 impl DeclaredGroup {
@@ -54,14 +52,13 @@ impl Planner<'_> {
                 Safeguards { max_affected: form.max_affected, on_missing: OnMissing::of(form.allow_missing) };
             let parts = declared_parts(form.parts.take().unwrap_or_default()).map_err(locate())?;
             let has_volume = form.volume == Some(Telemetry::On);
-            let mut additions = additions(fleet, &name.as_str().into(), &form).map_err(locate())?;
             let collector =
                 form.collector.take().flatten().map(|it| collectors::find(fleet, &it)).transpose().map_err(locate())?;
             let mut put = declared_edit(fleet, &name, form).map_err(locate())?;
             self.has_hidden |= self.context.hides_secrets && put.variables.as_ref().is_some_and(|it| !it.is_empty());
             let release = renderer.render_put(&mut put, Some(&parts)).await.map_err(locate())?;
             if collector.as_ref() != fleet.group(&name).and_then(|group| group.collector()) {
-                additions.extend(collectors::edit(fleet, &put, collector.clone()).map_err(locate())?);
+                collectors::set(fleet, &mut put, collector.clone()).map_err(locate())?;
             }
             let key = fleet.meta().hash_key;
             let release = release.map(|it| it.version.with_volume(has_volume, key).with_collector(collector, key));
@@ -72,10 +69,7 @@ impl Planner<'_> {
             let is_replaced = under_way.is_some_and(|open| change.replaces.contains(&open.id));
             if let Some(reason) = stored.zip(release.as_ref()).and_then(|(it, release)| withheld(fleet, it, release)) {
                 self.result.skipped.push(SkippedGroup { group, reason });
-            } else if !is_replaced
-                && additions.is_empty()
-                && stored.is_some_and(|stored| is_unchanged(stored, &put, release.as_ref()))
-            {
+            } else if !is_replaced && stored.is_some_and(|stored| is_unchanged(stored, &put, release.as_ref())) {
                 // An emergency in one group must not hurry the scheduled rollouts of all others.
                 match under_way.filter(|open| change.now.is_some() && open.staged_plan().is_some()).map(|open| open.id)
                 {
@@ -92,7 +86,7 @@ impl Planner<'_> {
             {
                 self.result.skipped.push(SkippedGroup { group, reason });
             } else {
-                differing.push(DeclaredGroup { put, parts, release, additions });
+                differing.push(DeclaredGroup { put, parts, release });
             }
             tokio::task::consume_budget().await;
         }
@@ -164,16 +158,14 @@ impl Planner<'_> {
         renames: &BTreeMap<Arc<str>, Arc<Group>>,
     ) -> Result<Planned, ChangeError> {
         let mut request = self.request.clone();
-        for DeclaredGroup { put, parts, additions, .. } in groups {
-            let is_withdrawn =
-                |edit: &Edit| matches!(edit, Edit::SetCollector { .. }) && renames.contains_key(&put.name);
-            request.change.edits.extend(additions.iter().filter(|edit| !is_withdrawn(edit)).cloned());
+        for DeclaredGroup { put, parts, .. } in groups {
             request.parts.extend((!renames.contains_key(&put.name)).then(|| (Arc::clone(&put.name), parts.clone())));
             request.change.edits.push(Edit::PutGroup(match renames.get(&put.name) {
                 Some(old) => PutGroup {
                     assign: Assign::Keep,
                     variables: Some(old.variables.clone()),
                     telemetry: Some(old.telemetry),
+                    collector: None,
                     ..put.clone()
                 },
                 None => put.clone(),
@@ -247,23 +239,15 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
     put.approval.get_or_insert_default();
     put.variables.get_or_insert_default();
     put.telemetry.get_or_insert(false);
+    put.volume.get_or_insert(false);
+    put.samples.get_or_insert(false);
+    put.silence_seconds.get_or_insert(Group::SILENCE_SECONDS);
     put.addresses.get_or_insert_default();
     put.teams.get_or_insert_default();
     if put.assign == Assign::Keep {
         put.assign = Assign::Nothing;
     }
     Ok(put)
-}
-
-/// Returns the edits for the declared settings that an edit of version 0.3.0 lacks, as far as they differ.
-fn additions(fleet: &Fleet, name: &Arc<str>, form: &rest::PutGroup) -> Result<Vec<Edit>, ChangeError> {
-    let stored = fleet.group(name);
-    let seconds = Some(form.silence_seconds.unwrap_or(Group::SILENCE_SECONDS));
-    let seconds = seconds.filter(|it| *it != stored.map_or(Group::SILENCE_SECONDS, |group| group.silence_seconds()));
-    let present = stored.map_or([false; 2], |group| [group.volume, group.samples]).map(telemetry_name);
-    let declared = [form.volume, form.samples].map(Option::unwrap_or_default);
-    let switches = declared.map(|switch| Some(switch).filter(|_| declared != present));
-    Ok(silence_edit(fleet, name, seconds)?.into_iter().chain(observe_edit(fleet, name, switches)?).collect())
 }
 
 /// Returns `true` if a declared edit, which assigns `release`, would leave the group as it is.
@@ -275,7 +259,12 @@ fn is_unchanged(group: &Group, put: &PutGroup, release: Option<&ReleaseRef>) -> 
         && put.plan.as_ref() == Some(&group.plan)
         && put.approval == Some(group.approval)
         && put.variables.as_ref().is_none_or(|values| *values == group.variables)
-        && (put.telemetry, put.addresses.as_ref()) == (Some(group.telemetry), Some(&group.addresses))
+        && put.telemetry == Some(group.telemetry)
+        && put.volume == Some(group.volume)
+        && put.samples == Some(group.samples)
+        && put.silence_seconds == Some(group.silence_seconds())
+        && put.collector.is_none()
+        && put.addresses.as_ref() == Some(&group.addresses)
         && release == group.assigned.as_ref()
 }
 

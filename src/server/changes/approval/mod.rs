@@ -26,7 +26,7 @@ use crate::effect::Comparison;
 use crate::planning::measure;
 use crate::policies::judge_change;
 use crate::render::Renderer;
-use crate::{ChangeContext, ChangeError, Planned, rules};
+use crate::{ChangeContext, ChangeError, Planned};
 
 /// The request for a change, before it is proposed.
 pub(crate) struct Draft {
@@ -80,7 +80,6 @@ impl ChangeContext<'_> {
             let routes = new_routes(&mut renderer, &comparison).await;
             let switches = switches(&comparison, &impact, true);
             let additions = describe(self.bodies, &comparison, &switches, &no_files, Values::Shown, &mut effect).await;
-            rules::describe(&mut renderer, &comparison, switches.keys(), false, &mut effect).await;
             effect.policies = judge_change(self, &comparison, (&impact, &additions), &no_files).await?;
             // The warnings of the checks depend on nothing that can change while the request is open.
             let warnings: Vec<_> = stored.notes.iter().filter(|note| !effect.notes.contains(note)).cloned().collect();

@@ -16,7 +16,7 @@ use ampora_proto::config::Files;
 use ampora_rollouts::impact::PartSet;
 use futures_util::future::BoxFuture;
 
-pub(crate) use self::of_change::{audit_edit, judge_change};
+pub(crate) use self::of_change::{audit_edits, judge_change};
 use self::reader::{Dossier, Reader};
 use crate::drafts::{Draft, JUDGED_MAX};
 use crate::in_use::{Members, layers_of, stored};
@@ -71,7 +71,7 @@ pub fn violations_of_draft<'a>(
         let mut dossier = Dossier::new(
             group.map_or(of_team, |it| Facts { earlier: Some(group_value(it, it.collector())), ..facts(it) }),
         );
-        let source = Source { rules: fleet.file_rules(), ..Source::fixed(hash, hash) };
+        let source = Source { rules: FileRules::LATEST, ..Source::fixed(hash, hash) };
         let variables = group.map(|group| group.variables.clone()).unwrap_or_default();
         let own = Layer { name: String::new(), source, variables, overrides: false };
         let is_replaced = |layer: &Layer| layer.name.split('@').next() == Some(draft.configuration);

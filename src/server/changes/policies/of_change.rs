@@ -64,10 +64,10 @@ pub(crate) async fn judge_change(
     Ok(found)
 }
 
-/// Returns the edit with which the audit records violations that were let through.
-pub(crate) fn audit_edit(violations: &[Violation]) -> Option<Edit> {
-    let names = violations.iter().take(AUDITED_VIOLATIONS_MAX).map(|it| (Arc::clone(&it.group), Arc::clone(&it.name)));
-    (!violations.is_empty()).then(|| Edit::NoteViolations(names.collect()))
+/// Returns the edits with which the audit records violations that were let through.
+pub(crate) fn audit_edits(violations: &[Violation]) -> impl Iterator<Item = Edit> {
+    let names = |violation: &Violation| (Arc::clone(&violation.group), Arc::clone(&violation.name));
+    violations.chunks(AUDITED_VIOLATIONS_MAX).map(move |chunk| Edit::NoteViolations(chunk.iter().map(names).collect()))
 }
 
 /// Returns the variable `group` against which a violation counts as an old one. The collector of the revision just

@@ -57,9 +57,7 @@ pub(crate) async fn agents_by_stage(fleet: &Fleet, record: &Rollout) -> Vec<Vec<
         }
     })
     .await;
-    if fleet.has_level_2() {
-        coverage.divide_among_teams();
-    }
+    coverage.divide_among_teams();
     stages.iter().enumerate().map(|(index, stage)| coverage.open(index, stage).1).collect()
 }
 

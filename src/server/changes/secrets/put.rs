@@ -116,9 +116,6 @@ impl SecretRequest {
     }
 
     fn to_change(&self, context: &ChangeContext<'_>, fleet: &Fleet) -> Result<RequestedChange, ChangeError> {
-        if self.secrets.len() > 1 && !fleet.has_level_2() {
-            return Err(ChangeError::NeedsUpgrade);
-        }
         if let Some(secret) = self.secrets.iter().find(|it| self.refuses_revoked && it.is_revoked(context, fleet)) {
             let detail = format!("this value of the secret {} was revoked: put the new one in its place", secret.name);
             return Err(ChangeError::invalid(format!("{}/value", secret.pointer), detail));

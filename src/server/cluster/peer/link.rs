@@ -434,7 +434,10 @@ pub(super) fn explain_tls_error(error: io::Error) -> io::Error {
         }
         Some(rustls::Error::AlertReceived(rustls::AlertDescription::NoApplicationProtocol)) => io::Error::new(
             io::ErrorKind::InvalidData,
-            "the peer runs a version of ampora that cannot work with this one",
+            format!(
+                "the peer runs a version of ampora that cannot work with this one; if that is 0.4.0, then {}",
+                ampora_storage::MIGRATION_STEPS
+            ),
         ),
         Some(rustls::Error::InvalidCertificate(rustls::CertificateError::Other(other))) => {
             io::Error::new(io::ErrorKind::InvalidData, other.0.to_string())

@@ -26,9 +26,9 @@ use super::key::{KeyHash, NodeKey, public_key_hash};
 use super::region::RegionHandler;
 
 /// The ALPN protocol name. An incompatible framing or encoding needs a new name.
-const PROTOCOL: &[u8] = b"ampora-peer/2";
+const PROTOCOL: &[u8] = b"ampora-peer/3";
 /// The ALPN protocol name for HTTP/2 between clusters.
-pub(super) const REGION_PROTOCOL: &[u8] = b"ampora-region/1";
+pub(super) const REGION_PROTOCOL: &[u8] = b"ampora-region/2";
 
 /// The authenticated identity of an incoming connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

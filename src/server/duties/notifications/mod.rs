@@ -4,7 +4,6 @@
 //! not been recorded.
 
 mod courier;
-mod losses;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,12 +27,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Performs the duty while the lease is held.
 pub async fn perform(lease: LeaseGuard, sender: Sender, flow: Arc<Flow>) {
-    tokio::join!(
-        run_couriers(&lease, &sender),
-        sweep(&lease),
-        incidents::record(&lease, &flow),
-        losses::watch(&lease, &flow)
-    );
+    tokio::join!(run_couriers(&lease, &sender), sweep(&lease), incidents::record(&lease, &flow));
 }
 
 /// Runs one courier for each notification, so that no receiver waits for another.

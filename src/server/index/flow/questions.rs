@@ -32,7 +32,7 @@ pub enum Question {
         /// The number of the last line that the caller has.
         after: u64,
     },
-    /// Asks the node of samples for [`Answer::Samples`]. It needs feature level 2, like the next two.
+    /// Asks the node of samples for [`Answer::Samples`].
     Samples,
     /// Asks the node of a sample for [`Answer::Batches`].
     Batches(Arc<str>),

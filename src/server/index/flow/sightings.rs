@@ -14,7 +14,7 @@ const RECEIVERS_MAX: usize = 32;
 /// A signal, and one of its receivers. Without a receiver, it stands for all of them.
 pub type Source = (Signal, Option<Arc<str>>);
 
-/// The sightings of one node, or of several. Nodes exchange them from feature level 2 on.
+/// The sightings of one node, or of several. Nodes exchange them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Sightings {
     /// The sources of each group that has a reporting agent. A source that is configured has a rate, which may be 0.

@@ -23,7 +23,7 @@ pub enum Standing {
     Silent(SilenceCause),
     /// See [`FlowState::Off`].
     Off,
-    /// See [`FlowState::CannotBeJudged`]. It needs feature level 2, like the next two.
+    /// See [`FlowState::CannotBeJudged`].
     CannotBeJudged,
     /// The agent loses data, and a restart would also discard a stuck queue.
     Stuck,

@@ -1,96 +1,123 @@
 //! Finds what needs a person, once for each cause. Every view of incidents and every notification of one starts here.
 //!
-//! Each node turns its index, its board and its [`Watches`] into [`Symptoms`]. One node lets a [`Recorder`] compare them
-//! with the incidents in the fleet. See `docs/adr/2026-12-29-incidents.md`.
+//! Each node evaluates the alert rules on its index, the cluster's data flow and its [`Watches`], which gives [`Alerts`].
+//! One node lets a [`Recorder`] compare them with the incidents in the fleet. See `docs/adr/2026-12-29-incidents.md`.
 
-mod agents;
-mod census;
+mod agent_rules;
 mod cluster;
-mod data;
+mod data_loss;
 mod drift;
+mod lost_agents;
 mod recorder;
 mod rollouts;
+mod silence;
+mod survey;
 mod watches;
-mod words;
+mod wording;
 
-use ampora_api_types::incidents::IncidentKind;
-use ampora_api_types::summary::ConcernCode;
-use ampora_fleet::records::{Incident, Symptom};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_fleet::records::{Alert, Incident};
 use ampora_time::WallTime;
 
-use self::census::Census;
 pub use self::recorder::Recorder;
+use self::survey::AgentSurvey;
 pub use self::watches::Watches;
-use crate::flow::{Board, Figures};
+use crate::flow::{Board, Figures, NO_GROUP};
 use crate::index::AgentIndex;
 use crate::state::StateContext;
 
 /// All that is wrong at one moment, as one node sees it.
 #[derive(Clone, Debug, Default)]
-pub struct Symptoms {
-    /// The symptoms. No two have the same team and first cause.
-    pub all: Vec<Observed>,
-    /// Whether the figures of some node are missing, so that the absence of a symptom proves nothing.
+pub struct Alerts {
+    /// The alerts. No two have the same team and first cause.
+    pub all: Vec<ActiveAlert>,
+    /// Whether the figures of some node are missing, so that the absence of an alert proves nothing.
     pub is_partial: bool,
 }
 
-/// A symptom, and whether it has lasted long enough to open an incident.
+/// An alert that is pending or firing.
 #[derive(Clone, Debug)]
-pub struct Observed {
-    /// The symptom.
-    pub symptom: Symptom,
-    /// A single failed export, or a collector that is starting, never gets ripe.
-    pub is_ripe: bool,
+pub struct ActiveAlert {
+    /// What is wrong.
+    pub alert: Alert,
+    /// Whether it has lasted long enough to open an incident. A single failed export never does.
+    pub is_firing: bool,
 }
 
-/// The inputs from which symptoms are found.
-struct Scene<'a> {
-    index: &'a AgentIndex,
-    board: &'a Board,
-    /// The figures of the board, without those of a group whose name another team has taken since.
-    figures: Figures,
-    census: &'a Census<'a>,
-    watches: &'a Watches,
-    now: WallTime,
-    /// How long an agent's trouble must last: as long as it must before it counts toward a gate.
-    hold_ms: u64,
-}
-
-impl Scene<'_> {
-    /// Returns a symptom that is ripe once it has lasted for `hold_ms`.
-    fn held(&self, symptom: Symptom, hold_ms: u64) -> Observed {
-        Observed { is_ripe: self.now.ms_since(symptom.since) >= hold_ms, symptom }
+impl ActiveAlert {
+    fn firing(alert: Alert) -> Self {
+        Self { alert, is_firing: true }
     }
 }
 
-impl Symptoms {
-    /// Finds the symptoms, and lets `watches` observe the sources. Visits every agent of the index, which must be whole.
-    pub fn find(index: &AgentIndex, board: &Board, watches: &mut Watches, context: StateContext) -> Self {
-        let (census, now) = (Census::of(index, context), context.wall_time);
-        watches.observe(&index.fleet, board, &census, now);
-        let hold_ms = index.fleet.rollout_rules().unhealthy_limit_ms();
-        let scene =
-            Scene { index, board, figures: board.figures.within(&index.fleet), census: &census, watches, now, hold_ms };
-        let mut all = cluster::nodes_down(&scene, context.fleet_time);
-        all.extend(rollouts::stopped(&scene));
-        all.extend(data::losses(&scene));
-        all.extend(data::silences(&scene));
-        all.extend(agents::lost(&scene));
-        all.extend(agents::ailing(&scene));
-        all.extend(cluster::refusals(&scene));
-        all.extend(drift::drifted(&scene));
+/// The inputs of the alert rules.
+struct AlertContext<'a> {
+    index: &'a AgentIndex,
+    board: &'a Board,
+    /// The figures of `board`, without those of a group whose name another team has taken since.
+    figures: Figures,
+    survey: &'a AgentSurvey<'a>,
+    watches: &'a Watches,
+    now: WallTime,
+    /// How long most alerts are pending: as long as an agent must be unhealthy before it counts toward a gate.
+    pending_ms: u64,
+}
+
+impl AlertContext<'_> {
+    /// Returns an alert that fires once it has lasted for `pending_ms`.
+    fn firing_after(&self, alert: Alert, pending_ms: u64) -> ActiveAlert {
+        ActiveAlert { is_firing: self.now.ms_since(alert.since) >= pending_ms, alert }
+    }
+}
+
+impl Alerts {
+    /// Evaluates all rules, and lets `watches` observe the sources. Visits every agent of the index, which must have the
+    /// agents of all teams.
+    pub fn find(index: &AgentIndex, board: &Board, watches: &mut Watches, state: StateContext) -> Self {
+        let survey = AgentSurvey::of(index, state);
+        watches.observe(&index.fleet, board, &survey, state.wall_time);
+        let context = AlertContext {
+            index,
+            board,
+            figures: board.figures.within(&index.fleet),
+            survey: &survey,
+            watches,
+            now: state.wall_time,
+            pending_ms: index.fleet.rollout_rules().unhealthy_limit_ms(),
+        };
+        let mut all = cluster::nodes_down(&context, state.fleet_time);
+        all.extend(rollouts::alerts(&context));
+        all.extend(data_loss::alerts(&context));
+        all.extend(silence::alerts(&context));
+        all.extend(lost_agents::alerts(&context));
+        all.extend(agent_rules::alerts(&context));
+        all.extend(cluster::refusals(&context));
+        all.extend(drift::alerts(&context));
         Self { all, is_partial: !board.missing.is_empty() }
     }
 
-    /// Returns the present symptom of an open incident.
-    pub fn of(&self, incident: &Incident) -> Option<&Symptom> {
-        let own = &incident.symptom;
-        let related = || self.all.iter().map(|it| &it.symptom).filter(|it| it.shares_cause_with(own));
-        related().find(|it| it.causes.first() == own.causes.first()).or_else(|| related().next())
+    /// Returns the present alert of an open incident.
+    pub fn of(&self, incident: &Incident) -> Option<&Alert> {
+        let recorded = &incident.alert;
+        let related = || self.all.iter().map(|active| &active.alert).filter(|alert| alert.shares_cause_with(recorded));
+        related().find(|alert| alert.causes.first() == recorded.causes.first()).or_else(|| related().next())
     }
 }
 
-/// Returns a symptom that has only its names.
-fn symptom(kind: &IncidentKind, code: &ConcernCode) -> Symptom {
-    Symptom { kind: kind.as_str().into(), code: code.as_str().into(), ..Symptom::default() }
+/// Returns the names for [`Alert::groups`]: sorted, without duplicates, and without [`NO_GROUP`].
+fn sorted_groups<'a>(groups: impl IntoIterator<Item = &'a Arc<str>>) -> Vec<Arc<str>> {
+    let sorted: BTreeSet<_> = groups.into_iter().filter_map(group_name).collect();
+    sorted.into_iter().collect()
+}
+
+/// Converts a key of the flow's figures into the name of a group.
+fn group_name(key: &Arc<str>) -> Option<Arc<str>> {
+    (**key != *NO_GROUP).then(|| Arc::clone(key))
+}
+
+/// Converts a number of agents for [`Alert::agents`].
+fn agent_count(count: usize) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
 }

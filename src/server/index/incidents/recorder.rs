@@ -1,21 +1,21 @@
-//! Compares the present symptoms with the recorded incidents, and plans the steps that are due.
+//! Compares the present alerts with the recorded incidents, and plans the steps that are due.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ampora_api_types::incidents::IncidentKind;
 use ampora_fleet::proposal::IncidentStep;
-use ampora_fleet::records::{Incident, Symptom};
+use ampora_fleet::records::{Alert, AlertCode, AlertKind, Cause, Incident};
 use ampora_fleet::state::Fleet;
+use ampora_fleet::state::limits::RELAPSES_MAX;
 use ampora_time::{FleetTime, WallTime};
 
-use super::{Observed, Symptoms};
+use super::{ActiveAlert, Alerts};
 
 /// The time after its end within which a cause that returns opens the same incident again.
 const RELAPSE_MS: u64 = 30 * 60_000;
 
 /// The time by which each relapse prolongs the wait for the end.
-const PATIENCE_MS: u64 = 5 * 60_000;
+const WAIT_PER_RELAPSE_MS: u64 = 5 * 60_000;
 
 /// The time for which a loss must be over. Exports come only once a minute.
 const LOSS_OVER_MS: u64 = 120_000;
@@ -23,71 +23,115 @@ const LOSS_OVER_MS: u64 = 120_000;
 /// The time for which the trouble of agents must be over. A collector that crashes is healthy in between.
 const TROUBLE_OVER_MS: u64 = 10_000;
 
-/// Remembers since when the symptoms of open incidents have been absent. Its successor begins to wait anew.
+/// A way in which an alert can belong to a recorded incident.
+#[derive(Clone, Copy)]
+struct Match {
+    is_open: bool,
+    /// Otherwise any shared cause is enough.
+    has_same_first_cause: bool,
+}
+
+/// All alerts try the first way before any tries the second, and so on. An incident goes to one alert.
+const MATCHES: [Match; 4] = [
+    Match { is_open: true, has_same_first_cause: true },
+    Match { is_open: true, has_same_first_cause: false },
+    Match { is_open: false, has_same_first_cause: true },
+    Match { is_open: false, has_same_first_cause: false },
+];
+
+impl Match {
+    fn applies(self, active: &ActiveAlert, incident: &Incident) -> bool {
+        incident.until.is_none() == self.is_open
+            && (!self.has_same_first_cause || incident.alert.causes.first() == active.alert.causes.first())
+            && (self.is_open || may_replace(active, incident))
+    }
+}
+
+/// The moment since which an open incident has had no alert.
+#[derive(Clone, Copy, Debug)]
+struct Absence {
+    since: FleetTime,
+    wall_time: WallTime,
+}
+
+/// Remembers since when the alerts of open incidents have been absent. Its successor begins to wait anew.
 #[derive(Debug, Default)]
-pub struct Recorder(BTreeMap<u64, (FleetTime, WallTime)>);
+pub struct Recorder {
+    /// By the id of the incident.
+    absences: BTreeMap<u64, Absence>,
+}
 
 impl Recorder {
-    /// Returns the steps that bring the incidents of `fleet` in line with the symptoms. Figures alone cause none.
-    pub fn plan(
-        &mut self,
-        fleet: &Fleet,
-        symptoms: &Symptoms,
-        now: FleetTime,
-        wall_time: WallTime,
-    ) -> Vec<IncidentStep> {
-        let recent = fleet.incidents().filter(|it| it.until.is_none() || it.changed_at + RELAPSE_MS > now);
-        let (open, closed): (Vec<_>, Vec<_>) = recent.partition(|incident| incident.until.is_none());
-        let mut by_cause = BTreeMap::<_, Vec<&Arc<Incident>>>::new();
-        for incident in open.iter().chain(&closed) {
-            let Symptom { team, causes, .. } = &incident.symptom;
-            causes.iter().for_each(|cause| by_cause.entry((team, cause)).or_default().push(incident));
+    /// Returns the steps that bring the incidents of `fleet` in line with the alerts. Figures alone cause none.
+    pub fn plan(&mut self, fleet: &Fleet, alerts: &Alerts, now: FleetTime, wall_time: WallTime) -> Vec<IncidentStep> {
+        let may_return =
+            |incident: &Incident| incident.changed_at + RELAPSE_MS > now && incident.relapses < RELAPSES_MAX;
+        let mut by_cause = BTreeMap::<(&Option<Arc<str>>, &Cause), Vec<&Arc<Incident>>>::new();
+        for incident in fleet.incidents().filter(|incident| incident.until.is_none() || may_return(incident)) {
+            for cause in &incident.alert.causes {
+                by_cause.entry((&incident.alert.team, cause)).or_default().push(incident);
+            }
         }
-        let (mut steps, mut taken, mut waiting) = (Vec::new(), BTreeSet::new(), Vec::from_iter(&symptoms.all));
-        // A symptom first looks for the open incident of its own cause, then for a related one, then for a closed one.
-        for (is_open, is_own) in [(true, true), (true, false), (false, true), (false, false)] {
-            waiting.retain(|Observed { symptom, is_ripe }| {
-                let related = symptom.causes.iter().filter_map(|cause| by_cause.get(&(&symptom.team, cause))).flatten();
-                let mut fitting = related.filter(|it| {
-                    it.until.is_none() == is_open && (!is_own || it.symptom.causes.first() == symptom.causes.first())
-                });
-                // A lack of figures neither brings a silence back nor takes its text, which is the only record of it.
-                let is_blind = *symptom.kind == *IncidentKind::NotListening.as_str();
-                let knows_less = |it: &Incident| is_blind && it.symptom.kind != symptom.kind;
-                let Some(incident) = fitting.find(|it| (is_open || *is_ripe && !knows_less(it)) && taken.insert(it.id))
+
+        let mut steps = Vec::new();
+        let mut matched = BTreeSet::new();
+        let mut unmatched = Vec::from_iter(&alerts.all);
+        for way in MATCHES {
+            unmatched.retain(|active| {
+                let alert = &active.alert;
+                let mut related = alert.causes.iter().filter_map(|cause| by_cause.get(&(&alert.team, cause))).flatten();
+                let Some(incident) =
+                    related.find(|incident| way.applies(active, incident) && !matched.contains(&incident.id))
                 else {
                     return true;
                 };
-                let names = |it: &'_ Symptom| (Arc::clone(&it.kind), it.is_error, it.causes.first().cloned());
-                if !is_open || *is_ripe && !knows_less(incident) && names(&incident.symptom) != names(symptom) {
-                    steps.push(IncidentStep::Continue(incident.id, Box::new(symptom.clone())));
+                matched.insert(incident.id);
+                if !way.is_open || may_replace(active, incident) && has_news(alert, &incident.alert) {
+                    steps.push(IncidentStep::Continue(incident.id, Box::new(alert.clone())));
                 }
                 false
             });
         }
-        steps.extend(
-            waiting.into_iter().filter(|it| it.is_ripe).map(|it| IncidentStep::Open(Box::new(it.symptom.clone()))),
-        );
-        let before = std::mem::take(&mut self.0);
-        for incident in open.into_iter().filter(|incident| !taken.contains(&incident.id)) {
-            let (since, until) = before.get(&incident.id).copied().unwrap_or((now, wall_time));
-            if let Some(wait_ms) = wait_ms(incident, symptoms.is_partial) {
-                self.0.insert(incident.id, (since, until));
-                steps.extend((now.ms_since(since) >= wait_ms).then_some(IncidentStep::Close(incident.id, until)));
+        for active in unmatched.into_iter().filter(|active| active.is_firing) {
+            steps.push(IncidentStep::Open(Box::new(active.alert.clone())));
+        }
+
+        let earlier_absences = std::mem::take(&mut self.absences);
+        for incident in fleet.open_incidents().filter(|incident| !matched.contains(&incident.id)) {
+            let Some(wait_ms) = wait_ms(incident, alerts.is_partial) else { continue };
+            let absence = earlier_absences.get(&incident.id).copied().unwrap_or(Absence { since: now, wall_time });
+            self.absences.insert(incident.id, absence);
+            if now.ms_since(absence.since) >= wait_ms {
+                steps.push(IncidentStep::Close(incident.id, absence.wall_time));
             }
         }
         steps
     }
 }
 
-/// Returns the time for which the symptom of an incident must be absent; `None` if its absence proves nothing.
+/// Returns `true` if an alert may take the place of the recorded one. A lack of figures neither brings a silence back nor
+/// takes its text, which is the only record of it.
+fn may_replace(active: &ActiveAlert, incident: &Incident) -> bool {
+    let knows_less = active.alert.code == AlertCode::NotListening && incident.alert.code != AlertCode::NotListening;
+    active.is_firing && !knows_less
+}
+
+/// Returns `true` if an alert differs from the recorded one in more than its figures.
+fn has_news(alert: &Alert, recorded: &Alert) -> bool {
+    alert.code.kind() != recorded.code.kind()
+        || alert.is_error != recorded.is_error
+        || alert.causes.first() != recorded.causes.first()
+        || alert.groups.iter().any(|group| !recorded.affects(group))
+}
+
+/// Returns the time for which the alert of an incident must be absent; `None` if its absence proves nothing.
 #[expect(clippy::wildcard_enum_match_arm, reason = "any other kind is a trouble of agents")]
 fn wait_ms(incident: &Incident, is_partial: bool) -> Option<u64> {
-    let patience_ms = (u64::from(incident.relapses) * PATIENCE_MS).min(RELAPSE_MS);
-    match IncidentKind::from(&*incident.symptom.kind) {
-        IncidentKind::RolloutStopped | IncidentKind::NodeDown | IncidentKind::Drift => Some(0),
-        IncidentKind::DataLoss | IncidentKind::Refused if is_partial => None,
-        IncidentKind::DataLoss => Some(LOSS_OVER_MS + patience_ms),
-        _ => Some(TROUBLE_OVER_MS + patience_ms),
+    let prolonged_ms = (u64::from(incident.relapses) * WAIT_PER_RELAPSE_MS).min(RELAPSE_MS);
+    match incident.alert.code.kind() {
+        AlertKind::RolloutStopped | AlertKind::NodeDown | AlertKind::Drift => Some(0),
+        AlertKind::DataLoss | AlertKind::Refused if is_partial => None,
+        AlertKind::DataLoss => Some(LOSS_OVER_MS + prolonged_ms),
+        _ => Some(TROUBLE_OVER_MS + prolonged_ms),
     }
 }

@@ -1,26 +1,24 @@
-//! The symptoms of rollouts that a gate has stopped. They include the failures and the losses that the revision causes.
+//! The alerts about rollouts that a gate has stopped. They include the failures and the losses that the revision causes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_api_types::incidents::IncidentKind;
 use ampora_api_types::sentences::{agents, number};
-use ampora_api_types::summary::ConcernCode;
-use ampora_fleet::records::{Group, NoticeKind, Quarantined, ReleaseRef, Rollout, RolloutState, Symptom};
+use ampora_fleet::records::{Alert, AlertCode, Cause, Group, Quarantined, ReleaseRef, Rollout, RolloutState};
 use ampora_fleet::state::Fleet;
 use ampora_flow::Verdict;
-use ampora_ids::ReleaseId;
 use ampora_time::WallTime;
 
-use super::words::{self, quoted, quoted_reason, release_name, sentences};
-use super::{Observed, Scene, data, symptom};
+use super::data_loss::{LostShare, lost_share};
+use super::wording::{self, quoted, quoted_reason, release_name, sentences};
+use super::{ActiveAlert, AlertContext};
 
 /// The time after a rollback within which agents report that their loss has ended.
 const AFTERMATH_MS: u64 = 180_000;
 
-/// Returns the cause that all symptoms of a release in a group share.
-pub(super) fn cause_of(group: &str, release: ReleaseId) -> Arc<str> {
-    format!("release/{group}/{:032x}", u128::from_be_bytes(release.0)).into()
+/// Returns the cause that all alerts about the release of a rollout share.
+pub(super) fn cause_of(rollout: &Rollout) -> Cause {
+    Cause::Release { group: Arc::clone(&rollout.group), release: rollout.to.id }
 }
 
 fn latest<'a>(fleet: &'a Fleet, group: &str) -> Option<&'a Arc<Rollout>> {
@@ -33,7 +31,7 @@ pub(super) fn stopped_in<'a>(fleet: &'a Fleet, group: &str) -> Option<&'a Arc<Ro
     latest(fleet, group).filter(|it| it.gate.is_some() && (it.state == RolloutState::Paused || is_blocked))
 }
 
-/// Returns `true` if the symptom of a stopped rollout covers a loss that began at `since`.
+/// Returns `true` if the alert of a stopped rollout covers a loss that began at `since`.
 pub(super) fn explains_loss(fleet: &Fleet, group: &str, since: WallTime, now: WallTime) -> bool {
     latest(fleet, group).is_some_and(|it| {
         let is_recent = it.is_open() || since <= it.changed_at && now < it.changed_at + AFTERMATH_MS;
@@ -45,22 +43,22 @@ fn verdict(rollout: &Rollout) -> Option<Verdict> {
     rollout.progress.data.as_ref().map(|check| check.judgment.verdict)
 }
 
-pub(super) fn stopped(scene: &Scene<'_>) -> Vec<Observed> {
-    let fleet = &scene.index.fleet;
-    let symptoms = fleet.groups(None).filter_map(|group| {
+pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
+    let fleet = &context.index.fleet;
+    let alerts = fleet.groups(None).filter_map(|group| {
         let blocked = fleet.assigned_quarantine(group).map(|quarantine| blocked(fleet, group, quarantine));
-        blocked.or_else(|| paused(scene, stopped_in(fleet, &group.name)?)).or_else(|| left_out(fleet, group))
+        blocked.or_else(|| paused(context, stopped_in(fleet, &group.name)?)).or_else(|| left_out(fleet, group))
     });
-    symptoms.map(|symptom| Observed { symptom, is_ripe: true }).collect()
+    alerts.map(ActiveAlert::firing).collect()
 }
 
-/// Returns what the symptoms of one release have in common.
-fn of_release(group: &Arc<str>, release: &ReleaseRef, code: &ConcernCode) -> Symptom {
-    Symptom {
+/// Returns what the alerts about one release have in common.
+fn of_release(group: &Arc<str>, release: &ReleaseRef, code: AlertCode) -> Alert {
+    Alert {
         team: release.team.clone(),
-        causes: vec![cause_of(group, release.id)],
+        causes: vec![Cause::Release { group: Arc::clone(group), release: release.id }],
         groups: vec![Arc::clone(group)],
-        ..symptom(&IncidentKind::RolloutStopped, code)
+        ..Alert::new(code)
     }
 }
 
@@ -69,7 +67,7 @@ fn change_in(fleet: &Fleet, group: &str, release: &ReleaseRef) -> Option<String>
     fleet.revision_of(group, release.id).map(|it| format!("Revision {}: {}", it.number, it.summary))
 }
 
-fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Symptom {
+fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Alert {
     let (name, release) = (&group.name, group.assigned.as_ref().unwrap_or(&quarantine.release));
     // A group can inherit a quarantine, so the rollout that caused it may be that of another group.
     let is_cause = |rollout: &&Arc<Rollout>| rollout.to.id == quarantine.release.id && rollout.gate.is_some();
@@ -82,7 +80,7 @@ fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Symptom {
         (_, settled) => settled.map(|settled| format!("The group is back on {settled}")),
     };
     let summary = change_in(fleet, name, release);
-    Symptom {
+    Alert {
         is_error: counts.stranded > 0,
         title: format!("{name} could not roll out {}", release_name(fleet, name, release)).into(),
         detail: sentences([Some(quoted_reason(&quarantine.reason())), aftermath, summary]),
@@ -97,21 +95,20 @@ fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Symptom {
         filter: cause.filter(|_| counts.hurt() > 0).map(|rollout| format!("failed_in={}", rollout.id).into()),
         rollout: cause.map(|rollout| rollout.id),
         since: quarantine.since,
-        twin: Some(NoticeKind::RolloutRollingBack),
-        ..of_release(name, release, &ConcernCode::Quarantined)
+        ..of_release(name, release, AlertCode::RevisionBlocked)
     }
 }
 
-/// Returns the symptom of a pause, unless the pause only waits for the end of an outage that has a symptom of its own.
-fn paused(scene: &Scene<'_>, rollout: &Rollout) -> Option<Symptom> {
-    let (fleet, group) = (&scene.index.fleet, &rollout.group);
-    let is_losing = scene.figures.losses.keys().any(|place| place.group == *group);
+/// Returns the alert of a pause, unless the pause only waits for the end of an outage that has an alert of its own.
+fn paused(context: &AlertContext<'_>, rollout: &Rollout) -> Option<Alert> {
+    let (fleet, group) = (&context.index.fleet, &rollout.group);
+    let is_losing = context.figures.losses.keys().any(|place| place.group == *group);
     if is_losing && verdict(rollout) == Some(Verdict::Backend) {
         return None;
     }
     let (name, counts) = (release_name(fleet, group, &rollout.to), rollout.progress.counts);
     let summary = change_in(fleet, group, &rollout.to);
-    let paused = Symptom {
+    let paused = Alert {
         title: format!("A gate has paused {group} {name}").into(),
         detail: sentences([Some(quoted_reason(&rollout.reason)), summary.clone()]),
         message: Some(ampora_redact::shared(&rollout.reason)),
@@ -121,22 +118,18 @@ fn paused(scene: &Scene<'_>, rollout: &Rollout) -> Option<Symptom> {
         filter: Some(format!("offered_in={}", rollout.id).into()),
         rollout: Some(rollout.id),
         since: rollout.changed_at,
-        twin: Some(NoticeKind::RolloutPaused),
-        ..of_release(group, &rollout.to, &ConcernCode::RolloutPaused)
+        ..of_release(group, &rollout.to, AlertCode::RolloutPaused)
     };
     // The agents that have the revision keep it during a pause, and so go on losing data.
-    let judgment = rollout.progress.data.as_ref().map(|check| &check.judgment);
-    let Some((judgment, loss)) =
-        judgment.filter(|it| it.verdict == Verdict::Losing).and_then(|it| Some((it, it.loss.as_ref()?)))
-    else {
-        return Some(paused);
-    };
+    let Some(judgment) = rollout.progress.data.as_ref().map(|check| &check.judgment) else { return Some(paused) };
+    let (Verdict::Losing, Some(loss)) = (judgment.verdict, &judgment.loss) else { return Some(paused) };
     let signals = BTreeSet::from([loss.signal]);
-    let figures = is_losing.then(|| data::lost_share(scene, &BTreeSet::from([group]), &signals)).flatten();
-    let (figure, baseline) = figures.unwrap_or_else(|| (Arc::clone(&paused.figure), Arc::clone(&paused.baseline)));
-    Some(Symptom {
+    let share = if is_losing { lost_share(context, &BTreeSet::from([group]), &signals) } else { None };
+    let LostShare { figure, baseline } = share
+        .unwrap_or_else(|| LostShare { figure: Arc::clone(&paused.figure), baseline: Arc::clone(&paused.baseline) });
+    Some(Alert {
         is_error: true,
-        title: format!("{group} loses {} on {name}", words::signals(&signals)).into(),
+        title: format!("{group} loses {} on {name}", wording::signals(&signals)).into(),
         detail: sentences([Some(quoted_reason(&rollout.reason)), Some("The rollout is paused".to_owned()), summary]),
         agents: judgment.new.losing,
         figure,
@@ -146,16 +139,16 @@ fn paused(scene: &Scene<'_>, rollout: &Rollout) -> Option<Symptom> {
     })
 }
 
-/// Returns a symptom if a group of several teams has left some of them out of its revision.
-fn left_out(fleet: &Fleet, group: &Group) -> Option<Symptom> {
+/// Returns an alert if a group of several teams has left some of them out of its revision.
+fn left_out(fleet: &Fleet, group: &Group) -> Option<Alert> {
     let (rollout, first) = (latest(fleet, &group.name)?, fleet.teams_left_out(group).next()?);
     let (name, teams) = (release_name(fleet, &group.name, &rollout.to), fleet.teams_left_out(group).count());
     let teams = if teams == 1 { "a team".to_owned() } else { format!("{teams} teams") };
-    Some(Symptom {
+    Some(Alert {
         title: format!("{} could not roll out {name} to {teams}", group.name).into(),
         detail: sentences([Some(format!("For example, {}", quoted(&first.sentence())))]),
         rollout: Some(rollout.id),
         since: fleet.agreed_wall_time(first.at).unwrap_or(rollout.started_at).max(rollout.started_at),
-        ..of_release(&group.name, &rollout.to, &ConcernCode::Quarantined)
+        ..of_release(&group.name, &rollout.to, AlertCode::TeamsLeftOut)
     })
 }

@@ -3,20 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_fleet::records::{Group, Symptom};
+use ampora_fleet::records::{Alert, Cause, Group, WatchedSource};
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Activity, Signal, SourceWatch};
+use ampora_flow::{Activity, SourceWatch};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::census::{Census, Count, Unasked};
+use super::survey::{AgentCounts, AgentSurvey, UnrequestedMetrics};
 use crate::flow::{Board, Source, SourceRate};
-
-/// The source that is active while a group has a connected agent.
-pub(super) const AGENTS: &str = "agents";
-
-/// The source that is active while some connected agent of a group exports its own metrics.
-pub(super) const FIGURES: &str = "figures";
 
 /// The longest time between two observations. After a longer one, the node was not listening.
 const GAP_MS: u64 = 90_000;
@@ -38,24 +32,50 @@ pub struct Watches {
 struct GroupWatch {
     /// Tells the group from an earlier one of its name.
     created_at: WallTime,
-    /// The watches by the name of their source: [`AGENTS`], [`FIGURES`], a signal, or `SIGNAL/RECEIVER`.
-    sources: BTreeMap<Arc<str>, SourceWatch>,
+    #[serde(with = "as_pairs")]
+    sources: BTreeMap<WatchedSource, SourceWatch>,
 }
 
-/// Returns the cause under which an incident remembers a silent source.
-pub(super) fn cause_of(group: &str, source: &str) -> Arc<str> {
-    format!("silent/{group}/{source}").into()
+/// Stores a map as a list, because the keys of a JSON object must be strings.
+mod as_pairs {
+    use serde::{Deserializer, Serializer};
+
+    use super::{BTreeMap, Deserialize, SourceWatch, WatchedSource};
+
+    type Sources = BTreeMap<WatchedSource, SourceWatch>;
+
+    pub(super) fn serialize<S: Serializer>(sources: &Sources, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(sources)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Sources, D::Error> {
+        Vec::<(WatchedSource, SourceWatch)>::deserialize(deserializer).map(Sources::from_iter)
+    }
 }
 
-/// Iterates over the group and the name of each silent source that a symptom remembers.
-fn silent_sources(symptom: &Symptom) -> impl Iterator<Item = (&str, &str)> {
-    symptom.causes.iter().filter_map(|cause| cause.strip_prefix("silent/")?.split_once('/'))
+/// A source that is silent.
+pub(super) struct Silence<'a> {
+    pub(super) source: &'a WatchedSource,
+    /// The time of its last items.
+    pub(super) since: WallTime,
+    /// In items per second.
+    pub(super) usual_rate: f64,
 }
 
-/// Returns the signal of a source, and its receiver if it has one.
-pub(super) fn parse_source(name: &str) -> Option<(Signal, Option<&str>)> {
-    let (signal, receiver) = name.split_once('/').map_or((name, None), |(signal, receiver)| (signal, Some(receiver)));
-    Some((Signal::named(signal)?, receiver))
+/// Iterates over the silent sources that an alert names, each with its group.
+fn silent_sources(alert: &Alert) -> impl Iterator<Item = (&Arc<str>, &WatchedSource)> {
+    alert.causes.iter().filter_map(|cause| {
+        if let Cause::SilentSource { group, source } = cause { Some((group, source)) } else { None }
+    })
+}
+
+/// Returns the time for which a source of a group may stop.
+fn allowed_silence_ms(group: &Group) -> u64 {
+    u64::from(group.silence_seconds()) * 1000
+}
+
+fn presence(is_present: bool) -> Activity {
+    if is_present { PRESENT } else { Activity::Idle }
 }
 
 impl Watches {
@@ -69,14 +89,17 @@ impl Watches {
         self.listening_since.map_or(0, |since| self.observed_at.ms_since(since))
     }
 
-    /// Iterates over the silent sources of a group, each with its name and the time of its last items.
-    pub(super) fn silent(&self, group: &str) -> impl Iterator<Item = (&str, WallTime, &SourceWatch)> {
+    /// Iterates over the silent sources of a group, in the order of [`WatchedSource`].
+    pub(super) fn silences(&self, group: &str) -> impl Iterator<Item = Silence<'_>> {
         let sources = self.groups.get(group).into_iter().flat_map(|watch| &watch.sources);
-        sources.filter_map(|(name, watch)| Some((&**name, watch.silent_since()?, watch)))
+        sources.filter_map(|(source, watch)| {
+            Some(Silence { source, since: watch.silent_since()?, usual_rate: watch.usual_rate() })
+        })
     }
 
-    pub(super) fn observe(&mut self, fleet: &Fleet, board: &Board, census: &Census<'_>, now: WallTime) {
-        let was_listening = now.abs_diff(std::mem::replace(&mut self.observed_at, now)) <= GAP_MS;
+    pub(super) fn observe(&mut self, fleet: &Fleet, board: &Board, survey: &AgentSurvey<'_>, now: WallTime) {
+        let was_listening = now.abs_diff(self.observed_at) <= GAP_MS;
+        self.observed_at = now;
         if self.listening_since.is_none() || !was_listening {
             self.listening_since = Some(now);
             self.end_closed_silences(fleet, now);
@@ -85,35 +108,39 @@ impl Watches {
         self.groups.retain(|name, watch| {
             fleet.group(name).is_some_and(|group| group.created_at == watch.created_at && group.silence_seconds() > 0)
         });
-        let sightings = board.sightings.as_ref().filter(|_| was_listening);
+        let sightings = if was_listening { board.sightings.as_ref() } else { None };
         for group in fleet.groups(None).filter(|group| group.silence_seconds() > 0) {
-            let Count { members, connected } = census.of_group(&group.name);
+            let AgentCounts { members, connected } = survey.of_group(&group.name);
             let has_agents = connected > 0;
             // Agents that go away stay members for a while, so these have moved to another group.
-            let was_present = |watch: &GroupWatch| watch.sources.get(AGENTS).is_some_and(|it| !it.is_idle());
-            if members == 0 && self.groups.get(&group.name).is_some_and(was_present) {
+            if members == 0 && self.groups.get(&group.name).is_some_and(GroupWatch::had_agents) {
                 self.groups.remove(&group.name);
             }
             if !has_agents && !self.groups.contains_key(&group.name) {
                 continue;
             }
             let watch = self.watch_of(group);
-            let rates = sightings.map(|sightings| sightings.sources.get(&group.name));
-            let span_ms = u64::from(group.silence_seconds()) * 1000;
-            let presence = |is_present| if is_present { PRESENT } else { Activity::Idle };
-            watch.observe(AGENTS, if was_listening { presence(has_agents) } else { Activity::Unknown }, now, span_ms);
-            let unasked = census.unasked.get(&*group.name).copied().unwrap_or_default();
-            if !group.telemetry && unasked != Unasked::Sent {
+            let allowed_ms = allowed_silence_ms(group);
+            let agents = if was_listening { presence(has_agents) } else { Activity::Unknown };
+            watch.observe(WatchedSource::Agents, agents, now, allowed_ms);
+
+            let unrequested = survey.unrequested_metrics.get(&*group.name).copied().unwrap_or_default();
+            if !group.telemetry && unrequested != UnrequestedMetrics::Sent {
                 // After a move, an agent that sends unasked has no flow until its next export. The watches of its sources
                 // stay, so that they keep the pauses which they have learned.
-                watch.sources.retain(|name, _| &**name == AGENTS || unasked == Unasked::Possible && &**name != FIGURES);
-                watch.observe_data(None, now, span_ms);
+                let keeps_data = unrequested == UnrequestedMetrics::Possible;
+                watch
+                    .sources
+                    .retain(|source, _| *source == WatchedSource::Agents || keeps_data && source.signal().is_some());
+                watch.observe_data(None, now, allowed_ms);
                 continue;
             }
-            let figures = rates.filter(|_| has_agents).map_or(Activity::Unknown, |rates| presence(rates.is_some()));
-            watch.observe(FIGURES, figures, now, span_ms);
-            watch.observe_data(rates.flatten(), now, span_ms);
-            watch.forgive_declared_drop(fleet, group, now, span_ms);
+            let rates = sightings.and_then(|sightings| sightings.sources.get(&group.name));
+            let own_metrics =
+                if has_agents && sightings.is_some() { presence(rates.is_some()) } else { Activity::Unknown };
+            watch.observe(WatchedSource::OwnMetrics, own_metrics, now, allowed_ms);
+            watch.observe_data(rates, now, allowed_ms);
+            watch.forget_sources_dropped_on_purpose(fleet, group, now);
         }
         self.groups.retain(|_, watch| {
             watch.sources.retain(|_, source| !source.is_over(now));
@@ -123,14 +150,15 @@ impl Watches {
 
     /// Ends the silences whose incidents were closed while this node was not listening. Otherwise it would open them again.
     fn end_closed_silences(&mut self, fleet: &Fleet, now: WallTime) {
-        for (symptom, until) in fleet.incidents().filter_map(|it| Some((&it.symptom, it.until?))) {
-            for (name, source) in silent_sources(symptom) {
-                let watch = self.groups.get_mut(name).and_then(|watch| watch.sources.get_mut(source));
-                if let Some((watch, group)) = watch.zip(fleet.group(name))
+        for incident in fleet.incidents() {
+            let Some(until) = incident.until else { continue };
+            for (name, source) in silent_sources(&incident.alert) {
+                if let Some(group) = fleet.group(name)
+                    && let Some(watch) = self.groups.get_mut(name).and_then(|watch| watch.sources.get_mut(source))
                     && watch.silent_since().is_some_and(|since| since <= until)
                 {
                     let activity = Activity::Active { rate: watch.usual_rate(), age_ms: now.ms_since(until) };
-                    watch.observe(activity, now, u64::from(group.silence_seconds()) * 1000);
+                    watch.observe(activity, now, allowed_silence_ms(group));
                     watch.observe(Activity::Unknown, now, 0);
                 }
             }
@@ -139,14 +167,12 @@ impl Watches {
 
     /// Takes over the silences that other nodes have found while this one was not listening. Otherwise it would close them.
     fn adopt_open_incidents(&mut self, fleet: &Fleet) {
-        for symptom in fleet.open_incidents().map(|incident| &incident.symptom) {
-            for (name, source) in silent_sources(symptom) {
-                if let Some(group) = fleet.group(name) {
-                    let sources = &mut self.watch_of(group).sources;
-                    let known = sources.entry(source.into()).or_insert_with(|| SourceWatch::silent(symptom.since));
-                    if known.silent_since().is_none() {
-                        *known = SourceWatch::silent(symptom.since);
-                    }
+        for alert in fleet.open_incidents().map(|incident| &incident.alert) {
+            for (name, source) in silent_sources(alert) {
+                let Some(group) = fleet.group(name) else { continue };
+                let sources = &mut self.watch_of(group).sources;
+                if sources.get(source).is_none_or(|known| known.silent_since().is_none()) {
+                    sources.insert(source.clone(), SourceWatch::silent(alert.since));
                 }
             }
         }
@@ -159,44 +185,54 @@ impl Watches {
 }
 
 impl GroupWatch {
+    fn had_agents(&self) -> bool {
+        self.sources.get(&WatchedSource::Agents).is_some_and(|watch| !watch.is_idle())
+    }
+
     /// Passes an observation to the watch of a source, which begins when the source is first active.
-    fn observe(&mut self, name: &str, activity: Activity, now: WallTime, span_ms: u64) {
-        if matches!(activity, Activity::Active { .. }) && !self.sources.contains_key(name) {
-            self.sources.insert(name.into(), SourceWatch::new(now, name == AGENTS));
-        }
-        if let Some(watch) = self.sources.get_mut(name) {
-            watch.observe(activity, now, span_ms);
+    fn observe(&mut self, source: WatchedSource, activity: Activity, now: WallTime, allowed_ms: u64) {
+        if let Some(watch) = self.sources.get_mut(&source) {
+            watch.observe(activity, now, allowed_ms);
+        } else if matches!(activity, Activity::Active { .. }) {
+            let mut watch = SourceWatch::new(now, source == WatchedSource::Agents);
+            watch.observe(activity, now, allowed_ms);
+            self.sources.insert(source, watch);
         }
     }
 
     /// Observes the signals and receivers. One that no reporting agent has any more has been removed, and is forgotten.
-    fn observe_data(&mut self, rates: Option<&BTreeMap<Source, SourceRate>>, now: WallTime, span_ms: u64) {
+    fn observe_data(&mut self, rates: Option<&BTreeMap<Source, SourceRate>>, now: WallTime, allowed_ms: u64) {
         let Some(rates) = rates else {
-            let data = self.sources.iter_mut().filter(|(name, _)| parse_source(name).is_some());
-            return data.for_each(|(_, watch)| watch.observe(Activity::Unknown, now, span_ms));
+            for (_, watch) in self.sources.iter_mut().filter(|(source, _)| source.signal().is_some()) {
+                watch.observe(Activity::Unknown, now, allowed_ms);
+            }
+            return;
         };
-        self.sources.retain(|name, _| {
-            parse_source(name).is_none_or(|(signal, receiver)| rates.contains_key(&(signal, receiver.map(Arc::from))))
+        self.sources.retain(|source, _| match source {
+            WatchedSource::Agents | WatchedSource::OwnMetrics => true,
+            WatchedSource::Signal(signal) => rates.contains_key(&(*signal, None)),
+            WatchedSource::Receiver(signal, id) => rates.contains_key(&(*signal, Some(Arc::clone(id)))),
         });
         for ((signal, receiver), &SourceRate { rate, age_ms }) in rates {
-            let name = receiver.as_ref().map_or_else(|| signal.to_string(), |id| format!("{signal}/{id}"));
-            self.observe(
-                &name,
-                if rate > 0.0 { Activity::Active { rate, age_ms } } else { Activity::Idle },
-                now,
-                span_ms,
-            );
+            let source = match receiver {
+                Some(id) => WatchedSource::Receiver(*signal, Arc::clone(id)),
+                None => WatchedSource::Signal(*signal),
+            };
+            let activity = if rate > 0.0 { Activity::Active { rate, age_ms } } else { Activity::Idle };
+            self.observe(source, activity, now, allowed_ms);
         }
     }
 
     /// Forgets the sources that have stopped during a rollout which is meant to drop their signal.
-    fn forgive_declared_drop(&mut self, fleet: &Fleet, group: &Group, now: WallTime, span_ms: u64) {
-        let Some(rollout) = group.rollout.and_then(|id| fleet.rollout(id)).filter(|it| !it.is_withdrawn()) else {
+    fn forget_sources_dropped_on_purpose(&mut self, fleet: &Fleet, group: &Group, now: WallTime) {
+        let Some(rollout) = group.rollout.and_then(|id| fleet.rollout(id)) else { return };
+        if rollout.is_withdrawn() {
             return;
-        };
-        let during = rollout.started_at - GAP_MS..=if rollout.is_open() { now } else { rollout.changed_at + span_ms };
-        self.sources.retain(|name, watch| {
-            let is_declared = parse_source(name).is_some_and(|(signal, _)| rollout.expected_drop[signal] > 0);
+        }
+        let end = if rollout.is_open() { now } else { rollout.changed_at + allowed_silence_ms(group) };
+        let during = rollout.started_at - GAP_MS..=end;
+        self.sources.retain(|source, watch| {
+            let is_declared = source.signal().is_some_and(|signal| rollout.expected_drop[signal] > 0);
             !is_declared || watch.silent_since().is_none_or(|since| !during.contains(&since))
         });
     }

@@ -35,7 +35,7 @@ impl Fleet {
             name(agent).filter(|entered| Some(*entered) != name(before) || before.team() != agent.team())
         {
             let settled = self.groups.get(entered).and_then(|group| group.settled.as_ref());
-            let meets_first_release = self.has_level_2() && self.open_rollout(entered).is_some_and(|it| it.is_active());
+            let meets_first_release = self.open_rollout(entered).is_some_and(|it| it.is_active());
             let rollout_history = Arc::make_mut(&mut agent.rollout_history);
             rollout_history.is_native =
                 settled.map_or(meets_first_release, |settled| rollout_history.release != Some(settled.id));
@@ -87,10 +87,7 @@ impl Fleet {
             attempt.bad_health.expects_restart = true;
         }
         // Another collector may have the components that the last one lacked.
-        if before.profile.components != agent.profile.components
-            && !agent.rollout_history.unrenderable.is_empty()
-            && self.has_level_2()
-        {
+        if before.profile.components != agent.profile.components && !agent.rollout_history.unrenderable.is_empty() {
             Arc::make_mut(&mut agent.rollout_history).unrenderable = Box::default();
         }
         if let Some(unrenderable) = &update.unrenderable {
@@ -194,7 +191,7 @@ impl Fleet {
             None => rollout.is_open() && !rollout.is_active(),
         };
         let maker = recent()
-            .find(|rollout| self.has_level_2() && can_take_back(rollout))
+            .find(|rollout| can_take_back(rollout))
             .or_else(|| recent().find(|rollout| groups.contains(&Some(&rollout.group))))
             .or_else(|| recent().next())?;
         Some((maker.to.id, Basis::Rollout(maker.id)))
@@ -224,7 +221,7 @@ impl Fleet {
         // The agent was not offered the releases that changed nothing for it, but it has run them.
         let from = rollout.and_then(|id| self.rollout(id)?.from.as_ref());
         // One of them may have been withdrawn from it, and settled since.
-        let works = self.has_level_2() && attempt.is_some_and(|it| it.failure.is_none());
+        let works = attempt.is_some_and(|it| it.failure.is_none());
         let skipped = from
             .filter(|from| agent.rollout_history.release.is_some_and(|id| id != from.id || works) && agent.runs(from));
         let rollback_target = skipped.filter(|from| from.id != release).map(|from| from.id);

@@ -2,8 +2,6 @@
 //!
 //! Each condition has its own limit. Ill health adds up to 30 s. Starting may take the confirmation timeout each time. A
 //! bridge may take that timeout twice, and once more for each pod that is ready.
-//!
-//! Below feature level 2, all bad health is ill health, because nodes of 0.3.0 apply the same entries.
 
 use std::sync::Arc;
 
@@ -35,18 +33,11 @@ const KILLED_TEXT: &str =
 impl Fleet {
     /// Returns the condition that counts against an attempt; `None` if the agent is as ill as it was before the offer.
     pub fn counted_condition(&self, agent: &AgentRecord, bad_health: &BadHealth) -> Option<Condition> {
-        if !self.has_level_2() {
-            return if agent.is_unhealthy() { (!bad_health.precedes_offer).then_some(Condition::Ill) } else { HEALTHY };
-        }
         let is_as_before = bad_health.illness_before.is_some_and(|before| {
             agent.health.as_ref().and_then(Health::illness).is_some_and(|illness| before.includes(illness))
         });
-        // At feature level 1, bad health from before the offer had neither an illness nor a clock.
-        let untimed =
-            BadHealth { precedes_offer: true, expects_restart: bad_health.expects_restart, ..BadHealth::default() };
         match agent.condition() {
             _ if is_as_before => None,
-            Condition::Ill | Condition::Updating if *bad_health == untimed => None,
             Condition::Updating if !agent.description.is_bridge() => Some(Condition::Ill),
             condition @ (Condition::Healthy | Condition::Starting | Condition::Updating | Condition::Ill) => {
                 Some(condition)
@@ -60,7 +51,6 @@ impl Fleet {
         let (ill_ms, start_ms) = (rules.unhealthy_limit_ms(), rules.confirm_timeout_ms);
         let left_ms = match self.counted_condition(agent, &attempt.bad_health) {
             _ if attempt.failure.is_some() => return None,
-            _ if !self.has_level_2() => ill_ms.saturating_sub(past_ms),
             None | Some(Condition::Healthy) => return None,
             Some(Condition::Starting) => {
                 let gate = if attempt.timed_out_at.is_some() { Gate::Failed } else { Gate::Unhealthy };
@@ -85,16 +75,12 @@ impl Fleet {
     /// control may have them too.
     pub(super) fn keeps_exiting(&self, attempt: &Attempt, agent: &AgentRecord) -> bool {
         let has_ill_components = agent.health.as_ref().is_some_and(|health| health.components.names_components());
-        attempt.bad_health.episodes >= EPISODES_MAX
-            && (!self.has_level_2() || agent.is_unhealthy() && !has_ill_components)
+        attempt.bad_health.episodes >= EPISODES_MAX && agent.is_unhealthy() && !has_ill_components
     }
 
     /// Returns the bad health with which an attempt begins.
     pub(super) fn health_at_offer(&self, now: FleetTime, agent: &AgentRecord) -> BadHealth {
         let initial = BadHealth { precedes_offer: agent.is_unhealthy(), ..BadHealth::default() };
-        if !self.has_level_2() {
-            return initial;
-        }
         let illness_before = agent.health.as_ref().and_then(Health::illness);
         let is_timed = illness_before.is_none() && (agent.is_unhealthy() || agent.description.is_bridge());
         BadHealth { illness_before, since: is_timed.then_some(now), ..initial }
@@ -109,9 +95,6 @@ impl Fleet {
         [before, agent]: [&AgentRecord; 2],
         is_confirmed: bool,
     ) {
-        if !self.has_level_2() {
-            return follow_any_bad_health(it, now, before.is_unhealthy(), agent.is_unhealthy(), is_confirmed);
-        }
         let (was, is) = (self.counted_condition(before, it), self.counted_condition(agent, it));
         // The first message of a process has its description.
         let is_first_health = update.health.is_some() && std::mem::take(&mut it.was_lost);
@@ -157,17 +140,12 @@ impl Fleet {
         };
         let condition = self.counted_condition(agent, &stored);
         let mut timed = BadHealth { since: stored.since.filter(|_| self.session_valid(agent)), ..stored };
-        if self.has_level_2() {
-            self.stop_clock(&mut timed, now, condition);
-        } else {
-            timed.past_ms = timed.past_ms.saturating_add(timed.since.take().map_or(0, |since| now.ms_since(since)));
-        }
+        self.stop_clock(&mut timed, now, condition);
         if is_connecting && self.watching_rollout(agent).is_some() {
-            let is_bridge = self.has_level_2() && agent.description.is_bridge();
+            let is_bridge = agent.description.is_bridge();
             timed.since = condition.filter(|it| *it != Condition::Healthy || is_bridge).map(|_| now);
             // A new connection can also replace a session whose end the node has not noticed.
-            let was_lost = agent.released().map_or(self.session_valid(agent), |it| it.reason == ReleaseReason::Lost);
-            timed.was_lost = was_lost && self.has_level_2();
+            timed.was_lost = agent.released().map_or(self.session_valid(agent), |it| it.reason == ReleaseReason::Lost);
         }
         if timed != stored
             && let Some(attempt) = &mut Arc::make_mut(&mut agent.rollout_history).attempt
@@ -179,7 +157,7 @@ impl Fleet {
     /// Forgets how often an agent that shuts down without an error has been unhealthy. The duration still counts.
     pub(in crate::state) fn excuse_restart(&self, agent: &mut AgentRecord) {
         let is_clean = agent.health.as_ref().is_none_or(|health| health.last_error.is_empty())
-            || self.has_level_2() && agent.condition() == Condition::Starting;
+            || agent.condition() == Condition::Starting;
         if is_clean
             && agent.attempt().is_some_and(|attempt| attempt.failure.is_none() && attempt.bad_health.episodes > 0)
             && let Some(attempt) = &mut Arc::make_mut(&mut agent.rollout_history).attempt
@@ -200,7 +178,6 @@ impl Fleet {
     /// Keeps the departure of an agent that is about to get a session, as the next pod of a DaemonSet does.
     pub(in crate::state) fn note_return(&self, now: FleetTime, agent: &mut AgentRecord) {
         if let Some(at) = self.departed_at(agent, now)
-            && self.has_level_2()
             && agent.rollout_history.release.is_some()
         {
             let departures = &mut Arc::make_mut(&mut agent.rollout_history).departures;
@@ -220,7 +197,7 @@ impl Fleet {
         let reported = Some(&agent.config.error).filter(|_| gate == Gate::Failed);
         let health = agent.health.iter().filter(|health| !health.healthy);
         let mut texts = reported.into_iter().chain(health.flat_map(|health| [&health.last_error, &health.status]));
-        let explained = agent.health.as_ref().filter(|_| self.has_level_2() && gate == Gate::Unhealthy);
+        let explained = if gate == Gate::Unhealthy { agent.health.as_ref() } else { None };
         let message = (explained.and_then(|health| explain(health, attempt.bad_health)))
             .or_else(|| texts.find(|text| !text.is_empty()).cloned())
             .unwrap_or_else(|| gate.as_str().into());
@@ -238,19 +215,5 @@ fn explain(health: &Health, bad_health: BadHealth) -> Option<Arc<str>> {
         Condition::Updating => Some(format!("only {} pods of the bridge's collectors are ready", health.status).into()),
         Condition::Ill if health.last_error.contains(SIGNAL_MARKER) => Some(SIGNAL_TEXT.into()),
         Condition::Ill | Condition::Healthy => None,
-    }
-}
-
-/// The rule of feature level 1.
-fn follow_any_bad_health(it: &mut BadHealth, now: FleetTime, was_bad: bool, is_bad: bool, is_confirmed: bool) {
-    if !is_bad {
-        let passed_ms = it.since.take().filter(|_| !it.expects_restart).map_or(0, |since| now.ms_since(since));
-        it.expects_restart &= !was_bad;
-        it.past_ms = if it.has_worked { it.past_ms.saturating_add(passed_ms) } else { 0 };
-        it.precedes_offer = false;
-        it.has_worked |= is_confirmed;
-    } else if !was_bad {
-        it.episodes = it.episodes.saturating_add((!it.expects_restart).into());
-        it.since = Some(now);
     }
 }

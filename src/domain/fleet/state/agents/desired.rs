@@ -176,11 +176,7 @@ impl Fleet {
             None
         } else if !is_rolled_out && self.assigned_quarantine(group).is_some() {
             Some(if agent.has_kind_for(assigned) { Reason::Quarantined } else { Reason::WrongKind })
-        } else if release.is_none()
-            && is_coming
-            && self.has_level_2()
-            && self.has_failed_with(agent, assigned, Basis::Settled)
-        {
+        } else if release.is_none() && is_coming && self.has_failed_with(agent, assigned, Basis::Settled) {
             Some(Reason::Failed)
         } else {
             of_rollout.and_then(Result::err).or(given.err())
@@ -198,7 +194,7 @@ impl Fleet {
         // The two times may come from different clocks, so the log must also show that it came during a rollout.
         let is_new = || {
             let has_arrived = agent.rollout_history.is_native && agent.first_seen > open.started_at;
-            self.has_level_2() && has_arrived && agent.attempt().is_none()
+            has_arrived && agent.attempt().is_none()
         };
         let is_covered =
             || open.stage_of(agent).is_some() || group.settled.is_none() && (agent.is_unconfigured() || is_new());
@@ -220,7 +216,7 @@ impl Fleet {
         let from = open.from.as_ref().filter(|_| open.settled_at.is_some() && open.gate.is_some())?;
         let lacks_it = agent.rollout_history.release.map_or_else(|| !agent.runs(&open.to), |id| id == from.id);
         let has_tried = agent.attempt().is_some_and(|attempt| open.has_made(attempt));
-        let is_due = self.has_level_2() && from.id != open.to.id && lacks_it && !has_tried;
+        let is_due = from.id != open.to.id && lacks_it && !has_tried;
         (is_due && !is_restarted_bridge(agent) && self.check_may_give(agent, from).is_ok()).then_some(from)
     }
 
@@ -319,7 +315,7 @@ impl Fleet {
     /// Returns the rollout whose offer an agent must wait for while a restart would discard a stuck queue. Nothing waits
     /// that takes a release or a revoked secret away. Temporary parts come and go regardless.
     pub fn rollout_sparing_queues(&self, agent: &AgentRecord) -> Option<&Arc<Rollout>> {
-        let group = self.group_of(agent).filter(|_| self.has_level_2())?;
+        let group = self.group_of(agent)?;
         let open = self.open_rollout(&group.name).filter(|open| open.is_active() && open.spares_queues())?;
         let current = &self.release(agent.rollout_history.release?)?.reference;
         let goes_back = group.previous.as_ref().is_some_and(|previous| previous.id == open.to.id);

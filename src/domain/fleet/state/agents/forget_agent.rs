@@ -29,20 +29,12 @@ pub struct ForgetAgent {
 
 impl Command for ForgetAgent {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = Removal;
 
     /// Removes an agent. A connected agent is only removed if `fence` is that of its session, which then ends.
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Removal, Rejection> {
         let Self { agent: uid, fence } = *self;
         let agent = fleet.agents.get(&uid).ok_or(Rejection::UnknownAgent(uid))?;
-        // Before feature level 2, the agent would return without the labels that operators have given it.
-        let returned = agent.with_server_labels(fleet.token_labels(uid).to_vec());
-        if !fleet.has_level_2()
-            && let Some(objection) = fleet.objections_to_labels(agent, &returned).into_iter().next()
-        {
-            return Err(ApprovalRejection::LabelsProtected(objection.group).into());
-        }
         if let Some(current) = fleet.valid_session(agent) {
             if fence != Some(current.fence) {
                 return Err(Rejection::AgentConnected(uid));
@@ -57,6 +49,7 @@ impl Command for ForgetAgent {
             ("queued", Json::from(queued)),
         ]);
         cx.audit_in(agent.team(), AuditAction::AgentForget, &uid, before, Json::Null);
+        cx.audit_subject(fleet.agent_subject(uid));
         let is_removed = fleet.forget(cx, uid);
         Ok(Removal { count: u32::from(is_removed), more: !is_removed })
     }
@@ -68,7 +61,7 @@ impl Fleet {
     ///
     /// Deliveries that were already sent are finished by the node that sent them.
     pub(in crate::state) fn forget(&mut self, cx: &mut Context<'_>, uid: InstanceUid) -> bool {
-        let rows = ROWS_PER_AGENT + self.rows_to_remember();
+        let rows = ROWS_PER_AGENT + super::forgotten::REMEMBER_ROWS;
         let capacity = cx.rows_left().saturating_sub(rows) / ROWS_PER_DELIVERY;
         let queued: Vec<_> = self.queued_dispatches(uid).take(capacity).collect();
         for id in queued {

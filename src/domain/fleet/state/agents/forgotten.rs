@@ -12,12 +12,10 @@ use crate::state::context::Context;
 use crate::state::leftovers::Leftover;
 use crate::state::limits::VACANT_ENROLLMENTS_MAX;
 
-impl Fleet {
-    /// Returns the number of rows that [`Self::remember_agent`] may change: the agent's, and one that makes room.
-    pub(super) fn rows_to_remember(&self) -> usize {
-        if self.has_level_2() { 2 } else { 0 }
-    }
+/// The number of rows that [`Fleet::remember_agent`] may change: the agent's, and one that makes room.
+pub(super) const REMEMBER_ROWS: usize = 2;
 
+impl Fleet {
     /// Returns what a forgotten agent has left behind, unless its team has been deleted since.
     fn forgotten_agent(&self, uid: InstanceUid) -> Option<&Arc<ForgottenAgent>> {
         let row = self.forgotten.follow(&uid)?;
@@ -28,7 +26,7 @@ impl Fleet {
     /// Stores what must outlast the record of an agent. Call this while the agent still has its enrollment.
     pub(super) fn remember_agent(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
         // A record without a description has not been labelled, so an earlier row still holds.
-        let Some(agent) = self.agent(uid).filter(|_| self.has_level_2()) else { return };
+        let Some(agent) = self.agent(uid) else { return };
         let row = ForgottenAgent {
             agent: uid,
             account: self.account_of(uid).cloned().unwrap_or_default(),

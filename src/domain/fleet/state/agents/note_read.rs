@@ -34,7 +34,6 @@ pub enum RawBody {
 
 impl Command for NoteRead {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
@@ -46,6 +45,7 @@ impl Command for NoteRead {
         };
         let details = Json::object([("body", Json::from(body)), ("hash", Json::or_null(self.hash.map(Json::text)))]);
         cx.audit_in(agent.team(), AuditAction::AgentReadRaw, &self.agent, Json::Null, details);
+        cx.audit_subject(fleet.agent_subject(self.agent));
         Ok(())
     }
 }

@@ -30,7 +30,6 @@ pub enum SilenceNote {
 
 impl Command for NoteSilence {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     /// Applies the notes. A note is ignored if its fence belongs to a different session of the agent.

@@ -30,7 +30,6 @@ pub struct StreamLogs {
 
 impl Command for StreamLogs {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
@@ -47,7 +46,7 @@ impl Command for StreamLogs {
             return Err(Rejection::LacksCapability);
         } else if !is_open && fleet.log_streams().filter(|it| now < it.until).count() >= LOG_STREAMS_MAX {
             return Err(limit_reached("log streams", LOG_STREAMS_MAX));
-        } else if !is_open && team.is_some() && fleet.has_level_2() {
+        } else if !is_open && team.is_some() {
             fleet.check_stream_share(uid, now)?;
         }
         let ended: Vec<_> = fleet.log_streams().filter(|it| it.until <= now).map(|it| it.agent).collect();
@@ -66,6 +65,7 @@ impl Command for StreamLogs {
             Json::Null,
             Json::object([("seconds", Json::from(seconds))]),
         );
+        cx.audit_subject(fleet.agent_subject(uid));
         Ok(())
     }
 }

@@ -48,7 +48,6 @@ impl Answer {
 
 impl Command for DecideRequest {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = Ending;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Ending, Rejection> {
@@ -68,7 +67,7 @@ impl Command for DecideRequest {
                 }
             }
         }
-        if matches!(answer, Answer::Approve(_)) && fleet.has_level_2() {
+        if matches!(answer, Answer::Approve(_)) {
             fleet.check_approver(&request, cx.team)?;
         }
         let (action, change) = match answer {

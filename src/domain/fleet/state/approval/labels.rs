@@ -67,7 +67,7 @@ impl Fleet {
     /// Returns `true` if an agent is in a group that demands approval, or may have left one by a stand-in's word.
     pub(in crate::state) fn is_protected(&self, agent: &AgentRecord) -> bool {
         let is_member = || self.group_of(agent).is_some_and(|group| group.approval != Approval::None);
-        self.has_level_2() && (agent.rollout_history.was_protected || is_member())
+        agent.rollout_history.was_protected || is_member()
     }
 
     /// Returns the reasons why an agent needs approval to have the server labels of `new`.
@@ -77,7 +77,7 @@ impl Fleet {
             found.extend(self.objections_whatever_described(old, &new.profile.server_labels));
         }
         // The approver of an open request is shown what it does with the present labels.
-        for request in self.change_requests.values().filter(|_| self.has_level_2()) {
+        for request in self.change_requests.values() {
             if let Some(cause) = self.effect_on_request(request, old, new) {
                 found.extend(request.groups.iter().filter_map(|name| objection(self.group(name)?, cause)));
             }

@@ -44,12 +44,7 @@ impl Fleet {
                 }
                 // A version reaches a group only by an edit of that group. Steering adds no release.
                 Edit::CreateVersion(_) | Edit::DeleteSecret { .. } | Edit::Steer { .. } | Edit::PauseAll => {}
-                Edit::Explain(_)
-                | Edit::SetSilence { .. }
-                | Edit::Declare(_)
-                | Edit::NoteViolations(_)
-                | Edit::Observe(_)
-                | Edit::SetCollector { .. } => {}
+                Edit::Explain(_) | Edit::Declare(_) | Edit::NoteViolations(_) => {}
             }
         }
         for name in edited {
@@ -87,7 +82,7 @@ impl Fleet {
         ];
         let mut causes: Vec<_> = all.into_iter().filter(|(_, applies)| *applies).map(|(cause, _)| cause).collect();
         // Without a release, nothing could take an ended part from a host that was forgotten meanwhile.
-        let abandons = self.has_level_2() && old.assigned.is_some() && new.assigned.is_none();
+        let abandons = old.assigned.is_some() && new.assigned.is_none();
         let is_edited = old.approval == Approval::Always && (is_lifted || !at_most_ends_parts(old, new));
         if causes.is_empty() && (abandons || is_edited) {
             causes.push(ObjectionCause::Edit);
@@ -97,12 +92,8 @@ impl Fleet {
 
     /// Returns `true` if the group `new` is assigned files that `old` was not, or a temporary part for longer.
     pub fn has_other_files(&self, old: &Group, new: &Group) -> bool {
-        // Before feature level 2, the end of a temporary part does not count.
-        let is_known = |it: &TemporaryPart| {
-            old.has_granted(it) || !self.has_level_2() && old.temporary.iter().any(|old| old.is_like(it))
-        };
         new.assigned.as_ref().is_some_and(|new| old.assigned.as_ref().is_none_or(|old| old.hash != new.hash))
-            || !new.temporary.iter().all(|it| is_known(it))
+            || !new.temporary.iter().all(|it| old.has_granted(it))
     }
 
     /// Returns the value of the secret `name` that may go to hosts to which it could not go in `before`.

@@ -30,9 +30,6 @@ impl Change {
                 | Edit::SetLabels(_)
                 | Edit::Steer { .. }
                 | Edit::PauseAll
-                | Edit::SetSilence { .. }
-                | Edit::Observe(_)
-                | Edit::SetCollector { .. }
                 | Edit::DeleteSecret { .. }
                 | Edit::RenewSecret { .. } => digest.add(edit),
             }
@@ -69,7 +66,7 @@ impl Fleet {
         let mut memberships = Vec::new();
         for name in self.changed_groups(before) {
             let forms = [before, self].map(|fleet| fleet.group(&name));
-            if self.has_level_2() && forms[0].map(|it| it.membership()) != forms[1].map(|it| it.membership()) {
+            if forms[0].map(|it| it.membership()) != forms[1].map(|it| it.membership()) {
                 memberships.extend(forms.into_iter().flatten().map(|group| Membership::of(group)));
             }
         }

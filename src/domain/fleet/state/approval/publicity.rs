@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use crate::records::{AuditAction, ChangeRequest, GroupsByTeam, NoticeKind, Subject};
+use crate::records::{AuditAction, AuditSubject, ChangeRequest, GroupsByTeam, NoticeKind, Subject};
 use crate::state::Fleet;
-use crate::state::audit::Json;
+use crate::state::audit::{Json, runs_of_groups};
 use crate::state::context::Context;
 use crate::state::limits::NOTICE_GROUPS_MAX;
 
@@ -62,8 +62,7 @@ impl Fleet {
     ) {
         for share in Share::all(team, groups, bystanders) {
             let after = Json::object([("reason", Json::from(reason))]);
-            cx.audit_in(share.team, AuditAction::ChangeEmergency, &share.groups.join(", "), Json::Null, after);
-            self.append_audit_record(cx);
+            self.audit_groups(cx, share.team, AuditAction::ChangeEmergency, share.groups, &after);
             let (actor, comment) = (Some(Arc::clone(cx.actor)), Arc::clone(reason));
             let (groups, omitted) = self.groups_to_name(share.groups);
             let subject =
@@ -103,14 +102,21 @@ impl Fleet {
         comment: &Arc<str>,
     ) {
         for share in Share::of_request(it) {
-            let after = Json::object([
-                ("comment", Json::from(&share.text(comment))),
-                ("groups", Json::text(share.groups.join(", "))),
-                ("requested_by", Json::from(&it.requester.actor)),
-                ("title", Json::from(&share.text(&it.account.title))),
-            ]);
-            cx.audit_in(share.team, action, &it.id, Json::Null, after);
-            self.append_audit_record(cx);
+            for run in runs_of_groups(share.groups) {
+                let after = Json::object([
+                    ("comment", Json::from(&share.text(comment))),
+                    ("groups", Json::text(run.join(", "))),
+                    ("requested_by", Json::from(&it.requester.actor)),
+                    ("title", Json::from(&share.text(&it.account.title))),
+                ]);
+                cx.audit_in(share.team, action, &it.id, Json::Null, after);
+                cx.audit_subject(AuditSubject {
+                    groups: run.to_vec(),
+                    change_request: Some(it.id),
+                    ..AuditSubject::default()
+                });
+                self.append_audit_record(cx);
+            }
         }
     }
 

@@ -32,7 +32,6 @@ pub struct RequestChange {
 
 impl Command for RequestChange {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ChangeRequestId;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<ChangeRequestId, Rejection> {

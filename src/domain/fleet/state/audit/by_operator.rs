@@ -22,7 +22,6 @@ pub struct ByOperator {
 
 impl Command for ByOperator {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = Outcome;
 
     /// Performs an operator's proposal and appends the audit record of its changes. `from` is the operator's address.

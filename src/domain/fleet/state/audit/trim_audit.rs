@@ -19,7 +19,6 @@ pub struct TrimAudit {
 
 impl Command for TrimAudit {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     /// Removes `count` records, starting with `first`. Does nothing if they have already been removed.

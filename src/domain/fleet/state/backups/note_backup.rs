@@ -10,7 +10,7 @@ use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{AuditAction, LastBackup};
 use crate::state::Fleet;
-use crate::state::audit::Json;
+use crate::state::audit::{AuditedChange, Json};
 use crate::state::context::{Context, check_length};
 use crate::state::limits::KEY_BYTES_MAX;
 
@@ -25,7 +25,6 @@ pub struct NoteBackup {
 
 impl Command for NoteBackup {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
@@ -33,7 +32,7 @@ impl Command for NoteBackup {
         check_length(name, KEY_BYTES_MAX, "name of a backup")?;
         fleet.last_backup.set(cx, backup);
         let after = Json::object([("index", Json::from(backup.index))]);
-        fleet.record_event(cx, "backup", None, AuditAction::BackupSave, name, after);
+        fleet.record_event(cx, "backup", AuditedChange::event(AuditAction::BackupSave, name, after));
         Ok(())
     }
 }

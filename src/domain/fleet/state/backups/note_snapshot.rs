@@ -32,7 +32,6 @@ pub enum SnapshotStep {
 
 impl Command for NoteSnapshot {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

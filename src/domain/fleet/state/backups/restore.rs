@@ -88,7 +88,11 @@ impl Fleet {
             fleet_time: self.meta.fleet_time,
             wall_time: restore.wall_time,
             origin: Origin { actor: actor.into(), request_id: "".into(), idempotency: None, team: None, trace: None },
-            proposal: Proposal::Initialize(Initialize { lineage: restore.lineage, hash_key: self.meta.hash_key }),
+            proposal: Proposal::Initialize(Initialize {
+                lineage: restore.lineage,
+                hash_key: self.meta.hash_key,
+                feature_level: self.meta.feature_level,
+            }),
         };
         let no_address: Arc<str> = "".into();
         let mut cx = Context::new(restore.index, entry.fleet_time, self.deadline_time(entry.fleet_time), &entry);

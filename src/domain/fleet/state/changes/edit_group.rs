@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use super::roll_out::Cause;
-use super::{Assign, Edit, Observe, PutGroup, Session};
+use super::{Assign, Edit, PutGroup, Session};
 use crate::effect::Effect;
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
 use crate::records::{
-    Admission, Approval, AuditAction, Collector, Group, Pace, Release, ReleaseRef, StagedPlan, Variables,
+    Admission, Approval, AuditAction, AuditSubject, Collector, Group, Pace, Release, ReleaseRef, StagedPlan, Variables,
 };
 use crate::selector::Selector;
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length, check_selector_size};
-use crate::state::limits::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, KEY_BYTES_MAX};
+use crate::state::limits::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, KEY_BYTES_MAX, SILENCE_SECONDS_MAX};
 use crate::state::teams::check_same_team;
 use crate::state::{Fleet, check_variables_size, limit_reached};
 
@@ -69,14 +69,17 @@ impl Fleet {
         group.plan = put.plan.clone().unwrap_or(group.plan);
         group.approval = put.approval.unwrap_or(group.approval);
         group.variables = put.variables.clone().unwrap_or(group.variables);
-        observe(&mut group, put.telemetry, session.observed.get(&*put.name).copied());
+        group.telemetry = put.telemetry.unwrap_or(group.telemetry);
+        group.volume = put.volume.unwrap_or(group.volume) && group.telemetry;
+        group.samples = put.samples.unwrap_or(group.samples);
         group.addresses = put.addresses.clone().unwrap_or(group.addresses);
-        if let Some(&seconds) = session.silences.get(&*put.name) {
+        if let Some(seconds) = put.silence_seconds {
+            let seconds = seconds.min(SILENCE_SECONDS_MAX);
             group.own_silence_seconds = (seconds != Group::SILENCE_SECONDS).then_some(seconds);
         }
         intent.has_new_plan = stored.as_ref().is_some_and(|old| (old.pace, &old.plan) != (group.pace, &group.plan));
         let switches = (group.telemetry, group.volume);
-        let collector = session.collectors.get(&*put.name).cloned();
+        let collector = put.collector.clone();
         let differs = |it: &ReleaseRef| {
             switches_of(it) != switches || collector.as_ref().is_some_and(|new| new.as_ref() != it.collector())
         };
@@ -163,6 +166,7 @@ impl Fleet {
     ) -> Result<(), Rejection> {
         let group = self.group_at_revision(name, revision)?;
         cx.audit_in(group.team.as_ref(), AuditAction::GroupDelete, name, Json::from(&group), Json::Null);
+        cx.audit_subject(AuditSubject::group(name));
         self.remove_group(cx, name);
         session.intents.entry(Arc::clone(name)).or_default();
         Ok(())
@@ -290,6 +294,7 @@ impl Fleet {
             Json::or_null(self.group(&group.name).map(|old| &**old)),
             after,
         );
+        cx.audit_subject(AuditSubject::group(&group.name));
         self.put_group_record(cx, group);
     }
 
@@ -330,13 +335,6 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
         volume: renamed.is_some_and(|old| old.volume),
         samples: false,
     }
-}
-
-/// Sets the switches for flow, volume and samples that an edit names.
-fn observe(group: &mut Group, telemetry: Option<bool>, others: Option<&Observe>) {
-    group.telemetry = telemetry.unwrap_or(group.telemetry);
-    group.volume = others.and_then(|it| it.volume).unwrap_or(group.volume) && group.telemetry;
-    group.samples = others.and_then(|it| it.samples).unwrap_or(group.samples);
 }
 
 fn switches_of(release: &ReleaseRef) -> Switches {

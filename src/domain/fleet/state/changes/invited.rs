@@ -101,6 +101,10 @@ fn starts_rollout(edit: &Edit) -> bool {
                 approval: None,
                 variables: None,
                 telemetry: None,
+                volume: None,
+                samples: None,
+                silence_seconds: None,
+                collector: None,
                 addresses: None,
                 temporary: None,
                 ..

@@ -21,20 +21,18 @@ use std::sync::Arc;
 
 use ampora_flow::Signal;
 pub use edit_secret::PutSecret;
-pub use request::{Arrival, Assign, Change, Edit, Observe, PutGroup, Rendered, Start};
+pub use request::{Arrival, Assign, Change, Edit, PutGroup, Rendered, Start};
 pub use set_labels::SetLabels;
 pub use steer::RolloutCommand;
 
 use self::roll_out::Intent;
-use super::audit::{AuditedChange, Json};
+use super::audit::{AuditedChange, ChangeComment, Json};
 use super::context::{Context, check_length};
-use super::limits::{
-    AUDITED_VIOLATIONS_MAX, DETAIL_BYTES_MAX, EDITS_MAX, GROUPS_MAX, KEY_BYTES_MAX, SILENCE_SECONDS_MAX,
-};
+use super::limits::{AUDITED_VIOLATIONS_MAX, DETAIL_BYTES_MAX, EDITS_MAX, GROUPS_MAX, KEY_BYTES_MAX};
 use super::{Fleet, limit_reached};
 use crate::outcome::{Changed, Rejection};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{AuditAction, Collector, Explanation, Group, Variables};
+use crate::records::{AuditAction, Explanation, Group, Variables};
 
 /// A change while it is applied.
 struct Session<'a> {
@@ -46,59 +44,41 @@ struct Session<'a> {
     arrivals: BTreeMap<&'a str, &'a Arrival>,
     /// The secrets that each group has yet to renew.
     renewals: BTreeMap<&'a str, Vec<&'a Arc<str>>>,
-    /// The `silence_seconds` of the groups that are put.
-    silences: BTreeMap<&'a str, u32>,
-    observed: BTreeMap<&'a str, &'a Observe>,
-    collectors: BTreeMap<&'a str, Option<Arc<Collector>>>,
     explanation: Explanation,
     /// See [`Edit::NoteViolations`].
-    violations: &'a [(Arc<str>, Arc<str>)],
+    violations: Vec<&'a [(Arc<str>, Arc<str>)]>,
 }
 
 impl<'a> Session<'a> {
     /// Gathers the edits that only add something to others.
     fn new(change: &'a Change, before: &'a Fleet, edits: &[&'a Edit]) -> Result<Self, Rejection> {
-        let (mut arrivals, mut silences, mut explanation) = (BTreeMap::new(), BTreeMap::new(), Explanation::default());
-        let (mut violations, mut observed, mut collectors) = (&[][..], BTreeMap::new(), BTreeMap::new());
+        let mut arrivals = BTreeMap::new();
+        let mut explanation = Explanation::default();
+        let mut violations = Vec::new();
         for edit in edits {
             if let Edit::Arrive(arrival) = edit {
                 arrivals.insert(&*arrival.group, arrival);
-            } else if let Edit::SetSilence { group, seconds } = edit {
-                silences.insert(&**group, SILENCE_SECONDS_MAX.min(*seconds));
-            } else if let Edit::Observe(switches) = edit {
-                observed.insert(&*switches.group, switches);
-            } else if let Edit::SetCollector { group, collector } = edit {
-                collectors.insert(&**group, collector.clone());
             } else if let Edit::Explain(given) = edit {
                 check_length(&given.comment, DETAIL_BYTES_MAX, "comment")?;
                 check_length(given.commit.as_deref().unwrap_or_default(), KEY_BYTES_MAX, "commit")?;
                 explanation = given.clone();
             } else if let Edit::NoteViolations(given) = edit {
-                violations = &given[..given.len().min(AUDITED_VIOLATIONS_MAX)];
-                let mut names = violations.iter().flat_map(|(group, policy)| [group, policy]);
+                if given.len() > AUDITED_VIOLATIONS_MAX {
+                    return Err(limit_reached("violations in one edit", AUDITED_VIOLATIONS_MAX));
+                }
+                violations.push(given.as_slice());
+                let mut names = given.iter().flat_map(|(group, policy)| [group, policy]);
                 names.try_for_each(|name| check_length(name, KEY_BYTES_MAX, "name"))?;
             }
         }
         let renewals = renew_secret::by_group(edits);
         let intents = BTreeMap::new();
-        Ok(Self {
-            change,
-            before,
-            intents,
-            arrivals,
-            renewals,
-            silences,
-            observed,
-            collectors,
-            explanation,
-            violations,
-        })
+        Ok(Self { change, before, intents, arrivals, renewals, explanation, violations })
     }
 }
 
 impl Command for Change {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = Changed;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Changed, Rejection> {
@@ -147,11 +127,15 @@ impl Fleet {
             return Err(limit_reached("groups", GROUPS_MAX));
         }
         let changed = self.changed_groups(before);
-        for name in changed.iter().filter(|_| before.has_level_2()) {
+        for name in &changed {
             let renamed = session.intents.get(name).and_then(|intent| intent.renames.as_deref());
             self.number_release(cx, before, (name, renamed), &session.explanation);
         }
         self.roll_out(cx, &mut session)?;
+        if !session.explanation.comment.is_empty() {
+            let team = self.team_of_change(&session, &changed).or_else(|| cx.team.cloned());
+            cx.comment = Some(ChangeComment { text: Arc::clone(&session.explanation.comment), team });
+        }
         for change in audited {
             self.audit_edit(cx, before, change);
         }
@@ -169,10 +153,17 @@ impl Fleet {
         }
         self.audit_change(cx, &session, &changed, is_effective)?;
         if let Some(Edit::Declare(declaration)) = edits.iter().find(|edit| matches!(edit, Edit::Declare(_))) {
-            self.append_audit_record(cx);
             self.declare(cx, declaration)?;
         }
         Ok(self.summarize(before, &edits))
+    }
+
+    /// Returns the team that owns all groups which a change concerns, and that therefore sees its records.
+    fn team_of_change(&self, session: &Session<'_>, changed: &[Arc<str>]) -> Option<Arc<str>> {
+        let names = changed.iter().chain(session.intents.keys());
+        let mut teams = names.map(|name| self.group(name).or(session.before.group(name))?.team.as_ref());
+        let first = teams.next()??;
+        teams.all(|team| team == Some(first)).then(|| Arc::clone(first))
     }
 
     /// Appends the audit records that concern the whole change. `changed` are the groups that it has edited.
@@ -184,55 +175,44 @@ impl Fleet {
         is_effective: bool,
     ) -> Result<(), Rejection> {
         let Session { change, before, .. } = *session;
-        let groups = || session.intents.keys().map(|name| &**name).collect::<Vec<_>>().join(", ");
-        // A team sees the records if all the groups are its own.
-        let names = changed.iter().chain(session.intents.keys()).filter(|_| before.has_level_2());
-        let mut teams = names.map(|name| self.group(name).or(before.group(name))?.team.as_ref());
-        let team = teams.next().flatten().filter(|first| teams.all(|team| team == Some(first))).cloned();
-        if self.audit() != before.audit() && session.explanation != Explanation::default() {
+        let team = self.team_of_change(session, changed);
+        let has_records = self.audit() != before.audit();
+        if has_records && session.explanation != Explanation::default() {
             let Explanation { comment, commit } = &session.explanation;
             let after = Json::object([("comment", Json::from(comment)), ("commit", Json::or_null(commit.as_ref()))]);
-            cx.audit_in(team.as_ref(), AuditAction::ChangeComment, &changed.join(", "), Json::Null, after);
-            self.append_audit_record(cx);
+            self.audit_groups(cx, team.as_ref(), AuditAction::ChangeComment, changed, &after);
         }
-        if self.audit() != before.audit() && !session.violations.is_empty() {
-            let broken = session.violations.iter().map(|(group, policy)| Json::Text(format!("{group}: {policy}")));
-            let groups: BTreeSet<_> = session.violations.iter().map(|(group, _)| &**group).collect();
-            let (target, after) = (Vec::from_iter(groups).join(", "), [("policies", Json::List(broken.collect()))]);
-            cx.audit_in(team.as_ref(), AuditAction::ChangePolicies, &target, Json::Null, Json::object(after));
-            self.append_audit_record(cx);
+        if has_records {
+            for violations in &session.violations {
+                let broken = violations.iter().map(|(group, policy)| Json::Text(format!("{group}: {policy}")));
+                let after = Json::object([("policies", Json::List(broken.collect()))]);
+                let groups: BTreeSet<_> = violations.iter().map(|(group, _)| Arc::clone(group)).collect();
+                self.audit_groups(cx, team.as_ref(), AuditAction::ChangePolicies, &Vec::from_iter(groups), &after);
+            }
         }
-        if let Some(drop) = change.expected_drop.filter(|_| is_effective) {
+        if !is_effective {
+            return Ok(());
+        }
+        let groups: Vec<_> = session.intents.keys().cloned().collect();
+        if let Some(drop) = change.expected_drop {
             let percentages = Signal::ALL.map(|signal| (signal.name(), Json::from(u32::from(drop[signal]))));
-            cx.audit_in(
-                team.as_ref(),
-                AuditAction::ChangeExpectedDrop,
-                &groups(),
-                Json::Null,
-                Json::object(percentages),
-            );
-            self.append_audit_record(cx);
+            self.audit_groups(cx, team.as_ref(), AuditAction::ChangeExpectedDrop, &groups, &Json::object(percentages));
         }
-        if let Some(reason) = change.now.as_ref().filter(|_| is_effective) {
+        if let Some(reason) = &change.now {
             check_length(reason, DETAIL_BYTES_MAX, "reason")?;
-            cx.audit_in(
-                team.as_ref(),
-                AuditAction::ChangeNow,
-                &groups(),
-                Json::Null,
-                Json::object([("reason", Json::from(reason))]),
-            );
-        } else if is_effective && self.audit() == before.audit() {
+            let after = Json::object([("reason", Json::from(reason))]);
+            self.audit_groups(cx, team.as_ref(), AuditAction::ChangeNow, &groups, &after);
+        } else if self.audit() == before.audit() {
             // No edit has changed a record, but the change ends a plan.
-            let replaced = Json::List(change.replaces.iter().map(Json::text).collect());
-            cx.audit(AuditAction::RolloutReplace, &groups(), Json::Null, Json::object([("replaces", replaced)]));
+            let after = Json::object([("replaces", Json::List(change.replaces.iter().map(Json::text).collect()))]);
+            self.audit_groups(cx, None, AuditAction::RolloutReplace, &groups, &after);
         }
         Ok(())
     }
 
     /// Appends the audit record of an edit. A group appears as the whole change leaves it, with the rollout that it got.
     fn audit_edit(&mut self, cx: &mut Context<'_>, before: &Self, change: AuditedChange) {
-        let AuditedChange { team, action, target, before: old, mut after } = change;
+        let AuditedChange { team, action, target, before: old, mut after, mut subject } = change;
         if let (Some(group), Json::Object(fields)) = (self.groups.get(&target), &mut after)
             && fields.contains_key("assignment")
             && let Json::Object(current) = Json::from(&**group)
@@ -240,12 +220,19 @@ impl Fleet {
             fields.extend(current);
             let started = group.rollout.filter(|id| before.rollout(*id).is_none());
             fields.extend(started.map(|id| ("rollout", Json::text(id))));
-            let had = before.group(&target).and_then(|old| old.assigned.as_ref()).map(|it| it.id);
-            let assigned = group.assigned.as_ref().filter(|it| Some(it.id) != had || started.is_some());
-            let revision = assigned.and_then(|it| self.revision_of(&target, it.id));
-            fields.extend(revision.map(|it| ("revision_name", Json::text(it))));
+            subject.rollout = started;
+            let had = before.group(&target).and_then(|old| old.assigned.as_ref()).map(|release| release.id);
+            let assigned = group.assigned.as_ref().filter(|release| Some(release.id) != had || started.is_some());
+            if let Some(revision) = assigned.and_then(|release| self.revision_of(&target, release.id)) {
+                fields.insert("revision_name", Json::text(revision));
+                subject.revision = Some(revision.name());
+                // A renamed group inherits revisions that are new to its name only.
+                let is_new = before.revision(&target, revision.number).is_none() && revision.created_at == cx.wall_time;
+                subject.revision_created_by = is_new.then(|| Arc::clone(&revision.by));
+            }
         }
         cx.audit_in(team.as_ref(), action, &target, old, after);
+        cx.audit_subject(subject);
         self.append_audit_record(cx);
     }
 
@@ -260,7 +247,7 @@ impl Fleet {
             Edit::Steer { rollout, command } => self.steer(cx, session.change, *rollout, *command),
             Edit::PutSecret(put) => self.put_secret(cx, put),
             Edit::DeleteSecret { name, team } => self.delete_secret(cx, team.as_ref(), name),
-            Edit::RenewSecret { group, secret } => self.renew_secret(cx, session, group, secret),
+            Edit::RenewSecret { group, .. } => self.renew_secret(cx, session, group),
             Edit::PauseAll => {
                 self.pause_all(cx);
                 Ok(())
@@ -269,12 +256,7 @@ impl Fleet {
                 session.intents.entry(Arc::clone(&arrival.group)).or_default();
                 Ok(())
             }
-            Edit::Explain(_)
-            | Edit::SetSilence { .. }
-            | Edit::Declare(_)
-            | Edit::NoteViolations(_)
-            | Edit::Observe(_)
-            | Edit::SetCollector { .. } => Ok(()),
+            Edit::Explain(_) | Edit::Declare(_) | Edit::NoteViolations(_) => Ok(()),
         }
     }
 
@@ -299,11 +281,8 @@ impl Fleet {
             | Edit::PauseAll
             | Edit::Arrive(_)
             | Edit::Explain(_)
-            | Edit::SetSilence { .. }
             | Edit::Declare(_)
-            | Edit::NoteViolations(_)
-            | Edit::Observe(_)
-            | Edit::SetCollector { .. } => None,
+            | Edit::NoteViolations(_) => None,
         });
         subject.unwrap_or(Changed { group: None, created: false, rollout: None })
     }

@@ -32,10 +32,12 @@ impl Fleet {
         cx: &mut Context<'_>,
         session: &mut Session<'_>,
         name: &Arc<str>,
-        secret: &Arc<str>,
     ) -> Result<(), Rejection> {
-        let secrets = if self.has_level_2() { session.renewals.remove(&**name) } else { Some(vec![secret]) };
-        secrets.map_or(Ok(()), |secrets| self.renew_secrets(cx, session, name, &secrets))
+        // The first edit of a group renews all its secrets, and leaves nothing for the others.
+        match session.renewals.remove(&**name) {
+            Some(secrets) => self.renew_secrets(cx, session, name, &secrets),
+            None => Ok(()),
+        }
     }
 
     fn renew_secrets(
@@ -76,14 +78,9 @@ impl Fleet {
 
         // A release that was stopped while it had the working value is at fault itself. `apply` must not bring it back
         // with the new one. If it only had another value of a further secret, the two values may belong together.
-        let has_level_2 = self.has_level_2();
         let is_at_fault = |it: &ReleaseRef| {
             let mut used = secrets.iter().filter(|secret| it.uses_secret(secret));
-            let differs = if has_level_2 {
-                !it.has_inputs_of(&kept) || it.collector() != kept.collector()
-            } else {
-                it.hash != kept.hash
-            };
+            let differs = !it.has_inputs_of(&kept) || it.collector() != kept.collector();
             used.all(|secret| it.secret(secret) == kept.secret(secret)) && uses_any(&it) && differs
         };
         let quarantines = self.quarantines(name).iter().filter(|it| is_at_fault(&it.release)).cloned();

@@ -90,7 +90,7 @@ pub enum Edit {
         /// Its team; `None` for that of the proposer.
         team: Option<Arc<str>>,
     },
-    /// Assigns a group its release again, with the current value of a secret. From feature level 2 on, all such edits
+    /// Assigns a group its release again, with the current value of a secret. All such edits
     /// of one group make one release.
     RenewSecret {
         /// The group.
@@ -98,40 +98,13 @@ pub enum Edit {
         /// The secret.
         secret: Arc<str>,
     },
-    /// Says why the other edits are made. It needs feature level 2, like those that follow.
+    /// Says why the other edits are made.
     Explain(Explanation),
-    /// Adds [`silence_seconds`](crate::records::Group::silence_seconds) to the [`PutGroup`] of the same change.
-    SetSilence {
-        /// The group.
-        group: Arc<str>,
-        /// The time, at most [`crate::state::limits::SILENCE_SECONDS_MAX`].
-        seconds: u32,
-    },
     /// Says from which source the other edits come.
     Declare(Declaration),
-    /// Names the groups that break policies after the change, each with such a policy, for the audit. There are at most
-    /// [`crate::state::limits::AUDITED_VIOLATIONS_MAX`].
+    /// Names the groups that break policies after the change, each with such a policy, for the audit. One edit names at
+    /// most [`crate::state::limits::AUDITED_VIOLATIONS_MAX`], and a change has as many of these edits as it needs.
     NoteViolations(Vec<(Arc<str>, Arc<str>)>),
-    /// Adds the switches for volume and samples to the [`PutGroup`] of the same change.
-    Observe(Observe),
-    /// Adds the collector to the [`PutGroup`] of the same change. It changes the assigned release.
-    SetCollector {
-        /// The group.
-        group: Arc<str>,
-        /// The collector; `None` for each host's own.
-        collector: Option<Arc<Collector>>,
-    },
-}
-
-/// The switches of a group that version 0.3.0 lacks. Omitted ones keep their values.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Observe {
-    /// The group.
-    pub group: Arc<str>,
-    /// See [`crate::records::Group::volume`]. A switch changes the assigned release, like one of telemetry.
-    pub volume: Option<bool>,
-    /// See [`crate::records::Group::samples`]. The proposer checks that only an administrator switches it on.
-    pub samples: Option<bool>,
 }
 
 /// Creates or changes a group. Omitted fields keep their values. If nothing changes, the revision stays the same.
@@ -160,6 +133,14 @@ pub struct PutGroup {
     /// Whether agents are asked for their own metrics; not in a new group. A switch changes the assigned release, even
     /// with [`Assign::Keep`].
     pub telemetry: Option<bool>,
+    /// See [`crate::records::Group::volume`]. A switch changes the assigned release, like one of telemetry.
+    pub volume: Option<bool>,
+    /// See [`crate::records::Group::samples`]. The proposer checks that only an administrator switches it on.
+    pub samples: Option<bool>,
+    /// See [`crate::records::Group::silence_seconds`]. At most [`crate::state::limits::SILENCE_SECONDS_MAX`].
+    pub silence_seconds: Option<u32>,
+    /// The collector, or `Some(None)` for each host's own. It changes the assigned release.
+    pub collector: Option<Option<Arc<Collector>>>,
     /// All addresses, at most [`crate::state::limits::ADDRESSES_MAX`].
     pub addresses: Option<Vec<Arc<str>>>,
     /// The change to the assignment.
@@ -187,7 +168,7 @@ pub enum Assign {
         /// Its values and parts; `None` if it has neither.
         rendered: Option<Box<Rendered>>,
     },
-    /// Assigns the release of the group's revision with this number. It needs feature level 2.
+    /// Assigns the release of the group's revision with this number.
     Revision(u32),
 }
 

@@ -241,7 +241,7 @@ impl Fleet {
                 take_over_from(it, open, &mut rollout);
             }
             // A revision from which an operator goes back has not proved itself.
-            let is_rejected = it.intent.cause == Cause::Reverted && self.has_level_2();
+            let is_rejected = it.intent.cause == Cause::Reverted;
             let state = if is_confirmed_by_all(open) && !is_rejected {
                 RolloutState::Succeeded
             } else {
@@ -252,7 +252,7 @@ impl Fleet {
                 first.continued_by = Some(id);
             }
         }
-        if it.change.now.is_some() && self.has_level_2() {
+        if it.change.now.is_some() {
             rollout.loss_accepted_at.get_or_insert(FleetTime::ZERO);
         }
         if let Some(cluster) = &it.change.cluster {

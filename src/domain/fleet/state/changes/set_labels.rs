@@ -68,6 +68,7 @@ impl SetLabels {
             before,
             after,
         );
+        cx.audit_subject(fleet.agent_subject(self.agent));
         note_team(cx, &stored, &mut agent);
         fleet.cancel_foreign_deliveries(cx, &agent)?;
         fleet.note_own_move(&stored, &mut agent);

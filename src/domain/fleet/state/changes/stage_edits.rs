@@ -23,7 +23,6 @@ pub struct StageEdits {
 
 impl Command for StageEdits {
     const PROPOSER: ProposerKind = ProposerKind::Preparation;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

@@ -60,17 +60,14 @@ impl Fleet {
                 let accepts_loss = is_losing && rollout.gate == Some(Gate::Data);
                 let loss_accepted_at = accepts_loss.then_some(cx.fleet_time).or(rollout.loss_accepted_at);
                 // Another cluster must not get around the gates by a pause of its own.
-                let keeps_evidence = change.cluster.is_some() && rollout.gate.is_none() && self.has_level_2();
+                let keeps_evidence = change.cluster.is_some() && rollout.gate.is_none();
                 let counted_since = if keeps_evidence { rollout.counted_since } else { cx.fleet_time };
                 let mut resumed = Rollout { gate: None, counted_since, loss_accepted_at, offering_since, ..rollout };
                 resumed.stopped_teams.retain(|it| keeps_evidence || it.is_returned || it.release != resumed.to.id);
                 self.set_rollout_state(cx, resumed, Is::Running, "");
             }
             (Do::RollBack, _) => {
-                // Nodes of feature level 1 do not check this.
-                if self.has_level_2() {
-                    self.check_not_revoked(&rollout.group, rollout.from.as_ref())?;
-                }
+                self.check_not_revoked(&rollout.group, rollout.from.as_ref())?;
                 self.roll_back_for_operator(cx, AuditAction::RolloutRollback, &rollout);
             }
             (Do::Advance { stage }, _) => self.advance(cx, rollout, stage)?,
@@ -164,4 +161,5 @@ fn audit_rollout(fleet: &Fleet, cx: &mut Context<'_>, action: AuditAction, rollo
     let fields = [("rollout", Json::text(rollout.id)), ("version", Json::from(&rollout.to))];
     let after = Json::Object(fields.into_iter().chain(revision).collect());
     cx.audit_in(rollout.to.team.as_ref(), action, &rollout.group, Json::Null, after);
+    cx.audit_subject(fleet.rollout_subject(rollout));
 }

@@ -22,7 +22,6 @@ pub struct CreateJoinToken {
 
 impl Command for CreateJoinToken {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = Arc<str>;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Arc<str>, Rejection> {

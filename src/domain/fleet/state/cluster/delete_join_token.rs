@@ -20,7 +20,6 @@ pub struct DeleteJoinToken {
 
 impl Command for DeleteJoinToken {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     /// Revokes a join token. Nodes that joined with it stay members.

@@ -21,7 +21,6 @@ pub struct DrainNode {
 
 impl Command for DrainNode {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     /// Starts the shutdown of a node. The node keeps its agent sessions until it releases them, and must renew its

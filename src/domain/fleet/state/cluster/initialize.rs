@@ -8,20 +8,28 @@ use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::HashKey;
 use crate::state::context::Context;
-use crate::state::{FIRST_LEVEL, Fleet};
+use crate::state::{Feature, Fleet};
 
-/// Sets the lineage and the key of the cluster's hashes. Rejected if the lineage is already set.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Sets the lineage, the key of the cluster's hashes and the feature level. Rejected if the lineage is already set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Initialize {
     /// Chosen at random by the first node.
     pub lineage: u128,
     /// Also chosen at random by the first node.
     pub hash_key: HashKey,
+    /// The highest feature level that the first node supports.
+    pub feature_level: u16,
+}
+
+impl Default for Initialize {
+    /// Has the newest feature level, as a new cluster does.
+    fn default() -> Self {
+        Self { lineage: 0, hash_key: HashKey::default(), feature_level: Feature::newest_level() }
+    }
 }
 
 impl Command for Initialize {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
@@ -32,7 +40,7 @@ impl Command for Initialize {
         let meta = fleet.meta_mut();
         meta.lineage = lineage;
         meta.hash_key = self.hash_key;
-        meta.feature_level = meta.feature_level.max(FIRST_LEVEL);
+        meta.feature_level = meta.feature_level.max(self.feature_level);
         meta.founded_at = cx.wall_time;
         Ok(())
     }

@@ -21,7 +21,6 @@ pub struct LeaveNode {
 
 impl Command for LeaveNode {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

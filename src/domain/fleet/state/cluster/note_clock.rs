@@ -24,7 +24,6 @@ pub struct NoteClock {
 
 impl Command for NoteClock {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     /// A clock that moved backwards adds nothing, and one that jumped forwards adds at most [`DOWNTIME_MAX_MS`].
@@ -37,7 +36,7 @@ impl Command for NoteClock {
             let fleet_elapsed_ms = cx.fleet_time.ms_since(previous.at);
             added_ms = wall_elapsed_ms.saturating_sub(fleet_elapsed_ms).min(DOWNTIME_MAX_MS);
         }
-        if added_ms >= DOWNTIME_NOTED_MS && fleet.has_level_2() && fleet.groups(None).next().is_some() {
+        if added_ms >= DOWNTIME_NOTED_MS && fleet.groups(None).next().is_some() {
             fleet.note_not_listening(cx, self.wall_time - added_ms, self.wall_time);
         }
         let downtime = Downtime {

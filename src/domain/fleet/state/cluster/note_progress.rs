@@ -30,7 +30,6 @@ pub struct NoteProgress {
 
 impl Command for NoteProgress {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     /// Updates the confirmed indices. They only grow, except that an index of 0 resets a member that starts again with

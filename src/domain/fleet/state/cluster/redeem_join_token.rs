@@ -29,7 +29,6 @@ pub struct RedeemJoinToken {
 
 impl Command for RedeemJoinToken {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = JoinGrant;
 
     fn apply<'a>(&'a self, fleet: &mut Fleet, cx: &mut Context<'a>) -> Result<JoinGrant, Rejection> {

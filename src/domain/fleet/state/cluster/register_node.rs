@@ -13,7 +13,7 @@ use crate::outcome::{Registration, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{AuditAction, Node, NoticeKind, Subject};
 use crate::state::Fleet;
-use crate::state::audit::Json;
+use crate::state::audit::{AuditedChange, Json};
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{NODES_MAX, TEXT_BYTES_MAX};
 
@@ -34,7 +34,6 @@ pub struct RegisterNode {
 
 impl Command for RegisterNode {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = Registration;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Registration, Rejection> {
@@ -69,7 +68,7 @@ impl Command for RegisterNode {
         cx.effect(Effect::NodeChanged { node: self.node });
         if was_lost {
             let after = Json::object([("node", Json::from(self.node.0))]);
-            fleet.record_event(cx, "cluster", None, AuditAction::NodeUp, &self.name, after);
+            fleet.record_event(cx, "cluster", AuditedChange::event(AuditAction::NodeUp, &self.name, after));
             fleet.announce(
                 cx,
                 NoticeKind::NodeUp,

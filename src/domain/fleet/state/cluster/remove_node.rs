@@ -20,7 +20,6 @@ pub struct RemoveNode {
 
 impl Command for RemoveNode {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     /// Removes a node. The proposer must ensure that it is no longer a member of the cluster.

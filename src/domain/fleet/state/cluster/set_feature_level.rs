@@ -18,29 +18,26 @@ pub struct SetFeatureLevel {
 
 impl Command for SetFeatureLevel {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
-    /// Raises the feature level. Only the current nodes are checked here; a node that joins later is checked when it
-    /// joins.
+    /// Raises the feature level. Only the current members are checked here. A node that joins later is checked when it
+    /// joins, and a node without peers checks its own program before it proposes.
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let level = self.level;
         let current = fleet.meta.feature_level;
         if level < current {
             return Err(Rejection::LevelTooLow { level, current });
         }
-        let highest = fleet.supported_level();
-        if level > highest && level > current {
+        if let Some(highest) = fleet.level_of_members()
+            && level > highest
+            && level > current
+        {
             return Err(Rejection::LevelTooHigh { level, highest });
         }
         if level > current {
             let to_json = |level: u16| Json::from(u32::from(level));
             cx.audit(AuditAction::FeatureLevelSet, &level, to_json(current), to_json(level));
-            let had_revisions = fleet.has_level_2();
             fleet.meta_mut().feature_level = level;
-            if fleet.has_level_2() && !had_revisions {
-                fleet.number_all_releases(cx);
-            }
         }
         Ok(())
     }

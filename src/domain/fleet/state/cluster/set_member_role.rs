@@ -26,7 +26,6 @@ pub struct SetMemberRole {
 
 impl Command for SetMemberRole {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

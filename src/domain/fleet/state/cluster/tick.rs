@@ -13,7 +13,7 @@ use crate::outcome::{Rejection, TickResult};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{AuditAction, Liveness, NoticeKind, Subject};
 use crate::state::Fleet;
-use crate::state::audit::Json;
+use crate::state::audit::{AuditedChange, Json};
 use crate::state::context::Context;
 use crate::state::limits::{AUDIT_ROWS, NOTICE_ROWS, RENEWALS_MAX};
 
@@ -32,7 +32,6 @@ pub struct Tick {
 
 impl Command for Tick {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = TickResult;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<TickResult, Rejection> {
@@ -101,7 +100,7 @@ impl Fleet {
             self.mark_node_dead(cx, Arc::unwrap_or_clone(node));
             self.end_leases_after_failure(cx, id);
             let after = Json::object([("node", Json::from(id.0))]);
-            self.record_event(cx, "cluster", None, AuditAction::NodeDown, &name, after);
+            self.record_event(cx, "cluster", AuditedChange::event(AuditAction::NodeDown, &name, after));
             self.announce(cx, NoticeKind::NodeDown, None, None, Subject::Node { id, name });
         }
     }

@@ -26,7 +26,6 @@ pub struct TransferLeader {
 
 impl Command for TransferLeader {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = RequestedTransfer;
 
     /// Records a request to transfer leadership from the node `before` to the node `to`, or to any node if `to` is

@@ -10,7 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::{Rejection, StoredVersion};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{AuditAction, BodyMeta, Configuration, DEBUG_PART, FileMeta, Synopsis, Version, debug_part};
+use crate::records::{
+    AuditAction, AuditSubject, BodyMeta, Configuration, DEBUG_PART, FileMeta, Synopsis, Version, debug_part,
+};
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{
@@ -42,7 +44,6 @@ pub struct CreateVersion {
 
 impl Command for CreateVersion {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = StoredVersion;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<StoredVersion, Rejection> {
@@ -107,6 +108,8 @@ impl CreateVersion {
             Json::Null,
             Json::from(&*version),
         );
+        let saved = (Arc::clone(&configuration.name), number);
+        cx.audit_subject(AuditSubject { version: Some(saved), ..AuditSubject::default() });
         configuration.versions.push(Arc::clone(&version));
         configuration.newest = number;
         let references = body.references.saturating_add(1);

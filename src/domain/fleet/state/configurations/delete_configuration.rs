@@ -23,7 +23,6 @@ pub struct DeleteConfiguration {
 
 impl Command for DeleteConfiguration {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = Removal;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Removal, Rejection> {

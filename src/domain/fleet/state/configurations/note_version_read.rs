@@ -25,7 +25,6 @@ pub struct NoteVersionRead {
 
 impl Command for NoteVersionRead {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

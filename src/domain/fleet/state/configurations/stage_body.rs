@@ -27,7 +27,6 @@ pub struct StageBody {
 
 impl Command for StageBody {
     const PROPOSER: ProposerKind = ProposerKind::Preparation;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

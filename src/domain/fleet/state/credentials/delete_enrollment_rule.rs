@@ -21,7 +21,6 @@ pub struct DeleteEnrollmentRule {
 
 impl Command for DeleteEnrollmentRule {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

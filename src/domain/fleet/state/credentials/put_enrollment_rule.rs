@@ -24,7 +24,6 @@ pub struct PutEnrollmentRule {
 
 impl Command for PutEnrollmentRule {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

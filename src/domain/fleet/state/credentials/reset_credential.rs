@@ -22,7 +22,6 @@ pub struct ResetCredential {
 
 impl Command for ResetCredential {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
@@ -40,6 +39,7 @@ impl Command for ResetCredential {
         let team = record.as_ref().map_or_else(|| team_in(&labels), |record| record.team());
         let before = Json::object([("revoked", Json::from(is_revoked)), ("source", Json::from(&source))]);
         cx.audit_in(team, AuditAction::AgentResetCredential, &agent, before, Json::Null);
+        cx.audit_subject(fleet.agent_subject(agent));
         if fleet.enrollment(agent).is_none() {
             fleet.remember_labels(cx, agent, &labels, since);
         }

@@ -23,7 +23,6 @@ pub struct RevokeAgents {
 
 impl Command for RevokeAgents {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
@@ -41,6 +40,9 @@ impl Command for RevokeAgents {
         let team = fleet.agent_record(first.agent).map_or_else(|| team_in(&first.labels), |record| record.team());
         let before = Json::object([("source", Json::from(&first.source))]);
         cx.audit_in(team, AuditAction::AgentRevoke, &target, before, Json::Null);
+        if credentials.len() == 1 {
+            cx.audit_subject(fleet.agent_subject(first.agent));
+        }
         cx.effect(Effect::TokensChanged);
         for credential in credentials {
             cx.effect(Effect::AgentChanged { uid: credential.agent, may_change_desired: false });

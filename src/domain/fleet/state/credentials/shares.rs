@@ -41,7 +41,7 @@ impl Fleet {
     /// Returns the oldest absent credential of the team and account that have the most, so that a flood displaces only
     /// itself.
     pub(in crate::state) fn most_dispensable_credential(&self) -> Option<InstanceUid> {
-        let team_of = |uid| team_in(&self.credentials.get(&uid)?.labels).filter(|_| self.has_level_2()).cloned();
+        let team_of = |uid| team_in(&self.credentials.get(&uid)?.labels).cloned();
         self.derived.absent_credentials.most_dispensable(team_of)
     }
 }

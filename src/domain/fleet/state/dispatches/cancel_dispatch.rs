@@ -25,7 +25,6 @@ pub struct CancelDispatch {
 
 impl Command for CancelDispatch {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ChangedDeliveries;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<ChangedDeliveries, Rejection> {

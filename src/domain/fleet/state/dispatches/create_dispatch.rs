@@ -37,7 +37,6 @@ pub struct CreateDispatch {
 
 impl Command for CreateDispatch {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = Arc<Dispatch>;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Arc<Dispatch>, Rejection> {
@@ -70,6 +69,9 @@ impl Command for CreateDispatch {
             counts: Counts::default(),
         };
         cx.audit(AuditAction::DispatchCreate, &id, Json::Null, Json::from(&dispatch));
+        if let Target::Agent(uid) = dispatch.target {
+            cx.audit_subject(fleet.agent_subject(uid));
+        }
         fleet.put_dispatch(cx, dispatch);
         if let Target::Agent(agent) = &self.target {
             fleet.put_delivery(cx, new_delivery(cx, id, *agent, DeliveryState::Queued));

@@ -24,7 +24,6 @@ pub struct ExpandDispatch {
 
 impl Command for ExpandDispatch {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ChangedDeliveries;
 
     /// Creates the next deliveries of a dispatch, unless its cursor has moved away from `cursor`.

@@ -25,7 +25,6 @@ pub struct ExpireDeliveries {
 
 impl Command for ExpireDeliveries {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ChangedDeliveries;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<ChangedDeliveries, Rejection> {

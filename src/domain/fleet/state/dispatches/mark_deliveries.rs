@@ -58,7 +58,6 @@ pub enum MarkTo {
 
 impl Command for MarkDeliveries {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ChangedDeliveries;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<ChangedDeliveries, Rejection> {

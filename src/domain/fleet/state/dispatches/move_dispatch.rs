@@ -70,7 +70,6 @@ impl DispatchMove {
 
 impl Command for MoveDispatch {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ChangedDeliveries;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<ChangedDeliveries, Rejection> {

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{AgentRecord, AuditAction, Group, Overlay, TemporaryPart};
+use crate::records::{AgentRecord, AuditAction, AuditSubject, Group, Overlay, TemporaryPart};
 use crate::state::Fleet;
-use crate::state::audit::Json;
+use crate::state::audit::{AuditedChange, Json};
 use crate::state::context::Context;
 use crate::state::limits::{AGENTS_STEP, AUDIT_ROWS, DETAIL_BYTES_MAX, OVERLAY_PARTS_MAX, PARTS_MAX};
 use crate::state::rollouts::ROLLOUT_ACTOR;
@@ -38,7 +38,6 @@ pub struct EndedPart {
 
 impl Command for MoveOverlays {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
@@ -107,7 +106,12 @@ impl Fleet {
         let action = if failure.is_some() { AuditAction::PartFailed } else { AuditAction::PartExpired };
         let target = format!("{}@{} in {group}", part.part.configuration, part.part.version);
         let after = Json::object([("reason", Json::or_null(failure.as_ref()))]);
-        self.record_event(cx, ROLLOUT_ACTOR, team, action, &target, after);
+        let subject = AuditSubject::group(group);
+        self.record_event(
+            cx,
+            ROLLOUT_ACTOR,
+            AuditedChange { team, subject, ..AuditedChange::event(action, &target, after) },
+        );
     }
 
     fn update_overlay(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {

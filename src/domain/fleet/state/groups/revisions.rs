@@ -1,4 +1,4 @@
-//! Numbers the releases of each group, from feature level 2 on.
+//! Numbers the releases of each group.
 
 use std::ops::Bound::Included;
 use std::sync::Arc;
@@ -45,22 +45,6 @@ impl Fleet {
             Err(Rejection::SecretRevoked(Arc::clone(&revision.group)))
         } else {
             Ok(())
-        }
-    }
-
-    /// Gives the groups of version 0.3.0 numbers for the releases that they still have.
-    pub(in crate::state) fn number_all_releases(&mut self, cx: &mut Context<'_>) {
-        for group in self.groups.values().cloned().collect::<Vec<_>>() {
-            let mut earlier = None;
-            for release in group.previous.iter().chain(&group.settled).chain(&group.assigned) {
-                let of_release = self.rollouts(None).filter(|it| it.group == group.name && it.to.id == release.id);
-                let first = of_release.last().map(|it| (it.started_at, Arc::clone(&it.started_by)));
-                let (created_at, by) = first.unwrap_or((group.changed_at, Arc::default()));
-                if let Some(revision) = self.new_revision(cx, &group.name, release, earlier.as_ref()) {
-                    self.put_revision(cx, Revision { created_at, by, ..revision });
-                }
-                earlier = self.release_under_own_name(release);
-            }
         }
     }
 

@@ -31,7 +31,6 @@ pub struct AcquireLease {
 
 impl Command for AcquireLease {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = AcquiredLease;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<AcquiredLease, Rejection> {

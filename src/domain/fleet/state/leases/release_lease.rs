@@ -21,7 +21,6 @@ pub struct ReleaseLease {
 
 impl Command for ReleaseLease {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     /// Releases a lease. Does nothing if the lease is no longer held with this fence.

@@ -25,7 +25,6 @@ pub struct UnderLease {
 
 impl Command for UnderLease {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = Outcome;
 
     /// Applies `proposal` only if the lease is still held with this fence.

@@ -22,7 +22,6 @@ pub struct DeleteNotification {
 
 impl Command for DeleteNotification {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

@@ -7,7 +7,6 @@
 pub(crate) mod delete_notification;
 pub(crate) mod drop_notices;
 pub(crate) mod note_attempt;
-pub(crate) mod note_losses;
 pub(crate) mod put_notification;
 mod rollouts;
 
@@ -18,7 +17,7 @@ use ampora_time::FleetTime;
 use super::Fleet;
 use super::context::Context;
 use super::limits::{NOTICE_KEPT_MS, NOTICES_MAX};
-use crate::records::{GroupLoss, Notice, NoticeKind, Notification, Outbox, Subject};
+use crate::records::{Notice, NoticeKind, Notification, Outbox, Subject};
 
 impl Fleet {
     /// Returns a notification.
@@ -61,12 +60,6 @@ impl Fleet {
         notice.at_fleet + NOTICE_KEPT_MS <= now || !self.is_awaited(notice)
     }
 
-    /// Iterates over the losses that have been announced and have not ended, each with its group. The agents without a
-    /// group have the empty name.
-    pub fn announced_losses(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<GroupLoss>)> {
-        self.announced_losses.iter()
-    }
-
     /// Records a notice if some notification wants it. If there are too many notices, the oldest is given up.
     ///
     /// The notifications of `team`, and those without a team, may want it.
@@ -79,8 +72,34 @@ impl Fleet {
         group: Option<Arc<str>>,
         subject: Subject,
     ) {
-        let (seq, lineage) = (self.outbox.last.saturating_add(1), self.meta.lineage);
-        let notice = Notice { seq, lineage, at: cx.wall_time, at_fleet: cx.fleet_time, kind, team, group, subject };
+        let notice = self.next_notice(cx, kind, team, group, subject);
+        self.record_notice(cx, notice);
+    }
+
+    pub(super) fn next_notice(
+        &self,
+        cx: &Context<'_>,
+        kind: NoticeKind,
+        team: Option<Arc<str>>,
+        group: Option<Arc<str>>,
+        subject: Subject,
+    ) -> Notice {
+        Notice {
+            seq: self.outbox.last.saturating_add(1),
+            lineage: self.meta.lineage,
+            at: cx.wall_time,
+            at_fleet: cx.fleet_time,
+            kind,
+            team,
+            group,
+            subject,
+            only_for_groups: None,
+        }
+    }
+
+    /// Like [`Self::announce`], for a notice from [`Self::next_notice`].
+    pub(super) fn record_notice(&mut self, cx: &mut Context<'_>, notice: Notice) {
+        let seq = notice.seq;
         if !self.is_awaited(&notice) {
             return;
         }

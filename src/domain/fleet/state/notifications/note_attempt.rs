@@ -28,7 +28,6 @@ pub struct NoteAttempt {
 
 impl Command for NoteAttempt {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

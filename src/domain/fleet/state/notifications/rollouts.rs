@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::records::{NoticeKind, Rollout, RolloutState, StageState, Subject};
+use crate::state::Fleet;
 use crate::state::context::Context;
-use crate::state::{Fleet, rollouts};
 
 impl Fleet {
     /// Announces how a rollout differs from its stored record, which it is about to replace.
@@ -17,7 +17,7 @@ impl Fleet {
             id: rollout.id,
             configuration: Arc::clone(&rollout.to.configuration),
             version: rollout.to.version,
-            title: revision.map_or_else(|| rollouts::subject(rollout), ToString::to_string).into(),
+            revision: revision.map(|revision| revision.name()),
             actor: Arc::clone(cx.actor),
             reason: Arc::clone(&rollout.reason),
             confirmed: rollout.progress.counts.confirmed,

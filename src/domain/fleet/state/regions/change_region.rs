@@ -62,7 +62,6 @@ impl RegionStep {
 
 impl Command for ChangeRegion {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn proposer(&self) -> ProposerKind {

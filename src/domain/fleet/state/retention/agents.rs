@@ -31,7 +31,7 @@ impl Fleet {
 
     /// Returns the retention that an agent has from its token or rule.
     pub fn own_retention_ms(&self, agent: &AgentRecord) -> Option<u64> {
-        forget_after_seconds(&agent.profile.server_labels).filter(|_| self.has_level_2()).map(|seconds| seconds * 1000)
+        forget_after_seconds(&agent.profile.server_labels).map(|seconds| seconds * 1000)
     }
 
     /// Removes those of `agents` that have been disconnected for their [retention](Self::retention_ms).

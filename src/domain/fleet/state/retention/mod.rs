@@ -72,7 +72,6 @@ impl Retention {
 
 impl Command for Retention {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = Removal;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Removal, Rejection> {

@@ -15,9 +15,9 @@ use ampora_time::FleetTime;
 use super::Fleet;
 use super::audit::{AuditedChange, Json};
 use super::context::Context;
-use super::limits::{DETAIL_BYTES_MAX, ROLLOUT_KEPT_MS, ROLLOUTS_MAX, TEXT_BYTES_MAX};
+use super::limits::{DETAIL_BYTES_MAX, ROLLOUT_KEPT_MS, ROLLOUTS_MAX};
 use crate::effect::Effect;
-use crate::records::{Admission, Attempt, AuditAction, Group, Rollout, RolloutState};
+use crate::records::{Admission, Attempt, AuditAction, AuditSubject, Group, Rollout, RolloutState};
 
 /// The actor in audit records for events that no operator caused, such as the end of a rollout.
 pub(super) const ROLLOUT_ACTOR: &str = "rollout";
@@ -148,24 +148,17 @@ impl Fleet {
         let target = format!("{} to {}", subject(rollout), rollout.group);
         let revision = self.revision_of(&rollout.group, rollout.to.id).map(|it| ("revision_name", Json::text(it)));
         let after = Json::Object([detail, ("rollout", Json::text(rollout.id))].into_iter().chain(revision).collect());
-        self.record_event(cx, ROLLOUT_ACTOR, rollout.to.team.clone(), action, &target, after);
+        let event = AuditedChange {
+            team: rollout.to.team.clone(),
+            subject: self.rollout_subject(rollout),
+            ..AuditedChange::event(action, &target, after)
+        };
+        self.record_event(cx, ROLLOUT_ACTOR, event);
     }
 
-    /// Appends an audit record for an event that no operator caused, and that `team` sees.
-    ///
-    /// The entry must have room for [`super::limits::AUDIT_ROWS`] more rows.
-    pub(super) fn record_event(
-        &mut self,
-        cx: &mut Context<'_>,
-        actor: &str,
-        team: Option<Arc<str>>,
-        action: AuditAction,
-        target: &str,
-        after: Json,
-    ) {
-        let end = target.floor_char_boundary(TEXT_BYTES_MAX.min(target.len()));
-        let change = AuditedChange { team, action, target: target[..end].into(), before: Json::Null, after };
-        self.append_to_audit_chain(cx, actor.into(), "".into(), change);
+    /// Returns the subject of an audit record about a rollout.
+    pub(super) fn rollout_subject(&self, rollout: &Rollout) -> AuditSubject {
+        AuditSubject { rollout: Some(rollout.id), ..self.revision_subject(&rollout.group, rollout.to.id) }
     }
 }
 
@@ -180,7 +173,7 @@ impl super::Derived {
 }
 
 /// Names the configuration of a rollout, with the first parts and secrets that the rollout changes.
-pub(super) fn subject(rollout: &Rollout) -> String {
+fn subject(rollout: &Rollout) -> String {
     const NAMED_MAX: usize = 3;
     let Rollout { from, to, .. } = rollout;
     let parts = to.parts().iter().filter(|part| from.as_ref().is_none_or(|from| !from.parts().contains(part)));

@@ -83,7 +83,7 @@ pub enum Step {
     },
     /// Ends a rollout whose release has settled, or a rollback.
     End,
-    /// Like [`Self::Stop`], for a sign that the planner has compared with a control. It needs feature level 2.
+    /// Like [`Self::Stop`], for a sign that the planner has compared with a control.
     Halt {
         /// The gate.
         gate: Gate,
@@ -94,28 +94,10 @@ pub enum Step {
         /// Whether the release is proven to be worse. Otherwise the rollout only pauses.
         may_roll_back: bool,
     },
-    /// Pauses the rollout for this reason, so that resuming it restarts the agents with a stuck queue. It needs feature
-    /// level 2.
+    /// Pauses the rollout for this reason, so that resuming it restarts the agents with a stuck queue.
     AskToRestart(Arc<str>),
-    /// Ends the offers to one of the group's teams, while the rollout goes on for the others. It needs feature level 2.
+    /// Ends the offers to one of the group's teams, while the rollout goes on for the others.
     StopTeam(StoppedTeam),
-}
-
-impl RolloutMove {
-    /// Returns the move with the nearest progress that nodes at feature level 1 can read.
-    #[must_use]
-    #[expect(clippy::wildcard_enum_match_arm, reason = "all other obstacles are of level 1")]
-    pub fn at_first_level(mut self) -> Self {
-        self.progress.obstacle = self.progress.obstacle.map(|obstacle| match obstacle {
-            Obstacle::Outage | Obstacle::Departures => Obstacle::GateAtRisk,
-            Obstacle::Updating | Obstacle::NoConfirmation => Obstacle::NoWorkingAgent,
-            obstacle => obstacle,
-        });
-        if let Some(check) = &mut self.progress.data {
-            Arc::make_mut(check).judgment.lower_to_first_level();
-        }
-        self
-    }
 }
 
 impl Step {
@@ -135,7 +117,6 @@ impl Step {
 
 impl Command for MoveRollouts {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
@@ -259,22 +240,22 @@ impl Fleet {
         let quarantine =
             Quarantined { release: rollout.to.clone(), twin, gate, message, failures, since: cx.wall_time };
         // A pause for an outage blames no agent, so its message is all of its reason.
-        let reason =
-            if failures == 0 && self.has_level_2() { quarantine.message.to_string() } else { quarantine.reason() };
+        let reason = if failures == 0 { quarantine.message.to_string() } else { quarantine.reason() };
         rollout.gate = Some(gate);
         if !rolls_back {
             return self.pause_for(cx, rollout, &reason);
         }
         let before = Json::or_null(self.groups.get(&rollout.group).map(|group| &**group));
         let revision = self.revision_of(&rollout.group, rollout.to.id).map(|it| ("revision_name", Json::text(it)));
+        let subject = self.rollout_subject(&rollout);
         let Some(group) = self.roll_back(cx, rollout, &reason) else {
             return;
         };
         let fields = [("group", Json::from(&group)), ("reason", Json::Text(reason))];
         let after = Json::Object(fields.into_iter().chain(revision).collect());
         let (team, target) = (group.team.clone(), Arc::clone(&group.name));
-        let change = AuditedChange { team, action: AuditAction::GroupQuarantine, target, before, after };
-        self.append_to_audit_chain(cx, ROLLOUT_ACTOR.into(), "".into(), change);
+        let change = AuditedChange { team, action: AuditAction::GroupQuarantine, target, before, after, subject };
+        self.record_event(cx, ROLLOUT_ACTOR, change);
         self.add_quarantine(cx, &group.name, quarantine);
         self.put_group_record(cx, group);
     }

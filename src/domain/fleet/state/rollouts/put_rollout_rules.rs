@@ -18,7 +18,6 @@ pub struct PutRolloutRules {
 
 impl Command for PutRolloutRules {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

@@ -142,18 +142,14 @@ impl Fleet {
     /// Removes some unused values, more than the entry has added to the fleet `before`.
     ///
     /// The fleet does not know all files that hosts still have, and nodes can only remove from reports the values that
-    /// they know. From feature level 2 on, a value is therefore kept until it is lost or its room is needed.
+    /// they know. A value is therefore kept until it is lost or its room is needed.
     pub(in crate::state) fn drop_unused_values(&mut self, cx: &mut Context<'_>, before: &Self) {
         if self.secret_values.len() == self.secrets.len() {
             return;
         }
         let unused = self.unused_values();
-        let dropped: Vec<_> = if self.has_level_2() {
-            let added = self.secret_values.len().saturating_sub(before.secret_values.len());
-            self.spare_values(&unused).into_iter().take(RELEASES_STEP + added).collect()
-        } else {
-            unused.into_iter().take(RELEASES_STEP).collect()
-        };
+        let added = self.secret_values.len().saturating_sub(before.secret_values.len());
+        let dropped: Vec<_> = self.spare_values(&unused).into_iter().take(RELEASES_STEP + added).collect();
         for id in dropped {
             self.secret_values.remove(cx, &id);
             self.revise_keyring(cx, Keyring::clone(&self.keyring));

@@ -19,7 +19,6 @@ pub struct NoteKeyExport {
 
 impl Command for NoteKeyExport {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

@@ -28,7 +28,6 @@ pub struct PutKeyring {
 
 impl Command for PutKeyring {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
@@ -41,7 +40,7 @@ impl Command for PutKeyring {
             self.data_keys.iter().filter(|(id, _)| needed.contains(id)).cloned().collect()
         };
         let mut data_keys = keys_without(BTreeSet::new());
-        if data_keys.len() > DATA_KEYS_MAX && fleet.has_level_2() {
+        if data_keys.len() > DATA_KEYS_MAX {
             // Values that are only kept for the search in reports must not prevent a rotation.
             data_keys = keys_without(fleet.unused_values());
         }

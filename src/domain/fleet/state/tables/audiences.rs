@@ -57,7 +57,6 @@ audiences! {
     EnrollmentToken: it => Audience::private(it.team()),
     ForgottenAgent: it => Audience::private(team_in(&it.labels)),
     Group: it => Audience::private(it.team.as_ref()),
-    GroupLoss: it => Audience::private(it.team.as_ref()),
     Notice: it => Audience::private(it.team.as_ref()),
     Notification: it => Audience::private(it.settings.team.as_ref()),
     Revision: it => Audience::private(it.release.reference.team.as_ref()),
@@ -73,9 +72,9 @@ audiences! {
     Quarantines: it => Audience::shared(it.team()),
     Release: it => Audience::shared(it.reference.team.as_ref()),
 
-    Incident: it => match &it.symptom {
-        Symptom { is_for_all_teams: true, .. } => Audience::AllTeams,
-        Symptom { team, .. } => Audience::private(team.as_ref()),
+    Incident: it => match &it.alert {
+        Alert { is_for_all_teams: true, .. } => Audience::AllTeams,
+        Alert { team, .. } => Audience::private(team.as_ref()),
     },
 
     Package: _ => Audience::AllTeams,

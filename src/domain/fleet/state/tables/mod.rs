@@ -103,11 +103,9 @@ declare::tables! {
     /// A notification.
     39 notifications: Table<Notification> as Notification(name: Arc<str>), parts: 2, user_data: "notifications";
     /// An event that waits for its delivery.
-    40 notices: Table<Notice> as Notice(seq: u64), parts: 11;
+    40 notices: Table<Notice> as Notice(seq: u64), parts: 96;
     /// The counters of the notices.
     41 outbox: Single<Outbox> as Outbox, parts: 5;
-    /// A loss of data that has been announced and has not ended.
-    42 announced_losses: Keyless<GroupLoss> as AnnouncedLoss(group: Arc<str>), parts: 1;
     /// A change request.
     43 change_requests: Table<ChangeRequest> as ChangeRequest(id: ChangeRequestId), parts: 240;
     /// The credential of an agent, or its revocation.
@@ -121,7 +119,7 @@ declare::tables! {
     /// A revision of a group, under [`Revision::key`].
     64 revisions: Keyless<Revision> as Revision(key: Arc<str>), parts: 8;
     /// An incident.
-    65 incidents: Table<Incident> as Incident(id: u64), parts: 4;
+    65 incidents: Table<Incident> as Incident(id: u64), parts: 110;
     /// A policy.
     66 policies: Table<Policy> as Policy(name: Arc<str>), parts: 3, user_data: "policies";
     /// A source, under [`ApplySource::key`].

@@ -20,7 +20,6 @@ pub struct DeleteTeam {
 
 impl Command for DeleteTeam {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
@@ -35,7 +34,7 @@ impl Command for DeleteTeam {
         for group in quarantines.map(|row| Arc::clone(&row.group)).take(cx.rows_left()).collect::<Vec<_>>() {
             fleet.quarantines.remove(cx, &group);
         }
-        let incidents = fleet.incidents().filter(|it| it.symptom.team.as_ref() == Some(name));
+        let incidents = fleet.incidents().filter(|it| it.alert.team.as_ref() == Some(name));
         for id in incidents.map(|it| it.id).collect::<Vec<_>>() {
             // The notices of an end take rows too.
             if cx.rows_left() > 8 {

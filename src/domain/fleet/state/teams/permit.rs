@@ -110,12 +110,7 @@ impl Permit<'_> {
             // These edits look only inside the proposer's team.
             Edit::PutSecret(_) | Edit::DeleteSecret { .. } | Edit::PauseAll | Edit::Arrive(_) => Ok(()),
             // These only add to other edits.
-            Edit::Explain(_)
-            | Edit::SetSilence { .. }
-            | Edit::Declare(_)
-            | Edit::NoteViolations(_)
-            | Edit::Observe(_)
-            | Edit::SetCollector { .. } => Ok(()),
+            Edit::Explain(_) | Edit::Declare(_) | Edit::NoteViolations(_) => Ok(()),
         }
     }
 

@@ -23,7 +23,6 @@ pub struct PutTeam {
 
 impl Command for PutTeam {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
@@ -59,5 +58,5 @@ fn has_remains(fleet: &Fleet, name: &Arc<str>) -> bool {
         || own.change_requests(None).next().is_some()
         || own.dispatches.values().next().is_some()
         || own.quarantines.values().any(|row| row.team().is_some())
-        || own.incidents().any(|it| it.symptom.team.is_some())
+        || own.incidents().any(|it| it.alert.team.is_some())
 }

@@ -16,7 +16,6 @@ pub struct NextFeature;
 
 impl Command for NextFeature {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = NEXT_LEVEL;
     type Output = ();
 
     fn apply(&self, _: &mut Fleet, _: &mut Context<'_>) -> Result<(), Rejection> {

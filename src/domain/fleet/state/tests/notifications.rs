@@ -10,7 +10,7 @@ use crate::proposal::{
     DeleteNotification, DrainNode, DropNotices, IncidentStep, LeaveNode, NoteAttempt, NoteIncidents, NoteLosses,
     PutKeyring, PutNotification, RolloutCommand, SetFeatureLevel, Start, Step, Tick,
 };
-use crate::records::{Gate, GateAction, GroupLoss, MessageFormat, NoticeKind, NotificationSettings, Sealed, Symptom};
+use crate::records::{Alert, Gate, GateAction, GroupLoss, MessageFormat, NoticeKind, NotificationSettings, Sealed};
 use crate::state::limits::{LOSSES_STEP, NOTICE_KEPT_MS, NOTICES_MAX};
 
 const KEY: KeyId = KeyId([0; 16]);
@@ -118,9 +118,9 @@ fn a_notification_gets_only_later_notices_of_its_kinds_and_group() {
 
 #[test]
 fn a_loss_behind_a_paused_rollout_reaches_every_receiver_once() {
-    let paused = Symptom { twin: Some(NoticeKind::RolloutPaused), ..Symptom::default() };
-    let losing = Symptom { signals: [Signal::Logs].into(), ..paused.clone() };
-    let blocked = Symptom { twin: Some(NoticeKind::RolloutRollingBack), ..Symptom::default() };
+    let paused = Alert { twin: Some(NoticeKind::RolloutPaused), ..Alert::default() };
+    let losing = Alert { signals: [Signal::Logs].into(), ..paused.clone() };
+    let blocked = Alert { twin: Some(NoticeKind::RolloutRollingBack), ..Alert::default() };
     for (first, second) in [(losing.clone(), blocked), (paused, losing)] {
         let mut log = Log::notifying();
         log.outcome(SetFeatureLevel { level: 2 }.into()).check().unwrap();

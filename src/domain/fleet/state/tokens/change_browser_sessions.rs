@@ -23,7 +23,6 @@ pub struct ChangeBrowserSessions {
 
 impl Command for ChangeBrowserSessions {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

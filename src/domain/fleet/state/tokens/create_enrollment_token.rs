@@ -26,7 +26,6 @@ pub struct CreateEnrollmentToken {
 
 impl Command for CreateEnrollmentToken {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = Arc<EnrollmentToken>;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Arc<EnrollmentToken>, Rejection> {

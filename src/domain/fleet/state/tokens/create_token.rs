@@ -24,7 +24,6 @@ pub struct CreateToken {
 
 impl Command for CreateToken {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = Arc<Token>;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Arc<Token>, Rejection> {

@@ -20,7 +20,6 @@ pub struct DeleteEnrollmentToken {
 
 impl Command for DeleteEnrollmentToken {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {

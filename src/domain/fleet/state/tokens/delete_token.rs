@@ -22,7 +22,6 @@ pub struct DeleteToken {
 
 impl Command for DeleteToken {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     /// Revokes an API token. An admin token without a team can only be revoked if another one is valid for at least as

@@ -338,11 +338,11 @@ impl Fleet {
             token.is_none_or(|token| token.uses.is_none())
         };
         let tokens = self.derived.vacant_count.into_iter().filter(|(token, _)| has_unlimited_uses(token));
-        let mut tokens = tokens.map(|(token, count)| {
+        let tokens = tokens.map(|(token, count)| {
             let team = self.enrollment_tokens.get(token).and_then(|token| token.team().cloned());
             (QuotaKey::account(Arc::clone(token)).in_team(team), *count, token)
         });
-        let token = if self.has_level_2() { largest_holder(tokens)? } else { tokens.next()?.2 };
+        let token = largest_holder(tokens)?;
         let from = Included((Arc::clone(token), InstanceUid::nil()));
         let mut bindings = keys_in(&self.derived.vacant, (from, Unbounded));
         bindings.next().map(|(_, agent)| *agent)

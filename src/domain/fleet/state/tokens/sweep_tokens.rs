@@ -21,7 +21,6 @@ pub struct SweepTokens {
 
 impl Command for SweepTokens {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = ();
 
     /// Removes up to `limit` expired API tokens, and up to `limit` enrollments of revoked enrollment tokens.

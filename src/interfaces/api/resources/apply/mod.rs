@@ -138,9 +138,6 @@ impl Declared {
         let query = query.with_emergency(state.emergency.clone());
         let query = query.with_plan_overrides(state.now.clone(), state.replaces.clone());
         let name = state.source.as_deref().map(|name| validate_name(name, "/source")).transpose()?;
-        if name.is_some() && !fleet.has_level_2() {
-            return Err(ChangeError::NeedsUpgrade);
-        }
         let body = (!state.secrets.is_empty()).then(|| PutSecrets { secrets: state.secrets.clone() });
         let mut secrets = body.map(|body| SecretRequest::several(body, query.clone())).transpose()?;
         secrets.iter_mut().for_each(|secrets| (secrets.source, secrets.refuses_revoked) = (name.clone(), true));

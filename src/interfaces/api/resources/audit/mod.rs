@@ -13,7 +13,7 @@ use ampora_time::WallTime;
 use axum::Json;
 use axum::extract::State;
 
-pub(crate) use self::record::{concerned_agent, parse_state};
+pub(crate) use self::record::parse_state;
 use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::{QueryParams, parse_time_parameter};

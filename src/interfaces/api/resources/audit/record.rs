@@ -17,7 +17,7 @@ pub(super) fn describe(fleet: &Fleet, record: &AuditRecord) -> AuditItem {
     AuditItem::Record(Box::new(rest::AuditRecord {
         action: record.action.clone(),
         actor: record.actor.clone(),
-        agent_name: concerned_agent(fleet, record, &after),
+        agent_name: record.subject.agent.and_then(|uid| agent_name(fleet, uid)),
         after,
         at: rfc3339(record.at),
         at_ms: record.at.as_ms(),
@@ -32,12 +32,6 @@ pub(super) fn describe(fleet: &Fleet, record: &AuditRecord) -> AuditItem {
         target: record.target.clone(),
         token_id: record.request_id.rsplit_once(TOKEN_SEPARATOR).map(|(_, token)| token.to_owned()),
     }))
-}
-
-/// Returns the name of the agent that a record concerns. `after` is the parsed state after the change.
-pub(crate) fn concerned_agent(fleet: &Fleet, record: &AuditRecord, after: &Value) -> Option<Arc<str>> {
-    let uid = if record.action.starts_with("agent.") { &*record.target } else { after["target"]["agent"].as_str()? };
-    agent_name(fleet, InstanceUid::parse_str(uid).ok()?)
 }
 
 pub(super) fn damaged(seq: u64, why: &str) -> AuditItem {

@@ -7,7 +7,7 @@ use ampora_api_types::cluster::{
 };
 use ampora_fleet::outcome::RequestedTransfer;
 use ampora_fleet::proposal::{SetFeatureLevel, TransferLeader};
-use ampora_fleet::state::first_version;
+use ampora_fleet::state::Feature;
 use ampora_ids::NodeId;
 use axum::Json;
 use axum::extract::State;
@@ -71,7 +71,7 @@ async fn finalize(
 ) -> Result<Json<FeatureLevel>, Problem> {
     let form: NewFeatureLevel = write.json()?;
     let view = api.backend.view();
-    let max_level = view.fleet.supported_level();
+    let max_level = view.fleet.level_of_members().unwrap_or_else(Feature::newest_level);
     let level = form.level.unwrap_or(max_level);
     let (previous_level, dry_run) = (view.fleet.meta().feature_level, query.dry_run == Some(true));
     // A node that is down may restart with an older version than the one that it announced.
@@ -82,11 +82,12 @@ async fn finalize(
         let text = format!("node {node} is down: start it with the new version, or remove it");
         return Err(Problem::new(Code::LevelRefused, text));
     }
-    if !dry_run {
-        write.propose(&api, SetFeatureLevel { level }).await?;
-    } else if !(previous_level..=max_level).contains(&level) {
+    if !(previous_level..=max_level).contains(&level) {
         let text = format!("the level must be between {previous_level} and {max_level}");
         return Err(Problem::new(Code::LevelRefused, text));
+    }
+    if !dry_run {
+        write.propose(&api, SetFeatureLevel { level }).await?;
     }
     Ok(Json(FeatureLevel {
         feature_level: level,
@@ -98,7 +99,7 @@ async fn finalize(
 
 /// Describes the consequences of raising the feature level to `level`.
 fn consequences(level: u16) -> Vec<String> {
-    let version = first_version(level).unwrap_or("the new version");
+    let version = Feature::with_level(level).map_or("the new version", Feature::first_version);
     vec![
         format!("Versions before {version} can neither open the data directories nor join."),
         format!("Later backups can only be restored with {version} or later."),

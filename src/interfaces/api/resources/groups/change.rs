@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::groups::{self as rest, DeleteDryRun, Lift, PutGroup, RevertQuery};
 use ampora_changes::collectors;
-use ampora_changes::groups::{observe_edit, parse_version, silence_edit, to_edit};
+use ampora_changes::groups::{parse_version, to_edit};
 use ampora_changes::names::validate_name;
 use ampora_changes::parts::DeclaredParts;
 use ampora_changes::{OnMissing, RequestedChange};
@@ -39,20 +39,18 @@ pub(super) async fn put(
     let query = query.with_emergency(body.emergency.take());
     let (on_missing, expected_drop) = (OnMissing::of(body.allow_missing), body.expected_drop);
     let parts = body.parts.take().map(DeclaredParts::of).transpose()?;
-    let fleet = api.backend.view().fleet;
-    let additions =
-        [silence_edit(&fleet, &name, body.silence_seconds)?, observe_edit(&fleet, &name, [body.volume, body.samples])?];
     let collector = body.collector.take();
-    let put = to_edit(body, Arc::clone(&name), expected_revision(&api, &write, &name)?)?;
-    let mut additions = Vec::from(additions);
-    if let Some(named) = collector {
-        let fleet =
-            if named.is_some() { api.backend.read_barrier().await.map(|()| api.backend.view().fleet)? } else { fleet };
-        additions.push(collectors::edit(&fleet, &put, named.map(|it| collectors::find(&fleet, &it)).transpose()?)?);
+    let mut put = to_edit(body, Arc::clone(&name), expected_revision(&api, &write, &name)?)?;
+    if let Some(package) = collector {
+        if package.is_some() {
+            // The package may just have been uploaded through another node.
+            api.backend.read_barrier().await?;
+        }
+        let fleet = api.backend.view().fleet;
+        let collector = package.map(|package| collectors::find(&fleet, &package)).transpose()?;
+        collectors::set(&fleet, &mut put, collector)?;
     }
-    let mut request =
-        RequestedChange::new(additions.into_iter().flatten().chain([Edit::PutGroup(put)]).collect(), &query)?
-            .expecting(expected_drop)?;
+    let mut request = RequestedChange::new(vec![Edit::PutGroup(put)], &query)?.expecting(expected_drop)?;
     request.safeguards.on_missing = on_missing;
     request.parts.extend(parts.map(|parts| (Arc::clone(&name), parts)));
     Ok(group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)

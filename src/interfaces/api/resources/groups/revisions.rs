@@ -48,7 +48,7 @@ fn find_group<'a>(fleet: &'a Fleet, name: &str) -> Result<&'a Arc<Group>, Proble
 pub(crate) fn require_known_group(fleet: &Fleet, name: &str) -> Result<(), Problem> {
     let has_remains = || {
         fleet.rollouts(None).any(|rollout| *rollout.group == *name)
-            || fleet.incidents().flat_map(|it| &it.symptom.groups).any(|group| **group == *name)
+            || fleet.incidents().flat_map(|it| &it.alert.groups).any(|group| **group == *name)
     };
     if fleet.group(name).is_some() || has_remains() { Ok(()) } else { find_group(fleet, name).map(drop) }
 }
@@ -59,8 +59,7 @@ pub(super) fn find<'a>(fleet: &'a Fleet, group: &str, number: u32, pointer: &str
     fleet.revision(name, number).map(Arc::as_ref).ok_or_else(|| {
         let detail = match fleet.revisions(name).min_by_key(|it| it.number.abs_diff(number)) {
             Some(nearest) => format!("{name} has no revision {number}; the nearest is {}", nearest.number),
-            None if fleet.has_level_2() => format!("{name} has no revision yet"),
-            None => "revisions get their numbers with `ampora cluster finalize-upgrade`".to_owned(),
+            None => format!("{name} has no revision yet"),
         };
         Problem::at(Code::RevisionNotFound, pointer, detail)
     })

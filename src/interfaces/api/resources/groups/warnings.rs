@@ -43,7 +43,7 @@ async fn telemetry_warning(api: &Api, group: &Group) -> Option<String> {
     let conflict = heavy(move || {
         // Parts that are meant for different agents may conflict.
         let parts = versions.iter().skip(1).zip(&declared);
-        let parts = parts.map(|(files, it)| Part { name: "", files, overrides: it.overrides, rules: it.source.rules });
+        let parts = parts.map(|(files, it)| Part { name: "", files, overrides: it.overrides });
         let files = merge_leniently("", versions.first()?, &parts.collect::<Vec<_>>()).ok()?.files;
         let sources: Vec<_> = files.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
         own_metrics::conflict(&sources)

@@ -6,11 +6,11 @@ mod tests;
 use std::sync::Arc;
 
 use ampora_api_types::incidents::{self as rest, IncidentKind, IncidentList, IncidentQuery, LIST_INCIDENTS};
-use ampora_api_types::summary::{ConcernCode, ConcernSeverity};
+use ampora_api_types::summary::ConcernSeverity;
 use ampora_base::observability::names;
-use ampora_fleet::records::{Incident, Symptom};
+use ampora_fleet::records::{Alert, AlertCode, Incident};
 use ampora_fleet::state::Fleet;
-use ampora_index::incidents::Symptoms;
+use ampora_index::incidents::Alerts;
 use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
 use axum::Json;
@@ -39,55 +39,57 @@ fn routes() -> Vec<Route> {
         Route::new(LIST_INCIDENTS, VIEWER, list)
             .description(
                 "An incident opens once its cause has lasted, and keeps its id if the cause returns within half an \
-                 hour. Until an upgrade from 0.3.0 is finalized, the list has the present causes, without lasting ids.",
+                 hour.",
             )
             .returns(200, "A page of results")
             .errors(&[Code::GroupNotFound]),
     ]
 }
 
-/// An incident as it is shown. The id is `None` if only this node knows it.
+/// An incident as it is shown.
 #[derive(Clone)]
-pub(crate) struct Shown {
+pub(crate) struct IncidentView {
+    /// `None` if only this node knows the incident.
     pub(crate) id: Option<u64>,
-    pub(crate) symptom: Symptom,
+    pub(crate) alert: Alert,
     pub(crate) until: Option<WallTime>,
 }
 
-impl Shown {
-    /// Shows a recorded incident, with its present symptom if it is open.
-    pub(crate) fn of(incident: &Incident, symptoms: &Symptoms) -> Self {
-        let present = incident.until.is_none().then(|| symptoms.of(incident)).flatten();
-        let symptom = Symptom { since: incident.symptom.since, ..present.unwrap_or(&incident.symptom).clone() };
-        Self { id: Some(incident.id), symptom, until: incident.until }
+impl IncidentView {
+    /// Shows a recorded incident, with its present alert if it is open.
+    fn of(incident: &Incident, alerts: &Alerts) -> Self {
+        let present = if incident.until.is_none() { alerts.of(incident) } else { None };
+        let alert = Alert { since: incident.alert.since, ..present.unwrap_or(&incident.alert).clone() };
+        Self { id: Some(incident.id), alert, until: incident.until }
     }
 
     pub(crate) fn body(&self) -> rest::Incident {
-        let it = &self.symptom;
+        let alert = &self.alert;
+        let kind = alert.code.kind().as_str();
         rest::Incident {
-            id: self.id.map_or_else(|| format!("{}-{}", it.code, it.since.as_ms()), |id| id.to_string()),
-            kind: IncidentKind::from(&*it.kind),
-            severity: if it.is_error { ConcernSeverity::Error } else { ConcernSeverity::Warning },
-            group: it.only_group().cloned(),
-            groups: it.groups.clone(),
-            text: format!("{}. {}", it.title, it.detail).trim_end().to_owned(),
-            title: Arc::clone(&it.title),
-            detail: Arc::clone(&it.detail),
-            figure: Arc::clone(&it.figure),
-            baseline: Arc::clone(&it.baseline),
-            agents: it.agents,
-            filter: it.filter.clone(),
-            rollout: it.rollout.map(|id| id.to_string()),
-            signals: it.signals.iter().copied().map(signal_name).collect(),
-            since: rfc3339(it.since),
+            id: self.id.map_or_else(|| format!("{kind}-{}", alert.since.as_ms()), |id| id.to_string()),
+            kind: IncidentKind::from(kind),
+            severity: if alert.is_error { ConcernSeverity::Error } else { ConcernSeverity::Warning },
+            group: alert.only_group().cloned(),
+            groups: alert.groups.clone(),
+            text: format!("{}. {}", alert.title, alert.detail).trim_end().to_owned(),
+            title: Arc::clone(&alert.title),
+            detail: Arc::clone(&alert.detail),
+            figure: Arc::clone(&alert.figure),
+            baseline: Arc::clone(&alert.baseline),
+            agents: alert.agents,
+            filter: alert.filter.clone(),
+            rollout: alert.rollout.map(|id| id.to_string()),
+            signals: alert.signals.iter().copied().map(signal_name).collect(),
+            since: rfc3339(alert.since),
             until: self.until.map(rfc3339),
         }
     }
 }
 
 /// The place of an incident in a list: open ones first, of those the errors, and then the newest.
-fn rank(Incident { id, symptom, until, .. }: &Incident) -> [u8; 9] {
-    rank_of(if until.is_some() { 2 } else { u8::from(!symptom.is_error) }, u64::MAX - id)
+fn rank(Incident { id, alert, until, .. }: &Incident) -> [u8; 9] {
+    rank_of(if until.is_some() { 2 } else { u8::from(!alert.is_error) }, u64::MAX - id)
 }
 
 fn rank_of(class: u8, place: u64) -> [u8; 9] {
@@ -96,37 +98,35 @@ fn rank_of(class: u8, place: u64) -> [u8; 9] {
     rank
 }
 
-/// Returns the incidents that the log does not have: the lack of a quorum, and all causes below feature level 2.
-fn unrecorded(api: &Api, fleet: &Fleet, status: &RaftStatus, symptoms: &Symptoms) -> Vec<Shown> {
-    let no_quorum = (!status.quorum).then(|| Symptom {
-        kind: IncidentKind::NoQuorum.as_str().into(),
-        code: ConcernCode::NoQuorum.as_str().into(),
+/// Returns the one incident that the log cannot record: the lack of a quorum.
+fn no_quorum(api: &Api, status: &RaftStatus) -> Option<IncidentView> {
+    if status.quorum {
+        return None;
+    }
+    let alert = Alert {
         is_error: true,
         title: "The cluster has no quorum and accepts no changes".into(),
         detail: "Agents keep what they run, and other incidents are not up to date.".into(),
         since: api.backend.now().wall_time - status.leader_contact_ms.unwrap_or(0),
-        ..Symptom::default()
-    });
-    let present = symptoms.all.iter().filter(|_| !fleet.has_level_2()).map(|it| it.symptom.clone());
-    let mut all: Vec<_> =
-        no_quorum.into_iter().chain(present).map(|symptom| Shown { id: None, symptom, until: None }).collect();
-    all.sort_by_key(|it| !it.symptom.is_error);
-    all
+        ..Alert::new(AlertCode::NoQuorum)
+    };
+    Some(IncidentView { id: None, alert, until: None })
 }
 
 /// Returns the first `limit` open incidents.
-pub(crate) fn open(api: &Api, fleet: &Fleet, status: &RaftStatus, limit: usize) -> Vec<Shown> {
-    let (symptoms, mut recorded) = (api.backend.symptoms(), Vec::from_iter(fleet.open_incidents()));
-    recorded.sort_by_key(|it| !it.symptom.is_error);
-    let recorded = recorded.into_iter().map(|incident| Shown::of(incident, &symptoms));
-    unrecorded(api, fleet, status, &symptoms).into_iter().chain(recorded).take(limit).collect()
+pub(crate) fn open(api: &Api, fleet: &Fleet, status: &RaftStatus, limit: usize) -> Vec<IncidentView> {
+    let alerts = api.backend.alerts();
+    let mut recorded = Vec::from_iter(fleet.open_incidents());
+    recorded.sort_by_key(|incident| !incident.alert.is_error);
+    let recorded = recorded.into_iter().map(|incident| IncidentView::of(incident, &alerts));
+    no_quorum(api, status).into_iter().chain(recorded).take(limit).collect()
 }
 
 /// Sets the numbers of open incidents.
 pub(crate) fn set_gauges(api: &Api) {
     let open = open(api, &api.backend.view().fleet, &api.backend.status(), usize::MAX);
     for kind in IncidentKind::ALL {
-        let count = open.iter().filter(|it| *it.symptom.kind == *kind.as_str()).count();
+        let count = open.iter().filter(|incident| incident.alert.code.kind().as_str() == kind.as_str()).count();
         metrics::gauge!(names::INCIDENTS, "kind" => kind.to_string()).set(u32::try_from(count).unwrap_or(u32::MAX));
     }
 }
@@ -141,22 +141,21 @@ async fn list(
         Some("all") => true,
         Some(_) => return Err(invalid_parameter("state", "must be open or all")),
     };
-    let (view, symptoms, group) = (api.backend.view(), api.backend.symptoms(), query.group.as_deref());
+    let (view, alerts, group) = (api.backend.view(), api.backend.alerts(), query.group.as_deref());
     group.map_or(Ok(()), |name| require_known_group(&view.fleet, name))?;
     let page =
         PageRequest::new(LIST_INCIDENTS.signature.path, query.limit.as_deref(), &[query.state.as_deref(), group])?;
     let after = query.r#continue.as_deref().map(|token| page.key_in(token)).transpose()?;
-    let concerns = |symptom: &Symptom| group.is_none_or(|group| symptom.groups.iter().any(|it| **it == *group));
-    let mut local = unrecorded(&api, &view.fleet, &api.backend.status(), &symptoms);
-    local.retain(|it| concerns(&it.symptom));
-    // They come before all recorded ones, whose ranks count down from the highest number.
-    let local = (0_u64..).zip(local).map(|(place, it)| (rank_of(0, place), it));
+    let concerns = |alert: &Alert| group.is_none_or(|group| alert.affects(group));
+    let local = no_quorum(&api, &api.backend.status()).filter(|incident| concerns(&incident.alert));
+    // It comes before all recorded ones, whose ranks count down from the highest number.
+    let local = local.into_iter().map(|incident| (rank_of(0, 0), incident));
     let is_later = |rank: &[u8; 9]| after.as_deref().is_none_or(|after| rank[..] > *after);
-    let wanted = view.fleet.incidents().filter(|it| (wants_closed || it.until.is_none()) && concerns(&it.symptom));
+    let wanted = view.fleet.incidents().filter(|it| (wants_closed || it.until.is_none()) && concerns(&it.alert));
     let mut ranked: Vec<_> = wanted.map(|it| (rank(it), it)).collect();
     ranked.retain(|(rank, _)| is_later(rank));
     ranked.sort_unstable_by_key(|(rank, _)| *rank);
-    let recorded = ranked.into_iter().map(|(rank, incident)| (rank, Shown::of(incident, &symptoms)));
+    let recorded = ranked.into_iter().map(|(rank, incident)| (rank, IncidentView::of(incident, &alerts)));
     let all = local.filter(|(rank, _)| is_later(rank)).chain(recorded);
     Ok(page.respond(view.applied_index, all, |(rank, _)| *rank, |(_, incident)| incident.body()))
 }

@@ -147,12 +147,12 @@ fn rule(
     let stored = fleet.enrollment_rule(&rule_name);
     let team = fleet.scope().or(stored.and_then(|rule| rule.team())).cloned();
     let stored_seconds = stored.and_then(|rule| records::forget_after_seconds(&rule.labels));
-    let forget_after_seconds = stored_seconds.or(fleet.has_level_2().then_some(FORGET_AFTER_SECONDS));
+    let forget_after_seconds = stored_seconds.unwrap_or(FORGET_AFTER_SECONDS);
     let mut command = format!("ampora admin enrollment rules put {rule_name}{}", option("issuer", issuer));
     command += &format!(" \\\n  --audience={AUDIENCE} --identity={identity} --claim=sub={subject} \\\n ");
     command.extend(labels.iter().map(|(key, value)| option("label", &format!("{key}={value}"))));
     command.extend(team.as_deref().map(|team| option("team", team)));
-    command.extend(forget_after_seconds.map(|seconds| option("forget-after", &format!("{seconds}s"))));
+    command += &option("forget-after", &format!("{forget_after_seconds}s"));
     command.extend(keys.is_some().then_some(" --keys=FILE"));
     let jwt = JwtRule {
         issuer: issuer.into(),

@@ -114,9 +114,6 @@ async fn put(
     let without_file = Request::from_parts(parts, Body::from(signature.to_string()));
     let write = WriteRequest::receive(without_file, &api, usize::MAX).await?;
     let before = api.backend.view().fleet;
-    if !before.has_level_2() {
-        return Err(ChangeError::NeedsUpgrade.into());
-    }
     before.check_upload(&signature)?;
     let had_file = before.package(&id).is_some_and(|it| it.files.iter().any(|file| *file.platform == platform));
     drop(before);

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use ampora_api_types::summary::{Concern, ConcernCode, ConcernSeverity};
 use ampora_changes::groups::group_revision;
-use ampora_fleet::records::{ChangeRequest, Rollout, RolloutState};
+use ampora_fleet::records::{AlertCode, ChangeRequest, Rollout, RolloutState};
 use ampora_fleet::state::Fleet;
 use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
 
 use crate::Api;
 use crate::http::backend::RaftStatus;
-use crate::resources::incidents::{self, Shown};
+use crate::resources::incidents::{self, IncidentView};
 use crate::resources::notifications;
 
 /// The maximum number of entries in a summary, and of the incidents among them.
@@ -75,16 +75,40 @@ pub(super) fn warning(code: ConcernCode, text: String, since: WallTime) -> Conce
     }
 }
 
-fn of_incident(shown: Shown) -> Concern {
-    let (incident, symptom) = (shown.body(), shown.symptom);
+fn of_incident(shown: IncidentView) -> Concern {
+    let (incident, alert) = (shown.body(), shown.alert);
     Concern {
         severity: incident.severity.clone(),
-        message: symptom.message,
-        agents: symptom.agents as usize,
-        groups: symptom.groups.into_iter().take(LISTED_MAX).collect(),
-        filter: symptom.filter.as_deref().map(str::to_owned),
+        message: alert.message,
+        agents: alert.agents as usize,
+        groups: alert.groups.into_iter().take(LISTED_MAX).collect(),
+        filter: alert.filter.as_deref().map(str::to_owned),
         incident: Some(incident),
-        ..warning(ConcernCode::from(&*symptom.code), symptom.title.to_string(), symptom.since)
+        ..warning(code_of(alert.code), alert.title.to_string(), alert.since)
+    }
+}
+
+fn code_of(code: AlertCode) -> ConcernCode {
+    match code {
+        AlertCode::NoQuorum => ConcernCode::NoQuorum,
+        AlertCode::NodeDown => ConcernCode::NodeDown,
+        AlertCode::NotListening => ConcernCode::NotListening,
+        AlertCode::Refused => ConcernCode::Refused,
+        AlertCode::Drift => ConcernCode::Drift,
+        AlertCode::RolloutPaused => ConcernCode::RolloutPaused,
+        AlertCode::DataLoss => ConcernCode::DataLoss,
+        AlertCode::Silence => ConcernCode::Silence,
+        AlertCode::AgentsLost => ConcernCode::AgentsLost,
+        AlertCode::Stranded => ConcernCode::Stranded,
+        AlertCode::EndedPart => ConcernCode::EndedPart,
+        AlertCode::ConfigFailed => ConcernCode::ConfigFailed,
+        AlertCode::Unhealthy => ConcernCode::Unhealthy,
+        AlertCode::Diverged => ConcernCode::Diverged,
+        AlertCode::NoCapability => ConcernCode::NoCapability,
+        AlertCode::Held => ConcernCode::Held,
+        AlertCode::CannotRender => ConcernCode::CannotRender,
+        AlertCode::RevisionBlocked | AlertCode::TeamsLeftOut => ConcernCode::Quarantined,
+        AlertCode::AgentsStale => ConcernCode::Silent,
     }
 }
 

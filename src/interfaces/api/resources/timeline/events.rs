@@ -1,149 +1,210 @@
 //! Turns audit records, incidents and the reports of an agent into events of the timeline.
+//!
+//! An event is made only from facts that were stored when it happened, so it never changes afterwards.
 
 use std::sync::Arc;
 
 use ampora_api_types::agents::HistoryItem;
-use ampora_api_types::timeline::{EventKind, TimelineEvent};
-use ampora_fleet::records::{AuditAction, AuditRecord};
-use ampora_fleet::state::Fleet;
-use ampora_ids::InstanceUid;
+use ampora_api_types::timeline::{EventKind, EventSeverity, SavedVersion, TimelineEvent};
+use ampora_fleet::records::{AuditAction, AuditRecord, Incident, IncidentEvent, RevisionName, Transition};
+use ampora_time::timestamp::rfc3339;
 use serde_json::Value;
 
-use crate::resources::incidents::Shown;
-use crate::resources::{activity, audit};
+use super::sentence::{self, RecordFacts};
+use crate::resources::audit;
+use crate::resources::incidents::IncidentView;
 
-fn event(id: String, at: String, kind: EventKind, action: Arc<str>, text: String) -> TimelineEvent {
+/// The text of an event.
+struct Wording {
+    title: String,
+    detail: Option<String>,
+}
+
+/// Returns an event that has only what every event has.
+fn new_event(id: String, at: String, kind: EventKind, action: Arc<str>, wording: Wording) -> TimelineEvent {
+    let Wording { title, detail } = wording;
     TimelineEvent {
         id,
         at,
         kind,
         action,
         group: None,
-        text,
+        text: detail.as_ref().map_or_else(|| title.clone(), |detail| format!("{title}: {detail}")),
+        title,
+        detail,
+        severity: None,
         by: None,
         comment: None,
         revision_number: None,
         rollout: None,
         change_request: None,
+        version: None,
         incident: None,
     }
 }
 
-pub(super) fn is_comment(record: &AuditRecord) -> bool {
-    *record.action == *AuditAction::ChangeComment.as_str()
-}
-
-fn kind_of(action: &str) -> EventKind {
-    match action.split_once('.').unwrap_or_default() {
-        ("session", _) | ("sample", "save" | "save_raw") | (_, "read_raw" | "read") => EventKind::Access,
-        ("rollout" | "part", _) | (_, "quarantine") if action != "rollout.start" => EventKind::Rollout,
-        ("agent" | "dispatch", _) => EventKind::Agent,
-        ("node" | "leader" | "cluster" | "feature_level" | "join_token" | "backup" | "snapshot" | "region", _) => {
+#[expect(clippy::wildcard_enum_match_arm, reason = "any other action changes a setting")]
+fn kind_of(action: AuditAction) -> EventKind {
+    use AuditAction::*;
+    match action {
+        SessionCreate | SessionDelete | SessionLink | SessionRefuse | SampleRead | SampleSave | SampleSaveRaw
+        | AgentReadRaw | ConfigurationReadRaw | SnapshotRead => EventKind::Access,
+        RolloutAdvance | RolloutCancel | RolloutPause | RolloutReplace | RolloutResume | RolloutRollback
+        | RolloutTakeOver | RolloutFailed | RolloutGatePaused | RolloutRolledBack | RolloutStageOpened
+        | RolloutSucceeded | RolloutTeamStopped | GroupQuarantine | PartExpired | PartFailed => EventKind::Rollout,
+        AgentForget | AgentLabel | AgentResetCredential | AgentRevoke | AgentStreamLogs | DispatchCancel
+        | DispatchCreate => EventKind::Agent,
+        NodeDemote | NodeJoin | NodePromote | NodeRemove | NodeDown | NodeUp | LeaderTransfer | ClusterRecover
+        | ClusterRestore | FeatureLevelSet | JoinTokenCreate | JoinTokenDelete | BackupSave | SnapshotTake
+        | RegionAccept | RegionAdd | RegionInvite | RegionRemove | RegionRevoke | RegionSendVersion => {
             EventKind::Cluster
         }
         _ => EventKind::Change,
     }
 }
 
-/// Returns the groups that a record concerns. Its target is a list of groups, or ends with a group.
-fn groups_of(record: &AuditRecord, after: &Value) -> Vec<Arc<str>> {
-    let names = match record.action.split_once('.').unwrap_or_default().0 {
-        _ if *record.action == *AuditAction::RolloutTakeOver.as_str() => "",
-        "group" | "change" => &record.target,
-        "rollout" => record.target.rsplit(" to ").next().unwrap_or_default(),
-        "part" => record.target.rsplit(" in ").next().unwrap_or_default(),
-        "change_request" => after["groups"].as_str().unwrap_or_default(),
-        _ => "",
-    };
-    names.split(", ").filter(|name| !name.is_empty()).map(Arc::from).collect()
+#[expect(clippy::wildcard_enum_match_arm, reason = "any other action is neither good nor bad")]
+fn severity_of(action: AuditAction) -> Option<EventSeverity> {
+    use AuditAction::*;
+    match action {
+        NodeDown | RolloutFailed => Some(EventSeverity::Error),
+        ChangePolicies | GroupQuarantine | PartFailed | RolloutGatePaused | RolloutRolledBack | RolloutTeamStopped => {
+            Some(EventSeverity::Warning)
+        }
+        RolloutStageOpened => Some(EventSeverity::Progress),
+        _ => None,
+    }
 }
 
-/// Returns the sentence of a record that names a revision, such as `prod revision 7: added part cut`.
+/// Words a record that names a revision, such as `Created prod revision 7: added part cut`.
 #[expect(clippy::wildcard_enum_match_arm, reason = "any other record has its usual sentence")]
-fn about_revision(action: AuditAction, name: &str, is_new: bool, reason: Option<&str>) -> Option<String> {
-    let (what, reason) = match action {
-        AuditAction::GroupPut | AuditAction::RolloutStart => (if is_new { "Created" } else { "Assigned" }, None),
-        AuditAction::GroupRevert | AuditAction::RolloutRollback => ("Rolled back to", None),
-        AuditAction::GroupLift => ("Retried", None),
-        AuditAction::RolloutPause => ("Paused", None),
-        AuditAction::RolloutResume => ("Resumed", None),
-        AuditAction::RolloutAdvance => ("Advanced", None),
-        AuditAction::RolloutStageOpened => return Some(format!("{name}. It has reached {}", reason?)),
-        AuditAction::GroupQuarantine => ("A gate has blocked", reason),
-        AuditAction::RolloutGatePaused => ("A gate has paused", reason),
-        AuditAction::RolloutTeamStopped => ("A gate has kept a team from", reason),
-        AuditAction::RolloutSucceeded => ("The rollout has succeeded with", reason),
-        AuditAction::RolloutRolledBack => ("All agents have gone back from", None),
-        AuditAction::RolloutFailed => ("Some agents could not go back from", None),
+fn about_revision(action: AuditAction, record: &AuditRecord, reason: Option<&str>) -> Option<Wording> {
+    let RevisionName { number, summary } = record.subject.revision.as_ref()?;
+    let revision = format!("{} revision {number}", record.subject.groups.first()?);
+    let summary = ampora_redact::text(summary);
+    let verb = match action {
+        AuditAction::GroupPut | AuditAction::RolloutStart if record.subject.revision_created_by.is_some() => "Created",
+        AuditAction::GroupPut | AuditAction::RolloutStart => "Assigned",
+        AuditAction::GroupRevert | AuditAction::RolloutRollback => "Rolled back to",
+        AuditAction::GroupLift => "Retried",
+        AuditAction::RolloutPause => "Paused",
+        AuditAction::RolloutResume => "Resumed",
+        AuditAction::RolloutAdvance => "Advanced",
+        AuditAction::GroupQuarantine => "A gate has blocked",
+        AuditAction::RolloutGatePaused => "A gate has paused",
+        AuditAction::RolloutTeamStopped => "A gate has kept a team from",
+        AuditAction::RolloutSucceeded => "The rollout has succeeded with",
+        AuditAction::RolloutRolledBack => "All agents have gone back from",
+        AuditAction::RolloutFailed => "Some agents could not go back from",
+        AuditAction::RolloutStageOpened => {
+            let title = format!("{revision} has reached {}", reason?);
+            return Some(Wording { title, detail: Some(summary.into_owned()) });
+        }
         _ => return None,
     };
-    Some(format!("{what} {name}{}", reason.map(|reason| format!(". The reason is: {reason}")).unwrap_or_default()))
+    let detail = match reason {
+        Some(reason) => format!("{summary}. The reason is: {reason}"),
+        None => summary.into_owned(),
+    };
+    Some(Wording { title: format!("{verb} {revision}"), detail: Some(detail) })
 }
 
-/// Returns the event of a record, unless it only holds the comment on others, with the groups and the agent that it
-/// concerns. The text may tell what only an administrator's list of activity has, but no address and no selector.
-pub(super) fn of_record(
-    fleet: &Fleet,
-    record: &AuditRecord,
-    comment: Option<&AuditRecord>,
-) -> (Option<TimelineEvent>, Vec<Arc<str>>, Option<InstanceUid>) {
-    let entry = activity::describe(fleet, record, true);
-    let (after, action) = (entry.after.unwrap_or_default(), AuditAction::named(&record.action));
-    let (groups, reason) = (groups_of(record, &after), entry.message.as_deref());
-    let group = groups.first().filter(|_| groups.len() == 1).cloned();
-    let name = after["revision_name"].as_str();
-    let number = name.and_then(|name| name.split_once(" revision ")?.1.split(':').next()?.parse().ok());
-    let revision = group.as_ref().zip(number).and_then(|(group, number)| fleet.revision(group, number));
-    let made = revision.filter(|it| it.created_at == record.at && entry.actor.is_some());
-    let text = action.zip(name).and_then(|(action, name)| about_revision(action, name, made.is_some(), reason));
-    let text = text.unwrap_or_else(|| {
-        let mut sentence = entry.sentence.unwrap_or_default();
-        if let Some(first) = sentence.get_mut(..1).filter(|_| entry.actor.is_some()) {
-            first.make_ascii_uppercase();
-        }
-        sentence.extend(reason.or(after["title"].as_str()).filter(|it| !it.is_empty()).map(|it| format!(": {it}")));
-        // `ampora timeline ID` shows the result for each agent.
-        sentence.extend((action == Some(AuditAction::DispatchCreate)).then(|| format!(" (id {})", record.target)));
-        sentence
+/// Words any record. `after` is its redacted state after the change.
+fn about_record(record: &AuditRecord, after: &Value, reason: Option<&str>, has_actor: bool) -> Wording {
+    let agent_name = record.subject.agent_name.as_deref().map(ampora_redact::text);
+    let mut title = sentence::of(&RecordFacts {
+        action: &record.action,
+        target: &ampora_redact::text(&record.target),
+        agent_name: agent_name.as_deref(),
+        before: &redacted_state(&record.before),
+        after,
     });
-    let said = comment.map(|it| audit::parse_state(&it.after)).unwrap_or_default();
-    let own = after["reason"].as_str().filter(|_| entry.actor.is_some());
-    let comments = [after["comment"].as_str(), own, said["comment"].as_str(), made.map(|it| &*it.explanation.comment)];
-    let uid =
-        if record.action.starts_with("agent.") { Some(&*record.target) } else { after["target"]["agent"].as_str() };
-    let event = TimelineEvent {
-        group,
-        // The approver of a request makes the record, and its author the revision.
-        by: made.map(|it| Arc::clone(&it.by)).or(entry.actor),
-        comment: comments
-            .into_iter()
-            .flatten()
-            .find(|it| !it.is_empty())
-            .map(|it| ampora_redact::text(it).into_owned()),
-        revision_number: number,
-        rollout: after["rollout"].as_str().map(str::to_owned),
-        change_request: record.action.starts_with("change_request.").then(|| record.target.to_string()),
-        ..event(entry.id, entry.at, kind_of(&record.action), Arc::clone(&record.action), text)
-    };
-    ((!is_comment(record)).then_some(event), groups, uid.and_then(|uid| InstanceUid::parse_str(uid).ok()))
+    if has_actor && let Some(first_letter) = title.get_mut(..1) {
+        first_letter.make_ascii_uppercase();
+    }
+    if AuditAction::named(&record.action) == Some(AuditAction::DispatchCreate) {
+        // `ampora timeline ID` shows the result for each agent.
+        title = format!("{title} (id {})", record.target);
+    }
+    let detail = reason.or(after["title"].as_str()).filter(|text| !text.is_empty());
+    Wording { title, detail: detail.map(str::to_owned) }
 }
 
-pub(super) fn of_incident(shown: &Shown, is_end: bool) -> TimelineEvent {
-    let incident = shown.body();
-    let (action, at, text) = match incident.until.clone().filter(|_| is_end) {
-        Some(until) => ("incident.closed", until, format!("Over: {}", incident.title)),
-        None => ("incident.opened", incident.since.clone(), incident.text.clone()),
+fn redacted_state(json: &str) -> Value {
+    let mut state = audit::parse_state(json);
+    ampora_redact::json(&mut state);
+    state
+}
+
+/// Returns the event of a record, unless the record only holds the comment that the others of its change carry too.
+pub(super) fn of_record(record: &AuditRecord, is_for_team: bool) -> Option<TimelineEvent> {
+    let action = AuditAction::named(&record.action);
+    if action == Some(AuditAction::ChangeComment) {
+        return None;
+    }
+    let subject = &record.subject;
+    let after = redacted_state(&record.after);
+    let has_actor = !action.is_some_and(AuditAction::is_event);
+    // The reason of a gate is part of the text, and that of an operator is a comment.
+    let (gate_reason, operator_reason) =
+        if has_actor { (None, after["reason"].as_str()) } else { (after["reason"].as_str(), None) };
+    let wording = action.and_then(|action| about_revision(action, record, gate_reason));
+    let wording = wording.unwrap_or_else(|| about_record(record, &after, gate_reason, has_actor));
+
+    let on_change = subject.comment.as_ref().filter(|comment| comment.is_for_team || !is_for_team);
+    let comments = [after["comment"].as_str(), operator_reason, on_change.map(|comment| &*comment.text)];
+    let comment = comments.into_iter().flatten().find(|text| !text.is_empty());
+    let kind = action.map_or(EventKind::Change, kind_of);
+    Some(TimelineEvent {
+        group: if subject.groups.len() == 1 { subject.groups.first().cloned() } else { None },
+        severity: action.and_then(severity_of),
+        by: has_actor.then(|| Arc::clone(subject.revision_created_by.as_ref().unwrap_or(&record.actor))),
+        comment: comment.map(|text| ampora_redact::text(text).into_owned()),
+        revision_number: subject.revision.as_ref().map(|revision| revision.number),
+        rollout: subject.rollout.map(|id| id.to_string()),
+        change_request: subject.change_request.map(|id| id.to_string()),
+        version: subject.version.clone().map(|(name, version)| SavedVersion { name, version }),
+        ..new_event(record.seq.to_string(), rfc3339(record.at), kind, Arc::clone(&record.action), wording)
+    })
+}
+
+/// Returns the event at `position` among those of an incident.
+pub(super) fn of_incident(incident: &Incident, position: usize, event: &IncidentEvent) -> TimelineEvent {
+    let until = (event.transition == Transition::Closed).then_some(event.at);
+    let body = IncidentView { id: Some(incident.id), alert: event.alert.clone(), until }.body();
+    let (action, wording, severity) = match event.transition {
+        Transition::Opened => {
+            let detail = (!body.detail.is_empty()).then(|| body.detail.to_string());
+            let severity = if event.alert.is_error { EventSeverity::Error } else { EventSeverity::Warning };
+            ("incident.opened", Wording { title: body.title.to_string(), detail }, severity)
+        }
+        Transition::Closed => {
+            let wording = Wording { title: format!("Over: {}", body.title), detail: None };
+            ("incident.closed", wording, EventSeverity::Resolved)
+        }
     };
-    let event = event(format!("{action}.{}", incident.id), at, EventKind::Incident, action.into(), text);
+    // Each opening is followed by a closing.
+    let id = match position / 2 {
+        0 => format!("{action}.{}", incident.id),
+        relapse => format!("{action}.{}.{relapse}", incident.id),
+    };
+    let mut timeline_event = new_event(id, rfc3339(event.at), EventKind::Incident, action.into(), wording);
+    if event.transition == Transition::Opened {
+        timeline_event.text.clone_from(&body.text);
+    }
     TimelineEvent {
-        group: incident.group.clone(),
-        rollout: incident.rollout.clone(),
-        incident: Some(incident),
-        ..event
+        group: body.group.clone(),
+        rollout: body.rollout.clone(),
+        severity: Some(severity),
+        incident: Some(body),
+        ..timeline_event
     }
 }
 
 /// Describes an event of an agent's history. Its body is a stored document, whose fields depend on its kind.
+///
+/// History does not record the agent's group, and only the hash of its configuration. `group` and the name of the version
+/// are therefore those that the fleet knows now.
 pub(super) fn of_report(item: &HistoryItem, group: Option<Arc<str>>) -> TimelineEvent {
     let field = |name: &str| item.body[name].as_str().filter(|text| !text.is_empty());
     let version = item.version.as_ref().map_or("a configuration".to_owned(), ToString::to_string);
@@ -159,7 +220,8 @@ pub(super) fn of_report(item: &HistoryItem, group: Option<Arc<str>>) -> Timeline
         (kind, _) => (format!("reported its {}", kind.replace("_config", " configuration")), None),
     };
     let detail = detail.map(|detail| detail.split_whitespace().collect::<Vec<_>>().join(" "));
-    let text = format!("The agent {what}{}", detail.map(|detail| format!(": {detail}")).unwrap_or_default());
-    let (id, action) = (format!("{}.{}", item.stream, item.seq), format!("agent.{}", item.kind).into());
-    TimelineEvent { group, ..event(id, item.at.clone(), EventKind::Agent, action, text) }
+    let wording = Wording { title: format!("The agent {what}"), detail };
+    let id = format!("{}.{}", item.stream, item.seq);
+    let action = format!("agent.{}", item.kind).into();
+    TimelineEvent { group, ..new_event(id, item.at.clone(), EventKind::Agent, action, wording) }
 }

@@ -24,7 +24,6 @@ pub(super) struct Source {
     pub(super) rendered: Files,
     /// Whether its values replace different earlier ones.
     pub(super) overrides: bool,
-    rules: FileRules,
 }
 
 impl Source {
@@ -33,7 +32,7 @@ impl Source {
         let read = |paths: &[PathBuf], overrides| {
             let written = read_files(paths)?;
             let name = written.iter().map(|file| &*file.path).collect::<Vec<_>>().join(", ");
-            Ok(Self { name, rendered: to_files(&written)?, written, overrides, rules: FileRules::LATEST })
+            Ok(Self { name, rendered: to_files(&written)?, written, overrides })
         };
         let parts = parts.iter().map(|part| {
             let overriding = part.strip_suffix("+override");
@@ -57,13 +56,7 @@ impl Source {
                 name: file.name.clone(),
                 text: yaml::decode_text(&file.body).unwrap_or_default().into_owned(),
             });
-            sources.push(Self {
-                name: name.clone(),
-                written: written.collect(),
-                rendered,
-                overrides: *r#override,
-                rules,
-            });
+            sources.push(Self { name: name.clone(), written: written.collect(), rendered, overrides: *r#override });
         }
         Ok(sources)
     }
@@ -74,10 +67,8 @@ impl Source {
 /// # Errors
 /// Returns the reason why no agent gets these files.
 pub(super) fn merge(sources: &[&Source]) -> Result<Merged, MergeError> {
-    let all: Vec<_> = sources
-        .iter()
-        .map(|it| Part { name: &it.name, files: &it.rendered, overrides: it.overrides, rules: it.rules })
-        .collect();
+    let all: Vec<_> =
+        sources.iter().map(|it| Part { name: &it.name, files: &it.rendered, overrides: it.overrides }).collect();
     match all.split_first() {
         Some((base, parts)) => parts::merge(base.name, base.files, parts),
         None => parts::merge("", &Files::default(), &[]),

@@ -134,7 +134,7 @@ struct Layer {
 
 impl Layer {
     fn as_part(&self) -> Part<'_> {
-        Part { name: &self.name, files: &self.files, overrides: self.overrides, rules: FileRules::LATEST }
+        Part { name: &self.name, files: &self.files, overrides: self.overrides }
     }
 }
 

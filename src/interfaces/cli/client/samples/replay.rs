@@ -189,7 +189,7 @@ async fn read_locally(context: Option<&CommandContext>, args: &ReplayArgs) -> Re
     }
     if args.part {
         let base = old.as_ref().ok_or(CliError::Usage("with a sample in a file, --part needs --against"))?;
-        let part = Part { name: &new.name, files: &new.files, overrides: false, rules: FileRules::LATEST };
+        let part = Part { name: &new.name, files: &new.files, overrides: false };
         let merged = parts::merge(&base.name, &base.files, &[part]);
         new.files = merged.map_err(|error| CliError::Failed(escape(&error.to_string()).into_owned()))?.files;
     }

@@ -169,7 +169,7 @@ async fn a_certificate_without_its_private_key_is_rejected() {
         .unwrap()
         .with_client_cert_verifier(WebPkiClientVerifier::no_client_auth())
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(forged)));
-    settings.alpn_protocols = vec![b"ampora-peer/2".to_vec()];
+    settings.alpn_protocols = vec![b"ampora-peer/3".to_vec()];
     let impostor = Impostor::start(settings).await;
     one.book.set(address_map([(two.id, two.endpoint_at(impostor.address))]));
     let refused = one.poll(&two, "poll").await;

@@ -95,7 +95,6 @@ pub enum SessionOp {
 
 impl Command for NodeBatch {
     const PROPOSER: ProposerKind = ProposerKind::System;
-    const LEVEL: u16 = 1;
     type Output = Vec<OpOutcome>;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Vec<OpOutcome>, Rejection> {

@@ -9,6 +9,7 @@ use crate::effect::Effect;
 use crate::outcome::OpOutcome;
 use crate::records::{Delivery, DeliveryError, DeliveryState};
 use crate::state::Fleet;
+use crate::state::agents::forgotten::REMEMBER_ROWS;
 use crate::state::context::Context;
 
 /// The minimum number of rows that a rename changes: the agent's record under the old and the new uid.
@@ -40,8 +41,7 @@ impl Fleet {
         }
         let mut agent = (**agent).clone();
         let enrollment_rows = self.enrollments.get(&from).map_or(0, |_| ENROLLMENT_ROWS);
-        let Some(spare_rows) = cx.rows_left().checked_sub(RENAME_ROWS + enrollment_rows + self.rows_to_remember())
-        else {
+        let Some(spare_rows) = cx.rows_left().checked_sub(RENAME_ROWS + enrollment_rows + REMEMBER_ROWS) else {
             return OpOutcome::TooLarge;
         };
         // Three rows are budgeted per delivery: its old row, its new row and, if it cannot be moved, its dispatch.

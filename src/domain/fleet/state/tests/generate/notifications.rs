@@ -4,7 +4,7 @@ use super::*;
 use crate::proposal::{
     DeleteNotification, DropNotices, IncidentStep, NoteAttempt, NoteIncidents, NoteLosses, PutNotification,
 };
-use crate::records::{GroupLoss, Symptom};
+use crate::records::{Alert, GroupLoss};
 use crate::state::tests::notifications::settings;
 
 pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
@@ -29,13 +29,13 @@ pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
 }
 
 fn incident_step() -> impl Strategy<Value = IncidentStep> {
-    let symptom = || {
+    let alert = || {
         (vec(text(), 0..2), vec(text(), 0..2))
-            .prop_map(|(causes, groups)| Box::new(Symptom { causes, groups, ..Symptom::default() }))
+            .prop_map(|(causes, groups)| Box::new(Alert { causes, groups, ..Alert::default() }))
     };
     prop_oneof![
-        symptom().prop_map(IncidentStep::Open),
-        (number(), symptom()).prop_map(|(id, symptom)| IncidentStep::Continue(id, symptom)),
+        alert().prop_map(IncidentStep::Open),
+        (number(), alert()).prop_map(|(id, alert)| IncidentStep::Continue(id, alert)),
         (number(), number()).prop_map(|(id, until)| IncidentStep::Close(id, ampora_time::WallTime::from_ms(until))),
     ]
 }

@@ -1,12 +1,11 @@
-//! Writes the numbers, lists and quotations in the texts of symptoms.
+//! Writes the numbers, lists and quotations in the texts of alerts.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_api_types::sentences::enumerated;
-use ampora_fleet::records::{AgentRecord, ReleaseRef, Role};
+use ampora_fleet::records::{ReleaseRef, Role};
 use ampora_fleet::state::Fleet;
-use ampora_fleet::state::limits::NOTICE_GROUPS_MAX;
 use ampora_flow::Signal;
 
 use crate::flow::NO_GROUP;
@@ -18,19 +17,19 @@ const QUOTED_BYTES_MAX: usize = 200;
 /// The maximum size of the reason of a gate.
 const REASON_BYTES_MAX: usize = 500;
 
+/// The most groups that a filter names.
+const FILTER_GROUPS_MAX: usize = 32;
+
+/// The most sources or destinations that a text names.
+pub(super) const NAMED_MAX: usize = 3;
+
 /// The most affected agents in which a shared label is looked for.
 const AFFECTED_MAX: usize = 20_000;
 
 /// The number of other agents that must lack that label. They are a sample of a larger group.
 const COMPARED_MAX: usize = 2000;
 
-/// Returns the groups that a symptom lists.
-pub(super) fn listed<'a>(groups: impl IntoIterator<Item = &'a Arc<str>>) -> Vec<Arc<str>> {
-    let sorted: BTreeSet<_> = groups.into_iter().filter(|name| &***name != NO_GROUP).collect();
-    sorted.into_iter().take(NOTICE_GROUPS_MAX).cloned().collect()
-}
-
-/// Returns a sentence that begins with some groups. `verb` has the forms for one and for several.
+/// Returns a sentence that begins with some groups. Its verb has a form for one and for several.
 pub(super) fn about(groups: &BTreeSet<&Arc<str>>, [singular, plural]: [&str; 2], rest: &str) -> Arc<str> {
     let names: Vec<_> =
         groups.iter().map(|name| if &***name == NO_GROUP { "agents without a group" } else { name }).collect();
@@ -43,11 +42,14 @@ pub(super) fn about(groups: &BTreeSet<&Arc<str>>, [singular, plural]: [&str; 2],
     .into()
 }
 
-/// Returns a filter for the members of some groups that also meet `condition`.
+/// Returns a filter for the members of some groups that also meet `condition`. If the groups are too many to name, it
+/// has only the condition.
 pub(super) fn filter(condition: &str, groups: &BTreeSet<&Arc<str>>) -> Arc<str> {
-    let named = listed(groups.iter().copied());
-    let is_complete = named.len() == groups.len();
-    if is_complete { format!("{condition}, group in ({})", named.join(",")) } else { condition.to_owned() }.into()
+    let names: Vec<&str> = groups.iter().map(|name| &***name).collect();
+    if names.len() > FILTER_GROUPS_MAX || names.contains(&NO_GROUP) {
+        return condition.into();
+    }
+    format!("{condition}, group in ({})", names.join(",")).into()
 }
 
 pub(super) fn signals(signals: &BTreeSet<Signal>) -> String {
@@ -62,7 +64,7 @@ pub(super) fn rate(value: f64) -> String {
     if scaled < 10.0 { format!("{scaled:.1}{unit}/s") } else { format!("{scaled:.0}{unit}/s") }
 }
 
-/// Returns `revision 7`, or the version if the release has no number.
+/// Returns `revision 7`, or its versions if the revision has been removed.
 pub(super) fn release_name(fleet: &Fleet, group: &str, release: &ReleaseRef) -> String {
     fleet.revision_of(group, release.id).map_or_else(
         || release.versions().map(|(name, number, _)| format!("{name}@{number}")).collect::<Vec<_>>().join("+"),
@@ -96,35 +98,40 @@ pub(super) fn sentences(all: impl IntoIterator<Item = Option<String>>) -> Arc<st
 }
 
 /// Names the only affected agent, or a label that all have and that the other members of their groups lack.
-pub(super) fn who(index: &AgentIndex, affected: &[&IndexedAgent]) -> Option<String> {
+pub(super) fn describe_affected(index: &AgentIndex, affected: &[&IndexedAgent]) -> Option<String> {
     let first = affected.first()?.visible_to(Role::Viewer);
     if affected.len() == 1 {
-        return (!first.description.name().is_empty())
-            .then(|| format!("The agent is {}", quoted(first.description.name())));
+        let name = first.description.name();
+        return (!name.is_empty()).then(|| format!("The agent is {}", quoted(name)));
     }
     if affected.len() > AFFECTED_MAX {
         return None;
     }
+    let has_label = |agent: &IndexedAgent, (key, value): (&str, &str)| {
+        agent.visible_to(Role::Viewer).label(key) == Some(Some(value))
+    };
     let reported = first.description.labels().map(|label| (label.key, label.value));
-    let mut shared: Vec<_> =
-        first.profile.server_labels.iter().map(|(key, value)| (&**key, &**value)).chain(reported).collect();
-    let has = |agent: &AgentRecord, (key, value): (&str, &str)| agent.label(key) == Some(Some(value));
-    for agent in affected {
-        shared.retain(|label| has(agent.visible_to(Role::Viewer), *label));
-    }
+    let given = first.profile.server_labels.iter().map(|(key, value)| (&**key, &**value));
+    let mut shared: Vec<_> = given.chain(reported).collect();
     shared.retain(|(key, value)| key.len() + value.len() <= QUOTED_BYTES_MAX);
+    shared.retain(|label| affected.iter().all(|agent| has_label(agent, *label)));
+    if shared.is_empty() {
+        return None;
+    }
+
     let groups: BTreeSet<_> = affected.iter().map(|agent| &agent.assignment.group).collect();
-    let uids: BTreeSet<_> = affected.iter().filter(|_| !shared.is_empty()).map(|agent| agent.uid()).collect();
-    let members: usize = groups.iter().copied().flatten().map(|group| index.count_members(group)).sum();
-    let peers = index.unordered().filter(|it| groups.contains(&it.assignment.group));
-    let mut has_peers = false;
-    for peer in peers.step_by(members / COMPARED_MAX + 1).filter(|it| !uids.contains(&it.uid())) {
+    let uids: BTreeSet<_> = affected.iter().map(|agent| agent.uid()).collect();
+    let member_count: usize = groups.iter().copied().flatten().map(|group| index.count_members(group)).sum();
+    let members = index.unordered().filter(|agent| groups.contains(&agent.assignment.group));
+    let sample = members.step_by(member_count / COMPARED_MAX + 1);
+    let mut has_others = false;
+    for other in sample.filter(|agent| !uids.contains(&agent.uid()) && agent.record.team() == first.team()) {
+        has_others = true;
+        shared.retain(|label| !has_label(other, *label));
         if shared.is_empty() {
-            break;
-        } else if peer.record.team() == first.team() {
-            has_peers = true;
-            shared.retain(|label| !has(peer.visible_to(Role::Viewer), *label));
+            return None;
         }
     }
-    shared.first().filter(|_| has_peers).map(|(key, value)| format!("All have {key}={value}"))
+    let (key, value) = shared.first()?;
+    has_others.then(|| format!("All have {key}={value}"))
 }

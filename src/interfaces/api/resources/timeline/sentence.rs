@@ -1,8 +1,5 @@
-//! Puts an entry of the activity into words.
-//!
-//! A sentence is made from the entry as its reader gets it, so it tells nothing that the other fields hide.
+//! Puts an audit record into words. No sentence has an address or a selector, which only administrators may read.
 
-use ampora_api_types::activity::Activity;
 use ampora_api_types::audit_summary::assigned_version;
 use ampora_api_types::sentences::agents;
 use ampora_fleet::records::AuditAction;
@@ -22,14 +19,25 @@ const GROUP_SETTINGS: [(&str, &str); 10] = [
     ("plan", "changed the rollout plan of"),
 ];
 
-/// Returns the sentence of an entry. `action` is `None` if only another version knows it.
-pub(super) fn of(action: Option<AuditAction>, entry: &Activity) -> String {
-    let target = entry.agent_name.as_ref().unwrap_or(&entry.target);
-    let [before, after] = [&entry.before, &entry.after].map(|state| state.as_ref().unwrap_or(&Value::Null));
+/// The redacted facts of an audit record.
+pub(super) struct RecordFacts<'a> {
+    /// The name of the action, which may be one that only a later version knows.
+    pub(super) action: &'a str,
+    pub(super) target: &'a str,
+    pub(super) agent_name: Option<&'a str>,
+    pub(super) before: &'a Value,
+    pub(super) after: &'a Value,
+}
+
+/// Returns the words that follow the name of the actor, or the whole sentence if no operator caused the event.
+pub(super) fn of(facts: &RecordFacts<'_>) -> String {
+    let RecordFacts { agent_name, before, after, .. } = *facts;
+    let action = AuditAction::named(facts.action);
+    let target = agent_name.unwrap_or(facts.target);
     let name = after["name"].as_str().or(before["name"].as_str());
     let detailed = match action {
-        None => Some(format!("{} {target}", entry.action.replace(['.', '_'], " "))),
-        Some(AuditAction::GroupPut) if entry.before.is_some() => group_change(before, after, target),
+        None => Some(format!("{} {target}", facts.action.replace(['.', '_'], " "))),
+        Some(AuditAction::GroupPut) => group_change(before, after, target),
         Some(AuditAction::GroupRevert) => assigned_version(after).map(|to| format!("rolled {target} back to {to}")),
         Some(AuditAction::GroupQuarantine) => {
             assigned_version(before).map(|it| format!("{it} was blocked in {target}"))
@@ -37,7 +45,7 @@ pub(super) fn of(action: Option<AuditAction>, entry: &Activity) -> String {
         Some(AuditAction::RolloutStart) => {
             assigned_version(after).map(|it| format!("started the rollout of {it} to {target}"))
         }
-        Some(AuditAction::DispatchCreate) => Some(dispatched(after, entry.agent_name.as_deref())),
+        Some(AuditAction::DispatchCreate) => Some(dispatched(after, agent_name)),
         Some(AuditAction::PersonDelete) => name.map(|name| format!("removed {name}")),
         Some(_) => None,
     };
@@ -79,11 +87,10 @@ mod tests {
 
     use super::*;
 
-    /// Returns the sentence of an entry about `prod`, as an admin reads it if there are `states`.
+    /// Returns the sentence of a record about `prod`.
     fn text(action: &str, states: Option<[Value; 2]>, agent_name: Option<&str>) -> String {
-        let entry = json!({"action": action, "agent_name": agent_name, "at": "", "id": "1", "target": "prod"});
-        let (before, after) = states.map(<(Value, Value)>::from).unzip();
-        of(AuditAction::named(action), &Activity { before, after, ..serde_json::from_value(entry).unwrap() })
+        let [before, after] = &states.unwrap_or_default();
+        of(&RecordFacts { action, target: "prod", agent_name, before, after })
     }
 
     fn runs(version: u32) -> Value {
@@ -98,7 +105,7 @@ mod tests {
 
     #[test]
     fn the_states_add_details() {
-        assert_eq!(text("group.put", None, None), "changed group prod");
+        assert_eq!(text("group.put", Some([json!({}), json!({})]), None), "changed group prod");
         assert_eq!(text("token.delete", None, None), "revoked API token prod");
         let restart = json!({"action": "restart", "target": {"eligible": 2}});
         for (action, before, after, expected) in [

@@ -1,0 +1,84 @@
+//! Reads the audit records for the timeline, newest first.
+
+use std::sync::Arc;
+
+use ampora_fleet::records::AuditRecord;
+use ampora_fleet::state::Fleet;
+use ampora_time::WallTime;
+
+use super::SKEW_MS;
+use crate::Api;
+use crate::resources::audit::{RECORDS_PER_READ, SCANNED_MAX, read_rows};
+
+/// Returns the number of the last audit record before a time, by bisection. A team searches all records.
+pub(super) async fn last_before(api: &Api, fleet: &Fleet, time: WallTime) -> u64 {
+    let mut low = fleet.audit().first.saturating_sub(1);
+    let mut high = fleet.audit().last;
+    if time >= api.backend.now().wall_time {
+        return high;
+    }
+    while low < high {
+        let middle = high - (high - low) / 2;
+        if api.audit_time(middle).await.is_some_and(|at| at >= time) {
+            high = middle - 1;
+        } else {
+            low = middle;
+        }
+    }
+    high
+}
+
+/// The result of [`AuditReader::peek`].
+pub(super) enum Next {
+    Record(Arc<AuditRecord>),
+    /// No older record is in the range of time.
+    End,
+    /// The request has read all records that it may.
+    ScanLimitReached,
+}
+
+/// Reads the audit records backwards, in batches.
+pub(super) struct AuditReader<'a> {
+    api: &'a Api,
+    /// The number of the oldest record.
+    first: u64,
+    since: WallTime,
+    /// The readable records of the last batch, oldest first.
+    batch: Vec<Arc<AuditRecord>>,
+    /// The lowest number that the last batch covers.
+    batch_start: u64,
+    scanned: u64,
+}
+
+impl<'a> AuditReader<'a> {
+    pub(super) fn new(api: &'a Api, fleet: &Fleet, since: WallTime) -> Self {
+        Self { api, first: fleet.audit().first.max(1), since, batch: Vec::new(), batch_start: u64::MAX, scanned: 0 }
+    }
+
+    /// Returns the newest readable record up to `seq`, and lowers `seq` to its number. At the end, `seq` becomes 0.
+    pub(super) async fn peek(&mut self, seq: &mut u64) -> Next {
+        loop {
+            while self.batch.pop_if(|record| record.seq > *seq).is_some() {}
+            if let Some(record) = self.batch.last() {
+                if record.at + SKEW_MS < self.since {
+                    *seq = 0;
+                    return Next::End;
+                }
+                *seq = record.seq;
+                return Next::Record(Arc::clone(record));
+            }
+            *seq = (*seq).min(self.batch_start.saturating_sub(1));
+            if *seq < self.first {
+                *seq = 0;
+                return Next::End;
+            }
+            if self.scanned >= SCANNED_MAX {
+                return Next::ScanLimitReached;
+            }
+            self.batch_start = seq.saturating_sub(RECORDS_PER_READ - 1).max(self.first);
+            let rows = read_rows(self.api, self.batch_start, *seq).await;
+            self.batch = rows.into_iter().filter_map(|read| read.row.ok().flatten()).collect();
+            self.scanned += RECORDS_PER_READ;
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! The alerts about data that is lost.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_api_types::sentences::{agents, enumerated};
+use ampora_fleet::records::{Alert, AlertCode, Cause};
+use ampora_fleet::state::Fleet;
+use ampora_flow::{Rates, Signal};
+
+use super::wording::{self, NAMED_MAX, describe_affected, quoted, sentences};
+use super::{ActiveAlert, AlertContext, agent_count, group_name, rollouts, sorted_groups};
+use crate::flow::SharedLoss;
+
+/// The maximum number of these alerts in one team.
+const TEAM_ALERTS_MAX: usize = 10;
+
+/// The maximum number of destinations that are causes of one alert.
+const DESTINATIONS_MAX: usize = 64;
+
+/// The place at which data is lost: on the way to a destination, or else inside the collectors of a group.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum LossPlace<'a> {
+    Destination(&'a Arc<str>),
+    Group(&'a Arc<str>),
+}
+
+/// The agents that lose data at one place.
+#[derive(Default)]
+struct Losses<'a> {
+    by_signal: BTreeMap<Signal, SharedLoss>,
+    groups: BTreeSet<&'a Arc<str>>,
+    /// There are several only if one rollout may have caused their losses.
+    destinations: BTreeSet<&'a Arc<str>>,
+}
+
+impl<'a> Losses<'a> {
+    /// Returns the only group, if its open rollout began before these losses.
+    fn suspected_group(&self, fleet: &Fleet) -> Option<&'a Arc<str>> {
+        if self.groups.len() != 1 {
+            return None;
+        }
+        let group = *self.groups.first()?;
+        let started_at = fleet.open_rollout(group)?.started_at;
+        self.by_signal.values().all(|loss| loss.since >= started_at).then_some(group)
+    }
+
+    /// Adds the losses of the same agents at another place.
+    fn join(&mut self, other: Self) {
+        for (signal, loss) in other.by_signal {
+            let known = self.by_signal.entry(signal).or_insert(loss);
+            *known = SharedLoss { agents: known.agents.max(loss.agents), since: known.since.min(loss.since) };
+        }
+        self.groups.extend(other.groups);
+        self.destinations.extend(other.destinations);
+    }
+
+    /// Returns the number of agents that lose the most affected signal. An agent may lose several.
+    fn agents(&self) -> usize {
+        self.by_signal.values().map(|loss| loss.agents).max().unwrap_or(0)
+    }
+}
+
+/// The texts for [`Alert::figure`] and [`Alert::baseline`].
+pub(super) struct LostShare {
+    pub(super) figure: Arc<str>,
+    pub(super) baseline: Arc<str>,
+}
+
+/// Returns one alert for each team and place, apart from the losses that belong to a stopped rollout.
+pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
+    let fleet = &context.index.fleet;
+    let mut teams = BTreeMap::<_, BTreeMap<_, Losses<'_>>>::new();
+    for (key, loss) in &context.figures.losses {
+        if rollouts::explains_loss(fleet, &key.group, loss.since, context.now) {
+            continue;
+        }
+        let place = key.destination.as_ref().map_or(LossPlace::Group(&key.group), LossPlace::Destination);
+        let team = fleet.group(&key.group).and_then(|group| group.team.as_ref());
+        let losses = teams.entry(team).or_default().entry(place).or_default();
+        losses.by_signal.entry(key.signal).and_modify(|known| known.merge(*loss)).or_insert(*loss);
+        losses.groups.insert(&key.group);
+        losses.destinations.extend(&key.destination);
+    }
+    let mut alerts = Vec::new();
+    for (team, places) in teams {
+        let mut causes = merge_by_cause(fleet, places);
+        causes.sort_by_key(|losses| Reverse(losses.agents()));
+        for losses in causes.iter().take(TEAM_ALERTS_MAX) {
+            let alert = Alert { team: team.cloned(), ..alert_for(context, losses) };
+            alerts.push(context.firing_after(alert, context.pending_ms));
+        }
+    }
+    alerts
+}
+
+fn merge_by_cause<'a>(fleet: &Fleet, places: BTreeMap<LossPlace<'a>, Losses<'a>>) -> Vec<Losses<'a>> {
+    let on_the_way = places.iter().filter(|(place, _)| matches!(place, LossPlace::Destination(_)));
+    let cannot_deliver: BTreeSet<_> = on_the_way.flat_map(|(_, losses)| losses.groups.iter().copied()).collect();
+    let mut merged = BTreeMap::<_, Losses<'_>>::new();
+    for (place, losses) in places {
+        // A full queue makes receivers refuse, which is the same cause.
+        if matches!(place, LossPlace::Group(group) if cannot_deliver.contains(group)) {
+            continue;
+        }
+        // So is a revision that breaks several exporters.
+        let cause = losses.suspected_group(fleet).map_or(place, LossPlace::Group);
+        merged.entry(cause).or_default().join(losses);
+    }
+    merged.into_values().collect()
+}
+
+fn alert_for(context: &AlertContext<'_>, losses: &Losses<'_>) -> Alert {
+    let groups = &losses.groups;
+    let signals: BTreeSet<_> = losses.by_signal.keys().copied().collect();
+    let destinations: Vec<Arc<str>> =
+        losses.destinations.iter().take(DESTINATIONS_MAX).map(|name| quoted(name).into()).collect();
+    let mut causes: Vec<_> = destinations.iter().cloned().map(Cause::LossTo).collect();
+    let place = if destinations.is_empty() {
+        causes.extend(groups.iter().map(|group| Cause::LossWithin(group_name(group))));
+        "inside the collector".to_owned()
+    } else {
+        format!("on the way to {}", enumerated(&destinations[..destinations.len().min(NAMED_MAX)]))
+    };
+    // The gate may yet blame an open rollout.
+    let open = groups.iter().filter_map(|group| context.index.fleet.open_rollout(group));
+    causes.extend(open.map(|rollout| rollouts::cause_of(rollout)));
+
+    let subject = agents(losses.agents());
+    let verb = if losses.agents() == 1 { "loses" } else { "lose" };
+    let losing: Vec<_> =
+        groups.iter().filter_map(|group| context.survey.losing.get(&***group)).flatten().copied().collect();
+    // Other agents of these groups may lose data elsewhere.
+    let affected = if losing.len() == losses.agents() { describe_affected(context.index, &losing) } else { None };
+    let LostShare { figure, baseline } = lost_share(context, groups, &signals)
+        .unwrap_or_else(|| LostShare { figure: subject.as_str().into(), baseline: Arc::default() });
+    Alert {
+        is_error: true,
+        causes,
+        groups: sorted_groups(groups.iter().copied()),
+        title: wording::about(groups, ["loses", "lose"], &wording::signals(&signals)),
+        detail: sentences([Some(format!("{subject} {verb} {} {place}", wording::signals(&signals))), affected]),
+        figure,
+        baseline,
+        agents: agent_count(losses.agents()),
+        filter: Some(wording::filter("flow=losing", groups)),
+        signals,
+        destination: if destinations.len() == 1 { destinations.first().cloned() } else { None },
+        since: losses.by_signal.values().map(|loss| loss.since).min().unwrap_or_default(),
+        ..Alert::new(AlertCode::DataLoss)
+    }
+}
+
+/// Returns the share that some groups lose of the worst of these signals, and its rates. A stuck queue has none yet.
+pub(super) fn lost_share(
+    context: &AlertContext<'_>,
+    groups: &BTreeSet<&Arc<str>>,
+    signals: &BTreeSet<Signal>,
+) -> Option<LostShare> {
+    let rates = signals.iter().map(|signal| {
+        let mut sum = Rates::default();
+        for figures in groups.iter().filter_map(|group| context.figures.of_group(group)) {
+            sum += figures[*signal].rates;
+        }
+        let lost = sum.refused + sum.failed;
+        let total = (lost + sum.sent).max(sum.accepted + sum.refused);
+        (lost, total)
+    });
+    let share = |(lost, total): &(f64, f64)| lost / total;
+    let (lost, total) =
+        rates.filter(|(lost, _)| *lost > 0.0).max_by(|one, other| share(one).total_cmp(&share(other)))?;
+    Some(LostShare {
+        figure: format!("{:.0} % lost", (100.0 * lost / total).max(1.0)).into(),
+        baseline: format!("{} of {}", wording::rate(lost), wording::rate(total)).into(),
+    })
+}

@@ -1,0 +1,181 @@
+//! The alerts about agents that have vanished, and about groups that have no agent left.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_api_types::agents::{AgentState, Condition};
+use ampora_api_types::sentences::{agents, number};
+use ampora_fleet::records::{Alert, AlertCode, Cause, Group, WatchedSource};
+use ampora_time::WallTime;
+
+use super::survey::{MissingAgent, TeamInGroup};
+use super::wording::{self, describe_affected, sentences};
+use super::{ActiveAlert, AlertContext, agent_count, group_name, sorted_groups};
+use crate::index::IndexedAgent;
+
+/// The time within which agents must vanish to have one cause, and by which a replacement may precede them.
+const TOGETHER_MS: u64 = 300_000;
+
+/// The longest time for which a host may be away, such as for a reboot.
+const AWAY_MS_MAX: u64 = 120_000;
+
+/// The smallest share of a group, in percent, whose loss is an alert.
+const LOST_PERCENT_MIN: usize = 5;
+
+/// The agents that one team has lost from one group.
+struct Loss<'a> {
+    place: TeamInGroup,
+    agents: Vec<&'a IndexedAgent>,
+    since: WallTime,
+    /// The number of agents that are still connected.
+    connected: usize,
+    /// Whether the group's watch has found it without agents.
+    is_silent: bool,
+    pending_ms: u64,
+}
+
+/// Agents that vanished at about the same time.
+struct Departure<'a> {
+    /// The latest first.
+    agents: Vec<MissingAgent<'a>>,
+    /// The number of those whose place no new agent has taken.
+    unreplaced: usize,
+}
+
+/// Returns one alert for the groups of a team that have lost agents at about the same time.
+pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
+    let ages = ages_of_connected_agents(context);
+    let mut losses = BTreeMap::new();
+    for (place, missing) in &context.survey.missing {
+        if let Some(loss) = find_loss(context, place, missing, ages.get(place).map_or(&[], Vec::as_slice)) {
+            losses.insert(place.clone(), loss);
+        }
+    }
+    for group in context.index.fleet.groups(None) {
+        let mut silences = context.watches.silences(&group.name);
+        if let Some(silence) = silences.find(|silence| *silence.source == WatchedSource::Agents) {
+            let place = TeamInGroup { team: group.team.clone(), group: Arc::clone(&group.name) };
+            let since = silence.since;
+            let loss = losses.entry(place.clone());
+            let loss =
+                loss.or_insert(Loss { place, agents: Vec::new(), since, connected: 0, is_silent: true, pending_ms: 0 });
+            loss.is_silent = true;
+        }
+    }
+    let mut losses: Vec<_> = losses.into_values().collect();
+    losses.sort_by_key(|loss| (loss.place.team.clone(), loss.since));
+    let are_related = |earlier: &Loss<'_>, later: &Loss<'_>| {
+        earlier.place.team == later.place.team && later.since.ms_since(earlier.since) <= AWAY_MS_MAX
+    };
+    losses.chunk_by(are_related).filter_map(|related| alert_for(context, related)).collect()
+}
+
+/// Returns the ages of the connected agents in the groups that miss some, in milliseconds and youngest first.
+fn ages_of_connected_agents(context: &AlertContext<'_>) -> BTreeMap<TeamInGroup, Vec<u64>> {
+    let mut ages = BTreeMap::<TeamInGroup, Vec<u64>>::new();
+    let groups: BTreeSet<_> = context.survey.missing.keys().map(|place| &*place.group).collect();
+    if groups.is_empty() {
+        return ages;
+    }
+    for agent in context.index.unordered().filter(|agent| agent.state == AgentState::Connected) {
+        if groups.contains(agent.assignment.group.as_deref().unwrap_or_default()) {
+            ages.entry(TeamInGroup::of(agent)).or_default().push(context.now.ms_since(agent.record.first_seen));
+        }
+    }
+    for ages in ages.values_mut() {
+        ages.sort_unstable();
+    }
+    ages
+}
+
+fn find_loss<'a>(
+    context: &AlertContext<'_>,
+    place: &TeamInGroup,
+    missing: &[MissingAgent<'a>],
+    ages: &[u64],
+) -> Option<Loss<'a>> {
+    let group = context.index.fleet.group(&place.group);
+    let silence_ms = u64::from(group.map_or(Group::SILENCE_SECONDS, |group| group.silence_seconds())) * 1000;
+    let connected = context.survey.of_team(place.team.as_ref(), &place.group).connected;
+    let Departure { agents, unreplaced } = worst_departure(missing, ages)?;
+    if silence_ms == 0 || unreplaced * 100 < LOST_PERCENT_MIN * (connected + unreplaced) {
+        return None;
+    }
+    Some(Loss {
+        place: place.clone(),
+        since: context.now - agents.last()?.missing_ms,
+        agents: agents.iter().map(|missing| missing.agent).collect(),
+        connected,
+        is_silent: false,
+        pending_ms: silence_ms.min(AWAY_MS_MAX),
+    })
+}
+
+/// Finds the departure that has left the most agents unreplaced. `ages` are those of the connected agents.
+fn worst_departure<'a>(missing: &[MissingAgent<'a>], ages: &[u64]) -> Option<Departure<'a>> {
+    let mut missing = missing.to_vec();
+    missing.sort_by_key(|missing| missing.missing_ms);
+    // Each agent in turn is taken as the first that vanished.
+    let candidates = missing.iter().enumerate().map(|(end, first)| {
+        let start = missing.partition_point(|later| later.missing_ms + TOGETHER_MS < first.missing_ms);
+        // An agent that is older than the one that has vanished has not taken its place.
+        let lived_ms = first.agent.record.last_change.ms_since(first.agent.record.first_seen);
+        let replacements = ages.partition_point(|age_ms| *age_ms < first.missing_ms + TOGETHER_MS.min(lived_ms / 2));
+        ((end + 1 - start).saturating_sub(replacements), start..=end)
+    });
+    let (unreplaced, range) = candidates.max_by_key(|(unreplaced, _)| *unreplaced)?;
+    (unreplaced > 0).then(|| Departure { agents: missing[range].to_vec(), unreplaced })
+}
+
+fn alert_for(context: &AlertContext<'_>, losses: &[Loss<'_>]) -> Option<ActiveAlert> {
+    let first = losses.first()?;
+    let team = &first.place.team;
+    let groups: BTreeSet<_> = losses.iter().map(|loss| &loss.place.group).collect();
+    let lost: Vec<_> = losses.iter().flat_map(|loss| &loss.agents).copied().collect();
+    let connected: usize = losses.iter().map(|loss| loss.connected).sum();
+    // In a group of several teams, only its owner learns that no agent is left.
+    let is_empty = |loss: &Loss<'_>| {
+        let is_owner = context.index.fleet.group(&loss.place.group).is_some_and(|group| group.team == *team);
+        is_owner && context.survey.of_group(&loss.place.group).connected == 0
+    };
+    let code = if losses.iter().any(is_empty) {
+        AlertCode::Silence
+    } else if lost.iter().all(|agent| agent.condition == Condition::Stale) {
+        AlertCode::AgentsStale
+    } else {
+        AlertCode::AgentsLost
+    };
+    let what = if losses.iter().all(is_empty) {
+        "no connected agent".to_owned()
+    } else {
+        format!("lost {}", agents(lost.len()))
+    };
+    let how = match lost.len() {
+        0 => "The last agent has shut down".to_owned(),
+        count => format!("{} vanished without shutting down", agents(count)),
+    };
+    let mut causes: Vec<_> = groups.iter().map(|group| Cause::AgentsLost(group_name(group))).collect();
+    for loss in losses.iter().filter(|loss| loss.is_silent) {
+        causes.push(Cause::SilentSource { group: Arc::clone(&loss.place.group), source: WatchedSource::Agents });
+    }
+    let baseline =
+        if lost.is_empty() { "connected".to_owned() } else { format!("of {}", number(connected + lost.len())) };
+    let alert = Alert {
+        is_error: code == AlertCode::Silence,
+        team: team.clone(),
+        causes,
+        groups: sorted_groups(groups.iter().copied()),
+        title: wording::about(&groups, ["has", "have"], &what),
+        detail: sentences([Some(how), describe_affected(context.index, &lost)]),
+        figure: agents(lost.len()).into(),
+        baseline: baseline.into(),
+        agents: agent_count(lost.len()),
+        filter: Some(wording::filter("state!=connected", &groups)),
+        since: first.since,
+        ..Alert::new(code)
+    };
+    // No agent can return while the cluster is down, so only the time in which this node has listened counts.
+    let away_ms = |loss: &Loss<'_>| context.now.ms_since(loss.since).min(context.watches.listening_ms());
+    let is_firing = losses.iter().any(|loss| loss.is_silent || away_ms(loss) >= loss.pending_ms);
+    Some(ActiveAlert { alert, is_firing })
+}

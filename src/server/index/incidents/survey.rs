@@ -1,0 +1,135 @@
+//! The one pass over all agents, which counts them and gathers those that have some trouble.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_api_types::agents::{AgentState, Condition, ConfigCondition, ConfigState};
+use ampora_api_types::flow::FlowState;
+
+use crate::flow::NO_GROUP;
+use crate::index::{AgentIndex, IndexedAgent};
+use crate::state::StateContext;
+
+/// The time after which nobody waits for a missing agent any more.
+const MISSING_MS_MAX: u64 = 86_400_000;
+
+/// The agents that one team has in one group.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct TeamInGroup {
+    pub(super) team: Option<Arc<str>>,
+    /// [`NO_GROUP`] for the agents without one.
+    pub(super) group: Arc<str>,
+}
+
+impl TeamInGroup {
+    pub(super) fn of(agent: &IndexedAgent) -> Self {
+        let group = agent.assignment.group.clone().unwrap_or_else(|| NO_GROUP.into());
+        Self { team: agent.record.team().cloned(), group }
+    }
+}
+
+/// An agent that has vanished without a goodbye.
+#[derive(Clone, Copy)]
+pub(super) struct MissingAgent<'a> {
+    pub(super) agent: &'a IndexedAgent,
+    pub(super) missing_ms: u64,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct AgentCounts {
+    pub(super) members: usize,
+    pub(super) connected: usize,
+}
+
+/// Whether the agents of a group send their own metrics although Ampora has not asked for them. The highest value of any
+/// agent counts.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum UnrequestedMetrics {
+    #[default]
+    Never,
+    /// An agent may send them, but none have arrived.
+    Possible,
+    Sent,
+}
+
+#[derive(Default)]
+pub(super) struct AgentSurvey<'a> {
+    /// By group, and then by team.
+    counts: BTreeMap<&'a str, BTreeMap<Option<&'a str>, AgentCounts>>,
+    pub(super) missing: BTreeMap<TeamInGroup, Vec<MissingAgent<'a>>>,
+    /// The agents that are not disconnected, and are unhealthy or lack their revision for a lasting reason.
+    pub(super) troubled: Vec<&'a IndexedAgent>,
+    /// By group.
+    pub(super) unrequested_metrics: BTreeMap<&'a str, UnrequestedMetrics>,
+    /// The agents that lose data, by group.
+    pub(super) losing: BTreeMap<&'a str, Vec<&'a IndexedAgent>>,
+}
+
+impl<'a> AgentSurvey<'a> {
+    pub(super) fn of(index: &'a AgentIndex, context: StateContext) -> Self {
+        let mut survey = Self::default();
+        for agent in index.unordered() {
+            survey.add(index, agent, context);
+        }
+        // The agents that an alert names must be the same on every node.
+        for agents in survey.missing.values_mut() {
+            agents.sort_by_cached_key(|missing| missing.agent.uid());
+        }
+        for agents in survey.losing.values_mut().chain([&mut survey.troubled]) {
+            agents.sort_by_cached_key(|agent| agent.uid());
+        }
+        survey
+    }
+
+    fn add(&mut self, index: &AgentIndex, agent: &'a IndexedAgent, context: StateContext) {
+        let group = agent.assignment.group.as_deref().unwrap_or(NO_GROUP);
+        let counts = self.counts.entry(group).or_default().entry(agent.assignment.team.as_deref()).or_default();
+        counts.members += 1;
+        if agent.state == AgentState::Connected {
+            counts.connected += 1;
+            if agent.flow.state() == FlowState::Losing {
+                self.losing.entry(group).or_default().push(agent);
+            }
+        } else {
+            // The agents of a node that has stopped are on their way to another one.
+            let is_missing = agent.state == AgentState::Disconnected || agent.owner().is_some();
+            if is_missing
+                && let Some(missing_ms) = context.ms_missing(&index.fleet, &agent.record)
+                && missing_ms < MISSING_MS_MAX
+            {
+                self.missing.entry(TeamInGroup::of(agent)).or_default().push(MissingAgent { agent, missing_ms });
+            }
+        }
+
+        let has_sent_metrics = agent.flow.state() != FlowState::Off;
+        if !agent.assignment.reports_own_metrics && (has_sent_metrics || !agent.assignment.accepts_config) {
+            let own = if has_sent_metrics { UnrequestedMetrics::Sent } else { UnrequestedMetrics::Possible };
+            let highest = self.unrequested_metrics.entry(group).or_default();
+            *highest = own.max(*highest);
+        }
+
+        let is_troubled = agent.condition == Condition::Unhealthy
+            || matches!(agent.config_state(), ConfigState::Failed | ConfigState::Blocked)
+            || agent.config == ConfigCondition::NoCapability;
+        if is_troubled && agent.state != AgentState::Disconnected {
+            self.troubled.push(agent);
+        }
+    }
+
+    /// Counts the members of a group, or the agents without one.
+    pub(super) fn of_group(&self, group: &str) -> AgentCounts {
+        let mut sum = AgentCounts::default();
+        for counts in self.counts.get(group).into_iter().flat_map(BTreeMap::values) {
+            sum.members += counts.members;
+            sum.connected += counts.connected;
+        }
+        sum
+    }
+
+    /// Like [`Self::of_group`], for the agents of one team. An alert of that team must not tell of others.
+    pub(super) fn of_team(&self, team: Option<&Arc<str>>, group: &str) -> AgentCounts {
+        let team = team.map(|name| &**name);
+        let mut teams = self.counts.get(group).into_iter().flatten();
+        teams.find(|(name, _)| **name == team).map(|(_, counts)| *counts).unwrap_or_default()
+    }
+}

@@ -1,0 +1,83 @@
+//! Recovers the subjects of audit records from their texts. The fields that are hashed stay exactly as they were.
+
+use std::sync::Arc;
+
+use ampora_fleet::records::{AuditComment, AuditRecord, AuditSubject, RevisionName};
+use ampora_ids::{ChangeRequestId, InstanceUid, RolloutId};
+use serde_json::Value;
+
+use super::layouts::Input;
+use crate::codec::CodecError;
+
+pub(super) fn record(input: &mut Input<'_>) -> Result<AuditRecord, CodecError> {
+    let mut record = AuditRecord {
+        seq: input.read()?,
+        index: input.read()?,
+        at: input.read()?,
+        deadline_time: input.read()?,
+        actor: input.read()?,
+        from: input.read()?,
+        request_id: input.read()?,
+        action: input.read()?,
+        target: input.read()?,
+        before: input.read()?,
+        after: input.read()?,
+        previous: input.read()?,
+        hash: input.read()?,
+        team: input.read()?,
+        subject: AuditSubject::default(),
+    };
+    record.subject = subject_of(&record);
+    Ok(record)
+}
+
+fn state_after(record: &AuditRecord) -> Value {
+    serde_json::from_str(&record.after).unwrap_or_default()
+}
+
+fn subject_of(record: &AuditRecord) -> AuditSubject {
+    let after = state_after(record);
+    let target = &*record.target;
+    let (resource, _) = record.action.split_once('.').unwrap_or_default();
+    let groups = match resource {
+        _ if &*record.action == "rollout.take_over" => "",
+        "group" | "change" | "sample" => target,
+        "rollout" => target.rsplit(" to ").next().unwrap_or_default(),
+        "part" => target.rsplit(" in ").next().unwrap_or_default(),
+        "change_request" => after["groups"].as_str().unwrap_or_default(),
+        _ => "",
+    };
+    let agent = if resource == "agent" { Some(target) } else { after["target"]["agent"].as_str() };
+    AuditSubject {
+        groups: groups.split(", ").filter(|name| !name.is_empty()).map(Arc::from).collect(),
+        agent: agent.and_then(|uid| InstanceUid::parse_str(uid).ok()),
+        revision: after["revision_name"].as_str().and_then(revision_name),
+        rollout: after["rollout"].as_str().and_then(|id| id.parse().ok()).map(RolloutId),
+        change_request: if resource == "change_request" { target.parse().ok().map(ChangeRequestId) } else { None },
+        version: if resource == "version" { version_name(target) } else { None },
+        ..AuditSubject::default()
+    }
+}
+
+/// Parses `GROUP revision NUMBER: SUMMARY`.
+fn revision_name(text: &str) -> Option<RevisionName> {
+    let (_, rest) = text.split_once(" revision ")?;
+    let (number, summary) = rest.split_once(": ")?;
+    Some(RevisionName { number: number.parse().ok()?, summary: summary.into() })
+}
+
+/// Parses `NAME@NUMBER`.
+fn version_name(text: &str) -> Option<(Arc<str>, u32)> {
+    let (name, number) = text.split_once('@')?;
+    Some((name.into(), number.parse().ok()?))
+}
+
+/// Gives the records of one log entry the comment that one of them holds.
+pub(super) fn attach_comment(records: &mut [AuditRecord]) {
+    let Some(holder) = records.iter().find(|record| &*record.action == "change.comment") else { return };
+    let team = holder.team.clone();
+    let Some(text) = state_after(holder)["comment"].as_str().map(Arc::<str>::from) else { return };
+    for record in records {
+        record.subject.comment = Some(AuditComment { text: Arc::clone(&text), is_for_team: record.team == team });
+    }
+}

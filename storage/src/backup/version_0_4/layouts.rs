@@ -1,0 +1,343 @@
+//! The encoding of records in version 0.4.0: plain bincode, in which a struct is its fields without a header.
+//!
+//! Most records had the fields that they have now, and are read directly into their present types. Each of the others has
+//! a function here. A record that gains a field needs one too, which the tests of this module then show.
+
+use std::any::type_name;
+use std::sync::Arc;
+
+use ampora_fleet::records::{
+    AgentRecord, AuditRecord, BadHealth, ChangeRequest, FileRules, Group, Health, Incident, LabelUse, Overlay,
+    PackageAggregate, Premises, Profile, Rollout, RolloutHistory, Source,
+};
+use ampora_time::{DeadlineTime, WallTime};
+use serde::Deserializer;
+use serde::de::{DeserializeOwned, Visitor};
+
+use super::{audit, incidents};
+use crate::codec::{CodecError, CountedFields, Decoder, StructLayout, to_bytes};
+
+pub(super) struct OldLayout;
+
+pub(super) type Input<'a> = Decoder<'a, OldLayout>;
+
+impl StructLayout for OldLayout {
+    fn read_struct<'de, V: Visitor<'de>>(
+        input: &mut Input<'_>,
+        field_count: usize,
+        visitor: V,
+    ) -> Result<V::Value, CodecError> {
+        match convert(type_name::<V::Value>(), input) {
+            Some(converted) => CountedFields::read_struct(&mut Decoder::new(&converted?), field_count, visitor),
+            None => input.deserialize_tuple(field_count, visitor),
+        }
+    }
+}
+
+/// If the named type had another layout, reads a value of it and returns its present encoding. This lets a record be
+/// converted wherever it occurs, without a copy of every record that contains it.
+fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecError>> {
+    macro_rules! with_readers {
+        ($($record:ty => $read:path,)+) => {
+            $(if name == type_name::<$record>() {
+                return Some($read(input).and_then(|record: $record| to_bytes(&record)));
+            })+
+        };
+    }
+    with_readers! {
+        AgentRecord => agent,
+        AuditRecord => audit::record,
+        BadHealth => bad_health,
+        ChangeRequest => change_request,
+        Group => group,
+        Health => health,
+        Incident => incidents::incident,
+        Overlay => overlay,
+        PackageAggregate => package_aggregate,
+        Premises => premises,
+        Rollout => rollout,
+        RolloutHistory => rollout_history,
+        Source => source,
+    }
+    None
+}
+
+/// A `bool` to which 2 was added if the record ends with the fields that version 0.4.0 introduced.
+#[derive(Clone, Copy)]
+struct GrowthFlag {
+    value: bool,
+    has_grown: bool,
+}
+
+impl GrowthFlag {
+    fn read(input: &mut Input<'_>) -> Result<Self, CodecError> {
+        let byte: u8 = input.read()?;
+        Ok(Self { value: byte & 1 != 0, has_grown: byte & 2 != 0 })
+    }
+
+    /// Reads one of those fields.
+    fn added<T: DeserializeOwned + Default>(self, input: &mut Input<'_>) -> Result<T, CodecError> {
+        if self.has_grown { input.read() } else { Ok(T::default()) }
+    }
+}
+
+/// The fields of the profile stood between the others.
+fn agent(input: &mut Input<'_>) -> Result<AgentRecord, CodecError> {
+    let uid = input.read()?;
+    let description = input.read()?;
+    let server_labels = input.read()?;
+    let capabilities = input.read()?;
+    let health = input.read()?;
+    let config = input.read()?;
+    let rollout_history = input.read()?;
+    let effective = input.read()?;
+    let components_hash = input.read()?;
+    let components = input.read()?;
+    let packages = input.read()?;
+    Ok(AgentRecord {
+        uid,
+        description,
+        capabilities,
+        health,
+        config,
+        rollout_history,
+        effective,
+        body_node: input.read()?,
+        session: input.read()?,
+        released: input.read()?,
+        first_seen: input.read()?,
+        last_change: input.read()?,
+        profile: Arc::new(Profile {
+            server_labels,
+            components_hash,
+            components,
+            packages,
+            custom_capabilities: input.read()?,
+        }),
+    })
+}
+
+fn health(input: &mut Input<'_>) -> Result<Health, CodecError> {
+    let flag = GrowthFlag::read(input)?;
+    Ok(Health {
+        healthy: flag.value,
+        status: input.read()?,
+        last_error: input.read()?,
+        since: input.read()?,
+        body: input.read()?,
+        components: flag.added(input)?,
+    })
+}
+
+fn bad_health(input: &mut Input<'_>) -> Result<BadHealth, CodecError> {
+    let flag = GrowthFlag::read(input)?;
+    Ok(BadHealth {
+        precedes_offer: flag.value,
+        has_worked: input.read()?,
+        expects_restart: input.read()?,
+        episodes: input.read()?,
+        past_ms: input.read()?,
+        since: input.read()?,
+        illness_before: flag.added(input)?,
+        was_lost: flag.added(input)?,
+    })
+}
+
+fn rollout_history(input: &mut Input<'_>) -> Result<RolloutHistory, CodecError> {
+    let group = input.read()?;
+    let flag = GrowthFlag::read(input)?;
+    Ok(RolloutHistory {
+        group,
+        is_native: flag.value,
+        is_unverified: input.read()?,
+        has_unknown_files: input.read()?,
+        has_foreign_files: input.read()?,
+        release: input.read()?,
+        attempt: input.read()?,
+        telemetry: input.read()?,
+        overlay: input.read()?,
+        unrenderable: input.read()?,
+        team_since: input.read()?,
+        departures: flag.added(input)?,
+        was_protected: flag.added(input)?,
+        has_strayed: flag.added(input)?,
+    })
+}
+
+fn overlay(input: &mut Input<'_>) -> Result<Overlay, CodecError> {
+    let key = input.read()?;
+    let parts = input.read()?;
+    let failure = input.read()?;
+    let flag = GrowthFlag::read(input)?;
+    Ok(Overlay { key, parts, failure, was_failing: flag.value, sent: input.read()?, tap: flag.added(input)? })
+}
+
+fn group(input: &mut Input<'_>) -> Result<Group, CodecError> {
+    let name = input.read()?;
+    let team = input.read()?;
+    let teams = input.read()?;
+    let selector = input.read()?;
+    let priority = input.read()?;
+    let pace = input.read()?;
+    let plan = input.read()?;
+    let approval = input.read()?;
+    let variables = input.read()?;
+    let flag = GrowthFlag::read(input)?;
+    Ok(Group {
+        name,
+        team,
+        teams,
+        selector,
+        priority,
+        pace,
+        plan,
+        approval,
+        variables,
+        telemetry: flag.value,
+        addresses: input.read()?,
+        assigned: input.read()?,
+        temporary: input.read()?,
+        settled: input.read()?,
+        previous: input.read()?,
+        withdrawn: input.read()?,
+        admission: input.read()?,
+        rollout: input.read()?,
+        created_at: input.read()?,
+        revision: input.read()?,
+        changed_at: input.read()?,
+        changed_by: input.read()?,
+        own_silence_seconds: flag.added(input)?,
+        volume: flag.added(input)?,
+        samples: flag.added(input)?,
+    })
+}
+
+fn rollout(input: &mut Input<'_>) -> Result<Rollout, CodecError> {
+    let id = input.read()?;
+    let continues = input.read()?;
+    let continued_by = input.read()?;
+    let group = input.read()?;
+    let from = input.read()?;
+    let to = input.read()?;
+    let plan = input.read()?;
+    let plan_of = input.read()?;
+    let expected_drop = input.read()?;
+    let flag = GrowthFlag::read(input)?;
+    Ok(Rollout {
+        id,
+        continues,
+        continued_by,
+        group,
+        from,
+        to,
+        plan,
+        plan_of,
+        expected_drop,
+        is_revert: flag.value,
+        admission: input.read()?,
+        rollback_targets: input.read()?,
+        started_by: input.read()?,
+        cluster: input.read()?,
+        started_at: input.read()?,
+        state: input.read()?,
+        reason: input.read()?,
+        gate: input.read()?,
+        changed_at: input.read()?,
+        changed_at_fleet: input.read()?,
+        revision: input.read()?,
+        failures_seen: input.read()?,
+        counted_since: input.read()?,
+        loss_accepted_at: input.read()?,
+        offering_since: input.read()?,
+        held_until: input.read()?,
+        stages: input.read()?,
+        current_stage: input.read()?,
+        settled_at: input.read()?,
+        progress: input.read()?,
+        trace: input.read()?,
+        stopped_teams: flag.added(input)?,
+    })
+}
+
+fn premises(input: &mut Input<'_>) -> Result<Premises, CodecError> {
+    let groups = input.read()?;
+    let configurations = input.read()?;
+    let secrets = input.read()?;
+    let agents = input.read()?;
+    let flag = GrowthFlag::read(input)?;
+    Ok(Premises {
+        groups,
+        configurations,
+        secrets,
+        agents,
+        alters_membership: flag.value,
+        digest: input.read()?,
+        memberships: flag.added(input)?,
+    })
+}
+
+/// Bit 32 of the number of failures was its growth flag.
+fn package_aggregate(input: &mut Input<'_>) -> Result<PackageAggregate, CodecError> {
+    let offered_hash = input.read()?;
+    let installed = input.read()?;
+    let pending = input.read()?;
+    let stored: u64 = input.read()?;
+    let failed = u32::try_from(stored & u64::from(u32::MAX)).map_err(CodecError::new)?;
+    let states = if stored > u64::from(u32::MAX) { input.read()? } else { Vec::new() };
+    Ok(PackageAggregate { offered_hash, installed, pending, failed, states })
+}
+
+/// The rules, volume and the collector were stored as a last label, whose flag was above 1.
+fn source(input: &mut Input<'_>) -> Result<Source, CodecError> {
+    const HAS_COLLECTOR: u8 = 32;
+    const COUNTS_VOLUME: u8 = 64;
+
+    let template = input.read()?;
+    let hash = input.read()?;
+    let mut labels: Vec<(Arc<str>, u8)> = input.read()?;
+    let (collector, flags) = labels.pop_if(|(_, flag)| *flag > 1).unwrap_or((Arc::default(), FileRules::First as u8));
+    let collector = if flags & HAS_COLLECTOR == 0 {
+        None
+    } else {
+        Some(Arc::new(collector.to_string().try_into().map_err(CodecError::new)?))
+    };
+    let rules = FileRules::numbered(flags & !(COUNTS_VOLUME | HAS_COLLECTOR));
+    Ok(Source {
+        template,
+        hash,
+        labels: labels.into_iter().map(|(key, flag)| LabelUse { key, has_default: flag == 1 }).collect(),
+        secrets: input.read()?,
+        rules: rules.ok_or_else(|| CodecError::new("files have unknown rules"))?,
+        counts_volume: flags & COUNTS_VOLUME != 0,
+        collector,
+    })
+}
+
+/// Only an open request has a change, whose edits had another layout. The backup is then refused for that request, so the
+/// rest of its row is not read.
+fn change_request(input: &mut Input<'_>) -> Result<ChangeRequest, CodecError> {
+    let mut request = ChangeRequest {
+        id: input.read()?,
+        team: input.read()?,
+        requester: input.read()?,
+        account: input.read()?,
+        groups: input.read()?,
+        bystanders: input.read()?,
+        needs_admin: input.read()?,
+        change: None,
+        premises: Premises::default(),
+        requested_at: WallTime::ZERO,
+        expires_at: DeadlineTime::ZERO,
+        decision: None,
+    };
+    let has_change: bool = input.read()?;
+    if has_change {
+        input.skip_rest();
+        return Ok(request);
+    }
+    request.premises = input.read()?;
+    request.requested_at = input.read()?;
+    request.expires_at = input.read()?;
+    request.decision = input.read()?;
+    Ok(request)
+}
