@@ -7,8 +7,8 @@ use ampora_enroll::EnrollArgs;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::client::args::{ClientCommand, ResourceArgs};
-use super::client::{ContextCommand, DemoArgs, LoginArgs, print_note};
-use super::{help, no_effect, renamed};
+use super::client::{ContextCommand, DemoArgs, LoginArgs};
+use super::{help, no_effect};
 
 /// Manage fleets of OpenTelemetry Collectors
 #[derive(Debug, Parser)]
@@ -31,12 +31,8 @@ pub struct Cli {
 
 /// Parses the words of a command line, which begin with the program's name.
 ///
-/// It names old spellings and options without effect on standard error. After a usage error or a request for help, it
-/// exits the process.
-pub fn parse(mut words: Vec<OsString>) -> Cli {
-    for note in renamed::translate(&mut words) {
-        print_note(&note);
-    }
+/// It names options without effect on standard error. After a usage error or a request for help, it exits the process.
+pub fn parse(words: Vec<OsString>) -> Cli {
     let mut command = Cli::command();
     // Arranging the help is much slower than parsing, so it is left until there is something to explain.
     let matches = command

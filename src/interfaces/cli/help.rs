@@ -1,4 +1,4 @@
-//! Arranges the help. `--help` shows what most people need, and `--help-all` the rest, apart from old spellings.
+//! Arranges the help. `--help` shows what most people need, and `--help-all` the rest.
 
 use clap::{Arg, ArgAction, Command, CommandFactory};
 
@@ -106,17 +106,4 @@ fn select(command: Command, selection: &Selection) -> Command {
         None if arg.is_positional() => arg,
         None => arg.hide(true),
     })
-}
-
-/// Returns all commands and options apart from the old spellings, for completion scripts and the manual page.
-pub(crate) fn current_spellings() -> Command {
-    // Completion scripts would offer hidden commands, and the parser can only add commands, so this makes a copy.
-    fn copy(command: &'static Command) -> Command {
-        Command::new(command.get_name())
-            .about(command.get_about().cloned().unwrap_or_default())
-            .args(command.get_arguments().filter(|arg| !arg.is_hide_set()))
-            .subcommands(command.get_subcommands().filter(|it| !it.is_hide_set()).map(copy))
-    }
-    static ROOT: std::sync::LazyLock<Command> = std::sync::LazyLock::new(Cli::command);
-    copy(&ROOT).version(env!("CARGO_PKG_VERSION"))
 }

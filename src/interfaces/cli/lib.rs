@@ -7,6 +7,7 @@ use ampora_base::config::{self, Config, ConfigError, Loaded, Sources};
 use ampora_base::observability::logs::{LogsError, StderrInfo};
 use ampora_enroll::EnrollError;
 use ampora_simulate::PlanError;
+use clap::CommandFactory;
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::oneshot;
 
@@ -20,7 +21,6 @@ pub mod client;
 mod help;
 mod migrate;
 mod no_effect;
-mod renamed;
 mod simulate;
 #[cfg(test)]
 mod tests;
@@ -156,12 +156,12 @@ pub fn run(cli: Cli, process: &ProcessContext, server: &dyn Server) -> Result<()
         Command::Enroll(args) => Ok(ampora_enroll::run(&args, None, &process.environment)?),
         Command::Completions { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut help::current_spellings(), "ampora", &mut script);
+            clap_complete::generate(shell, &mut Cli::command(), "ampora", &mut script);
             print_bytes(&script)
         }
         Command::Man => {
             let mut page = Vec::new();
-            clap_mangen::Man::new(help::current_spellings()).render(&mut page).map_err(CliError::Output)?;
+            clap_mangen::Man::new(Cli::command()).render(&mut page).map_err(CliError::Output)?;
             print_bytes(&page)
         }
         Command::Login(args) => client::login(args, leading_args, process),

@@ -1,7 +1,7 @@
 //! Finds the options that the parser accepts, but that have no effect on their command line.
 //!
-//! They cause a warning, because an error would break older scripts. A new option states its conflicts to the parser
-//! instead. An option that only permits something, such as `--yes`, may go unused, and so may any in a dry run.
+//! They cause a warning. A new option states its conflicts to the parser instead. An option that only permits something,
+//! such as `--yes`, may go unused, and so may any in a dry run.
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};

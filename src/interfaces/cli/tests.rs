@@ -38,7 +38,7 @@ fn argument_definitions_are_consistent() {
 }
 
 fn is_shown(command: &clap::Command) -> bool {
-    command.get_name() != "help" && !command.is_hide_set()
+    command.get_name() != "help"
 }
 
 /// Returns what a command line with `--help` or `--help-all` prints.
@@ -68,16 +68,26 @@ fn the_help_is_short_and_help_all_has_every_command() {
 }
 
 #[test]
-fn completions_offer_no_old_spelling() {
+fn completions_offer_nested_commands_and_rare_options() {
     let mut script = Vec::new();
-    clap_complete::generate(clap_complete::Shell::Bash, &mut help::current_spellings(), "ampora", &mut script);
+    clap_complete::generate(clap_complete::Shell::Bash, &mut Cli::command(), "ampora", &mut script);
     let script = String::from_utf8(script).unwrap();
     for word in ["timeline", "retry", "role-bindings", "--observe", "--silence", "--skip-plan"] {
         assert!(script.contains(word), "{word}");
     }
-    for word in ["dispatch", "revert", "preview", "--pace", "--telemetry", "--now", "--no-config"] {
-        assert!(!script.contains(word), "{word}");
+}
+
+#[test]
+fn no_command_or_option_is_hidden_or_has_an_alias() {
+    fn check(command: &clap::Command) {
+        let name = command.get_name();
+        assert!(!command.is_hide_set() && command.get_all_aliases().next().is_none(), "{name}");
+        for arg in command.get_arguments() {
+            assert!(!arg.is_hide_set() && arg.get_all_aliases().is_none(), "{name}: {}", arg.get_id());
+        }
+        command.get_subcommands().for_each(check);
     }
+    check(&Cli::command());
 }
 
 /// Keeps one snapshot for each command, with the help texts of its subcommands.

@@ -97,7 +97,7 @@ fn forge(home: &Path, seq: u64, change: fn(&mut AuditRecord)) {
 }
 
 /// Creates four audit records, stops the node, calls `tamper` and restarts the node. Returns the errors of
-/// `audit verify` and `audit export`.
+/// `admin audit verify` and `admin audit export`.
 fn errors_after_tampering(tamper: impl FnOnce(&Path)) -> (String, String) {
     let mut node = AMPORA.start(&[]);
     make_changes(&node);

@@ -82,7 +82,7 @@ fn an_empty_group_gets_a_hint_about_the_group_that_takes_precedence() {
     let late = run_line(&node, "groups put late --selector env=prod").ok();
     let hint = "hint: 1 agent matches, but group first has it: a higher --priority makes it a member of late\n";
     assert_contains(&late, &[hint]);
-    assert_contains(&run_line(&node, "groups preview late").succeeded(), &[hint]);
+    assert_contains(&run_line(&node, "groups put late --selector env=prod --dry-run").succeeded(), &[hint]);
     let higher = run_line(&node, "groups put late --priority 1").ok();
     assert_contains(&higher, &["1 agent, "]);
 }
@@ -131,15 +131,9 @@ fn a_configuration_reaches_the_agents_of_a_group() {
     let put = "groups put all --selector * --config edge";
     let dry_run = run_line(&node, &format!("{put} --dry-run")).ok();
     assert_contains(&dry_run, &["1 agent would get another configuration", "all would take 1 agent without a group"]);
+    assert_contains(&dry_run, &["all would have 1 agent\n"]);
     let over_limit = run_line(&node, &format!("{put} --max-affected 0")).failed(1);
     assert_contains(&over_limit, &["code: too_many_affected"]);
-    let preview = "groups preview all --selector * --config edge";
-    assert_contains(
-        &run_line(&node, preview).succeeded(),
-        &["all would have 1 agent\n", "1 agent would get another configuration", &agent.uid.to_string()],
-    );
-    let changing = run_line(&node, &format!("{preview} -o name")).succeeded();
-    assert_eq!(changing.trim(), agent.uid.to_string());
     let created = run_line(&node, put).ok();
     assert_contains(&created, &["1 agent, 0 up to date, 1 to change"]);
 

@@ -54,7 +54,7 @@ fn an_input_without_effect_is_named() {
     for (line, inputs) in [
         ("apply -f fleet", &["fleet/group", "`pace` in fleet/groups/prod.yaml"][..]),
         ("groups put prod --priority 1", &[]),
-        ("groups put prod --pace all-at-once --unset var.a", &["--pace", "--unset var.a"]),
+        ("groups put prod --unset var.a", &["--unset var.a"]),
         ("groups put prod --var a=1 --var a=2", &["--var a", "the variable a"]),
         ("groups put dev --selector a=b --skip-plan why --expect-drop logs=5", &["--skip-plan", "--expect-drop"]),
         ("groups put dev --priority 2 --replaces 999", &["--replaces 999"]),

@@ -21,7 +21,6 @@ mod login;
 mod node_discovery;
 mod parts;
 mod pod;
-mod renamed;
 mod resources;
 mod revisions;
 mod secrets;

@@ -136,11 +136,10 @@ fn dispatches_can_be_rejected_listed_and_cancelled() {
         let unknown = run_line(&node, &format!("{words} {UNKNOWN_UID}")).failed(1);
         assert_contains(&unknown, &["code: agent_not_found", "`ampora agents list`"]);
     }
-    let none = run_line(&node, "dispatch list").succeeded();
-    assert_contains(&none, &["nothing was sent: ", "`ampora agents restart`"]);
+    assert_contains(&run_line(&node, "timeline --kind agent").ok(), &["there are no such events"]);
     let output = run_line(&node, "agents restart --selector *").ok();
     assert_contains(&output, &["no agent matched"]);
-    assert_eq!(run_line(&node, "dispatch list -o name").succeeded(), "1\n");
+    assert_contains(&run_line(&node, "timeline --kind agent").ok(), &["(id 1)"]);
     assert_contains(&run_line(&node, "timeline 1").ok(), &["state     done\n"]);
     assert_eq!(json(&node, "agents cancel 1")["state"], "done");
     let absent = run_line(&node, "timeline 9").failed(1);

@@ -51,7 +51,7 @@ mod nightly {
         cluster[1].run(&["cluster", "finalize-upgrade"]);
         for slot in 1..=3 {
             assert_eq!(cluster[slot].run(&["configs", "versions", "edge", "-o", "name"]).lines().count(), steps.len());
-            cluster[slot].run(&["audit", "verify"]);
+            cluster[slot].run(&["admin", "audit", "verify"]);
             cluster[slot].put_group(&format!("after-{slot}"));
         }
     }

@@ -17,7 +17,7 @@ use crate::simulated::Fleet;
 
 const AGENTS: usize = 20;
 
-/// Runs `ampora migrate` and returns its output.
+/// Runs `ampora cluster migrate` and returns its output.
 fn migrate(url: &str) -> String {
     let home = tempfile::tempdir().unwrap();
     AMPORA.run(home.path(), &["cluster", "migrate", "--set", &postgres_setting(url)]).succeeded()

@@ -117,15 +117,15 @@ fn check_invalid_queries(cluster: &Cluster, uid: &str) {
     cluster[1].try_get(unknown).expect_problem(404, "agent_not_found");
 }
 
-/// Removes the agent, and checks that `agents history` still prints its events.
+/// Removes the agent, and checks that `timeline --agent` still prints its events.
 fn check_history_of_removed_agent(cluster: &Cluster, uid: &str) {
     cluster[1].call(&FORGET_AGENT.at([uid]));
     refusal(cluster[1].try_call(&SHOW_AGENT.at([uid])), Code::AgentNotFound);
-    let printed = cluster[1].run(&["agents", "history", uid]);
-    for word in ["disconnected", "health", "description", "config_status", "connected"] {
-        assert!(printed.contains(word), "{word}: {printed}");
+    let printed = cluster[1].run(&["timeline", "--agent", uid, "-o", "wide"]);
+    for kind in ["disconnected", "health", "description", "config_status", "connected"] {
+        assert!(printed.contains(&format!("agent.{kind}")), "{kind}: {printed}");
     }
-    let limited = cluster[1].run(&["agents", "history", uid, "--kind", "health", "--limit", "1"]);
+    let limited = cluster[1].run(&["timeline", "--agent", uid, "--query", "healthy", "--limit", "1"]);
     assert_eq!(limited.lines().count(), 2, "expected a header and one row: {limited}");
 }
 

@@ -56,7 +56,7 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
     // Records in the backup keep the lineage of the first cluster. The new lineage starts right after them.
     let first = format!("SELECT min(seq) FROM audit_events WHERE lineage = '{lineage}'");
     let first = tables.number(&first);
-    // `backup save` writes audit records of its own, and the backup contains only the first of those
+    // `cluster backup save` writes audit records of its own, and the backup contains only the first of those
     assert!(first > seq_before_save && first <= audit_seq, "{seq_before_save} < {first} <= {audit_seq}");
     assert_eq!(tables.verified_audit_records(), audit_seq + last + 1 - first);
     fleet.stop();

@@ -6,8 +6,8 @@ use clap::{Args, Subcommand};
 
 use super::{
     admin::AdminCommand, agents::AgentsCommand, cluster::ClusterCommand, configs::ConfigsCommand,
-    dashboard::DashboardArgs, directory::apply::ApplyArgs, directory::export::ExportArgs, dispatch::DispatchCommand,
-    flow::FlowArgs, groups::GroupsCommand, rollouts::RolloutsCommand, samples::SamplesCommand, secrets::SecretsCommand,
+    dashboard::DashboardArgs, directory::apply::ApplyArgs, directory::export::ExportArgs, flow::FlowArgs,
+    groups::GroupsCommand, rollouts::RolloutsCommand, samples::SamplesCommand, secrets::SecretsCommand,
     timeline::TimelineArgs, times::parse_time,
 };
 use crate::args::ConnectionArgs;
@@ -74,9 +74,6 @@ Examples:
     Cluster(ResourceArgs<ClusterCommand>),
     /// Manage access, policies and notifications
     Admin(ResourceArgs<AdminCommand>),
-    /// The former list of restarts, pushes and messages
-    #[command(hide = true)]
-    Dispatch(ResourceArgs<DispatchCommand>),
 }
 
 impl ClientCommand {
@@ -104,7 +101,6 @@ impl ClientCommand {
             Self::Apply(args) => &mut args.connection,
             Self::Export(args) => &mut args.connection,
             Self::Rollouts(resource) => &mut resource.connection,
-            Self::Dispatch(resource) => &mut resource.connection,
             Self::Cluster(resource) => &mut resource.connection,
             Self::Admin(resource) => &mut resource.connection,
             Self::Timeline(args) => &mut args.connection,

@@ -18,7 +18,7 @@ pub(super) struct EffectArgs {
     #[arg(long, value_name = "TEXT")]
     pub(super) comment: Option<String>,
     /// As an administrator, make the change without approval; the reason is audited and notified
-    #[arg(long = "skip-approval", alias = "emergency", value_name = "REASON")]
+    #[arg(long = "skip-approval", value_name = "REASON")]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     emergency: Option<String>,
 }
@@ -62,7 +62,7 @@ fn parse_drop(text: &str) -> Result<(Signal, u32), &'static str> {
 #[derive(Debug, clap::Args)]
 pub(super) struct OverrideArgs {
     /// Roll out by slow start instead of any plan; the reason is audited
-    #[arg(long = "skip-plan", alias = "now", value_name = "REASON", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long = "skip-plan", value_name = "REASON", value_parser = NonEmptyStringValueParser::new())]
     pub(super) now: Option<String>,
     /// End this open rollout together with its plan
     #[arg(long, value_name = "ID", value_delimiter = ',')]

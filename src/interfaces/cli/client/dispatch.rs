@@ -3,13 +3,12 @@
 //! A dispatch is one instruction, such as a restart, for a set of agents. It has one delivery for each agent.
 
 use ampora_api_types::dispatches::{
-    CANCEL_DISPATCH, Delivery, DeliveryCounts, DeliveryState, Dispatch, DispatchAction, DispatchList, DispatchStop,
-    DispatchSummary, DispatchTarget, LIST_DISPATCHES, SHOW_DISPATCH, SkipReason, SkippedAgents,
+    CANCEL_DISPATCH, Delivery, DeliveryCounts, DeliveryState, Dispatch, DispatchAction, DispatchStop, DispatchSummary,
+    DispatchTarget, SHOW_DISPATCH, SkipReason, SkippedAgents,
 };
-use clap::Subcommand;
 
 use super::CommandContext;
-use super::args::{LimitArgs, WatchArgs};
+use super::args::WatchArgs;
 use super::cells::{age, cell, joined, name_or_uid, optional};
 use super::output::Renderers;
 use super::table::Table;
@@ -17,34 +16,9 @@ use super::text::{RenderOptions, card, counted};
 use super::watch;
 use crate::CliError;
 
-/// The old spelling `ampora dispatch list`, whose output scripts may read.
-#[derive(Debug, Subcommand)]
-pub enum DispatchCommand {
-    /// List restarts, pushes and messages, newest first
-    List(ListArgs),
-}
-
-/// Arguments of `dispatch list`.
-#[derive(Debug, clap::Args)]
-pub struct ListArgs {
-    #[command(flatten)]
-    limit: LimitArgs,
-    #[command(flatten)]
-    watch: WatchArgs,
-}
-
-const LIST: Renderers<DispatchList> =
-    Renderers { text: list_text, names: |list| list.items.iter().map(|item| cell(&item.id)).collect() };
-
 /// The renderers for a single dispatch.
 pub(super) const DETAILS: Renderers<Dispatch> =
     Renderers { text: details_text, names: |dispatch| vec![cell(&dispatch.summary.id)] };
-
-pub(super) async fn run(context: &CommandContext, command: DispatchCommand) -> Result<(), CliError> {
-    let DispatchCommand::List(args) = command;
-    let fetch = async || context.client.list(LIST_DISPATCHES.call(), args.limit.limit).await;
-    watch::show(context, args.watch, LIST, fetch).await
-}
 
 /// Shows a dispatch with up to `limit` of its deliveries.
 pub(super) async fn show(
@@ -61,20 +35,6 @@ pub(super) async fn show(
 /// Cancels the queued deliveries of a dispatch.
 pub(super) async fn cancel(context: &CommandContext, id: u64) -> Result<(), CliError> {
     context.show(&context.client.call(CANCEL_DISPATCH.at([&id.to_string()])).await?, DETAILS)
-}
-
-fn list_text(list: &DispatchList, options: &RenderOptions) -> String {
-    Table::new(&list.items, options)
-        .column("ID", |item| &item.id)
-        .column("ACTION", |item| action_text(&item.action))
-        .column("TARGET", |item| target_text(&item.target))
-        .column("STATE", |item| &item.state)
-        .column("AGENTS", deliveries_text)
-        .column("CREATED", |item| age(&item.created_at, options.now))
-        .wide("BY", |item| &item.created_by)
-        .wide("EXPIRES", |item| &item.expires_at)
-        .wide("FINISHED", |item| age(item.finished_at.as_deref().unwrap_or_default(), options.now))
-        .render("nothing was sent: `ampora agents restart` and `ampora agents push` do that")
 }
 
 fn details_text(Dispatch { summary, page }: &Dispatch, options: &RenderOptions) -> String {
@@ -238,14 +198,16 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn list_shows_action_target_and_counts() {
+    fn action_target_and_counts_are_named() {
         let expanding = DispatchSummary {
             expanding: true,
             action: DispatchAction { push_config: Some(Empty {}), ..DispatchAction::default() },
             target: DispatchTarget { agent: Some(Uuid::from_u128(1)), ..DispatchTarget::default() },
             ..restart(1, 1)
         };
-        let items = vec![expanding, restart(1, 1), restart(0, 0)];
-        assert_snapshot!(rendered(LIST, &DispatchList { applied_index: 9, r#continue: None, items }));
+        assert_eq!(title(&expanding), "push 7");
+        assert_eq!(target_text(&expanding.target), Uuid::from_u128(1).to_string());
+        assert_eq!(deliveries_text(&expanding), "2 so far");
+        assert_eq!(deliveries_text(&restart(0, 0)), "no agent matched");
     }
 }

@@ -35,7 +35,7 @@ Examples:
     Create(CreateArgs),
     /// Revoke an enrollment token; every agent that connects with it is disconnected at once
     Revoke {
-        /// Token id or name, from `enrollment list`
+        /// Token id or name, from `admin enrollment list`
         // The name `token` is taken by `--token`.
         #[arg(value_name = "TOKEN")]
         which: String,
@@ -51,7 +51,7 @@ Examples:
     Rules(RulesCommand),
 }
 
-/// Arguments of `enrollment create`.
+/// Arguments of `admin enrollment create`.
 #[derive(Debug, clap::Args)]
 pub struct CreateArgs {
     /// Name of the token

@@ -47,7 +47,7 @@ Examples:
     },
 }
 
-/// Arguments of `enrollment rules put`.
+/// Arguments of `admin enrollment rules put`.
 #[derive(Debug, clap::Args)]
 #[command(group(ArgGroup::new("accepts").required(true).args(["authorities", "issuer"])))]
 pub struct PutArgs {

@@ -1,6 +1,6 @@
 //! `ampora groups`: manages groups and their assigned configurations. A selector defines a group's agents.
 
-mod actions;
+mod delete;
 mod empty;
 pub(super) mod parts;
 mod put;
@@ -15,14 +15,14 @@ use ampora_api_types::groups::{Group, GroupList, GroupVersion, LIST_GROUPS, Quar
 use ampora_api_types::rollouts::RolloutPlan;
 use clap::Subcommand;
 
-use self::actions::{DeleteArgs, PreviewArgs, RevertArgs};
+use self::delete::DeleteArgs;
 use self::put::PutArgs;
 use super::args::{LimitArgs, WatchArgs, parse_name, parse_version_name};
 use super::cells::{age, cell, joined, optional};
 use super::change::EffectArgs;
 use super::effect::{self, DRY_RUN_NOTICE, Run};
 use super::output::Renderers;
-use super::rollouts::{back, failed_agents_hint, follow_hint};
+use super::rollouts::{failed_agents_hint, follow_hint};
 use super::table::Table;
 use super::text::{RenderOptions, agents_text, card, escape_lines};
 use super::times::duration_text;
@@ -48,24 +48,17 @@ Examples:
     Show(ShowArgs),
     /// Delete a group; its agents go to the next one that matches them
     Delete(DeleteArgs),
-    /// The former list of the agents that a change would reach
-    #[command(hide = true)]
-    Preview(PreviewArgs),
-    /// The former way to roll back, which does not ask if no rollout is open
-    #[command(hide = true)]
-    Revert(RevertArgs),
 }
 
 impl GroupsCommand {
-    /// Takes the path of the node's configuration file from `--config`. Returns `None` for `put` and `preview`, where
-    /// that option names the configuration to assign instead.
+    /// Takes the path of the node's configuration file from `--config`. Returns `None` for `put`, where that option
+    /// names the configuration to assign instead.
     pub(super) fn take_config_file(&mut self) -> Option<PathBuf> {
         match self {
-            Self::Put(_) | Self::Preview(_) => None,
+            Self::Put(_) => None,
             Self::List(args) => args.file.config.take(),
             Self::Show(args) => args.file.config.take(),
             Self::Delete(args) => args.file.config.take(),
-            Self::Revert(args) => args.file.config.take(),
         }
     }
 }
@@ -133,13 +126,11 @@ pub(super) async fn run(context: &CommandContext, command: GroupsCommand) -> Res
             let fetch = async || context.client.list(LIST_GROUPS.call(), args.limit.limit).await;
             watch::show(context, args.watch, LIST, fetch).await
         }
-        GroupsCommand::Preview(args) => actions::preview(context, args).await,
-        GroupsCommand::Revert(args) => back::revert(context, &args.name, &args.back, false, None).await,
         GroupsCommand::Show(args) => {
             let fetch = async || context.client.call(SHOW_GROUP.at([&args.name])).await;
             watch::show(context, args.watch, DETAILS, fetch).await
         }
-        GroupsCommand::Delete(args) => actions::delete(context, args).await,
+        GroupsCommand::Delete(args) => delete::run(context, args).await,
     }
 }
 

@@ -66,7 +66,7 @@ pub struct RestartArgs {
     #[command(flatten)]
     pub(super) instruct: InstructArgs,
     /// Restart more than ten agents in stages, or all at once [default: slow-start]
-    #[arg(long = "plan", alias = "pace", value_name = "PLAN")]
+    #[arg(long = "plan", value_name = "PLAN")]
     #[arg(value_parser = one_of(RestartPace::ALL, RestartPace::as_str))]
     pub(super) pace: Option<RestartPace>,
 }

@@ -287,7 +287,6 @@ fn execute(command: ClientCommand, context: &CommandContext) -> LocalBoxFuture<'
         ClientCommand::Apply(args) => Box::pin(directory::apply::run(context, *args)),
         ClientCommand::Export(args) => Box::pin(directory::export::run(context, args)),
         ClientCommand::Rollouts(resource) => Box::pin(rollouts::run(context, resource.command)),
-        ClientCommand::Dispatch(resource) => Box::pin(dispatch::run(context, resource.command)),
         ClientCommand::Cluster(resource) => Box::pin(cluster::run(context, resource.command)),
         ClientCommand::Timeline(args) => Box::pin(timeline::run(context, args)),
         ClientCommand::Admin(resource) => admin::run(context, resource.command),

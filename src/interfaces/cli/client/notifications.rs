@@ -52,7 +52,7 @@ Examples:
     },
 }
 
-/// Arguments of `notifications put`.
+/// Arguments of `admin notifications put`.
 #[derive(Debug, clap::Args)]
 pub struct PutArgs {
     /// Name of the notification

@@ -19,7 +19,7 @@ pub enum PeopleCommand {
     List(LimitArgs),
     /// End all sessions of a person, and free the name; the person can sign in again while a binding matches
     Remove {
-        /// Name or id, from `people list`
+        /// Name or id, from `admin people list`
         person: String,
     },
 }

@@ -20,8 +20,6 @@ pub(super) struct PlanArgs {
     /// With percentages: how long each stage is watched after its agents have answered, such as 30m
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds_or_zero)]
     soak: Option<u64>,
-    #[arg(long, hide = true, value_delimiter = ',', conflicts_with = "plan")]
-    stages: Vec<u32>,
 }
 
 /// The value of `--plan`.
@@ -54,7 +52,7 @@ impl Plan {
 impl PlanArgs {
     /// Returns the plan that the options state, if any.
     pub(super) fn plan(&self) -> Result<Option<Plan>, ClientError> {
-        let mut plan = self.plan.clone().or_else(|| (!self.stages.is_empty()).then(|| Plan::of(&self.stages)));
+        let mut plan = self.plan.clone();
         if let Some(seconds) = self.soak {
             let Some(Plan::Stages(stages)) = &mut plan else {
                 return Err(ClientError::Usage("--soak needs percentages, such as --plan 10,50,100".to_owned()));

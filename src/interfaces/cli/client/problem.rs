@@ -40,7 +40,6 @@ impl Refusal {
                 Code::RolloutOver,
                 Code::RolloutPaused,
                 Code::RolloutSettled,
-                Code::RolloutStarted,
                 Code::SecretHost,
                 Code::SecretInUse,
                 Code::SecretMissing,

@@ -47,7 +47,7 @@ Examples:
     },
 }
 
-/// Arguments of `role-bindings put`.
+/// Arguments of `admin role-bindings put`.
 #[derive(Debug, clap::Args)]
 pub struct PutArgs {
     /// Name of the binding

@@ -1,7 +1,7 @@
 //! `ampora rollouts`: shows and controls rollouts, which move a group to another revision.
 
 mod advance;
-pub(super) mod back;
+mod back;
 mod data;
 mod history;
 mod stages;
@@ -12,8 +12,8 @@ use ampora_api_types::client::Reply;
 use ampora_api_types::endpoint::Endpoint;
 use ampora_api_types::groups::{GroupVersion, LIFT_QUARANTINE, Lift, SHOW_GROUP};
 use ampora_api_types::rollouts::{
-    CANCEL_ROLLOUT, LIST_ROLLOUTS, NO_AGENT, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutCounts,
-    RolloutList, RolloutListQuery, RolloutState, SHOW_ROLLOUT,
+    LIST_ROLLOUTS, NO_AGENT, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutCounts, RolloutList,
+    RolloutListQuery, RolloutState, SHOW_ROLLOUT,
 };
 use clap::Subcommand;
 use serde::Deserialize;
@@ -64,9 +64,6 @@ Examples:
     Retry(RetryArgs),
     #[command(flatten)]
     Request(ChangeRequestsCommand),
-    /// The former way to withdraw a rollout that has made no offer yet
-    #[command(hide = true)]
-    Cancel(TargetArgs),
 }
 
 /// Arguments of `rollouts list`.
@@ -206,7 +203,6 @@ pub(super) async fn run(context: &CommandContext, command: RolloutsCommand) -> R
         RolloutsCommand::Show(args) => show(context, &args.rollout.target.latest_id(context).await?, args.watch).await,
         RolloutsCommand::History(args) => history::run(context, args).await,
         RolloutsCommand::Advance(args) => advance::run(context, args).await,
-        RolloutsCommand::Cancel(args) => steer(context, args.target, CANCEL_ROLLOUT).await,
         RolloutsCommand::Pause(args) => match args.target {
             Some(target) => steer(context, target, PAUSE_ROLLOUT).await,
             None => context.show(&context.client.call(PAUSE_ALL_ROLLOUTS.call()).await?, PAUSED),

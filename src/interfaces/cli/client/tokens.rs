@@ -29,14 +29,14 @@ Examples:
     Create(CreateArgs),
     /// Revoke a token: the next request with it is refused
     Revoke {
-        /// Token id or name, from `tokens list`
+        /// Token id or name, from `admin tokens list`
         // The name `token` is taken by `--token`.
         #[arg(value_name = "TOKEN")]
         which: String,
     },
 }
 
-/// Arguments of `tokens create`.
+/// Arguments of `admin tokens create`.
 #[derive(Debug, clap::Args)]
 pub struct CreateArgs {
     /// Name of the token; audit records show it if the token has no owner

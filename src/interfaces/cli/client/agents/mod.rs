@@ -32,7 +32,6 @@ mod card;
 mod credential;
 mod debug;
 mod flow;
-mod history;
 mod list;
 mod logs;
 mod manage;
@@ -74,9 +73,6 @@ Examples:
   ampora agents debug web-1 --for 2h --part debug-exporter
   ampora agents debug web-1 --end")]
     Debug(debug::DebugArgs),
-    /// The former list of an agent's events
-    #[command(hide = true)]
-    History(history::HistoryArgs),
     /// Restart agents, and wait until they are back
     #[command(after_help = "\
 Examples:
@@ -242,7 +238,6 @@ pub(super) async fn run(context: &CommandContext, command: AgentsCommand) -> Res
         }
         AgentsCommand::Logs(args) => logs::run(context, args).await,
         AgentsCommand::Debug(args) => debug::run(context, args).await,
-        AgentsCommand::History(args) => history::run(context, args).await,
         AgentsCommand::Restart(args) => {
             instruct::run(context, RequestedAction::Restart { pace: args.pace }, args.instruct).await
         }

@@ -36,7 +36,7 @@ Examples:
     Export(TimeRangeArgs),
 }
 
-/// Arguments of `audit list`.
+/// Arguments of `admin audit list`.
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
     /// Only changes made with the token of this name

@@ -49,7 +49,7 @@ impl BackupCommand {
     }
 }
 
-/// Arguments of `backup save`.
+/// Arguments of `cluster backup save`.
 #[derive(Debug, clap::Args)]
 pub struct SaveArgs {
     /// The file to write, or `-` for standard output
@@ -69,7 +69,7 @@ pub struct BackupFileArgs {
     file: PathBuf,
 }
 
-/// Runs `backup save` against a running node. [`run_offline`] has already handled the other subcommands.
+/// Runs `cluster backup save` against a running node. [`run_offline`] has already handled the other subcommands.
 pub(super) async fn run(context: &CommandContext, command: BackupCommand) -> Result<(), CliError> {
     match command {
         BackupCommand::Save(args) => save::run(context, &args).await,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_api_types::change_requests::Approval;
 use ampora_api_types::flow::Telemetry;
-use ampora_api_types::groups::{Group, PUT_GROUP, Pace, PutGroup, SHOW_GROUP};
+use ampora_api_types::groups::{Group, PUT_GROUP, PutGroup, SHOW_GROUP};
 use ampora_api_types::packages::PackageVersion;
 use ampora_api_types::rollout_plans::{GroupPlan, NewRollout};
 use ampora_packaging::PackageId;
@@ -12,14 +12,14 @@ use http::StatusCode;
 
 use super::{CHANGED, CREATED, DRY_RUN, UNCHANGED, parts, variables};
 use crate::CliError;
-use crate::client::args::{VersionName, WatchArgs, described, one_of, parse_name, parse_version_name};
+use crate::client::args::{VersionName, WatchArgs, described, parse_name, parse_version_name};
 use crate::client::change::{DropArgs, EffectArgs, OverrideArgs};
 use crate::client::directory::read_yaml;
 use crate::client::error::ClientError;
 use crate::client::plan::{Plan, PlanArgs};
 use crate::client::teams::TeamArgs;
 use crate::client::times::parse_seconds_or_zero;
-use crate::client::{CommandContext, rollouts, warn_of_no_effect};
+use crate::client::{CommandContext, rollouts};
 
 /// The ids of the options that change the group's settings, which `--once` does not do.
 const SETTINGS: [&str; 13] = [
@@ -102,30 +102,6 @@ pub struct PutArgs {
     pub(super) overrides: OverrideArgs,
     #[command(flatten)]
     drop: DropArgs,
-    #[command(flatten)]
-    former: FormerArgs,
-}
-
-/// The options of version 0.3.0 that `--plan`, `--observe` and `--unset` have replaced.
-#[derive(Debug, clap::Args)]
-#[group(conflicts_with = "once")]
-struct FormerArgs {
-    #[arg(long, hide = true, value_parser = described(Pace::ALL.iter().map(|pace| (pace.as_str(), ""))))]
-    pace: Option<String>,
-    #[arg(long, hide = true, value_parser = one_of(Telemetry::ALL, Telemetry::as_str))]
-    telemetry: Option<Telemetry>,
-    #[arg(long, hide = true)]
-    no_config: bool,
-    #[arg(long, hide = true)]
-    no_plan: bool,
-    #[arg(long, hide = true)]
-    no_address: bool,
-    #[arg(long, hide = true)]
-    no_admit: bool,
-    #[arg(long, hide = true)]
-    unset_var: Vec<String>,
-    #[arg(long, hide = true, value_parser = parse_name)]
-    unset_part: Vec<String>,
 }
 
 /// A value of `--unset`.
@@ -170,26 +146,30 @@ fn setting<T>(option: &str, value: Option<T>, is_unset: bool, empty: T) -> Resul
 }
 
 impl PutArgs {
+    fn unsets(&self, setting: &Unset) -> bool {
+        self.unset.contains(setting)
+    }
+
     fn collector(&self) -> Result<Option<Option<PackageVersion>>, ClientError> {
         let named = self.collector.as_ref().map(|package| Some(PackageVersion::from(package)));
-        setting("collector", named, self.unset.contains(&Unset::Collector), None)
+        setting("collector", named, self.unsets(&Unset::Collector), None)
+    }
+
+    /// Returns the new state of one of [`OBSERVED`], if an option names it.
+    fn observed(&self, name: &str) -> Result<Option<Telemetry>, ClientError> {
+        let is_on = self.observe.iter().any(|observed| observed == name);
+        let is_unset = self.unsets(&Unset::Observe(None)) || self.unsets(&Unset::Observe(Some(name.to_owned())));
+        setting("observe", is_on.then_some(Telemetry::On), is_unset, Telemetry::Off)
     }
 
     /// Builds the request body from the options that were given, apart from the variables and the parts, which depend
     /// on those that the group has.
     pub(super) fn request_body(&mut self) -> Result<PutGroup, ClientError> {
-        let (collector, former) = (self.collector()?, &mut self.former);
-        self.parts.unset = std::mem::take(&mut former.unset_part);
-        self.variables.unset = std::mem::take(&mut former.unset_var);
         for unset in &self.unset {
-            match unset {
-                Unset::Config => former.no_config = true,
-                Unset::Plan => former.no_plan = true,
-                Unset::Observe(_) | Unset::Collector => {}
-                Unset::Address => former.no_address = true,
-                Unset::Admit => former.no_admit = true,
-                Unset::Part(name) => self.parts.unset.push(name.clone()),
-                Unset::Variable(name) => self.variables.unset.push(name.clone()),
+            if let Unset::Part(name) = unset {
+                self.parts.unset.push(name.clone());
+            } else if let Unset::Variable(name) = unset {
+                self.variables.unset.push(name.clone());
             }
         }
         let (pace, plan) = match self.plan.plan()? {
@@ -198,33 +178,21 @@ impl PutArgs {
             Some(Plan::File(path)) => (None, Some(Some(read_yaml(&path, "a plan")?))),
             None => (None, None),
         };
-        let switch = |name: &str, former: Option<Telemetry>| {
-            let is_on = self.observe.iter().any(|it| it == name) || former == Some(Telemetry::On);
-            let is_unset = self
-                .unset
-                .iter()
-                .any(|it| matches!(it, Unset::Observe(own) if own.as_ref().is_none_or(|it| it == name)));
-            setting(
-                "observe",
-                is_on.then_some(Telemetry::On),
-                is_unset || former == Some(Telemetry::Off),
-                Telemetry::Off,
-            )
-        };
+        let assignment = self.assign.clone().map(|version| Some(version.into()));
         let list = |items: &[Arc<str>]| (!items.is_empty()).then(|| items.to_vec());
         let body = PutGroup {
             selector: self.selector.clone(),
             priority: self.priority,
-            configuration: setting("config", self.assign.clone().map(|it| Some(it.into())), former.no_config, None)?,
-            collector,
-            pace: pace.or(former.pace.as_deref().map(Pace::from)),
+            configuration: setting("config", assignment, self.unsets(&Unset::Config), None)?,
+            collector: self.collector()?,
+            pace,
             approval: self.approval.as_deref().map(Approval::from),
-            plan: setting("plan", plan, former.no_plan, None)?,
-            telemetry: switch("flow", former.telemetry)?,
-            volume: switch("volume", None)?,
-            samples: switch("samples", None)?,
-            addresses: setting("address", list(&self.addresses), former.no_address, Vec::new())?,
-            teams: setting("admit", list(&self.teams), former.no_admit, Vec::new())?,
+            plan: setting("plan", plan, self.unsets(&Unset::Plan), None)?,
+            telemetry: self.observed("flow")?,
+            volume: self.observed("volume")?,
+            samples: self.observed("samples")?,
+            addresses: setting("address", list(&self.addresses), self.unsets(&Unset::Address), Vec::new())?,
+            teams: setting("admit", list(&self.teams), self.unsets(&Unset::Admit), Vec::new())?,
             // The node rejects a time that is too long, and names the limit.
             silence_seconds: self.silence.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX)),
             expected_drop: self.drop.expected_drop(),
@@ -260,9 +228,6 @@ pub(super) async fn run(context: &CommandContext, mut args: PutArgs) -> Result<(
     let etag = args.parts.merge_into(&mut body, before.as_ref())?.or(etag);
     let query = args.overrides.query(&args.effect);
     let reply = context.client.call(PUT_GROUP.at([&args.name]).query(&query).at_revision(etag).body(&body)).await?;
-    if args.former.pace.is_some() && reply.body.plan.is_some() {
-        warn_of_no_effect("--pace", "the group follows its stages until --plan replaces them");
-    }
     let renderers = match reply.status {
         _ if args.effect.dry_run => DRY_RUN,
         StatusCode::CREATED => CREATED,

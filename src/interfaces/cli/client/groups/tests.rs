@@ -55,19 +55,16 @@ fn body_contains_only_the_given_options() {
 }
 
 #[test]
-fn old_options_send_what_their_replacements_send() {
-    let body = |line: &str| parse(&line.split(' ').collect::<Vec<_>>()).unwrap();
-    for (old, new) in [
-        ("--no-config --no-plan --no-address --no-admit", "--unset config,plan --unset address,admit"),
-        ("--telemetry on", "--observe flow"),
-        ("--telemetry off", "--unset observe.flow"),
-        ("--stages 10,100 --soak 1m", "--plan 10,100 --soak 1m"),
-        ("--pace all-at-once --no-plan", "--plan all-at-once"),
-    ] {
-        assert_eq!(body(old), body(new), "{old}");
-    }
-    assert_eq!(body("--pace all-at-once"), json!({"pace": "all-at-once"}));
-    assert_eq!(body("--unset observe.flow --silence 10m"), json!({"telemetry": "off", "silence_seconds": 600}));
+fn unset_removes_several_settings() {
+    assert_eq!(
+        parse(&["--unset", "config,plan", "--unset", "address,admit"]),
+        Ok(json!({"configuration": null, "plan": null, "addresses": [], "teams": []}))
+    );
+    assert_eq!(
+        parse(&["--unset", "observe.flow", "--silence", "10m"]),
+        Ok(json!({"telemetry": "off", "silence_seconds": 600}))
+    );
+    assert_eq!(parse(&["--unset", "observe"]), Ok(json!({"telemetry": "off", "volume": "off", "samples": "off"})));
 }
 
 #[test]
@@ -129,13 +126,13 @@ fn invalid_options_are_rejected() {
         (&["--unset", "selector"], "expected config, part.NAME"),
         (&["--plan", "100", "--once"], "--config"),
         (&["--config", "edge", "--once", "--priority", "1"], "cannot be used with"),
-        (&["--config", "edge", "--once", "--no-plan"], "cannot be used with"),
+        (&["--config", "edge", "--once", "--unset", "plan"], "cannot be used with"),
         (&["--plan", "slow-start", "--soak", "1m"], "--soak needs percentages"),
         (&["--config", "edge", "--expect-drop", "logs=101"], "0 to 100 percent"),
         (&["--config", "edge", "--expect-drop", "spans=5"], "traces, metrics or logs"),
         (&["--soak", "1m"], "--plan 10,50,100"),
         (&["--plan", "fast"], "invalid value 'fast' for '--plan"),
-        (&["--config", "edge", "--no-config"], "cannot be used with --unset config"),
+        (&["--config", "edge", "--unset", "config"], "cannot be used with --unset config"),
         (&["--config", "edge@0"], "invalid value 'edge@0' for '--config"),
         (&["--priority", "high"], "invalid value 'high' for '--priority"),
         (&["--priority", "1", "--max-affected=-1"], "invalid value '-1' for '--max-affected"),

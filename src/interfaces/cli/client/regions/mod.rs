@@ -60,7 +60,7 @@ Examples:
     },
 }
 
-/// Arguments of `regions invite`.
+/// Arguments of `cluster regions invite`.
 #[derive(Debug, clap::Args)]
 pub struct InviteArgs {
     /// Name of the other cluster
@@ -118,7 +118,7 @@ const INVITATIONS: Renderers<InvitationList> = Renderers {
     names: |list| list.items.iter().map(|invitation| cell(&invitation.name)).collect(),
 };
 
-/// The result of `regions remove`.
+/// The result of `cluster regions remove`.
 #[derive(Serialize)]
 struct Removals {
     items: Vec<Removal>,

@@ -23,7 +23,7 @@ pub struct RollbackArgs {
 
 /// The options that say where a group returns to.
 #[derive(Debug, clap::Args)]
-pub(in crate::client) struct BackArgs {
+struct BackArgs {
     /// Revision to return to [default: the previous one]
     #[arg(long, value_name = "N", conflicts_with = "to", value_parser = clap::value_parser!(u32).range(1..))]
     to_revision: Option<u32>,
@@ -80,7 +80,7 @@ pub(super) async fn run(
 
 /// Returns a group to an earlier revision. Unless an option says otherwise, it asks if that leaves agents unmanaged, or
 /// if the step `is_doubtful`. The request fails if the group's `etag` has changed.
-pub(in crate::client) async fn revert(
+async fn revert(
     context: &CommandContext,
     name: &str,
     args: &BackArgs,

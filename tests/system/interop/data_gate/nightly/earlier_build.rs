@@ -55,7 +55,7 @@ fn a_rolling_upgrade_keeps_the_collectors_and_the_rollout() {
 fn a_restore_keeps_the_collectors_and_the_rollout() {
     check(Route::OnlyNode, |site| {
         let (home, data_dir) = (site.cluster.home_of(1), site.node().data_dir());
-        site.node().run(&["backup", "save", "backup"]);
+        site.node().run(&["cluster", "backup", "save", "backup"]);
         site.cluster.stop(1);
         fs::remove_dir_all(data_dir).unwrap();
         AMPORA.run(&home, &["cluster", "backup", "restore", "--data-dir", "data", "backup"]).succeeded();
