@@ -11,7 +11,7 @@ use ampora_api_types::agents::{
 };
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::endpoint::{Call, Request};
-use ampora_api_types::groups::{LIST_GROUPS, PREVIEW_GROUP, Pace, PutGroup};
+use ampora_api_types::groups::{LIST_GROUPS, Pace, PutGroup, SHOW_GROUP};
 use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_fleet::records::{
     AgentRecord, ConfigState, ConfigStatus, DescriptionFields, FleetMeta, Health, LabelFields, Profile, TEAM_LABEL,
@@ -130,7 +130,7 @@ const OPERATOR_REQUESTS: &[TimedRequest] = &[
         let query = AgentListQuery { q: Some(format!("host-{turn}1")), ..AgentListQuery::default() };
         list_agents().query(&query).limit(100).request
     }),
-    ("preview_of_a_group", |_| PREVIEW_GROUP.at(["g1"]).limit(100).request),
+    ("counts_of_a_group", |_| SHOW_GROUP.at(["g1"]).request),
     ("dry_run", |_| {
         let dry_run = ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() };
         put_group("g1", &requests::assigning("edge", None)).query(&dry_run).request

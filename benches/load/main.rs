@@ -67,7 +67,7 @@ enum Benchmark {
     Returning(returning::Returning),
     /// Measures the cost of misbehaving clients and their effect on other agents.
     Storm(storm::Storm),
-    /// Measures pages, previews and writes in a large fleet, and the size of an agent record.
+    /// Measures pages, dry runs and writes in a large fleet, and the size of an agent record.
     Fleet(fleet::FleetSizes),
     /// How many events are delivered per second of processor time, and how soon on another node?
     Events(events::EventLoad),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ampora_api_types::agents::AgentListQuery;
 use ampora_api_types::endpoint::Request;
-use ampora_api_types::groups::PREVIEW_GROUP;
+use ampora_api_types::groups::SHOW_GROUP;
 use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_base::clock::SystemClock;
 use ampora_test_kit::{Wait, requests, within};
@@ -131,7 +131,7 @@ const QUERIES: &[Query] = &[
         let query = AgentListQuery { q: Some(format!("host-0{turn:03}1")), ..AgentListQuery::default() };
         requests::list_agents().query(&query).limit(100).request
     }),
-    ("preview_of_a_group", |_| PREVIEW_GROUP.at(["all"]).limit(100).request),
+    ("counts_of_a_group", |_| SHOW_GROUP.at(["all"]).request),
 ];
 
 /// Asks for a sorted page and for a search in turn, as an operator who watches a rollout does, until a request fails.

@@ -80,12 +80,8 @@ pub struct ApplyRequest {
 /// The changes that a request makes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ApplyResult {
-    /// The number of connected agents that get another configuration.
-    pub affected: usize,
     /// The changes. Those of configurations and groups take effect together.
     pub changes: Vec<PlannedChange>,
-    /// The number of disconnected agents that get another configuration when they reconnect.
-    pub disconnected: usize,
     pub dry_run: bool,
     /// The effect of the changes of configurations and groups together.
     pub effect: Effect,

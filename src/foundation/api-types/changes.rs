@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
-use uuid::Uuid;
 
 use crate::change_requests::Objection;
 use crate::groups::GroupVersion;
@@ -158,16 +157,4 @@ pub struct GroupDiff {
     pub group: Arc<str>,
     /// A unified diff.
     pub text: String,
-}
-
-/// The agents that a change would affect.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct WouldChange {
-    /// The first 1000 connected agents that would change, in UID order.
-    #[schema(value_type = Vec<String>)]
-    pub agents: Vec<Uuid>,
-    /// The total number of connected agents that would change.
-    pub count: usize,
-    /// Agents that are not connected and would change when they reconnect.
-    pub disconnected: usize,
 }

@@ -7,10 +7,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::change_requests::Approval;
-use crate::changes::{ChangeQuery, Effect, WouldChange};
+use crate::changes::{ChangeQuery, Effect};
 use crate::data_gate::ExpectedDrop;
 use crate::flow::Telemetry;
-use crate::group_preview::GroupPreview;
 use crate::packages::PackageVersion;
 use crate::regions::MissingRegion;
 pub use crate::revisions::GroupVersion;
@@ -29,8 +28,6 @@ endpoints! {
     PUT_GROUP = PUT "/api/v1/groups/{name}" query(ChangeQuery) body(PutGroup) -> Group;
     /// Delete a group
     DELETE_GROUP = DELETE "/api/v1/groups/{name}" query(ChangeQuery);
-    /// Preview members and affected agents
-    PREVIEW_GROUP = GET "/api/v1/groups/{name}/preview" query(PreviewQuery) -> GroupPreview;
     /// Lift a group's quarantine
     LIFT_QUARANTINE = POST "/api/v1/groups/{name}/quarantine/lift" query(ChangeQuery) body(Lift) -> Group;
     /// Revert a group to its previous version
@@ -87,22 +84,6 @@ pub struct RevertQuery {
     /// An administrator's reason to make the change without approval. It is audited and notified.
     #[param(max_length = 512)]
     pub emergency: Option<String>,
-}
-
-/// The proposed change and the pagination parameters.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-pub struct PreviewQuery {
-    /// The proposed selector.
-    #[param(format = "ampora-selector", example = "env=prod")]
-    pub selector: Option<String>,
-    /// The proposed priority.
-    pub priority: Option<i32>,
-    /// The proposed assignment as `NAME` or `NAME@VERSION`; empty to remove the assignment.
-    #[param(pattern = "^([a-z0-9][a-z0-9._-]{0,62}(@[1-9][0-9]{0,8})?)?$", example = "edge@1")]
-    pub configuration: Option<String>,
-    pub limit: Option<String>,
-    pub r#continue: Option<String>,
 }
 
 /// A request to create or update a group. Omitted fields are unchanged.
@@ -339,10 +320,6 @@ pub struct Group {
     /// The values for `${ampora:NAME}`. Viewers see only the names.
     #[schema(value_type = BTreeMap<String, String>)]
     pub variables: BTreeMap<Arc<str>, Arc<str>>,
-    /// The affected agents. Present only in a dry run.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub would_change: Option<WouldChange>,
     /// Warnings about the group. Omitted from list items.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -434,8 +411,6 @@ pub struct GroupWindow {
 pub struct Quarantine {
     /// The number of agents on which the version failed.
     pub agents: u32,
-    /// The same as `agents`.
-    pub failures: u32,
     pub hash: String,
     /// The most frequent error of those agents.
     pub message: String,
@@ -459,5 +434,4 @@ pub struct DeleteDryRun {
     pub dry_run: bool,
     pub effect: Effect,
     pub name: Arc<str>,
-    pub would_change: WouldChange,
 }

@@ -43,7 +43,6 @@ pub mod enrollment_rules;
 pub mod enrollment_tokens;
 pub mod events;
 pub mod flow;
-pub mod group_preview;
 pub mod groups;
 pub mod incidents;
 pub mod join;

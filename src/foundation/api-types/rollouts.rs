@@ -7,7 +7,7 @@ use utoipa::openapi::{RefOr, Schema};
 use utoipa::{IntoParams, PartialSchema, ToSchema};
 use uuid::Uuid;
 
-use crate::changes::{ChangeQuery, Effect, WouldChange};
+use crate::changes::{ChangeQuery, Effect};
 use crate::data_gate::{ExpectedDrop, RolloutData};
 use crate::groups::GroupVersion;
 use crate::regions::MissingRegion;
@@ -311,7 +311,6 @@ pub struct RolloutPreview {
     /// The time at which the first stage would open; null if it would open immediately.
     pub starts_at: Option<String>,
     pub to: GroupVersion,
-    pub would_change: WouldChange,
     /// With `region`: the name of the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

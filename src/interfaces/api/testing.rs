@@ -464,6 +464,12 @@ impl TestApp {
         self.request(method, &format!("/api/v1{path}")).role("operator")
     }
 
+    /// Sends the dry run of `PUT /groups/{name}` with the token of `role`.
+    pub(crate) async fn dry_run_of_group(&self, name: &str, role: &str, body: &Value) -> TestResponse {
+        let path = format!("/api/v1/groups/{name}?dry_run=true");
+        self.request(Method::PUT, &path).role(role).json(body).send().await
+    }
+
     /// Uploads a YAML configuration version and returns the response body.
     pub(crate) async fn upload_version(&self, name: &str, body: &str) -> Value {
         let response = self

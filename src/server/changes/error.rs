@@ -33,8 +33,6 @@ pub enum ChangeError {
     NoConfiguration(String),
     #[error("there is no version {version} of configuration {configuration:?}")]
     NoVersion { configuration: Arc<str>, version: u32 },
-    #[error("there is no group {0:?}: specify a selector to preview it")]
-    NothingToPreview(Arc<str>),
     #[error("the files of a version must not exceed {BODY_BYTES_MAX} bytes in total")]
     FilesTooLarge,
     #[error("{0}")]

@@ -28,7 +28,6 @@ pub mod parts;
 mod planning;
 pub mod policies;
 mod possible;
-pub mod preview;
 mod quarantines;
 mod render;
 pub mod replays;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_api_types::changes::{Effect, WouldChange};
+use ampora_api_types::changes::Effect;
 use ampora_fleet::outcome::{Changed, Rejection};
 use ampora_fleet::proposal::{Change, Edit};
 use ampora_fleet::records::{Explanation, Group};
@@ -45,14 +45,6 @@ pub struct Planned {
     pub effect: Effect,
     /// The request that the change needs; `None` if it needs no approval.
     pub(crate) draft: Option<Draft>,
-}
-
-impl Planned {
-    /// Returns the affected agents, as a dry run lists them.
-    pub fn would_change(&self) -> WouldChange {
-        let impact = &self.impact;
-        WouldChange { agents: impact.agents.clone(), count: impact.changed, disconnected: impact.offline }
-    }
 }
 
 impl ChangeContext<'_> {

@@ -127,7 +127,7 @@ fn check_reverted(content_type: &str, text: &str, transport: Transport) {
     assert_eq!((desired_version(&agent), agent.config.drifted), (Some(1), false), "{agent:#?}");
     testbed.wait_effective(&uid, "interop.marker: first");
     let quarantine = testbed.node.group("everyone").quarantined.unwrap();
-    assert_eq!((quarantine.version, quarantine.failures), (2, 1), "{quarantine:#?}");
+    assert_eq!((quarantine.version, quarantine.agents), (2, 1), "{quarantine:#?}");
     assert_eq!(supervisor.offers(), 3, "expected offers: version 1, the broken version, version 1 again");
 }
 

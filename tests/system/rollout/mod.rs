@@ -137,8 +137,8 @@ fn a_rollout_does_not_wait_for_disconnected_agents() {
     let good = fleet.create_version("good: 2\n");
     let change = put_group("all", &assigning("edge", Some(Pace::SlowStart)));
     let dry_run = change.clone().query(&ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() });
-    let would_change = fleet.node.call(&dry_run).would_change.unwrap();
-    assert_eq!((would_change.count, would_change.disconnected), (20, 180));
+    let effect = fleet.node.call(&dry_run).effect.unwrap();
+    assert_eq!((effect.changed, effect.offline), (20, 180));
     fleet.node.call(&change);
     fleet.until("all connected agents run the version", |group| {
         group.settled.as_ref() == Some(&good) && group.confirmed == 20 && group.disconnected == 180

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{AgentCredential, AgentState, ConfigCondition, ConfigStatus, Transport};
 use crate::OrOther;
-use crate::changes::{Effect, WouldChange};
+use crate::changes::Effect;
 use crate::groups::write_version;
 use crate::regions::MissingRegion;
 
@@ -76,10 +76,6 @@ pub struct Agent {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub dry_run: Option<bool>,
-    /// The affected agents. Present only in a dry run.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub would_change: Option<WouldChange>,
     /// The effect of the change. Present only in the answer to a change of labels.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

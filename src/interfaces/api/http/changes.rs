@@ -71,7 +71,6 @@ impl From<ChangeError> for Problem {
             ChangeError::ReservedKey { pointer, .. } => (Code::ReservedKey, vec![at(pointer, &detail)]),
             ChangeError::NoConfiguration(_) => (Code::ConfigurationNotFound, Vec::new()),
             ChangeError::NoVersion { .. } => (Code::VersionNotFound, Vec::new()),
-            ChangeError::NothingToPreview(_) => (Code::GroupNotFound, Vec::new()),
             ChangeError::FilesTooLarge => (Code::PayloadTooLarge, Vec::new()),
             ChangeError::Empty(_) => (Code::EmptyConfiguration, Vec::new()),
             ChangeError::Syntax { index, file, .. } => {

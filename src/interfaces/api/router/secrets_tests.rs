@@ -208,12 +208,12 @@ async fn viewers_get_no_exact_size_of_a_file_with_a_secret() {
 #[tokio::test]
 async fn viewers_cannot_probe_secret_labels_with_selectors() {
     let (app, _) = app().await;
-    let guess = "selector=db.password%3D~S*";
-    for path in ["/agents", "/groups/edge/preview"] {
-        app.get(&format!("{path}?{guess}")).await.problem(403, "forbidden");
-        let request = app.request(Method::GET, &format!("/api/v1{path}?{guess}"));
-        request.role("operator").send().await.ok(200);
-    }
+    let group = json!({"selector": "db.password=~S*"});
+    let path = "/api/v1/agents?selector=db.password%3D~S*";
+    app.request(Method::GET, path).role("viewer").send().await.problem(403, "forbidden");
+    app.request(Method::GET, path).role("operator").send().await.ok(200);
+    app.dry_run_of_group("edge", "viewer", &group).await.problem(403, "forbidden");
+    app.dry_run_of_group("edge", "operator", &group).await.ok(200);
 }
 
 #[tokio::test]
@@ -246,16 +246,14 @@ async fn raw_version_reads_require_an_operator_and_are_audited() {
 #[tokio::test]
 async fn viewers_cannot_probe_redacted_values_with_previews_or_checks() {
     let (app, _) = app().await;
-    for (selector, status) in [
-        ("source%3D~*u:S*", 403),
-        ("env%3Dprod,!(server.team%3D~*X)", 403),
-        ("%22db.pa%5Cssword%22%3Dx", 403),
-        ("env%3D~p*", 200),
-    ] {
-        let preview = app.get(&format!("/groups/edge/preview?selector={selector}")).await;
+    for (selector, status) in
+        [("source=~*u:S*", 403), ("env=prod,!(server.team=~*X)", 403), (r#""db.pa\ssword"=x"#, 403), ("env=~p*", 200)]
+    {
+        let preview = app.dry_run_of_group("edge", "viewer", &json!({"selector": selector})).await;
         assert_eq!(preview.status, status, "{selector}");
+        let encoded: String = url::form_urlencoded::byte_serialize(selector.as_bytes()).collect();
         for (role, status) in [("viewer", status), ("operator", 200)] {
-            let path = format!("/api/v1/configurations/check?selector={selector}");
+            let path = format!("/api/v1/configurations/check?selector={encoded}");
             let check = app.request(Method::POST, &path).role(role);
             let check = check.raw("text/yaml", "a: 1").send().await;
             assert_eq!(check.status, status, "{role}: {selector}");

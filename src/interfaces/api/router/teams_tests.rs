@@ -19,7 +19,7 @@ use crate::http::route::Route;
 use crate::testing::{TestApp, TestResponse};
 
 /// Queries that make a route show more, or take another way to its data.
-const QUERIES: [(&str, &str); 12] = [
+const QUERIES: [(&str, &str); 11] = [
     ("/agents", "fields=row&sort=name"),
     ("/agents", "selector=env%3Dprod"),
     ("/agents/counts", "by=group,name,site,configuration"),
@@ -30,7 +30,6 @@ const QUERIES: [(&str, &str); 12] = [
     ("/flow", "since=24h"),
     ("/flow", "filter=group%3Dedge&since=24h"),
     ("/flow", "filter=group%3Dzq7&since=24h"),
-    ("/groups/{name}/preview", "selector=*&priority=100"),
     ("/rollouts", "state=open"),
 ];
 
@@ -87,6 +86,14 @@ async fn no_route_shows_or_changes_anything_outside_the_team() {
 }
 
 #[tokio::test]
+async fn a_dry_run_that_selects_all_agents_shows_nothing_outside_the_team() {
+    let teams = TwoTeams::new().await;
+    let body = json!({"selector": "*", "priority": 100});
+    let dry_run = teams.app.dry_run_of_group(OURS, OURS, &body).await.ok(200).to_string();
+    assert!(!teams.is_marked(&dry_run), "{dry_run}");
+}
+
+#[tokio::test]
 async fn the_objects_of_another_team_answer_like_missing_ones() {
     let it = TwoTeams::new().await;
     let (before, missing) = (it.rows_of_others(), Objects::missing());
@@ -97,7 +104,7 @@ async fn the_objects_of_another_team_answer_like_missing_ones() {
             let response = call(&it.app, OURS, &route, &foreign).await;
             // Groups, configurations and notifications share their names with all teams.
             if response.status == 409 && response.json()["code"] == "name_taken" {
-                let creates = method == Method::PUT || foreign.ends_with("/versions") || foreign.contains("/preview");
+                let creates = method == Method::PUT || foreign.ends_with("/versions");
                 assert!(creates, "{method} {foreign}");
                 continue;
             }

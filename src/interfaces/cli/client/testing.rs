@@ -66,7 +66,6 @@ pub(super) fn agent(uid: u128, name: &str) -> Agent {
         last_change: A_MINUTE_AGO.to_owned(),
         dry_run: None,
         error_filter: None,
-        would_change: None,
         effect: None,
         region: None,
         incomplete: None,

@@ -40,7 +40,6 @@ pub fn of(planned: Planned) -> BoxFuture<'static, Result<RolloutPreview, ChangeE
             stages: stages.collect(),
             starts_at: started.and_then(|started| started.starts_at.clone()),
             to: group_revision(fleet, &record.group, &record.to),
-            would_change: planned.would_change(),
             effect: planned.effect,
             region: None,
         })

@@ -5,8 +5,9 @@ use std::path::Path;
 use std::process::Command;
 
 use ampora_api_types::agents::{ConfigCondition, ConfigStatus};
+use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::configurations::{CREATE_VERSION, NewFile, NewVersion};
-use ampora_api_types::groups::{DELETE_GROUP, PREVIEW_GROUP, PreviewQuery, PutGroup};
+use ampora_api_types::groups::{DELETE_GROUP, PutGroup};
 use ampora_test_kit::{Agent, Kubernetes, Output, Process, TIMEOUT, eventually, requests, source};
 use serde_json::json;
 
@@ -121,15 +122,11 @@ fn the_bridge_deletes_only_collectors_that_a_version_for_bridges_leaves_out() {
 
     // The bridge handles offers in order, so `gateway` keeps its UID only if no earlier offer has deleted it.
     create_version(&testbed, &["gateway"]);
-    let query = PreviewQuery {
-        selector: Some(BRIDGES.to_owned()),
-        priority: Some(1),
-        configuration: Some("k8s".to_owned()),
-        limit: None,
-        r#continue: None,
-    };
-    node.call_until(&PREVIEW_GROUP.at(["bridges"]).query(&query), "the deleted collector", |preview| {
-        preview.effect.deleted_collectors == ["default/by-hand".into()]
+    let group = PutGroup { priority: Some(1), ..requests::assigning_at_once("k8s", BRIDGES) };
+    let query = ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() };
+    let dry_run = requests::put_group("bridges", &group).query(&query);
+    eventually("the deleted collector", || {
+        node.call(&dry_run).effect.unwrap().deleted_collectors == ["default/by-hand".into()]
     });
     assign();
     assert_eq!(collectors(&cluster), both[1..]);

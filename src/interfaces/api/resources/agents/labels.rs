@@ -69,7 +69,6 @@ async fn set_labels(
     Ok(Json(match run_change(api, write, &request, query.is_dry_run()).await? {
         Ran::Tried(planned, ()) => Agent {
             dry_run: Some(true),
-            would_change: Some(planned.would_change()),
             effect: Some(planned.effect),
             ..agent_response(api, &planned.after, uid, write.caller.role)?
         },

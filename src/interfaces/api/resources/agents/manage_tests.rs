@@ -141,12 +141,12 @@ async fn dry_run_reports_whether_the_agent_would_change() {
     let prod = json!({"env": "prod"});
     let dry_run = put_labels(&app, uid, "?dry_run=true", &prod).await.ok(200);
     assert_eq!((&dry_run["dry_run"], &dry_run["group"]), (&json!(true), &json!("prod")));
-    assert_eq!(dry_run["would_change"], json!({"count": 1, "agents": [uid], "disconnected": 0}));
+    assert_eq!([&dry_run["effect"]["changed"], &dry_run["effect"]["offline"]], [1, 0]);
     put_labels(&app, uid, "?max_affected=0", &prod).await.problem(409, "too_many_affected");
     let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
     assert_eq!(agent["server_labels"], json!({}), "nothing was proposed");
     let dry_run = put_labels(&app, uid, "?dry_run=true&max_affected=0", &json!({"team": "core"})).await;
-    assert_eq!(dry_run.ok(200)["would_change"]["count"], 0);
+    assert_eq!(dry_run.ok(200)["effect"]["changed"], 0);
     put_labels(&app, uid, "?max_affected=1", &prod).await.ok(200);
     put_labels(&app, uid, "?max_affected=0", &prod).await.ok(200);
     put_labels(&app, uid, "?max_affected=-1", &prod).await.problem(400, "invalid_parameter");
@@ -259,7 +259,8 @@ async fn an_agent_that_has_left_is_neither_unhealthy_nor_lost_nor_part_of_a_prev
     let totals = &app.get("/summary").await.ok(200)["agents"];
     assert_eq!(json!([totals["total"], totals["disconnected"], totals["left"]]), json!([3, 2, 1]));
     app.upload_version("edge", "a: 1\n").await;
-    let preview = app.get("/groups/prod/preview?selector=env=prod&configuration=edge").await.ok(200);
+    let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
+    let preview = app.dry_run_of_group("prod", "viewer", &body).await.ok(200);
     assert_eq!(json!([preview["matched"], preview["disconnected"], preview["effect"]["offline"]]), json!([2, 1, 1]));
     let group = app.set_group("prod", json!({"selector": "env=prod"})).await;
     assert_eq!(json!([group["matched"], group["disconnected"]]), json!([2, 1]));

@@ -140,7 +140,6 @@ impl<'a> AgentPresenter<'a> {
             last_seen_exact,
             last_change: rfc3339(record.last_change),
             dry_run: None,
-            would_change: None,
             effect: None,
             region: None,
             incomplete: None,

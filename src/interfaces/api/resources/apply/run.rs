@@ -278,14 +278,5 @@ fn join(mut others: ApplyResult, mut own: ApplyResult) -> ApplyResult {
     others.changes.append(&mut own.changes);
     others.warnings.append(&mut own.warnings);
     let ApplyResult { changes, warnings, secrets_effect, unchanged, .. } = others;
-    let (affected, disconnected) = (own.effect.changed, own.effect.offline);
-    ApplyResult {
-        changes,
-        warnings,
-        secrets_effect,
-        unchanged: unchanged + own.unchanged,
-        affected,
-        disconnected,
-        ..own
-    }
+    ApplyResult { changes, warnings, secrets_effect, unchanged: unchanged + own.unchanged, ..own }
 }

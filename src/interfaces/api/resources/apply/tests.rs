@@ -45,7 +45,7 @@ async fn app() -> (TestApp, Value) {
         "configurations": {"edge": version("a: 1")},
         "groups": {"a": group("env=a", "edge"), "b": group("env=b", "edge")},
     });
-    assert_eq!(apply(&app, "", &body).await.ok(200)["affected"], 2);
+    assert_eq!(apply(&app, "", &body).await.ok(200)["effect"]["changed"], 2);
     app.answer_offers(&[1, 2].map(InstanceUid::from_u128), ConfigStatus::Applied, "");
     (app, body)
 }

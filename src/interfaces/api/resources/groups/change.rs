@@ -69,10 +69,7 @@ pub(super) async fn delete(
     let edit = Edit::DeleteGroup { name: Arc::clone(&name), revision: expected_revision(&api, &write, &name)? };
     let request = RequestedChange::new(vec![edit], &query)?;
     Ok(match run_change(&api, &write, &request, query.is_dry_run()).await? {
-        Ran::Tried(planned, ()) => {
-            let would_change = planned.would_change();
-            Json(DeleteDryRun { dry_run: true, effect: planned.effect, name, would_change }).into_response()
-        }
+        Ran::Tried(planned, ()) => Json(DeleteDryRun { dry_run: true, effect: planned.effect, name }).into_response(),
         Ran::Made(_) => StatusCode::NO_CONTENT.into_response(),
     })
 }
@@ -141,8 +138,7 @@ async fn group_response(api: &Api, write: &WriteRequest, name: &str, ran: Ran<()
         Ran::Tried(mut planned, ()) => {
             let group = planned.after.fleet.group(name).ok_or_else(unknown)?;
             let body = detailed_body(api, &planned.after, group, planned.counts.take(), role).await;
-            let (would_change, effect) = (Some(planned.would_change()), Some(planned.effect));
-            let body = rest::Group { applied_index: None, dry_run: Some(true), would_change, effect, ..body };
+            let body = rest::Group { applied_index: None, dry_run: Some(true), effect: Some(planned.effect), ..body };
             Ok(Json(body).into_response())
         }
         Ran::Made(made) => {

@@ -3,7 +3,6 @@
 mod change;
 mod kinds;
 mod named_files;
-mod preview;
 mod response;
 mod revisions;
 mod routes;

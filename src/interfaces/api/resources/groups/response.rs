@@ -69,7 +69,6 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         teams: group.teams.clone(),
         variables: group.variables.clone(),
         warnings: None,
-        would_change: None,
         window: latest.and_then(|latest| current_batch(latest)),
         region: None,
     };
@@ -114,7 +113,6 @@ fn current_batch(rollout: &Rollout) -> Option<GroupWindow> {
 fn quarantine_body(quarantine: &Quarantined, version: GroupVersion) -> Quarantine {
     Quarantine {
         agents: quarantine.failures,
-        failures: quarantine.failures,
         hash: version.hash,
         message: ampora_redact::text(&quarantine.message).into_owned(),
         name: version.name,

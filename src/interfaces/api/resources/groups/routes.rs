@@ -1,12 +1,11 @@
 //! The routes of `/groups`.
 
 use ampora_api_types::groups::{
-    DELETE_GROUP, DeleteDryRun, LIFT_QUARANTINE, LIST_COMBINATIONS, LIST_GROUPS, PREVIEW_GROUP, PUT_GROUP,
-    REVERT_GROUP, SHOW_GROUP,
+    DELETE_GROUP, DeleteDryRun, LIFT_QUARANTINE, LIST_COMBINATIONS, LIST_GROUPS, PUT_GROUP, REVERT_GROUP, SHOW_GROUP,
 };
 use serde_json::json;
 
-use super::{change, combinations, list, preview, revisions, show};
+use super::{change, combinations, list, revisions, show};
 use crate::http::problem::Code;
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{AcrossRegions, Route, VIEWER};
@@ -62,30 +61,6 @@ fn routes() -> Vec<Route> {
             .response::<DeleteDryRun>(200, "With `dry_run`, the effect")
             .returns(204, "The resource was deleted")
             .with_approval(),
-        Route::new(PREVIEW_GROUP, VIEWER, preview::preview)
-            .description(
-                "Evaluates the current group, or the change given in the query. The group need not \
-             exist yet.",
-            )
-            .returns(200, "A page of results")
-            .errors(&[
-                Code::ConfigurationNotFound,
-                Code::GroupNotFound,
-                Code::InvalidSelector,
-                Code::ReservedKey,
-                Code::LimitReached,
-                Code::NameTaken,
-                Code::GateExceeded,
-                Code::PartsConflict,
-                Code::RolloutOpen,
-                Code::StageEmpty,
-                Code::VersionQuarantined,
-                Code::ValidationFailed,
-                Code::SecretHost,
-                Code::SecretMissing,
-                Code::VariablesMissing,
-                Code::VersionNotFound,
-            ]),
     ];
     routes.push(combinations_route());
     routes.extend(revisions::routes());

@@ -101,10 +101,10 @@ async fn group_lists_higher_priority_groups_that_take_its_agents() {
     let overlap = json!([{"name": "everyone", "agents": 3}]);
     let response = response.ok(201);
     assert_eq!((&response["matched"], &response["taken_by"]), (&json!(0), &overlap));
-    let preview = app.get("/groups/other/preview?selector=env=prod").await;
+    let preview = app.dry_run_of_group("other", "viewer", &json!({"selector": "env=prod"})).await;
     assert_eq!(preview.ok(200)["taken_by"], overlap);
-    let preview = app.get("/groups/other/preview?selector=env=prod&priority=2");
-    assert_eq!(preview.await.ok(200)["taken_by"], json!([]));
+    let preview = app.dry_run_of_group("other", "viewer", &json!({"selector": "env=prod", "priority": 2})).await;
+    assert_eq!(preview.ok(200)["taken_by"], json!([]));
 }
 
 #[tokio::test]
@@ -113,8 +113,7 @@ async fn selector_on_reported_labels_causes_a_warning() {
     let warnings = async |selector: &str| {
         let group = put_group(&app, "prod", json!({"selector": selector})).await;
         let group = group.json();
-        let preview = format!("/api/v1/groups/other/preview?selector={selector}");
-        let preview = app.request(Method::GET, &preview).role("operator").send().await.ok(200);
+        let preview = app.dry_run_of_group("other", "operator", &json!({"selector": selector})).await.ok(200);
         assert_eq!(preview["warnings"], group["warnings"], "{selector}");
         group["warnings"].clone()
     };
@@ -131,8 +130,9 @@ async fn selector_on_reported_labels_causes_a_warning() {
     let found_warnings = warnings("env=prod").await;
     let text = found_warnings[0].as_str().unwrap();
     assert!(text.contains("token bare can join") && text.contains("server.KEY"), "{text}");
-    for path in ["/groups/prod", "/groups/prod/preview"] {
-        let for_viewer = app.get(path).await.ok(200)["warnings"].to_string();
+    let preview = app.dry_run_of_group("prod", "viewer", &json!({"priority": 1})).await;
+    for response in [app.get("/groups/prod").await, preview] {
+        let for_viewer = response.ok(200)["warnings"].to_string();
         assert!(for_viewer.contains("server.KEY") && !for_viewer.contains("bare"), "{for_viewer}");
     }
     assert_eq!(warnings("server.env=prod").await, json!([]));
@@ -197,10 +197,7 @@ async fn dry_run_reports_affected_agents_and_changes_nothing() {
     let dry_run = app.write(Method::PUT, "/groups/g?dry_run=true").json(&body).send().await.ok(200);
     assert_eq!(dry_run["dry_run"], true);
     assert_eq!(dry_run["matched"], 2);
-    assert_eq!(
-        dry_run["would_change"],
-        json!({"count": 1, "agents": ["00000000-0000-0000-0000-000000000002"], "disconnected": 0})
-    );
+    assert_eq!([&dry_run["effect"]["changed"], &dry_run["effect"]["offline"]], [1, 0]);
     app.get("/groups/g").await.problem(404, "group_not_found");
     let mut with_limit = body.clone();
     with_limit["max_affected"] = json!(0);
@@ -245,7 +242,7 @@ async fn unnamed_file_for_agents_with_named_files_causes_a_warning() {
         assert!(!actual.to_string().contains("hunter2"), "{actual}");
         assert_eq!(actual.as_array().map(Vec::len), Some(suggested.iter().count()), "{actual}");
         assert_eq!(actual[0].as_str().and_then(|text| text.split("--as ").nth(1)), suggested);
-        let preview = app.get("/groups/prod/preview?configuration=edge").await.ok(200);
+        let preview = app.dry_run_of_group("prod", "viewer", &body).await.ok(200);
         assert_eq!(preview["warnings"], actual);
     }
     let named = json!({"files": [{"name": "collector.yaml", "body": "a: 1\n"}]});

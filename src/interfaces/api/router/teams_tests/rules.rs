@@ -124,7 +124,6 @@ async fn a_caller_without_a_team_writes_into_the_object_of_a_team_only_by_naming
         write(Method::PUT, &path, &named).await.ok(200);
     }
     write(Method::PUT, "/groups/squatted", &json!({"variables": {"key": "mine"}})).await.problem(409, "name_taken");
-    read(&app, "admin", "/groups/squatted/preview?priority=3").await;
 }
 
 #[tokio::test]

@@ -194,7 +194,6 @@ fn group() -> Group {
         settled: Some(version("edge", 2)),
         taken_by: None,
         variables: [].into(),
-        would_change: None,
         warnings: None,
         window: None,
         region: None,
@@ -249,7 +248,6 @@ fn details_show_both_versions_during_a_rollout() {
 fn quarantined_versions_and_offline_agents_are_marked() {
     let quarantine = Quarantine {
         agents: 1,
-        failures: 1,
         hash: "hash3".to_owned(),
         message: "Agent exited unexpectedly\ninvalid keys: timeuot\n".to_owned(),
         name: "edge".into(),

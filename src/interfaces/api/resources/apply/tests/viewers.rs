@@ -39,7 +39,7 @@ async fn a_right_and_a_wrong_guess_get_the_same_answer() {
     let (app, body) = app_with_secrets().await;
     let index = app.memory.view().applied_index;
     let unchanged = guess(&app, Method::POST, "/apply", &body).await;
-    assert_eq!([&unchanged["unchanged"], &unchanged["affected"]], [4, 0]);
+    assert_eq!([&unchanged["unchanged"], &unchanged["effect"]["changed"]], [4, 0]);
     assert!(unchanged["effect"]["notes"].to_string().contains("not compared"), "{unchanged}");
 
     let mut copied = body.clone();
@@ -47,7 +47,7 @@ async fn a_right_and_a_wrong_guess_get_the_same_answer() {
     copied["configurations"]["literal@7"] = version(LITERAL);
     copied["groups"]["a"]["configuration"] = json!({"name": "literal", "version": 7});
     copied["groups"]["b"]["configuration"] = json!({"name": "copy"});
-    assert_eq!(guess(&app, Method::POST, "/apply", &copied).await["affected"], 1);
+    assert_eq!(guess(&app, Method::POST, "/apply", &copied).await["effect"]["changed"], 1);
 
     let values = json!({"configuration": {"name": "template"}, "variables": {"word": "hunter22"}});
     for (path, changed) in [("/groups/a", 1), ("/groups/b", 0)] {

@@ -1,4 +1,4 @@
-//! Tests of slow start, quarantine, revert and preview.
+//! Tests of slow start, quarantine, revert and dry runs.
 
 use ampora_fleet::proposal::Step;
 use ampora_fleet::records::ConfigStatus;
@@ -85,7 +85,7 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
     app.plan_rollouts();
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!(group["quarantined"]["hash"], json!(hashes[1]));
-    assert_eq!((&group["quarantined"]["failures"], &group["failed"]), (&json!(3), &json!(3)));
+    assert_eq!((&group["quarantined"]["agents"], &group["failed"]), (&json!(3), &json!(3)));
     assert_eq!(group["affected"], 3, "the failed agents must revert");
     let (why, config) = config_reason(&app, agents[5]).await;
     assert_eq!(why, "quarantined");
@@ -111,7 +111,7 @@ async fn revert_works_once_and_supports_dry_run() {
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!((&group["settled"]["version"], &group["previous"]["version"]), (&json!(2), &json!(1)));
     let dry_run = post_action(&app, "revert?dry_run=true").await;
-    assert_eq!((&dry_run["dry_run"], &dry_run["would_change"]["count"]), (&json!(true), &json!(6)));
+    assert_eq!((&dry_run["dry_run"], &dry_run["effect"]["changed"]), (&json!(true), &json!(6)));
     app.write(Method::POST, "/groups/prod/revert?max_affected=5").send().await.problem(409, "too_many_affected");
     assert_eq!(app.get("/groups/prod").await.ok(200)["settled"]["version"], 2);
     let reverted = post_action(&app, "revert").await;
@@ -134,39 +134,29 @@ async fn group_deletion_counts_agents_that_get_another_configuration() {
     app.answer_offers(&agents, ConfigStatus::Applied, "");
     let delete = |query: &str| app.write(Method::DELETE, &format!("/groups/prod?{query}")).send();
     let dry_run = delete("dry_run=true").await.ok(200);
-    assert_eq!(dry_run["would_change"]["count"], 0, "both groups have the same target");
+    assert_eq!(dry_run["effect"]["changed"], 0, "both groups have the same target");
     post_action(&app, "revert").await;
     app.answer_offers(&agents, ConfigStatus::Applied, "");
-    assert_eq!(delete("dry_run=true").await.ok(200)["would_change"]["count"], 6);
+    assert_eq!(delete("dry_run=true").await.ok(200)["effect"]["changed"], 6);
     delete("max_affected=5").await.problem(409, "too_many_affected");
     assert_eq!(delete("max_affected=6").await.status.as_u16(), 204);
 }
 
 #[tokio::test]
-async fn preview_paginates_members_and_affected_agents() {
-    let (app, agents, _) = app_with_rollout().await;
+async fn dry_run_counts_members_and_affected_agents() {
+    let (app, _, _) = app_with_rollout().await;
     app.add_agent(9, &[("env", "dev")]);
-    let current = app.get("/groups/prod/preview?limit=4").await.ok(200);
-    assert_eq!((&current["matched"], &current["would_change"]), (&json!(6), &json!(6)));
-    assert_eq!(current["items"].as_array().unwrap().len(), 4);
-    let item = &current["items"][0];
-    assert_eq!(item["instance_uid"], json!(agents[0]));
-    assert_eq!((&item["matches"], &item["changes"], &item["group"]), (&json!(true), &json!(true), &json!("prod")));
-    assert_eq!((&item["from"]["version"], &item["to"]["version"]), (&json!(2), &json!(2)));
-    let token = current["continue"].as_str().unwrap();
-    let rest = app.get(&format!("/groups/prod/preview?limit=4&continue={token}")).await.ok(200);
-    assert_eq!(rest["items"].as_array().unwrap().len(), 2);
-    assert_eq!(rest["continue"], Value::Null);
-    app.get(&format!("/groups/prod/preview?selector=*&continue={token}")).await.problem(400, "continue_invalid");
-    let to_version_1 = app.get("/groups/prod/preview?configuration=edge@1").await.ok(200);
-    assert_eq!((&to_version_1["matched"], &to_version_1["would_change"]), (&json!(6), &json!(0)));
-    let wider = app.get("/groups/prod/preview?selector=*").await.ok(200);
-    assert_eq!((&wider["matched"], &wider["would_change"]), (&json!(7), &json!(1)));
-    let new = app.get("/groups/new/preview?selector=env%3Ddev&configuration=edge&priority=3").await.ok(200);
-    assert_eq!((&new["matched"], &new["would_change"]), (&json!(1), &json!(1)));
-    assert_eq!(new["items"][0]["from"], Value::Null);
-    app.get("/groups/new/preview").await.problem(404, "group_not_found");
+    let current = app.get("/groups/prod").await.ok(200);
+    assert_eq!([&current["matched"], &current["affected"]], [6, 6]);
+    for (name, body, expected) in [
+        ("prod", json!({"configuration": {"name": "edge", "version": 1}}), [6, 0]),
+        ("prod", json!({"selector": "*"}), [7, 1]),
+        ("new", json!({"selector": "env=dev", "configuration": {"name": "edge"}, "priority": 3}), [1, 1]),
+    ] {
+        let dry_run = app.dry_run_of_group(name, "viewer", &body).await.ok(200);
+        assert_eq!([&dry_run["matched"], &dry_run["effect"]["changed"]], expected, "{body}");
+    }
     app.get("/groups/new").await.problem(404, "group_not_found");
-    app.get("/groups/prod/preview?configuration=edge@x").await.problem(400, "invalid_parameter");
-    app.get("/groups/prod/preview?configuration=edge@77").await.problem(404, "version_not_found");
+    let unknown_version = json!({"configuration": {"name": "edge", "version": 77}});
+    app.dry_run_of_group("prod", "viewer", &unknown_version).await.problem(404, "version_not_found");
 }

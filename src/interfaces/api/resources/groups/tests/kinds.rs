@@ -38,8 +38,8 @@ async fn members_of_another_kind_get_nothing_and_are_not_counted() {
         ] {
             let (app, agents) = mixed_fleet().await;
             let able = expected.iter().filter(|is_able| **is_able).count();
-            let preview = app.get(&format!("/groups/g/preview?selector=*&configuration={name}")).await.ok(200);
-            assert_eq!(preview["would_change"], able, "{name}: {preview}");
+            let preview = app.dry_run_of_group("g", "viewer", &assignment(name, pace)).await.ok(200);
+            assert_eq!(preview["effect"]["changed"], able, "{name}: {preview}");
             let group = put_group(&app, "g", assignment(name, pace)).await.ok(201);
             assert_eq!((&group["matched"], &group["affected"]), (&json!(3), &json!(able)), "{name}");
             assert!(group["warnings"][0].as_str().unwrap().contains("offered to"), "{group}");
@@ -103,7 +103,7 @@ async fn a_preview_names_the_collectors_that_a_bridge_would_delete() {
     let reported = MANAGED.replace("managed", "reporting");
     let effective = app.store_files(&[("prod/kept", MANAGED), ("prod/lost", MANAGED), ("prod/reported", &reported)]);
     app.report(bridge, AgentUpdate { effective: Some(effective), ..AgentUpdate::default() });
-    let preview = app.get("/groups/g/preview?selector=*&configuration=k8s").await.ok(200);
+    let preview = app.dry_run_of_group("g", "viewer", &assignment("k8s", "slow-start")).await.ok(200);
     assert_eq!(preview["effect"]["deleted_collectors"], json!(["prod/lost"]));
 }
 
@@ -126,7 +126,7 @@ async fn a_preview_warns_of_a_secret_that_a_bridge_would_store_in_clear() {
     app.write(Method::PUT, "/secrets/key").json(&json!({"value": "a long value"})).send().await.ok(201);
     app.upload_version("edge", &COLLECTOR.replace("{nop: }", "{nop: {key: '${ampora:secret.key}'}}")).await;
     let warns = async || {
-        let preview = app.get("/groups/g/preview?selector=*&configuration=edge").await.ok(200);
+        let preview = app.dry_run_of_group("g", "viewer", &assignment("edge", "slow-start")).await.ok(200);
         preview["effect"]["notes"].to_string().contains("the secret key to a ConfigMap in clear")
     };
     app.add_agent(1, &[]);

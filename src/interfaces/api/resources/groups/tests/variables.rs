@@ -80,10 +80,9 @@ async fn a_failing_value_is_quarantined_and_can_be_reverted() {
 async fn missing_and_invalid_variables_change_nothing() {
     let (app, group) = app().await;
     let lab = json!({"selector": "env=lab", "configuration": {"name": "edge"}});
-    let refused = put_group(&app, "lab", lab).await.problem(409, "variables_missing");
+    let refused = put_group(&app, "lab", lab.clone()).await.problem(409, "variables_missing");
     assert_eq!(refused["detail"], "group lab lacks variables that edge@1 uses: site, word");
-    let preview = app.get("/groups/lab/preview?selector=*&configuration=edge");
-    preview.await.problem(409, "variables_missing");
+    app.dry_run_of_group("lab", "viewer", &lab).await.problem(409, "variables_missing");
     put_group(&app, "prod", json!({"variables": {}})).await.problem(409, "variables_missing");
     for value in ["${ampora:site}", "a\nb", "[REDACTED]"] {
         put_group(&app, "prod", variables_for(value)).await.problem(422, "validation_failed");
