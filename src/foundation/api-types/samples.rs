@@ -99,7 +99,7 @@ pub struct GroupSamples {
     pub taps: Vec<TappedAgent>,
     /// The reason why no agent has one.
     pub no_taps: Option<String>,
-    /// The reason why this node cannot replay, with the command that can.
+    /// The reason why this node cannot replay.
     pub no_replay: Option<String>,
     /// The samples, newest first.
     pub items: Vec<Sample>,

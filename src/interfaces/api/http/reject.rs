@@ -2,10 +2,30 @@
 //!
 //! The matches are exhaustive, so a new rejection does not compile until it has an error code.
 
+use std::sync::Arc;
+
 use ampora_fleet::outcome::{ApprovalRejection, PackageRejection, RegionRejection, Rejection};
+use ampora_fleet::records::Group;
+use ampora_fleet::state::Fleet;
 
 use crate::http::backend::{ClusterError, ProposeError};
 use crate::http::problem::{Code, Problem};
+
+/// The maximum length of an unknown name that is compared with the names of groups.
+const COMPARED_NAME_BYTES_MAX: usize = 64;
+
+/// Returns a group, or the error of [`unknown_group`].
+pub(crate) fn find_group<'a>(fleet: &'a Fleet, name: &str) -> Result<&'a Arc<Group>, Problem> {
+    fleet.group(name).ok_or_else(|| unknown_group(fleet, name))
+}
+
+/// Returns the error for a group that does not exist. It suggests the group with the most similar name.
+pub(crate) fn unknown_group(fleet: &Fleet, name: &str) -> Problem {
+    let wanted = &name[..name.floor_char_boundary(COMPARED_NAME_BYTES_MAX)];
+    let nearest = fleet.groups(None).min_by_key(|group| strsim::osa_distance(&group.name, wanted));
+    let hint = nearest.map(|group| format!("; the nearest is {}", group.name)).unwrap_or_default();
+    Problem::new(Code::GroupNotFound, format_args!("there is no group {wanted:?}{hint}"))
+}
 
 fn invalid(pointer: &str, detail: impl std::fmt::Display) -> Problem {
     Problem::at(Code::ValidationFailed, pointer, detail)

@@ -4,7 +4,7 @@ use ampora_api_types::change_requests::{ChangeRequest, SHOW_CHANGE_REQUEST};
 use ampora_api_types::changes::Effect;
 use ampora_changes::members::GroupCounts;
 use ampora_changes::versions::{is_stored, staging_proposals};
-use ampora_changes::{ChangeContext, Planned, RequestedChange};
+use ampora_changes::{ChangeContext, ChangeError, Planned, RequestedChange};
 use ampora_fleet::outcome::{ApprovalRejection, Changed, Outcome, Rejection};
 use ampora_fleet::proposal::{Change, Proposal, RequestChange};
 use ampora_fleet::records::Role;
@@ -19,6 +19,7 @@ use super::approval::request_body;
 use super::backend::View;
 use super::extract::WriteRequest;
 use super::problem::{Code, Problem};
+use super::reject::unknown_group;
 use super::replay::replay_change;
 use crate::Api;
 
@@ -55,7 +56,19 @@ impl Plannable for RequestedChange {
     }
 
     async fn plan(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, ()), Problem> {
-        Ok((context.plan(view, self.clone()).await?, ()))
+        let planned = context.plan(view, self.clone()).await.map_err(|error| refusal(view, error))?;
+        Ok((planned, ()))
+    }
+}
+
+/// Converts an error of planning. If a group does not exist, the problem suggests a similar one in `view`.
+fn refusal(view: &View, error: ChangeError) -> Problem {
+    if let ChangeError::InGroup { error, .. } = error {
+        refusal(view, *error)
+    } else if let ChangeError::Rejected(Rejection::UnknownGroup(name)) = &error {
+        unknown_group(&view.fleet, name)
+    } else {
+        error.into()
     }
 }
 

@@ -228,7 +228,6 @@ pub(super) fn run(
             Err(CliError::Client(ClientError::Call(CallError::NeedsApproval(request)))) => {
                 change_requests::report(context, &request)
             }
-            Err(CliError::Client(error)) => Err(naming::with_nearest_group(context, error).await.into()),
             result => result,
         }
     })

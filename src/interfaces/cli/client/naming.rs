@@ -3,8 +3,6 @@
 use ampora_api_types::agents::{Agent, AgentListQuery, FullAgentList, LIST_AGENTS};
 use ampora_api_types::cluster::SHOW_CLUSTER;
 use ampora_api_types::endpoint::Call;
-use ampora_api_types::groups::LIST_GROUPS;
-use ampora_api_types::problem::Code;
 use uuid::Uuid;
 
 use super::CommandContext;
@@ -118,24 +116,6 @@ pub(super) fn find_by_id_or_name<'a, T>(
     }
     let ids = joined(matching.iter().map(|item| id_and_name(item)[0].clone()), ", ");
     Err(ClientError::UnresolvedName(format!("`{text}` names more than one {kind}: {ids}\nhint: name one by its id")))
-}
-
-/// Adds the most similar group to the error that a group does not exist, unless the node has named one.
-pub(super) async fn with_nearest_group(context: &CommandContext, mut error: ClientError) -> ClientError {
-    if let ClientError::Refused(refusal) = &mut error
-        && refusal.problem.is(Code::GroupNotFound)
-        && let Some(unknown) = unknown_group(&refusal.problem.detail)
-        && let Ok(groups) = context.client.list(LIST_GROUPS.call(), Some(SEARCH_RESULTS_MAX)).await
-        && let Some(nearest) = groups.body.items.iter().min_by_key(|group| strsim::osa_distance(unknown, &group.name))
-    {
-        refusal.problem.detail += &format!("; the nearest is \"{}\"", nearest.name);
-    }
-    error
-}
-
-/// Returns the name in the node's sentence about an unknown group, if the sentence says nothing else.
-fn unknown_group(detail: &str) -> Option<&str> {
-    detail.strip_prefix("there is no group ").filter(|name| !name.contains(' ')).map(|name| name.trim_matches('"'))
 }
 
 /// Resolves a node's id or name to its id.

@@ -68,7 +68,9 @@ fn a_collector_without_failover_gets_a_temporary_tap_that_is_harmless_too() {
     let (node, plain) = (site.node(), site.supervisors[0].collector_file());
     run(node, &format!("groups put {GROUP} --observe flow,samples"));
     let samples = node.call(&SHOW_GROUP_SAMPLES.at([GROUP]));
-    assert!(samples.no_taps.unwrap().contains("`failover`") && samples.no_replay.unwrap().contains("--collector PATH"));
+    assert!(
+        samples.no_taps.unwrap().contains("`failover`") && samples.no_replay.unwrap().contains("`replay.collectors`")
+    );
     let question = node.try_run(&["samples", "take", GROUP]).printed();
     assert!(question.contains("restarts now and at the end") && question.contains("--yes"), "{question}");
 

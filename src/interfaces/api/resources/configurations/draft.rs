@@ -26,6 +26,7 @@ use super::upload::parse_draft;
 use crate::Api;
 use crate::http::extract::{QueryParams, ReadRequest, WriteRequest};
 use crate::http::problem::{Code, Problem};
+use crate::http::reject::find_group;
 use crate::resources::secret_guessing;
 
 /// `POST /configurations/check`: checks a *draft*, a set of files that is not stored.
@@ -59,7 +60,7 @@ pub(super) async fn check_draft(
     let survey = match (scope.group, scope.selector) {
         (None, None) => ComponentSurvey::default(),
         (Some(name), None) => {
-            let group = Arc::clone(view.fleet.existing_group(&name)?);
+            let group = Arc::clone(find_group(&view.fleet, &name)?);
             // The variables are only checked, not substituted. Otherwise, viewers could read their values in the
             // response.
             let undefined = undefined_variables(&files, &name, view.fleet.variables(&name));

@@ -19,6 +19,7 @@ use super::values::rounded;
 use crate::Api;
 use crate::http::extract::QueryParams;
 use crate::http::problem::Problem;
+use crate::http::reject::find_group;
 
 /// The most rows in an answer.
 const ROWS_MAX: usize = 1000;
@@ -34,7 +35,7 @@ pub(super) async fn show(
     QueryParams(query): QueryParams<VolumeQuery>,
 ) -> Result<Json<Volume>, Problem> {
     let (fleet, now) = (api.backend.view().fleet, api.backend.now().wall_time);
-    let named = query.group.as_deref().map(|name| fleet.existing_group(name)).transpose()?;
+    let named = query.group.as_deref().map(|name| find_group(&fleet, name)).transpose()?;
     let groups = fleet.groups(None).filter(|group| group.volume && named.is_none_or(|named| named.name == group.name));
     let (mut windows, mut starting) = (BTreeMap::new(), BTreeSet::new());
     for group in groups {

@@ -22,6 +22,7 @@ use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest, invalid_parameter};
 use crate::http::precondition;
 use crate::http::problem::{Code, Problem};
+use crate::http::reject::find_group;
 use crate::http::run_change::{NotMade, Ran, run_change};
 use crate::resources::secret_guessing::{authorize_change, group_selectors};
 
@@ -119,7 +120,7 @@ fn parse_target(api: &Api, name: &str, text: &str) -> Result<Assign, Problem> {
         return target.ok_or_else(|| invalid("to must be NUMBER or NAME@NUMBER"));
     };
     let view = api.backend.view();
-    let group = view.fleet.existing_group(name)?;
+    let group = find_group(&view.fleet, name)?;
     let own = group.assigned.as_ref().or(group.previous.as_ref());
     let own = own.ok_or_else(|| invalid("the group has no configuration, so to must be NAME@NUMBER"))?;
     Ok(Assign::version(Arc::clone(&own.configuration), Some(number)))

@@ -30,6 +30,7 @@ use crate::http::extract::{PathParams, QueryParams, ReadRequest};
 use crate::http::paging::{PageKeys, PageRequest, name_contains};
 use crate::http::precondition;
 use crate::http::problem::Problem;
+use crate::http::reject::find_group;
 
 /// `GET /groups`: lists the groups, sorted by name.
 async fn list(
@@ -66,7 +67,7 @@ async fn show(
     reader: ReadRequest,
 ) -> Result<Response, Problem> {
     let view = api.backend.view();
-    let group = view.fleet.existing_group(&name)?;
+    let group = find_group(&view.fleet, &name)?;
     Ok(with_etag(StatusCode::OK, detailed_body(&api, &view, group, None, reader.caller.role).await))
 }
 
@@ -77,7 +78,7 @@ async fn combinations(
     reader: ReadRequest,
 ) -> Result<Json<GroupCombinations>, Problem> {
     let view = api.backend.view();
-    let mut list = list_combinations(&view.fleet, view.fleet.existing_group(&name)?).await;
+    let mut list = list_combinations(&view.fleet, find_group(&view.fleet, &name)?).await;
     if reader.caller.role == Role::Viewer {
         list.versions.iter_mut().for_each(|version| response::hide_values(&mut version.variables));
     }

@@ -18,6 +18,7 @@ use axum::extract::State;
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest};
 use crate::http::problem::{Code, Problem};
+use crate::http::reject::find_group;
 use crate::http::route::{Route, VIEWER};
 
 pub(super) fn routes() -> [Route; 2] {
@@ -32,16 +33,6 @@ pub(super) fn routes() -> [Route; 2] {
             Code::RevisionNotFound,
         ]),
     ]
-}
-
-/// Returns a group, or an error that names the group whose name is most alike.
-fn find_group<'a>(fleet: &'a Fleet, name: &str) -> Result<&'a Arc<Group>, Problem> {
-    fleet.group(name).ok_or_else(|| {
-        let wanted = &name[..name.floor_char_boundary(64)];
-        let nearest = fleet.groups(None).min_by_key(|group| strsim::osa_distance(&group.name, wanted));
-        let hint = nearest.map(|group| format!("; the nearest is {}", group.name)).unwrap_or_default();
-        Problem::new(Code::GroupNotFound, format_args!("there is no group {wanted:?}{hint}"))
-    })
 }
 
 /// Checks that a filter names a group that exists, or of which a rollout or an incident remains.

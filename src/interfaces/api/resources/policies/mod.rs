@@ -27,6 +27,7 @@ use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::http::paging::PageRequest;
 use crate::http::problem::{Code, Problem, ProblemDetail};
+use crate::http::reject::find_group;
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{ADMIN, Route, VIEWER};
 
@@ -66,7 +67,7 @@ async fn list(
     read: ReadRequest,
 ) -> Result<Json<PolicyList>, Problem> {
     let (view, name) = (api.backend.view(), query.group.as_deref());
-    let group = name.map(|name| view.fleet.existing_group(name)).transpose()?;
+    let group = name.map(|name| find_group(&view.fleet, name)).transpose()?;
     let page = PageRequest::new(LIST_POLICIES.signature.path, query.limit.as_deref(), &[name])?;
     let after: Option<String> = page.after(query.r#continue.as_deref())?;
     let policies = view.fleet.policies(after.as_deref()).filter(|it| group.is_none_or(|group| it.reaches(group)));

@@ -34,6 +34,7 @@ use serde_json::json;
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
+use crate::http::reject::find_group;
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{OPERATOR, Route, VIEWER};
 
@@ -90,13 +91,13 @@ async fn of_group(
     QueryParams(NoQuery {}): QueryParams<NoQuery>,
 ) -> Result<Json<GroupSamples>, Problem> {
     let fleet = api.backend.view().fleet;
-    let group = fleet.existing_group(&name)?;
+    let group = find_group(&fleet, &name)?;
     let taps = tapped_agents(&fleet, fleet.group_taps(&name).map_or(&[], |row| &row.taps));
     let samples = fleet.samples().filter(|sample| sample.group == group.name).cloned().collect();
     Ok(Json(GroupSamples {
         no_taps: taps.is_empty().then(|| no_taps(&fleet, group)),
         taps,
-        no_replay: api.settings.collectors.choose(None).await.err().map(|it| Problem::from(it).detail().to_owned()),
+        no_replay: api.settings.collectors.choose(None).await.err().map(|error| error.to_string()),
         items: describe(&api, &fleet, samples).await,
     }))
 }

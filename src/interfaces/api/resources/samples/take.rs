@@ -23,6 +23,7 @@ use super::{body, describe_one, no_taps};
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
+use crate::http::reject::find_group;
 use crate::http::replay::run;
 
 const RECORDS_DEFAULT: u32 = 2000;
@@ -51,7 +52,7 @@ pub(super) async fn take(
     if !is_dry_run && write.earlier_outcome(&view.fleet)?.is_some_and(|outcome| outcome.check().is_ok()) {
         return Ok((StatusCode::CREATED, Json(describe_one(&api, &id).await?)));
     }
-    let group = view.fleet.existing_group(&name)?;
+    let group = find_group(&view.fleet, &name)?;
     if !group.samples {
         return Err(Problem::new(Code::SampleUnavailable, no_taps(&view.fleet, group)));
     }
