@@ -87,7 +87,6 @@ pub struct ApplyResult {
     pub effect: Effect,
     /// The ids of the rollouts that are under way in the listed groups, and in those that use a listed secret. Empty in a
     /// dry run that has changes.
-    #[serde(default)]
     pub rollouts: Vec<String>,
     /// The effect of the new values of secrets, which are stored before the other changes. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -100,7 +99,6 @@ pub struct ApplyResult {
     /// Reasons why agents might not run the requested configurations.
     pub warnings: Vec<String>,
     /// The ids of the source's open change requests that the request no longer asks for. They are withdrawn.
-    #[serde(default)]
     pub withdrawn: Vec<String>,
 }
 

@@ -104,8 +104,10 @@ pub struct Effect {
     /// The reasons why the change needs approval. Omitted if it needs none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approval: Vec<Objection>,
-    /// The effect in words, apart from `diffs`, `notes`, `policies`, `replays` and `approval`. Version 0.3.0 omits it.
+    /// The effect in words, apart from `diffs`, `notes`, `policies`, `replays` and `approval`.
+    // A change request stores its effect without them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(required)]
     pub sentences: Vec<Sentence>,
 }
 

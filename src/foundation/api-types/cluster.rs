@@ -70,7 +70,6 @@ pub struct AgentCounts {
     pub stale: usize,
     pub disconnected: usize,
     /// Those of `disconnected` that have said goodbye.
-    #[serde(default)]
     pub left: usize,
     /// Agents that match the filter `config=failed`.
     pub config_failed: usize,

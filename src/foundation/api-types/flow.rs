@@ -100,8 +100,6 @@ pub struct Rates {
     pub failed: f64,
     /// Items that exporters count as sent without confirming their delivery. They are not in `sent`. A series and the
     /// figures of the data gate leave them out.
-    #[serde(default)]
-    #[schema(required)]
     pub unconfirmed: f64,
     /// The fill level of the fullest queue, from 0 to 1. Null if no queue is known.
     pub queue_share: Option<f64>,
@@ -226,8 +224,6 @@ pub struct ExporterFlow {
     pub sent: f64,
     pub failed: f64,
     /// Items that exporters count as sent without confirming their delivery. They are not in `sent`.
-    #[serde(default)]
-    #[schema(required)]
     pub unconfirmed: f64,
     /// The fill level of the queue, from 0 to 1.
     pub queue_share: Option<f64>,
@@ -287,8 +283,6 @@ pub struct FlowAgents {
     /// The agents in the states `flowing`, `idle`, `losing` and `cannot_be_judged`. Only these are in the rates.
     pub reporting: usize,
     pub losing: usize,
-    #[serde(default)]
-    #[schema(required)]
     pub cannot_be_judged: usize,
     /// The agents that are not asked for their metrics.
     pub off: usize,
@@ -330,8 +324,6 @@ pub struct DestinationFlow {
     pub sent: f64,
     pub failed: f64,
     /// Items that exporters count as sent without confirming their delivery. They are not in `sent`.
-    #[serde(default)]
-    #[schema(required)]
     pub unconfirmed: f64,
     /// The agents that send to it now.
     pub agents: usize,
@@ -372,8 +364,6 @@ pub struct FlowEdge {
     pub sent: f64,
     pub failed: f64,
     /// Items that exporters count as sent without confirming their delivery. They are not in `sent`.
-    #[serde(default)]
-    #[schema(required)]
     pub unconfirmed: f64,
     /// The agents that lose data on this edge now.
     pub losing: usize,

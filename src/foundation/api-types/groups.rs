@@ -270,7 +270,6 @@ pub struct Group {
     pub next: Option<GroupVersion>,
     pub pace: Pace,
     /// The parts of the assigned version in the order in which they are merged, followed by the temporary ones.
-    #[serde(default)]
     pub parts: Vec<Part>,
     /// The standing plan, which takes precedence over `pace`.
     pub plan: Option<GroupPlan>,
@@ -283,7 +282,7 @@ pub struct Group {
     pub quarantined_hashes: Vec<String>,
     /// The `ETag`, which changes with every edit of the group.
     pub revision: u64,
-    /// The revision that the group runs or is rolling out. Null without one, and until an upgrade from 0.3.0 is finalized.
+    /// The revision that the group runs or is rolling out. Null without one.
     pub revision_number: Option<u32>,
     /// The summary of that revision, such as `added part cut`.
     pub revision_summary: Option<Arc<str>>,
@@ -299,7 +298,6 @@ pub struct Group {
     /// The version that members run until a rollout of `next` reaches them.
     pub settled: Option<GroupVersion>,
     /// The time for which a steady source may stop before an incident opens; 0 for never.
-    #[serde(default = "default_silence_seconds")]
     pub silence_seconds: u32,
     /// The source that owns the group. Omitted if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -312,10 +310,8 @@ pub struct Group {
     /// Whether the members are asked for their own metrics.
     pub telemetry: Telemetry,
     /// Whether the members count their records by service.
-    #[serde(default)]
     pub volume: Telemetry,
     /// Whether members get taps for samples.
-    #[serde(default)]
     pub samples: Telemetry,
     /// The values for `${ampora:NAME}`. Viewers see only the names.
     #[schema(value_type = BTreeMap<String, String>)]

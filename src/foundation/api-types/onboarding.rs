@@ -57,8 +57,6 @@ pub struct Onboarding {
     /// The WebSocket URL for agents.
     pub endpoint: String,
     /// Whether an enrollment rule has to be stored first.
-    #[serde(default)]
-    #[schema(required)]
     pub needs_rule: bool,
     /// Whether the steps need an enrollment token. If so, `{{token}}` marks its place in them.
     pub needs_token: bool,

@@ -16,8 +16,7 @@ endpoints! {
     DIFF_REVISIONS = GET "/api/v1/groups/{name}/revisions/diff" query(RevisionDiffQuery) -> RevisionDiff;
 }
 
-/// The last 50 revisions of a group, and any older one that it runs or can return to. The newest comes first. The list is
-/// empty until an upgrade from version 0.3.0 is finalized.
+/// The last 50 revisions of a group, and any older one that it runs or can return to. The newest comes first.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RevisionList {
     pub applied_index: u64,
@@ -50,7 +49,6 @@ pub struct Revision {
     /// The version and its parts.
     pub configuration: GroupVersion,
     /// The volume before and after its latest rollout. It needs volume to be on, and comes a minute after the rollout.
-    #[serde(default)]
     pub volume: Option<RevisionVolume>,
 }
 

@@ -221,7 +221,6 @@ pub struct RolloutCounts {
     /// Agents that were sent the version but did not report a result in time.
     pub silent: u32,
     /// Agents that keep the version after a rollback, because they have no way back or it did not work.
-    #[serde(default)]
     pub stranded: u32,
     /// Agents that stayed unhealthy after they were sent the version.
     pub unhealthy: u32,

@@ -1,7 +1,7 @@
 //! Puts the effect of a change into words.
 //!
 //! A node sends these sentences, and clients only show them. They follow from the other fields of an [`Effect`] alone,
-//! so they reveal nothing more, and can be added to an effect that was stored or comes from an older version.
+//! so they reveal nothing more, and can be added to an effect that was stored.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

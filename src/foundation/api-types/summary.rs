@@ -62,7 +62,6 @@ pub struct FleetSummary {
     /// Numbers of agents by the values of the filter key `config`.
     pub config: BTreeMap<String, usize>,
     /// Numbers of agents by the values of the filter key `config_state`.
-    #[serde(default)]
     pub config_states: BTreeMap<String, usize>,
     pub rollouts: RolloutTotals,
     /// The number of open change requests.
@@ -89,7 +88,6 @@ pub struct AgentTotals {
     pub stale: usize,
     pub disconnected: usize,
     /// Those of `disconnected` that have said goodbye.
-    #[serde(default)]
     pub left: usize,
 }
 

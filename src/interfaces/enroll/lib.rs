@@ -264,9 +264,6 @@ async fn enroll<'a>(
             print_note(&format!("This host no longer needs the token in {place}: remove it."));
         }
     }
-    if let Err(error) = file.clean_original() {
-        print_note(&format!("{error}, which still has a token: remove it."));
-    }
     if let Some(units) = &units {
         needs_restart |= proxy.as_ref().map_or(Ok(false), |proxy| units.pass_on(proxy))?;
         let installed = units.install(&mut file, &credentials, needs_restart);

@@ -321,7 +321,7 @@ impl<'a> SupervisorFile<'a> {
             // The path may be a link, such as into a directory that a tool manages.
             let target = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
             let (mode, owner) = (fs::metadata(&target).map_or(0o644, |it| it.mode() & 0o777), Owner::of(&target));
-            let original = self.original_path();
+            let original = self.path.with_added_extension("original");
             if let Some((text, _)) = self.stored.as_ref().filter(|(text, _)| text.contains('#') && !original.is_file())
             {
                 files::write(&original, &tokens::removed_from(text), mode, owner)?;
@@ -331,17 +331,6 @@ impl<'a> SupervisorFile<'a> {
             self.stored = Some((text, self.settings.clone()));
         }
         Ok(is_changed)
-    }
-
-    fn original_path(&self) -> PathBuf {
-        self.path.with_added_extension("original")
-    }
-
-    /// Removes the tokens from the copy of the first text, in which version 0.3.0 has left them.
-    pub(super) fn clean_original(&self) -> Result<(), EnrollError> {
-        let path = self.original_path();
-        let Some(text) = files::read(&path).ok().flatten().filter(|text| tokens::is_in(text)) else { return Ok(()) };
-        files::write(&path, &tokens::removed_from(&text), 0o600, Owner::of(&path)).map(drop)
     }
 
     /// Returns the references, such as `${env:TOKEN}`, from which the settings take a token.

@@ -136,11 +136,7 @@ fn a_supervisor_with_a_shared_token_keeps_its_uid_and_its_settings() {
         [&json!(["a"]), &json!(["--own"])]
     );
     assert!(!host.read("supervisor.yaml").contains(token));
-    let copy = original.replace(token, "REMOVED");
-    assert_eq!(host.read("supervisor.yaml.original"), copy);
-    // Version 0.3.0 kept the token in the copy.
-    host.write("supervisor.yaml.original", &original);
-    assert_eq!((host.enroll("", ""), host.read("supervisor.yaml.original")), (uid, copy));
+    assert_eq!(host.read("supervisor.yaml.original"), original.replace(token, "REMOVED"));
     connect(&node, uid, &host.read(SECRET));
     assert!(!is_served(&node, uid, token));
 }

@@ -51,7 +51,7 @@ fn the_syncer_of_opamp_go_stores_the_packages_of_its_group_and_deletes_the_other
         for package in ["a@1.0.0", "a@2.0.0", "a@3.0.0"] {
             signer.upload_script(node, package, &ampora_test_kit::script_of_size(1_000_000)).succeeded();
             node.run(&["groups", "put", "everyone", "--collector", package]);
-            let collector = agent.wait_applied(&testbed, &agent.uid(), package).collector.unwrap();
+            let collector = agent.wait_applied(&testbed, &agent.uid(), package).collector;
             assert_eq!(
                 (collector.state.to_string(), agent.count_lines_starting_with(&format!("stored {package}"))),
                 ("running".to_owned(), 1)

@@ -42,11 +42,9 @@ pub(super) fn trusting(signer: &Signer) -> SupervisorKind {
 /// Waits until all agents run a package, and returns them as they are listed at that moment.
 pub(super) fn until_all_run(site: &Site, package: &str) -> Vec<Agent> {
     let runs = |agent: &Agent| {
-        let is_meant = |it: &&ampora_api_types::packages::AgentCollector| it.desired.as_deref() == Some(package);
+        let is_meant = agent.collector.desired.as_deref() == Some(package);
         let is_well = agent.state == AgentState::Connected.into() && is_healthy(agent) == Some(true);
-        is_well
-            && runs_desired(agent)
-            && agent.collector.as_ref().filter(is_meant).is_some_and(|it| it.state == CollectorState::Running)
+        is_well && runs_desired(agent) && is_meant && agent.collector.state == CollectorState::Running
     };
     site.node().within(3 * TIMEOUT).until_agents("all run the package", |agents| agents.iter().all(runs))
 }
@@ -84,7 +82,7 @@ fn collector_and_configuration_change_together_despite_kills_and_return_together
     let upgrade = ["--collector", "otelcol@0.164.0", "--config", "edge@2", "--plan", "34,100", "--soak", "5s"];
     site.node().run(&[&["groups", "put", GROUP][..], &upgrade].concat());
     let id = site.node().group(GROUP).rollout.unwrap();
-    let is_under_way = |agent: &Agent| agent.collector.as_ref().is_some_and(|it| it.percent > Some(0));
+    let is_under_way = |agent: &Agent| agent.collector.percent > Some(0);
     site.node().until_agents("a download is under way", |agents| agents.iter().any(is_under_way));
     assert_eq!(site.processes(), processes, "a download restarts nothing");
     site.cluster.kill(site.node().leader());

@@ -9,10 +9,11 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use uuid::Uuid;
 
-use super::{AgentCredential, AgentState, ConfigCondition, ConfigStatus, Transport};
+use super::{AgentCredential, AgentState, ConfigCondition, ConfigState, ConfigStatus, Transport};
 use crate::OrOther;
 use crate::changes::Effect;
 use crate::groups::write_version;
+use crate::packages::AgentCollector;
 use crate::regions::MissingRegion;
 
 /// One agent.
@@ -61,10 +62,7 @@ pub struct Agent {
     #[schema(nullable = false)]
     pub error_filter: Option<String>,
     pub packages: Option<AgentPackages>,
-    /// Version 0.3.0 omits it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub collector: Option<crate::packages::AgentCollector>,
+    pub collector: AgentCollector,
     /// The group that the agent belongs to.
     pub group: Option<Arc<str>>,
     pub first_seen: String,
@@ -107,10 +105,7 @@ pub struct AgentHealth {
 /// The desired and reported configuration state of an agent.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct AgentConfig {
-    /// Version 0.3.0 omits it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub state: Option<super::ConfigState>,
+    pub state: ConfigState,
     /// The revision of its group that the agent should run.
     pub revision_number: Option<u32>,
     /// The summary of that revision.
@@ -120,7 +115,6 @@ pub struct AgentConfig {
     pub desired: Option<DesiredVersion>,
     /// The version that is assigned to the agent's group, if the agent is not offered it. `why` gives the reason. Null
     /// if the agent is stranded on that version.
-    #[serde(default)]
     pub withheld: Option<DesiredVersion>,
     /// The hash in the agent's latest status report.
     pub reported_hash: Option<String>,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use uuid::Uuid;
 
-use super::{Agent, AgentState, ConfigCondition, DesiredVersion, PastAgentList};
+use super::{Agent, AgentState, ConfigCondition, ConfigState, DesiredVersion, PastAgentList};
 use crate::flow::FlowState;
 use crate::regions::MissingRegion;
 
@@ -155,10 +155,8 @@ pub struct RowHealth {
 /// The configuration that an agent should run.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RowConfig {
-    /// Version 0.3.0 omits it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub state: Option<super::ConfigState>,
+    #[schema(value_type = ConfigState)]
+    pub state: Option<ConfigState>,
     pub why: ConfigCondition,
     pub desired: Option<DesiredVersion>,
     /// The revision of its group that the agent should run. Omitted if it has no number.
@@ -167,7 +165,6 @@ pub struct RowConfig {
     pub revision_number: Option<u32>,
     /// The version that is assigned to the agent's group, if the agent is not offered it. `why` gives the reason. Null
     /// if the agent is stranded on that version.
-    #[serde(default)]
     pub withheld: Option<DesiredVersion>,
     /// The redacted error if `why` is `failed`, otherwise empty.
     pub error: Arc<str>,

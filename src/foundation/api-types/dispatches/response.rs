@@ -232,7 +232,6 @@ pub struct DispatchDryRun {
     /// Agents that would get the instruction.
     pub eligible: usize,
     /// The names of up to ten of these agents.
-    #[serde(default)]
     pub examples: Vec<Arc<str>>,
     /// The targeted agents that would not get the instruction, by reason.
     pub skipped: Vec<SkippedAgents>,

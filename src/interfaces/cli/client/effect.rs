@@ -19,11 +19,11 @@ pub(super) enum Run {
 
 /// Formats an effect with one line for each fact. In a dry run, the diffs precede these lines.
 pub(super) fn text(effect: &Effect, run: Run) -> String {
-    // A node of version 0.3.0 sends no sentences.
-    let sentences =
-        if effect.sentences.is_empty() { &effect.clone().with_sentences().sentences } else { &effect.sentences };
-    let mut lines: Vec<_> =
-        sentences.iter().map(|it| cell(if run == Run::Dry { &it.conditional } else { &it.text })).collect();
+    let mut lines: Vec<_> = effect
+        .sentences
+        .iter()
+        .map(|sentence| cell(if run == Run::Dry { &sentence.conditional } else { &sentence.text }))
+        .collect();
     lines.extend(effect.notes.iter().map(|note| format!("note: {}", cell(note))));
     lines.extend(effect.policies.iter().map(violation_line));
     lines.extend(effect.replays.iter().flat_map(replay_lines));
@@ -94,7 +94,7 @@ mod tests {
         EndedRollout { rollout: rollout.to_owned(), started_by: "ada".into(), group: group.into(), state }
     }
 
-    /// Returns an effect in which every field is set but the sentences, as version 0.3.0 sends it.
+    /// Returns an effect in which every field is set.
     fn large_effect() -> Effect {
         let inheriting = StartedRollout {
             starts_at: Some("2027-01-11T21:00:00.000Z".to_owned()),
@@ -135,6 +135,7 @@ mod tests {
             }],
             ..Effect::default()
         }
+        .with_sentences()
     }
 
     #[test]
@@ -150,20 +151,24 @@ mod tests {
     #[test]
     fn single_agents_are_singular() {
         let moved = vec![moved(None, Some("prod"), 1), moved(Some("lab"), None, 1)];
-        let effect = Effect { changed: 1, at_once: 1, offline: 1, unmanaged: 1, moved, ..Effect::default() };
+        let effect =
+            Effect { changed: 1, at_once: 1, offline: 1, unmanaged: 1, moved, ..Effect::default() }.with_sentences();
         assert_snapshot!(text(&effect, Run::Real));
     }
 
     #[test]
     fn agents_that_lose_their_group_are_named_once() {
         let effect = Effect { unmanaged: 3, moved: vec![moved(Some("lab"), None, 3)], ..Effect::default() };
-        let text = text(&effect, Run::Real);
+        let text = text(&effect.with_sentences(), Run::Real);
         assert!(text.ends_with("keep what they run, because no group takes them from lab\n"), "{text}");
     }
 
     #[test]
     fn empty_effect_is_one_line() {
-        assert_eq!(text(&Effect::default(), Run::Dry), "no connected agent would get another configuration\n");
+        assert_eq!(
+            text(&Effect::default().with_sentences(), Run::Dry),
+            "no connected agent would get another configuration\n"
+        );
     }
 
     #[test]
@@ -183,6 +188,6 @@ mod tests {
             notes: vec![clear.to_owned()],
             ..Effect::default()
         };
-        assert!(!text(&effect, Run::Dry).contains('\u{1b}'));
+        assert!(!text(&effect.with_sentences(), Run::Dry).contains('\u{1b}'));
     }
 }

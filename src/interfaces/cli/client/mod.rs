@@ -222,7 +222,7 @@ pub(super) fn run(
     let region = connection.client.region.take_if(|_| command.accepts_region());
     with_node(connection, process, async |context| {
         if let Some(region) = region {
-            context.enter_region(region).await?;
+            context.enter_region(region);
         }
         match execute(command, context).await {
             Err(CliError::Client(ClientError::Call(CallError::NeedsApproval(request)))) => {

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ampora_api_types::agents::{Agent, AgentConfig, AgentState, ConfigCondition, ConfigStatus};
+use ampora_api_types::agents::{Agent, AgentConfig, AgentState, ConfigCondition, ConfigState, ConfigStatus};
+use ampora_api_types::packages::{AgentCollector, CollectorState};
 use ampora_time::WallTime;
 use uuid::Uuid;
 
@@ -24,7 +25,15 @@ pub(super) fn rendered<T>(renderers: Renderers<T>, response: &T) -> String {
 pub(super) fn agent(uid: u128, name: &str) -> Agent {
     Agent {
         instance_uid: Uuid::from_u128(uid),
-        collector: None,
+        collector: AgentCollector {
+            desired: None,
+            running: "".into(),
+            state: CollectorState::Unmanaged,
+            percent: None,
+            error: None,
+            message: "".into(),
+            remedy: String::new(),
+        },
         name: name.into(),
         agent_type: "".into(),
         agent_version: "".into(),
@@ -44,7 +53,7 @@ pub(super) fn agent(uid: u128, name: &str) -> Agent {
         custom_capabilities_truncated: false,
         health: None,
         config: AgentConfig {
-            state: None,
+            state: ConfigState::Unmanaged,
             revision_number: None,
             revision_summary: None,
             desired_hash: None,

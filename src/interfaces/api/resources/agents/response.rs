@@ -130,10 +130,10 @@ impl<'a> AgentPresenter<'a> {
             config,
             error_filter: error.as_deref().map(error_filter),
             packages: packages(record),
-            collector: Some(AgentCollector {
+            collector: AgentCollector {
                 running: description.agent_version().into(),
                 ..agent_collector(record, &self.view.fleet.desired(record))
-            }),
+            },
             group: self.view.fleet.group_of(record).map(|group| group.name.clone()),
             first_seen: rfc3339(record.first_seen),
             last_seen,
@@ -172,7 +172,7 @@ impl<'a> AgentPresenter<'a> {
         let revision =
             desired.group.as_ref().zip(version).and_then(|(group, it)| self.view.fleet.revision_of(&group.name, it.id));
         AgentConfig {
-            state: Some(why.state(keeps_withdrawn)),
+            state: why.state(keeps_withdrawn),
             revision_number: revision.map(|it| it.number),
             revision_summary: revision.map(|it| Arc::clone(&it.summary)),
             desired_hash: version.map(|version| record.hash_of(version).to_string()),

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use ampora_api_types::between_regions::{ExportedRollout, IMPORT_ROLLOUT, OPERATOR_HEADER};
-use ampora_api_types::changes::{ChangeQuery, Effect};
+use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::endpoint::{self, IDEMPOTENCY_KEY};
 use ampora_api_types::rollout_plans::NewRollout;
 use ampora_api_types::rollouts::SHOW_ROLLOUT;
@@ -71,13 +71,6 @@ async fn post_to_region(
     match posting.await {
         Ok(mut object) => {
             object.insert("region".to_owned(), json!(region));
-            // A region of version 0.3.0 sends no sentences.
-            if let Some(sent) = object.get_mut("effect").filter(|effect| effect["sentences"].is_null())
-                && let Ok(effect) = serde_json::from_value::<Effect>(sent.clone())
-                && let Some(fields) = sent.as_object_mut()
-            {
-                fields.insert("sentences".to_owned(), json!(effect.with_sentences().sentences));
-            }
             Ok(object)
         }
         Err(error) if error.is_in_doubt() => Err(Problem::new(Code::OutcomeUnknown, format_args!("{region}: {error}"))),

@@ -37,7 +37,8 @@ fn text(Details { agent, flow_text }: &Details, options: &RenderOptions) -> Stri
         lines.extend(health_lines(agent.health.as_ref(), options));
     }
     lines.extend(config_lines(&agent.config, options));
-    if let Some((collector, text)) = agent.collector.as_ref().and_then(|it| Some((it, collector_text(it)?))) {
+    let collector = &agent.collector;
+    if let Some(text) = collector_text(collector) {
         let details = [&*collector.message, &collector.remedy]
             .into_iter()
             .filter(|it| !it.is_empty())
@@ -121,7 +122,7 @@ fn multiline_text(text: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use ampora_api_types::agents::ConfigStatus;
+    use ampora_api_types::agents::{ConfigState, ConfigStatus};
     use insta::assert_snapshot;
 
     use super::*;
@@ -139,6 +140,7 @@ mod tests {
             drifted: true,
             revision_number: Some(7),
             revision_summary: Some("added part cut".into()),
+            state: ConfigState::Failed,
             why: ConfigCondition::Failed.into(),
             hint: "assign a corrected version".into(),
             ..agent.config

@@ -49,7 +49,7 @@ fn table_text(Listing { agents, flow, hint, omits_left }: &Listing, options: &Re
         .column("GROUP", |agent| optional(agent.group.as_ref()))
         .column("LAST SEEN", |agent| last_seen_text(agent, options))
         .wide("DESIRED", |agent| optional(desired_text(&agent.config)))
-        .wide("COLLECTOR", |agent| optional(agent.collector.as_ref().and_then(collector_text)))
+        .wide("COLLECTOR", |agent| optional(collector_text(&agent.collector)))
         .wide("EFFECTIVE", |agent| optional(agent.config.effective_hash.as_deref().map(short_hash)))
         .wide("TRANSPORT", |agent| optional(agent.transport.as_ref()))
         .wide("NODE", |agent| optional(agent.owner_node))
@@ -68,7 +68,7 @@ pub(super) fn health_text(is_healthy: bool) -> &'static str {
     if is_healthy { "healthy" } else { "unhealthy" }
 }
 
-/// Formats the revision that an agent should run, or its version if the node does not number revisions.
+/// Formats the revision that an agent should run, or its version if that has no revision number.
 fn desired_text(config: &AgentConfig) -> Option<String> {
     config.revision_number.map(|number| format!("revision {number}")).or_else(|| config.desired.as_ref().map(cell))
 }
@@ -76,12 +76,11 @@ fn desired_text(config: &AgentConfig) -> Option<String> {
 /// Formats the state of an agent's configuration, followed by its reason.
 pub(super) fn config_state_text(config: &AgentConfig) -> String {
     let OrOther::Known(why) = config.why else {
-        return format!("{}: {}", optional(config.state.as_ref().map(spaced)), spaced(&config.why));
+        return format!("{}: {}", spaced(config.state), spaced(&config.why));
     };
     // A blocked revision that is not withheld is one that the agent has.
     let is_stranded = why == ConfigCondition::Quarantined && config.withheld.is_none();
-    // A node of version 0.3.0 sends no state.
-    let state = config.state.unwrap_or_else(|| why.state(is_stranded));
+    let state = config.state;
     let reason = match why {
         _ if is_stranded => "cannot leave a blocked revision",
         ConfigCondition::Failed => "the revision failed on this agent",
@@ -141,6 +140,7 @@ pub(super) mod tests {
                 desired: Some(DesiredVersion { name: "edge".into(), version: 2, parts: Vec::new() }),
                 effective_hash: Some("0123456789abcdef".to_owned()),
                 status: ConfigStatus::Applied.into(),
+                state: ConfigState::Updating,
                 why: ConfigCondition::Applying.into(),
                 ..plain.config.clone()
             },
@@ -163,13 +163,13 @@ pub(super) mod tests {
     fn the_state_comes_before_its_reason() {
         let withheld = Some(DesiredVersion { name: "edge".into(), version: 4, parts: Vec::new() });
         for (state, why, is_withheld, expected) in [
-            (None, ConfigCondition::Current, false, "up to date"),
-            (None, ConfigCondition::Unknown, false, "up to date: cannot confirm"),
-            (None, ConfigCondition::NoCapability, false, "unmanaged: accepts no configuration"),
-            (None, ConfigCondition::Waiting, true, "updating: waits for its stage"),
-            (None, ConfigCondition::Quarantined, true, "blocked: a gate has stopped the new revision"),
-            (None, ConfigCondition::Quarantined, false, "failed: cannot leave a blocked revision"),
-            (Some(ConfigState::Failed), ConfigCondition::Held, true, "failed: keeps files that were withdrawn"),
+            (ConfigState::UpToDate, ConfigCondition::Current, false, "up to date"),
+            (ConfigState::UpToDate, ConfigCondition::Unknown, false, "up to date: cannot confirm"),
+            (ConfigState::Unmanaged, ConfigCondition::NoCapability, false, "unmanaged: accepts no configuration"),
+            (ConfigState::Updating, ConfigCondition::Waiting, true, "updating: waits for its stage"),
+            (ConfigState::Blocked, ConfigCondition::Quarantined, true, "blocked: a gate has stopped the new revision"),
+            (ConfigState::Failed, ConfigCondition::Quarantined, false, "failed: cannot leave a blocked revision"),
+            (ConfigState::Failed, ConfigCondition::Held, true, "failed: keeps files that were withdrawn"),
         ] {
             let withheld = withheld.clone().filter(|_| is_withheld);
             let config = AgentConfig { state, why: why.into(), withheld, ..unhealthy_agent().config };

@@ -247,7 +247,7 @@ mod tests {
         assert_eq!(label_result_text(&agent), "web-1 has a=1, b=, group g\n");
         agent.token_labels = labels(&[("a", "1")]);
         assert_eq!(label_result_text(&agent), "web-1 has a=1 (from its token), b=, group g\n");
-        agent.effect = Some(Effect { changed: 1, ..Effect::default() });
+        agent.effect = Some(Effect { changed: 1, ..Effect::default() }.with_sentences());
         assert!(label_result_text(&agent).ends_with("group g\n1 agent will get another configuration\n"));
         agent.dry_run = Some(true);
         assert!(label_result_text(&agent).ends_with(&format!("would get another configuration\n{DRY_RUN_NOTICE}")));

@@ -313,7 +313,7 @@ async fn without_left_agents(context: &CommandContext, query: &AgentListQuery) -
         return None;
     }
     let with = |term: &str| AgentListQuery { filter: Some(with_term(term, query.filter.as_deref())), ..query.clone() };
-    // A node of version 0.3.0 refuses the term.
+    // If the filter is invalid, the list itself reports that, without the added term.
     let left = context.client.list(list_agents(&with("state=left")), Some(1)).await.ok()?;
     (!left.body.items.is_empty()).then(|| with("state!=left"))
 }

@@ -175,9 +175,8 @@ impl GroupFile {
             plan: Some(self.plan),
             approval: self.approval,
             telemetry: Some(self.telemetry),
-            // A node of version 0.3.0 refuses these fields, and `apply` takes their absence for `off`.
-            volume: Some(self.volume).filter(|switch| !is_off(switch)),
-            samples: Some(self.samples).filter(|switch| !is_off(switch)),
+            volume: Some(self.volume),
+            samples: Some(self.samples),
             collector: self.collector.map(Some),
             addresses: Some(self.addresses),
             silence_seconds: self.silence_seconds,

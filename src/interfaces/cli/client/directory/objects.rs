@@ -8,7 +8,6 @@ use ampora_api_types::endpoint::{Call, Request};
 use ampora_api_types::enrollment_rules::{LIST_ENROLLMENT_RULES, NewEnrollmentRule};
 use ampora_api_types::notifications::{LIST_NOTIFICATIONS, PutNotification};
 use ampora_api_types::policies::{LIST_POLICIES, NewPolicy};
-use ampora_api_types::problem::Code;
 use ampora_api_types::role_bindings::{LIST_ROLE_BINDINGS, NewRoleBinding};
 use ampora_api_types::teams::{LIST_TEAMS, PutTeam};
 use serde::Serialize;
@@ -40,11 +39,7 @@ pub(super) async fn fetch(
     for (folder, request, fields) in
         kinds.into_iter().filter(|(it, ..)| team.is_none() || [POLICIES, NOTIFICATIONS].contains(it))
     {
-        let list = match client.list(Call::<Value>::from(request), None).await {
-            // A node of version 0.3.0 has no policies.
-            Err(error) if error.is_refused_with(Code::NotFound) => continue,
-            list => list?.json,
-        };
+        let list = client.list(Call::<Value>::from(request), None).await?.json;
         for item in
             list["items"].as_array().into_iter().flatten().filter(|it| team.is_none() || it["team"] == json!(team))
         {

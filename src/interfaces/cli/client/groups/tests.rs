@@ -210,7 +210,7 @@ pub(in crate::client) fn rolling_out() -> Group {
 }
 
 fn with_effect() -> Group {
-    Group { effect: Some(Effect { changed: 2, ..Effect::default() }), ..rolling_out() }
+    Group { effect: Some(Effect { changed: 2, ..Effect::default() }.with_sentences()), ..rolling_out() }
 }
 
 #[test]

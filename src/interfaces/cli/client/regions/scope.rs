@@ -1,12 +1,11 @@
 //! Implements `--region`, which directs a command to another cluster (a region) or to all of them, and formats
 //! responses that combine several clusters.
 
-use ampora_api_types::regions::{LIST_REGIONS, MissingRegion};
+use ampora_api_types::regions::MissingRegion;
 use ampora_api_types::summary::{AgentTotals, FleetSummary};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::CliError;
 use crate::client::CommandContext;
 use crate::client::cells::{cell, optional};
 use crate::client::output::Renderers;
@@ -34,13 +33,9 @@ pub(in crate::client) const SUMMARY: Renderers<FleetSummary> = Renderers {
 
 impl CommandContext {
     /// Directs all further calls to a region. The node rejects calls that do not support regions.
-    pub(in crate::client) async fn enter_region(&mut self, region: String) -> Result<(), CliError> {
-        // Check that the node supports regions. An older node would ignore the region in some calls and apply the
-        // change to its own cluster.
-        self.client.call(LIST_REGIONS.call()).await?;
+    pub(in crate::client) fn enter_region(&mut self, region: String) {
         // The API uses `*` for all regions.
         self.client.region = Some(if region == "all" { "*".to_owned() } else { region });
-        Ok(())
     }
 }
 

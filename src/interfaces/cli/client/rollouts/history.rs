@@ -45,7 +45,7 @@ const LIST: Renderers<RevisionList> = Renderers {
                 .chain(it.unavailable.as_ref().map(|reason| note("is not available", reason)))
                 .chain(volume)
         });
-        let empty = "no revisions: the group has run nothing, or `ampora cluster finalize-upgrade` is still due";
+        let empty = "no revisions: the group has run nothing";
         table.render(empty) + &notes.collect::<String>()
     },
     names: |list| list.items.iter().map(|it| cell(it.number)).collect(),

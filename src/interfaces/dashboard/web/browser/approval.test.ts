@@ -88,8 +88,7 @@ it('a planned rollout is rejected with a comment, and then withdrawn', async () 
   const [mara, jonas] = [await tabOf('mara'), await tabOf('jonas')]
   await open(mara, '/rollouts/new?group=lab&configuration=edge')
   await request(mara, 'Another host.')
-  // Notifications of version 0.3.0 have this address.
-  await open(jonas, mara.url().replace('/rollouts/requests/', '/change-requests/'))
+  await open(jonas, mara.url())
   await jonas.getByText('Show the groups and their stages').click()
   await sees(jonas, '1, then 0, then 0')
   expect(await button(jonas, 'Reject…').isDisabled()).toBe(true)

@@ -138,17 +138,6 @@ it('the focus of the flow changes its totals and its chart, whose click opens th
   await sees(tab, /events in these 20 min/)
 })
 
-it.each([
-  ['/activity?actor=admin', '/timeline?text=admin'],
-  ['/settings', '/admin'],
-  ['/cluster', '/admin/cluster'],
-  ['/secrets?text=key', '/configurations?tab=secrets&text=key'],
-  ['/change-requests', '/rollouts?tab=requests'],
-])('the old address %s leads to %s', async (old, moved) => {
-  await open(tab, old)
-  expect(tab.url()).toBe(node.url + moved)
-})
-
 it('a rollout is paused, resumed and rolled back, and so is a blocked revision, on a phone', async () => {
   const page = await newTab(node)
   await page.setViewportSize({ width: 390, height: 800 })

@@ -47,7 +47,13 @@ impl Hosts {
 
     fn failure(&self) -> AgentCollector {
         eventually("a failure", || {
-            self.trials.site.node().agents().into_iter().find_map(|it| it.collector.filter(|it| it.error.is_some()))
+            self.trials
+                .site
+                .node()
+                .agents()
+                .into_iter()
+                .map(|agent| agent.collector)
+                .find(|collector| collector.error.is_some())
         })
     }
 }

@@ -11,9 +11,9 @@ it('shows the state of a configuration, and then its reason', () => {
   )
 })
 
-it('derives the state for a node that sends none', () => {
-  expect(configStatus({ why: 'quarantined', withheld: edge(4) }).label).toBe('Blocked: by a gate')
-  expect(configStatus({ why: 'quarantined', withheld: null }).label).toBe('Failed: stranded')
+it('tells a withheld revision from one that the agent cannot leave', () => {
+  expect(configStatus({ state: 'blocked', why: 'quarantined', withheld: edge(4) }).label).toBe('Blocked: by a gate')
+  expect(configStatus({ state: 'failed', why: 'quarantined', withheld: null }).label).toBe('Failed: stranded')
 })
 
 describe('the summary of an error', () => {

@@ -13,12 +13,13 @@ const NONE: Effect = {
   ends: [],
   destinations: { added: [], removed: [] },
   diffs: [],
+  sentences: [],
 }
 const START = { group: 'prod', to: { name: 'edge', version: 2, hash: '' }, starts_at: null }
 const lines = (effect: Partial<Effect>) =>
   effectLines({ ...NONE, ...effect }).map(({ tone, text }) => `${tone}: ${text}`)
 
-type Kind = NonNullable<Effect['sentences']>[number]['kind']
+type Kind = Effect['sentences'][number]['kind']
 const said = (kind: Kind, text: string) => ({ kind, text, conditional: '' })
 
 it('says that nothing changes only if no agent is affected', () => {
@@ -47,10 +48,6 @@ it('keeps the names of groups, shows local times, and adds the notes', () => {
     'warn: edge@3 is quarantined.',
     'warn: prod also gets a value.',
   ])
-})
-
-it('counts the affected agents if the node sends no sentences', () => {
-  expect(lines({ changed: 1, offline: 2, unmanaged: 4 })).toEqual([expect.stringContaining('affects 7 agents')])
 })
 
 it('counts stages as a delay, but not slow start', () => {

@@ -1,7 +1,7 @@
 /** Presents the sentences in which the node describes the effect of a change. */
 import type { Effect, ExpectedDrop } from '~/api/types'
 import { SIGNALS } from './flow'
-import { agents, listed, plannedTime, sentence } from './format'
+import { listed, plannedTime, sentence } from './format'
 import type { Tone } from './tones'
 
 export interface EffectLine {
@@ -38,16 +38,14 @@ export function effectLines({ sentences, notes, starts, changed, offline, unmana
     starts.reduce((local, { starts_at: at }) => (at ? local.replace(`at ${at}`, plannedTime(at)) : local), text)
   const lines = sentences
     // The first line stands out, and must not reassure while other agents are affected.
-    ?.filter(({ kind }) => kind !== 'unchanged' || !affected)
+    .filter(({ kind }) => kind !== 'unchanged' || !affected)
     // A banner shows these.
     .filter(({ kind }) => kind !== 'failed_elsewhere')
     .map(({ kind, text }) => ({
       tone: TONES[kind] ?? 'warn',
       text: ABOUT_GROUP.includes(kind) ? `${inLocalTime(text)}.` : sentence(text),
     }))
-  // A node of version 0.3.0 sends no sentences.
-  const summary = `The change affects ${agents(affected)}. Reload the page for the details.`
-  return [...(lines ?? [warning(summary)]), ...noteLines({ notes, starts })]
+  return [...lines, ...noteLines({ notes, starts })]
 }
 
 /** Returns the verdict of each replay. It names its group if there are several. */

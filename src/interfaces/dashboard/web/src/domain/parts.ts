@@ -32,7 +32,7 @@ export interface Use<G = Group> {
 export const usesOf = <G extends Composed>(name: string, groups: G[]): Use<G>[] =>
   groups.flatMap((group) => [
     ...(group.configuration?.name === name ? [{ group, version: group.configuration.version }] : []),
-    ...(group.parts ?? []).flatMap((part) =>
+    ...group.parts.flatMap((part) =>
       part.name === name && part.version ? [{ group, version: part.version, part }] : [],
     ),
   ])

@@ -5,7 +5,6 @@ import { is, parseFilter, printFilter } from '~/filter/terms'
 
 /** Narrows a filter to the agents that have not left, unless it asks for those or for a name. */
 export function usePresent(filter: string) {
-  // A cluster of version 0.3.0 counts none, and would refuse the term.
   const hasAny = Boolean(useQuery(summaryQuery).data?.agents.left)
   return hasAny && !/\b(left|text)\b/.test(filter)
     ? printFilter(parseFilter(filter).concat(parseFilter(NOT_LEFT)))

@@ -6,7 +6,9 @@ import { Note } from '~/ui/Note'
 export const NoReplay = ({ reason, id }: { reason: string; id: string }) => (
   <Note tone="busy" title="The sample cannot be replayed here">
     <p>
-      <Coded text={sentence(`${reason}; \`ampora samples replay ${id} --collector PATH\` replays on your own machine`)} />
+      <Coded
+        text={sentence(`${reason}; \`ampora samples replay ${id} --collector PATH\` replays on your own machine`)}
+      />
     </p>
   </Note>
 )

@@ -11,7 +11,7 @@ import { TimeLeft } from '~/ui/Time'
 /** The temporary parts that a group has for one host. */
 export function TemporaryParts({ host, group: name }: { host: string; group: string }) {
   const group = useQuery(groupQuery(name)).data
-  return group?.parts?.map(
+  return group?.parts.map(
     (part) =>
       part.until &&
       part.selector === hostSelector(host) && <PartNote key={part.name} group={group} part={part} until={part.until} />,
@@ -37,7 +37,7 @@ function PartNote({ group, part, until }: { group: Group; part: Part; until: str
         <ChangeDialog
           title={`End ${part.name} on this host`}
           verb="End part"
-          change={putGroup(group, { parts: group.parts?.filter((one) => one !== part) }, group.revision)}
+          change={putGroup(group, { parts: group.parts.filter((one) => one !== part) }, group.revision)}
           onClose={close}
         />
       )}

@@ -22,7 +22,7 @@ export function MergedFileDialog({ group, onClose }: { group: Group; onClose: ()
   const members = useQuery(agentsPageQuery({ filter, sort: 'name', labels: [] }))
   const agents = members.data?.items ?? []
   const agent = agents.find(({ instance_uid }) => instance_uid === chosen) ?? agents[0]
-  const selectors = group.parts?.flatMap((part) => part.selector ?? []) ?? []
+  const selectors = group.parts.flatMap((part) => part.selector ?? [])
   return (
     <Dialog onClose={onClose} title={`The file of a member of ${group.name}`} size={860}>
       <div className={dialog.dialog}>
