@@ -80,18 +80,13 @@ pub struct ApplyRequest {
 /// The changes that a request makes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ApplyResult {
-    /// The number of connected agents that get another configuration.
-    pub affected: usize,
     /// The changes. Those of configurations and groups take effect together.
     pub changes: Vec<PlannedChange>,
-    /// The number of disconnected agents that get another configuration when they reconnect.
-    pub disconnected: usize,
     pub dry_run: bool,
     /// The effect of the changes of configurations and groups together.
     pub effect: Effect,
     /// The ids of the rollouts that are under way in the listed groups, and in those that use a listed secret. Empty in a
     /// dry run that has changes.
-    #[serde(default)]
     pub rollouts: Vec<String>,
     /// The effect of the new values of secrets, which are stored before the other changes. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -104,7 +99,6 @@ pub struct ApplyResult {
     /// Reasons why agents might not run the requested configurations.
     pub warnings: Vec<String>,
     /// The ids of the source's open change requests that the request no longer asks for. They are withdrawn.
-    #[serde(default)]
     pub withdrawn: Vec<String>,
 }
 

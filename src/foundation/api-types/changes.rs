@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
-use uuid::Uuid;
 
 use crate::change_requests::Objection;
 use crate::groups::GroupVersion;
@@ -105,8 +104,10 @@ pub struct Effect {
     /// The reasons why the change needs approval. Omitted if it needs none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approval: Vec<Objection>,
-    /// The effect in words, apart from `diffs`, `notes`, `policies`, `replays` and `approval`. Version 0.3.0 omits it.
+    /// The effect in words, apart from `diffs`, `notes`, `policies`, `replays` and `approval`.
+    // A change request stores its effect without them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(required)]
     pub sentences: Vec<Sentence>,
 }
 
@@ -158,16 +159,4 @@ pub struct GroupDiff {
     pub group: Arc<str>,
     /// A unified diff.
     pub text: String,
-}
-
-/// The agents that a change would affect.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct WouldChange {
-    /// The first 1000 connected agents that would change, in UID order.
-    #[schema(value_type = Vec<String>)]
-    pub agents: Vec<Uuid>,
-    /// The total number of connected agents that would change.
-    pub count: usize,
-    /// Agents that are not connected and would change when they reconnect.
-    pub disconnected: usize,
 }

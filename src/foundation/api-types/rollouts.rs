@@ -7,7 +7,7 @@ use utoipa::openapi::{RefOr, Schema};
 use utoipa::{IntoParams, PartialSchema, ToSchema};
 use uuid::Uuid;
 
-use crate::changes::{ChangeQuery, Effect, WouldChange};
+use crate::changes::{ChangeQuery, Effect};
 use crate::data_gate::{ExpectedDrop, RolloutData};
 use crate::groups::GroupVersion;
 use crate::regions::MissingRegion;
@@ -221,7 +221,6 @@ pub struct RolloutCounts {
     /// Agents that were sent the version but did not report a result in time.
     pub silent: u32,
     /// Agents that keep the version after a rollback, because they have no way back or it did not work.
-    #[serde(default)]
     pub stranded: u32,
     /// Agents that stayed unhealthy after they were sent the version.
     pub unhealthy: u32,
@@ -311,7 +310,6 @@ pub struct RolloutPreview {
     /// The time at which the first stage would open; null if it would open immediately.
     pub starts_at: Option<String>,
     pub to: GroupVersion,
-    pub would_change: WouldChange,
     /// With `region`: the name of the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

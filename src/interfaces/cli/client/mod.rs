@@ -222,13 +222,12 @@ pub(super) fn run(
     let region = connection.client.region.take_if(|_| command.accepts_region());
     with_node(connection, process, async |context| {
         if let Some(region) = region {
-            context.enter_region(region).await?;
+            context.enter_region(region);
         }
         match execute(command, context).await {
             Err(CliError::Client(ClientError::Call(CallError::NeedsApproval(request)))) => {
                 change_requests::report(context, &request)
             }
-            Err(CliError::Client(error)) => Err(naming::with_nearest_group(context, error).await.into()),
             result => result,
         }
     })
@@ -287,7 +286,6 @@ fn execute(command: ClientCommand, context: &CommandContext) -> LocalBoxFuture<'
         ClientCommand::Apply(args) => Box::pin(directory::apply::run(context, *args)),
         ClientCommand::Export(args) => Box::pin(directory::export::run(context, args)),
         ClientCommand::Rollouts(resource) => Box::pin(rollouts::run(context, resource.command)),
-        ClientCommand::Dispatch(resource) => Box::pin(dispatch::run(context, resource.command)),
         ClientCommand::Cluster(resource) => Box::pin(cluster::run(context, resource.command)),
         ClientCommand::Timeline(args) => Box::pin(timeline::run(context, args)),
         ClientCommand::Admin(resource) => admin::run(context, resource.command),

@@ -22,6 +22,7 @@ use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest, invalid_parameter};
 use crate::http::precondition;
 use crate::http::problem::{Code, Problem};
+use crate::http::reject::find_group;
 use crate::http::run_change::{NotMade, Ran, run_change};
 use crate::resources::secret_guessing::{authorize_change, group_selectors};
 
@@ -67,10 +68,7 @@ pub(super) async fn delete(
     let edit = Edit::DeleteGroup { name: Arc::clone(&name), revision: expected_revision(&api, &write, &name)? };
     let request = RequestedChange::new(vec![edit], &query)?;
     Ok(match run_change(&api, &write, &request, query.is_dry_run()).await? {
-        Ran::Tried(planned, ()) => {
-            let would_change = planned.would_change();
-            Json(DeleteDryRun { dry_run: true, effect: planned.effect, name, would_change }).into_response()
-        }
+        Ran::Tried(planned, ()) => Json(DeleteDryRun { dry_run: true, effect: planned.effect, name }).into_response(),
         Ran::Made(_) => StatusCode::NO_CONTENT.into_response(),
     })
 }
@@ -120,7 +118,7 @@ fn parse_target(api: &Api, name: &str, text: &str) -> Result<Assign, Problem> {
         return target.ok_or_else(|| invalid("to must be NUMBER or NAME@NUMBER"));
     };
     let view = api.backend.view();
-    let group = view.fleet.existing_group(name)?;
+    let group = find_group(&view.fleet, name)?;
     let own = group.assigned.as_ref().or(group.previous.as_ref());
     let own = own.ok_or_else(|| invalid("the group has no configuration, so to must be NAME@NUMBER"))?;
     Ok(Assign::version(Arc::clone(&own.configuration), Some(number)))
@@ -139,8 +137,7 @@ async fn group_response(api: &Api, write: &WriteRequest, name: &str, ran: Ran<()
         Ran::Tried(mut planned, ()) => {
             let group = planned.after.fleet.group(name).ok_or_else(unknown)?;
             let body = detailed_body(api, &planned.after, group, planned.counts.take(), role).await;
-            let (would_change, effect) = (Some(planned.would_change()), Some(planned.effect));
-            let body = rest::Group { applied_index: None, dry_run: Some(true), would_change, effect, ..body };
+            let body = rest::Group { applied_index: None, dry_run: Some(true), effect: Some(planned.effect), ..body };
             Ok(Json(body).into_response())
         }
         Ran::Made(made) => {
