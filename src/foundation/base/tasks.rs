@@ -2,6 +2,12 @@
 //!
 //! A task that ignores cancellation makes a graceful shutdown wait until it times out, so every task must select on
 //! [`Tasks::stopping`] or have its own time limit.
+//!
+//! The method that spawns a task decides what its panic does. A task that runs as long as the node must use
+//! [`Tasks::spawn_critical`] or [`Tasks::spawn_restarting`]. See `docs/adr/2026-12-31-panics.md`.
+
+mod restart;
+mod scope;
 
 use std::io;
 use std::time::Duration;
@@ -12,6 +18,13 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+pub use self::restart::RESTART_DELAY_MIN;
+use self::restart::TaskFactory;
+use self::scope::SCOPE;
+pub use self::scope::{PanicScope, TaskName, critical, isolate};
+
+const SHORT_LIVED: PanicScope = PanicScope::Recoverable(TaskName::ShortLived);
 
 /// The maximum number of concurrent CPU-heavy jobs, so that they do not starve agents.
 const HEAVY_JOBS_MAX: usize = 2;
@@ -51,14 +64,14 @@ impl Tasks {
         Self::default()
     }
 
-    /// Starts a task that [`Tasks::finished`] waits for.
+    /// Starts a short-lived task that [`Tasks::finished`] waits for. A panic ends only that task.
     pub fn spawn<F>(&self, task: F) -> JoinHandle<F::Output>
     where
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
         // Tokio compiles its task machinery once for each type of future. Boxing saves that compile time.
-        self.tracker.spawn(task.boxed())
+        self.tracker.spawn(SCOPE.scope(SHORT_LIVED, task).boxed())
     }
 
     /// Like [`Tasks::spawn`], but on `runtime` instead of the caller's runtime.
@@ -67,16 +80,51 @@ impl Tasks {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        self.tracker.spawn_on(task.boxed(), runtime)
+        self.tracker.spawn_on(SCOPE.scope(SHORT_LIVED, task).boxed(), runtime)
     }
 
-    /// Runs `work` on the blocking thread pool.
+    /// Starts a task whose panic stops the node.
+    pub fn spawn_critical<F>(&self, name: &'static str, task: F) -> JoinHandle<F::Output>
+    where
+        F: Future + Send + 'static,
+        F::Output: Send + 'static,
+    {
+        self.tracker.spawn(SCOPE.scope(PanicScope::Critical(name), task).boxed())
+    }
+
+    /// Like [`Tasks::spawn_critical`], but on `runtime` instead of the caller's runtime.
+    pub fn spawn_critical_on<F>(&self, runtime: &Handle, name: &'static str, task: F) -> JoinHandle<F::Output>
+    where
+        F: Future + Send + 'static,
+        F::Output: Send + 'static,
+    {
+        self.tracker.spawn_on(SCOPE.scope(PanicScope::Critical(name), task).boxed(), runtime)
+    }
+
+    /// Starts a task that runs until this group is stopped. If it panics or returns earlier, it restarts with backoff.
+    ///
+    /// `start` creates each run from the token of [`Tasks::stopping`]. A run must not depend on the state of the
+    /// previous one.
+    pub fn spawn_restarting<F>(&self, name: TaskName, mut start: impl FnMut(CancellationToken) -> F + Send + 'static)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let factory: TaskFactory = Box::new(move |stop| start(stop).boxed());
+        let supervisor = restart::supervise(name, factory, self.stopping());
+        self.tracker.spawn(SCOPE.scope(PanicScope::Recoverable(name), supervisor).boxed());
+    }
+
+    /// Runs `work` on the blocking thread pool. A panic ends only that job, and is reported under the caller's name.
     pub fn spawn_blocking<F, T>(&self, work: F) -> JoinHandle<T>
     where
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        self.tracker.spawn_blocking(work)
+        let scope = match PanicScope::current() {
+            Some(scope @ PanicScope::Recoverable(_)) => scope,
+            Some(PanicScope::Critical(_)) | None => SHORT_LIVED,
+        };
+        self.tracker.spawn_blocking(move || SCOPE.sync_scope(scope, work))
     }
 
     /// Creates a child group. Stopping the parent stops the child, but not vice versa. Each group

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::tasks::Tasks;
+use crate::tasks::{TaskName, Tasks, isolate};
 
 /// The pause after a failed `accept`, for example when file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Spawns a task that passes each connection to `on_accept` and each error to `on_error`, until `tasks` is stopped.
+///
+/// A panic in `on_accept` closes only that connection.
 pub fn accept(
     listener: TcpListener,
     tasks: &Tasks,
@@ -25,7 +27,7 @@ pub fn accept(
                 Ok((stream, peer)) => {
                     // Messages are small and sensitive to latency.
                     drop(stream.set_nodelay(true));
-                    on_accept(stream, peer);
+                    isolate(TaskName::ShortLived, || on_accept(stream, peer));
                 }
                 Err(error) => {
                     on_error(&error);
@@ -34,7 +36,7 @@ pub fn accept(
             }
         }
     };
-    tasks.spawn(async move {
+    tasks.spawn_critical("accept loop", async move {
         tokio::select! {
             () = accepting => {}
             () = stopping.cancelled() => {}

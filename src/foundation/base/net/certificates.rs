@@ -18,7 +18,7 @@ use super::validity::{DateProblem, Validity};
 use crate::clock::SystemClock;
 use crate::config::TlsSection;
 use crate::observability::names;
-use crate::tasks::Tasks;
+use crate::tasks::{TaskName, Tasks};
 
 /// The interval between checks of the files. Each check reads them completely, because Kubernetes
 /// swaps a symlink, which need not change their modification time or size.
@@ -120,30 +120,34 @@ impl Certificates {
         for result in ["reloaded", "refused"] {
             metrics::counter!(names::TLS_RELOADS, "listener" => self.listener, "result" => result).absolute(0);
         }
-        let (this, spawner, stopping) = (self.clone(), tasks.clone(), tasks.stopping());
-        tasks.spawn(async move {
-            let mut hangups = signal(SignalKind::hangup()).ok();
-            loop {
-                let hangup = async {
-                    match &mut hangups {
-                        Some(hangups) => hangups.recv().await,
-                        None => std::future::pending().await,
-                    }
-                };
-                let force = tokio::select! {
-                    () = tokio::time::sleep(RELOAD_PERIOD) => false,
-                    _ = hangup => true,
-                    () = stopping.cancelled() => return,
-                };
-                let this = this.clone();
-                let reload = spawner.spawn_blocking(move || {
-                    this.reload(force);
-                    this.log_date_problem(SystemClock.wall_time());
-                });
-                // A panic has been logged already, and the next check may succeed.
-                drop(reload.await);
-            }
-        });
+        let this = self.clone();
+        let spawner = tasks.clone();
+        tasks.spawn_restarting(TaskName::CertificateReload, move |_stop| this.clone().keep_current(spawner.clone()));
+    }
+
+    async fn keep_current(self: Arc<Self>, tasks: Tasks) {
+        let stopping = tasks.stopping();
+        let mut hangups = signal(SignalKind::hangup()).ok();
+        loop {
+            let hangup = async {
+                match &mut hangups {
+                    Some(hangups) => hangups.recv().await,
+                    None => std::future::pending().await,
+                }
+            };
+            let force = tokio::select! {
+                () = tokio::time::sleep(RELOAD_PERIOD) => false,
+                _ = hangup => true,
+                () = stopping.cancelled() => return,
+            };
+            let this = self.clone();
+            let reload = tasks.spawn_blocking(move || {
+                this.reload(force);
+                this.log_date_problem(SystemClock.wall_time());
+            });
+            // A panic has been logged already, and the next check may succeed.
+            drop(reload.await);
+        }
     }
 
     /// Reloads the files if they have changed. Unless `force` is set, new contents must be

@@ -21,7 +21,7 @@ pub enum DropReason {
     SpoolFailed,
     /// The process ended before the event was written.
     Stopped,
-    /// The stored event is corrupt.
+    /// The stored event is corrupt, or its conversion has panicked.
     Damaged,
     /// Postgres lost the event because it was restored to an earlier state.
     #[strum(serialize = "set_back")]

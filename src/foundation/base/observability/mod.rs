@@ -9,6 +9,7 @@ pub mod log_limiter;
 pub mod logs;
 pub mod metrics;
 pub mod names;
+pub mod panics;
 pub mod peers;
 pub mod refusals;
 pub mod regions;

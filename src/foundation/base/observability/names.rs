@@ -10,6 +10,7 @@ use super::frames::{MessageKind, RejectReason};
 use super::history::DropReason;
 use super::live::ResyncReason;
 use super::peers::PeerRejection;
+use crate::tasks::TaskName;
 
 /// The declaration of a metric.
 pub(super) struct Metric {
@@ -136,6 +137,8 @@ declare! {
     /// Label: `leader`.
     LEADER_LEASE_HELD: Gauge = "ampora_leader_lease_held",
         "Whether this node holds the named lease";
+    TASK_PANICS: Counter = "ampora_task_panics_total",
+        "Panics that this node survived, by task", zero(task: TaskName::VARIANTS);
 
     // The fleet and its changes
     AGENTS: Gauge = "ampora_agents",

@@ -1,0 +1,80 @@
+//! Records which task is running, so that the panic hook can name it and decide whether the node must stop.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+tokio::task_local! {
+    pub(super) static SCOPE: PanicScope;
+}
+
+/// A task whose panic the node survives. The names are the values of the label `task` in metrics and logs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::VariantNames)]
+#[strum(serialize_all = "snake_case")]
+#[expect(missing_docs, reason = "the place that spawns a task says what it does")]
+pub enum TaskName {
+    Backup,
+    BodyCollection,
+    BodySweep,
+    CertificateReload,
+    Deliveries,
+    DeliveryHandover,
+    DeliveryMarks,
+    EventPublisher,
+    ExportCursors,
+    Flow,
+    HistoryExport,
+    HistoryRetention,
+    HistoryWriter,
+    IncidentDetection,
+    LagWatch,
+    Membership,
+    MemoryWatch,
+    MetricsUpkeep,
+    Notifications,
+    PackageSync,
+    PeerSync,
+    PostgresWatch,
+    QuorumWatch,
+    Reconciler,
+    RegionContact,
+    RegionSync,
+    Rendezvous,
+    Retention,
+    Revocation,
+    Rollout,
+    Samples,
+    SecretsKey,
+    SessionTimers,
+    /// One connection, request or job.
+    ShortLived,
+    Silence,
+    SnapshotSweep,
+    SpoolExport,
+    WallTime,
+}
+
+/// What a panic in the running code means for the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PanicScope {
+    /// The node must stop. The name is for the log.
+    Critical(&'static str),
+    /// The panic is reported, and the node keeps running.
+    Recoverable(TaskName),
+}
+
+impl PanicScope {
+    /// Returns `None` in a thread or task that was not started through [`super::Tasks`].
+    pub fn current() -> Option<Self> {
+        SCOPE.try_with(|scope| *scope).ok()
+    }
+}
+
+/// Runs `work` so that a panic in it stops the node, whichever task calls this function.
+pub fn critical<T>(name: &'static str, work: impl FnOnce() -> T) -> T {
+    SCOPE.sync_scope(PanicScope::Critical(name), work)
+}
+
+/// Runs `work` so that a panic in it is reported, but spares the calling task. Returns `None` after a panic. The caller
+/// must then discard whatever `work` may have changed in part.
+pub fn isolate<T>(name: TaskName, work: impl FnOnce() -> T) -> Option<T> {
+    SCOPE.sync_scope(PanicScope::Recoverable(name), || catch_unwind(AssertUnwindSafe(work)).ok())
+}
