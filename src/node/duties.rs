@@ -13,7 +13,7 @@ use ampora_agents::reports::{batches, body_nodes, sweep};
 use ampora_agents::server::AgentServer;
 use ampora_agents::sessions::silence;
 use ampora_base::config::Config;
-use ampora_base::tasks::Tasks;
+use ampora_base::tasks::{TaskName, Tasks};
 use ampora_duties::backup::BackupDuty;
 use ampora_duties::leases::{self, LeaseGuard};
 use ampora_duties::retention::exported::ExportProgress;
@@ -23,6 +23,7 @@ use ampora_history::postgres::PostgresHandle;
 use ampora_notifications::Sender;
 use ampora_storage::store::Store;
 use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
 
 use super::history::HistoryParts;
 
@@ -36,26 +37,22 @@ pub(super) fn start(
     opamp_runtime: &Handle,
     raft_runtime: &Handle,
 ) -> Tasks {
-    background.spawn(reconcile::drive(server.owner.clone(), background.stopping()));
-    background.spawn(timers::drive(server.owner.clone(), background.stopping()));
-    background.spawn(silence::drive(server.sessions.clone(), background.stopping()));
-    background.spawn(revocation::drive(server.identities.clone(), background.stopping()));
-    background.spawn(body_nodes::drive(server.reports.clone(), background.stopping()));
-    background.spawn(sweep::drive(server.reports.clone(), background.stopping()));
-    background.spawn(delivery::drive_deliveries(server.offers.clone(), background.stopping()));
-    background.spawn(delivery::drive_marks(server.offers.clone(), background.stopping()));
-    background.spawn(wall_time::drive(server.node.clone(), background.stopping()));
+    start_session_tasks(server, background);
     if let Some(packages) = server.offers.package_store.get() {
-        background.spawn(packages.clone().drive(background.stopping()));
+        let packages = packages.clone();
+        background.spawn_restarting(TaskName::PackageSync, move |stop| packages.clone().drive(stop));
     }
     // These tasks stop last, because the node must keep its liveness lease until its last proposals are committed.
     let final_tasks = &server.node.tasks;
-    final_tasks.spawn_on(raft_runtime, renewal::drive(server.owner.clone(), Handle::current(), final_tasks.stopping()));
+    let renewing = renewal::drive(server.owner.clone(), Handle::current(), final_tasks.stopping());
+    final_tasks.spawn_critical_on(raft_runtime, "lease renewal", renewing);
     // This task takes turns with the sockets, so the busier they are, the larger and cheaper its batches become.
-    final_tasks.spawn_on(opamp_runtime, batches::drive(server.reports.clone(), final_tasks.stopping()));
+    let batching = batches::drive(server.reports.clone(), final_tasks.stopping());
+    final_tasks.spawn_critical_on(opamp_runtime, "session batches", batching);
     // The drain waits for this task, which saves the series of the data flow when it stops.
-    final_tasks.spawn(flow::drive(server.flow.clone(), config.node.data_dir.clone(), final_tasks.stopping()));
-    server.node.changes.check_all();
+    let flow = server.flow.clone();
+    let data_dir = config.node.data_dir.clone();
+    final_tasks.spawn_restarting(TaskName::Flow, move |stop| flow::drive(flow.clone(), data_dir.clone(), stop));
     let duties = background.child_group();
     let export_progress = ExportProgress::new(config.postgres.url.is_some());
     start_cluster_duties(config, server, &export_progress, &duties);
@@ -65,13 +62,58 @@ pub(super) fn start(
     duties
 }
 
+/// Starts the tasks that tend the agents of this node.
+fn start_session_tasks(server: &Arc<AgentServer>, tasks: &Tasks) {
+    // A run that has panicked may have lost changes or timers, so the first three tasks begin with a check of all agents.
+    spawn_for(server, tasks, TaskName::Reconciler, |server, stop| {
+        server.node.changes.check_all();
+        reconcile::drive(server.owner.clone(), stop)
+    });
+    spawn_for(server, tasks, TaskName::SessionTimers, |server, stop| {
+        server.node.changes.check_all();
+        timers::drive(server.owner.clone(), stop)
+    });
+    spawn_for(server, tasks, TaskName::DeliveryHandover, |server, stop| {
+        server.node.changes.check_all();
+        delivery::drive_deliveries(server.offers.clone(), stop)
+    });
+    spawn_for(server, tasks, TaskName::DeliveryMarks, |server, stop| {
+        delivery::drive_marks(server.offers.clone(), stop)
+    });
+    spawn_for(server, tasks, TaskName::Silence, |server, stop| silence::drive(server.sessions.clone(), stop));
+    spawn_for(server, tasks, TaskName::Revocation, |server, stop| revocation::drive(server.identities.clone(), stop));
+    spawn_for(server, tasks, TaskName::BodyCollection, |server, stop| body_nodes::drive(server.reports.clone(), stop));
+    spawn_for(server, tasks, TaskName::BodySweep, |server, stop| sweep::drive(server.reports.clone(), stop));
+    spawn_for(server, tasks, TaskName::WallTime, |server, stop| wall_time::drive(server.node.clone(), stop));
+}
+
+/// Starts a restarting task that takes its state from `server`.
+fn spawn_for<F>(
+    server: &Arc<AgentServer>,
+    tasks: &Tasks,
+    name: TaskName,
+    start: impl Fn(&AgentServer, CancellationToken) -> F + Send + 'static,
+) where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let server = Arc::clone(server);
+    tasks.spawn_restarting(name, move |stop| start(&server, stop));
+}
+
 /// Starts the tasks that read through the API: the choice of taps, and the search for symptoms. The drain waits for
 /// that search, because it saves a file.
-pub(super) fn start_watching(config: &Config, server: &AgentServer, api: ampora_api::Api) {
-    let (tasks, data_dir) = (&server.node.tasks, config.node.data_dir.clone());
-    tasks.spawn(samples::watch(server.flow.clone(), api.clone(), tasks.stopping()));
-    let index: incidents::IndexSource = Box::new(move || Box::pin(api.clone().index_for_symptoms()));
-    tasks.spawn(incidents::watch(server.flow.clone(), index, data_dir, tasks.stopping()));
+pub(super) fn start_watching(config: &Config, server: &Arc<AgentServer>, api: ampora_api::Api) {
+    let tasks = &server.node.tasks;
+    let samples_api = api.clone();
+    spawn_for(server, tasks, TaskName::Samples, move |server, stop| {
+        samples::watch(server.flow.clone(), samples_api.clone(), stop)
+    });
+    let data_dir = config.node.data_dir.clone();
+    spawn_for(server, tasks, TaskName::IncidentDetection, move |server, stop| {
+        let api = api.clone();
+        let index: incidents::IndexSource = Box::new(move || Box::pin(api.clone().index_for_symptoms()));
+        incidents::watch(server.flow.clone(), index, data_dir.clone(), stop)
+    });
 }
 
 /// Starts the `backup` duty if backups are scheduled.
@@ -84,13 +126,8 @@ pub(super) fn start_backups(config: &Config, server: &Arc<AgentServer>, store: &
         data_dir: config.node.data_dir.clone(),
         rows: store.rows(),
     });
-    duties.spawn(leases::hold(
-        server.node.clone(),
-        leases::BACKUP,
-        config.dispatch.leader_lease,
-        duties.stopping(),
-        move |lease| duty.clone().perform(lease),
-    ));
+    let back_up = move |lease| duty.clone().perform(lease);
+    leases::spawn(duties, &server.node, TaskName::Backup, leases::BACKUP, config.dispatch.leader_lease, back_up);
 }
 
 /// Starts the duties that every cluster needs: rollouts, notifications, deliveries and retention.
@@ -99,12 +136,12 @@ fn start_cluster_duties(config: &Config, server: &Arc<AgentServer>, export_progr
     let lock_delay = config.dispatch.leader_lease;
     let (node, flow) = (&server.node, server.flow.clone());
     let roll_out = move |lease| rollout::perform(lease, flow.clone());
-    duties.spawn(leases::hold(node.clone(), leases::ROLLOUT, lock_delay, duties.stopping(), roll_out));
+    leases::spawn(duties, node, TaskName::Rollout, leases::ROLLOUT, lock_delay, roll_out);
     // A repeated message is harmless, so the next holder need not wait. It may have to report the loss of the last one.
     let (sender, flow) = (Sender::new(config), server.flow.clone());
     let notify = move |lease| notifications::perform(lease, sender.clone(), flow.clone());
-    duties.spawn(leases::hold(node.clone(), leases::NOTIFICATIONS, Duration::ZERO, duties.stopping(), notify));
-    duties.spawn(leases::hold(node.clone(), leases::DELIVERIES, lock_delay, duties.stopping(), deliveries::perform));
+    leases::spawn(duties, node, TaskName::Notifications, leases::NOTIFICATIONS, Duration::ZERO, notify);
+    leases::spawn(duties, node, TaskName::Deliveries, leases::DELIVERIES, lock_delay, deliveries::perform);
     let rules = fleet::RetentionRules::new(config.agents.forget_after, config.dispatch.ownership_ttl);
     let audit_days = config.audit.retention_days;
     let (history, export_progress) = (server.reports.history.clone(), export_progress.clone());
@@ -118,7 +155,7 @@ fn start_cluster_duties(config: &Config, server: &Arc<AgentServer>, export_progr
             );
         }
     };
-    duties.spawn(leases::hold(node.clone(), leases::RETENTION, lock_delay, duties.stopping(), retain));
+    leases::spawn(duties, node, TaskName::Retention, leases::RETENTION, lock_delay, retain);
 }
 
 /// Starts the duties of a cluster that stores history in Postgres.
@@ -132,10 +169,15 @@ fn start_postgres_duties(
     let lock_delay = config.dispatch.leader_lease;
     let export_database = database.clone();
     let export = move |lease| export::perform(lease, export_database.clone());
-    duties.spawn(leases::hold(node.clone(), leases::HISTORY_EXPORT, lock_delay, duties.stopping(), export));
+    leases::spawn(duties, node, TaskName::HistoryExport, leases::HISTORY_EXPORT, lock_delay, export);
     let days = postgres::RetentionDays { history: config.history.retention_days, audit: config.audit.retention_days };
     let retention_database = database.clone();
     let retention = move |lease| postgres::perform(lease, retention_database.clone(), days);
-    duties.spawn(leases::hold(node.clone(), leases::HISTORY_RETENTION, lock_delay, duties.stopping(), retention));
-    duties.spawn(export_progress.clone().poll_cursors(node.consensus.clone(), database.clone(), duties.stopping()));
+    leases::spawn(duties, node, TaskName::HistoryRetention, leases::HISTORY_RETENTION, lock_delay, retention);
+    let export_progress = export_progress.clone();
+    let consensus = node.consensus.clone();
+    let database = database.clone();
+    duties.spawn_restarting(TaskName::ExportCursors, move |stop| {
+        export_progress.clone().poll_cursors(consensus.clone(), database.clone(), stop)
+    });
 }

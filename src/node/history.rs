@@ -8,7 +8,7 @@ use std::time::Duration;
 use ampora_agents::server::AgentServer;
 use ampora_base::config::Config;
 use ampora_base::entropy::Entropy;
-use ampora_base::tasks::Tasks;
+use ampora_base::tasks::{TaskName, Tasks};
 use ampora_cluster::peer::Peers;
 use ampora_history::postgres::PostgresHandle;
 use ampora_history::postgres::exporter::{self, ExportContext};
@@ -92,8 +92,9 @@ impl HistoryParts {
             consensus: server.node.consensus.clone(),
             retention_days: config.history.retention_days,
         };
-        tasks.spawn(exporter::drive(context, tasks.stopping()));
-        background.spawn(watcher::drive(postgres.clone(), background.stopping()));
+        tasks.spawn_restarting(TaskName::SpoolExport, move |stop| exporter::drive(context.clone(), stop));
+        let postgres = postgres.clone();
+        background.spawn_restarting(TaskName::PostgresWatch, move |stop| watcher::drive(postgres.clone(), stop));
         tasks
     }
 }

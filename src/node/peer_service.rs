@@ -7,6 +7,7 @@ use ampora_agents::flow;
 use ampora_agents::identity::probe;
 use ampora_agents::server::AgentServer;
 use ampora_api::http::backend::ClusterUsage;
+use ampora_base::tasks::Tasks;
 use ampora_cluster::Peering;
 use ampora_cluster::peer::{
     AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinAccepted, JoinRequest, JoinResponse, KeyHash,
@@ -325,7 +326,7 @@ impl PeerHandler for PeerService {
         async move {
             let server = self.server.get()?.clone();
             // Reading the file blocks.
-            let read = tokio::task::spawn_blocking(move || server.reports.bodies.get(hash)).await;
+            let read = Tasks::new().spawn_blocking(move || server.reports.bodies.get(hash)).await;
             match read.map_err(std::io::Error::other).and_then(|read| read) {
                 Ok(body) => body.map(Bytes::from),
                 Err(error) => {

@@ -19,8 +19,8 @@ use ampora_base::config::Config;
 use ampora_base::entropy::Entropy;
 use ampora_base::net::{ConnectionAcceptor, TlsError};
 use ampora_base::observability::metrics::{Metrics, UPKEEP_PERIOD};
-use ampora_base::observability::names;
-use ampora_base::tasks::Tasks;
+use ampora_base::observability::{names, panics};
+use ampora_base::tasks::{TaskName, Tasks};
 use ampora_cluster::identity::{IdentityError, NodeIdentity, RunningNode};
 use ampora_cluster::{Bootstrap, BootstrapError, KeySharing, MoveError, Peering, PeeringError};
 use ampora_fleet::outcome::Rejection;
@@ -148,12 +148,13 @@ pub enum RunOutcome {
 ///
 /// # Errors
 /// Fails if the node cannot start or was removed from its cluster. A fatal error at run time, such
-/// as a disk failure, exits the process instead.
+/// as a disk failure or a panic in a critical task, exits the process instead.
 pub async fn run(
     config: Config,
     dashboard: Dashboard,
     on_ready: impl FnOnce(&RunningNode, &Config),
 ) -> Result<RunOutcome, RunError> {
+    panics::install(super::fatal);
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let data_dir = config.node.data_dir.clone();
     let certificates = ListenerCertificates::load(&config)?;
@@ -210,7 +211,7 @@ pub async fn run(
     let (server, history) = build_server(&config, &keys, clock, changes, node, epoch)?;
     expose_agents(&config, &server, &history, &peering, &peer_service, &backend);
     let tasks = serve(&config, listeners, admin, &certificates, &server, &history, &log.raft_runtime)?;
-    tasks.background.spawn(run_metrics_upkeep(metrics, tasks.background.stopping()));
+    tasks.background.spawn_restarting(TaskName::MetricsUpkeep, move |stop| run_metrics_upkeep(metrics.clone(), stop));
     duties::start_backups(&config, &server, &store, &tasks.duties);
     duties::start_watching(&config, &server, api);
     start_cluster_tasks(&config, &server, &peering, lag, keys, &tasks.background);
@@ -293,17 +294,30 @@ fn start_cluster_tasks(
     keys: KeySharing,
     background: &Tasks,
 ) {
-    let consensus = &server.node.consensus;
-    let lag_task = catch_up::watch(consensus.clone(), lag, background.stopping());
-    background.spawn(lag_task);
-    let peering_task = peering.clone().drive(consensus.clone(), background.stopping());
-    background.spawn(peering_task);
-    let membership_task =
-        ampora_cluster::drive_members(consensus.clone(), config.cluster.voters, background.stopping());
-    background.spawn(membership_task);
-    background.spawn(ampora_cluster::watch_quorum(consensus.clone(), peering.peers.clone(), background.stopping()));
+    let consensus = server.node.consensus.clone();
+    background.spawn_restarting(TaskName::LagWatch, move |stop| catch_up::watch(consensus.clone(), lag.clone(), stop));
+
+    let consensus = server.node.consensus.clone();
+    let peers = peering.peers.clone();
+    background.spawn_restarting(TaskName::QuorumWatch, move |stop| {
+        ampora_cluster::watch_quorum(consensus.clone(), peers.clone(), stop)
+    });
+
+    let consensus = server.node.consensus.clone();
+    let peering = Arc::clone(peering);
+    background.spawn_restarting(TaskName::PeerSync, move |stop| peering.clone().drive(consensus.clone(), stop));
+
+    let consensus = server.node.consensus.clone();
+    let voters = config.cluster.voters;
+    background.spawn_restarting(TaskName::Membership, move |stop| {
+        ampora_cluster::drive_members(consensus.clone(), voters, stop)
+    });
+
     let server = Arc::clone(server);
-    background.spawn(keys.drive(move || server.sessions.repeat_omitted_offers(), background.stopping()));
+    background.spawn_restarting(TaskName::SecretsKey, move |stop| {
+        let server = Arc::clone(&server);
+        keys.clone().drive(move || server.sessions.repeat_omitted_offers(), stop)
+    });
 }
 
 /// Opens the data directory. Returns the state of its log, the identity that it holds, and its store.
@@ -455,8 +469,9 @@ fn serve_operators(
 ) -> Tasks {
     let tasks = Tasks::new();
     api.connect_regions(peering, &tasks);
-    tasks.spawn(api.clone().publish_events(tasks.stopping()));
-    tasks.spawn(api.clone().sweep_snapshots(tasks.stopping()));
+    api.start_events(&tasks);
+    let sweeper = api.clone();
+    tasks.spawn_restarting(TaskName::SnapshotSweep, move |stop| sweeper.clone().sweep_snapshots(stop));
     let acceptor = certificates.admin_acceptor(config);
     let router = match listeners.metrics {
         None => ampora_api::admin(api),

@@ -29,6 +29,7 @@ impl DedicatedRuntime {
     /// Fails if the runtime cannot be created.
     pub(super) fn for_raft() -> Result<Self, RunError> {
         let mut builder = Builder::new_multi_thread();
+        // The panic hook knows the tasks of openraft by the name of this thread.
         // A task may apply or encode a large entry, so tokio's default of 61 tasks between two looks at timers and sockets
         // would delay heartbeats.
         builder.worker_threads(1).thread_name("raft").event_interval(7);

@@ -10,6 +10,7 @@ use std::time::Duration;
 use ampora_base::config::Config;
 use ampora_base::entropy;
 use ampora_base::observability::names;
+use ampora_base::tasks::Tasks;
 use ampora_cluster::identity::NodeIdentity;
 use ampora_cluster::origin;
 use ampora_cluster::{Bootstrap, Peering};
@@ -73,15 +74,18 @@ impl RunningLog {
         let log = log.map_err(|source| RunError::Setup { what: "the thread of the replicated log", source })?;
         let rows = store.rows();
         let runtime = raft_runtime.handle().clone();
-        let consensus = runtime
-            .spawn(async move { Consensus::start(config, log, rows, clock, effects, Arc::new(ProposalMetrics)).await })
+        let tasks = Tasks::new();
+        let starting =
+            async move { Consensus::start(config, log, rows, clock, effects, Arc::new(ProposalMetrics)).await };
+        let consensus = tasks
+            .spawn_critical_on(&runtime, "raft startup", starting)
             .await
             .map_err(|source| RunError::Panicked { source })??;
-        runtime.spawn(consensus.clone().drive_time());
-        runtime.spawn(consensus.clone().drive_leases());
-        runtime.spawn(consensus.clone().drive_progress());
+        tasks.spawn_critical_on(&runtime, "raft clock", consensus.clone().drive_time());
+        tasks.spawn_critical_on(&runtime, "raft leases", consensus.clone().drive_leases());
+        tasks.spawn_critical_on(&runtime, "raft progress", consensus.clone().drive_progress());
         let watched = consensus.clone();
-        runtime.spawn(async move {
+        tasks.spawn_critical_on(&runtime, "raft watch", async move {
             if let Some(reason) = watched.failed().await {
                 super::fatal("the replicated log failed", &reason);
             }

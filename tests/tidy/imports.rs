@@ -14,6 +14,17 @@ const READS_ENVIRONMENT: &[&str] = &[
     "chaos/",
 ];
 
+const STARTS_THREADS: &[&str] = &[
+    "src/domain/policy/expression.rs",
+    "src/foundation/base/observability/logs.rs",
+    "src/server/agents/reports/bodies.rs",
+    "src/server/history/writer.rs",
+    "storage/src/flush.rs",
+    "storage/src/log_thread.rs",
+    "storage/src/rows.rs",
+    "storage/src/rows/load.rs",
+];
+
 /// A name, the prefixes of the only paths that may use it, and the reason.
 const RULES: &[(&str, &[&str], &str)] = &[
     ("sled::", &["storage/src/kv/"], "use the trait `Kv`, which tests implement with a crash model"),
@@ -42,6 +53,39 @@ pub(crate) fn misplaced(tree: &Tree) -> Vec<String> {
         }
     }
     found
+}
+
+/// Finds tasks and threads that could panic without stopping the node or being restarted.
+///
+/// `src/node` starts the long-lived tasks. Only `usage.rs` there spawns one for a request.
+pub(crate) fn unsupervised(tree: &Tree) -> Vec<String> {
+    let is_product = |path: &str| {
+        ["src/", "raft/", "storage/"].iter().any(|prefix| path.starts_with(prefix)) && !path.contains("test")
+    };
+    let mut found = Vec::new();
+    for (path, text) in tree.rust().filter(|(path, text)| is_product(path) && text.contains("spawn")) {
+        let code = code_of(text);
+        let mut forbid = |names: [&str; 2], why: &str| {
+            let lines = names.into_iter().flat_map(|name| lines_with(&code, name));
+            found.extend(lines.map(|line| format!("{path}:{line}: {why}")));
+        };
+        if path.starts_with("src/node/") && path != "src/node/usage.rs" {
+            forbid([".spawn(", ".spawn_on("], "use `spawn_critical` or `spawn_restarting`");
+        }
+        if !STARTS_THREADS.contains(&path) {
+            forbid(["thread::Builder", "thread::spawn"], "decide whether the thread belongs in `CRITICAL_THREADS`");
+        }
+    }
+    found
+}
+
+#[test]
+fn unsupervised_tasks_and_threads_are_found() {
+    let count = |path, code| unsupervised(&Tree::of(&[(path, code)])).len();
+    assert_eq!(count("src/node/run.rs", "tasks.spawn(a); tasks.spawn_critical(b, c);"), 1);
+    assert_eq!(count("src/server/opamp/socket.rs", "tasks.spawn(a);"), 0);
+    assert_eq!(count("storage/src/store.rs", "std::thread::spawn(a);"), 1);
+    assert_eq!(count("storage/src/flush.rs", "std::thread::spawn(a);"), 0);
 }
 
 /// Finds I/O in the protocol, for which no dependency would be needed.

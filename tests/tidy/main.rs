@@ -30,6 +30,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("modules have descriptive names", files::with_vague_names),
     ("modules use only allowed imports", imports::misplaced),
     ("the protocol performs no I/O", imports::io_in_the_protocol),
+    ("long-lived tasks are supervised", imports::unsupervised),
     ("modules import in one direction", layers::violations),
     ("crates match the diagram of the architecture", manifests::against_the_diagram),
     ("crates have only allowed dependencies", manifests::rule_violations),

@@ -316,15 +316,10 @@ impl Peering {
         entries.iter().map(|(node, entry)| (*node, entry.key)).collect()
     }
 
-    /// Spawns a task that is cancelled by [`Peering::stop`].
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let stopping = self.tasks.stopping();
-        self.tasks.spawn(async move {
-            tokio::select! {
-                () = task => {}
-                () = stopping.cancelled() => {}
-            }
-        });
+    /// Creates a task group that is stopped by [`Peering::stop`].
+    #[must_use]
+    pub fn child_tasks(&self) -> Tasks {
+        self.tasks.child_group()
     }
 
     /// Updates peers and trusted keys from the fleet, on a blocking thread.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::config::{Config, JoinBy};
+use ampora_base::tasks::TaskName;
 use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::state::Fleet;
 use ampora_ids::NodeId;
@@ -121,12 +122,21 @@ pub fn start(
     identity: NodeIdentity,
     config: &Config,
 ) -> CancellationToken {
-    let rounds = run_rounds(peering.clone(), consensus.clone(), identity, configured_addresses(config));
     let excluded = CancellationToken::new();
     let signal = excluded.clone();
-    peering.spawn(async move {
-        rounds.await;
-        signal.cancel();
+    let tasks = peering.child_tasks();
+    let peering = Arc::clone(peering);
+    let consensus = consensus.clone();
+    let join_addresses = configured_addresses(config);
+    tasks.spawn_restarting(TaskName::Rendezvous, move |stop| {
+        let rounds = run_rounds(peering.clone(), consensus.clone(), identity, join_addresses.clone());
+        let signal = signal.clone();
+        async move {
+            if stop.run_until_cancelled(rounds).await.is_some() {
+                signal.cancel();
+                stop.cancel();
+            }
+        }
     });
     excluded
 }

@@ -3,24 +3,27 @@
 //! The holder checks its lease before each step. Its proposals carry a fence, a number that grows with each new holder.
 //! The fleet rejects proposals with an outdated fence, so a former holder cannot write.
 
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_agents::node::LocalNode;
 use ampora_base::observability::names;
+use ampora_base::tasks::{TaskName, Tasks};
 use ampora_cluster::origin;
 use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::outcome::{AcquiredLease, Outcome, Rejection};
-use ampora_fleet::proposal::{AcquireLease, Command, CommandResult, Proposal};
+use ampora_fleet::proposal::{AcquireLease, Command, CommandResult, Proposal, ReleaseLease};
 use ampora_ids::{Epoch, Fence};
 use ampora_raft::{Committed, ProposeError};
 use ampora_storage_history::postgres;
+use futures_util::FutureExt;
 use tokio_util::sync::CancellationToken;
 
 /// The interval between checks of a lease in the local copy of the fleet.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The pause after a failed attempt to acquire a lease.
+/// The pause after a failed attempt to acquire or release a lease.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The lease for scheduled backups.
@@ -103,6 +106,19 @@ impl LeaseGuard {
         Ok(committed)
     }
 
+    /// Releases the lease, so that other nodes can acquire it without the lock delay. Retries until that is committed.
+    async fn release(&self) {
+        self.revoked.cancel();
+        loop {
+            let proposal = ReleaseLease { name: self.name.into(), fence: self.fence };
+            match self.node.consensus.propose(origin::of_node(self.node.id), proposal).await {
+                Ok(_) => return,
+                Err(error) => tracing::debug!(lease = self.name, %error, "cannot release a lease"),
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
     /// Waits until the lease is permanently lost.
     async fn wait_until_lost(&self) {
         loop {
@@ -118,9 +134,28 @@ impl LeaseGuard {
     }
 }
 
+/// Runs [`hold`] until `tasks` is stopped. After a panic, this node competes for the lease again only when the task's
+/// backoff has passed.
+pub fn spawn<F>(
+    tasks: &Tasks,
+    node: &Arc<LocalNode>,
+    task: TaskName,
+    name: &'static str,
+    lock_delay: Duration,
+    duty: impl Fn(LeaseGuard) -> F + Clone + Send + Sync + 'static,
+) where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let node = Arc::clone(node);
+    tasks.spawn_restarting(task, move |stop| hold(node.clone(), name, lock_delay, stop, duty.clone()));
+}
+
 /// Acquires the lease whenever possible and runs `duty` while it is held, until `stop` is cancelled.
 ///
 /// If the holder fails, other nodes must wait for `lock_delay` before they can acquire the lease.
+///
+/// # Panics
+/// Passes on a panic of `duty`, after it has released the lease.
 pub async fn hold<F>(
     node: Arc<LocalNode>,
     name: &'static str,
@@ -141,12 +176,17 @@ pub async fn hold<F>(
         };
         held_gauge.set(1.0);
         tracing::debug!(lease = name, fence = ?lease.fence, "acquired a lease");
-        tokio::select! {
-            () = duty(lease.clone()) => {}
-            () = lease.wait_until_lost() => {}
-            () = stop.cancelled() => {}
-        }
+        let performing = AssertUnwindSafe(async { duty(lease.clone()).await }).catch_unwind();
+        let panic = tokio::select! {
+            result = performing => result.err(),
+            () = lease.wait_until_lost() => None,
+            () = stop.cancelled() => None,
+        };
         held_gauge.set(0.0);
+        if let Some(panic) = panic {
+            stop.run_until_cancelled(lease.release()).await;
+            resume_unwind(panic);
+        }
         if stop.is_cancelled() {
             // Do not release the lease here: the shutdown releases all leases of the node in one log entry.
             return;

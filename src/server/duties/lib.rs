@@ -1,6 +1,6 @@
 //! The *duties*: work that one node does for the whole cluster while it holds a named lease.
 //!
-//! [`leases::hold`] runs a duty. The lease gives it the [`ampora_agents::node::LocalNode`], and a duty that needs more,
+//! [`leases::spawn`] runs a duty. The lease gives it the [`ampora_agents::node::LocalNode`], and a duty that needs more,
 //! such as the data flow or Postgres, takes that as an argument.
 
 pub mod backup;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
 use ampora_base::observability::names;
+use ampora_base::tasks::Tasks;
 use ampora_cluster::peer::Peers;
 use ampora_ids::{BodyHash, InstanceUid, NodeId};
 use ampora_raft::Consensus;
@@ -96,7 +97,7 @@ impl HistoryReader {
     pub async fn read_local(&self, query: Query) -> io::Result<PartialPage> {
         let spool = self.spool.clone();
         let started = SystemClock.micros();
-        let read = tokio::task::spawn_blocking(move || spool.query(&query)).await;
+        let read = Tasks::new().spawn_blocking(move || spool.query(&query)).await;
         metrics::histogram!(names::DB_QUERY_DURATION, "query" => "history_page", "target" => "embedded")
             .record(SystemClock.elapsed(started).as_secs_f64());
         read.map_err(io::Error::other)?
@@ -157,7 +158,7 @@ impl HistoryReader {
     /// Reads a document that events refer to, from the local spool or from Postgres.
     async fn document(&self, hash: BodyHash) -> Option<String> {
         let spool = self.spool.clone();
-        let local = tokio::task::spawn_blocking(move || spool.document(hash)).await;
+        let local = Tasks::new().spawn_blocking(move || spool.document(hash)).await;
         if let Ok(Ok(Some(document))) = local {
             return Some(document.body.as_ref().to_owned());
         }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use ampora_base::observability::history::{self as history_metrics, DropReason};
 use ampora_base::observability::names;
+use ampora_base::tasks::{TaskName, isolate};
 use ampora_ids::BodyHash;
 use ampora_storage_history::event::{Document, Event};
 use ampora_time::{BootTime, Clock, WallTime};
@@ -172,7 +173,11 @@ impl HistoryWriter {
     fn write(&mut self, events: &[PendingEvent]) {
         let mut batch = AppendBatch::default();
         for pending in events {
-            batch.add(pending, &mut self.documents);
+            // This parses what an agent has reported, which must not be able to stop the node.
+            if isolate(TaskName::HistoryWriter, || batch.add(pending, &mut self.documents)).is_none() {
+                self.documents = Documents::default();
+                DropReason::Damaged.count(1);
+            }
             if batch.bytes >= BATCH_BYTES {
                 self.append(&std::mem::take(&mut batch));
             }

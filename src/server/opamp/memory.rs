@@ -2,9 +2,11 @@
 //!
 //! The listener refuses new connections while memory is low. Established connections stay open.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_base::tasks::Tasks;
+use ampora_base::tasks::{TaskName, Tasks};
+use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
 /// The interval between measurements. At the default accept rate, 1 000 agents connect in this time.
@@ -41,14 +43,17 @@ pub(super) fn watch(limit_bytes: u64, tasks: &Tasks, on_change: impl Fn(bool) + 
         }
     };
     measure();
-    tasks.spawn(tasks.stopping().run_until_cancelled_owned(async move {
-        let mut tick = tokio::time::interval(SAMPLE_PERIOD);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            tick.tick().await;
-            measure();
+    let measure = Arc::new(Mutex::new(measure));
+    tasks.spawn_restarting(TaskName::MemoryWatch, move |stop| {
+        let measure = Arc::clone(&measure);
+        async move {
+            let mut tick = tokio::time::interval(SAMPLE_PERIOD);
+            tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            while stop.run_until_cancelled(tick.tick()).await.is_some() {
+                (*measure.lock())();
+            }
         }
-    }));
+    });
 }
 
 fn is_low(used_bytes: u64, limit_bytes: u64, was_low: bool) -> bool {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::net::{self, HttpLimits, HttpVersion};
-use ampora_base::tasks::Tasks;
+use ampora_base::tasks::{TaskName, Tasks};
 use ampora_cluster::Peering;
 use ampora_cluster::peer::{KeyHash, RegionHandler, RegionStream};
 use axum::body::Body;
@@ -71,12 +71,15 @@ impl Api {
             runtime: Handle::current(),
         });
         peering.set_region_handler(&server);
-        let (api, stop) = (self.clone(), tasks.stopping());
-        tasks.spawn(async move {
-            // Keep the handler alive for as long as this task runs.
-            let _server = server;
-            while stop.run_until_cancelled(sleep(CHECK_PERIOD)).await.is_some() {
-                api.update_remotes();
+        let api = self.clone();
+        tasks.spawn_restarting(TaskName::RegionSync, move |stop| {
+            // The closure keeps the handler alive until `tasks` is stopped.
+            let _server = &server;
+            let api = api.clone();
+            async move {
+                while stop.run_until_cancelled(sleep(CHECK_PERIOD)).await.is_some() {
+                    api.update_remotes();
+                }
             }
         });
     }

@@ -71,13 +71,11 @@ pub async fn ensure_owned(
         return claim_status(agent);
     }
     let claim = Claim { transport: source.transport(), takes_over: source.may_take_over(), first_report };
-    let task = owner.node.tasks.spawn(run_claim(owner.clone(), agent.clone(), claim));
+    let task = owner.node.tasks.spawn_critical("session claim", run_claim(owner.clone(), agent.clone(), claim));
     match tokio::time::timeout(CLAIM_WAIT, task).await {
         Ok(Ok(status)) => status,
-        Ok(Err(panicked)) => {
-            tracing::error!(agent.id = %agent.uid, error = %panicked, "a claim panicked");
-            ClaimStatus::Pending
-        }
+        // The runtime is shutting down.
+        Ok(Err(_cancelled)) => ClaimStatus::Pending,
         Err(_elapsed) => {
             count_claim("late");
             ClaimStatus::Pending
@@ -88,7 +86,7 @@ pub async fn ensure_owned(
 /// Claims the session in the background.
 pub(crate) fn claim_in_background(owner: &Arc<Owner>, agent: &Arc<Agent>) {
     if lock_and_apply(owner, agent, OwnershipEvent::ClaimWanted) {
-        owner.node.tasks.spawn(reclaim(owner.clone(), agent.clone()));
+        owner.node.tasks.spawn_critical("session claim", reclaim(owner.clone(), agent.clone()));
     }
 }
 
@@ -241,7 +239,7 @@ pub fn session_moved(owner: &Arc<Owner>, uid: InstanceUid, fence: Fence) {
         transitions::apply(owner, uid, state, OwnershipEvent::SessionEnded(fence, end))
     });
     if must_claim {
-        owner.node.tasks.spawn(reclaim(owner.clone(), agent));
+        owner.node.tasks.spawn_critical("session claim", reclaim(owner.clone(), agent));
     } else {
         transitions::drop_if_idle(&owner.sessions, uid);
     }

@@ -83,7 +83,7 @@ fn has_epoch_ended(fleet: &Fleet, node: NodeId, epoch: Epoch) -> bool {
 
 /// Runs `work` on the main runtime, as if the caller did: it ends with the caller, and its panic is the caller's.
 async fn run_on(main: &Handle, work: impl Future<Output = ()> + Send + 'static) {
-    let result = AbortOnDropHandle::new(Tasks::new().spawn_on(main, work)).await;
+    let result = AbortOnDropHandle::new(Tasks::new().spawn_critical_on(main, "lease renewal", work)).await;
     if let Err(Ok(panic)) = result.map_err(JoinError::try_into_panic) {
         std::panic::resume_unwind(panic);
     }
@@ -267,7 +267,7 @@ async fn enter_epoch(owner: Arc<Owner>, epoch: Epoch) {
     let agents_with_lost_reports = owner.reports.batches.resume(epoch);
     owner.sessions.request_full_states(agents_with_lost_reports);
     tracing::info!(epoch = epoch.0, "registered a new epoch");
-    owner.node.tasks.spawn(claims::reclaim_all(owner.clone()));
+    owner.node.tasks.spawn_critical("session claim", claims::reclaim_all(owner.clone()));
 }
 
 /// Tries to register a new epoch.

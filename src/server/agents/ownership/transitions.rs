@@ -2,6 +2,7 @@
 //!
 //! The caller holds the agent's lock. Actions only change that agent and add to queues, so they never wait.
 
+use ampora_base::tasks::critical;
 use ampora_fleet::records::ReleaseReason;
 use ampora_history::event::DisconnectReason;
 use ampora_ids::{Fence, InstanceUid};
@@ -19,6 +20,11 @@ use crate::sessions::ownership::{OwnershipAction as Action, OwnershipEvent, Sess
 /// Passes an event to the ownership state machine and performs its actions. Returns `true` if the caller must start a
 /// claim, which only `ClaimWanted` and `SessionEnded` can require.
 pub(crate) fn apply(owner: &Owner, uid: InstanceUid, state: &mut ConnectionState, event: OwnershipEvent) -> bool {
+    // After half a transition, this node could act for an agent that it does not own.
+    critical("session ownership", || transition(owner, uid, state, event))
+}
+
+fn transition(owner: &Owner, uid: InstanceUid, state: &mut ConnectionState, event: OwnershipEvent) -> bool {
     let actions = state.ownership.handle(event);
     if !state.ownership.is_owned() {
         state.session.set_owned(false);

@@ -1,9 +1,10 @@
-//! Tests of leases across nodes: mutual exclusion, lock delay and fencing.
+//! Tests of leases across nodes: mutual exclusion, lock delay, fencing and panics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ampora_agents::testing::{TTL, TestNodes, run, until};
-use ampora_base::tasks::Tasks;
+use ampora_base::clock::SystemClock;
+use ampora_base::tasks::RESTART_DELAY_MIN;
 use ampora_fleet::proposal::{DrainNode, MarkDeliveries};
 use ampora_ids::NodeId;
 use parking_lot::Mutex;
@@ -41,6 +42,22 @@ fn spawn_holder(node: &Arc<LocalNode>, holders: &Arc<Holders>, tasks: &Tasks) {
             std::future::pending::<()>().await;
         }
     }));
+}
+
+/// Spawns a duty that panics as soon as `bad_input` is cancelled.
+fn spawn_panicking_holder(node: &Arc<LocalNode>, holders: &Arc<Holders>, tasks: &Tasks, bad_input: &CancellationToken) {
+    let number = node.id.0;
+    let holders = holders.clone();
+    let bad_input = bad_input.clone();
+    spawn(tasks, node, TaskName::Rollout, "test", LOCK_DELAY, move |lease| {
+        holders.guards.lock().push((number, lease));
+        panic_on(bad_input.clone())
+    });
+}
+
+async fn panic_on(bad_input: CancellationToken) {
+    bad_input.cancelled().await;
+    panic!("a bad input");
 }
 
 struct CountOnDrop<'a>(&'a AtomicU64);
@@ -131,6 +148,48 @@ fn a_draining_node_releases_its_lease() {
         let drain = Proposal::DrainNode(DrainNode { node: NodeId(2), epoch: nodes.node(2).node.liveness.epoch() });
         nodes.propose(drain).await;
         until(|| holders.nodes() == [2, 1]).await;
+        tasks.stop();
+        assert!(tasks.finished(TTL).await);
+    });
+}
+
+#[test]
+fn a_duty_that_panics_leaves_its_lease_to_another_node() {
+    run(async {
+        let nodes = TestNodes::start(2).await;
+        // No liveness lease and no lock delay can expire.
+        nodes.freeze_clock();
+        let holders = Arc::new(Holders::default());
+        let tasks = Tasks::new();
+        let bad_input = CancellationToken::new();
+        spawn_panicking_holder(&nodes.node(2).node, &holders, &tasks, &bad_input);
+        until(|| holders.nodes() == [2]).await;
+        let old_lease = holders.last();
+        spawn_holder(&nodes.node(1).node, &holders, &tasks);
+        bad_input.cancel();
+        until(|| holders.nodes().last() == Some(&1)).await;
+        assert!(!old_lease.is_held() && holders.last().is_held());
+        assert!(nodes.node(2).node.may_act(), "the node should keep serving its agents");
+        tasks.stop();
+        assert!(tasks.finished(TTL).await);
+    });
+}
+
+#[test]
+fn a_duty_that_panics_gets_a_new_lease_only_after_its_backoff() {
+    run(async {
+        let nodes = TestNodes::start(1).await;
+        let holders = Arc::new(Holders::default());
+        let tasks = Tasks::new();
+        let bad_input = CancellationToken::new();
+        spawn_panicking_holder(&nodes.node(1).node, &holders, &tasks, &bad_input);
+        until(|| holders.nodes() == [1]).await;
+        let old_lease = holders.last();
+        let panicked_at = SystemClock.micros();
+        bad_input.cancel();
+        until(|| holders.nodes().len() > 1).await;
+        assert!(SystemClock.elapsed(panicked_at) >= RESTART_DELAY_MIN);
+        assert!(holders.last().fence > old_lease.fence);
         tasks.stop();
         assert!(tasks.finished(TTL).await);
     });

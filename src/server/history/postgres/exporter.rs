@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ampora_base::observability::history::{self as history_metrics, DropReason};
 use ampora_base::observability::names;
+use ampora_base::tasks::Tasks;
 use ampora_raft::Consensus;
 use ampora_storage_history::export::{ExportLimits, ExportStep, Exporter, SinkError};
 use ampora_storage_history::postgres::sink::PostgresSink;
@@ -30,6 +31,7 @@ const LATEST_STATE_INTERVAL_MS: u64 = 1_000;
 const SCHEMA_CHECK_INTERVAL_MS: u64 = 60_000;
 
 /// The dependencies of the export task.
+#[derive(Clone)]
 pub struct ExportContext {
     /// The database to which events are written.
     pub postgres: PostgresHandle,
@@ -51,7 +53,8 @@ impl std::fmt::Debug for ExportContext {
     }
 }
 
-/// Exports until the writer has stopped and its last events are exported, or until `stop` is cancelled.
+/// Exports until the writer has stopped and its last events are exported, or until `stop` is cancelled. In the
+/// first case it cancels `stop` itself, so that it is not restarted.
 ///
 /// Runs on its own thread, because reading the spool blocks.
 pub async fn drive(context: ExportContext, stop: CancellationToken) {
@@ -59,14 +62,13 @@ pub async fn drive(context: ExportContext, stop: CancellationToken) {
     let work = move || {
         runtime.block_on(async {
             tokio::select! {
-                () = export_loop(context) => {}
+                () = export_loop(context) => stop.cancel(),
                 () = stop.cancelled() => {}
             }
         });
     };
-    if let Err(error) = tokio::task::spawn_blocking(work).await {
-        tracing::error!(%error, "the history export task failed");
-    }
+    // The panic hook reports a failure.
+    drop(Tasks::new().spawn_blocking(work).await);
 }
 
 /// The cached results of checking Postgres.

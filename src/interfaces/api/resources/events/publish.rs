@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_api_types::agents::Condition;
+use ampora_base::tasks::{TaskName, Tasks};
 use ampora_index::events::{AgentChange, EventBatch, EventId, Ring};
 use ampora_index::index::AgentIndex;
 use ampora_index::trend::{HealthSample, Trend};
@@ -54,12 +55,21 @@ impl EventBus {
 }
 
 impl Api {
-    /// Publishes events and records the health trend of the agents until `stop` is cancelled, then ends all streams.
+    /// Publishes events and records the health trend of the agents until `tasks` is stopped, then ends all streams.
     ///
     /// Events are published even without subscribers. A client of another node may resume its stream on this node, and
     /// then needs the events that it has missed.
-    pub async fn publish_events(self, stop: CancellationToken) {
-        let _close_on_exit = self.streams_closed.clone().drop_guard();
+    pub fn start_events(&self, tasks: &Tasks) {
+        let api = self.clone();
+        let close_streams = self.streams_closed.clone().drop_guard();
+        tasks.spawn_restarting(TaskName::EventPublisher, move |stop| {
+            // The closure owns the guard, so that the streams outlast a restart.
+            let _close_streams = &close_streams;
+            api.clone().publish_events(stop)
+        });
+    }
+
+    async fn publish_events(self, stop: CancellationToken) {
         let mut ticks = tokio::time::interval(self.settings.event_batch_interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {

@@ -11,7 +11,7 @@ use ampora_api_types::between_regions::{Contact, REGION_HEADER};
 use ampora_api_types::endpoint::Request;
 use ampora_api_types::regions::{self as rest, MissingRegion, RegionState};
 use ampora_base::observability;
-use ampora_base::tasks::Tasks;
+use ampora_base::tasks::{TaskName, Tasks};
 use ampora_cluster::peer::NodeKey;
 use ampora_fleet::outcome::{RegionRejection, Rejection};
 use ampora_fleet::records::{Grant, Region};
@@ -102,17 +102,24 @@ impl Api {
         });
         for (name, region) in &regions.added {
             let remote = remotes.entry(Arc::clone(name)).or_insert_with(|| {
+                let contacts = tasks.child_group();
                 let remote = Arc::new(Remote {
                     link: Link::new(Arc::clone(name), Arc::clone(key), region.roster.clone()),
                     grant: region.grant,
-                    ended: tasks.stopping().child_token(),
+                    ended: contacts.stopping(),
                     lineage: region.roster.lineage,
                     own_name: regions.name.clone().unwrap_or_default(),
                     read_permits: Arc::new(Semaphore::new(READS_MAX)),
                     health: Mutex::new(RemoteHealth { since: self.backend.now().wall_time, ..RemoteHealth::default() }),
                 });
-                let contacts = contact::contact_periodically(self.clone(), Arc::clone(&remote));
-                tasks.spawn(remote.ended.clone().run_until_cancelled_owned(contacts));
+                let api = self.clone();
+                let contacted = Arc::clone(&remote);
+                contacts.spawn_restarting(TaskName::RegionContact, move |stop| {
+                    let contacting = contact::contact_periodically(api.clone(), Arc::clone(&contacted));
+                    async move {
+                        stop.run_until_cancelled(contacting).await;
+                    }
+                });
                 remote
             });
             remote.link.update_roster(&region.roster);
