@@ -71,6 +71,16 @@ fn current_program() -> anyhow::Result<PathBuf> {
     std::env::current_exe().context("cannot find the path of this program")
 }
 
+/// Makes every panic a violation. Tokio would otherwise end only the task, and the run could pass.
+fn record_panics(trace: Trace) {
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |info| {
+        print(info);
+        let location = info.location().map(ToString::to_string).unwrap_or_default();
+        trace.violation("panic", format_args!("at {location}"));
+    }));
+}
+
 /// Simulates one seed and prints its violations to standard error. Returns the number of violations.
 fn run_seed(seed: u64, quiet: bool, log_filter: Option<String>) -> anyhow::Result<usize> {
     let bodies_dir = tempfile::tempdir()?;
@@ -81,6 +91,7 @@ fn run_seed(seed: u64, quiet: bool, log_filter: Option<String>) -> anyhow::Resul
     let trace_output: Option<Box<dyn Write + Send>> =
         if quiet { None } else { Some(Box::new(std::io::BufWriter::new(std::io::stdout()))) };
     let trace = Trace::new(trace_output);
+    record_panics(trace.clone());
     World::new(seed, trace.clone(), bodies_dir.path().to_owned()).run(seed)?;
     // called only to flush the trace, because `exit` runs no destructors
     trace.summary();
