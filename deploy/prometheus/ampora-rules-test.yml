@@ -418,6 +418,22 @@ tests:
               summary: "raft of a is degraded or failed."
               action: ampora status shows the reason
 
+  - name: AmporaTaskPanicked
+    interval: 1m
+    input_series:
+      - {series: 'ampora_task_panics_total{job="ampora",instance="a",task="backup"}', values: '0x120'}
+      - {series: 'ampora_task_panics_total{job="ampora",instance="a",task="rollout"}', values: '0x60 1x59'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaTaskPanicked, exp_alerts: []}
+      - eval_time: 65m
+        alertname: AmporaTaskPanicked
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning, instance: a, task: rollout}
+            exp_annotations:
+              summary: "The task rollout of a has panicked."
+              action: search the log of that node for "panicked", and report the bug
+      - {eval_time: 2h, alertname: AmporaTaskPanicked, exp_alerts: []}
+
   - name: AmporaBackupOverdue
     interval: 1m
     input_series:

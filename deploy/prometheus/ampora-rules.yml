@@ -200,6 +200,13 @@ groups:
           summary: "{{ $labels.part }} of {{ $labels.instance }} keeps changing its state."
           action: ampora status --watch shows the reason
 
+      - alert: AmporaTaskPanicked
+        expr: increase(ampora_task_panics_total{job="ampora"}[30m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The task {{ $labels.task }} of {{ $labels.instance }} has panicked."
+          action: search the log of that node for "panicked", and report the bug
+
       - alert: AmporaLeaseFlapping
         expr: sum by (job, namespace, leader) (increase(ampora_leader_lease_acquisitions_total{job="ampora"}[30m])) > 6
         labels: {severity: warning}

@@ -158,7 +158,12 @@ fn every_alert_fires_and_every_panel_has_data() {
     trigger_node_alerts(&prometheus, &mut cluster);
     trigger_certificate_alert(&prometheus);
     trigger_incident_and_package_alerts(&prometheus);
-    prometheus.wait_for_alerts(&Vec::from_iter(alert_names(RULES, "alert: Ampora")));
+    // Nothing makes a node panic on purpose, so only `promtool` sees this alert fire.
+    let mut alerts = alert_names(RULES, "alert: Ampora");
+    assert!(alerts.remove("TaskPanicked"));
+    assert!(prometheus.has_result("ampora_task_panics_total{task='rollout'}[1h]"));
+    assert!(!prometheus.has_fired("TaskPanicked"));
+    prometheus.wait_for_alerts(&Vec::from_iter(alerts));
 }
 
 fn trigger_agent_alerts(prometheus: &Prometheus, cluster: &Cluster) {
