@@ -5,6 +5,8 @@
 
 use std::borrow::Cow;
 
+use ampora_text::truncate_bytes;
+
 /// Marks the omitted part.
 pub const CUT: &str = "[... cut ...]";
 
@@ -41,8 +43,7 @@ pub fn excerpt(text: &str, bytes_max: usize) -> Cow<'_, str> {
         short.push('\n');
         short.push_str(line);
     }
-    short.truncate(short.floor_char_boundary(bytes_max));
-    Cow::Owned(short)
+    Cow::Owned(truncate_bytes(&short, bytes_max).to_owned())
 }
 
 /// Returns the last lines that fit into `available` bytes, in reverse order, and whether they are the whole text.
@@ -70,9 +71,8 @@ fn shorten_line(text: &str, bytes_max: usize) -> String {
     let available = bytes_max.saturating_sub(CUT.len() + 2);
     let head = &text[..head_end(text, available / 2)];
     let tail = &text[tail_start(text, text.len() - (available - available / 2))..];
-    let mut short = format!("{} {CUT} {}", head.trim_end(), tail.trim_start());
-    short.truncate(short.floor_char_boundary(bytes_max));
-    short
+    let short = format!("{} {CUT} {}", head.trim_end(), tail.trim_start());
+    truncate_bytes(&short, bytes_max).to_owned()
 }
 
 /// Returns the last position up to `at` where the first part of a shortened line may end. Prefers a nearby word

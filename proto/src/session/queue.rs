@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 
+use ampora_text::truncate_bytes;
 use ampora_time::BootTime;
 
 use super::SessionEvent;
@@ -73,9 +74,7 @@ pub fn still_unhealthy(last_error: &str, status: &str) -> String {
     if text.is_empty() {
         return "still unhealthy".to_owned();
     }
-    let mut reason = format!("still unhealthy: {text}");
-    reason.truncate(reason.floor_char_boundary(TEXT_BYTES_MAX));
-    reason
+    truncate_bytes(&format!("still unhealthy: {text}"), TEXT_BYTES_MAX).to_owned()
 }
 
 /// The instructions of one agent. The size of each list is limited by [`OUTSTANDING_MAX`].

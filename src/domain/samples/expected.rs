@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ampora_flow::Signal;
+use ampora_text::truncate_chars;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -122,5 +123,6 @@ fn gist(fields: &Fields) -> String {
 
 fn shown(value: &Value) -> String {
     let text = value.to_string();
-    text.char_indices().nth(SHOWN_CHARS_MAX).map_or_else(|| text.clone(), |(end, _)| format!("{}…", &text[..end]))
+    let prefix = truncate_chars(&text, SHOWN_CHARS_MAX);
+    if prefix.len() < text.len() { format!("{prefix}…") } else { text }
 }

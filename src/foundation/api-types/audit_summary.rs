@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use ampora_text::truncate_chars;
 use serde_json::Value;
 
 use crate::groups::GroupVersion;
@@ -95,7 +96,7 @@ fn format_field(name: &str, value: &Value) -> Option<(String, String)> {
         return Some(("configuration".to_owned(), format!("{name}@{version}")));
     }
     let text = version_of(value).map(|version| version.to_string()).or_else(|| text_of(value))?;
-    let text = if name == "hash" { text.chars().take(HASH_CHARS).collect() } else { text };
+    let text = if name == "hash" { truncate_chars(&text, HASH_CHARS).to_owned() } else { text };
     Some((name.replace('_', " "), text))
 }
 

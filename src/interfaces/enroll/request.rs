@@ -11,6 +11,7 @@ use ampora_base::entropy;
 use ampora_base::net::trust::{ServerTrust, client_settings};
 use ampora_base::terminal::{escape, print_note};
 use ampora_ids::refusal::EnrollmentRefusal;
+use ampora_text::truncate_chars;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use reqwest::{Client, redirect};
@@ -167,5 +168,6 @@ fn explain(status: StatusCode, body: &[u8]) -> String {
 }
 
 fn excerpt(body: &[u8]) -> String {
-    escape(String::from_utf8_lossy(body).trim()).chars().take(REFUSAL_CHARS_MAX).collect()
+    let text = String::from_utf8_lossy(body);
+    truncate_chars(&escape(text.trim()), REFUSAL_CHARS_MAX).to_owned()
 }

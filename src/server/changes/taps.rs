@@ -10,6 +10,7 @@ use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::{DETAIL_BYTES_MAX, TAPS_MAX};
 use ampora_flow::Signal;
 use ampora_ids::{BodyHash, InstanceUid};
+use ampora_text::truncate_bytes;
 use ampora_time::FleetTime;
 use futures_util::future::BoxFuture;
 use serde_json::json;
@@ -95,7 +96,7 @@ impl<'a> TapSearch<'a> {
                     None => row.taps.push(Tap { credential_tag: credential_tag(fleet, tap.agent), ..*tap }),
                     Some((_, true)) => {}
                     Some((error, false)) => {
-                        let error = &error[..error.floor_char_boundary(DETAIL_BYTES_MAX)];
+                        let error = truncate_bytes(error, DETAIL_BYTES_MAX);
                         row.failure = fleet.desired(agent).version.map(|release| (release.id, error.into()));
                     }
                 }

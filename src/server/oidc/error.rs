@@ -2,6 +2,8 @@
 //!
 //! The messages are for the log. They quote what strangers have sent, so a response must not contain them.
 
+use ampora_text::truncate_chars;
+
 /// The maximum number of characters of a foreign text in a message.
 const QUOTED_CHARS_MAX: usize = 200;
 
@@ -62,5 +64,5 @@ pub enum Refusal {
 
 /// Shortens a foreign text, and puts it in quotes with its control characters escaped.
 pub(crate) fn quoted(text: &str) -> String {
-    format!("{:?}", text.chars().take(QUOTED_CHARS_MAX).collect::<String>())
+    format!("{:?}", truncate_chars(text, QUOTED_CHARS_MAX))
 }

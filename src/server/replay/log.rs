@@ -1,6 +1,7 @@
 //! Reads the log of a collector: its readiness, its failed statements, and the reason for an early end.
 
 use ampora_samples::Failure;
+use ampora_text::truncate_chars;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 
@@ -78,5 +79,5 @@ fn without_go_types(error: &str) -> String {
 }
 
 fn short(text: &str) -> String {
-    text.chars().take(TEXT_CHARS_MAX).collect()
+    truncate_chars(text, TEXT_CHARS_MAX).to_owned()
 }

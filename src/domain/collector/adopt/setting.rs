@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use ampora_text::truncate_chars;
+
 use crate::tree::{self, YamlNode, YamlValue};
 
 /// The maximum nesting depth of an editable document. It bounds the indentation, and therefore the size of the output.
@@ -98,7 +100,7 @@ impl SettingValue {
             Self::List(items) => {
                 for item in items {
                     let name = item.get(&["name"]).and_then(SettingValue::text);
-                    let name: Option<String> = name.map(|name| name.chars().take(NAME_CHARS_MAX).collect());
+                    let name = name.map(|name| truncate_chars(name, NAME_CHARS_MAX).to_owned());
                     item.visit_texts(&[path, name.as_deref().as_slice()].concat(), visit);
                 }
             }

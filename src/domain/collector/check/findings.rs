@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ampora_text::truncate_chars;
+
 use super::{FINDINGS_MAX, Finding, Severity};
 use crate::tree::SourceRange;
 
@@ -43,5 +45,5 @@ impl Findings {
 
 /// Returns as much of a name as a finding may repeat.
 pub(super) fn shorten(name: &str) -> &str {
-    name.char_indices().nth(NAME_CHARS_MAX).map_or(name, |(end, _)| &name[..end])
+    truncate_chars(name, NAME_CHARS_MAX)
 }

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use ampora_proto::config::Files;
+use ampora_text::truncate_bytes;
 use sha2::{Digest, Sha256};
 
 use super::TEXT_BYTES_MAX;
@@ -68,10 +69,7 @@ pub struct Route {
 
 impl Route {
     fn new(keys: &[&str], address: Option<&str>) -> Self {
-        let shown = |text: &str| {
-            let text = ampora_redact::text(text);
-            text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned()
-        };
+        let shown = |text: &str| truncate_bytes(&ampora_redact::text(text), TEXT_BYTES_MAX).to_owned();
         Self { setting: shown(&keys.join("::")), address: address.map(shown) }
     }
 }

@@ -6,6 +6,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use ampora_ids::{ConfigHash, ReleaseId};
+use ampora_text::truncate_bytes;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -219,10 +220,6 @@ fn gist(error: &str) -> String {
     let error = error.trim();
     let crash = error.split_once('\n').filter(|(first, _)| first.contains(EXITED_MARKER));
     let cause = crash.map(|(first, log)| log.lines().next_back().filter(|last| !last.ends_with('}')).unwrap_or(first));
-    let mut line = cause.unwrap_or(error).split_whitespace().collect::<Vec<_>>().join(" ");
-    if line.len() > QUOTED_BYTES_MAX {
-        line.truncate(line.floor_char_boundary(QUOTED_BYTES_MAX));
-        line.push('…');
-    }
-    line
+    let line = cause.unwrap_or(error).split_whitespace().collect::<Vec<_>>().join(" ");
+    if line.len() > QUOTED_BYTES_MAX { format!("{}…", truncate_bytes(&line, QUOTED_BYTES_MAX)) } else { line }
 }

@@ -1,5 +1,6 @@
 //! Turns a request with a collector's own log into lines.
 
+use ampora_text::truncate_bytes;
 use ampora_time::WallTime;
 use bytes::Bytes;
 use prost::Message;
@@ -63,8 +64,7 @@ impl LogLine {
     /// Cuts a long text, and ends it with an ellipsis. Redact the text first, because half a secret is not recognized.
     pub fn shorten(&mut self) {
         if self.text.len() > MAX_LINE_BYTES {
-            self.text.truncate(self.text.floor_char_boundary(MAX_LINE_BYTES - '…'.len_utf8()));
-            self.text.push('…');
+            self.text = format!("{}…", truncate_bytes(&self.text, MAX_LINE_BYTES - '…'.len_utf8()));
         }
         self.text.shrink_to_fit();
     }

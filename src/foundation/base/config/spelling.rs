@@ -1,6 +1,7 @@
 //! Resolves key names and suggests corrections. Accepts `snake_case` and the legacy spelling of
 //! Ampora's predecessor, which is case-insensitive and has no underscores.
 
+use ampora_text::truncate_bytes;
 use strsim::osa_distance;
 
 use super::{
@@ -100,7 +101,7 @@ pub(super) fn is_legacy_section(section: &str) -> bool {
 /// Builds the error message for an unknown path. It suggests the closest match, or lists the valid names if none is
 /// close.
 pub(super) fn unknown_key_message(path: &[&str]) -> String {
-    let name = truncate(&path.join("."));
+    let name = truncate_bytes(&path.join("."), NAME_BYTES_MAX).to_owned();
     let sections = section_names();
     if let [section] = path
         && let Some(suggestion) = nearest(section, sections.iter().copied())
@@ -150,7 +151,7 @@ pub(super) fn suggest_variable(name: &str) -> Option<String> {
 
 /// Converts a name to lower case and removes its separators.
 fn normalize(name: &str) -> String {
-    truncate(name).to_lowercase().replace(['.', '_'], "")
+    truncate_bytes(name, NAME_BYTES_MAX).to_lowercase().replace(['.', '_'], "")
 }
 
 fn section_names() -> Vec<&'static str> {
@@ -188,7 +189,7 @@ fn matches_pattern(normalized: &[&str], pattern: &[&str]) -> bool {
 /// Returns the name with the smallest edit distance from `input`. If no name is close enough, returns one that starts
 /// with `input`.
 fn nearest<'a>(input: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let letters_of = |text: &str| truncate(text).to_lowercase().replace('_', "");
+    let letters_of = |text: &str| truncate_bytes(text, NAME_BYTES_MAX).to_lowercase().replace('_', "");
     let input = letters_of(input);
     let length = input.chars().count();
     let names: Vec<(String, &str)> = names.map(|name| (letters_of(name), name)).collect();
@@ -200,14 +201,6 @@ fn nearest<'a>(input: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a 
     let closest = distances.filter(|(edits, _)| *edits <= edits_max).min_by_key(|(edits, _)| *edits);
     let prefix_match = || names.iter().find(|(letters, _)| length >= 3 && letters.starts_with(&input));
     closest.map(|(_, name)| name).or_else(|| prefix_match().map(|(_, name)| *name))
-}
-
-fn truncate(text: &str) -> String {
-    let mut end = text.len().min(NAME_BYTES_MAX);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    text[..end].to_owned()
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use ampora_text::truncate_chars;
 use ampora_time::WallTime;
 use ampora_time::timestamp::{parse_rfc3339, rfc3339};
 use serde_json::Value;
@@ -49,7 +50,7 @@ pub(super) fn yes_no(flag: bool) -> &'static str {
 
 /// Abbreviates a hash.
 pub(super) fn short_hash(hash: &str) -> String {
-    cell(hash).chars().take(HASH_CHARS).collect()
+    truncate_chars(&cell(hash), HASH_CHARS).to_owned()
 }
 
 /// Formats the age of a timestamp. A future time is shown as "now".

@@ -2,6 +2,7 @@
 
 pub(super) use ampora_base::terminal::escape;
 use ampora_base::terminal::is_terminal_control;
+use ampora_text::truncate_chars;
 use ampora_time::WallTime;
 use comfy_table::{Table, presets};
 use serde_json::Value;
@@ -49,7 +50,7 @@ pub(super) fn truncate(text: &str, chars_max: usize) -> String {
     if text.chars().count() <= chars_max {
         return text.to_owned();
     }
-    let prefix: String = text.chars().take(chars_max.saturating_sub(1)).collect();
+    let prefix = truncate_chars(text, chars_max.saturating_sub(1));
     format!("{}…", prefix.trim_end())
 }
 

@@ -10,6 +10,7 @@ use ampora_ids::{ConfigHash, InstanceUid};
 use ampora_proto::capabilities::server::ANNOUNCED;
 use ampora_proto::session::{InstructionId, Outgoing, TelemetryChange};
 use ampora_proto::{frame, wire};
+use ampora_text::truncate_bytes;
 use bytes::Bytes;
 use tracing::Span;
 
@@ -103,9 +104,8 @@ async fn load_offer(server: &AgentServer, agent: &Agent, hash: [u8; 32]) -> Resu
 /// Tells the fleet that an offer cannot be rendered, so that no rollout waits for the agent. Logs other errors.
 fn note_failed_offer(reports: &Reports, agent: &Agent, hash: [u8; 32], error: &OfferError) {
     if let OfferError::Unrenderable(_) | OfferError::Unsuited(_) = error {
-        let mut reason = error.to_string();
-        reason.truncate(reason.floor_char_boundary(TEXT_BYTES_MAX));
-        let unrenderable = Some(Arc::new(Unrenderable { hash: ConfigHash(hash), reason: reason.into() }));
+        let reason = truncate_bytes(&error.to_string(), TEXT_BYTES_MAX).into();
+        let unrenderable = Some(Arc::new(Unrenderable { hash: ConfigHash(hash), reason }));
         let (update, now) = (AgentUpdate { unrenderable, ..AgentUpdate::default() }, reports.node.clock.boot_time());
         let quota_key = agent.with(|state| state.quota_key(&reports.node, Some(agent.uid)));
         reports.batches.report(agent.uid, quota_key, update, &reports.node.consensus, now);

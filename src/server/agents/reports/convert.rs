@@ -20,6 +20,7 @@ use ampora_proto::excerpt::excerpt;
 use ampora_proto::session::Report;
 use ampora_proto::wire;
 use ampora_storage::bodies::CompactBody;
+use ampora_text::truncate_bytes;
 use ampora_time::WallTime;
 use bytes::Bytes;
 use prost::Message;
@@ -278,11 +279,9 @@ fn redacted_excerpt(text: &str, bytes_max: usize) -> Arc<str> {
 
 /// Redacts a name, and keeps its beginning. Selectors compare names, so only a likely secret is removed.
 fn redacted_prefix(text: &str, bytes_max: usize) -> Cow<'_, str> {
-    let text = ampora_redact::text_at(
-        &text[..text.floor_char_boundary(REDACTION_INPUT_BYTES_MAX)],
-        ampora_redact::Certainty::Likely,
-    );
-    if text.len() <= bytes_max { text } else { text[..text.floor_char_boundary(bytes_max)].to_owned().into() }
+    let text =
+        ampora_redact::text_at(truncate_bytes(text, REDACTION_INPUT_BYTES_MAX), ampora_redact::Certainty::Likely);
+    if text.len() <= bytes_max { text } else { truncate_bytes(&text, bytes_max).to_owned().into() }
 }
 
 fn clip_hash(hash: &[u8]) -> Vec<u8> {

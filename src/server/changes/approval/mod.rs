@@ -17,6 +17,7 @@ use ampora_fleet::records::{Account, Approval, Objection, ObjectionCause, Releas
 use ampora_fleet::state::limits::{DESCRIPTION_BYTES_MAX, DETAIL_BYTES_MAX};
 use ampora_raft::View;
 use ampora_rollouts::impact::{Impact, PartSet, Switch};
+use ampora_text::truncate_bytes;
 use futures_util::future::BoxFuture;
 use serde_json::json;
 
@@ -98,7 +99,7 @@ impl Planned {
         let Draft { title, comment, description, secret } = self.draft.as_ref()?;
         self.change.emergency.is_none().then(|| Account {
             fingerprint: self.change.fingerprint(*secret),
-            title: title[..title.floor_char_boundary(DETAIL_BYTES_MAX)].into(),
+            title: truncate_bytes(title, DETAIL_BYTES_MAX).into(),
             comment: Arc::clone(comment),
             description: encode(Description { effect: self.effect.clone(), named, ..description.clone() }).into(),
         })
@@ -200,5 +201,5 @@ pub fn parse_comment(text: Option<&str>) -> Result<Arc<str>, ChangeError> {
         return Err(ChangeError::invalid("/comment", format!("a comment can have {DETAIL_BYTES_MAX} bytes")));
     }
     let text = ampora_redact::text(text);
-    Ok(text[..text.floor_char_boundary(DETAIL_BYTES_MAX)].into())
+    Ok(truncate_bytes(&text, DETAIL_BYTES_MAX).into())
 }

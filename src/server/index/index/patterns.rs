@@ -1,6 +1,7 @@
 //! Generalizes the errors of agents, so that those with one cause can be counted and found together.
 
 use ampora_fleet::selector::{Key, PATTERN_BYTES_MAX, Term, Test};
+use ampora_text::truncate_bytes;
 
 /// Returns a filter for the agents whose error differs from `message` at most in numbers, uids, addresses and times.
 pub fn error_filter(message: &str) -> String {
@@ -30,7 +31,7 @@ fn shorten(pattern: &str) -> String {
         return pattern.to_owned();
     }
     let half = PATTERN_BYTES_MAX / 2 - 1;
-    let head = &pattern[..pattern.floor_char_boundary(half)];
+    let head = truncate_bytes(pattern, half);
     let tail = &pattern[pattern.ceil_char_boundary(pattern.len() - half)..];
     format!("{head}*{tail}")
 }

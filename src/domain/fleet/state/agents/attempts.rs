@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use ampora_ids::{ConfigHash, InstanceUid, ReleaseId, RolloutId};
+use ampora_text::truncate_bytes;
 use ampora_time::FleetTime;
 
 use super::desired::Basis;
@@ -108,7 +109,7 @@ impl Fleet {
     /// Records that the node could not render the release that the agent should run. The agent then does not get it.
     fn note_unrenderable(&self, agent: &mut AgentRecord, new: &Unrenderable) {
         let is_current = self.desired(agent).version.is_some_and(|release| agent.hash_of(&release) == new.hash);
-        let reason: Arc<str> = new.reason[..new.reason.floor_char_boundary(TEXT_BYTES_MAX)].into();
+        let reason: Arc<str> = truncate_bytes(&new.reason, TEXT_BYTES_MAX).into();
         if is_current && !Self::blame_overlay(agent, Arc::clone(&reason)) {
             let known = &mut Arc::make_mut(&mut agent.rollout_history).unrenderable;
             let newest_first = [Unrenderable { hash: new.hash, reason }].into_iter().chain(known.iter().cloned());

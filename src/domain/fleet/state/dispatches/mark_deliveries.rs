@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use ampora_ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId};
+use ampora_text::truncate_bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::outcome::{ChangedDeliveries, Rejection};
@@ -156,8 +157,7 @@ pub(in crate::state) fn finished(delivery: &Delivery, cx: &Context<'_>, state: D
 fn failed(error: &DeliveryError) -> DeliveryState {
     DeliveryState::Failed(match error {
         DeliveryError::AgentFailed(text) if text.len() > DETAIL_BYTES_MAX => {
-            let cut = text.floor_char_boundary(DETAIL_BYTES_MAX);
-            DeliveryError::AgentFailed(Arc::from(&text[..cut]))
+            DeliveryError::AgentFailed(Arc::from(truncate_bytes(text, DETAIL_BYTES_MAX)))
         }
         DeliveryError::AgentFailed(_)
         | DeliveryError::LacksCapability

@@ -10,6 +10,7 @@ pub(super) mod teams;
 use std::sync::Arc;
 
 use ampora_ids::RolloutId;
+use ampora_text::truncate_bytes;
 use ampora_time::FleetTime;
 
 use super::Fleet;
@@ -93,7 +94,7 @@ impl Fleet {
 
     /// Stores a rollout with a new state.
     pub(super) fn set_rollout_state(&mut self, cx: &mut Context<'_>, it: Rollout, state: RolloutState, reason: &str) {
-        let reason = reason[..reason.floor_char_boundary(DETAIL_BYTES_MAX)].into();
+        let reason = truncate_bytes(reason, DETAIL_BYTES_MAX).into();
         self.put_rollout(
             cx,
             Rollout { state, reason, changed_at: cx.wall_time, changed_at_fleet: cx.fleet_time, ..it },
@@ -163,8 +164,8 @@ impl Fleet {
         target: &str,
         after: Json,
     ) {
-        let end = target.floor_char_boundary(TEXT_BYTES_MAX.min(target.len()));
-        let change = AuditedChange { team, action, target: target[..end].into(), before: Json::Null, after };
+        let target = truncate_bytes(target, TEXT_BYTES_MAX).into();
+        let change = AuditedChange { team, action, target, before: Json::Null, after };
         self.append_to_audit_chain(cx, actor.into(), "".into(), change);
     }
 }

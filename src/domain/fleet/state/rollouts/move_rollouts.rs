@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ampora_ids::{InstanceUid, RolloutId};
+use ampora_text::truncate_bytes;
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
@@ -188,7 +189,7 @@ impl Fleet {
             }
             Step::AskToRestart(ref reason) if rollout.state == RolloutState::Running => {
                 rollout.loss_accepted_at.get_or_insert(FleetTime::ZERO);
-                return self.pause_for(cx, rollout, &reason[..reason.floor_char_boundary(DETAIL_BYTES_MAX)]);
+                return self.pause_for(cx, rollout, truncate_bytes(reason, DETAIL_BYTES_MAX));
             }
             Step::StopTeam(ref stop) => return self.stop_team(cx, rollout, stop),
             Step::MarkFailed(ref agents) => return agents.iter().for_each(|uid| self.fail_if_due(cx, *uid)),
@@ -254,7 +255,7 @@ impl Fleet {
         (gate, failures, message): (Gate, u32, &str),
         rolls_back: bool,
     ) {
-        let message = message[..message.floor_char_boundary(DETAIL_BYTES_MAX)].into();
+        let message = truncate_bytes(message, DETAIL_BYTES_MAX).into();
         let twin = Some(rollout.to.twin()).filter(|twin| rollout.from.as_ref().is_none_or(|from| from.id != *twin));
         let quarantine =
             Quarantined { release: rollout.to.clone(), twin, gate, message, failures, since: cx.wall_time };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ampora_ids::ReleaseId;
+use ampora_text::truncate_bytes;
 
 use crate::records::{AgentRecord, AuditAction, Group, ReleaseRef, Rollout, StoppedTeam};
 use crate::state::Fleet;
@@ -53,7 +54,7 @@ impl Fleet {
         if is_full || rollout.stop_of(stop.team.as_ref(), release).is_some() {
             return;
         }
-        let reason = stop.reason[..stop.reason.floor_char_boundary(STOP_REASON_BYTES_MAX)].into();
+        let reason = truncate_bytes(&stop.reason, STOP_REASON_BYTES_MAX).into();
         let from = rollout.from.as_ref().map(|from| from.id).filter(|from| *from != release);
         let kept = from.and_then(|from| rollout.stop_of(stop.team.as_ref(), from).map_or(Some(from), |it| it.kept));
         let stop = StoppedTeam { release, reason, kept, ..stop.clone() };

@@ -6,6 +6,7 @@ use ampora_api_types::between_regions::{OPERATOR_HEADER, REGION_HEADER};
 use ampora_cluster::peer::KeyHash;
 use ampora_fleet::records::{Grant, Invitation, Role};
 use ampora_regions::error::printable;
+use ampora_text::truncate_bytes;
 use axum::extract::FromRequestParts;
 use http::HeaderMap;
 use http::request::Parts;
@@ -82,7 +83,7 @@ pub(crate) fn calling_cluster(caller: &Caller) -> Option<Arc<str>> {
 /// Returns the name of the operator for whom another cluster makes a request.
 pub(crate) fn operator_name(headers: &HeaderMap) -> Option<String> {
     let (name, _) = url::form_urlencoded::parse(headers.get(OPERATOR_HEADER)?.as_bytes()).next()?;
-    Some(printable(&name[..name.floor_char_boundary(OPERATOR_BYTES_MAX)]))
+    Some(printable(truncate_bytes(&name, OPERATOR_BYTES_MAX)))
 }
 
 /// Returns the name under which another cluster's operator appears in logs and audit records.

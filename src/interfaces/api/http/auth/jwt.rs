@@ -9,6 +9,7 @@ use ampora_fleet::records::{Person, PersonName, RoleBinding};
 use ampora_fleet::state::Fleet;
 use ampora_oidc::{Claims, Issuers, Jwt, Moment, OidcError, Refusal};
 use ampora_regions::error::printable;
+use ampora_text::truncate_bytes;
 
 use super::ticket::wait_anonymously;
 use super::{Caller, Credential, invalid_bearer, refuse};
@@ -65,7 +66,7 @@ impl VerifiedJwt {
         let binding = fleet.strongest_binding(matches)?;
         let subject = claims.subject();
         Some(Caller {
-            actor: printable(&subject[..subject.floor_char_boundary(ACTOR_BYTES_MAX)]).into(),
+            actor: printable(truncate_bytes(subject, ACTOR_BYTES_MAX)).into(),
             person: None,
             // GitLab names the person who has started a job.
             responsible: claims.text("user_email").and_then(PersonName::parse).or_else(|| person_name(&fleet, claims)),

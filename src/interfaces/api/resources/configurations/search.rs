@@ -11,6 +11,7 @@ use ampora_changes::versions::read_files;
 use ampora_fleet::records::Configuration;
 use ampora_fleet::state::Fleet;
 use ampora_proto::config::Files;
+use ampora_text::truncate_chars;
 
 use crate::Api;
 use crate::http::paging::PageRequest;
@@ -82,7 +83,7 @@ fn first_line(files: &Files, version: u32, wanted: &str) -> (Option<MatchingLine
         let body = ampora_redact::body(&file.body);
         bytes += body.len();
         let (line, text) = (1..).zip(body.lines()).find(|(_, text)| text.to_lowercase().contains(wanted))?;
-        let text = text.trim().chars().take(LINE_CHARS_MAX).collect();
+        let text = truncate_chars(text.trim(), LINE_CHARS_MAX).to_owned();
         Some(MatchingLine { version, file: file.name.clone(), line, text })
     });
     (line, bytes)

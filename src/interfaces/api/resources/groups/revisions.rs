@@ -11,6 +11,7 @@ use ampora_changes::revisions::compare;
 use ampora_fleet::records::{Group, Revision, Role, Rollout};
 use ampora_fleet::state::Fleet;
 use ampora_rollouts::phase;
+use ampora_text::truncate_bytes;
 use ampora_time::timestamp::rfc3339;
 use axum::Json;
 use axum::extract::State;
@@ -37,7 +38,7 @@ pub(super) fn routes() -> [Route; 2] {
 /// Returns a group, or an error that names the group whose name is most alike.
 fn find_group<'a>(fleet: &'a Fleet, name: &str) -> Result<&'a Arc<Group>, Problem> {
     fleet.group(name).ok_or_else(|| {
-        let wanted = &name[..name.floor_char_boundary(64)];
+        let wanted = truncate_bytes(name, 64);
         let nearest = fleet.groups(None).min_by_key(|group| strsim::osa_distance(&group.name, wanted));
         let hint = nearest.map(|group| format!("; the nearest is {}", group.name)).unwrap_or_default();
         Problem::new(Code::GroupNotFound, format_args!("there is no group {wanted:?}{hint}"))

@@ -25,6 +25,7 @@ use ampora_fleet::state::limits::SAMPLE_LIFETIME_MS;
 use ampora_flow::TapPoint;
 use ampora_index::flow::PointFigures;
 use ampora_samples::signal_name;
+use ampora_text::truncate_bytes;
 use ampora_time::timestamp::rfc3339;
 use axum::Json;
 use axum::extract::State;
@@ -141,7 +142,7 @@ async fn find(api: &Api, id: &str) -> Result<Arc<Sample>, Problem> {
         // Without a quorum, there is no newer state to wait for.
         let _ = api.backend.read_barrier().await;
     }
-    Ok(known().ok_or_else(|| Rejection::UnknownSample(id[..id.floor_char_boundary(64)].into()))?)
+    Ok(known().ok_or_else(|| Rejection::UnknownSample(truncate_bytes(id, 64).into()))?)
 }
 
 async fn describe_one(api: &Api, id: &str) -> Result<rest::Sample, Problem> {

@@ -1,0 +1,28 @@
+//! Truncates texts.
+
+/// Returns the longest prefix of at most `bytes_max` bytes that does not split a character.
+pub fn truncate_bytes(text: &str, bytes_max: usize) -> &str {
+    &text[..text.floor_char_boundary(bytes_max)]
+}
+
+/// Returns the first `chars_max` characters.
+pub fn truncate_chars(text: &str, chars_max: usize) -> &str {
+    text.char_indices().nth(chars_max).map_or(text, |(end, _)| &text[..end])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_in_bytes_splits_no_character() {
+        let prefixes = [0, 3, 4, 5, 6].map(|bytes_max| truncate_bytes("grün", bytes_max));
+        assert_eq!(prefixes, ["", "gr", "grü", "grün", "grün"]);
+    }
+
+    #[test]
+    fn a_limit_in_characters_ignores_their_size() {
+        let prefixes = [0, 3, 4, 5].map(|chars_max| truncate_chars("grün", chars_max));
+        assert_eq!(prefixes, ["", "grü", "grün", "grün"]);
+    }
+}
