@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
+use ampora_text::pluralize;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -116,14 +117,16 @@ fn agent_facts(effect: &Effect, mood: Mood) -> Facts {
     };
     let mut facts = vec![(kind, format!("{subject} {will} get another configuration{pace}"))];
     if unmanaged > 0 {
-        let (they_run, them) = if unmanaged == 1 { ("it runs", "it") } else { ("they run", "them") };
+        let they_run = pluralize(unmanaged, "it runs", "they run");
+        let them = pluralize(unmanaged, "it", "them");
         let cause = abandoning_group(effect).map(|from| format!(", because no group takes {them} from {from}"));
         let (agents, cause) = (agents(unmanaged), cause.unwrap_or_default());
         let text = format!("{agents} {will} become unmanaged and keep what {they_run}{cause}");
         facts.push((SentenceKind::Unmanaged, text));
     }
     if offline > 0 {
-        let (are, they_return) = if offline == 1 { ("is", "it returns") } else { ("are", "they return") };
+        let are = pluralize(offline, "is", "are");
+        let they_return = pluralize(offline, "it returns", "they return");
         let text = format!("{} {are} offline and {will} get another configuration when {they_return}", agents(offline));
         facts.push((SentenceKind::Offline, text));
     }
@@ -186,7 +189,7 @@ fn start_text(started: &StartedRollout, mood: Mood) -> String {
 
 /// Writes a number of agents with its noun.
 pub fn agents(count: usize) -> String {
-    format!("{} {}", number(count), if count == 1 { "agent" } else { "agents" })
+    format!("{} {}", number(count), pluralize(count, "agent", "agents"))
 }
 
 /// Writes a number in groups of three digits.

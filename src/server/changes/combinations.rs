@@ -15,6 +15,7 @@ use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
 use ampora_rollouts::impact::PartSet;
+use ampora_text::pluralize;
 
 use crate::effect::Comparison;
 use crate::in_use::{COMBINATIONS_MAX, Combination, Members, layers_of, stored};
@@ -339,7 +340,7 @@ fn judge(layers: &[(Layer, Files)], composition: &Composition, depth: Depth) -> 
 }
 
 fn label_note(group: &str, key: &str, agents: usize) -> String {
-    let (subject, they_keep) =
-        if agents == 1 { ("agent", "it keeps what it runs") } else { ("agents", "they keep what they run") };
+    let subject = pluralize(agents, "agent", "agents");
+    let they_keep = pluralize(agents, "it keeps what it runs", "they keep what they run");
     format!("the label {} is missing on {agents} {subject} of {group}, so {they_keep}", ampora_redact::text(key))
 }

@@ -21,6 +21,7 @@ use ampora_fleet::state::Fleet;
 use ampora_ids::{BodyHash, InstanceUid, NodeId};
 use ampora_proto::config::Files;
 use ampora_rollouts::impact::PartSet;
+use ampora_text::pluralize;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use serde_json::Value;
@@ -223,7 +224,8 @@ pub(crate) async fn require(
         }
         unchecked = unreported.max(unchecked);
     }
-    let (agents, report) = if unchecked == 1 { ("agent", "reports") } else { ("agents", "report") };
+    let agents = pluralize(unchecked, "agent", "agents");
+    let report = pluralize(unchecked, "reports", "report");
     let note =
         format!("the components of {version} are not checked for {unchecked} {agents} of {name} that {report} none");
     let held = if held.is_empty() { held } else { without_values(held, templates).await? };

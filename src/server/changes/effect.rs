@@ -11,6 +11,7 @@ use ampora_fleet::state::Fleet;
 use ampora_rollouts::impact::Impact;
 use ampora_rollouts::phase;
 use ampora_rollouts::schedule::Schedule;
+use ampora_text::pluralize;
 use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
 
@@ -207,7 +208,8 @@ impl<'a> Comparison<'a> {
 
 /// Warns that agents would be stranded by a rollback.
 fn rollback_target_note(agents: usize) -> Option<String> {
-    let (subject, they_stay) = if agents == 1 { ("agent", "it stays") } else { ("agents", "they stay") };
+    let subject = pluralize(agents, "agent", "agents");
+    let they_stay = pluralize(agents, "it stays", "they stay");
     (agents > 0).then(|| {
         format!(
             "{agents} {subject} cannot go back: if the new revision fails, {they_stay} on it until you assign another"
@@ -217,7 +219,7 @@ fn rollback_target_note(agents: usize) -> Option<String> {
 
 /// Warns that agents lose what they were given after the backup, even if the change is only a new value of a secret.
 fn backup_note(agents: usize) -> Option<String> {
-    let subject = if agents == 1 { "agent" } else { "agents" };
+    let subject = pluralize(agents, "agent", "agents");
     (agents > 0).then(|| format!("the change replaces files that the backup does not know on {agents} {subject}"))
 }
 

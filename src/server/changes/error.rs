@@ -13,6 +13,7 @@ use ampora_collector::template::Place;
 use ampora_fleet::outcome::Rejection;
 use ampora_proto::config::BODY_BYTES_MAX;
 use ampora_secrets::MissingKey;
+use ampora_text::pluralize;
 
 /// The reason why a change is refused. A `pointer` is a JSON pointer into the request.
 #[derive(Debug, thiserror::Error)]
@@ -61,10 +62,10 @@ pub enum ChangeError {
     ComponentsMissing { group: Arc<str>, version: String, missing: Vec<MissingComponent> },
     #[error(
         "{version} cannot be checked, because the components that {agents} connected {} of {group} reported cannot be read",
-        if *agents == 1 { "agent" } else { "agents" }
+        pluralize(*agents, "agent", "agents")
     )]
     ComponentsUnknown { group: Arc<str>, version: String, agents: usize },
-    #[error("{agents} {} would change, and the limit is {max}", if *agents == 1 { "agent" } else { "agents" })]
+    #[error("{agents} {} would change, and the limit is {max}", pluralize(*agents, "agent", "agents"))]
     TooManyAffected { agents: usize, max: usize },
     /// The selector of the stage with this index matches no member.
     #[error("stage {} matches no agent of group {group}", index + 1)]

@@ -7,6 +7,7 @@ use ampora_fleet::state::Fleet;
 use ampora_flow::Signal;
 use ampora_ids::InstanceUid;
 use ampora_rollouts::impact::{AgentImpact, Switch};
+use ampora_text::pluralize;
 
 /// Returns the notes about the step from the old to the new files of a switch. `after` is the fleet with the change.
 pub(crate) fn file_notes(after: &Fleet, switch: &Switch, [old, new]: [&Topology; 2]) -> Vec<String> {
@@ -38,7 +39,7 @@ pub(crate) async fn queue_notes([before, after]: [&Fleet; 2], stuck: &BTreeSet<I
         "a restart discards that data, so the rollout pauses before it unless the change alters that exporter",
     ];
     let notes = counts.into_iter().zip(consequences).filter(|(agents, _)| *agents > 0).map(|(agents, consequence)| {
-        let subject = if agents == 1 { "agent has" } else { "agents have" };
+        let subject = pluralize(agents, "agent has", "agents have");
         format!("{agents} {subject} a stuck queue in memory: {consequence}")
     });
     notes.collect()

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use ampora_ids::NodeId;
 use ampora_raft::RaftStatus;
+use ampora_text::pluralize;
 
 /// The voters and the live nodes of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -189,8 +190,8 @@ impl Voters {
     }
 }
 
-const fn voter_or_voters(count: usize) -> &'static str {
-    if count == 1 { "voter" } else { "voters" }
+fn voter_or_voters(count: usize) -> &'static str {
+    pluralize(count, "voter", "voters")
 }
 
 const fn describe_ineligible(why: Ineligible) -> &'static str {
@@ -200,8 +201,8 @@ const fn describe_ineligible(why: Ineligible) -> &'static str {
     }
 }
 
-const fn is_or_are(count: usize) -> &'static str {
-    if count == 1 { "is" } else { "are" }
+fn is_or_are(count: usize) -> &'static str {
+    pluralize(count, "is", "are")
 }
 
 #[cfg(test)]

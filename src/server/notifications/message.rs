@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ampora_fleet::records::{GroupLoss, Incident, MessageFormat, Notice, NoticeKind, Subject, Symptom};
+use ampora_text::counted;
 use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
 use aws_lc_rs::digest::{SHA256, digest};
@@ -192,7 +193,7 @@ fn loss_reason(loss: &GroupLoss, destinations: &[Arc<str>]) -> String {
 }
 
 fn agents(count: u32) -> String {
-    format!("{count} agent{}", if count == 1 { "" } else { "s" })
+    counted(count, "agent", "agents")
 }
 
 fn escape_for_slack(text: &str) -> String {

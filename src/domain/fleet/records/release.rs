@@ -6,7 +6,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use ampora_ids::{ConfigHash, ReleaseId};
-use ampora_text::truncate_bytes;
+use ampora_text::{counted, truncate_bytes};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -196,7 +196,7 @@ pub struct Quarantined {
 impl Quarantined {
     /// Says in one line why the gate stopped the release.
     pub fn reason(&self) -> String {
-        let agents = format!("{} {}", self.failures, if self.failures == 1 { "agent" } else { "agents" });
+        let agents = counted(self.failures, "agent", "agents");
         let problem = match self.gate {
             Gate::Failed => "failed",
             Gate::Unhealthy => "became unhealthy for too long or too often",

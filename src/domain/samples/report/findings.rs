@@ -7,6 +7,7 @@ use ampora_api_types::replays::{FieldChange, Outcome, ReplayFinding, ReplayFindi
 use ampora_api_types::samples::SensitiveKind;
 use ampora_api_types::sentences::enumerated;
 use ampora_collector::replay::Step;
+use ampora_text::pluralize;
 use regex::{Regex, RegexBuilder};
 
 use super::words::{figure, records};
@@ -89,7 +90,7 @@ fn of_steps(run: &Run, steps: &StepPairs<'_>) -> Vec<ReplayFinding> {
 
 fn failure(Failure { component, statement, error, count }: &Failure) -> ReplayFinding {
     if statement.is_empty() {
-        let batches = if *count == 1 { "batch".to_owned() } else { "batches".to_owned() };
+        let batches = pluralize(*count, "batch", "batches");
         let text = format!("{component} fails, and loses {} whole {batches}", figure(*count));
         return finding(Kind::Failure, component, text, error);
     }
@@ -155,10 +156,8 @@ fn sensitive_findings(Delivery { exit: (id, _), address, pairs }: &Delivery<'_>,
             (address.as_deref().unwrap_or(id), if *kind == SensitiveKind::EmailAddress { "an" } else { "a" });
         let (count, all, noun) =
             (figure(with_it.len() as u64), records(delivered().count() as u64), sensitive::noun(kind));
-        let text = format!(
-            "{count} of {all} {} {place} with {article} {noun}",
-            if with_it.len() == 1 { "reaches" } else { "reach" }
-        );
+        let text =
+            format!("{count} of {all} {} {place} with {article} {noun}", pluralize(with_it.len(), "reaches", "reach"));
         let known = has_old && with_it.iter().all(|(before, _)| before.is_some_and(|it| it.sensitive().contains(kind)));
         ReplayFinding { known, ..finding(Kind::Sensitive, id, text, &format!("It is in {fields}{origin}.")) }
     };

@@ -2,6 +2,7 @@
 
 use ampora_api_types::replays::{ExporterOutcome, Replay, ReplayFindingKind};
 use ampora_api_types::sentences::{enumerated, number};
+use ampora_text::pluralize;
 
 use crate::matching;
 
@@ -76,5 +77,5 @@ pub(super) fn figure(count: u64) -> String {
 }
 
 pub(super) fn records(count: u64) -> String {
-    format!("{} {}", figure(count), if count == 1 { "record" } else { "records" })
+    format!("{} {}", figure(count), pluralize(count, "record", "records"))
 }

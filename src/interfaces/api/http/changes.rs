@@ -8,6 +8,7 @@ use ampora_fleet::proposal::Origin;
 use ampora_fleet::records::Role;
 use ampora_ids::{BodyHash, ConfigHash, NodeId};
 use ampora_proto::config::File;
+use ampora_text::pluralize;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
@@ -122,6 +123,6 @@ fn at_position(pointer: String, (line, column): (usize, usize), detail: String) 
 
 fn describe_missing(MissingComponent { agents, examples, kind, r#type: name }: &MissingComponent) -> ProblemDetail {
     let examples: Vec<_> = examples.iter().map(ToString::to_string).collect();
-    let lack = if *agents == 1 { "agent lacks" } else { "agents lack" };
+    let lack = pluralize(*agents, "agent lacks", "agents lack");
     at("/configuration", format!("{agents} {lack} the {kind} {name}, such as {}", examples.join(", ")))
 }

@@ -2,9 +2,10 @@
 
 use std::io::{BufRead, Write};
 
+use ampora_text::counted;
+
 use super::CommandContext;
 use super::error::ClientError;
-use super::text::counted;
 
 /// A command may affect this many agents without confirmation.
 pub(super) const CONFIRMATION_THRESHOLD: u64 = 10;

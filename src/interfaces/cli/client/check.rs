@@ -17,6 +17,7 @@ use ampora_collector::files::check_files;
 use ampora_collector::yaml;
 use ampora_proto::config::{File, Files};
 use ampora_redact::Certainty;
+use ampora_text::{counted, pluralize};
 use ampora_time::WallTime;
 use bytes::Bytes;
 use clap::Args;
@@ -31,7 +32,7 @@ use super::error::ClientError;
 use super::groups::variables::parse_variable;
 use super::http::Client;
 use super::output::{Output, Renderers};
-use super::text::{agents_text, counted, escape};
+use super::text::{agents_text, escape};
 use super::{build_runtime, connect, output_settings};
 use crate::args::ConnectionArgs;
 use crate::{CliError, ProcessContext, print};
@@ -128,7 +129,7 @@ pub(super) fn run(
     let error_count = report.body.findings.iter().filter(|finding| finding.severity == Severity::Error).count();
     match error_count + report.body.missing_components.len() {
         0 => Ok(()),
-        count => Err(CliError::Failed(counted(count as u64, "error", "errors"))),
+        count => Err(CliError::Failed(counted(count, "error", "errors"))),
     }
 }
 
@@ -148,7 +149,7 @@ fn report_judgment(judgment: Judgment, output: Output) -> Result<(), CliError> {
     };
     let denials = judgment.violations.iter().filter(|violation| violation.denies).count();
     output.show(&judgment.into(), TEXT, WallTime::ZERO)?;
-    if denials == 0 { Ok(()) } else { Err(CliError::Failed(counted(denials as u64, "error", "errors"))) }
+    if denials == 0 { Ok(()) } else { Err(CliError::Failed(counted(denials, "error", "errors"))) }
 }
 
 fn read_files(paths: &[PathBuf]) -> Result<Vec<InputFile>, ClientError> {
@@ -218,7 +219,7 @@ fn report_text(report: &CheckedConfiguration, files: &[InputFile]) -> String {
         text.push_str(&format!(
             "error: {} {} the {} {}, such as {}\n\n",
             agents_text(missing.agents),
-            if missing.agents == 1 { "lacks" } else { "lack" },
+            pluralize(missing.agents, "lacks", "lack"),
             cell(&missing.kind),
             cell(&missing.r#type),
             optional(missing.examples.first()),

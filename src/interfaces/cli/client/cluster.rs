@@ -5,6 +5,7 @@ pub(super) mod recover;
 
 use ampora_api_types::cluster::{Cluster, LIST_LEASES, LeaseList, NodeRole, SHOW_CLUSTER};
 use ampora_api_types::join::{DELETE_JOIN_TOKEN, JoinTokenList, LIST_JOIN_TOKENS};
+use ampora_text::pluralize;
 use clap::Subcommand;
 
 use super::CommandContext;
@@ -202,7 +203,7 @@ pub(super) fn leader_text(cluster: &Cluster) -> String {
     let live_count = voters.iter().filter(|node| node.live).count();
     let quorum_size = voters.len() / 2 + 1;
     if live_count < quorum_size {
-        let verb = if live_count == 1 { "answers" } else { "answer" };
+        let verb = pluralize(live_count, "answers", "answer");
         format!("none: {live_count} of {} voters {verb}, changes need {quorum_size}", voters.len())
     } else {
         "none: the voters are electing one, changes wait".to_owned()

@@ -16,6 +16,7 @@ use ampora_api_types::configurations::{
 use ampora_api_types::revisions::VersionFailure;
 use ampora_collector::files::holds_for_part;
 use ampora_proto::config::{File, Files};
+use ampora_text::counted;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Subcommand;
@@ -30,7 +31,7 @@ use super::http::Client;
 use super::output::Renderers;
 use super::table::Table;
 use super::teams::TeamArgs;
-use super::text::{RenderOptions, card, counted, escape_lines};
+use super::text::{RenderOptions, card, escape_lines};
 use super::{CommandContext, watch};
 use crate::{CliError, print_bytes};
 
@@ -319,7 +320,7 @@ fn put_text(created: &CreatedVersion, is_created: bool) -> String {
     };
     let findings: String = created.findings.iter().map(|finding| finding_text(finding) + "\n").collect();
     if created.groups_behind > 0 {
-        let groups = counted(created.groups_behind as u64, "group", "groups");
+        let groups = counted(created.groups_behind, "group", "groups");
         return format!("{message}\nroll it out to {groups} with: ampora configs rollout {}\n{findings}", cell(name));
     }
     let errors: Vec<_> = created.findings.iter().filter(|finding| finding.severity == Severity::Error).collect();
@@ -361,7 +362,7 @@ pub(super) fn file_text(name: &str, content_type: &str, bytes: &[u8]) -> String 
     let content_type = unless_empty(content_type).map_or(String::new(), |content_type| format!(", {content_type}"));
     let mut body = match std::str::from_utf8(bytes) {
         Ok(text) => escape_lines(text),
-        Err(_) => format!("# {} that are not text", counted(bytes.len() as u64, "byte", "bytes")),
+        Err(_) => format!("# {} that are not text", counted(bytes.len(), "byte", "bytes")),
     };
     if !body.is_empty() && !body.ends_with('\n') {
         body.push('\n');

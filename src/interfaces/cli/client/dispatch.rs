@@ -6,6 +6,7 @@ use ampora_api_types::dispatches::{
     CANCEL_DISPATCH, Delivery, DeliveryCounts, DeliveryState, Dispatch, DispatchAction, DispatchList, DispatchStop,
     DispatchSummary, DispatchTarget, LIST_DISPATCHES, SHOW_DISPATCH, SkipReason, SkippedAgents,
 };
+use ampora_text::counted;
 use clap::Subcommand;
 
 use super::CommandContext;
@@ -13,7 +14,7 @@ use super::args::{LimitArgs, WatchArgs};
 use super::cells::{age, cell, joined, name_or_uid, optional};
 use super::output::Renderers;
 use super::table::Table;
-use super::text::{RenderOptions, card, counted};
+use super::text::{RenderOptions, card};
 use super::watch;
 use crate::CliError;
 
@@ -127,7 +128,7 @@ fn action_text(action: &DispatchAction) -> &'static str {
 /// Describes the agents that a dispatch is addressed to.
 fn target_text(target: &DispatchTarget) -> String {
     let condition = target.selector.as_ref().or(target.filter.as_ref());
-    let agents_text = |count: u32| counted(count.into(), "agent", "agents");
+    let agents_text = |count: u32| counted(count, "agent", "agents");
     let agent = target.agent.map(|uid| name_or_uid(target.agent_name.as_deref(), uid));
     match (agent.or(condition.map(cell)), target.excepted.unwrap_or_default()) {
         (None, _) => agents_text(target.listed.unwrap_or_default()),
@@ -151,7 +152,7 @@ pub(super) fn stop_reason(dispatch: &DispatchSummary, deliveries: &[Delivery]) -
     let progress = dispatch.progress.as_ref()?;
     Some(match progress.stopped.as_ref()? {
         DispatchStop::Unhealthy => {
-            let agents = counted(progress.unhealthy.len() as u64, "agent was", "agents were");
+            let agents = counted(progress.unhealthy.len(), "agent was", "agents were");
             let examples = progress.unhealthy.iter().take(3).map(|uid| {
                 let delivery = deliveries.iter().find(|delivery| delivery.agent == *uid);
                 name_or_uid(delivery.and_then(|delivery| delivery.agent_name.as_deref()), *uid)

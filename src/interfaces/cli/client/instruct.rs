@@ -11,6 +11,7 @@ use ampora_api_types::dispatches::{
 use ampora_api_types::paging::PageQuery;
 use ampora_base::clock::SystemClock;
 use ampora_fleet::selector::Selector;
+use ampora_text::counted;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use clap::Args;
@@ -24,7 +25,7 @@ use super::dispatch;
 use super::error::ClientError;
 use super::naming::{AgentName, parse_agent_name};
 use super::output::{ProgressLine, Renderers};
-use super::text::{agents_text, counted};
+use super::text::agents_text;
 use super::times::parse_seconds;
 use crate::CliError;
 

@@ -7,6 +7,7 @@ use ampora_api_types::incidents::{Incident, IncidentKind};
 use ampora_api_types::probes::{HealthReport, HealthStatus, READY, Subsystems};
 use ampora_api_types::problem::Code;
 use ampora_api_types::summary::{Concern, ConcernCode, SHOW_SUMMARY};
+use ampora_text::counted;
 use serde::{Deserialize, Serialize};
 
 use super::args::StatusArgs;
@@ -14,7 +15,7 @@ use super::cells::{cell, optional};
 use super::error::ClientError;
 use super::output::Renderers;
 use super::regions::scope::SUMMARY;
-use super::text::{RenderOptions, card, counted};
+use super::text::{RenderOptions, card};
 use super::{CommandContext, cluster, groups, watch};
 use crate::CliError;
 
@@ -154,7 +155,7 @@ fn node_lines(status: &Status) -> Vec<(&'static str, String)> {
 
 /// Formats the number of agents in total and by state.
 fn agents_text(cluster: &Cluster) -> String {
-    let total = counted(cluster.agents as u64, "agent", "agents");
+    let total = counted(cluster.agents, "agent", "agents");
     let AgentCounts { healthy, unhealthy, unknown, stale, disconnected, left, .. } = cluster.agents_by_state;
     let states = [
         (healthy, "healthy"),

@@ -2,7 +2,7 @@
 
 pub(super) use ampora_base::terminal::escape;
 use ampora_base::terminal::is_terminal_control;
-use ampora_text::truncate_chars;
+use ampora_text::{counted, truncate_chars};
 use ampora_time::WallTime;
 use comfy_table::{Table, presets};
 use serde_json::Value;
@@ -54,14 +54,9 @@ pub(super) fn truncate(text: &str, chars_max: usize) -> String {
     format!("{}…", prefix.trim_end())
 }
 
-/// Formats a count with its noun, such as `1 agent` or `2 agents`.
-pub(super) fn counted(count: u64, singular: &str, plural: &str) -> String {
-    format!("{count} {}", if count == 1 { singular } else { plural })
-}
-
 /// Formats a number of agents with its noun.
 pub(super) fn agents_text(count: usize) -> String {
-    counted(count as u64, "agent", "agents")
+    counted(count, "agent", "agents")
 }
 
 /// Formats a table, or `empty_text` if there are no rows. Lines are not wrapped, so that UIDs can be

@@ -11,6 +11,7 @@ use ampora_api_types::sentences::{agents, enumerated, number};
 use ampora_collector::destinations::Route;
 use ampora_fleet::proposal::Edit;
 use ampora_fleet::records::{Approval, ReleaseRef};
+use ampora_text::pluralize;
 
 use super::label_hosts::LabelHosts;
 use super::{NewRoutes, approval_name};
@@ -62,7 +63,7 @@ pub(super) fn of(
         ([], None) => format!("The change edits {}", listed(comparison.groups.iter().map(|name| &**name))),
         (hosts, _) => {
             let signals = additions.by_address.values().flat_map(|(_, signals)| signals).copied().collect();
-            let place = if hosts.len() == 1 { "a new host" } else { "new hosts" };
+            let place = pluralize(hosts.len(), "a new host", "new hosts");
             let hosts = listed(hosts.iter().map(String::as_str));
             format!("{} will send {} to {place}: {hosts}", senders(additions.agents), data(&signals))
         }

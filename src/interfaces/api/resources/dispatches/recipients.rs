@@ -7,6 +7,7 @@ use ampora_fleet::records::Action;
 use ampora_fleet::state::{Fleet, supports_action};
 use ampora_ids::InstanceUid;
 use ampora_index::index::AgentIndex;
+use ampora_text::pluralize;
 
 use crate::http::problem::{Code, Problem};
 use crate::resources::agents::agent_name;
@@ -71,7 +72,7 @@ impl Recipients {
     /// Returns 409 `too_many_affected` if it does.
     pub(super) fn check_max_affected(&self, max_affected: Option<usize>) -> Result<(), Problem> {
         let eligible = self.agents.len();
-        let agents = if eligible == 1 { "agent" } else { "agents" };
+        let agents = pluralize(eligible, "agent", "agents");
         match max_affected {
             Some(max) if eligible > max => Err(Problem::at(
                 Code::TooManyAffected,

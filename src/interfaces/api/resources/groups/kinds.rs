@@ -4,6 +4,7 @@ use ampora_changes::groups::revision_name;
 use ampora_changes::members::UnableCounts;
 use ampora_fleet::records::{ConfigKind, Group, ReleaseRef};
 use ampora_fleet::state::Fleet;
+use ampora_text::pluralize;
 
 /// Returns the warnings about the target version of a group.
 pub(super) fn warnings(fleet: &Fleet, group: &Group, unable: UnableCounts) -> [Option<String>; 2] {
@@ -15,7 +16,7 @@ pub(super) fn warnings(fleet: &Fleet, group: &Group, unable: UnableCounts) -> [O
 }
 
 fn cannot_render_warning(name: &str, unable: usize) -> Option<String> {
-    let members = if unable == 1 { "member" } else { "members" };
+    let members = pluralize(unable, "member", "members");
     (unable > 0).then(|| format!("{name} cannot be rendered for {unable} {members} (config=cannot_render)"))
 }
 
@@ -34,7 +35,7 @@ fn wrong_kind_warning(
         ConfigKind::Bridge => "made for the bridge of the Kubernetes operator",
         ConfigKind::Other => "not made for the bridge of the Kubernetes operator",
     };
-    let members = if unable == 1 { "member" } else { "members" };
+    let members = pluralize(unable, "member", "members");
     (unable > 0).then(|| {
         format!(
             "{configuration}@{version} is {made_for}, so it is not offered to {unable} {members} (config=wrong_kind)"

@@ -9,6 +9,7 @@ use ampora_collector::own_metrics;
 use ampora_collector::parts::{Part, merge_leniently};
 use ampora_fleet::records::{Group, ReleaseRef, Role, TEAM_LABEL};
 use ampora_fleet::state::Fleet;
+use ampora_text::pluralize;
 
 use super::{kinds, named_files};
 use crate::Api;
@@ -59,7 +60,7 @@ fn older_values_warning(fleet: &Fleet, group: &Group) -> Option<String> {
         let used = fleet.release(release.id)?.variables.iter();
         let older = used.filter(|(name, value)| is_relevant(name) && group.variables.get(*name) != Some(*value));
         let names: Vec<&str> = older.map(|(name, _)| &**name).collect();
-        let values = if names.len() == 1 { "an older value" } else { "older values" };
+        let values = pluralize(names.len(), "an older value", "older values");
         (!names.is_empty()).then(|| format!("agents run {} with {values} of {}", name(release), names.join(", ")))
     };
     if let Some(warning) = older_values(group.assigned.as_ref()?, &|_| true) {

@@ -14,6 +14,7 @@ use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::{SAMPLE_RECORDS_MAX, SAMPLE_SECONDS_MAX, TAPS_MAX};
 use ampora_flow::Signal;
 use ampora_ids::InstanceUid;
+use ampora_text::pluralize;
 use axum::Json;
 use axum::extract::State;
 use http::StatusCode;
@@ -75,8 +76,8 @@ pub(super) async fn take(
 /// Names the cost of the temporary ones among some taps.
 pub(super) fn cost(taps: &[Tap]) -> Option<String> {
     let count = taps.iter().filter(|tap| tap.shape != TapShape::Standing).count();
-    let (get, their) =
-        if count == 1 { ("gets", "its collector restarts") } else { ("get", "their collectors restart") };
+    let get = pluralize(count, "gets", "get");
+    let their = pluralize(count, "its collector restarts", "their collectors restart");
     (count > 0).then(|| {
         format!(
             "{} {get} a temporary tap: {their} now and at the end, which closes the ports for about a second, and may \

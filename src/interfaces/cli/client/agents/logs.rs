@@ -5,6 +5,7 @@ use std::time::Duration;
 use ampora_api_types::flow::{
     AgentLogs, AgentLogsQuery, LogLine, LogStream, LogStreamQuery, NewLogStream, SHOW_AGENT_LOGS, STREAM_AGENT_LOGS,
 };
+use ampora_text::counted;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::CliError;
@@ -12,7 +13,7 @@ use crate::client::cells::cell;
 use crate::client::error::ClientError;
 use crate::client::naming::{AgentName, parse_agent_name};
 use crate::client::output::{Renderers, print_note};
-use crate::client::text::{counted, escape_lines};
+use crate::client::text::escape_lines;
 use crate::client::times::parse_seconds;
 use crate::client::{CommandContext, bulk};
 

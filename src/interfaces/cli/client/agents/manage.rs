@@ -8,6 +8,7 @@ use ampora_api_types::agents::{
 };
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::problem::Code;
+use ampora_text::counted;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use futures_util::{StreamExt, stream};
@@ -17,7 +18,7 @@ use crate::client::change::EffectArgs;
 use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
 use crate::client::naming::{AgentName, parse_agent_name};
 use crate::client::output::{Renderers, print_note, warn_of_no_effect};
-use crate::client::text::{agents_text, counted, escape};
+use crate::client::text::{agents_text, escape};
 use crate::client::{ClientError, CommandContext, bulk};
 use crate::{CliError, args::Format, print};
 
@@ -142,7 +143,7 @@ pub(super) async fn forget(context: &CommandContext, args: ForgetArgs) -> Result
         (vec![uid.clone()], uid)
     } else {
         let uids = forget_matching(context, args).await?;
-        let text = counted(uids.len() as u64, "agent", "agents");
+        let text = counted(uids.len(), "agent", "agents");
         (uids, text)
     };
     match context.output.format {

@@ -11,6 +11,7 @@ use ampora_collector::files::check_files;
 use ampora_collector::parts::{Merged, Origin};
 use ampora_collector::template::Place;
 use ampora_collector::trial::Trial;
+use ampora_text::counted;
 use ampora_time::WallTime;
 use serde::Serialize;
 
@@ -21,7 +22,7 @@ use crate::args::ConnectionArgs;
 use crate::client::cells::cell;
 use crate::client::http::Client;
 use crate::client::output::{Output, ProgressLine, Renderers};
-use crate::client::text::{counted, escape, table};
+use crate::client::text::{escape, table};
 use crate::client::{build_runtime, output_settings, with_node};
 use crate::{CliError, ProcessContext};
 
@@ -226,7 +227,7 @@ impl Trials {
         let has_errors = |item: &&Item| item.own_findings.iter().any(|it| it.finding.severity == Severity::Error);
         let faulty = self.report.items.iter().filter(has_errors).count();
         output.show(&self.report.into(), REPORT, WallTime::ZERO)?;
-        let count = |count: usize| counted(count as u64, "configuration", "configurations");
+        let count = |count: usize| counted(count, "configuration", "configurations");
         match (refused, faulty) {
             (0, 0) => Ok(()),
             (0, _) => Err(CliError::Failed(format!("Ampora's own check finds errors in {}", count(faulty)))),

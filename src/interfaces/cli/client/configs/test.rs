@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use ampora_api_types::client::Reply;
 use ampora_replay::{Collector, Subject};
 use ampora_samples::expected::Output;
+use ampora_text::counted;
 use ampora_time::WallTime;
 use serde::Serialize;
 
@@ -17,7 +18,7 @@ use crate::client::error::ClientError;
 use crate::client::input::{read_error, read_text};
 use crate::client::output::Renderers;
 use crate::client::samples::replay::{find_collector, open_collector, read_sample, subject};
-use crate::client::text::{counted, escape_lines};
+use crate::client::text::escape_lines;
 use crate::client::{build_runtime, output};
 use crate::{CliError, ProcessContext};
 
@@ -80,7 +81,7 @@ const VIEW: Renderers<Results> = Renderers {
                 "ok"
             };
             let scope = (!case.config.is_empty())
-                .then(|| format!(" ({} delivers {})", case.config, counted(case.records as u64, "record", "records")));
+                .then(|| format!(" ({} delivers {})", case.config, counted(case.records, "record", "records")));
             let lines = case.failures.iter().cloned().chain(case.warnings.iter().map(|it| format!("warning: {it}")));
             let lines: String =
                 lines.map(|text| format!("  {}\n", escape_lines(&text).replace('\n', "\n  "))).collect();

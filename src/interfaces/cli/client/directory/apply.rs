@@ -9,6 +9,7 @@ use ampora_api_types::apply::{APPLY, ApplyRequest, ApplyResult, PlannedChange, P
 use ampora_api_types::changes::{ChangeQuery, Effect};
 use ampora_api_types::client::{CallError, Reply};
 use ampora_api_types::problem::ProblemDetail;
+use ampora_text::counted;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::Value;
 
@@ -22,7 +23,7 @@ use crate::client::change::{DropArgs, EffectArgs, OverrideArgs};
 use crate::client::effect::{self, DRY_RUN_NOTICE, Run};
 use crate::client::error::ClientError;
 use crate::client::output::{Renderers, print_note, warn_of_no_effect};
-use crate::client::text::{agents_text, counted, escape};
+use crate::client::text::{agents_text, escape};
 use crate::client::times::parse_seconds;
 use crate::client::{CommandContext, change_requests, rollouts};
 use crate::{CliError, print};
@@ -83,7 +84,7 @@ const RESULT: Renderers<ApplyResult> = Renderers {
     text: |result, _| match result.changes.len() {
         0 => String::new(),
         _ if result.dry_run => DRY_RUN_NOTICE.to_owned(),
-        count => format!("applied {}\n", counted(count as u64, "change", "changes")),
+        count => format!("applied {}\n", counted(count, "change", "changes")),
     },
     names: |result| result.changes.iter().map(|change| format!("{}/{}", change.kind, change.name)).collect(),
 };
@@ -273,7 +274,7 @@ fn plan_text(plan: &ApplyResult, layout: &Layout, run: Run) -> String {
     let skipped = if skipped.is_empty() { String::new() } else { format!(", {} skipped", skipped.len()) };
     lines.push(match changes.len() {
         0 => format!("nothing to change: {unchanged} unchanged{skipped}"),
-        count => format!("{}, {unchanged} unchanged{skipped}", counted(count as u64, "change", "changes")),
+        count => format!("{}, {unchanged} unchanged{skipped}", counted(count, "change", "changes")),
     });
     let effect = match run {
         Run::Dry => effects_text(plan, run),

@@ -14,6 +14,7 @@ use ampora_api_types::session::SHOW_SESSION;
 use ampora_api_types::tokens::Role;
 use ampora_collector::secrets::plain_secret_variables;
 use ampora_redact::Certainty;
+use ampora_text::counted;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -26,7 +27,6 @@ use crate::args::ConnectionArgs;
 use crate::client::configs::{file_bytes, raw_files, upload};
 use crate::client::error::ClientError;
 use crate::client::output::{Renderers, print_note};
-use crate::client::text::counted;
 use crate::client::{CommandContext, args};
 
 const SECRET_ADVICE: &str = "before you commit it, use `ampora secrets put NAME` and ${ampora:secret.NAME} instead";
@@ -58,9 +58,9 @@ const RESULT: Renderers<ExportResult> = Renderers {
     text: |result, _| {
         format!(
             "exported {} and {}: {} written, {} removed\n",
-            counted(result.configurations as u64, "configuration", "configurations"),
-            counted(result.groups as u64, "group", "groups"),
-            counted(result.written.len() as u64, "file", "files"),
+            counted(result.configurations, "configuration", "configurations"),
+            counted(result.groups, "group", "groups"),
+            counted(result.written.len(), "file", "files"),
             result.removed.len(),
         )
     },

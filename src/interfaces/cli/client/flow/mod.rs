@@ -8,6 +8,7 @@ mod volume;
 use ampora_api_types::flow::{DestinationFlow, FleetFlow, FlowAgents, FlowQuery, SHOW_FLOW, Signal, SilentAgents};
 use ampora_api_types::sentences::enumerated;
 use ampora_api_types::volume::{SHOW_VOLUME, VolumeBy, VolumeQuery};
+use ampora_text::counted;
 
 use self::numbers::{active, delivered, rate, rate_of, share, with_rates};
 use super::args::{WatchArgs, one_of, parse_name};
@@ -15,7 +16,7 @@ use super::cells::{age, cell, joined, optional};
 use super::output::Renderers;
 use super::regions::scope::missing_regions_lines;
 use super::table::Table;
-use super::text::{RenderOptions, agents_text, card, counted};
+use super::text::{RenderOptions, agents_text, card};
 use super::times::parse_time;
 use super::{CommandContext, watch};
 use crate::CliError;
@@ -95,7 +96,7 @@ fn summary_lines(flow: &FleetFlow, options: &RenderOptions) -> Vec<(&'static str
                 format!("no reporting agent fails to deliver, and processors drop {}", rate(filtered))
             }
             0 => "no reporting agent loses data".to_owned(),
-            _ => counted(losing as u64, "agent loses data", "agents lose data"),
+            _ => counted(losing, "agent loses data", "agents lose data"),
         };
         lines.push(("data", data));
     }

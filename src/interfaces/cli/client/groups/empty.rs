@@ -1,6 +1,7 @@
 //! Explains why a group is empty: no agent matches, or the matching agents belong to groups with a higher priority.
 
 use ampora_api_types::groups::GroupAgents;
+use ampora_text::{counted, pluralize};
 
 use crate::client::cells::{cell, joined};
 
@@ -15,11 +16,12 @@ pub(super) fn hint(group: &str, members: usize, taken_by: &[GroupAgents]) -> Str
         return "hint: no agent has these labels yet; agents get the configuration when they connect with them\n"
             .to_owned();
     }
-    let (have, noun) = if taken_by.len() == 1 { ("has", "group") } else { ("have", "groups") };
-    let (agents_match, them, them_members) = match taken_by.iter().map(|other| other.agents).sum() {
-        1_usize => ("1 agent matches".to_owned(), "it", "it a member"),
-        count => (format!("{count} agents match"), "them", "them members"),
-    };
+    let noun = pluralize(taken_by.len(), "group", "groups");
+    let have = pluralize(taken_by.len(), "has", "have");
+    let agents: usize = taken_by.iter().map(|other| other.agents).sum();
+    let agents_match = counted(agents, "agent matches", "agents match");
+    let them = pluralize(agents, "it", "them");
+    let them_members = pluralize(agents, "it a member", "them members");
     format!(
         "hint: {agents_match}, but {noun} {} {have} {them}: a higher --priority makes {them_members} of {}\n",
         joined(taken_by.iter().map(|other| &other.name), ", "),

@@ -15,6 +15,7 @@ use ampora_api_types::samples::{
     RecordQuery, SHOW_SAMPLE, Sample, SampleList, SamplePoint, SampleState, TAKE_SAMPLE, TakeSampleQuery,
 };
 use ampora_samples::sensitive::noun;
+use ampora_text::counted;
 use clap::Subcommand;
 
 use super::args::{one_of, parse_name};
@@ -24,7 +25,7 @@ use super::flow::numbers::bytes;
 use super::naming::{AgentName, parse_agent_name};
 use super::output::{ProgressLine, Renderers, print_note};
 use super::table::Table;
-use super::text::{RenderOptions, card, counted, truncate};
+use super::text::{RenderOptions, card, truncate};
 use super::times::parse_seconds;
 use super::{CommandContext, bulk};
 use crate::{CliError, print};
