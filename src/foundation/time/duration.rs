@@ -1,4 +1,6 @@
-//! Parses the durations that people type.
+//! Parses the durations that people type, and those that servers ask clients to wait.
+
+use std::time::Duration;
 
 /// The duration units, in seconds.
 pub const UNITS: [(char, u64); 5] = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400), ('w', 604_800)];
@@ -36,4 +38,25 @@ pub fn parse_duration(text: &str) -> Option<u64> {
         rest = &rest[unit_index + 1..];
     }
     (!text.is_empty()).then_some(total)
+}
+
+/// Parses the value of the HTTP header `Retry-After` as seconds. Returns `None` if the header is absent, malformed or a
+/// date. The caller must limit the result.
+pub fn parse_retry_after(header: Option<impl AsRef<[u8]>>) -> Option<Duration> {
+    let header = header?;
+    let text = std::str::from_utf8(header.as_ref().trim_ascii()).ok()?;
+    text.parse().ok().map(Duration::from_secs)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_is_read_only_as_seconds() {
+        assert_eq!(parse_retry_after(Some(" 7 ")), Some(Duration::from_secs(7)));
+        for header in [None, Some(""), Some("-1"), Some("1m"), Some("Fri, 31 Dec 1999 23:59:59 GMT")] {
+            assert_eq!(parse_retry_after(header), None, "{header:?}");
+        }
+    }
 }

@@ -12,6 +12,7 @@ use ampora_base::net::trust::{ServerTrust, client_settings};
 use ampora_base::terminal::{escape, print_note};
 use ampora_ids::refusal::EnrollmentRefusal;
 use ampora_text::truncate_chars;
+use ampora_time::duration::parse_retry_after;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use reqwest::{Client, redirect};
@@ -66,10 +67,10 @@ pub(super) async fn send(
     let (started, mut pause_seconds, mut last_reason) = (SystemClock.micros(), 1, String::new());
     loop {
         let call = client.post(url.clone()).headers(file.headers()).header(CONTENT_TYPE, issuance::CONTENT_TYPE);
-        let (error, asked_seconds) = match exchange(call.body(serde_json::json!(request).to_string())).await {
+        let (error, retry_after) = match exchange(call.body(serde_json::json!(request).to_string())).await {
             Err(error) => (error.into(), None),
-            Ok((status, seconds, body)) if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
-                (EnrollError::Unavailable(format!("the cluster answers {status}: {}", excerpt(&body))), seconds)
+            Ok((status, retry_after, body)) if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
+                (EnrollError::Unavailable(format!("the cluster answers {status}: {}", excerpt(&body))), retry_after)
             }
             Ok((status, _, body)) => {
                 let issued = serde_json::from_slice(&body).ok().filter(|_| status == StatusCode::OK);
@@ -86,8 +87,9 @@ pub(super) async fn send(
             print_note(&format!("{reason}; trying again for up to {} s", left.as_secs() + 1));
             last_reason = reason;
         }
+        let asked_seconds = retry_after.unwrap_or_default().as_secs();
         // The random part spreads hosts that have started together.
-        let pause = Duration::from_secs(asked_seconds.unwrap_or(0).max(pause_seconds).min(WAIT_SECONDS_MAX));
+        let pause = Duration::from_secs(asked_seconds.max(pause_seconds).min(WAIT_SECONDS_MAX));
         let [random] = entropy::bytes();
         tokio::time::sleep((pause + pause * u32::from(random) / 512).min(left)).await;
         pause_seconds = (pause_seconds * 2).min(WAIT_SECONDS_MAX);
@@ -104,15 +106,15 @@ pub(super) fn reason(error: &EnrollError) -> String {
 }
 
 /// Returns the status, `Retry-After` and the beginning of the body.
-async fn exchange(call: reqwest::RequestBuilder) -> reqwest::Result<(StatusCode, Option<u64>, Vec<u8>)> {
+async fn exchange(call: reqwest::RequestBuilder) -> reqwest::Result<(StatusCode, Option<Duration>, Vec<u8>)> {
     let (mut response, mut body) = (call.send().await?, Vec::new());
     while body.len() < ANSWER_BYTES_MAX
         && let Some(chunk) = response.chunk().await?
     {
         body.extend_from_slice(&chunk);
     }
-    let wait_seconds = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-    Ok((response.status(), wait_seconds, body))
+    let retry_after = parse_retry_after(response.headers().get(RETRY_AFTER));
+    Ok((response.status(), retry_after, body))
 }
 
 fn client(

@@ -12,6 +12,7 @@ use ampora_base::clock::SystemClock;
 use ampora_base::entropy;
 use ampora_base::net::trust::{self, ServerTrust};
 use ampora_proto::wire;
+use ampora_time::duration::parse_retry_after;
 use ampora_time::{Clock, WallTime};
 use bytes::Bytes;
 use futures_util::{FutureExt, SinkExt, StreamExt};
@@ -166,9 +167,8 @@ async fn connect(
     match tokio_tungstenite::client_async_with_config(request, stream, Some(config)).await {
         Ok((stream, _)) => Ok(stream),
         Err(Error::Http(response)) => {
-            let seconds = response.headers().get(RETRY_AFTER);
-            let seconds = seconds.and_then(|value| value.to_str().ok()?.parse().ok());
-            Err(ConnectFailure::Refused(response.status(), Duration::from_secs(seconds.unwrap_or(30))))
+            let retry_after = parse_retry_after(response.headers().get(RETRY_AFTER));
+            Err(ConnectFailure::Refused(response.status(), retry_after.unwrap_or(Duration::from_secs(30))))
         }
         Err(_) => Err(ConnectFailure::Failed),
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ampora_base::loopback::has_loopback_host;
+use ampora_time::duration::parse_retry_after;
 use anyhow::{Context as _, Result};
 use reqwest::header::RETRY_AFTER;
 use reqwest::{Certificate, Client, ClientBuilder, Identity, Response, redirect};
@@ -11,7 +12,8 @@ use url::Url;
 use crate::settings::{Pem, Tls, read_text};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
-const RETRY_AFTER_SECONDS_MAX: u64 = 900;
+const RETRY_AFTER_MIN: Duration = Duration::from_secs(1);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(900);
 
 /// The certificates and the key in PEM, as they are on the disk now.
 #[derive(PartialEq, Eq)]
@@ -67,6 +69,6 @@ impl Credentials {
 
 /// Returns the pause that a response asks for.
 pub(crate) fn retry_after(response: &Response) -> Option<Duration> {
-    let seconds: u64 = response.headers().get(RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
-    Some(Duration::from_secs(seconds.clamp(1, RETRY_AFTER_SECONDS_MAX)))
+    let pause = parse_retry_after(response.headers().get(RETRY_AFTER))?;
+    Some(pause.clamp(RETRY_AFTER_MIN, RETRY_AFTER_MAX))
 }

@@ -10,6 +10,7 @@ use ampora_fleet::records::Notification;
 use ampora_fleet::state::Fleet;
 use ampora_secrets::Vault;
 use ampora_time::WallTime;
+use ampora_time::duration::parse_retry_after;
 use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
 use reqwest::{Client, StatusCode, redirect};
 use tokio::sync::OnceCell;
@@ -109,8 +110,7 @@ impl Sender {
             unreachable(&error.without_url(), url)
         })?;
         let status = response.status();
-        let seconds = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-        let retry_after = seconds.map(Duration::from_secs);
+        let retry_after = parse_retry_after(response.headers().get(RETRY_AFTER));
         if status.is_success() { Ok(()) } else { Err(SendError::Refused { status, retry_after }) }
     }
 

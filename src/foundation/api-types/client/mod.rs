@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ampora_time::duration::parse_retry_after;
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use serde::Serialize;
@@ -209,7 +210,8 @@ impl Client {
             loop {
                 let response =
                     self.send(request, key.as_deref().map(|key| (IDEMPOTENCY_KEY, key)), CALL_TIMEOUT).await?;
-                let wait = retry_after(response.headers()).unwrap_or(Duration::from_secs(1));
+                let retry_after = parse_retry_after(response.headers().get(header::RETRY_AFTER));
+                let wait = retry_after.unwrap_or(Duration::from_secs(1));
                 match self.read_json(request, response).await {
                     Err(CallError::Refused(problem)) if retries < RETRIES_MAX && problem.may_retry() => retries += 1,
                     result => return result,
@@ -313,12 +315,6 @@ impl Client {
     fn url_of(&self, request: &Request) -> String {
         format!("{}{}", self.base_url(), request.target())
     }
-}
-
-/// Parses `Retry-After` as seconds, the only form that nodes send.
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
-    text.trim().parse().ok().map(Duration::from_secs)
 }
 
 #[cfg(test)]
