@@ -5,7 +5,6 @@
 
 mod accept;
 mod acceptor;
-mod any_certificate;
 mod certificates;
 mod forwarded;
 pub mod limits;
@@ -18,6 +17,7 @@ mod stream;
 mod testing;
 pub mod trust;
 mod validity;
+mod verifier;
 
 pub use accept::accept;
 pub use acceptor::{AcceptError, AcceptedConnection, ConnectionAcceptor, begins_tls};
@@ -27,3 +27,4 @@ pub use serve::TaskExecutor;
 pub use serve::{HttpLimits, HttpVersion, UpgradableStream, serve_http};
 pub use stream::{MaybeTlsStream, PeekableTcp};
 pub use validity::DateProblem;
+pub use verifier::LeafVerifier;

@@ -13,8 +13,8 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{InconsistentKeys, RootCertStore, ServerConfig};
 use sha2::{Digest, Sha256};
 
-use super::any_certificate::AnyCertificate;
 use super::validity::Validity;
+use super::verifier::LeafVerifier;
 use crate::config::TlsSection;
 
 /// The maximum file size in bytes. The CA bundle of an operating system has about 250 kB.
@@ -133,7 +133,9 @@ impl TlsFiles {
                 builder.with_client_cert_verifier(client_verifier(configured_file, bytes, provider)?)
             }
             (Some(_) | None, _) if self.asks_for_certificate => {
-                builder.with_client_cert_verifier(Arc::new(AnyCertificate(provider.signature_verification_algorithms)))
+                // The listener's handler checks the certificate, because the trusted authorities are replicated state,
+                // and a refusal in HTTP can give a reason, which a TLS alert cannot.
+                builder.with_client_cert_verifier(Arc::new(LeafVerifier::accept_any(&provider)))
             }
             (Some(_) | None, _) => builder.with_no_client_auth(),
         };

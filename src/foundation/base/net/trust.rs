@@ -4,13 +4,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
-};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{CertificateError, ClientConfig, Error, OtherError, RootCertStore};
+
+use super::verifier::LeafVerifier;
 
 /// The maximum file size in bytes. The CA bundle of an operating system has about 250 kB.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -78,7 +76,8 @@ pub fn client_settings(trust: &ServerTrust, identity: Option<&Path>) -> Result<C
         ServerTrust::Pinned(path) => {
             // Report an unreadable file now instead of as a failed handshake.
             read_certificates(path)?;
-            let pinned = PinnedVerifier { path: path.clone(), provider };
+            let path = path.clone();
+            let pinned = LeafVerifier::new(&provider, move |certificate| check_pinned(&path, certificate));
             (builder.dangerous()).with_custom_certificate_verifier(Arc::new(pinned))
         }
     };
@@ -113,13 +112,6 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TrustE
     Ok(parsed)
 }
 
-/// A verifier that accepts only the first certificate in a file. It rereads the file for every handshake.
-#[derive(Debug)]
-struct PinnedVerifier {
-    path: PathBuf,
-    provider: Arc<CryptoProvider>,
-}
-
 /// The server presented a certificate other than the pinned one.
 #[derive(Debug, thiserror::Error)]
 #[error(
@@ -128,44 +120,12 @@ struct PinnedVerifier {
 )]
 struct CertificateMismatch(PathBuf);
 
-impl ServerCertVerifier for PinnedVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let pinned = read_certificates(&self.path).map_err(|error| Error::General(error.to_string()))?.swap_remove(0);
-        if *end_entity == pinned {
-            return Ok(ServerCertVerified::assertion());
-        }
-        let why = OtherError(Arc::new(CertificateMismatch(self.path.clone())));
-        Err(Error::InvalidCertificate(CertificateError::Other(why)))
+/// Accepts only the first certificate in a file. It rereads the file for every handshake.
+fn check_pinned(path: &Path, certificate: &CertificateDer<'_>) -> Result<(), Error> {
+    let pinned = read_certificates(path).map_err(|error| Error::General(error.to_string()))?.swap_remove(0);
+    if *certificate == pinned {
+        return Ok(());
     }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls12_signature(message, cert, dss, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, cert, dss, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        (self.provider.signature_verification_algorithms).supported_schemes()
-    }
+    let why = OtherError(Arc::new(CertificateMismatch(path.to_owned())));
+    Err(Error::InvalidCertificate(CertificateError::Other(why)))
 }

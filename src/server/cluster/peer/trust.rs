@@ -6,19 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
 
+use ampora_base::net::LeafVerifier;
 use ampora_ids::NodeId;
 use arc_swap::ArcSwap;
 use rustls::client::Resumption;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::pki_types::CertificateDer;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, OtherError, ServerConfig,
-    SignatureScheme,
-};
+use rustls::{CertificateError, ClientConfig, Error, OtherError, ServerConfig};
 use sha2::{Digest, Sha256};
 
 use super::calls::RemovalNotice;
@@ -161,7 +156,7 @@ impl ResolvesServerCert for ServerKeys {
 pub(super) fn server_settings(key: &NodeKey, trust: TrustedKeys) -> Result<ServerConfig, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let keys = ServerKeys { own: key.certified(), shared: trust.shared.clone() };
-    let verifier = ClientKeyVerifier { trust, provider: provider.clone() };
+    let verifier = LeafVerifier::new(&provider, move |certificate| check_client_key(&trust, certificate));
     let mut settings = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(Arc::new(verifier))
@@ -176,7 +171,7 @@ pub(super) fn server_settings(key: &NodeKey, trust: TrustedKeys) -> Result<Serve
 /// Builds the TLS configuration for connecting to a node with one of the `expected` keys.
 pub(super) fn client_settings(key: &NodeKey, expected: Vec<KeyHash>) -> Result<ClientConfig, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let verifier = ServerKeyVerifier { expected, provider: provider.clone() };
+    let verifier = LeafVerifier::new(&provider, move |certificate| check_server_key(&expected, certificate));
     let mut settings = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
@@ -196,108 +191,20 @@ pub(super) fn peer_key(connection: &rustls::CommonState) -> Option<KeyHash> {
     public_key_hash(certificate).ok()
 }
 
-/// Verifies the key of the server.
-#[derive(Debug)]
-struct ServerKeyVerifier {
-    expected: Vec<KeyHash>,
-    provider: Arc<CryptoProvider>,
+fn check_server_key(expected: &[KeyHash], certificate: &CertificateDer<'_>) -> Result<(), Error> {
+    if expected.contains(&public_key_hash(certificate)?) {
+        return Ok(());
+    }
+    let other = OtherError(Arc::new(KeyMismatch));
+    Err(Error::InvalidCertificate(CertificateError::Other(other)))
 }
 
-impl ServerCertVerifier for ServerKeyVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        if self.expected.contains(&public_key_hash(end_entity)?) {
-            return Ok(ServerCertVerified::assertion());
-        }
-        let other = OtherError(Arc::new(KeyMismatch));
-        Err(Error::InvalidCertificate(CertificateError::Other(other)))
+fn check_client_key(trust: &TrustedKeys, certificate: &CertificateDer<'_>) -> Result<(), Error> {
+    let key = public_key_hash(certificate)?;
+    match trust.identify(&key) {
+        Some(PeerIdentity::Member(_) | PeerIdentity::TokenHolder(_) | PeerIdentity::Removed(_)) => Ok(()),
+        None if trust.region_handler(&key).is_some() => Ok(()),
+        // The client receives an `access_denied` alert.
+        None => Err(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)),
     }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _cert: &CertificateDer<'_>,
-        _dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(tls12_error())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, cert, dss, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        algorithms.supported_schemes()
-    }
-}
-
-/// Verifies the key of the client.
-#[derive(Debug)]
-struct ClientKeyVerifier {
-    trust: TrustedKeys,
-    provider: Arc<CryptoProvider>,
-}
-
-impl ClientCertVerifier for ClientKeyVerifier {
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &[]
-    }
-
-    fn verify_client_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _now: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        let key = public_key_hash(end_entity)?;
-        match self.trust.identify(&key) {
-            Some(PeerIdentity::Member(_) | PeerIdentity::TokenHolder(_) | PeerIdentity::Removed(_)) => {
-                Ok(ClientCertVerified::assertion())
-            }
-            None if self.trust.region_handler(&key).is_some() => Ok(ClientCertVerified::assertion()),
-            // The client receives an `access_denied` alert.
-            None => Err(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)),
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _cert: &CertificateDer<'_>,
-        _dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(tls12_error())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, cert, dss, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        algorithms.supported_schemes()
-    }
-}
-
-fn tls12_error() -> Error {
-    Error::General("peer connections require TLS 1.3".to_owned())
 }

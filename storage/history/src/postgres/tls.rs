@@ -7,9 +7,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ampora_base::config::postgres_url::{Authorities, PostgresTls};
+use ampora_base::net::LeafVerifier;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{
@@ -30,7 +31,8 @@ pub(super) fn settings(mode: PostgresTls, authorities: Option<&Authorities>) -> 
     let trusted = authorities.unwrap_or(&Authorities::System);
     let verifier: Arc<dyn ServerCertVerifier> = match (mode, authorities) {
         (PostgresTls::Disable, _) => return Ok(None),
-        (PostgresTls::Require, None) => Arc::new(AcceptAnyCertificate(Arc::clone(&provider))),
+        // This protects against eavesdropping, but not against a man in the middle.
+        (PostgresTls::Require, None) => Arc::new(LeafVerifier::accept_any(&provider)),
         (PostgresTls::Require | PostgresTls::VerifyCa, _) => {
             Arc::new(IgnoreHostName(full_verifier(trusted, &provider)?))
         }
@@ -80,46 +82,6 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error>
         return Err(unusable(io::Error::other("it holds no certificate in PEM")));
     }
     Ok(parsed)
-}
-
-/// Accepts every server certificate, as the mode `require` does. This protects against eavesdropping, but not against
-/// a man in the middle.
-#[derive(Debug)]
-struct AcceptAnyCertificate(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for AcceptAnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, TlsError> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, TlsError> {
-        verify_tls12_signature(message, cert, dss, &self.0.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, TlsError> {
-        verify_tls13_signature(message, cert, dss, &self.0.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
 }
 
 /// Verifies the certificate chain but ignores the host name. The inner verifier must check the name last, so that a
