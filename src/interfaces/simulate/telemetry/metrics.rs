@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::f64::consts::TAU;
 
-use ampora_proto::wire::{AnyValue, KeyValue, any_value};
 use ampora_time::WallTime;
+use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
+use opentelemetry_proto::tonic::metrics::v1::{
+    AggregationTemporality, Gauge, Metric, NumberDataPoint, ScopeMetrics, Sum, metric, number_data_point,
+};
 
-use super::otlp::{AGGREGATION_TEMPORALITY_CUMULATIVE, Metric, NumberDataPoint, Points, ScopeItems, unix_nano};
+use super::otlp::{collector_scope, key_value, scope_metrics, unix_nano};
 use super::pipelines::{Exporter, Fault, Pipelines, SIGNALS, kind};
-use crate::message::key_value;
 use crate::plan::OwnMetrics;
 
 /// The items of each signal, as the names of metrics call them.
@@ -38,7 +40,7 @@ struct Scope(BTreeMap<String, Vec<NumberDataPoint>>);
 
 impl Metrics {
     /// Returns all metrics. As in a real collector, a counter appears with its first use.
-    pub(super) fn scopes(&self, pipelines: &Pipelines) -> Vec<ScopeItems> {
+    pub(super) fn scopes(&self, pipelines: &Pipelines) -> Vec<ScopeMetrics> {
         let [mut receivers, mut processors, mut exporters] = [(); 3].map(|()| Scope::default());
         for ((signal, id), share) in &pipelines.receivers {
             let accepted = self.items(*signal, *share, self.seconds());
@@ -91,7 +93,7 @@ impl Metrics {
         {
             let port = AnyValue { value: Some(any_value::Value::IntValue(i64::from(*port))) };
             attributes.push(key_value("server.address", host));
-            attributes.push(KeyValue { key: "server.port".to_owned(), value: Some(port) });
+            attributes.push(KeyValue { key: "server.port".to_owned(), value: Some(port), ..KeyValue::default() });
         }
         if count > 0.0 {
             scope.add(format!("exporter_{name}_{}", ITEMS[signal]), self.point(count, &attributes));
@@ -110,7 +112,8 @@ impl Metrics {
         let (bytes, cores) = (90e6 + traffic * 20e3, 0.005 + traffic * 25e-6);
         let mut scope = Scope::default();
         for (name, seconds) in [("uptime", self.seconds()), ("cpu_seconds", self.seconds() * cores)] {
-            let point = NumberDataPoint { as_int: None, as_double: Some(seconds), ..self.point(0.0, &[]) };
+            let value = Some(number_data_point::Value::AsDouble(seconds));
+            let point = NumberDataPoint { value, ..self.point(0.0, &[]) };
             scope.add(format!("process_{name}"), point);
         }
         for (name, bytes) in [
@@ -144,9 +147,9 @@ impl Metrics {
         NumberDataPoint {
             start_time_unix_nano: unix_nano(self.started),
             time_unix_nano: unix_nano(self.now),
-            as_double: None,
-            as_int: Some(value as i64),
+            value: Some(number_data_point::Value::AsInt(value as i64)),
             attributes: attributes.to_vec(),
+            ..NumberDataPoint::default()
         }
     }
 }
@@ -156,19 +159,23 @@ impl Scope {
         self.0.entry(name.into()).or_default().push(point);
     }
 
-    fn finish(self, package: &str) -> ScopeItems {
+    fn finish(self, package: &str) -> ScopeMetrics {
         let metrics = self.0.into_iter().map(|(name, data_points)| {
             let is_gauge = ["_queue_", "_in_flight_", "_rss", "_heap_", "_sys_"].iter().any(|part| name.contains(part));
-            let points = Points { data_points, ..Points::default() };
-            let (gauge, sum) = if is_gauge {
-                (Some(points), None)
+            let data = if is_gauge {
+                metric::Data::Gauge(Gauge { data_points })
             } else {
-                let aggregation_temporality = AGGREGATION_TEMPORALITY_CUMULATIVE;
-                (None, Some(Points { aggregation_temporality, is_monotonic: true, ..points }))
+                let aggregation_temporality = AggregationTemporality::Cumulative.into();
+                metric::Data::Sum(Sum { data_points, aggregation_temporality, is_monotonic: true })
             };
-            let (description, unit) = (DESCRIPTION.to_owned(), "{item}".to_owned());
-            Metric { name: format!("otelcol_{name}"), description, unit, gauge, sum }
+            Metric {
+                name: format!("otelcol_{name}"),
+                description: DESCRIPTION.to_owned(),
+                unit: "{item}".to_owned(),
+                data: Some(data),
+                ..Metric::default()
+            }
         });
-        ScopeItems::new(package, metrics)
+        scope_metrics(collector_scope(package), metrics.collect())
     }
 }

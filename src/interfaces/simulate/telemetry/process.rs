@@ -1,13 +1,13 @@
 //! One process of a simulated collector. Its reports are functions of its start and of the current time.
 
-use ampora_proto::wire::KeyValue;
 use ampora_time::WallTime;
+use opentelemetry_proto::tonic::common::v1::KeyValue;
+use opentelemetry_proto::tonic::logs::v1::{LogRecord, SeverityNumber};
 
 use super::Launch;
 use super::metrics::Metrics;
-use super::otlp::{self, LogRecord, SEVERITY_ERROR, SEVERITY_INFO, ScopeItems};
+use super::otlp::{self, key_value};
 use super::pipelines::{Fault, SIGNALS};
-use crate::message::key_value;
 use crate::plan::OwnMetrics;
 
 #[derive(Debug)]
@@ -25,7 +25,7 @@ impl<'a> Process<'a> {
     /// Encodes the export of own metrics at `now`.
     pub(super) fn metrics(&self, now: WallTime) -> Vec<u8> {
         let metrics = Metrics { settings: self.settings, started: self.started, now };
-        otlp::encode_request(self.resource(), metrics.scopes(&self.launch.pipelines))
+        otlp::encode_metrics(self.resource(), metrics.scopes(&self.launch.pipelines))
     }
 
     /// Encodes the lines that a collector logs when it starts.
@@ -35,7 +35,7 @@ impl<'a> Process<'a> {
             "Starting extensions...",
             "Everything is ready. Begin running and processing data.",
         ];
-        self.log(texts.map(|text| line(self.started, SEVERITY_INFO, text, Vec::new())).into())
+        self.log(texts.map(|text| line(self.started, SeverityNumber::Info, text, Vec::new())).into())
     }
 
     /// Encodes one line for each exporter that loses data. Returns `None` if none does.
@@ -45,12 +45,12 @@ impl<'a> Process<'a> {
             let (severity, text, error) =
                 match exporter.fault.filter(|_| self.settings.items_per_second[*signal] > 0)? {
                     Fault::UnknownHost => (
-                        SEVERITY_INFO,
+                        SeverityNumber::Info,
                         "Exporting failed. Will retry the request after interval.",
                         format!("dial tcp: lookup {host}: no such host"),
                     ),
                     Fault::Rejected => (
-                        SEVERITY_ERROR,
+                        SeverityNumber::Error,
                         "Exporting failed. Dropping data.",
                         "not retryable error: the backend responded with HTTP Status Code 401".to_owned(),
                     ),
@@ -63,7 +63,7 @@ impl<'a> Process<'a> {
     }
 
     fn log(&self, lines: Vec<LogRecord>) -> Vec<u8> {
-        otlp::encode_request(self.resource(), vec![ScopeItems::new("service", lines)])
+        otlp::encode_logs(self.resource(), otlp::collector_scope("service"), lines)
     }
 
     fn resource(&self) -> Vec<KeyValue> {
@@ -78,7 +78,12 @@ impl<'a> Process<'a> {
     }
 }
 
-fn line(at: WallTime, severity_number: i32, text: &str, attributes: Vec<KeyValue>) -> LogRecord {
-    let (time_unix_nano, body) = (otlp::unix_nano(at), key_value("", text).value);
-    LogRecord { time_unix_nano, severity_number, body, attributes, ..LogRecord::default() }
+fn line(at: WallTime, severity: SeverityNumber, text: &str, attributes: Vec<KeyValue>) -> LogRecord {
+    LogRecord {
+        time_unix_nano: otlp::unix_nano(at),
+        severity_number: severity.into(),
+        body: Some(otlp::string_value(text)),
+        attributes,
+        ..LogRecord::default()
+    }
 }

@@ -1,13 +1,13 @@
 //! The made-up logs of four services, and the counts of records by service.
 
 use ampora_time::WallTime;
+use opentelemetry_proto::tonic::logs::v1::{LogRecord, SeverityNumber};
+use opentelemetry_proto::tonic::metrics::v1::{
+    AggregationTemporality, Metric, NumberDataPoint, Sum, metric, number_data_point,
+};
 use serde_json::Value;
 
-use super::otlp::{
-    AGGREGATION_TEMPORALITY_DELTA, LogRecord, Metric, NumberDataPoint, Points, SEVERITY_ERROR, SEVERITY_INFO,
-    ScopeItems, encode_request, unix_nano,
-};
-use crate::message::key_value;
+use super::otlp::{encode_logs, encode_metrics, key_value, scope_metrics, string_value, unix_nano};
 
 const HEALTH_ROUTE: &str = "/healthz";
 const FILE_ATTRIBUTE: &str = "log.file.path";
@@ -16,12 +16,12 @@ const FILE_ATTRIBUTE: &str = "log.file.path";
 pub(super) const PERCENT_WITHOUT_HEALTH_CHECKS: f64 = 88.0;
 
 /// The number and the name of a severity.
-type Level = (i32, &'static str);
+type Level = (SeverityNumber, &'static str);
 
-const DEBUG: Level = (5, "DEBUG");
-const INFO: Level = (SEVERITY_INFO, "INFO");
-const WARN: Level = (13, "WARN");
-const ERROR: Level = (SEVERITY_ERROR, "ERROR");
+const DEBUG: Level = (SeverityNumber::Debug, "DEBUG");
+const INFO: Level = (SeverityNumber::Info, "INFO");
+const WARN: Level = (SeverityNumber::Warn, "WARN");
+const ERROR: Level = (SeverityNumber::Error, "ERROR");
 
 /// A kind of record: its percentage of all logs, its level, its route, and its body, in which `#` stands for a number.
 type Line = (u32, Level, &'static str, &'static str);
@@ -75,7 +75,7 @@ impl Cleaning {
     pub(super) fn logs(self, records: u32, now: WallTime) -> Vec<u8> {
         let requests = SERVICES.map(|(service, lines)| {
             let lines = self.kept(lines).flat_map(|line| std::iter::repeat_n(line, (records * line.0 / 100) as usize));
-            let records = lines.zip(0..).map(|(&(_, (severity_number, level), route, body), index)| {
+            let records = lines.zip(0..).map(|(&(_, (severity, level), route, body), index)| {
                 let number = 100_000 + (now.as_ms() + index * 7_919) % 900_000;
                 let mut attributes = vec![key_value("http.route", route)];
                 if !self.deletes_file {
@@ -83,15 +83,16 @@ impl Cleaning {
                 }
                 LogRecord {
                     time_unix_nano: unix_nano(now - number % 1_000),
-                    severity_number,
+                    severity_number: severity.into(),
                     severity_text: level.to_owned(),
-                    body: key_value("", &body.replace('#', &number.to_string())).value,
+                    body: Some(string_value(&body.replace('#', &number.to_string()))),
                     attributes,
+                    ..LogRecord::default()
                 }
             });
             let mut records = Vec::from_iter(records);
             records.sort_by_key(|record| record.time_unix_nano);
-            encode_request(vec![key_value("service.name", service)], vec![ScopeItems::named(String::new(), records)])
+            encode_logs(vec![key_value("service.name", service)], String::new(), records)
         });
         requests.concat()
     }
@@ -118,12 +119,13 @@ pub fn made_up_logs(hundreds: u32, now: WallTime) -> Vec<u8> {
 /// Encodes what `count` connectors export. Each count is the index of an exit, a service and its number of records.
 pub fn encode_counts<'a>(counts: impl Iterator<Item = (usize, &'a str, i64)>, now: WallTime) -> Vec<u8> {
     let requests = counts.flat_map(|(exit, service, records)| {
-        let point = NumberDataPoint { time_unix_nano: unix_nano(now), as_int: Some(records), ..Default::default() };
-        let aggregation_temporality = AGGREGATION_TEMPORALITY_DELTA;
-        let sum = Some(Points { data_points: vec![point], aggregation_temporality, is_monotonic: true });
+        let value = Some(number_data_point::Value::AsInt(records));
+        let point = NumberDataPoint { time_unix_nano: unix_nano(now), value, ..NumberDataPoint::default() };
+        let aggregation_temporality = AggregationTemporality::Delta.into();
+        let sum = Sum { data_points: vec![point], aggregation_temporality, is_monotonic: true };
+        let count = Metric { name: exit.to_string(), data: Some(metric::Data::Sum(sum)), ..Metric::default() };
         let scope = "github.com/open-telemetry/opentelemetry-collector-contrib/connector/countconnector".to_owned();
-        let scope = ScopeItems::named(scope, [Metric { name: exit.to_string(), sum, ..Metric::default() }]);
-        encode_request(vec![key_value("service.name", service)], vec![scope])
+        encode_metrics(vec![key_value("service.name", service)], vec![scope_metrics(scope, vec![count])])
     });
     requests.collect()
 }
