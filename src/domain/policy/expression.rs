@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use ampora_collector::inventory::misspelling;
+use ampora_collector::yaml::SyntaxError;
 use ampora_fleet::state::limits::EXPRESSION_BYTES_MAX;
 use cel::common::ast::operators::{INDEX, LOGICAL_AND};
 use cel::common::ast::{CallExpr, EntryExpr, Expr, LiteralValue};
@@ -44,23 +45,9 @@ const PATTERN_BYTES_MAX: usize = 32 * 1024;
 const CHARGE: &str = "@charge";
 const MATCHES: &str = "@matches";
 
-/// A mistake in an expression.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}, column {column}: {message}")]
-pub struct SyntaxError {
-    /// The line, starting at 1.
-    pub line: usize,
-    /// The column, starting at 1.
-    pub column: usize,
-    /// The description.
-    pub message: String,
-}
-
-impl SyntaxError {
-    /// Returns a mistake that has no particular position.
-    pub(crate) fn of_all(message: impl Display) -> Self {
-        Self { line: 1, column: 1, message: message.to_string() }
-    }
+/// Returns an error that has no particular position.
+pub(crate) fn error_at_start(message: impl Display) -> SyntaxError {
+    SyntaxError { line: 1, column: 1, message: message.to_string() }
 }
 
 /// The result of an evaluation.
@@ -130,13 +117,12 @@ impl Expression {
 
     fn parse(text: &str, variables: &[&str]) -> Result<Self, SyntaxError> {
         if text.len() > EXPRESSION_BYTES_MAX {
-            return Err(SyntaxError::of_all(format!("an expression can have {EXPRESSION_BYTES_MAX} bytes")));
+            return Err(error_at_start(format!("an expression can have {EXPRESSION_BYTES_MAX} bytes")));
         }
         thread::scope(|scope| {
             let parser = thread::Builder::new().stack_size(PARSER_STACK_BYTES);
-            let parser =
-                parser.spawn_scoped(scope, || Self::parse_here(text, variables)).map_err(SyntaxError::of_all)?;
-            parser.join().map_err(|_| SyntaxError::of_all("the expression cannot be read"))?
+            let parser = parser.spawn_scoped(scope, || Self::parse_here(text, variables)).map_err(error_at_start)?;
+            parser.join().map_err(|_| error_at_start("the expression cannot be read"))?
         })
     }
 
@@ -175,7 +161,7 @@ impl Expression {
             clauses.push(Clause { expr, reads, is_per_component: is_all && reads[2..] == [1, 0] });
         }
         let (patterns, left) = (rewriter.patterns, Arc::new(AtomicUsize::new(BUDGET)));
-        add_functions(&mut env, &left, patterns).map_err(SyntaxError::of_all)?;
+        add_functions(&mut env, &left, patterns).map_err(error_at_start)?;
         Ok(Self { clauses, text: text.into(), env: Arc::new(env), left })
     }
 

@@ -11,6 +11,7 @@ use ampora_collector::files::{check_files, holds_for_part};
 use ampora_collector::inventory::{self, Entry, Inventory};
 use ampora_collector::parts::{Merged, Origin};
 use ampora_collector::template::Place;
+use ampora_collector::yaml::SyntaxError;
 use ampora_fleet::records::{Policy, PolicyMode};
 use ampora_fleet::selector::Selector;
 use serde_json::{Value, json};
@@ -141,7 +142,7 @@ impl Judge {
                     policy.groups.as_deref().map(Expression::of_groups).transpose()?,
                 ))
             };
-            match parsed.get_or_init(|| parse().map_err(|error: crate::SyntaxError| error.to_string())) {
+            match parsed.get_or_init(|| parse().map_err(|error: SyntaxError| error.to_string())) {
                 Ok((expression, groups)) => case.add_policy(number, policy, expression, groups.as_ref()),
                 Err(reason) => case.record(number, policy, true, &Verdict::Failed(reason.clone()), None),
             }

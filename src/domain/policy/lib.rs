@@ -12,11 +12,11 @@ use std::sync::LazyLock;
 
 use ampora_api_types::checks::{Finding, Severity};
 use ampora_api_types::policies::{self as rest, LibraryPolicy, NewPolicy, Violation};
+use ampora_collector::yaml::SyntaxError;
 use ampora_fleet::records::{Policy, PolicyMode};
 use ampora_fleet::state::limits::DETAIL_BYTES_MAX;
 
-use self::expression::Expression;
-pub use self::expression::SyntaxError;
+use self::expression::{Expression, error_at_start};
 pub use self::judge::{Case, Facts, Files, Judge};
 pub use self::values::{change_value, described_group, group_value};
 
@@ -31,7 +31,7 @@ pub static LIBRARY: LazyLock<Vec<LibraryPolicy>> =
 pub fn parse(name: &str, request: NewPolicy) -> Result<Policy, (&'static str, SyntaxError)> {
     let NewPolicy { expression, message, mode, groups, team } = request;
     if message.trim().is_empty() || message.len() > DETAIL_BYTES_MAX {
-        return Err(("message", SyntaxError::of_all(format!("the message must have 1 to {DETAIL_BYTES_MAX} bytes"))));
+        return Err(("message", error_at_start(format!("the message must have 1 to {DETAIL_BYTES_MAX} bytes"))));
     }
     Expression::of_policy(&expression).map_err(|error| ("expression", error))?;
     groups.as_deref().map(Expression::of_groups).transpose().map_err(|error| ("groups", error))?;

@@ -25,7 +25,7 @@ pub struct YamlSummary {
     pub has_more_documents: bool,
 }
 
-/// An error that prevents a collector from reading a file.
+/// An error at a position in a collector's file or in a policy's expression.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}, column {column}: {message}")]
 pub struct SyntaxError {
