@@ -171,7 +171,12 @@ impl Rollout {
 
     /// Returns `true` if the rollout has not ended.
     pub fn is_open(&self) -> bool {
-        self.is_active() || self.state == RolloutState::RollingBack
+        self.is_active() || self.is_rolling_back()
+    }
+
+    /// Returns `true` if a rollback has begun and has not ended.
+    pub fn is_rolling_back(&self) -> bool {
+        self.state == RolloutState::RollingBack
     }
 
     /// Returns `true` if the rollout is open and not rolling back.

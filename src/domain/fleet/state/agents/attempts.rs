@@ -192,7 +192,7 @@ impl Fleet {
         // If several groups have the release, the offer belongs to the rollout that can take it back.
         let can_take_back = |rollout: &Rollout| match &desired.group {
             Some(group) => group.rollout == Some(rollout.id) && rollout.settled_at.is_none(),
-            None => rollout.is_open() && !rollout.is_active(),
+            None => rollout.is_rolling_back(),
         };
         let maker = recent()
             .find(|rollout| self.has_level_2() && can_take_back(rollout))
@@ -259,7 +259,7 @@ impl Fleet {
     }
 
     fn is_rolling_back(&self, attempt: &Attempt) -> bool {
-        self.rollout_of(attempt).is_some_and(|rollout| rollout.is_open() && !rollout.is_active())
+        self.rollout_of(attempt).is_some_and(|rollout| rollout.is_rolling_back())
     }
 
     /// Returns the last release that the agent has really run, and that has not been withdrawn from it.
