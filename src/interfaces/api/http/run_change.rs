@@ -200,19 +200,16 @@ async fn propose(api: &Api, write: &WriteRequest, view: &View, mut planned: Plan
     if planned.effect.needs_comment {
         return Err(comment_required("/query/comment", planned.effect.notes.first().map_or("", String::as_str)));
     }
-    let named: Vec<_> = write.caller.named.iter().map(|name| name.text().clone()).collect();
-    let mut account = planned.account(named.clone());
-    if let Some(account) = &account {
+    if let Some(fingerprint) = planned.request_fingerprint() {
         // `apply` may run every minute, and must not write to the log each time.
         let team = write.caller.team.as_ref();
-        if let Some(existing) = view.fleet.repeated_request(account.fingerprint, team, api.deadline_time()) {
+        if let Some(existing) = view.fleet.repeated_request(fingerprint, team, api.deadline_time()) {
             return Ok(Outcome::Requested(existing.id));
         }
-    }
-    if account.is_some() {
         planned.effect.replays = replay_change(api, write, &view.fleet, &planned).await;
-        account = planned.account(named);
     }
+    let named: Vec<_> = write.caller.named.iter().map(|name| name.text().clone()).collect();
+    let account = planned.account(named);
     for (hash, files) in &planned.new_files {
         stage_files(api, write, *hash, files).await?;
     }

@@ -93,12 +93,18 @@ impl ChangeContext<'_> {
 }
 
 impl Planned {
+    /// Returns the fingerprint of [`Self::account`], without the cost of encoding the description.
+    pub fn request_fingerprint(&self) -> Option<[u8; 32]> {
+        let draft = self.draft.as_ref()?;
+        self.change.emergency.is_none().then(|| self.change.fingerprint(draft.secret))
+    }
+
     /// Returns the account with which the change has to be requested; `None` if it may be made at once. `named` are
     /// the people whom the requester's JWT names.
     pub fn account(&self, named: Vec<Arc<str>>) -> Option<Account> {
-        let Draft { title, comment, description, secret } = self.draft.as_ref()?;
-        self.change.emergency.is_none().then(|| Account {
-            fingerprint: self.change.fingerprint(*secret),
+        let Draft { title, comment, description, .. } = self.draft.as_ref()?;
+        Some(Account {
+            fingerprint: self.request_fingerprint()?,
             title: truncate_bytes(title, DETAIL_BYTES_MAX).into(),
             comment: Arc::clone(comment),
             description: encode(Description { effect: self.effect.clone(), named, ..description.clone() }).into(),

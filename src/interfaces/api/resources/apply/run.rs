@@ -40,7 +40,7 @@ impl Run<'_> {
         let context = self.api.change_context_for(self.write.step_origin(), self.write.caller.role);
         let (start, mut others, mut wanted) = (self.api.backend.view(), ApplyResult::default(), Vec::new());
         let mut next = |planned: &Planned| {
-            wanted.extend(planned.account(Vec::new()).map(|account| account.fingerprint));
+            wanted.extend(planned.request_fingerprint());
             View { applied_index: planned.after.applied_index + 1, fleet: planned.after.fleet.clone() }
         };
         let (mut view, before) = self.plan_objects(&context, start.clone(), Phase::Before, &mut others).await?;
