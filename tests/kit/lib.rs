@@ -24,7 +24,7 @@ pub use process::{Output, Process, memory_bytes};
 #[cfg(feature = "provider")]
 pub use provider::TestProvider;
 pub use rustix::process::Signal;
-pub use wait::{Outcome, Stopwatch, TIMEOUT, TimedOut, Wait, eventually, pause, within};
+pub use wait::{NEXT_WRITE_WITHIN, Outcome, Stopwatch, TIMEOUT, TimedOut, Wait, eventually, pause, within};
 
 /// Returns the absolute path of a file of this repository.
 pub fn source(path: &str) -> std::path::PathBuf {

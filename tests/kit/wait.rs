@@ -7,6 +7,10 @@ use std::time::{Duration, Instant};
 /// Time limit for things that normally take a moment. Even on a very busy machine, only a hang reaches it.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Time limit for the first write after a cluster has lost its leader or regained its quorum. After a kill of the
+/// leader, it normally takes 0.9 to 1.7 s; the limit allows for a busy machine.
+pub const NEXT_WRITE_WITHIN: Duration = Duration::from_secs(20);
+
 /// The usual pause between two checks of a condition.
 const INTERVAL: Duration = Duration::from_millis(20);
 

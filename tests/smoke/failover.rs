@@ -1,16 +1,10 @@
 //! Tests that a cluster of three nodes survives the loss of its leader, and changes of its membership.
 
-use std::time::Duration;
-
 use ampora_api_types::cluster::NodeRole;
 use ampora_api_types::groups::LIST_GROUPS;
-use ampora_test_kit::Cluster;
+use ampora_test_kit::{Cluster, NEXT_WRITE_WITHIN};
 
 use crate::AMPORA;
-
-/// Time limit for the first write after the leader was killed. It normally takes 0.9 to 1.7 s; the limit allows for a
-/// busy machine.
-const NEXT_WRITE_WITHIN: Duration = Duration::from_secs(20);
 
 #[test]
 fn three_nodes_accept_writes_anywhere_and_survive_each_failure() {

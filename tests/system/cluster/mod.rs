@@ -25,12 +25,9 @@ mod versions;
 use std::time::Duration;
 
 use ampora_api_types::client::CallError;
-use ampora_test_kit::{requests, within};
+use ampora_test_kit::{NEXT_WRITE_WITHIN, requests, within};
 
 use crate::AMPORA;
-
-/// Time limit for the first write after the quorum has returned. It allows for a busy machine.
-const NEXT_WRITE_WITHIN: Duration = Duration::from_secs(20);
 
 /// Time limit for a killed node's liveness lease to expire: `dispatch.ownership_ttl_seconds` plus a margin.
 const DEAD_WITHIN: Duration = Duration::from_secs(40);
