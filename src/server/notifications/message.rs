@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ampora_fleet::records::{Alert, Incident, MessageFormat, Notice, NoticeKind, RevisionName, Subject};
+use ampora_text::counted;
 use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
 use aws_lc_rs::digest::{SHA256, digest};
@@ -179,7 +180,7 @@ fn approval_reason(title: Option<&str>, actor: Option<&str>, comment: &str) -> S
 }
 
 fn agents(count: u32) -> String {
-    format!("{count} agent{}", if count == 1 { "" } else { "s" })
+    counted(count, "agent", "agents")
 }
 
 fn escape_for_slack(text: &str) -> String {

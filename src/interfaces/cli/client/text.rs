@@ -2,6 +2,7 @@
 
 pub(super) use ampora_base::terminal::escape;
 use ampora_base::terminal::is_terminal_control;
+use ampora_text::{counted, truncate_chars};
 use ampora_time::WallTime;
 use comfy_table::{Table, presets};
 use serde_json::Value;
@@ -49,18 +50,13 @@ pub(super) fn truncate(text: &str, chars_max: usize) -> String {
     if text.chars().count() <= chars_max {
         return text.to_owned();
     }
-    let prefix: String = text.chars().take(chars_max.saturating_sub(1)).collect();
+    let prefix = truncate_chars(text, chars_max.saturating_sub(1));
     format!("{}…", prefix.trim_end())
-}
-
-/// Formats a count with its noun, such as `1 agent` or `2 agents`.
-pub(super) fn counted(count: u64, singular: &str, plural: &str) -> String {
-    format!("{count} {}", if count == 1 { singular } else { plural })
 }
 
 /// Formats a number of agents with its noun.
 pub(super) fn agents_text(count: usize) -> String {
-    counted(count as u64, "agent", "agents")
+    counted(count, "agent", "agents")
 }
 
 /// Formats a table, or `empty_text` if there are no rows. Lines are not wrapped, so that UIDs can be

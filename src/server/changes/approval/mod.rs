@@ -17,6 +17,7 @@ use ampora_fleet::records::{Account, Approval, Objection, ObjectionCause, Releas
 use ampora_fleet::state::limits::{DESCRIPTION_BYTES_MAX, DETAIL_BYTES_MAX};
 use ampora_raft::View;
 use ampora_rollouts::impact::{Impact, PartSet, Switch};
+use ampora_text::truncate_bytes;
 use futures_util::future::BoxFuture;
 use serde_json::json;
 
@@ -91,13 +92,19 @@ impl ChangeContext<'_> {
 }
 
 impl Planned {
+    /// Returns the fingerprint of [`Self::account`], without the cost of encoding the description.
+    pub fn request_fingerprint(&self) -> Option<[u8; 32]> {
+        let draft = self.draft.as_ref()?;
+        self.change.emergency.is_none().then(|| self.change.fingerprint(draft.secret))
+    }
+
     /// Returns the account with which the change has to be requested; `None` if it may be made at once. `named` are
     /// the people whom the requester's JWT names.
     pub fn account(&self, named: Vec<Arc<str>>) -> Option<Account> {
-        let Draft { title, comment, description, secret } = self.draft.as_ref()?;
-        self.change.emergency.is_none().then(|| Account {
-            fingerprint: self.change.fingerprint(*secret),
-            title: title[..title.floor_char_boundary(DETAIL_BYTES_MAX)].into(),
+        let Draft { title, comment, description, .. } = self.draft.as_ref()?;
+        Some(Account {
+            fingerprint: self.request_fingerprint()?,
+            title: truncate_bytes(title, DETAIL_BYTES_MAX).into(),
             comment: Arc::clone(comment),
             description: encode(Description { effect: self.effect.clone(), named, ..description.clone() }).into(),
         })
@@ -199,5 +206,5 @@ pub fn parse_comment(text: Option<&str>) -> Result<Arc<str>, ChangeError> {
         return Err(ChangeError::invalid("/comment", format!("a comment can have {DETAIL_BYTES_MAX} bytes")));
     }
     let text = ampora_redact::text(text);
-    Ok(text[..text.floor_char_boundary(DETAIL_BYTES_MAX)].into())
+    Ok(truncate_bytes(&text, DETAIL_BYTES_MAX).into())
 }

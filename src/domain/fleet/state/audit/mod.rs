@@ -20,6 +20,7 @@ pub(crate) mod trim_audit;
 use std::sync::Arc;
 
 use ampora_ids::{InstanceUid, ReleaseId};
+use ampora_text::truncate_bytes;
 pub use json::Json;
 
 use super::Fleet;
@@ -42,7 +43,7 @@ pub(super) struct AuditedChange {
 impl AuditedChange {
     /// Describes an event that no operator caused, and that no team sees.
     pub(super) fn event(action: AuditAction, target: &str, after: Json) -> Self {
-        let target = target[..target.floor_char_boundary(TEXT_BYTES_MAX)].into();
+        let target = truncate_bytes(target, TEXT_BYTES_MAX).into();
         Self { team: None, action, target, before: Json::Null, after, subject: AuditSubject::default() }
     }
 }

@@ -93,7 +93,7 @@ impl Fleet {
 
     /// Stores a rollout with a new state.
     pub(super) fn set_rollout_state(&mut self, cx: &mut Context<'_>, it: Rollout, state: RolloutState, reason: &str) {
-        let reason = reason[..reason.floor_char_boundary(DETAIL_BYTES_MAX)].into();
+        let reason = truncate_bytes(reason, DETAIL_BYTES_MAX).into();
         self.put_rollout(
             cx,
             Rollout { state, reason, changed_at: cx.wall_time, changed_at_fleet: cx.fleet_time, ..it },
