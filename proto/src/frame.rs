@@ -120,7 +120,8 @@ pub fn peek_uid(payload: &Bytes) -> Option<InstanceUid> {
 pub fn decode_http(body: Bytes) -> Result<Incoming, Box<Malformed>> {
     let mut message = Box::<wire::AgentToServer>::default();
     if let Err(error) = message.merge(body.clone()) {
-        let (detail, uid) = (Some(error.to_string()), scan::uid(&body));
+        let detail = Some(error.to_string());
+        let uid = scan::uid(&body);
         return Err(malformed(MalformedReason::Protobuf, detail, uid));
     }
     match Uuid::from_slice(&message.instance_uid) {

@@ -164,7 +164,8 @@ impl Consensus {
         let is_log_empty = state.last_log_id.is_none();
         let mut machine = StateMachine::load(store.clone(), sink, last_index).map_err(StartError::Load)?;
         let log_usage = machine.limit_log(config.log);
-        let (view, agreement) = (machine.view(), machine.agreement());
+        let view = machine.view();
+        let agreement = machine.agreement();
         let may_elect = config.begin != BootstrapMode::Rebuild;
         let settings = Arc::new(settings(may_elect)?);
         let node = config.node.0;

@@ -118,7 +118,8 @@ impl StateMachine {
             self.agreement.record_leader_digest(digest);
         }
         if note.takes_digest {
-            let (fleet, agreement) = (self.fleet.clone(), self.agreement.clone());
+            let fleet = self.fleet.clone();
+            let agreement = self.agreement.clone();
             spawn_detached(move || agreement.record_own_digest((index, fleet.compute_digest())));
         }
     }
@@ -215,7 +216,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         snapshot: SnapshotData,
     ) -> Result<(), io::Error> {
         let state = AppliedState { last: meta.last_log_id, membership: meta.last_membership.clone() };
-        let (store, new_state) = (self.store.clone(), state.clone());
+        let store = self.store.clone();
+        let new_state = state.clone();
         // This may take seconds, and consensus must stay responsive.
         let fleet = offload(move || install(&*store, &new_state, &snapshot)).await??;
         self.state = state;

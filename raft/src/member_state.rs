@@ -68,7 +68,8 @@ impl RaftResponse {
 impl Consensus {
     /// Returns what this member has recorded about `node`.
     pub(super) fn member_state(&self, node: NodeId) -> MemberState {
-        let (status, view) = (self.status(), self.view());
+        let status = self.status();
+        let view = self.view();
         let fleet = &view.fleet;
         let matched = status.matched.iter().find(|(member, _)| *member == node);
         // Only committed entries count: the member may have rightly removed uncommitted ones from its log.
@@ -110,7 +111,8 @@ fn can_commit_without(status: &RaftStatus, fleet: &Fleet, node: NodeId) -> Resul
     }
     let others = status.voters.iter().filter(|voter| **voter != node);
     let live = others.filter(|voter| fleet.node(**voter).is_some_and(|record| record.live));
-    let (live, voters) = (live.count(), status.voters.len());
+    let live = live.count();
+    let voters = status.voters.len();
     let majority = voters / 2 + 1;
     if live >= majority {
         return Ok(());

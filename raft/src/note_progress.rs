@@ -95,7 +95,8 @@ impl Consensus {
         let mut recorded = RecordedProgress::default();
         loop {
             period.tick().await;
-            let (status, view) = (self.status(), self.view());
+            let status = self.status();
+            let view = self.view();
             if status.leader != Some(status.node) || !status.quorum {
                 recorded = RecordedProgress::default();
                 continue;
@@ -104,7 +105,8 @@ impl Consensus {
             if is_alone {
                 continue;
             }
-            let (now, own_digest) = (self.clock.boot_time(), self.agreement.own_digest());
+            let now = self.clock.boot_time();
+            let own_digest = self.agreement.own_digest();
             let Some(note) = recorded.take_due(now, &status, &view.fleet, own_digest) else {
                 continue;
             };

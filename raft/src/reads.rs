@@ -113,7 +113,8 @@ impl Consensus {
     /// A result is `None` if there is no such record. An unreadable record fails only its own result.
     pub fn read_audit(&self, numbers: RangeInclusive<u64>) -> BoxFuture<'_, Vec<io::Result<Option<Arc<AuditRecord>>>>> {
         Box::pin(async move {
-            let (store, to_read) = (self.store.clone(), numbers.clone());
+            let store = self.store.clone();
+            let to_read = numbers.clone();
             let read = move || to_read.map(|seq| read_record(&*store, seq)).collect();
             let results = offload(read).await;
             results.unwrap_or_else(|error| {

@@ -110,7 +110,8 @@ impl Consensus {
     }
 
     async fn receive_snapshot_part(&self, from: NodeId, part: SnapshotPart) -> Response {
-        let (vote, meta) = (part.vote, part.meta.clone());
+        let vote = part.vote;
+        let meta = part.meta.clone();
         let assembled = self.incoming.lock().add_part(from, part);
         let rows = match assembled {
             Ok(Some(rows)) => rows,

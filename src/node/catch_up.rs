@@ -114,7 +114,8 @@ pub(super) async fn watch(consensus: Consensus, lag: LagStatus, stop: Cancellati
         if !was_behind {
             tracing::error!(applied, committed, "this node has fallen behind its cluster and reports not ready");
         }
-        let (entries, seconds) = (committed.saturating_sub(applied), lag_ms / 1_000);
+        let entries = committed.saturating_sub(applied);
+        let seconds = lag_ms / 1_000;
         lag.set(Some(format!("this node is {entries} entries behind its cluster, for {seconds} s")));
     }
 }

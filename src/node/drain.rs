@@ -144,7 +144,8 @@ async fn drain(time_limit: Duration, server: &AgentServer, tasks: NodeTasks, rea
 
 /// Releases the named leases and transfers leadership. Sessions stay valid until they are closed.
 async fn hand_over(server: &AgentServer) {
-    let (node, epoch) = (server.node.id, server.node.liveness.epoch());
+    let node = server.node.id;
+    let epoch = server.node.liveness.epoch();
     let drain = DrainNode { node, epoch };
     let origin = origin::of_node(node);
     if let Err(error) = server.node.consensus.propose(origin, drain).await {
@@ -159,7 +160,8 @@ async fn hand_over(server: &AgentServer) {
 
 /// Ends this node's registration (its epoch), so that peers need not wait for its liveness lease to expire.
 async fn leave(server: &AgentServer) {
-    let (node, epoch) = (server.node.id, server.node.liveness.epoch());
+    let node = server.node.id;
+    let epoch = server.node.liveness.epoch();
     let leave = LeaveNode { node, epoch };
     let origin = origin::of_node(node);
     if let Err(error) = server.node.consensus.propose(origin, leave).await {

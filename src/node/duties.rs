@@ -134,19 +134,23 @@ pub(super) fn start_backups(config: &Config, server: &Arc<AgentServer>, store: &
 fn start_cluster_duties(config: &Config, server: &Arc<AgentServer>, export_progress: &ExportProgress, duties: &Tasks) {
     rollout::register_metrics();
     let lock_delay = config.dispatch.leader_lease;
-    let (node, flow) = (&server.node, server.flow.clone());
+    let node = &server.node;
+    let flow = server.flow.clone();
     let roll_out = move |lease| rollout::perform(lease, flow.clone());
     leases::spawn(duties, node, TaskName::Rollout, leases::ROLLOUT, lock_delay, roll_out);
     // A repeated message is harmless, so the next holder need not wait. It may have to report the loss of the last one.
-    let (sender, flow) = (Sender::new(config), server.flow.clone());
+    let sender = Sender::new(config);
+    let flow = server.flow.clone();
     let notify = move |lease| notifications::perform(lease, sender.clone(), flow.clone());
     leases::spawn(duties, node, TaskName::Notifications, leases::NOTIFICATIONS, Duration::ZERO, notify);
     leases::spawn(duties, node, TaskName::Deliveries, leases::DELIVERIES, lock_delay, deliveries::perform);
     let rules = fleet::RetentionRules::new(config.agents.forget_after, config.dispatch.ownership_ttl);
     let audit_days = config.audit.retention_days;
-    let (history, export_progress) = (server.reports.history.clone(), export_progress.clone());
+    let history = server.reports.history.clone();
+    let export_progress = export_progress.clone();
     let retain = move |lease: LeaseGuard| {
-        let (history, export_progress) = (history.clone(), export_progress.clone());
+        let history = history.clone();
+        let export_progress = export_progress.clone();
         async move {
             tokio::join!(
                 fleet::perform(lease.clone(), history, rules, export_progress.clone()),

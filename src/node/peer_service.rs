@@ -113,7 +113,8 @@ impl PeerService {
             return Err("it is starting, or waiting for a quorum".to_owned());
         }
         // Check the feature level first, because `prepare_admission` may remove the member that has the same address.
-        let (level, current) = (join.level, consensus.view().fleet.meta().feature_level);
+        let level = join.level;
+        let current = consensus.view().fleet.meta().feature_level;
         if level < current {
             return Err(describe_rejection(&Rejection::LevelTooLow { level, current }).1);
         }

@@ -170,7 +170,8 @@ pub async fn run(
     let peer_service = PeerService::new(stored.map(|identity| identity.node));
     let bootstrap = ampora_cluster::resolve_identity(&config, stored, &peering, &peer_service).await?;
     let node = bootstrap.identity.node;
-    let (changes, lag) = (Changes::new(node), LagStatus::default());
+    let changes = Changes::new(node);
+    let lag = LagStatus::default();
     let settings = startup::consensus_config(&config, bootstrap, &listeners, &peering);
     let journal = Arc::<Journal>::default();
     let effects = super::spans::chain(journal.chain(changes.clone()));

@@ -126,9 +126,11 @@ pub(super) async fn wait_for_cluster(consensus: &Consensus, bootstrap: Bootstrap
         return Ok(());
     };
     // The lineage is 0 until this node has applied the entry that founded the cluster.
-    let (mut waited, mut warn_after) = (Duration::ZERO, WARNING_DELAY);
+    let mut waited = Duration::ZERO;
+    let mut warn_after = WARNING_DELAY;
     loop {
-        let (view, status) = (consensus.view(), consensus.status());
+        let view = consensus.view();
+        let status = consensus.status();
         let lineage = view.fleet.meta().lineage;
         if lineage != 0 && lineage != expected_lineage {
             return Err(RunError::OtherCluster { stored: expected_lineage, found: lineage });
@@ -140,7 +142,8 @@ pub(super) async fn wait_for_cluster(consensus: &Consensus, bootstrap: Bootstrap
             return Ok(());
         }
         if waited >= warn_after {
-            (waited, warn_after) = (Duration::ZERO, (warn_after * 2).min(WARNING_DELAY_MAX));
+            waited = Duration::ZERO;
+            warn_after = (warn_after * 2).min(WARNING_DELAY_MAX);
             tracing::warn!(applied = view.applied_index, "this node has not heard from a leader yet");
         }
         tokio::time::sleep(STARTUP_RETRY_DELAY).await;

@@ -58,7 +58,8 @@ impl UsageMeter {
 
     /// Measures all members.
     pub(super) async fn measure_cluster(self: &Arc<Self>) -> ClusterUsage {
-        let (own_id, view) = (self.history.node, self.server.node.consensus.view());
+        let own_id = self.history.node;
+        let view = self.server.node.consensus.view();
         let others: Vec<Peer> =
             view.fleet.peers().filter(|peer| peer.id != own_id).map(|peer| (**peer).clone()).collect();
         let (local, remote) = tokio::join!(
@@ -99,8 +100,10 @@ impl UsageMeter {
 
     /// Takes the local readings. Blocks, because it visits all agents and reads files.
     fn readings(&self) -> impl Iterator<Item = Reading> + use<> {
-        let (config, server) = (&self.config, &self.server);
-        let (fleet, status) = (&server.node.consensus.view().fleet, server.node.consensus.status());
+        let config = &self.config;
+        let server = &self.server;
+        let fleet = &server.node.consensus.view().fleet;
+        let status = server.node.consensus.status();
         let process = metrics_process::collector::collect();
         let memory_max = memory_limits(Path::new("/")).into_iter().chain(config.node.memory_limit_bytes).min();
         let disk = Disk::new(&config.node.data_dir, None).state().ok().map(|disk| {

@@ -137,7 +137,8 @@ impl Log {
         state: &AppliedState,
         mut apply: impl FnMut(u64, &proposal::Entry),
     ) -> io::Result<LogEnd> {
-        let (mut last, mut voters) = (state.last(), state.voters());
+        let mut last = state.last();
+        let mut voters = state.voters();
         loop {
             let next = last.map_or(0, |id| id.index + 1);
             let entries = self.entries(next, u64::MAX, READ_BYTES_MAX)?;

@@ -71,7 +71,8 @@ impl LogThread {
 
     /// Waits without blocking until a job has ended, or the stall has reached its limit.
     async fn wait(&self, mut ended: oneshot::Receiver<()>) {
-        let (earlier, mut waited) = (*self.stalled.lock(), Duration::ZERO);
+        let earlier = *self.stalled.lock();
+        let mut waited = Duration::ZERO;
         while tokio::time::timeout(SLOW, &mut ended).await.is_err() {
             waited += SLOW;
             if earlier + waited >= self.stall_max {

@@ -94,7 +94,8 @@ pub fn put_new(ops: &mut Vec<Op>, key: &[u8], value: &[u8]) -> io::Result<()> {
 /// # Errors
 /// Fails if the store cannot be read, or if the value is larger than a store may hold.
 pub fn put(kv: &dyn Kv, ops: &mut Vec<Op>, key: &[u8], value: &[u8]) -> io::Result<()> {
-    let (old_part_count, ops_before) = (stored_part_count(kv, key)?, ops.len());
+    let old_part_count = stored_part_count(kv, key)?;
+    let ops_before = ops.len();
     put_new(ops, key, value)?;
     for part in ops.len() - ops_before..old_part_count {
         ops.push(Op::Remove(part_key(key, part)?));

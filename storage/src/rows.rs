@@ -121,7 +121,8 @@ impl Rows {
         rows: impl Iterator<Item = io::Result<(RowKey, Row)>>,
     ) -> io::Result<()> {
         let shared = &*self.shared;
-        let (mut journal, mut generation) = (shared.journal.lock(), shared.generation.write());
+        let mut journal = shared.journal.lock();
+        let mut generation = shared.generation.write();
         {
             let mut pending = shared.pending.lock();
             pending.segments.clear();
@@ -131,7 +132,8 @@ impl Rows {
         let next = generation.wrapping_add(1);
         remove_other_generations(&*shared.kv, *generation)?;
         let header = RowsHeader { generation: next, applied: state.clone(), first: 1, last: 1 };
-        let (mut pages, mut ops) = (Pages::new(&header), Vec::new());
+        let mut pages = Pages::new(&header);
+        let mut ops = Vec::new();
         for row in rows {
             let (key, row) = row?;
             if key.kind().is_disk_only {
@@ -320,7 +322,8 @@ impl RowStore for Rows {
         let ops: usize = change.dirty.iter().map(|key| key.kind().parts_max).sum();
         pending.bytes += bytes;
         pending.puts.extend(change.puts.iter().cloned());
-        let (fleet, keys) = (&change.fleet, change.dirty.iter());
+        let fleet = &change.fleet;
+        let keys = change.dirty.iter();
         let dirty = keys.map(|key| (key.clone(), fleet.row(key)));
         let whole_fleet = pending.is_checkpoint_due.then(|| fleet.clone());
         match pending.segments.back_mut() {

@@ -418,7 +418,8 @@ impl OfferState {
             return None;
         }
         let hash = self.desired()?;
-        (self.has_restarted, self.was_interrupted) = (false, false);
+        self.has_restarted = false;
+        self.was_interrupted = false;
         let previous = self.offer_of(hash);
         // Reset the retry count if the previous process applied the configuration and ran for a while.
         let previous = previous.filter(|offered| !offered.ran_before_restart(now));

@@ -27,7 +27,8 @@ impl Session {
     /// Makes an offer due, although the agent has reported the desired hash.
     pub fn repeat_packages(&mut self) {
         if let Some(packages) = &mut self.packages {
-            (packages.reported, packages.offered) = (None, None);
+            packages.reported = None;
+            packages.offered = None;
         }
     }
 

@@ -122,7 +122,8 @@ impl Session {
             return None;
         }
         let is_switch = to.is_some() != state.has_written_offer || to.is_some() != state.offered.is_some();
-        (state.offered, state.progress) = (to, Progress::Taken);
+        state.offered = to;
+        state.progress = Progress::Taken;
         Some(TelemetryChange { to, kept_hash: self.offers.delivered().filter(|_| is_switch && !has_offer) })
     }
 }

@@ -52,7 +52,8 @@ impl Address {
         let masked = REFERENCE.replace_all(endpoint, |found: &Captures<'_>| "$".repeat(found[0].len()));
         let parts = ADDRESS.captures(&masked)?;
         let shown = |name| parts.name(name).map(|part| shown_references(&endpoint[part.range()]));
-        let (host, scheme) = (shown("host")?, parts.name("scheme").map(|it| it.as_str().to_ascii_lowercase()));
+        let host = shown("host")?;
+        let scheme = parts.name("scheme").map(|it| it.as_str().to_ascii_lowercase());
         let implied_port = match scheme.as_deref() {
             _ if host.ends_with('}') => None,
             Some("http") => Some("80"),

@@ -58,7 +58,9 @@ fn has_managed_labels(root: &YamlNode) -> bool {
 pub(crate) fn check(files: &Files) -> Option<CheckReport> {
     let roots: Vec<_> = files.iter().map(|file| parse(&file.body).filter(is_resource)).collect();
     roots.iter().flatten().next()?;
-    let (mut report, mut findings, mut unchecked) = (CheckReport::default(), Vec::new(), BTreeSet::new());
+    let mut report = CheckReport::default();
+    let mut findings = Vec::new();
+    let mut unchecked = BTreeSet::new();
     for (index, (file, root)) in files.iter().zip(&roots).enumerate() {
         let mut checked = root.as_ref().and_then(|root| check_config(file, root)).unwrap_or_default();
         for mut finding in check_resource(file, root.as_ref()).into_iter().chain(checked.findings.drain(..)) {
@@ -138,7 +140,8 @@ fn check_config(file: &File, root: &YamlNode) -> Option<CheckReport> {
 
 /// Replaces the text before `range` with spaces and drops the text after it, so that the rest keeps its positions.
 fn keep_only(text: &str, range: SourceRange) -> String {
-    let (mut kept, mut at) = (String::new(), (1, 1));
+    let mut kept = String::new();
+    let mut at = (1, 1);
     for character in text.chars() {
         if at >= (range.end_line, range.end_column) {
             break;

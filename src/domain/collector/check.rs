@@ -176,7 +176,8 @@ fn read_merged(files: &[SourceFile<'_>], findings: &mut Findings) -> Option<Yaml
     let mut sorted_files: Vec<(usize, &SourceFile<'_>)> = files.iter().enumerate().collect();
     sorted_files.sort_by_key(|(_, file)| merge_order(file.name));
     let mut merged: Option<YamlNode> = None;
-    let (mut has_unread_file, mut has_foreign_file) = (false, false);
+    let mut has_unread_file = false;
+    let mut has_foreign_file = false;
     for (file_index, file) in sorted_files {
         match (read_file(file.body, file_index, findings), &mut merged) {
             (None, _) => has_unread_file = true,

@@ -63,7 +63,8 @@ pub fn of(files: &Files) -> Destinations {
 /// missing.
 #[must_use]
 pub fn with_labels<'a>(address: &str, label: impl Fn(&str) -> Option<&'a str>) -> Option<String> {
-    let (mut filled, mut end) = (String::new(), 0);
+    let mut filled = String::new();
+    let mut end = 0;
     for reference in references::scan(address).filter(|it| it.kind == ValueKind::Label) {
         filled += &address[end..reference.range.start];
         filled += label(reference.name).or(reference.default)?;
@@ -98,7 +99,8 @@ impl Outlets {
 #[must_use]
 pub fn outlets(files: &Files) -> Outlets {
     let Some(root) = merged(files) else { return Outlets::default() };
-    let (obstacle, topology) = (own_metrics::obstacle(&root).map(|(_, it)| it), Topology::of(&root));
+    let obstacle = own_metrics::obstacle(&root).map(|(_, it)| it);
+    let topology = Topology::of(&root);
     let mut outlets = Outlets { exporters: BTreeMap::new(), obstacle, topology, generated: Prefix::of(&root) };
     for (id, signal) in Destinations::default().used_exporters(&root).into_iter().take(LISTED_MAX) {
         if let Some(address) = first_address(&root, &id, signal) {

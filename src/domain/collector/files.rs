@@ -188,7 +188,8 @@ fn has_content(value: &Value) -> bool {
 }
 
 fn json_error(error: &serde_json::Error) -> SyntaxError {
-    let (line, column) = (error.line(), error.column());
+    let line = error.line();
+    let column = error.column();
     // The message from `serde_json` ends with the position, which is reported separately.
     let suffix = format!(" at line {line} column {column}");
     SyntaxError { line, column, message: error.to_string().replacen(&suffix, "", 1) }

@@ -88,7 +88,10 @@ pub(crate) fn is_read_alike(roots: &[YamlNode]) -> bool {
 #[must_use]
 pub fn of(files: &Files) -> Option<Vec<Inventory>> {
     let file_names: Arc<[String]> = files.iter().map(|file| file.name.clone()).collect();
-    let (mut written, mut own, mut roots, mut secrets) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut written = Vec::new();
+    let mut own = Vec::new();
+    let mut roots = Vec::new();
+    let mut secrets = Vec::new();
     for (index, file) in files.iter().enumerate() {
         let tree = files::written_tree(file, index).ok()?;
         secrets.extend(check::locate_secrets(&yaml::decode_text(&file.body).ok()?, index));
@@ -113,7 +116,8 @@ pub fn of(files: &Files) -> Option<Vec<Inventory>> {
 
 impl Inventory {
     fn of(name: String, root: &YamlNode, secrets: &[SourceRange], file_names: &Arc<[String]>) -> Self {
-        let (outline, mut entries) = (Outline::of(root), Vec::new());
+        let outline = Outline::of(root);
+        let mut entries = Vec::new();
         let skeleton = split(root, &mut Vec::new(), &mut |path, key, node| {
             let kind = ComponentKind::ALL.into_iter().find(|kind| path.len() == 2 && path[0] == kind.section());
             let id = Id::of(key).text;
@@ -127,7 +131,8 @@ impl Inventory {
                 walk(node, &mut Vec::new(), &mut |_, it| own.extend(secrets.iter().filter(|at| holds(it, at))));
                 Usage { kind, id: id.clone(), signals, secrets: own }
             });
-            let (place, file_names) = (place(file_names, key.location), Arc::clone(file_names));
+            let place = place(file_names, key.location);
+            let file_names = Arc::clone(file_names);
             entries.push(Entry {
                 path: path.to_vec(),
                 place,
@@ -195,7 +200,8 @@ impl Entry {
             plain_secrets.extend(secrets.iter().any(|at| holds(node, at)).then(|| path.join("::")));
         });
         let endpoints = self.endpoints().into_iter().map(|Endpoint { host, port, is_loopback, security, .. }| {
-            let (tls, verified) = (security >= Security::Unverified, security == Security::Verified);
+            let tls = security >= Security::Unverified;
+            let verified = security == Security::Verified;
             json!({"host": host, "port": port.unwrap_or(0), "loopback": is_loopback, "tls": tls, "verified": verified})
         });
         Some(json!({

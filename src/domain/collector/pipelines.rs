@@ -52,7 +52,9 @@ pub(crate) fn read(root: &YamlNode) -> Option<Vec<Pipeline>> {
             Some(YamlValue::List(items)) if items.len() <= LIST_LEN_MAX => items.iter().map(literal_id).collect(),
             Some(_) => None,
         };
-        let (receivers, processors, exporters) = (list("receivers")?, list("processors")?, list("exporters")?);
+        let receivers = list("receivers")?;
+        let processors = list("processors")?;
+        let exporters = list("exporters")?;
         if let Some(signal) = id.split('/').next().and_then(Signal::named) {
             found.push(Pipeline { id, signal, receivers, processors, exporters });
         }

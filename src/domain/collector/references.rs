@@ -85,7 +85,8 @@ fn content(rest: &str) -> (&str, usize) {
 
 /// Splits a text into its references, each with the text before it, and the text after the last one.
 pub(crate) fn split(text: &str) -> (Vec<(&str, Written<'_>)>, &str) {
-    let (mut references, mut end) = (Vec::new(), 0);
+    let mut references = Vec::new();
+    let mut end = 0;
     for reference in scan(text) {
         let before = &text[end..reference.range.start];
         end = reference.range.end;

@@ -134,7 +134,8 @@ impl Step {
     }
 
     fn new(root: &YamlNode, section: &str, id: &str, build: &Build) -> Self {
-        let (kind, node) = (type_of(id), pipelines::settings(root, section, id));
+        let kind = type_of(id);
+        let node = pipelines::settings(root, section, id);
         let settings = node.map_or_else(|| "null".to_owned(), |node| document::write(node, &BTreeSet::new()));
         let mut texts = Vec::new();
         node.inspect(|node| node.for_each_text(&mut |text| texts.push(text.to_owned())));
@@ -229,7 +230,8 @@ impl Plan {
             ),
         };
         let exporter = build.name_of("exporters", "otlphttp").cloned().unwrap_or_default();
-        let (lanes, connectors) = (all.iter().map(lane).collect(), connectors.collect());
+        let lanes = all.iter().map(lane).collect();
+        let connectors = connectors.collect();
         Ok(Self { lanes, connectors, earlier_receivers: BTreeSet::new(), exporter })
     }
 
@@ -278,15 +280,16 @@ impl Plan {
             let listener = format!("otlp/replay-{index}");
             root["receivers"][&listener] = json!({"protocols": {"http": {"endpoint": format!("127.0.0.1:{port}")}}});
             let feeders = lane.receivers.iter().filter(|id| self.connects(id)).cloned();
-            let (mut name, mut receivers) = (lane.id.clone(), Vec::from_iter([listener].into_iter().chain(feeders)));
+            let mut name = lane.id.clone();
+            let mut receivers = Vec::from_iter([listener].into_iter().chain(feeders));
             let running = lane.steps.iter().zip(1..).filter(|(step, _)| step.runs());
             let mut pieces: Vec<_> = running.map(|(step, passed)| (Some(&step.id), passed)).collect();
             if receivers.len() > 1 || pieces.is_empty() {
                 pieces.insert(0, (None, 0));
             }
             for (position, (step, passed)) in pieces.iter().enumerate() {
-                let (exporter, next) =
-                    (format!("{}/replay-{index}-{passed}", self.exporter), format!("replay-{index}-{passed}"));
+                let exporter = format!("{}/replay-{index}-{passed}", self.exporter);
+                let next = format!("replay-{index}-{passed}");
                 root["exporters"][&exporter] = json!({
                     format!("{}_endpoint", lane.signal): format!("{sink}/{index}/{passed}"),
                     "compression": "none",
@@ -302,7 +305,8 @@ impl Plan {
                 let exporters = [&[exporter], &onward[..]].concat();
                 root["service"]["pipelines"][&name] =
                     json!({"receivers": receivers, "processors": Vec::from_iter(step), "exporters": exporters});
-                (name, receivers) = (format!("{}/{next}", lane.signal), onward);
+                name = format!("{}/{next}", lane.signal);
+                receivers = onward;
             }
         }
         let steps = self.lanes.iter().flat_map(|lane| &lane.steps).filter(|step| step.runs());
@@ -311,7 +315,9 @@ impl Plan {
             Vec::from_iter(all.iter().map(|(id, settings)| format!("{}: {settings}", Value::from(id.as_str()))))
                 .join(", ")
         };
-        let (processors, connectors, rest) = (section(&processors), section(&connectors), root.to_string());
+        let processors = section(&processors);
+        let connectors = section(&connectors);
+        let rest = root.to_string();
         format!("{{\"processors\": {{{processors}}}, \"connectors\": {{{connectors}}}, {}\n", &rest[1..])
     }
 }

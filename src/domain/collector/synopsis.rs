@@ -78,11 +78,13 @@ pub fn reported_pipelines(effective: &wire::EffectiveConfig) -> Option<PipelineS
             return None;
         }
         // The pipelines are a small part of a report, so only their lines are parsed if they can be cut out.
-        let (mut text, mut path) = (text, &PIPELINES_PATH[..]);
+        let mut text = text;
+        let mut path = &PIPELINES_PATH[..];
         while let [key, rest @ ..] = path
             && let Some(block) = block_below(text, key)
         {
-            (text, path) = (block, rest);
+            text = block;
+            path = rest;
         }
         excerpts.push((Some(text).filter(|text| text.len() <= PARSED_BYTES_MAX)?.to_owned(), path));
     }

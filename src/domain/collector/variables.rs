@@ -149,7 +149,8 @@ impl<'a> Resolver<'a> {
         self.chain.push(name.to_owned());
         // Escapes can double the length.
         let bytes_max = VARIABLES_BYTES_MAX * if notation == Notation::Collector { 2 } else { 1 };
-        let ((references, rest), mut out) = (references::split(text), String::new());
+        let (references, rest) = references::split(text);
+        let mut out = String::new();
         for (before, reference) in references {
             notation.push(&mut out, before);
             if reference.kind == ValueKind::Variable && reference.is_valid() {

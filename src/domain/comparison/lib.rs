@@ -63,7 +63,8 @@ pub fn compare(sign: Sign, new: Rate, control: Rate) -> Answer {
     if sign == Sign::Fault && new.signs > 0 && (control.signs == 0 || is_outvoted) {
         return Answer::Worse;
     }
-    let (new_exposure, control_exposure) = (new.exposure.max(1) as f64, control.exposure as f64);
+    let new_exposure = new.exposure.max(1) as f64;
+    let control_exposure = control.exposure as f64;
     let expected = f64::from(control.signs) * new_exposure / control_exposure;
     if new.signs == 0 || f64::from(new.signs) < FACTOR * expected {
         return Answer::Same;
@@ -77,7 +78,8 @@ pub fn compare(sign: Sign, new: Rate, control: Rate) -> Answer {
 
 /// Returns the probability that at most `others` of `own + others` signs miss a side that each hits with `share`.
 fn chance(own: u32, others: u32, share: f64) -> f64 {
-    let (all, odds) = (f64::from(own) + f64::from(others), ((1.0 - share) / share).ln());
+    let all = f64::from(own) + f64::from(others);
+    let odds = ((1.0 - share) / share).ln();
     // The terms are logarithms, because the first ones are too small for a float.
     let terms = (0..=others).map(f64::from).scan(all * share.ln(), |term, misses| {
         Some(std::mem::replace(term, *term + odds + ((all - misses) / (misses + 1.0)).ln()))

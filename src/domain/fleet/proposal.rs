@@ -275,7 +275,8 @@ impl Proposal {
     /// level.
     pub(crate) fn level(&self) -> u16 {
         // Rust 1.95 miscompiles the recursive form. See findings/rustc-misjudges-recursive-max.sh.
-        let (mut layer, mut level) = (self, self.own_level());
+        let mut layer = self;
+        let mut level = self.own_level();
         while let Some(proposal) = layer.wrapped() {
             layer = proposal;
             level = level.max(layer.own_level());

@@ -31,7 +31,8 @@ impl Packed {
         let Some(code) = self.0.checked_sub(1) else {
             return 0.0;
         };
-        let (mantissa, exponent) = (f64::from(code % MANTISSAS + 100), i32::from(code / MANTISSAS) + MIN_EXPONENT);
+        let mantissa = f64::from(code % MANTISSAS + 100);
+        let exponent = i32::from(code / MANTISSAS) + MIN_EXPONENT;
         if exponent < 0 { mantissa / 10f64.powi(-exponent) } else { mantissa * 10f64.powi(exponent) }
     }
 }

@@ -169,11 +169,13 @@ impl Component {
         let [mut passed, mut dropped] = [reading.passed, reading.dropped].map(|count| count.min(MAX_COUNT));
         // Some counts are derived from counters that are not read at the same instant, so one of the two can dip.
         if self.kind != Kind::Receiver && (passed >= self.passed || dropped >= self.dropped.max(1)) {
-            (passed, dropped) = (passed.max(self.passed), dropped.max(self.dropped));
+            passed = passed.max(self.passed);
+            dropped = dropped.max(self.dropped);
         }
         let growth = |new: u64, old| u32::try_from(new.checked_sub(old).filter(|items| *items <= limit)?).ok();
         let items = growth(passed, self.passed).zip(growth(dropped, self.dropped));
-        (self.passed, self.dropped) = (passed, dropped);
+        self.passed = passed;
+        self.dropped = dropped;
         let (passed, dropped) = items.unwrap_or_default();
         self.steps[0] = Step { passed, dropped, queue: reading.queue_size };
         self.activity |= u32::from(passed > 0 || dropped > 0);

@@ -85,7 +85,8 @@ impl Series {
     /// which nothing was recorded is left out.
     pub fn points(&self, since: WallTime, now: WallTime) -> Vec<Point> {
         let since = since.max(now - Self::SPAN_MS);
-        let (tier, minute) = (tier(since, now), since.as_ms() / MINUTE_MS);
+        let tier = tier(since, now);
+        let minute = since.as_ms() / MINUTE_MS;
         let points = self.tiers[tier].range(minute - minute % TIERS[tier].0..).map(|(start, slot)| Point {
             at: start_of(*start),
             signals: PerSignal::from_fn(|signal| slot.rates[signal].map(Packed::get)),
@@ -98,7 +99,8 @@ impl Series {
         let [minutes, coarser @ ..] = &mut self.tiers;
         for (slots, (width, _)) in coarser.iter_mut().zip(&TIERS[1..]) {
             let start = minute - minute % width;
-            let (mut sums, mut count) = (PerSignal::<Rates>::default(), 0u8);
+            let mut sums = PerSignal::<Rates>::default();
+            let mut count = 0u8;
             for (_, slot) in minutes.range(start..start.saturating_add(*width)) {
                 Signal::ALL.into_iter().for_each(|signal| sums[signal] += slot.rates[signal].map(Packed::get));
                 count += 1;

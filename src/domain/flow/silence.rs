@@ -114,7 +114,8 @@ impl SourceWatch {
             Activity::Unknown if self.is_idle && (self.is_silent || pause_ms >= span_ms) => {}
             Activity::Unknown => {
                 self.active_from += pause_ms;
-                (self.active_until, self.is_idle) = (now, false);
+                self.active_until = now;
+                self.is_idle = false;
             }
             Activity::Idle => {
                 self.is_idle = true;
@@ -141,7 +142,8 @@ impl SourceWatch {
         }
         let weight = (seconds(elapsed_ms) / seconds(span_ms.max(1))).min(1.0);
         self.rate = if self.rate == 0.0 { rate } else { self.rate + (rate - self.rate) * weight };
-        (self.active_until, self.is_silent) = (self.active_until.max(at), false);
+        self.active_until = self.active_until.max(at);
+        self.is_silent = false;
     }
 
     /// Returns `true` if the source was steady, enough items are missing, and it has not paused like this before.

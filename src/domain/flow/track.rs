@@ -140,7 +140,8 @@ impl Track {
 
     /// Returns the time since the latest export of the same process; `None` if the export is not later.
     fn elapsed_ms(&self, latest: &Latest, export: &Export, now: WallTime) -> Option<u64> {
-        let (by_agent, by_owner) = (export.at.ms_since(latest.at), now.ms_since(latest.arrived));
+        let by_agent = export.at.ms_since(latest.at);
+        let by_owner = now.ms_since(latest.arrived);
         if by_agent > 0 {
             let has_jumped = by_agent.abs_diff(by_owner) > MAX_DELAY_MS && by_owner > 0;
             return Some(if has_jumped { by_owner } else { by_agent });
@@ -205,7 +206,8 @@ impl Track {
 
     /// Returns the last known rates, even if they are stale.
     pub fn report(&self, now: WallTime) -> Option<Report> {
-        let (latest, window) = (self.latest?, Window::current(&self.process, &self.wiring)?);
+        let latest = self.latest?;
+        let window = Window::current(&self.process, &self.wiring)?;
         Some(Report {
             state: window.state(),
             loss: Signal::ALL.into_iter().find_map(|signal| window.loss(signal)),

@@ -140,7 +140,8 @@ impl Expression {
             SyntaxError { line, column, message: message.replace("'<EOF>'", "at the end") }
         })?;
         let mut rewriter = Rewriter::new(&env, variables);
-        let (mut pending, mut clauses) = (vec![root], Vec::new());
+        let mut pending = vec![root];
+        let mut clauses = Vec::new();
         while let Some(mut expr) = pending.pop() {
             if let Expr::Call(call) = &mut expr.expr
                 && call.func_name == LOGICAL_AND
@@ -160,7 +161,8 @@ impl Expression {
             let reads = std::mem::take(&mut rewriter.reads);
             clauses.push(Clause { expr, reads, is_per_component: is_all && reads[2..] == [1, 0] });
         }
-        let (patterns, left) = (rewriter.patterns, Arc::new(AtomicUsize::new(BUDGET)));
+        let patterns = rewriter.patterns;
+        let left = Arc::new(AtomicUsize::new(BUDGET));
         add_functions(&mut env, &left, patterns).map_err(error_at_start)?;
         Ok(Self { clauses, text: text.into(), env: Arc::new(env), left })
     }

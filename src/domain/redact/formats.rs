@@ -83,7 +83,8 @@ fn find_tokens(text: &str, range: &Span, out: &mut Vec<Candidate>) {
 
 /// Splits a range of a text into words at whitespace and quotes.
 fn words<'a>(text: &'a str, range: &Span) -> impl Iterator<Item = Span> + use<'a> {
-    let (start, end) = (range.start, range.end);
+    let start = range.start;
+    let end = range.end;
     let mut at = start;
     std::iter::from_fn(move || {
         let is_gap = |letter: char| letter.is_whitespace() || matches!(letter, '"' | '\'' | '`');

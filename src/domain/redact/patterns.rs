@@ -174,7 +174,8 @@ pub(super) fn find_in_pairs(text: &str, range: Span, out: &mut Vec<Candidate>) {
     let bytes = text.as_bytes();
     let mut at = range.start;
     // The end of the current line, with and without trailing whitespace.
-    let (mut line_end, mut content_end) = (at, at);
+    let mut line_end = at;
+    let mut content_end = at;
     while at < range.end {
         let separator = bytes[at];
         at += 1;

@@ -65,12 +65,15 @@ impl Template {
     #[must_use]
     pub fn redacted_with<'a>(&self, lines: impl IntoIterator<Item = (Span, &'a [u8])>) -> Option<String> {
         let mut redacted = String::with_capacity(self.text.len());
-        let (mut at, mut edits) = (0, &self.edits[..]);
+        let mut at = 0;
+        let mut edits = &self.edits[..];
         for (line, new_line) in lines {
             let (leaf, is_secret) = self.last_leaf_of(&line).filter(|(leaf, _)| leaf.start >= at)?;
-            let (before, after) = (self.text.get(line.start..leaf.start)?, self.text.get(leaf.end..line.end)?);
+            let before = self.text.get(line.start..leaf.start)?;
+            let after = self.text.get(leaf.end..line.end)?;
             let new = str::from_utf8(new_line).ok()?.strip_prefix(before)?.strip_suffix(after)?;
-            let (old_value, new_value) = (simple_value(&self.text[leaf.clone()])?, simple_value(new)?);
+            let old_value = simple_value(&self.text[leaf.clone()])?;
+            let new_value = simple_value(new)?;
             if classify::holds_secret(old_value) != classify::holds_secret(new_value) {
                 return None;
             }

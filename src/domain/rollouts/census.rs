@@ -127,7 +127,7 @@ impl<'a> Censuses<'a> {
                 fleet.group(&open.group).is_some_and(|group| group.selector.matches_by_server_labels(it.labels))
             };
             let dedicated: BTreeSet<_> = accounts.iter().filter(is_dedicated).map(|it| it.team().cloned()).collect();
-            (open.id, (Census::new(fleet, open, !dedicated.is_empty()), Teams::new(fleet, open, dedicated)))
+            (open.id, (Census::new(open, !dedicated.is_empty()), Teams::new(fleet, open, dedicated)))
         });
         Self { fleet, now, held, by_rollout: by_rollout.collect() }
     }
@@ -146,7 +146,7 @@ impl<'a> Censuses<'a> {
         for id in of_group.into_iter().chain(of_attempt.filter(|id| Some(*id) != of_group)) {
             if let Some((whole, teams)) = self.by_rollout.get_mut(&id) {
                 let member_of = group.filter(|_| Some(id) == of_group).map(|group| &**group);
-                let of_team = teams.census_of(fleet, &whole.rollout, agent.team());
+                let of_team = teams.census_of(&whole.rollout, agent.team());
                 let is_stopped = of_team.as_ref().is_some_and(|census| census.stop().is_some());
                 for census in of_team.into_iter().chain((!is_stopped).then_some(whole)) {
                     census.add(fleet, agent, member_of, (self.now, self.held.contains(&agent.uid)));
@@ -167,7 +167,7 @@ impl<'a> Censuses<'a> {
 }
 
 impl Census {
-    fn new(fleet: &Fleet, rollout: &Arc<Rollout>, has_dedicated_token: bool) -> Self {
+    fn new(rollout: &Arc<Rollout>, has_dedicated_token: bool) -> Self {
         Self {
             rollout: Arc::clone(rollout),
             teams: Vec::new(),

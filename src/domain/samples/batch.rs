@@ -91,7 +91,8 @@ impl Batch {
             }};
         }
         let of_metric = |shared: usize, metric: &Metric| {
-            let (mut points, mut bare) = (0, metric.clone());
+            let mut points = 0;
+            let mut bare = metric.clone();
             for_each_point(&mut bare, &mut |_, _, _| points += 1);
             points * (shared + 4 * Metric { data: None, ..bare }.encoded_len())
         };
@@ -191,11 +192,13 @@ impl Batch {
     pub fn into_records(self) -> Vec<Record> {
         let mut records = Vec::new();
         let mut add = |resource: Option<Resource>, url: String, scopes: Vec<Scope>| {
-            let (first, resource) = (records.len(), resource.unwrap_or_default());
+            let first = records.len();
+            let resource = resource.unwrap_or_default();
             let shared = framed(framed(resource.encoded_len()) + url.len());
             let resource = Context::sorted(resource);
             for (scope, schema_url, items) in scopes {
-                let (first, scope) = (records.len(), scope.unwrap_or_default());
+                let first = records.len();
+                let scope = scope.unwrap_or_default();
                 let shared = framed(framed(scope.encoded_len()) + schema_url.len());
                 let context = Context::new(&resource, scope);
                 items.into_iter().for_each(|item| item.add_to(&context, &mut records));

@@ -49,7 +49,8 @@ impl SampleFile {
     /// # Errors
     /// Returns the first line that is not OTLP JSON.
     pub fn parse(text: &str) -> Result<Self, LineError> {
-        let (mut file, mut requests) = (Self::default(), serde_json::Deserializer::from_str(text).into_iter::<Line>());
+        let mut file = Self::default();
+        let mut requests = serde_json::Deserializer::from_str(text).into_iter::<Line>();
         while let Some(request) = requests.next() {
             let request = request.map_err(|error| LineError { line: error.line(), message: error.to_string() })?;
             let invalid = |message: &str| LineError {
@@ -84,7 +85,8 @@ impl SampleFile {
                 Data::Metrics(data) => json!(data),
                 Data::Logs(data) => json!(data),
             };
-            (line["group"], line["receivers"]) = (json!(self.group), json!(batch.receivers));
+            line["group"] = json!(self.group);
+            line["receivers"] = json!(batch.receivers);
             line["passed"] = json!(batch.passed);
             drop_defaults(&mut line);
             line.to_string() + "\n"

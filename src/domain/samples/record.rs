@@ -78,7 +78,8 @@ impl Item {
                 Self::Metric(metric) => metric.encoded_len().saturating_sub(shared_bytes),
                 Self::Log(log) => framed(log.encoded_len()),
             };
-            let (context, sensitive) = (Arc::clone(context), OnceLock::new());
+            let context = Arc::clone(context);
+            let sensitive = OnceLock::new();
             records.push(Record { number, bytes: bytes as u64, context, item, sensitive });
         };
         let Self::Metric(mut whole) = self else { return add(self, 0) };
@@ -106,7 +107,8 @@ impl Item {
     fn normalize(&mut self) -> u32 {
         let mut number = 0;
         let mut normalize = |flags: &mut u32, attributes: &mut Vec<KeyValue>| {
-            (number, *flags) = (*flags >> NUMBER_SHIFT, *flags & ((1 << NUMBER_SHIFT) - 1));
+            number = *flags >> NUMBER_SHIFT;
+            *flags &= (1 << NUMBER_SHIFT) - 1;
             sort(attributes);
         };
         match self {
@@ -199,7 +201,8 @@ impl Record {
 
     /// Returns all fields.
     pub(crate) fn fields(&self) -> Fields {
-        let (mut fields, Context { resource, scope }) = (self.own_fields(), &*self.context);
+        let mut fields = self.own_fields();
+        let Context { resource, scope } = &*self.context;
         add_attributes(&mut fields, "resource", &resource.attributes);
         add_attributes(&mut fields, "scope.attributes", &scope.attributes);
         add_set(&mut fields, [("scope.name", json!(scope.name)), ("scope.version", json!(scope.version))]);

@@ -81,7 +81,8 @@ impl Run {
         requests: Vec<((usize, usize), impl AsRef<[u8]>)>,
         failures: Vec<Failure>,
     ) -> Result<Self, BatchError> {
-        let (mut points, mut room) = (BTreeMap::<_, Vec<_>>::new(), REPEATED_BYTES_MAX);
+        let mut points = BTreeMap::<_, Vec<_>>::new();
+        let mut room = REPEATED_BYTES_MAX;
         for (point, request) in requests {
             let signal = plan.lanes.get(point.0).ok_or(BatchError::Malformed)?.signal;
             let batch = Batch::decode(signal, request.as_ref())?;
@@ -129,7 +130,9 @@ impl Run {
 
     /// Returns the fields that differ between this run and another of the same files, such as the results of `Now()`.
     pub fn varying_fields(&self, again: &Self) -> BTreeSet<String> {
-        let (mut theirs, mut fields, none) = (again.exits(), BTreeSet::new(), BTreeSet::new());
+        let mut theirs = again.exits();
+        let mut fields = BTreeSet::new();
+        let none = BTreeSet::new();
         for (exit, (_, own)) in self.exits() {
             for pair in crate::matching::pairs(&own, &theirs.remove(&exit).unwrap_or_default().1, &none) {
                 fields.extend(pair.differences(&none).into_keys());

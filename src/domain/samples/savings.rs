@@ -56,7 +56,8 @@ enum Target {
 
 /// Returns the proposals, the largest first.
 pub fn propose(run: &Run) -> Vec<Proposal> {
-    let (mut saved, mut total) = (BTreeMap::<_, u64>::new(), 0);
+    let mut saved = BTreeMap::<_, u64>::new();
+    let mut total = 0;
     for record in run.exits().into_values().flat_map(|(_, records)| records) {
         total += record.bytes;
         for (target, bytes) in targets(record, &record.fields()) {
@@ -65,7 +66,8 @@ pub fn propose(run: &Run) -> Vec<Proposal> {
     }
     let mut ranked: Vec<_> = saved.into_iter().filter(|(_, bytes)| 100 * bytes >= PERCENT_MIN * total).collect();
     ranked.sort_by_key(|(_, bytes)| Reverse(*bytes));
-    let (mut proposals, mut sizes) = (Vec::<Proposal>::new(), BTreeSet::new());
+    let mut proposals = Vec::<Proposal>::new();
+    let mut sizes = BTreeSet::new();
     for ((target, signal), bytes) in ranked.into_iter().filter(|((target, _), _)| target.is_harmless()) {
         let proposal = target.proposal(run, signal);
         let is_new = proposals.iter().all(|other| other.name != proposal.name);
@@ -92,7 +94,8 @@ fn targets(record: &Record, fields: &Fields) -> Vec<(Target, u64)> {
     if record.is_error() {
         return found;
     }
-    let (service, text_of) = (record.service().to_owned(), |name: &str| fields.get(name).and_then(Value::as_str));
+    let service = record.service().to_owned();
+    let text_of = |name: &str| fields.get(name).and_then(Value::as_str);
     let level =
         record.level().filter(|level| *level < DROPPED_LEVELS).map(|level| Target::Level(service.clone(), level));
     let route =
@@ -144,8 +147,8 @@ impl Target {
         };
         match self {
             Self::Level(service, level) => {
-                let ((whose, from), [name, next]) =
-                    (of(service), [*level, level + 1].map(|it| LEVELS[it].to_uppercase()));
+                let (whose, from) = of(service);
+                let [name, next] = [*level, level + 1].map(|it| LEVELS[it].to_uppercase());
                 let condition = format!(
                     "{from} and severity_number >= SEVERITY_NUMBER_{name} and severity_number < SEVERITY_NUMBER_{next}"
                 );
@@ -156,7 +159,8 @@ impl Target {
                 (format!("route {route}"), format!("Drop the {records} of the route {route}"), condition)
             }
             Self::Message(service, text) if signal == Signal::Logs => {
-                let ((whose, from), pattern) = (of(service), quoted(&format!("^{}", escape(text))));
+                let (whose, from) = of(service);
+                let pattern = quoted(&format!("^{}", escape(text)));
                 let title = format!("Drop the logs{whose} that begin with {}", quoted(text.trim_end()));
                 (format!("{service} {text}"), title, format!("{from} and IsMatch(body, {pattern}){no_error}"))
             }

@@ -89,7 +89,8 @@ fn cards(text: &str, run: Range<usize>) -> Vec<Range<usize>> {
         Some(b'.' | b'-' | b'_') => beyond.and_then(|at| bytes.get(at)).is_some_and(u8::is_ascii_alphanumeric),
         other => other.is_some_and(u8::is_ascii_alphanumeric),
     };
-    let (mut found, mut start) = (Vec::new(), run.start);
+    let mut found = Vec::new();
+    let mut start = run.start;
     while start < run.end {
         let is_start = bytes[start].is_ascii_digit() && !joins(start.checked_sub(1), start.checked_sub(2));
         let mut ends =
@@ -122,7 +123,8 @@ pub(crate) fn kinds(key: &str, text: &str) -> impl Iterator<Item = SensitiveKind
 }
 
 fn replace(key: &str, text: &str, with: impl Fn(&SensitiveKind, &str) -> String) -> String {
-    let (mut result, mut end) = (String::new(), 0);
+    let mut result = String::new();
+    let mut end = 0;
     for (range, kind) in find(key, text) {
         result.extend([&text[end..range.start], &with(&kind, &text[range.clone()])]);
         end = range.end;

@@ -28,7 +28,9 @@ fn cut(message: &[u8], path: &[&[u32]], room: &mut Room) -> Result<Option<Vec<u8
         (room.records, room.bytes) = if fits { (room.records - 1, room.bytes - message.len()) } else { (0, 0) };
         return Ok(fits.then(|| message.to_vec()));
     };
-    let (mut rest, mut kept, mut has_record) = (message, Vec::new(), false);
+    let mut rest = message;
+    let mut kept = Vec::new();
+    let mut has_record = false;
     while !rest.is_empty() {
         let start = rest;
         let (tag, wire_type) = decode_key(&mut rest)?;

@@ -45,7 +45,8 @@ pub fn summarize(old_state: &Value, new_state: &Value) -> String {
         let fields = state.as_object().into_iter().flatten();
         fields.filter_map(|(name, value)| format_field(name, value)).collect()
     };
-    let (before, after) = (formatted_fields(old_state), formatted_fields(new_state));
+    let before = formatted_fields(old_state);
+    let after = formatted_fields(new_state);
     let join_fields = |fields: &BTreeMap<String, String>| {
         let fields = fields.iter().map(|(name, value)| format!("{name} {value}"));
         fields.collect::<Vec<_>>().join(", ")

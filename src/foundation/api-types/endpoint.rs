@@ -87,7 +87,8 @@ pub fn describe_query<T: IntoParams>() -> Vec<Parameter> {
 
 /// Returns the number of parameters in a path.
 pub const fn count_parameters(path: &str) -> usize {
-    let (mut rest, mut count) = (path.as_bytes(), 0);
+    let mut rest = path.as_bytes();
+    let mut count = 0;
     while let [first, others @ ..] = rest {
         count += (*first == b'{') as usize;
         rest = others;

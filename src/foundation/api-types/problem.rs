@@ -59,7 +59,9 @@ pub fn reference() -> String {
     let mut table = "\n| code | status | retryable | meaning |\n|---|---|---|---|\n".to_owned();
     for code in Code::ALL {
         let retry = if code.is_retryable() { "yes" } else { "no" };
-        let (name, status, meaning) = (code.as_str(), code.status().as_u16(), code.meaning());
+        let name = code.as_str();
+        let status = code.status().as_u16();
+        let meaning = code.meaning();
         table.push_str(&format!("| `{name}` | {status} | {retry} | {meaning} |\n"));
     }
     table.push('\n');

@@ -120,7 +120,8 @@ fn agent_facts(effect: &Effect, mood: Mood) -> Facts {
         let they_run = pluralize(unmanaged, "it runs", "they run");
         let them = pluralize(unmanaged, "it", "them");
         let cause = abandoning_group(effect).map(|from| format!(", because no group takes {them} from {from}"));
-        let (agents, cause) = (agents(unmanaged), cause.unwrap_or_default());
+        let agents = agents(unmanaged);
+        let cause = cause.unwrap_or_default();
         let text = format!("{agents} {will} become unmanaged and keep what {they_run}{cause}");
         facts.push((SentenceKind::Unmanaged, text));
     }
@@ -182,7 +183,8 @@ fn start_text(started: &StartedRollout, mood: Mood) -> String {
     };
     let origin = plan_of.as_ref().map(|_| ", with the plan of the open rollout from its first stage");
     let time = starts_at.as_ref().map_or("now".to_owned(), |time| format!("at {time}"));
-    let (rolls, origin) = (mood.verb("roll"), origin.unwrap_or_default());
+    let rolls = mood.verb("roll");
+    let origin = origin.unwrap_or_default();
     let summary = to.revision_summary.as_ref().map(|summary| format!(" ({summary})")).unwrap_or_default();
     format!("{group} {rolls} out {}{summary}{secrets} {manner}{origin}, starting {time}", to.short_name())
 }

@@ -18,7 +18,8 @@ pub fn restrict_umask() {
 pub fn raise_open_file_limit(connections: u32) -> Option<u64> {
     let required = u64::from(connections) + RESERVED_FILES;
     let limit = getrlimit(Resource::Nofile);
-    let (current, hard_limit) = (limit.current.unwrap_or(u64::MAX), limit.maximum.unwrap_or(u64::MAX));
+    let current = limit.current.unwrap_or(u64::MAX);
+    let hard_limit = limit.maximum.unwrap_or(u64::MAX);
     let final_limit = if current >= required {
         current
     } else {

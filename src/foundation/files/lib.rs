@@ -37,7 +37,8 @@ pub fn replace_shared(path: &Path, bytes: &[u8]) -> io::Result<()> {
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     #[expect(clippy::disallowed_methods, reason = "the directories are synced below")]
     fs::rename(from, to)?;
-    let (source, target) = (directory_of(from), directory_of(to));
+    let source = directory_of(from);
+    let target = directory_of(to);
     sync_directory(target)?;
     if source == target { Ok(()) } else { sync_directory(source) }
 }

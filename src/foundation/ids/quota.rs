@@ -80,7 +80,8 @@ pub fn largest_holder<T>(holders: impl IntoIterator<Item = (QuotaKey, u32, T)>) 
         let (total, most, largest) = parties.entry(quota_key.party()).or_default();
         *total += u64::from(held);
         if held >= *most {
-            (*most, *largest) = (held, Some(item));
+            *most = held;
+            *largest = Some(item);
         }
     }
     parties.into_values().max_by_key(|(total, ..)| *total)?.2

@@ -55,7 +55,10 @@ impl PackageId {
     /// Reads the name of a file as the collector's releases have it: `otelcol-contrib_0.164.0_linux_amd64.tar.gz`.
     pub fn of_file_name(file: &str) -> Option<(Self, Platform)> {
         let mut words = file.strip_suffix(".tar.gz").unwrap_or(file).rsplitn(4, '_');
-        let (architecture, system, version, name) = (words.next()?, words.next()?, words.next()?, words.next()?);
+        let architecture = words.next()?;
+        let system = words.next()?;
+        let version = words.next()?;
+        let name = words.next()?;
         Some((Self::new(name, version).ok()?, format!("{system}-{architecture}").parse().ok()?))
     }
 

@@ -35,7 +35,8 @@ pub struct Manifest {
 impl Manifest {
     /// Returns the name that the file has among the collector's releases; see [`PackageId::of_file_name`].
     pub fn file_name(&self) -> String {
-        let (platform, suffix) = (self.platform.as_str(), if self.file == self.program { "" } else { ".tar.gz" });
+        let platform = self.platform.as_str();
+        let suffix = if self.file == self.program { "" } else { ".tar.gz" };
         format!("{}_{}_{}{suffix}", self.package.name(), self.package.version(), platform.replace('-', "_"))
     }
 }
@@ -92,7 +93,8 @@ impl FromStr for Signature {
             file: content(size, sha256, FILE_BYTES_MAX)?,
             program: content(program_size, program_sha256, UNPACKED_BYTES_MAX)?,
         };
-        let (key, bytes) = (hex::FromHex::from_hex(key), hex::FromHex::from_hex(bytes));
+        let key = hex::FromHex::from_hex(key);
+        let bytes = hex::FromHex::from_hex(bytes);
         Ok(Self { manifest, key: PublicKey(key.map_err(|_| MALFORMED)?), bytes: bytes.map_err(|_| MALFORMED)? })
     }
 }

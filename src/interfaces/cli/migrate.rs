@@ -25,7 +25,8 @@ pub(super) fn migrate(sources: &Sources) -> Result<(), CliError> {
     if migration.from == migration.to {
         print(&format!("the schema is at version {} already\n", migration.to))
     } else {
-        let (from, to) = (migration.from, migration.to);
+        let from = migration.from;
+        let to = migration.to;
         print(&format!("migrated the schema from version {from} to {to}\n"))
     }
 }

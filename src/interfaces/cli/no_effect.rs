@@ -83,7 +83,9 @@ pub(crate) fn warn(root: &Command, matches: &ArgMatches) {
 
 /// Returns each option without effect, with the reason.
 fn find(root: &Command, matches: &ArgMatches) -> Vec<(String, &'static str)> {
-    let (mut given, mut path, mut level) = (Vec::new(), String::new(), Some((root, matches)));
+    let mut given = Vec::new();
+    let mut path = String::new();
+    let mut level = Some((root, matches));
     while let Some((command, matches)) = level {
         let is_given = |arg: &&Arg| {
             let id = arg.get_id().as_str();

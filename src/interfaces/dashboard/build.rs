@@ -103,7 +103,8 @@ fn copy_and_hash(inputs: &[&str], work_dir: &Path, hasher: &mut DefaultHasher) -
 
 /// Runs npm to create the directory `output`, unless it was already created from inputs with this hash.
 fn run_npm(args: &[&str], work_dir: &Path, output: &str, hash: u64) -> io::Result<()> {
-    let (stamp, hash) = (work_dir.join(output).join(".inputs"), hash.to_string());
+    let stamp = work_dir.join(output).join(".inputs");
+    let hash = hash.to_string();
     match fs::read_to_string(&stamp) {
         Ok(stored_hash) if stored_hash == hash => return Ok(()),
         Ok(_) => fs::remove_file(&stamp)?,

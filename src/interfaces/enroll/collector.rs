@@ -89,7 +89,8 @@ fn split_arguments(
     mut words: impl Iterator<Item = String>,
     directory: &Path,
 ) -> Result<(Vec<String>, Vec<String>), &'static str> {
-    let (mut files, mut others) = (Vec::new(), Vec::new());
+    let mut files = Vec::new();
+    let mut others = Vec::new();
     while let Some(mut word) = words.next() {
         if OPTIONS.contains(&word.as_str()) {
             word = format!("{word}={}", words.next().unwrap_or_default());
@@ -111,7 +112,8 @@ fn split_arguments(
 /// Returns the settings in the sections `[Service]` of a unit and its drop-ins, without [`OWN_KEYS`].
 fn unit_settings(unit: &str, service: &str) -> String {
     let lines = Vec::from_iter(unit.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])));
-    let (mut section, mut settings) = (String::new(), String::new());
+    let mut section = String::new();
+    let mut settings = String::new();
     for line in lines.join("\n").replace("\\\n", " ").lines() {
         let is_own = OWN_KEYS.iter().any(|key| line.starts_with(key)) && !line.starts_with("ExecStartPre");
         if line.starts_with('[') {

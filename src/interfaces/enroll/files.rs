@@ -144,7 +144,8 @@ fn open_regular(path: &Path, may_be_link: bool) -> io::Result<File> {
         openat(directory, name, flags | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty()).map(File::from)
     };
     let mut directory = File::from(rustix::fs::open("/", OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?);
-    let (mut steps, mut link_owners) = (steps_of(&std::path::absolute(path)?), Vec::new());
+    let mut steps = steps_of(&std::path::absolute(path)?);
+    let mut link_owners = Vec::new();
     while let Some(name) = steps.pop() {
         let step = open(&directory, &name, OFlags::PATH)?;
         let found = step.metadata()?;

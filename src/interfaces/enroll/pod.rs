@@ -49,7 +49,8 @@ struct Pod<'a> {
 /// Runs until a signal arrives, or fails when the supervisor ends by itself.
 pub(super) async fn run(args: &EnrollArgs, environment: &Environment) -> Result<(), EnrollError> {
     let listen = |kind| signal(kind).map_err(EnrollError::Runtime);
-    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let mut terminate = listen(SignalKind::terminate())?;
+    let mut interrupt = listen(SignalKind::interrupt())?;
     let program = supervisor_program(args, environment)
         .ok_or_else(|| EnrollError::Host("no opampsupervisor is in PATH: name it with --supervisor".into()))?;
     let path = files::absolute(&args.supervisor_config)?;
@@ -77,9 +78,11 @@ fn check_mounts(directory: &Path, environment: &Environment) -> Result<(), Enrol
 
 impl<'a> Pod<'a> {
     async fn keep_enrolled(&mut self) -> Result<Infallible, EnrollError> {
-        let (args, environment) = (self.args, self.environment);
+        let args = self.args;
+        let environment = self.environment;
         self.file()?.remove_damaged_files()?;
-        let (mut has_joined, mut last_note) = (self.file()?.can_run_alone(), String::new());
+        let mut has_joined = self.file()?.can_run_alone();
+        let mut last_note = String::new();
         if has_joined {
             print_note("The collector starts with its stored configuration.");
             self.restart(None).await?;
@@ -105,7 +108,8 @@ impl<'a> Pod<'a> {
                 }
                 Ok(_) | Err(_) => {}
             }
-            let (pause, [random]) = (if has_joined { JOINED_PAUSE } else { JOINING_PAUSE }, entropy::bytes());
+            let pause = if has_joined { JOINED_PAUSE } else { JOINING_PAUSE };
+            let [random] = entropy::bytes();
             self.watching(sleep(pause + pause * u32::from(random) / 512)).await?;
         }
     }

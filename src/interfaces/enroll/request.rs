@@ -64,7 +64,9 @@ pub(super) async fn send(
 ) -> Result<Issued, EnrollError> {
     let url = url(file)?;
     let client = client(file, args.ca_file.as_deref(), &url, proxy.is_some())?;
-    let (started, mut pause_seconds, mut last_reason) = (SystemClock.micros(), 1, String::new());
+    let started = SystemClock.micros();
+    let mut pause_seconds = 1;
+    let mut last_reason = String::new();
     loop {
         let call = client.post(url.clone()).headers(file.headers()).header(CONTENT_TYPE, issuance::CONTENT_TYPE);
         let (error, retry_after) = match exchange(call.body(serde_json::json!(request).to_string())).await {
@@ -107,7 +109,8 @@ pub(super) fn reason(error: &EnrollError) -> String {
 
 /// Returns the status, `Retry-After` and the beginning of the body.
 async fn exchange(call: reqwest::RequestBuilder) -> reqwest::Result<(StatusCode, Option<Duration>, Vec<u8>)> {
-    let (mut response, mut body) = (call.send().await?, Vec::new());
+    let mut response = call.send().await?;
+    let mut body = Vec::new();
     while body.len() < ANSWER_BYTES_MAX
         && let Some(chunk) = response.chunk().await?
     {

@@ -135,7 +135,8 @@ impl Units {
         if self.own().is_none_or(OwnCommand::allows_root) {
             return Ok(owner);
         }
-        let (storage, drop_in) = (file.storage(), self.directory.join(TAKE_OVER));
+        let storage = file.storage();
+        let drop_in = self.directory.join(TAKE_OVER);
         let alternative = match (&self.replaced, owner) {
             (None, _) if files::read(&drop_in)?.is_some_and(|text| text.contains("\nUser=0\n")) => {
                 format!("name another user in {}", drop_in.display())
@@ -158,7 +159,8 @@ impl Units {
 
     /// Gives the proxy to the supervisor and to the renewal of its certificate. Returns whether that has changed.
     pub(super) fn pass_on(&self, proxy: &Proxy) -> Result<bool, EnrollError> {
-        let (names, path) = (proxy.names(), self.directory.join(PROXY_VARIABLES));
+        let names = proxy.names();
+        let path = self.directory.join(PROXY_VARIABLES);
         let drop_in = format!("[Service]\nEnvironmentFile=-{}\n", path.to_string_lossy().replace('%', "%%"));
         self.write(&format!("{RENEWAL}.d/ampora-proxy.conf"), &drop_in)?;
         let mut is_changed = self.write(&format!("{SUPERVISOR}.d/ampora-proxy.conf"), &drop_in)?;
@@ -183,8 +185,10 @@ impl Units {
         credentials: &CredentialFiles,
         needs_restart: bool,
     ) -> Result<(), EnrollError> {
-        let (user, storage) = (user_id(credentials.owner), file.storage());
-        let (unit, former_owner) = (self.supervisor_unit(file, user)?, Owner::of(&storage));
+        let user = user_id(credentials.owner);
+        let storage = file.storage();
+        let unit = self.supervisor_unit(file, user)?;
+        let former_owner = Owner::of(&storage);
         let give_to =
             |owner| [credentials.directory(), &storage].into_iter().try_for_each(|it| files::give_away(it, owner));
         match (former_owner, credentials.owner) {
@@ -241,7 +245,8 @@ impl Units {
     /// The condition keeps an upgrade of the collector's package from starting it again.
     fn take_over(&self, collector: &Collector, file: &mut SupervisorFile<'_>) -> Result<(), EnrollError> {
         let Collector { service, unit_settings, owner, .. } = collector;
-        let (user, storage) = (owner.user, quoted(&file.storage().to_string_lossy()));
+        let user = owner.user;
+        let storage = quoted(&file.storage().to_string_lossy());
         let marker = self.directory.join(TAKE_OVER).to_string_lossy().replace('%', "%%");
         self.write(&condition_of(service), &format!("[Unit]\nConditionPathExists=!{marker}\n"))?;
         let stop = format!("ExecStartPre=-+systemctl stop {}", quoted(service));
@@ -341,7 +346,8 @@ WantedBy=multi-user.target
     }
 
     fn renewal_unit(&self, file: &SupervisorFile<'_>, user: u32, delay: u64) -> String {
-        let (program, settings) = (word(&self.enroller), word(&file.path));
+        let program = word(&self.enroller);
+        let settings = word(&file.path);
         format!(
             "\
 [Unit]

@@ -320,7 +320,8 @@ impl<'a> SupervisorFile<'a> {
         if is_changed {
             // The path may be a link, such as into a directory that a tool manages.
             let target = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
-            let (mode, owner) = (fs::metadata(&target).map_or(0o644, |it| it.mode() & 0o777), Owner::of(&target));
+            let mode = fs::metadata(&target).map_or(0o644, |it| it.mode() & 0o777);
+            let owner = Owner::of(&target);
             let original = self.path.with_added_extension("original");
             if let Some((text, _)) = self.stored.as_ref().filter(|(text, _)| text.contains('#') && !original.is_file())
             {

@@ -25,7 +25,8 @@ pub(super) struct Former {
 impl Former {
     pub(super) fn read(unit_dir: &Path) -> Result<Self, EnrollError> {
         let path = unit_dir.join(SUPERVISOR);
-        let (unit, process) = (files::read(&path)?, systemd::running(SUPERVISOR)?.pop().map(|(_, pid)| pid));
+        let unit = files::read(&path)?;
+        let process = systemd::running(SUPERVISOR)?.pop().map(|(_, pid)| pid);
         let own = unit.as_deref().and_then(OwnCommand::in_unit);
         Ok(Self { path, unit, own, process, has_collector: process.and_then(systemd::child_of).is_some() })
     }

@@ -45,7 +45,8 @@ pub(super) fn running(pattern: &str) -> Result<Vec<(String, u32)>, EnrollError> 
 #[expect(clippy::disallowed_methods, reason = "the command has nothing else to do")]
 pub(super) fn keeps_running(service: &str, needs_child: impl Fn() -> bool) -> Result<bool, EnrollError> {
     let Some((_, main)) = running(service)?.pop() else { return Ok(false) };
-    let (mut last, mut steady) = (None, 0);
+    let mut last = None;
+    let mut steady = 0;
     for _ in 0..LOOKS_MAX {
         std::thread::sleep(LOOK_INTERVAL);
         if running(service)?.pop().is_none_or(|(_, pid)| pid != main) {

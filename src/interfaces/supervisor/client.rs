@@ -31,7 +31,8 @@ impl Credentials {
             Some(Pem::Text(text)) => Ok(Some(text.clone())),
             None => Ok(None),
         };
-        let (cert, key) = (read(&tls.cert)?, read(&tls.key)?);
+        let cert = read(&tls.cert)?;
+        let key = read(&tls.key)?;
         let identity = cert.map(|cert| format!("{cert}\n{}", key.filter(|key| *key != cert).unwrap_or_default()));
         Ok(Self { authorities: read(&tls.ca)?, identity })
     }

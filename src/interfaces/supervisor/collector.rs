@@ -118,7 +118,8 @@ pub(crate) async fn attend(
 }
 
 async fn wait(settings: &Settings, mut process: Process, stop: oneshot::Receiver<()>) -> Exit {
-    let (path, mut file) = (settings.storage.join("agent.log"), None);
+    let path = settings.storage.join("agent.log");
+    let mut file = None;
     // On a full disk, the log is lost and the collector runs on.
     let mut log = |bytes: &[u8]| {
         let _ = if settings.passthrough_logs { io::stdout().write_all(bytes) } else { append(&path, &mut file, bytes) };

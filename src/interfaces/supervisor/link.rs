@@ -134,7 +134,8 @@ impl Link {
     async fn poll(&mut self) -> Result<()> {
         loop {
             let message = self.unanswered.take().unwrap_or_else(|| self.next_message());
-            let (body, is_last) = (prost::Message::encode_to_vec(&message), message.agent_disconnect.is_some());
+            let body = prost::Message::encode_to_vec(&message);
+            let is_last = message.agent_disconnect.is_some();
             self.unanswered = Some(message);
             let request = self.request(Method::POST)?.header(CONTENT_TYPE, "application/x-protobuf");
             let mut response = self.call(request.body(body).timeout(REQUEST_TIMEOUT), StatusCode::OK).await?;
@@ -191,7 +192,8 @@ impl Link {
         fn changed<T: Clone + PartialEq>(now: &Option<T>, sent: &Option<T>) -> Option<T> {
             if now == sent { None } else { now.clone() }
         }
-        let (state, flags) = (self.state.borrow_and_update().clone(), std::mem::take(&mut self.flags));
+        let state = self.state.borrow_and_update().clone();
+        let flags = std::mem::take(&mut self.flags);
         let mut sent = std::mem::replace(&mut self.sent, state.clone());
         if flags & FULL_STATE != 0 || sent.instance_uid != state.instance_uid {
             sent = AgentToServer::default();
@@ -224,7 +226,8 @@ impl Link {
             tracing::warn!("the server reports an error: {}", error.error_message);
             return;
         }
-        (self.backoff_ms, self.flags) = (BACKOFF_FIRST_MS, message.flags & (FULL_STATE | COMPONENTS));
+        self.backoff_ms = BACKOFF_FIRST_MS;
+        self.flags = message.flags & (FULL_STATE | COMPONENTS);
         let offer = message.connection_settings.as_ref().and_then(|offers| offers.opamp.as_ref());
         if let Some(seconds @ 1..) = offer.map(|offer| offer.heartbeat_interval_seconds) {
             self.interval = Duration::from_secs(seconds.min(HEARTBEAT_SECONDS_MAX));

@@ -103,7 +103,8 @@ fn environment() -> Environment {
 
 fn enroll(args: &EnrollArgs, own: &OwnArgs) -> anyhow::Result<()> {
     let running = Settings::read(&args.supervisor_config, environment()).ok().and_then(|settings| {
-        let (file, mut bytes) = (settings::open(&settings.storage.join(storage::RECORD)).ok()?, Vec::new());
+        let file = settings::open(&settings.storage.join(storage::RECORD)).ok()?;
+        let mut bytes = Vec::new();
         file.take(RECORD_BYTES_MAX).read_to_end(&mut bytes).ok()?;
         let record: machine::Record = prost::Message::decode(&*bytes).ok()?;
         Some((machine::choice_of(&record.working?).ok()??, settings.storage))

@@ -76,7 +76,8 @@ struct Supervisor {
 
 /// Runs until SIGTERM or SIGINT.
 pub(crate) async fn run(mut settings: Settings, trust: Trust) -> Result<()> {
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     if trust.has_keys() && settings.has(agent::ACCEPTS_REMOTE_CONFIG) {
         settings.capabilities |= agent::ACCEPTS_PACKAGES | agent::REPORTS_PACKAGE_STATUSES;
     }
@@ -142,7 +143,8 @@ impl Supervisor {
             takes_packages: settings.has(agent::ACCEPTS_PACKAGES),
         };
         let record = Some(storage.record()).filter(|_| settings.has(agent::ACCEPTS_REMOTE_CONFIG));
-        let (uid, capabilities) = (storage.uid, settings.capabilities);
+        let uid = storage.uid;
+        let capabilities = settings.capabilities;
         tracing::info!(%uid, version = env!("CARGO_PKG_VERSION"), "starting");
         let state = AgentToServer { instance_uid: uid.as_bytes().to_vec().into(), capabilities, ..Default::default() };
         Ok(Self {
@@ -195,7 +197,8 @@ impl Supervisor {
             }
             Effect::Start => self.start(),
             Effect::Report(status) => {
-                let (hash, error) = (hex::encode(&status.last_remote_config_hash), &status.error_message);
+                let hash = hex::encode(&status.last_remote_config_hash);
+                let error = &status.error_message;
                 tracing::info!(hash, error, "the configuration is {:?}", status.status());
                 self.report(agent::REPORTS_REMOTE_CONFIG, |state| &mut state.remote_config_status, Some(status));
             }
@@ -207,7 +210,8 @@ impl Supervisor {
         let choice =
             choice_of(&pair).map_err(|error| Failure(Fault::Refused, format!("{}: {error}", Choice::FILE_NAME)));
         let program = choice.clone().and_then(|choice| self.packages.program(choice.as_ref()));
-        let (settings, validation) = (Arc::clone(&self.settings), validates.then(|| self.surroundings.clone()));
+        let settings = Arc::clone(&self.settings);
+        let validation = validates.then(|| self.surroundings.clone());
         let result = async move { Launch::check(settings, program?, pair, validation).await };
         Check { choice: choice.ok().flatten(), result: result.boxed_local() }
     }
@@ -235,8 +239,10 @@ impl Supervisor {
         let files = launch.composition.files(&self.settings, &self.surroundings);
         self.storage.show_effective(&files);
         let process = launch.start(&self.settings, &files);
-        let ((stop, stopped), (messages, to_collector)) = (oneshot::channel(), mpsc::channel(QUEUE_LENGTH));
-        let (listener, token) = (Arc::clone(&self.listener), self.surroundings.token.clone());
+        let (stop, stopped) = oneshot::channel();
+        let (messages, to_collector) = mpsc::channel(QUEUE_LENGTH);
+        let listener = Arc::clone(&self.listener);
+        let token = self.surroundings.token.clone();
         let endpoint = Endpoint { listener, token, events: self.events.clone(), to_collector };
         Tasks::new().spawn(collector::attend(Arc::clone(&self.settings), process, endpoint, stopped));
         self.running = Some(Running { stop: Some(stop), messages });
@@ -295,7 +301,9 @@ impl Supervisor {
         }
         if let Some(uid) = new_uid(&message).filter(|uid| *uid != self.storage.uid) {
             tracing::info!(%uid, "received a new uid");
-            (self.storage.uid, self.surroundings.uid, restarts) = (uid, uid, true);
+            self.storage.uid = uid;
+            self.surroundings.uid = uid;
+            restarts = true;
             if let Err(error) = self.storage.export() {
                 tracing::error!("cannot store the new uid: {error}");
             }
@@ -307,7 +315,8 @@ impl Supervisor {
         let telemetry = own_telemetry(&self.settings, offers);
         if has_signal && telemetry != self.surroundings.telemetry {
             self.storage.keep(OWN_TELEMETRY, &telemetry.encode_to_vec());
-            (self.surroundings.telemetry, restarts) = (telemetry, true);
+            self.surroundings.telemetry = telemetry;
+            restarts = true;
         }
         if let Some(offer) = message.packages_available.filter(|_| self.settings.has(agent::ACCEPTS_PACKAGES)) {
             self.packages.take_offer(*offer);

@@ -89,9 +89,12 @@ pub(crate) async fn check_files(
     comparison: &Comparison<'_>,
     impact: &Impact,
 ) -> Result<Vec<String>, ChangeError> {
-    let (after, mut notes, mut seen) = (comparison.after, Vec::new(), BTreeSet::new());
+    let after = comparison.after;
+    let mut notes = Vec::new();
+    let mut seen = BTreeSet::new();
     for rollout in &comparison.started {
-        let (name, to) = (&rollout.group, &rollout.to);
+        let name = &rollout.group;
+        let to = &rollout.to;
         let Some((group, release)) = after.group(name).zip(after.release(to.id)).filter(|_| !rollout.is_revert) else {
             continue;
         };

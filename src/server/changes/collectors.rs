@@ -9,7 +9,7 @@ use ampora_base::tasks::heavy;
 use ampora_collector::composition::{Composition, Layer};
 use ampora_collector::destinations;
 use ampora_fleet::outcome::{PackageRejection, Rejection};
-use ampora_fleet::proposal::{Assign, Edit, PutGroup};
+use ampora_fleet::proposal::{Assign, PutGroup};
 use ampora_fleet::records::{AgentRecord, Collector, Release, Rollout};
 use ampora_fleet::state::Fleet;
 use ampora_packaging::PackageId;
@@ -100,7 +100,8 @@ pub(crate) async fn notes(renderer: &mut Renderer<'_>, comparison: &Comparison<'
         if let Some(release) = comparison.after.release(rollout.to.id).filter(|_| loses_offsets)
             && stores_offsets(renderer, release).await
         {
-            let (group, (changed, readable)) = (&rollout.group, OFFSETS_FORMS);
+            let group = &rollout.group;
+            let (changed, readable) = OFFSETS_FORMS;
             notes.push(format!(
                 "in {group}, a collector below 0.{readable} cannot read the offsets that filelog stores from 0.{changed} on, \
                  so it may not start after the newer one has run: move to a version between them first"
@@ -112,8 +113,11 @@ pub(crate) async fn notes(renderer: &mut Renderer<'_>, comparison: &Comparison<'
 
 /// Names the members that cannot be upgraded. Also returns whether any other crosses both [`OFFSETS_FORMS`].
 async fn member_notes(fleet: &Fleet, rollout: &Rollout, collector: &Collector) -> (Vec<String>, bool) {
-    let (mut own, mut without_file) = (Members::default(), BTreeMap::<Arc<str>, Members>::new());
-    let (mut downloads, mut bytes, mut loses_offsets) = (0, 0, false);
+    let mut own = Members::default();
+    let mut without_file = BTreeMap::<Arc<str>, Members>::new();
+    let mut downloads = 0;
+    let mut bytes = 0;
+    let mut loses_offsets = false;
     let Collector { package, .. } = collector;
     visit_members(fleet, &rollout.group, |agent| match agent.package_platform() {
         _ if agent.has_left() => {}
@@ -125,12 +129,14 @@ async fn member_notes(fleet: &Fleet, rollout: &Rollout, collector: &Collector) -
         }
         Some(_) => {
             let missing = agent.missing_package(&rollout.to).and_then(|file| fleet.package_file(collector, file));
-            (downloads, bytes) = (downloads + usize::from(missing.is_some()), bytes + missing.map_or(0, |it| it.size));
+            downloads += usize::from(missing.is_some());
+            bytes += missing.map_or(0, |it| it.size);
             loses_offsets |= crosses_offsets_forms(agent.description.agent_version(), &package.version().to_string());
         }
     })
     .await;
-    let (group, megabytes) = (&rollout.group, bytes.div_ceil(1_000_000));
+    let group = &rollout.group;
+    let megabytes = bytes.div_ceil(1_000_000);
     let downloads = (downloads > 0)
         .then(|| format!("{} of {group} will download {package}, {megabytes} MB in total", agents(downloads)));
     let own = own.text().map(|members| {

@@ -82,7 +82,9 @@ pub(crate) async fn check(
     request: &RequestedChange,
     comparison: &Comparison<'_>,
 ) -> Result<(Vec<String>, Fleet), ChangeError> {
-    let (after, mut notes, mut foreseen) = (comparison.after, Vec::new(), comparison.after.clone());
+    let after = comparison.after;
+    let mut notes = Vec::new();
+    let mut foreseen = comparison.after.clone();
     let mut check = Check {
         renderer,
         refuses_errors: request.refuses_errors,
@@ -157,8 +159,8 @@ impl Check<'_, '_> {
         let familiar = familiar_combinations(comparison.before, old, &release.reference).await;
         let standing = |combination| if familiar.contains(&combination) { Standing::Familiar } else { Standing::New };
         if members.combinations.is_empty() {
-            let (common, is_complete) =
-                ((with(None), PartSet::default()), parts.iter().all(|it| it.selector.is_none()));
+            let common = (with(None), PartSet::default());
+            let is_complete = parts.iter().all(|it| it.selector.is_none());
             let standing = if is_complete { standing(common) } else { Standing::Incomplete };
             notes.extend(self.combination(name, layers(common), standing).await?);
         }
@@ -199,8 +201,11 @@ impl Check<'_, '_> {
         if self.passed.values().all(Vec::is_empty) {
             return Ok(None);
         }
-        let (to, mut by_parts) = (&release.reference, BTreeMap::new());
-        let (mut members, mut held, mut first) = (0, 0, None);
+        let to = &release.reference;
+        let mut by_parts = BTreeMap::new();
+        let mut members = 0;
+        let mut held = 0;
+        let mut first = None;
         visit_members(comparison.after, group, |agent| {
             if !agent.accepts_config() || !agent.has_kind_for(to) || agent.missing_label(to).is_some() {
                 return;
@@ -242,7 +247,8 @@ impl Check<'_, '_> {
         layers: Vec<Layer>,
         standing: Standing,
     ) -> Result<Option<String>, ChangeError> {
-        let (key, is_complete) = (self.key(&layers), standing != Standing::Incomplete);
+        let key = self.key(&layers);
+        let is_complete = standing != Standing::Incomplete;
         let is_done =
             if standing == Standing::New { self.judged.contains(&key) } else { self.passed.contains_key(&key) };
         // A viewer's dry run lacks the variables, which may form endpoints and other settings.

@@ -184,7 +184,8 @@ pub(crate) async fn require(
     group: &Group,
     release: &Release,
 ) -> Result<Vec<String>, ChangeError> {
-    let (mut templates, mut layers) = (Vec::new(), Vec::new());
+    let mut templates = Vec::new();
+    let mut layers = Vec::new();
     for layer in Layer::of_release(release, |_, _| true) {
         let [stored, files] = renderer.files_of(&layer).await?;
         templates.push(stored);
@@ -192,8 +193,9 @@ pub(crate) async fn require(
     }
     let in_use = Members::of(fleet, &group.name, &release.reference, &[]).await.combinations;
     let by_users = heavy(move || requirements(&layers, in_use)).await.map_err(ChangeError::unchecked)?;
-    let (name, version, mut unchecked) =
-        (Arc::clone(&group.name), revision_name(fleet, &group.name, &release.reference), 0);
+    let name = Arc::clone(&group.name);
+    let version = revision_name(fleet, &group.name, &release.reference);
+    let mut unchecked = 0;
     let mut held = Vec::new();
     for (users, required) in by_users {
         let gets_them = |record: &AgentRecord| {

@@ -120,7 +120,8 @@ pub(crate) async fn compare_releases(
     (from, to): (Option<&Release>, &Release),
     hides_values: bool,
 ) -> (String, Vec<String>) {
-    let (new_files, values) = (BTreeMap::new(), if hides_values { Values::Unknown } else { Values::Shown });
+    let new_files = BTreeMap::new();
+    let values = if hides_values { Values::Unknown } else { Values::Shown };
     let mut reader = Reader::new(bodies, [fleet; 2], &new_files, values);
     (reader.diff(from, to).await.unwrap_or_default(), reader.notes.into_iter().collect())
 }
@@ -226,7 +227,8 @@ impl<'a> Reader<'a> {
 
     /// Returns the addresses to which some agents start sending data, and those to which some stop.
     async fn compare_destinations(&mut self, switches: &[(&Switch, usize)]) -> (Additions, BTreeSet<String>) {
-        let (mut added, mut removed) = (Additions::default(), BTreeSet::new());
+        let mut added = Additions::default();
+        let mut removed = BTreeSet::new();
         for &(&Switch { ref group, from, to, parts }, agents) in switches {
             let (Some(new), Some(release)) = (self.content_of(to, parts[1]).await, self.release(to)) else {
                 added.unread.extend(group.clone());
@@ -237,7 +239,8 @@ impl<'a> Reader<'a> {
                 Some(from) => self.content_of(from, parts[0]).await.unwrap_or_default(),
                 None => Arc::default(),
             };
-            let (old, new) = (&old.destinations, &new.destinations);
+            let old = &old.destinations;
+            let new = &new.destinations;
             added.agents += if new.addresses.is_subset(&old.addresses) { 0 } else { agents };
             for address in new.addresses.difference(&old.addresses) {
                 let (senders, signals) = added.by_address.entry(address.clone()).or_default();
@@ -276,7 +279,8 @@ impl<'a> Reader<'a> {
     }
 
     async fn merged_content(&mut self, layers: Vec<Layer>) -> Option<Arc<Content>> {
-        let (name, mut sources) = (layers.first()?.name.clone(), Vec::new());
+        let name = layers.first()?.name.clone();
+        let mut sources = Vec::new();
         for layer in layers {
             let files = self.files(layer.source.template, &layer.name).await?;
             self.charge(&[&files])?;
@@ -302,7 +306,8 @@ impl<'a> Reader<'a> {
 
     /// Returns the content of a temporary part, and its files as a diff.
     async fn describe_temporary(&mut self, temporary: &TemporaryPart) -> (Option<Arc<Content>>, String) {
-        let (layer, until) = (Layer::of_temporary(temporary), rfc3339(temporary.until));
+        let layer = Layer::of_temporary(temporary);
+        let until = rfc3339(temporary.until);
         let heading =
             format!("# part {} added{} until {until}\n", temporary.part.configuration, scope(&temporary.part));
         let text = heading + &self.compare(None, Some(&layer)).await.unwrap_or_default();
@@ -311,7 +316,8 @@ impl<'a> Reader<'a> {
 
     /// Returns the collectors that bridges have, and for which their new release has no file.
     async fn deleted_collectors(&mut self, switches: &[&Switch]) -> BTreeSet<Arc<str>> {
-        let (mut deleted, mut reports_left) = (BTreeSet::new(), REPORTS_MAX);
+        let mut deleted = BTreeSet::new();
+        let mut reports_left = REPORTS_MAX;
         for switch in switches {
             let Some(to) = self.release(switch.to) else { continue };
             if to.reference.synopsis.kind != ConfigKind::Bridge {
@@ -332,7 +338,8 @@ impl<'a> Reader<'a> {
 
     /// Returns the managed collectors in the effective configurations of the connected bridges that make a switch.
     async fn reported_collectors(&mut self, switch: &Switch, reports_left: &mut usize) -> Vec<String> {
-        let ([before, after], group) = (self.fleets, switch.group.as_deref().unwrap_or_default());
+        let [before, after] = self.fleets;
+        let group = switch.group.as_deref().unwrap_or_default();
         let mut reports = BTreeMap::new();
         visit_members(after, group, |agent| {
             let gets_it = || AgentImpact::of(before, after, agent).release().is_some_and(|it| it.id == switch.to);
@@ -360,7 +367,8 @@ impl<'a> Reader<'a> {
 
     /// Returns a diff for the most common switch of each group, sorted by group.
     async fn diffs(&mut self, switches: &[&Switch]) -> Vec<GroupDiff> {
-        let (mut diffs, mut groups) = (Vec::new(), BTreeSet::new());
+        let mut diffs = Vec::new();
+        let mut groups = BTreeSet::new();
         for switch in switches {
             let Some(group) = switch.group.as_ref().filter(|group| groups.insert(*group)) else { continue };
             if groups.len() > DIFFS_MAX {
@@ -435,14 +443,18 @@ impl<'a> Reader<'a> {
             if let Some(layer) = layer {
                 *side = self.files(layer.source.template, &layer.name).await?;
                 if self.shows_values {
-                    let (stored, values, rules) = (std::mem::take(side), layer.variables.clone(), layer.source.rules);
+                    let stored = std::mem::take(side);
+                    let values = layer.variables.clone();
+                    let rules = layer.source.rules;
                     *side = heavy(move || variables::render(&stored, &values, rules).unwrap_or(stored)).await.ok()?;
                 }
             }
         }
         self.charge(&sides.each_ref())?;
         let labels = [old, new].map(|layer| layer.map_or_else(|| "/dev/null".to_owned(), |it| it.name.clone()));
-        let (name, limits, started) = (&new.or(old)?.name, self.diff_limits, SystemClock.micros());
+        let name = &new.or(old)?.name;
+        let limits = self.diff_limits;
+        let started = SystemClock.micros();
         let files = heavy(move || compare(&labels, sides.each_ref(), false, limits)).await;
         self.notes.extend(files.is_err().then(|| format!("the files of {name} cannot be compared")));
         for file in files.ok()? {

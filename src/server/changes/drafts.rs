@@ -7,7 +7,7 @@ use ampora_base::tasks::heavy;
 use ampora_collector::check::FINDINGS_MAX;
 use ampora_collector::composition::Layer;
 use ampora_collector::files::{CheckedFiles, check_files, holds_for_part};
-use ampora_collector::parts::{self, Located, Part};
+use ampora_collector::parts::{self, Located};
 use ampora_fleet::records::{Group, Release};
 use ampora_fleet::state::Fleet;
 use ampora_proto::config::Files;
@@ -55,7 +55,9 @@ impl<'a> Draft<'a> {
             if combinations.is_empty() || checked.report.findings.iter().any(|it| it.rule == "invalid_yaml") {
                 return Ok(false);
             }
-            let (count, mut read, mut bytes) = (combinations.len(), Vec::new(), 0);
+            let count = combinations.len();
+            let mut read = Vec::new();
+            let mut bytes = 0;
             for layers in combinations.into_iter().take(JUDGED_MAX) {
                 if bytes < READ_BYTES_MAX {
                     let layers = self.read(bodies, layers).await?;

@@ -38,7 +38,8 @@ pub(crate) struct Comparison<'a> {
 
 impl<'a> Comparison<'a> {
     pub(crate) fn new(before: &'a Fleet, after: &'a Fleet, change: &'a Change) -> Self {
-        let (mut started, mut ended) = (Vec::new(), Vec::new());
+        let mut started = Vec::new();
+        let mut ended = Vec::new();
         for rollout in after.changed_rollouts(before).into_iter().filter_map(|id| after.rollout(id)) {
             match before.rollout(rollout.id) {
                 None => started.push(&**rollout),
@@ -131,7 +132,8 @@ impl<'a> Comparison<'a> {
             let Some(release) = group.assigned.as_ref().and_then(|assigned| after.release(assigned.id)) else {
                 continue;
             };
-            let (old, version) = (before.variables(&group.name), revision_name(after, &group.name, &release.reference));
+            let old = before.variables(&group.name);
+            let version = revision_name(after, &group.name, &release.reference);
             let unused =
                 group.variables.keys().filter(|it| !old.contains_key(*it) && !release.variables.contains_key(*it));
             notes.extend(unused.map(|name| {
@@ -143,7 +145,8 @@ impl<'a> Comparison<'a> {
 
     /// Tells what it means for collectors and their records that samples are switched.
     fn taps_note(&self, group: &Group) -> Option<String> {
-        let (name, old) = (&group.name, self.before.group(&group.name));
+        let name = &group.name;
+        let old = self.before.group(&group.name);
         let (had_taps, had_volume) = old.map_or((false, false), |old| (old.samples, old.volume));
         let measures = "with volume, Ampora reads some records all the time, and keeps only their sizes";
         match (had_taps, group.samples) {
@@ -165,7 +168,8 @@ impl<'a> Comparison<'a> {
     /// Names the secrets of which going back brings an earlier value.
     fn secrets_note(&self, group: &Group) -> Option<String> {
         let names = |fleet, group| outdated_secrets(fleet, group).map(|it| it.display_name()).collect::<Vec<_>>();
-        let (old, mut new) = (names(self.before, self.before.group(&group.name)?), names(self.after, group));
+        let old = names(self.before, self.before.group(&group.name)?);
+        let mut new = names(self.after, group);
         new.retain(|name| !old.contains(name));
         let goes_back = self.change.edits.iter().any(|edit| matches!(edit, Edit::Revert { .. }));
         (goes_back && !new.is_empty())
@@ -236,7 +240,8 @@ fn config_map_note(impact: &Impact) -> Option<String> {
 
 /// Tells what it means for collectors that a rollout switches telemetry.
 fn telemetry_note(rollout: &Rollout) -> Option<String> {
-    let (group, is_on) = (&rollout.group, rollout.to.telemetry);
+    let group = &rollout.group;
+    let is_on = rollout.to.telemetry;
     let (switch, port) = if is_on {
         ("on", "port 8888 closes, unless the configuration has `readers` of its own")
     } else {

@@ -20,8 +20,9 @@ use crate::approval::parse_approval;
 use crate::names::parse_group_selector;
 use crate::rollouts::plan::to_plan;
 
-/// Converts a request into an edit of the group `name`, which must have `revision` if that is given. The parts are left
-/// to [`DeclaredParts`](crate::parts::DeclaredParts), and the collector to [`crate::collectors::set`].
+/// Converts a request into an edit of the group `name`, which must have `revision` if that is given.
+///
+/// The parts are left to [`DeclaredParts`](crate::parts::DeclaredParts), and the collector to [`crate::collectors::set`].
 ///
 /// # Errors
 /// Fails if the variables, the selector, the pace, the plan, the approval or the silence are not valid.
@@ -47,7 +48,8 @@ pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -
         Some(Some(plan)) => Some(Some(Arc::new(to_plan(&plan).map_err(|error| error.within("/plan"))?))),
     };
     let approval = request.approval.as_ref().map(parse_approval).transpose()?;
-    let (priority, variables) = (request.priority, request.variables);
+    let priority = request.priority;
+    let variables = request.variables;
     let has_volume = request.volume == Some(Telemetry::On);
     let telemetry = request.telemetry.map(|switch| switch == Telemetry::On).or(has_volume.then_some(true));
     if has_volume && telemetry == Some(false) {

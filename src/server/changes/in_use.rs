@@ -70,7 +70,8 @@ pub(crate) fn layers_of(release: &Release, temporary: &[Arc<TemporaryPart>], (ow
 /// are not redacted.
 pub fn list_combinations<'a>(fleet: &'a Fleet, group: &'a Group) -> BoxFuture<'a, GroupCombinations> {
     Box::pin(async move {
-        let (mut list, mut known) = (GroupCombinations::default(), Vec::new());
+        let mut list = GroupCombinations::default();
+        let mut known = Vec::new();
         let next = group.next().filter(|_| fleet.assigned_quarantine(group).is_none());
         for reference in group.settled.iter().chain(next) {
             let Some(release) = stored(fleet, reference) else { continue };

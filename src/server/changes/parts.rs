@@ -46,7 +46,8 @@ impl DeclaredParts {
         if parts.len() > PARTS_MAX {
             return Err(ChangeError::invalid("/parts", format!("a group can have {PARTS_MAX} parts")));
         }
-        let (mut permanent, mut temporary) = (Vec::new(), Vec::new());
+        let mut permanent = Vec::new();
+        let mut temporary = Vec::new();
         for (index, rest::Part { name, version, selector, r#override, until }) in parts.into_iter().enumerate() {
             let at = |field| format!("/parts/{index}/{field}");
             let configuration = validate_name(&name, &at("name"))?;
@@ -117,7 +118,8 @@ pub fn move_to_newest(
     name: &str,
     request: &mut RequestedChange,
 ) -> Result<(u32, Vec<String>), ChangeError> {
-    let (newest, mut notes) = (find_configuration(fleet, name)?.newest, Vec::new());
+    let newest = find_configuration(fleet, name)?.newest;
+    let mut notes = Vec::new();
     for group in fleet.groups(None) {
         let Some(release) = &group.assigned else { continue };
         if !release.versions().any(|(used, number, _)| **used == *name && number != newest) {

@@ -118,7 +118,8 @@ impl ChangeContext<'_> {
         if self.hides_secrets && change.edits.iter().any(has_values) {
             effect.notes.push(hidden::NOTE.to_owned());
         }
-        let (after, effect) = (View { fleet: foreseen, ..after }, effect.with_sentences());
+        let after = View { fleet: foreseen, ..after };
+        let effect = effect.with_sentences();
         Ok(Planned { change, new_files: request.new_files, after, outcome, impact, counts, effect, draft })
     }
 
@@ -140,7 +141,8 @@ impl ChangeContext<'_> {
     /// Applies a change to a copy of `view`. If it moves agents between groups, their arrivals are added to it first.
     async fn try_with_arrivals(&self, view: &View, change: &mut Change) -> Result<(View, Changed), ChangeError> {
         let tried = self.try_change(view, change)?;
-        let (before, after) = (&view.fleet, &tried.0.fleet);
+        let before = &view.fleet;
+        let after = &tried.0.fleet;
         if !after.has_other_membership_than(before) {
             return Ok(tried);
         }
@@ -185,7 +187,8 @@ pub(crate) async fn measure<'a>(
     subject: Option<&Group>,
 ) -> (Impact, StageMatches<'a>, Option<GroupCounts>) {
     let before = comparison.before;
-    let (mut impact, mut matches) = (Impact::default(), StageMatches::new(comparison));
+    let mut impact = Impact::default();
+    let mut matches = StageMatches::new(comparison);
     if comparison.groups.is_empty() {
         for agent in after.changed_agents(before).into_iter().filter_map(|uid| after.agent(uid)) {
             impact.add(before, after, agent);

@@ -23,7 +23,7 @@ use ampora_time::WallTime;
 use crate::groups::group_version;
 use crate::parts::{DeclaredPart, DeclaredParts};
 use crate::versions::{hash_files, read_files};
-use crate::{ChangeContext, ChangeError, hidden, rules, secrets};
+use crate::{ChangeContext, ChangeError, hidden, secrets};
 
 /// The maximum total size of the files that the groups of one change get. Each is parsed, so this bounds the work.
 const CHECKED_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -115,7 +115,8 @@ impl<'a> Renderer<'a> {
         declared: Option<&DeclaredParts>,
     ) -> Result<Option<RenderedRelease>, ChangeError> {
         let fleet = self.fleet;
-        let (group, stored) = (fleet.group(&put.name), fleet.variables(&put.name));
+        let group = fleet.group(&put.name);
+        let stored = fleet.variables(&put.name);
         if group.is_none() && put.start.is_some() {
             return Err(Rejection::UnknownGroup(Arc::clone(&put.name)).into());
         }
@@ -170,7 +171,8 @@ impl<'a> Renderer<'a> {
         let known = known.filter(|it| fleet.release(it.id).is_some());
         let stored = known.and_then(|it| fleet.release(it.id)).map_or(&group.variables, |it| &it.variables);
         let parts = DeclaredPart::all_of(known.or(group.assigned.as_ref()).map_or(&[], ReleaseRef::parts));
-        let (team, secrets_of) = (group.team.as_ref(), fleet.target_release(group));
+        let team = group.team.as_ref();
+        let secrets_of = fleet.target_release(group);
         let rules = FileRules::LATEST;
         let values = Values { group: name, team, requested: stored, stored, secrets_of, rules };
         self.render(to, &parts, values, &Vec::from_iter(known)).await
@@ -218,8 +220,10 @@ impl<'a> Renderer<'a> {
                 base = first;
             }
         }
-        let (found, source) = (base.found.clone(), base.source.clone());
-        let (mut all, mut parts) = (vec![base], Vec::new());
+        let found = base.found.clone();
+        let source = base.source.clone();
+        let mut all = vec![base];
+        let mut parts = Vec::new();
         for declared in declared {
             let (part, version) = self.render_part(declared, values).await?;
             parts.push(part);
@@ -241,7 +245,8 @@ impl<'a> Renderer<'a> {
         declared: &[(DeclaredPart, WallTime)],
         values: Values<'_>,
     ) -> Result<Vec<Arc<TemporaryPart>>, ChangeError> {
-        let (fleet, mut parts) = (self.fleet, Vec::new());
+        let fleet = self.fleet;
+        let mut parts = Vec::new();
         let now = fleet.agreed_wall_time(self.context.fleet_time).unwrap_or(self.context.wall_time);
         for &(ref declared, until) in declared {
             let stored = fleet.group(values.group).into_iter().flat_map(|group| &group.temporary);

@@ -8,7 +8,7 @@ use ampora_base::tasks::heavy;
 use ampora_collector::composition::{Composition, Layer};
 use ampora_collector::replay::PLACEHOLDER;
 use ampora_collector::template::ValueKind;
-use ampora_fleet::records::{AgentRecord, Group, Part, ReleaseRef, Source, Tap};
+use ampora_fleet::records::{AgentRecord, FileRules, Group, Part, ReleaseRef, Source, Tap};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
@@ -99,7 +99,8 @@ impl Stack {
     /// Returns the layers with other files at a position, or else with a further part.
     #[must_use]
     pub fn with(&self, name: String, files: Files, position: Option<usize>) -> Self {
-        let (mut changed, layer) = (Self { name: name.clone(), ..self.clone() }, Layer { name, ..self.blank.clone() });
+        let mut changed = Self { name: name.clone(), ..self.clone() };
+        let layer = Layer { name, ..self.blank.clone() };
         match position.and_then(|position| changed.layers.get_mut(position)) {
             Some(replaced) => *replaced = (Layer { overrides: replaced.0.overrides, ..layer }, files),
             None => changed.layers.push((layer, files)),

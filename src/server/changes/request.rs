@@ -68,8 +68,8 @@ impl RequestedChange {
     /// # Errors
     /// Fails if `now`, `replaces`, `emergency`, `comment` or `commit` is not valid.
     pub fn new(edits: Vec<Edit>, query: &ChangeQuery) -> Result<Self, ChangeError> {
-        let (now, emergency) =
-            (reason(query.now.as_deref(), "/now")?, reason(query.emergency.as_deref(), "/emergency")?);
+        let now = reason(query.now.as_deref(), "/now")?;
+        let emergency = reason(query.emergency.as_deref(), "/emergency")?;
         let ids = query.replaces.iter().flat_map(|ids| ids.split(','));
         let replaces: Vec<_> = ids
             .map(|id| id.trim().parse().map(RolloutId))
@@ -100,8 +100,9 @@ impl RequestedChange {
             valid.ok_or_else(|| ChangeError::invalid(format!("/expected_drop/{signal}"), "a percentage is at most 100"))
         };
         if let Some(data_gate::ExpectedDrop { traces, metrics, logs }) = drop {
-            let (traces, metrics, logs) =
-                (percent("traces", traces)?, percent("metrics", metrics)?, percent("logs", logs)?);
+            let traces = percent("traces", traces)?;
+            let metrics = percent("metrics", metrics)?;
+            let logs = percent("logs", logs)?;
             self.change.expected_drop = Some(ExpectedDrop { traces, metrics, logs });
         }
         Ok(self)

@@ -63,7 +63,8 @@ impl<'a> AgentScan<'a> {
             tokio::task::yield_now().await;
         }
         let step = self.search.step(self.cursor, STRIDE);
-        (self.cursor, self.is_done) = (step.next, step.next.is_none());
+        self.cursor = step.next;
+        self.is_done = step.next.is_none();
         Some(step.agents)
     }
 }

@@ -41,7 +41,8 @@ impl NamedSource {
     /// Returns the declaration that brings the marks of some `kinds` in line with a directory. `listed` has its objects,
     /// each with whether the same change writes it. The declaration has no claims if nothing changes.
     pub fn declare(&self, fleet: &Fleet, kinds: &[ObjectKind], listed: Vec<(Object, Claim, bool)>) -> Declaration {
-        let (team, stored) = (fleet.scope(), fleet.source(fleet.scope(), &self.name));
+        let team = fleet.scope();
+        let stored = fleet.source(fleet.scope(), &self.name);
         let names: BTreeSet<_> = listed.iter().map(|(object, ..)| object).collect();
         // The mark of a pruned object goes, so that the source does not own a later one of that name.
         let unlisted = self.objects(fleet).filter(|(object, mark)| match mark {
@@ -74,7 +75,8 @@ pub fn ownership(fleet: &Fleet, object: &Object) -> Option<Ownership> {
     } else {
         SyncState::InSync
     };
-    let (name, commit) = (Arc::clone(&source.name), source.commit.as_ref().map(ampora_redact::shared));
+    let name = Arc::clone(&source.name);
+    let commit = source.commit.as_ref().map(ampora_redact::shared);
     Some(Ownership { name, commit, applied_at: rfc3339(source.applied_at), state })
 }
 
@@ -87,7 +89,8 @@ pub fn warning(fleet: &Fleet, object: &Object) -> Option<String> {
 /// Notes the objects of a source that a change edits by hand. Going back and pausing are no such edits.
 pub(crate) fn note_hand_edits(comparison: &Comparison<'_>, request: &RequestedChange, effect: &mut Effect) {
     let Comparison { before, after, change, .. } = *comparison;
-    let (mut edited, mut has_comment) = (Vec::new(), !request.explanation.comment.is_empty());
+    let mut edited = Vec::new();
+    let mut has_comment = !request.explanation.comment.is_empty();
     for edit in &change.edits {
         if let Edit::PutGroup(PutGroup { name, .. }) | Edit::DeleteGroup { name, .. } = edit {
             edited.push(ObjectKind::Group.named(Arc::clone(name)));

@@ -49,7 +49,8 @@ impl<'a> TapSearch<'a> {
         is_wanted: impl Fn(InstanceUid) -> bool + Send + 'a,
     ) -> BoxFuture<'a, Vec<Tap>> {
         Box::pin(async move {
-            let (mut found, mut shapes) = (Vec::new(), BTreeMap::<BodyHash, Option<TapShape>>::new());
+            let mut found = Vec::new();
+            let mut shapes = BTreeMap::<BodyHash, Option<TapShape>>::new();
             let mut scan = AgentScan::new(self.fleet.search(Some(&self.group.selector)));
             while found.len() < count
                 && let Some(agents) = scan.next().await
@@ -81,7 +82,8 @@ impl<'a> TapSearch<'a> {
     /// Returns the standing taps that the group should have. They stay where they are for as long as they work.
     pub fn standing(&'a self, now: FleetTime) -> BoxFuture<'a, GroupTaps> {
         Box::pin(async move {
-            let (fleet, group) = (self.fleet, self.group);
+            let fleet = self.fleet;
+            let group = self.group;
             let stored = fleet.group_taps(&group.name);
             let mut row = GroupTaps {
                 group: Arc::clone(&group.name),

@@ -113,7 +113,9 @@ pub async fn request_join(
     retry_for: Duration,
 ) -> Result<JoinAccepted, JoinError> {
     let token_key = token.key()?;
-    let (started, mut backoff, mut attempts) = (SystemClock.micros(), BACKOFF_INITIAL, 0);
+    let started = SystemClock.micros();
+    let mut backoff = BACKOFF_INITIAL;
+    let mut attempts = 0;
     loop {
         let response = try_members(token, &token_key, first_address, joining_node).await;
         attempts += 1;
@@ -231,7 +233,7 @@ pub(super) fn join_request(joining_node: &JoiningNode) -> JoinRequest {
         peer_address: joining_node.address.clone(),
         name: joining_node.name.clone(),
         version: env!("CARGO_PKG_VERSION").into(),
-        level: Feature,
+        level: Feature::newest_level(),
         wanted: joining_node.requested_id,
     }
 }

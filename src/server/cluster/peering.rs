@@ -199,8 +199,10 @@ impl Peering {
     }
 
     async fn bind_at(&self, address: SocketAddr, peer_service: &Arc<impl PeerHandler>) -> io::Result<SocketAddr> {
-        let (key, trust) = (self.key.clone(), self.trust.clone());
-        let (peer_service, tasks) = (peer_service.clone(), self.tasks.clone());
+        let key = self.key.clone();
+        let trust = self.trust.clone();
+        let peer_service = peer_service.clone();
+        let tasks = self.tasks.clone();
         let opening = async move { PeerListener::open(address, &key, trust, peer_service, &tasks).await };
         self.runtime.spawn(opening).await.map_err(io::Error::other)?
     }

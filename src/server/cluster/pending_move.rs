@@ -103,7 +103,8 @@ impl PendingMove {
             std::fs::create_dir(&archive_dir)?;
         }
         for name in ARCHIVED_FILES {
-            let (from, to) = (data_dir.join(name), archive_dir.join(name));
+            let from = data_dir.join(name);
+            let to = archive_dir.join(name);
             // If the target exists, an interrupted attempt has already archived the old file, and any file at `from`
             // belongs to the new cluster.
             if !to.try_exists()? && from.try_exists()? {

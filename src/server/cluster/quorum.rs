@@ -95,7 +95,8 @@ pub fn explain_no_leader(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) ->
     let voters = status.voters.len();
     let mut reachable_voters = status.voters.clone();
     reachable_voters.retain(|voter| !unreachable.contains(voter));
-    let (reachable, required) = (reachable_voters.len(), majority(voters));
+    let reachable = reachable_voters.len();
+    let required = majority(voters);
     if reachable < required {
         return format!("{reachable} of {voters} voters {} in reach, {required} are needed", is_or_are(reachable));
     }
@@ -145,7 +146,8 @@ impl Voters {
                 needs: majority(self.voters.len()),
             });
         }
-        let (live_after, needs) = (self.count_live(after), majority(after.len()));
+        let live_after = self.count_live(after);
+        let needs = majority(after.len());
         if live_after < needs {
             return Err(QuorumError::WouldLose {
                 before: self.voters.len(),
@@ -164,7 +166,8 @@ impl Voters {
     /// # Errors
     /// Fails without a quorum or a suitable live voter.
     pub fn check_leader_transfer(&self, target: Option<NodeId>, leader: Option<NodeId>) -> Result<(), QuorumError> {
-        let (voters, live) = (self.voters.len(), self.count_live(&self.voters));
+        let voters = self.voters.len();
+        let live = self.count_live(&self.voters);
         if target.is_some() && target == leader {
             return Ok(());
         }

@@ -71,7 +71,8 @@ pub fn set_aside(data_dir: &Path) -> io::Result<Option<PathBuf>> {
     }
     let marker: RebuildMarker = serde_json::from_slice(&bytes).map_err(io::Error::from)?;
     let name = format!("{ASIDE_PREFIX}{}", marker.noted_at.as_ms());
-    let (from, to) = (data_dir.join(STORE_DIR), data_dir.join(&name));
+    let from = data_dir.join(STORE_DIR);
+    let to = data_dir.join(&name);
     // If the target exists, the old store was moved before a crash. Any store at `from` is then new, and can stay
     // because the node has not acknowledged any entries with it.
     if !to.try_exists()? && from.try_exists()? {

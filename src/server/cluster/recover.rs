@@ -136,7 +136,8 @@ impl StoppedNode {
 
     /// Writes the data directory of the new cluster.
     fn build(&self, building_dir: &Path, lineage: u128, wall_time: WallTime) -> anyhow::Result<()> {
-        let (node, end) = (self.node, &self.state.end);
+        let node = self.node;
+        let end = &self.state.end;
         let members = self.state.fleet.peers().map(|peer| peer.id.0);
         let removed = Vec::from_iter(members.filter(|id| *id != node.0));
         // The audit record of the recovery shows this text as its target.
@@ -208,7 +209,8 @@ fn swap_files(data_dir: &Path) -> io::Result<PathBuf> {
     let committed = data_dir.join(COMMITTED_DIR);
     let previous = committed.join(PREVIOUS_DIR);
     for name in REPLACED_FILES {
-        let (new, current) = (committed.join(name), data_dir.join(name));
+        let new = committed.join(name);
+        let current = data_dir.join(name);
         if new.try_exists()? {
             if current.try_exists()? {
                 rename(&current, &previous.join(name))?;

@@ -150,7 +150,8 @@ pub async fn run_rounds(
 ) {
     let mut interval = tokio::time::interval(ROUND_INTERVAL);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (node, last_addresses) = (identity.node, directory.known_addresses());
+    let node = identity.node;
+    let last_addresses = directory.known_addresses();
     let mut search = AddressSearch { node, join_addresses, last_addresses, rounds_without_quorum: 0 };
     loop {
         interval.tick().await;

@@ -173,7 +173,8 @@ fn is_inconclusive(error: &io::Error) -> bool {
 
 /// Returns whether another process renews the lease of this node.
 async fn is_lease_being_renewed(network: &dyn PeerNetwork, others: &[NodeId]) -> bool {
-    let (mut previous_end, mut renewals) = (None, 0);
+    let mut previous_end = None;
+    let mut renewals = 0;
     for _ in 0..LEASE_CHECKS_MAX {
         let states = query_members(network, others).await;
         let with_leader = states.iter().filter(|state| state.has_leader);

@@ -39,7 +39,8 @@ impl KeySharing {
             return true;
         }
         let fetched = if self.vault.is_managed() { self.fetch(id).await } else { None };
-        let (vault, keyring) = (Arc::clone(&self.vault), self.consensus.view().fleet.keyring().clone());
+        let vault = Arc::clone(&self.vault);
+        let keyring = self.consensus.view().fleet.keyring().clone();
         let stored = spawn_blocking(move || match fetched {
             Some(key) => vault.add(key, &keyring),
             None => vault.read_file().map(drop),
@@ -70,7 +71,8 @@ impl KeySharing {
     /// Returns the members without the key, if one of them has answered, or if no majority of the voters has the key.
     /// The switch would then disable a running node, or the key could be lost with a minority.
     pub async fn spread(&self, id: KeyId) -> Result<(), Vec<NodeId>> {
-        let (call, others) = (PeerCall::AcquireKey(id), self.others());
+        let call = PeerCall::AcquireKey(id);
+        let others = self.others();
         let answers = join_all(others.iter().map(|node| self.peers.request(*node, &call, ACQUIRE_TIMEOUT))).await;
         let lacking = others.iter().zip(&answers).filter(|(_, it)| !matches!(it, Ok(PeerAnswer::HasKey(true))));
         let lacking: Vec<_> = lacking.map(|(node, _)| *node).collect();

@@ -63,7 +63,9 @@ enum Step<'a> {
 }
 
 fn next_step<'a>(is_first_seed: bool, others: &[(&'a str, SeedState)]) -> Step<'a> {
-    let (mut members, mut clusters, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
+    let mut members = Vec::new();
+    let mut clusters = Vec::new();
+    let mut unknown = Vec::new();
     for (address, state) in others {
         match state {
             SeedState::Empty => {}
@@ -103,7 +105,8 @@ pub(super) async fn find_cluster(
             Step::FoundCluster => return Ok(None),
             Step::Wait(why) => reasons.push(why),
             Step::Join(members) => {
-                let (keys, own_key) = ([shared_key.key_hash()], &joining_node.key);
+                let keys = [shared_key.key_hash()];
+                let own_key = &joining_node.key;
                 for member in members {
                     let request = join::join_request(joining_node);
                     match peer::join(member, &keys, shared_key, own_key, request, join::MEMBER_TIMEOUT).await {
@@ -144,7 +147,8 @@ async fn query_seed<'a>(seed: &'a str, shared_key: &NodeKey) -> (&'a str, SeedSt
 /// # Errors
 /// Returns the reason why the node must ask again later.
 pub async fn prepare_admission(consensus: &Consensus, key: KeyHash, address: &str) -> Result<KeyHash, String> {
-    let (fleet, status) = (consensus.view().fleet.clone(), consensus.status());
+    let fleet = consensus.view().fleet.clone();
+    let status = consensus.status();
     if !status.quorum {
         return Err("the cluster has no quorum".to_owned());
     }

@@ -118,7 +118,8 @@ impl Signer {
             if let ParsedExtension::SubjectKeyIdentifier(id) = extension.parsed_extension() { Some(id.0) } else { None }
         });
         params.key_identifier_method = KeyIdMethod::PreSpecified(key_id.unwrap_or_default().to_vec());
-        let (has_key_id, expires_at) = (key_id.is_some(), wall_time(parsed.validity().not_after.timestamp()));
+        let has_key_id = key_id.is_some();
+        let expires_at = wall_time(parsed.validity().not_after.timestamp());
         Ok(Self { certificate, issuer: Issuer::new(params, key), has_key_id, expires_at })
     }
 
@@ -127,7 +128,8 @@ impl Signer {
     /// # Errors
     /// Fails if this node cannot open the keyring.
     pub fn to_proposal(&self, is_imported: bool, fleet: &Fleet, vault: &Vault) -> Result<PutAuthority, MissingKey> {
-        let (owner, key) = (owner(&self.certificate), self.issuer.key().serialize_pem());
+        let owner = owner(&self.certificate);
+        let key = self.issuer.key().serialize_pem();
         Ok(PutAuthority {
             replaces: fleet.authorities().next().map(|authority| authority.number),
             certificate: self.certificate.clone(),
@@ -165,7 +167,8 @@ fn params(common_name: String, now: WallTime, expires_at: WallTime) -> Certifica
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
     params.serial_number = Some(SerialNumber::from_slice(&entropy::bytes::<16>()));
-    (params.not_before, params.not_after) = (date(now - BACKDATE_MS), date(expires_at));
+    params.not_before = date(now - BACKDATE_MS);
+    params.not_after = date(expires_at);
     params
 }
 
@@ -173,7 +176,8 @@ fn params(common_name: String, now: WallTime, expires_at: WallTime) -> Certifica
 fn subject_of(certificate: &X509Certificate<'_>) -> Option<DistinguishedName> {
     let mut name = DistinguishedName::new();
     for attribute in certificate.subject().iter_attributes() {
-        let (kind, text) = (attribute.attr_type().iter()?.collect::<Vec<_>>(), attribute.as_str().ok()?);
+        let kind = attribute.attr_type().iter()?.collect::<Vec<_>>();
+        let text = attribute.as_str().ok()?;
         let value = match attribute.attr_value().tag() {
             Tag::PrintableString => DnValue::PrintableString(text.try_into().ok()?),
             Tag::Ia5String => DnValue::Ia5String(text.try_into().ok()?),

@@ -47,7 +47,8 @@ pub fn pattern_placeholders(pattern: &str) -> Option<Vec<&str>> {
 /// Returns the parts of a name that the placeholders of a pattern stand for; `None` if it does not match. A part is not
 /// empty, stays inside its segment, and is no wildcard.
 pub(crate) fn match_name<'a>(pattern: &'a str, name: &'a str) -> Option<BTreeMap<&'a str, &'a str>> {
-    let (mut parts, mut segments) = (BTreeMap::new(), name.split(separator(pattern)));
+    let mut parts = BTreeMap::new();
+    let mut segments = name.split(separator(pattern));
     if separator(name) != separator(pattern) {
         return None;
     }
@@ -69,7 +70,8 @@ pub(crate) fn match_name<'a>(pattern: &'a str, name: &'a str) -> Option<BTreeMap
 /// the labels exceed their limits.
 pub fn grant<'a>(rule: &EnrollmentRule, value_of: impl Fn(&str) -> Option<&'a str>) -> Option<RuleGrant> {
     let fill = |(key, template): &(Arc<str>, Arc<str>)| {
-        let (mut value, mut rest) = (String::new(), &**template);
+        let mut value = String::new();
+        let mut rest = &**template;
         while let Some((before, name, after)) = split(rest) {
             value.extend([before, value_of(name)?]);
             rest = after;

@@ -31,12 +31,14 @@ pub type IndexSource = Box<dyn Fn() -> BoxFuture<'static, Option<(Arc<AgentIndex
 
 /// Keeps [`Flow::alerts`] current until `stop` is cancelled.
 pub async fn watch(flow: Arc<Flow>, index: IndexSource, data_dir: PathBuf, stop: CancellationToken) {
-    let (node, path) = (&flow.node, data_dir.join(FILE));
+    let node = &flow.node;
+    let path = data_dir.join(FILE);
     let loading = node.tasks.spawn_blocking({
         let path = path.clone();
         move || load(&path)
     });
-    let (mut watches, mut saved_at) = (loading.await.unwrap_or_default(), node.clock.boot_time());
+    let mut watches = loading.await.unwrap_or_default();
+    let mut saved_at = node.clock.boot_time();
     loop {
         let agents = u32::try_from(node.consensus.view().fleet.agent_records_len()).unwrap_or(u32::MAX);
         let pause = tokio::time::sleep(PERIOD_PER_AGENT.saturating_mul(agents).clamp(PERIOD_MIN, PERIOD_MAX));
@@ -46,12 +48,14 @@ pub async fn watch(flow: Arc<Flow>, index: IndexSource, data_dir: PathBuf, stop:
             let Ok(found) = heavy(move || (Alerts::find(&index, &board, &mut watches, context), watches)).await else {
                 return;
             };
-            (*flow.alerts.write(), watches) = (Arc::new(found.0), found.1);
+            *flow.alerts.write() = Arc::new(found.0);
+            watches = found.1;
         }
         if !watches.is_empty() && (current.is_none() || node.clock.boot_time() >= saved_at + SAVE_MS) {
             let path = path.clone();
             let Ok(kept) = node.tasks.spawn_blocking(move || save(&path, watches)).await else { return };
-            (watches, saved_at) = (kept, node.clock.boot_time());
+            watches = kept;
+            saved_at = node.clock.boot_time();
         }
         if current.is_none() {
             return;
@@ -79,12 +83,14 @@ fn save(path: &Path, watches: Watches) -> Watches {
 
 /// Opens and closes incidents while the lease is held.
 pub(crate) async fn record(lease: &LeaseGuard, flow: &Flow) {
-    let (node, mut recorder) = (lease.node(), Recorder::default());
+    let node = lease.node();
+    let mut recorder = Recorder::default();
     // Alerts from before the lease may be those of a node that was cut off.
     let mut seen = Arc::clone(&flow.alerts.read());
     loop {
         tokio::time::sleep(PERIOD_MIN / 2).await;
-        let (alerts, fleet) = (Arc::clone(&flow.alerts.read()), node.consensus.view().fleet.clone());
+        let alerts = Arc::clone(&flow.alerts.read());
+        let fleet = node.consensus.view().fleet.clone();
         if Arc::ptr_eq(&alerts, &std::mem::replace(&mut seen, Arc::clone(&alerts))) {
             continue;
         }

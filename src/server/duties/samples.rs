@@ -44,10 +44,13 @@ type Arrivals = BTreeMap<RolloutId, WallTime>;
 
 /// Runs until `stop` is cancelled.
 pub async fn watch(flow: Arc<Flow>, bodies: impl Bodies, stop: CancellationToken) {
-    let (node, mut pause) = (&flow.node, PAUSE_MIN);
-    let (mut volume_due_at, mut arrivals) = (node.clock.boot_time(), Arrivals::new());
+    let node = &flow.node;
+    let mut pause = PAUSE_MIN;
+    let mut volume_due_at = node.clock.boot_time();
+    let mut arrivals = Arrivals::new();
     while stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_some() {
-        let (fleet, began_at) = (node.consensus.view().fleet.clone(), node.clock.boot_time());
+        let fleet = node.consensus.view().fleet.clone();
+        let began_at = node.clock.boot_time();
         if fleet.lease(leases::ROLLOUT).is_none_or(|lease| lease.node != node.id) {
             continue;
         }
@@ -78,7 +81,8 @@ async fn due_steps(
     fleet: &Fleet,
     mut arrivals: Option<&mut Arrivals>,
 ) -> Vec<SampleStep> {
-    let (now, stuck) = (flow.node.consensus.fleet_time(), Arc::clone(&flow.board().standings.stuck));
+    let now = flow.node.consensus.fleet_time();
+    let stuck = Arc::clone(&flow.board().standings.stuck);
     let mut steps = Vec::new();
     for sample in fleet.samples() {
         if now >= sample.opened_at + SAMPLE_LIFETIME_MS {
@@ -160,7 +164,8 @@ async fn figure(
     window: Window,
     is_after: bool,
 ) -> Option<VolumeFigure> {
-    let (windows, now) = ([(Arc::clone(&group.name), window)].into(), flow.node.clock.wall_time());
+    let windows = [(Arc::clone(&group.name), window)].into();
+    let now = flow.node.clock.wall_time();
     let (tallies, missing) =
         volume::gather(fleet, &windows, now, |node, question| flow::ask(flow, node, question)).await;
     missing.is_empty().then(|| volume::figure(&tallies, window, is_after))

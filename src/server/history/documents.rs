@@ -156,7 +156,8 @@ impl Documents {
             json.base = Some(base.document.hash.to_string());
             // A larger event would be shortened.
             if !serde_json::to_string(json).is_ok_and(|text| text.len() <= EVENT_BYTES_MAX) {
-                (json.base, json.lines) = (None, Vec::new());
+                json.base = None;
+                json.lines = Vec::new();
                 return None;
             }
         }
@@ -194,7 +195,8 @@ impl ParsedFile {
     /// Redacts a file, and returns the lines in which the result differs from this one, if they are few.
     fn lines_of(&mut self, body: &[u8]) -> Option<Lines> {
         let redacted = self.redact(body);
-        let (mut number, mut counted) = (1, 0);
+        let mut number = 1;
+        let mut counted = 0;
         let changed = changed_lines(self.redacted.as_bytes(), redacted.as_bytes())?;
         let numbered = changed.into_iter().map(|ChangedLine { new, .. }| {
             number += memchr::memchr_iter(b'\n', &redacted.as_bytes()[counted..new.start]).count();

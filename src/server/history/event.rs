@@ -135,7 +135,8 @@ pub fn to_stored(
     documents: &mut Documents,
     stored_documents: &BTreeSet<BodyHash>,
 ) -> (Event, Option<Document>) {
-    let (mut document, mut document_hash) = (None, None);
+    let mut document = None;
+    let mut document_hash = None;
     let fence = pending.fence.0;
     let body = match &pending.event {
         AgentEvent::Connected { transport } => {
@@ -160,7 +161,8 @@ pub fn to_stored(
         }),
         AgentEvent::EffectiveConfig(config) => {
             let stored = documents.store(config, stored_documents);
-            (document, document_hash) = (stored.document, stored.document_hash);
+            document = stored.document;
+            document_hash = stored.document_hash;
             serialize_within_limit(&stored.json)
         }
         AgentEvent::Packages(body) => serialize_redacted(reported::packages(body.to_vec()).ok()),

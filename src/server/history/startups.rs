@@ -83,7 +83,8 @@ impl Startups {
         if is_related && let Some((first_deadline, earlier)) = self.take(pending.agent) {
             let is_same_session = earlier.fence == pending.fence;
             if is_same_session && matches!(pending.event, AgentEvent::Starting(_)) {
-                (deadline, pending.at) = (first_deadline, earlier.at);
+                deadline = first_deadline;
+                pending.at = earlier.at;
             } else if let AgentEvent::Health(health) = &pending.event
                 && is_same_session
                 && HealthRoot::decode(&health[..]).is_ok_and(|root| root.healthy)

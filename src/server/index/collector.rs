@@ -33,8 +33,10 @@ pub fn agent_collector(agent: &AgentRecord, desired: &Desired) -> AgentCollector
     match agent.package_in(release).ok_or_else(no_file).and_then(|file| progress(agent, desired, release, file)) {
         Ok((state, percent)) => (described.state, described.percent) = (state, percent),
         Err((fault, message)) => {
-            (described.state, described.error) = (CollectorState::Failed, Some(fault.to_string()));
-            (described.message, described.remedy) = (ampora_redact::text(&message).into(), remedy(fault).to_owned());
+            described.state = CollectorState::Failed;
+            described.error = Some(fault.to_string());
+            described.message = ampora_redact::text(&message).into();
+            described.remedy = remedy(fault).to_owned();
         }
     }
     described

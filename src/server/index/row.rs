@@ -45,7 +45,7 @@ pub fn agent_row(
             component,
         }),
         config: RowConfig {
-            state: Some(agent.config_state()),
+            state: agent.config_state(),
             why: agent.config,
             desired: agent.assignment.desired.as_ref().map(|it| desired_version(&agent.record, it)),
             revision_number,

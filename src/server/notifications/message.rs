@@ -1,7 +1,5 @@
 //! The wording of messages, and their bodies in each format.
 
-use std::sync::Arc;
-
 use ampora_fleet::records::{Alert, Incident, MessageFormat, Notice, NoticeKind, RevisionName, Subject};
 use ampora_text::counted;
 use ampora_time::WallTime;
@@ -64,7 +62,8 @@ impl Message {
 
 impl From<&Notice> for Message {
     fn from(notice: &Notice) -> Self {
-        let (group, predicate) = (notice.group.as_deref(), predicate(notice.kind));
+        let group = notice.group.as_deref();
+        let predicate = predicate(notice.kind);
         let (subject, reason, page, mut data) = match &notice.subject {
             Subject::Incident(incident) => about_incident(incident),
             Subject::Rollout { id, configuration, version, revision, actor, reason, confirmed, stranded } => (
@@ -93,7 +92,8 @@ impl From<&Notice> for Message {
                 let reason = approval_reason(request.as_ref().map(|(_, title)| &**title), actor.as_deref(), comment);
                 let data = json!({"change_request": request.as_ref().map(|(id, _)| id.to_string()), "groups": groups});
                 let more = if *omitted > 0 { format!(" and {omitted} more") } else { String::new() };
-                let (groups, id) = (groups.join(", ") + &more, request.as_ref().map(|(id, _)| id));
+                let groups = groups.join(", ") + &more;
+                let id = request.as_ref().map(|(id, _)| id);
                 let subject =
                     id.map_or(format!("A change of {groups}"), |id| format!("Change request {id} for {groups}"));
                 // The team of an excerpt cannot open the request.
@@ -102,7 +102,8 @@ impl From<&Notice> for Message {
                 (subject, reason, page, data)
             }
         };
-        (data["group"], data["team"]) = (json!(group), json!(notice.team));
+        data["group"] = json!(group);
+        data["team"] = json!(notice.team);
         let is_sentence = matches!(notice.subject, Subject::Incident(_));
         let text = if is_sentence { format!("{subject}.") } else { format!("{subject} {predicate}.") };
         let id = format!("msg_{:032x}_{}", notice.lineage, notice.seq);
@@ -114,7 +115,8 @@ impl From<&Notice> for Message {
 fn about_incident(Incident { id, alert, until, .. }: &Incident) -> (String, String, String, Value) {
     let Alert { code, title, groups, agents, signals, destination, since, .. } = alert;
     let group = alert.only_group().map(|group| format!("group={group}&")).unwrap_or_default();
-    let (since, severity) = (rfc3339(*since), if alert.is_error { "error" } else { "warning" });
+    let since = rfc3339(*since);
+    let severity = if alert.is_error { "error" } else { "warning" };
     let (text, reason) = match until {
         None => (title.to_string(), alert.detail.to_string()),
         Some(until) => (format!("Over: {title}"), format!("It lasted from {since} to {}.", rfc3339(*until))),

@@ -98,7 +98,8 @@ impl Sender {
     }
 
     async fn post(&self, receiver: &Receiver, id: &str, body: String, now: WallTime) -> Result<(), SendError> {
-        let (url, unix_seconds) = (&receiver.url, now.as_ms() / 1000);
+        let url = &receiver.url;
+        let unix_seconds = now.as_ms() / 1000;
         self.addresses.check(url).map_err(|error| unreachable(&error, url))?;
         let client = self.client.get_or_try_init(|| self.build_client(url)).await?;
         let request = client.post(url.clone()).header("webhook-id", id).header("webhook-timestamp", unix_seconds);
@@ -127,7 +128,8 @@ impl Sender {
 
 /// Returns the URL of this node's admin listener.
 fn own_dashboard(config: &Config) -> String {
-    let (scheme, listen) = (if config.admin.tls.is_configured() { "https" } else { "http" }, config.admin.listen);
+    let scheme = if config.admin.tls.is_configured() { "https" } else { "http" };
+    let listen = config.admin.listen;
     if listen.ip().is_unspecified() {
         format!("{scheme}://{}:{}", config.node.name.as_deref().unwrap_or("localhost"), listen.port())
     } else {

@@ -102,7 +102,8 @@ impl Key {
     /// Reads an entry of a key set. Returns `None` for a key of another purpose or an unknown type.
     pub(crate) fn parse(entry: Value) -> Option<Self> {
         let text = |name: &str| entry[name].as_str().map(str::to_owned);
-        let (id, algorithm) = (text("kid"), text("alg"));
+        let id = text("kid");
+        let algorithm = text("alg");
         let is_known = |name: &String| name == ES512 || name.parse::<Algorithm>().is_ok();
         if text("use").is_some_and(|purpose| purpose != "sig") || !algorithm.as_ref().is_none_or(is_known) {
             return None;

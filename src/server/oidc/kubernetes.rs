@@ -38,7 +38,8 @@ impl OwnCluster {
 
     /// Fetches the keys. The kubelet replaces both files from time to time, so each call reads them.
     pub(crate) async fn keys(&self) -> Result<KeySet, OidcError> {
-        let (token, authorities) = (self.read("token").await?, self.read("ca.crt").await?);
+        let token = self.read("token").await?;
+        let authorities = self.read("ca.crt").await?;
         let client = Certificate::from_pem_bundle(authorities.as_bytes())
             .and_then(|authorities| client_builder().no_proxy().tls_certs_only(authorities).build())
             .map_err(|error| OidcError::Unavailable(format!("cannot use the CA of the pod's cluster: {error}")))?;

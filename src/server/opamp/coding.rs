@@ -39,7 +39,9 @@ pub(super) fn of_request(headers: &HeaderMap) -> Option<Coding> {
 
 /// Whether the client accepts gzip and does not prefer an uncompressed reply.
 pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
-    let (mut gzip, mut wildcard, mut identity) = (None, None, None);
+    let mut gzip = None;
+    let mut wildcard = None;
+    let mut identity = None;
     for value in headers.get_all(ACCEPT_ENCODING) {
         let Ok(value) = value.to_str() else { continue };
         for item in value.split(',') {

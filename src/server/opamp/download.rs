@@ -61,7 +61,8 @@ async fn serve<A: AgentHandler>(
         response.headers_mut().extend(wait);
         (outcome, response)
     };
-    let (shared, (request, _)) = (&connection.shared, request.into_parts());
+    let shared = &connection.shared;
+    let (request, _) = request.into_parts();
     connection.refund();
     let sender = shared.handler.exporter(client, &request.headers);
     let sender = sender.ok_or_else(|| refusal("auth", StatusCode::UNAUTHORIZED, "send the headers of the offer"))?;

@@ -154,7 +154,8 @@ impl<A: AgentHandler> AdmissionPermit<A> {
     /// Charges the connection to the client, unless an earlier request has been charged for it.
     fn charge(self: Arc<Self>, client: &ClientInfo) -> Result<Arc<Self>, Overloaded> {
         if self.place.get().is_none() {
-            let (shared, quota_key) = (&self.shared, self.shared.handler.quota_key(client));
+            let shared = &self.shared;
+            let quota_key = self.shared.handler.quota_key(client);
             let place = shared.connections.take(quota_key.clone());
             let place = place.filter(|_| shared.admission.lock().try_charge(&quota_key, SystemClock.boot_time()));
             let place = place.ok_or_else(|| shared.refuse())?;
@@ -393,7 +394,8 @@ async fn handshake<A: AgentHandler>(
 ) {
     let NewConnection { slot, stream, peer, timeout } = new_connection;
     let full_timeout = shared.limits.request_timeout;
-    let (mut admission, tls_started) = (AdmissionState::Undecided, AtomicBool::new(false));
+    let mut admission = AdmissionState::Undecided;
+    let tls_started = AtomicBool::new(false);
     let establishing = shared.acceptor.establish(stream, peer, |client| {
         tls_started.store(true, Ordering::Relaxed);
         let decision = shared.before_handshake(client);

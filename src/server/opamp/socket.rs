@@ -153,7 +153,8 @@ where
         let mut poll_timers = {
             // Timers must fire even if a busy client exhausts the task's cooperative budget.
             let mut draining = unconstrained(draining);
-            let (timers, ping_timer) = (&mut self.timers, &mut self.ping_timer);
+            let timers = &mut self.timers;
+            let ping_timer = &mut self.ping_timer;
             move |cx: &Context<'_>| {
                 timers.poll(cx, |cx| {
                     if draining.poll_unpin(cx).is_ready() {

@@ -59,7 +59,8 @@ impl PackageStore {
         };
         let store = Arc::clone(self);
         let chunks = parts(range, CHUNK_BYTES).then(move |(offset, length)| {
-            let (store, source) = (Arc::clone(&store), source.clone());
+            let store = Arc::clone(&store);
+            let source = source.clone();
             async move {
                 store.pacer.wait(length).await;
                 match source {

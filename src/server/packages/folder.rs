@@ -74,7 +74,8 @@ impl Folder {
 
     /// Writes a file under a temporary name, and checks its size and its hash. The file is deleted unless it is committed.
     pub(crate) async fn receive(&self, wanted: Content, mut chunks: Chunks<'_>) -> Result<Replacement, UploadError> {
-        let (folder, path) = (self.0.clone(), self.path(wanted.sha256));
+        let folder = self.0.clone();
+        let path = self.path(wanted.sha256);
         let state = blocking(move || Disk::new(&folder, None).state()).await?;
         let room = state.free_bytes.saturating_sub(WATERMARK_FACTOR * state.watermark_bytes);
         if room < wanted.size {
@@ -85,7 +86,8 @@ impl Folder {
         }
         let replacement = blocking(move || Replacement::shared(&path)).await?;
         let mut file = tokio::fs::File::from_std(replacement.file().try_clone()?);
-        let (mut size, mut digest) = (0, Sha256::new());
+        let mut size = 0;
+        let mut digest = Sha256::new();
         let cut = |size, why: &dyn std::fmt::Display| {
             UploadError::Invalid(format!("the file ended after {size} of {} bytes: {why}", wanted.size))
         };

@@ -56,7 +56,8 @@ impl PackageStore {
     async fn sync(&self, retry_at: &mut BTreeMap<Digest, ampora_time::BootTime>) -> io::Result<()> {
         // The list comes first: a file is announced before it gets its name.
         let present: BTreeSet<_> = self.folder.files().await?.into_iter().map(|file| file.sha256).collect();
-        let (named, now) = (self.named_files(), SystemClock.boot_time());
+        let named = self.named_files();
+        let now = SystemClock.boot_time();
         let (kept, uploads): (BTreeSet<_>, Vec<_>) = {
             let mut announced = self.announced.lock();
             announced.retain(|sha256, it| now < it.until && !(named.contains_key(sha256) && present.contains(sha256)));

@@ -81,7 +81,8 @@ impl PackageStore {
         let status = self.consensus.status();
         let others = status.voters.iter().filter(|node| **node != status.node);
         let mut fetches: FuturesUnordered<_> = others.map(|node| self.have_fetched(*node, file)).collect();
-        let (mut holders, mut reasons) = (usize::from(status.voters.contains(&status.node)), Vec::new());
+        let mut holders = usize::from(status.voters.contains(&status.node));
+        let mut reasons = Vec::new();
         while 2 * holders <= status.voters.len() {
             match fetches.next().await {
                 Some(Ok(())) => holders += 1,
@@ -93,7 +94,8 @@ impl PackageStore {
     }
 
     async fn have_fetched(&self, node: NodeId, file: Content) -> Result<(), String> {
-        let (mut idle_polls, mut fetched) = (0, 0);
+        let mut idle_polls = 0;
+        let mut fetched = 0;
         while idle_polls < IDLE_POLLS_MAX {
             self.announce(file);
             match self.ask(node, &Question::Fetch { sha256: file.sha256.0, size: file.size }).await {

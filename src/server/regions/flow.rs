@@ -31,8 +31,8 @@ pub fn sum(parts: Vec<(Arc<str>, FleetFlow)>) -> FleetFlow {
         for destination in &mut part.destinations {
             let trend =
                 part.series.points.iter().zip(&destination.trend).filter(|(point, _)| times.contains(&point.at));
-            (destination.trend, destination.region) =
-                (trend.map(|(_, sent)| *sent).collect(), Some(Arc::clone(&region)));
+            destination.trend = trend.map(|(_, sent)| *sent).collect();
+            destination.region = Some(Arc::clone(&region));
         }
         part.groups.iter_mut().for_each(|group| group.region = Some(Arc::clone(&region)));
         part.edges.iter_mut().for_each(|edge| edge.region = Some(Arc::clone(&region)));
@@ -58,7 +58,8 @@ fn shared_points(parts: &[(Arc<str>, FleetFlow)]) -> Vec<FlowPoint> {
     let mut sums = BTreeMap::<&str, (usize, SignalRates)>::new();
     for point in series.iter().copied().flatten() {
         let (regions, signals) = sums.entry(&point.at).or_default();
-        (*regions, *signals) = (*regions + 1, add(signals, &point.signals));
+        *regions += 1;
+        *signals = add(signals, &point.signals);
     }
     let shared = sums.into_iter().filter(|(_, (regions, _))| *regions == series.len());
     shared
@@ -68,7 +69,8 @@ fn shared_points(parts: &[(Arc<str>, FleetFlow)]) -> Vec<FlowPoint> {
 
 fn add(one: &SignalRates, other: &SignalRates) -> SignalRates {
     SignalRates::from_fn(|signal| {
-        let (one, other) = (one.of(signal), other.of(signal));
+        let one = one.of(signal);
+        let other = other.of(signal);
         Rates {
             accepted: one.accepted + other.accepted,
             refused: one.refused + other.refused,

@@ -196,7 +196,8 @@ impl Link {
             match attempt {
                 Ok((index, sender)) => {
                     let mut state = self.state.lock();
-                    (state.sender, state.first_address) = (Some(sender.clone()), index + 1);
+                    state.sender = Some(sender.clone());
+                    state.first_address = index + 1;
                     return Ok(sender);
                 }
                 // Prefer an error about keys, which is more informative than an unreachable node.

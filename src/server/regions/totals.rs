@@ -85,7 +85,8 @@ impl SummaryTotals {
                 sum.attention.push(problem);
             }
             if index == 0 {
-                (sum.cluster, sum.trend) = (part.cluster, part.trend);
+                sum.cluster = part.cluster;
+                sum.trend = part.trend;
             } else {
                 sum.trend.clear();
             }

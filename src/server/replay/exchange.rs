@@ -52,10 +52,12 @@ pub(crate) async fn run(
     let ports = free.into_iter().map(|it| Ok(it.local_addr()?.port())).collect::<io::Result<Vec<_>>>()?;
     let address = sink.listener.local_addr()?;
     let document = plan.document(&ports, &format!("http://{address}{}", sink.path));
-    let (allowed, argument) = ([&ports[..], &[address.port()]].concat(), "--config=file:/dev/stdin");
+    let allowed = [&ports[..], &[address.port()]].concat();
+    let argument = "--config=file:/dev/stdin";
     let mut process =
         Process::start(&collector.launcher, &collector.program, &allowed, argument).map_err(ReplayError::Failed)?;
-    let (stop, mut log) = (process.stopper(), Log::default());
+    let stop = process.stopper();
+    let mut log = Log::default();
     let pipes = process.child.stdin.take().zip(process.child.stderr.take());
     let (mut stdin, stderr) = pipes.ok_or_else(|| io::Error::other("the collector has no pipes"))?;
     let talk = async {
@@ -115,8 +117,8 @@ struct Sink {
 
 impl Sink {
     async fn bind() -> io::Result<Self> {
-        let (listener, path) =
-            (TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?, hex::encode(entropy::bytes::<16>()));
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let path = hex::encode(entropy::bytes::<16>());
         Ok(Self { listener, path: format!("/{path}"), taken: Mutex::new((Vec::new(), Some(SINK_BYTES_MAX))) })
     }
 
@@ -149,7 +151,8 @@ impl Sink {
         let mut response = Response::new(Full::default());
         if let Some(point) = numbers.and_then(|(lane, passed)| Some((lane.parse().ok()?, passed.parse().ok()?))) {
             let body = Limited::new(request.into_body(), self.room().unwrap_or(0)).collect().await;
-            let (body, (requests, room)) = (body.ok().map(|body| body.to_bytes()), &mut *self.taken.lock());
+            let body = body.ok().map(|body| body.to_bytes());
+            let (requests, room) = &mut *self.taken.lock();
             *room = room.zip(body.as_ref()).and_then(|(room, body)| room.checked_sub(body.len()));
             requests.extend(body.map(|body| (point, body)));
         }

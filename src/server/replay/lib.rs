@@ -102,7 +102,8 @@ impl Collector {
     }
 
     async fn plan(&self, Subject { name, files }: &Subject) -> Result<(String, Plan), ReplayError> {
-        let (files, build) = (files.clone(), self.build.clone());
+        let files = files.clone();
+        let build = self.build.clone();
         let plan = heavy(move || Plan::new(&files, &build)).await?;
         Ok((name.clone(), plan.map_err(|error| ReplayError::Plan(name.clone(), error))?))
     }
@@ -137,7 +138,8 @@ impl Collector {
         old: Option<&Subject>,
     ) -> Result<Comparison, ReplayError> {
         let Some(old) = old else { return Ok(self.comparison(self.run(input, new).await?, None)) };
-        let (mut new, old) = (self.plan(new).await?, self.plan(old).await?);
+        let mut new = self.plan(new).await?;
+        let old = self.plan(old).await?;
         new.1.earlier_receivers = old.1.lanes.iter().flat_map(|lane| lane.receivers.clone()).collect();
         let (new_run, old_run) = join(self.run_plan(input, new.clone()), self.run_plan(input, old.clone())).await;
         let comparison = self.comparison(new_run?, Some(Arc::new(old_run?)));
@@ -167,7 +169,9 @@ impl Collector {
         with_part: impl Fn(String, String) -> F,
     ) -> Result<Vec<(Proposal, Comparison)>, ReplayError> {
         let (first, again) = join(self.run(input, running), self.run(input, running)).await;
-        let (first, again, mut tried) = (Arc::new(first?), again?, Vec::new());
+        let first = Arc::new(first?);
+        let again = again?;
+        let mut tried = Vec::new();
         let old = Arc::clone(&first);
         let (proposals, varying) = heavy(move || (savings::propose(&first), first.varying_fields(&again))).await?;
         for proposal in proposals {

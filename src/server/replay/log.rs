@@ -48,7 +48,8 @@ impl Log {
             return;
         };
         let text = |keys: &[&str]| keys.iter().find_map(|key| entry[key].as_str()).unwrap_or_default();
-        let (message, component) = (text(&["msg"]), text(&["otelcol.component.id", "name"]));
+        let message = text(&["msg"]);
+        let component = text(&["otelcol.component.id", "name"]);
         let is_failure = ["warn", "error"].contains(&text(&["level"])) && message.to_lowercase().contains("fail");
         if !self.is_ready {
             self.is_ready = message.starts_with("Everything is ready");
@@ -57,7 +58,8 @@ impl Log {
             match self.failures.iter().position(|it| it.component == component && it.statement == statement) {
                 Some(index) => self.failures[index].count += 1,
                 None if self.failures.len() < FAILURES_MAX => {
-                    let (component, error) = (component.to_owned(), short(&without_go_types(text(&["error"]))));
+                    let component = component.to_owned();
+                    let error = short(&without_go_types(text(&["error"])));
                     self.failures.push(Failure { component, statement, error, count: 1 });
                 }
                 None => {}

@@ -43,7 +43,8 @@ impl Key {
 
     /// Encrypts bytes. They can only be opened with the same `purpose`.
     pub(crate) fn seal(&self, purpose: &[u8], plain: &[u8]) -> Sealed {
-        let (nonce, mut bytes) = (entropy::bytes(), plain.to_vec());
+        let nonce = entropy::bytes();
+        let mut bytes = plain.to_vec();
         self.cipher()
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(purpose), &mut bytes)
             .expect("the bytes are far below the limit of the cipher");
@@ -52,7 +53,8 @@ impl Key {
 
     /// Decrypts bytes. Returns `None` if they were changed, or sealed with another key or for another purpose.
     pub(crate) fn open(&self, purpose: &[u8], sealed: &Sealed) -> Option<Vec<u8>> {
-        let (nonce, mut bytes) = (Nonce::assume_unique_for_key(sealed.nonce), sealed.bytes.clone());
+        let nonce = Nonce::assume_unique_for_key(sealed.nonce);
+        let mut bytes = sealed.bytes.clone();
         let length = self.cipher().open_in_place(nonce, Aad::from(purpose), &mut bytes).ok()?.len();
         bytes.truncate(length);
         Some(bytes)

@@ -139,7 +139,8 @@ impl Vault {
     /// Returns the values in this state of the fleet or a newer one. The state must be committed. Values are decrypted
     /// only after they or the keys have changed.
     pub fn contents(&self, fleet: &Fleet) -> Arc<Contents> {
-        let (keyring, mut cached) = (fleet.keyring(), self.contents.lock());
+        let keyring = fleet.keyring();
+        let mut cached = self.contents.lock();
         if let Some(contents) = cached.as_ref().filter(|contents| contents.revision >= keyring.revision) {
             return Arc::clone(contents);
         }

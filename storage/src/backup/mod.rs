@@ -158,7 +158,7 @@ pub enum BackupError {
     },
     /// The backup needs a newer program.
     #[error(
-        "it was written by ampora {version} at feature level {found}, this program knows up to {Feature}: \
+        "it was written by ampora {version} at feature level {found}, this program knows up to {}: \
          use a newer ampora",
         Feature::newest_level()
     )]

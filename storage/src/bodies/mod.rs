@@ -87,7 +87,9 @@ impl Bodies {
     ///
     /// Returns for each body whether it is new, or why it cannot be written.
     pub fn put_all(&self, bodies: &[(BodyHash, CompactBody)]) -> Vec<Result<bool, Arc<io::Error>>> {
-        let (mut results, mut unpacked, mut unpacked_bytes) = (Vec::new(), Vec::new(), 0);
+        let mut results = Vec::new();
+        let mut unpacked = Vec::new();
+        let mut unpacked_bytes = 0;
         for (at, (hash, body)) in bodies.iter().enumerate() {
             let family = body.base().map(|base| base.hash).filter(|base| base != hash).map(Family::Base);
             results.push(if self.packs.lock().mark_recent(*hash) {

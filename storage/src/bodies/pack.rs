@@ -208,7 +208,8 @@ pub(super) fn entries(dir: &Path, pack: PackNumber) -> io::Result<Vec<(BodyHash,
     let bytes = if_exists(std::fs::read(index_path(dir, pack)))?.unwrap_or_default();
     let (entries, _incomplete) = bytes.as_chunks::<ENTRY_BYTES>();
     let entries = entries.iter().map(|&[hash @ .., a, b, c, d, e, f, g, h]| {
-        let (offset, length) = (u32::from_be_bytes([a, b, c, d]), u32::from_be_bytes([e, f, g, h]));
+        let offset = u32::from_be_bytes([a, b, c, d]);
+        let length = u32::from_be_bytes([e, f, g, h]);
         (BodyHash(hash), Location { pack, offset, length })
     });
     Ok(entries.collect())

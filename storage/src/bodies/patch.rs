@@ -30,22 +30,27 @@ pub struct ChangedLine {
 /// the numbers of lines differ, or if a patch would be too large to be worth it.
 pub fn changed_lines(base: &[u8], body: &[u8]) -> Option<Vec<ChangedLine>> {
     let mut bytes_left = PATCH_BYTES_MAX.min(body.len() / PATCH_FRACTION);
-    let (mut changed, mut in_base, mut in_body) = (Vec::new(), 0, 0);
+    let mut changed = Vec::new();
+    let mut in_base = 0;
+    let mut in_body = 0;
     loop {
-        let (old, new) = (&base[in_base..], &body[in_body..]);
+        let old = &base[in_base..];
+        let new = &body[in_body..];
         let common = common_prefix(old, new);
         if common == old.len() && common == new.len() {
             return Some(changed);
         }
         let start = memchr::memrchr(b'\n', &old[..common]).map_or(0, |at| at + 1);
         let end = |text: &[u8]| memchr::memchr(b'\n', &text[common..]).map_or(text.len(), |at| common + at);
-        let (old_end, new_end) = (end(old), end(new));
+        let old_end = end(old);
+        let new_end = end(new);
         if (old_end == old.len()) != (new_end == new.len()) {
             return None;
         }
         bytes_left = bytes_left.checked_sub(HEADER_BYTES + new_end - start)?;
         changed.push(ChangedLine { old: in_base + start..in_base + old_end, new: in_body + start..in_body + new_end });
-        (in_base, in_body) = (in_base + old_end, in_body + new_end);
+        in_base += old_end;
+        in_body += new_end;
     }
 }
 
@@ -69,10 +74,13 @@ pub(super) fn between(base: &[u8], body: &[u8]) -> Option<Vec<u8>> {
 
 /// Applies a patch. Returns `None` if it does not fit the base.
 pub(super) fn apply(base: &[u8], mut patch: &[u8]) -> Option<Vec<u8>> {
-    let (mut body, mut copied) = (Vec::with_capacity(base.len() + patch.len()), 0);
+    let mut body = Vec::with_capacity(base.len() + patch.len());
+    let mut copied = 0;
     while !patch.is_empty() {
         let mut number = || take_number(&mut patch).map(|number| number as usize);
-        let (start, end, length) = (number()?, number()?, number()?);
+        let start = number()?;
+        let end = number()?;
+        let length = number()?;
         body.extend_from_slice(base.get(copied..start)?);
         body.extend_from_slice(patch.split_off(..length)?);
         // A damaged patch must not repeat the base.

@@ -154,7 +154,8 @@ impl Journal {
         fleet: Option<&Fleet>,
     ) -> io::Result<()> {
         self.header = RowsHeader { applied: applied.clone(), last: self.header.last + 1, ..self.header };
-        let (mut pages, mut ops) = (Pages::new(&self.header), Vec::new());
+        let mut pages = Pages::new(&self.header);
+        let mut ops = Vec::new();
         for (key, row) in rows {
             pages.add(&mut ops, key, row.as_ref())?;
         }
@@ -162,7 +163,8 @@ impl Journal {
         self.header.write(kv, ops)?;
         self.size.total += pages.bytes;
         if let Some(fleet) = fleet {
-            let (position, unwritten) = (self.header.last, Vec::from_iter(fleet.rows()).into_iter());
+            let position = self.header.last;
+            let unwritten = Vec::from_iter(fleet.rows()).into_iter();
             self.checkpoint = Some(Checkpoint { position, pages, unwritten, replaced_bytes: self.size.total });
         }
         Ok(())
@@ -181,7 +183,8 @@ impl Journal {
         let Some(Checkpoint { position, pages, unwritten, replaced_bytes }) = checkpoint else {
             return Ok(false);
         };
-        let (mut ops, end_of_step) = (Vec::new(), pages.bytes + STEP_BYTES);
+        let mut ops = Vec::new();
+        let end_of_step = pages.bytes + STEP_BYTES;
         for (key, row) in unwritten {
             pages.add(&mut ops, &key, Some(&row))?;
             if pages.bytes >= end_of_step {
@@ -193,7 +196,8 @@ impl Journal {
         self.header.write(kv, ops)?;
         self.size =
             JournalSize { total: self.size.total.saturating_sub(*replaced_bytes) + pages.bytes, live: pages.bytes };
-        (self.checkpoint, self.has_obsolete_pages) = (None, true);
+        self.checkpoint = None;
+        self.has_obsolete_pages = true;
         Ok(true)
     }
 }

@@ -26,7 +26,8 @@ pub(super) fn read_rows(kv: &dyn Kv, header: &RowsHeader) -> io::Result<(Vec<(Ro
         let (sender, pages) = sync_channel(WAITING_PAGES_MAX);
         let builder = std::thread::Builder::new().name("load".to_owned());
         let reader = builder.spawn_scoped(scope, move || send_rows(kv, header, &sender))?;
-        let (mut rows, mut interner) = (Vec::new(), Interner::default());
+        let mut rows = Vec::new();
+        let mut interner = Interner::default();
         for (key, bytes) in pages.into_iter().flatten() {
             let mut row = decode(EnvelopeKind::Row, &bytes)?;
             interner.intern_row(&mut row);
@@ -40,7 +41,8 @@ pub(super) fn read_rows(kv: &dyn Kv, header: &RowsHeader) -> io::Result<(Vec<(Ro
 
 /// Sends the newest version of each row, so that no replaced one is decoded. Fails if the receiver has given up.
 fn send_rows(kv: &dyn Kv, header: &RowsHeader, sender: &SyncSender<EncodedRows>) -> io::Result<JournalSize> {
-    let (mut seen, mut size) = (HashSet::new(), JournalSize::default());
+    let mut seen = HashSet::new();
+    let mut size = JournalSize::default();
     for position in (header.first.max(1)..=header.last).rev() {
         let damaged =
             |what| io::Error::new(io::ErrorKind::InvalidData, format!("position {position} of the rows {what}"));
@@ -49,7 +51,8 @@ fn send_rows(kv: &dyn Kv, header: &RowsHeader, sender: &SyncSender<EncodedRows>)
         parts::walk(kv, &from, &to, |_, page| {
             size.total += page.len() + PAGE_OVERHEAD_BYTES;
             let page = Bytes::from(page);
-            let (mut rest, mut rows) = (&page[..], Vec::new());
+            let mut rest = &page[..];
+            let mut rows = Vec::new();
             while !rest.is_empty() {
                 let (key, row) = take_row(&mut rest).ok_or_else(|| damaged("has an incomplete row"))?;
                 let decoded_key = RowKey::from_bytes(key).ok_or_else(|| damaged("has an unknown key"))?;

@@ -76,7 +76,8 @@ pub fn adopt(
             ("", Some(raw)) => raw,
             _ => file,
         };
-        let (name, original) = (ampora_redact::text(file.name), String::from_utf8_lossy(source.body));
+        let name = ampora_redact::text(file.name);
+        let original = String::from_utf8_lossy(source.body);
         adoption.shows_hidden_values |=
             ampora_redact::secrets(&original, threshold) != ampora_redact::secrets(&original, Certainty::Possible);
         let text = secrets::mark(&original, threshold);

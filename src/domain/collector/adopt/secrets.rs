@@ -54,7 +54,8 @@ impl Adoption {
                 continue;
             }
             let base_name = variable_name(path);
-            let (mut name, mut number) = (base_name.clone(), 1);
+            let mut name = base_name.clone();
+            let mut number = 1;
             while self.secrets.contains_key(&name) {
                 number += 1;
                 name = format!("{base_name}_{number}");

@@ -77,7 +77,8 @@ fn sides_by_id<'a>(outline: &'a Outline<'_>) -> BTreeMap<&'a str, Sides<'a>> {
 
 /// Reports a connector that is used on one side only, or with a signal that has no counterpart on the other side.
 fn check_sides(id: &Id, Sides { inputs, outputs }: &Sides<'_>, findings: &mut Findings) {
-    let (name, path) = (id.shown(), ["connectors", &id.text]);
+    let name = id.shown();
+    let path = ["connectors", &id.text];
     if inputs.is_empty() || outputs.is_empty() {
         let role = if inputs.is_empty() { Exporter } else { Receiver };
         let message = format!("connector {name:?} is the {} of no pipeline", role.name());
@@ -99,7 +100,8 @@ fn check_sides(id: &Id, Sides { inputs, outputs }: &Sides<'_>, findings: &mut Fi
 fn find_cycle(successors: &[Vec<usize>]) -> Vec<usize> {
     let mut unvisited: Vec<_> = successors.iter().map(|nodes| nodes.iter()).collect();
     for start in 0..successors.len() {
-        let (mut path, mut on_path) = (vec![start], BTreeSet::from([start]));
+        let mut path = vec![start];
+        let mut on_path = BTreeSet::from([start]);
         while let Some(&node) = path.last() {
             match unvisited[node].next() {
                 Some(&next) if on_path.insert(next) => path.push(next),

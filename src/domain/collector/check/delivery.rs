@@ -9,7 +9,8 @@ use crate::topology::table;
 pub(super) fn check(outline: &Outline<'_>, findings: &mut Findings) {
     for kind in [ComponentKind::Receiver, ComponentKind::Processor, ComponentKind::Exporter] {
         for (id, settings) in outline.started(kind) {
-            let (at, path) = (settings.location, [kind.section(), id]);
+            let at = settings.location;
+            let path = [kind.section(), id];
             if let Some(cost) = table::restart_cost(kind, id, settings) {
                 let message = format!("at each restart, {} {}", shorten(id), cost.text);
                 let add = if cost.is_avoidable { Findings::warning } else { Findings::info };

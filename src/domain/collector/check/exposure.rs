@@ -44,7 +44,8 @@ fn check_listener(path: &[&str], settings: &YamlNode, is_debug_page: bool, findi
             && let Some(text) = address.text().filter(|text| is_wildcard_address(text))
             && !AUTHENTICATION.iter().any(|path| settings.has(path))
         {
-            let (at, path) = (address.location, [path, &[key]].concat());
+            let at = address.location;
+            let path = [path, &[key]].concat();
             let exposure = format!("{} listens on all addresses of the host, without authentication", shorten(text));
             if is_debug_page {
                 findings.warning("open_debug_page", at, &path, format!("{exposure}, and reveals the collector's data"));

@@ -89,7 +89,8 @@ fn check_form(address: &YamlNode, transport: &str, path: &[&str], findings: &mut
         return;
     }
     // A reference may hold any number of colons, so only the text before the first and after the last is known.
-    let (start, end) = (text.split('$').next().unwrap_or(text), text.rsplit('}').next().unwrap_or(text));
+    let start = text.split('$').next().unwrap_or(text);
+    let end = text.rsplit('}').next().unwrap_or(text);
     let is_literal = !text.contains('$');
     let is_name = |port: &str| port.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it));
     let (is_certain, requirement) = match end.rsplit_once(':').filter(|(_, port)| !port.contains(['$', ']'])) {
@@ -150,7 +151,8 @@ impl<'a> Ports<'a> {
             "localhost" => "127.0.0.1",
             host => host,
         };
-        let (hosts, name) = (self.taken.entry((transport, port)).or_default(), path.join("::"));
+        let hosts = self.taken.entry((transport, port)).or_default();
+        let name = path.join("::");
         let other = if host == ANY_HOST { hosts.values().next() } else { hosts.get(host).or(hosts.get(ANY_HOST)) };
         if let Some(other) = other {
             let message = format!("{name} and {} both listen on port {port}, so the collector exits", shorten(other));

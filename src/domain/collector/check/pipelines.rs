@@ -52,7 +52,8 @@ fn check_defined(
 
 /// Reports a processor that a pipeline names twice, and a `memory_limiter` that comes after `batch`.
 fn check_processors(pipeline: &PipelineIds, findings: &mut Findings) {
-    let (processors, path) = (&pipeline.processors.ids, pipeline.path(ComponentKind::Processor));
+    let processors = &pipeline.processors.ids;
+    let path = pipeline.path(ComponentKind::Processor);
     let mut seen = BTreeSet::new();
     for repeated in processors.iter().filter(|id| !seen.insert(&id.text)) {
         let message = format!("pipeline {} names the processor {:?} twice", pipeline.id.shown(), repeated.shown());

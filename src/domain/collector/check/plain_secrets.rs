@@ -33,7 +33,8 @@ pub(super) fn check(text: &str, root: &YamlNode, findings: &mut Findings) {
 
 /// Returns the positions of the first likely secrets, in order.
 pub(crate) fn locate(text: &str, file: usize) -> impl Iterator<Item = SourceRange> {
-    let (mut offset, mut position) = (0, (1, 1));
+    let mut offset = 0;
+    let mut position = (1, 1);
     let mut advance_to = move |end: usize| {
         for letter in text[offset..end].chars() {
             position = if letter == '\n' { (position.0 + 1, 1) } else { (position.0, position.1 + 1) };
@@ -42,7 +43,8 @@ pub(crate) fn locate(text: &str, file: usize) -> impl Iterator<Item = SourceRang
         position
     };
     ampora_redact::secrets(text, Certainty::Likely).into_iter().take(FINDINGS_MAX).map(move |span| {
-        let ((line, column), (end_line, end_column)) = (advance_to(span.start), advance_to(span.end));
+        let (line, column) = advance_to(span.start);
+        let (end_line, end_column) = advance_to(span.end);
         SourceRange { file, line, column, end_line, end_column }
     })
 }

@@ -50,7 +50,8 @@ fn problem(reference: &str) -> Option<String> {
         |text: &str, punctuation: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c));
     let is_scheme = scheme.len() > 1 && scheme.starts_with(|c: char| c.is_ascii_alphabetic()) && is_word(scheme, "+.-");
     let is_name = name.starts_with(|c: char| !c.is_ascii_digit()) && is_word(name, "_");
-    let (scheme, name) = (shorten(scheme), shorten(name));
+    let scheme = shorten(scheme);
+    let name = shorten(name);
     if scheme == "ampora" {
         None
     } else if rest.starts_with('-') && !["env", "file", "yaml"].contains(&scheme) {

@@ -84,7 +84,8 @@ pub(super) fn check(outline: &Outline<'_>, findings: &mut Findings, unchecked: &
                 match supported_signals(role, id).filter(|_| outline.defined(role).contains(&id.text)) {
                     Some(signals) if signals.contains(&signal) => {}
                     Some(signals) => {
-                        let (kind, signals) = (role.name(), signals.join(" and "));
+                        let kind = role.name();
+                        let signals = signals.join(" and ");
                         let message = format!("{kind} {:?} supports {signals}, but not {signal}", id.shown());
                         findings.warning("unsupported_signal", id.location, &pipeline.path(role), message);
                     }

@@ -102,7 +102,8 @@ fn entries_by_id<'a>(
     let mut seen = BTreeSet::new();
     let mut entries = Vec::new();
     for (key, value) in map.entries() {
-        let (id, written) = (Id::of(key), shorten(key.text().unwrap_or_default()));
+        let id = Id::of(key);
+        let written = shorten(key.text().unwrap_or_default());
         let problem = if id.text.contains("${") {
             (!has_variable(&id.text)).then(|| "collectors do not expand references in keys".to_owned())
         } else {

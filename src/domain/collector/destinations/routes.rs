@@ -84,7 +84,8 @@ pub fn routes(files: &Files) -> Routes {
 /// Returns `None` unless each file is for a collector or a bridge, and a collector reads it as Ampora does.
 fn understand(files: &Files) -> Option<Routes> {
     let roots: Vec<_> = files.iter().map(|file| synopsis::parse(&file.body)).collect::<Option<_>>()?;
-    let (mut routes, mut sources) = (Routes::new(), Vec::new());
+    let mut routes = Routes::new();
+    let mut sources = Vec::new();
     for (file, root) in files.iter().zip(&roots) {
         if !bridge::is_resource(root) {
             sources.push(SourceFile { name: &file.name, body: &file.body });
@@ -165,7 +166,8 @@ impl Component<'_> {
         let is_local = words(&LOCAL, self.section).any(|local| local == kind);
         // Only pipelines refer to an exporter, and they are compared by its settings.
         let identity = digest([self.section, &kind, if self.section == "exporters" { "" } else { name.trim() }]);
-        let (mut counted, mut first_address) = (Vec::new(), None);
+        let mut counted = Vec::new();
+        let mut first_address = None;
         visit_values(self.settings, &mut Vec::new(), &[0; 32], &mut |path, position, value| {
             let is_exempt = is_local || words(&HARMLESS, self.section).any(|pattern| covers(pattern, path));
             let is_remote_storage = path.last() == Some(&"storage") && !value.starts_with("file_storage");

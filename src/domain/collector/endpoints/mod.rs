@@ -70,7 +70,9 @@ pub(crate) fn of(kind: ComponentKind, type_name: &str, settings: &YamlNode, sign
         return Vec::new();
     }
     let mut reader = Reader { kind, type_name, settings, switches: Vec::new() };
-    let (mut addresses, mut proxies, mut hiding) = (Vec::new(), Vec::new(), None);
+    let mut addresses = Vec::new();
+    let mut proxies = Vec::new();
+    let mut hiding = None;
     walk(settings, &mut Vec::new(), &mut |path, node| {
         let lower: Vec<_> = path.iter().map(|key| key.to_ascii_lowercase()).collect();
         let Some((key, parents)) = lower.split_last().filter(|_| !node.is_null()) else { return };
@@ -124,7 +126,8 @@ pub(crate) fn of_own_telemetry(settings: &YamlNode) -> Vec<Endpoint> {
 
 impl Endpoint {
     fn unknown(setting: &Setting<'_>) -> Self {
-        let (location, security) = (setting.1.location, Security::Unknown);
+        let location = setting.1.location;
+        let security = Security::Unknown;
         Self { host: String::new(), port: None, is_loopback: false, security, location, cause: cause(setting) }
     }
 }
@@ -135,7 +138,8 @@ fn cause((path, node): &Setting<'_>) -> (Vec<String>, SourceRange) {
 
 impl Reader<'_> {
     fn endpoint(&self, setting: &Setting<'_>, text: &str) -> Endpoint {
-        let (unknown, is_exporter) = (Endpoint::unknown(setting), self.kind == ComponentKind::Exporter);
+        let unknown = Endpoint::unknown(setting);
+        let is_exporter = self.kind == ComponentKind::Exporter;
         if text.starts_with("unix:/") {
             return Endpoint { host: "localhost".to_owned(), is_loopback: true, security: Security::Clear, ..unknown };
         }

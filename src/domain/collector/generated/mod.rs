@@ -106,7 +106,8 @@ pub fn tapped_signals(files: &Files) -> BTreeSet<Signal> {
 /// Returns the part that adds the components to merged files; `None` if it would add none.
 pub(crate) fn part(files: &Files, generated: Generated) -> Option<Files> {
     let root = destinations::merged(files)?;
-    let (pipelines, prefix) = (pipelines::read(&root)?, Prefix::of(&root).0?);
+    let pipelines = pipelines::read(&root)?;
+    let prefix = Prefix::of(&root).0?;
     let mut exporters = pipelines.iter().flat_map(|pipeline| &pipeline.exporters);
     // Older collectors know only the former name, and newer ones warn of it.
     let exporter = if exporters.any(|id| id.starts_with("otlp_http")) { "otlp_http" } else { "otlphttp" };
@@ -133,7 +134,8 @@ pub(crate) fn part(files: &Files, generated: Generated) -> Option<Files> {
 /// Returns one entrance for each receiver of each signal. With `may_cut`, a pipeline that begins with processors which
 /// ask their host is an entrance itself, and is returned with it.
 fn entrances<'a>(root: &YamlNode, pipelines: &'a [Pipeline], may_cut: bool) -> Vec<(TapPoint, Option<&'a Pipeline>)> {
-    let (mut found, mut covered) = (Vec::new(), BTreeSet::new());
+    let mut found = Vec::new();
+    let mut covered = BTreeSet::new();
     let shared = |ids: &[String]| ids.iter().map(|id| id.as_str().into()).collect();
     let point = |signal, ids: &[String], passed: &[String]| TapPoint {
         signal,

@@ -81,7 +81,8 @@ impl Combiner {
     ) -> Result<(), Conflict> {
         let replaces = later.tag == Some(OVERRIDE_TAG);
         let list = joined_list(&self.path).filter(|_| !replaces);
-        let (was_null, is_null) = (earlier.1.is_null(), later.is_null());
+        let was_null = earlier.1.is_null();
+        let is_null = later.is_null();
         let places = [position(&earlier.0, &earlier.1), position(&key, &later)];
         let conflict =
             |path: &[String], aspect| Conflict { path: path.join("::"), aspect, earlier: places[0], later: places[1] };
@@ -97,7 +98,8 @@ impl Combiner {
                 }
             }
             (_, later) if was_null && matches!(later.value, YamlValue::Map(_)) => {
-                (earlier.1, self.has_effect) = (later, true);
+                earlier.1 = later;
+                self.has_effect = true;
             }
             (_, later) => {
                 if is_same(&earlier.1, &later) {
@@ -105,7 +107,8 @@ impl Combiner {
                 } else if !was_null && !self.wins {
                     return Err(conflict(&self.path, "value"));
                 }
-                (*earlier, self.has_effect) = ((key, later), true);
+                *earlier = (key, later);
+                self.has_effect = true;
             }
         }
         Ok(())
@@ -139,7 +142,9 @@ impl Combiner {
         }
         let end = items.len() - usize::from(are_processors && items.last().is_some_and(is_batch));
         let end = shared.last().map_or(end, |last| last + 1);
-        let (mut before, mut waiting, mut shared) = (vec![Vec::new(); items.len() + 1], Vec::new(), shared.into_iter());
+        let mut before = vec![Vec::new(); items.len() + 1];
+        let mut waiting = Vec::new();
+        let mut shared = shared.into_iter();
         for item in stated {
             let Some(index) = indices.get(&id(&item)).and_then(|_| shared.next()) else {
                 waiting.push(item);

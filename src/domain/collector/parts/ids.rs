@@ -68,7 +68,8 @@ struct Spellings {
 impl Spellings {
     /// A part that itself defines an earlier spelling means another component by the other one.
     fn new(role: ComponentKind, earlier: &mut YamlNode, part: &YamlNode) -> Self {
-        let (known, own) = (&defined(role, earlier) | &listed(role, earlier), defined(role, part));
+        let known = &defined(role, earlier) | &listed(role, earlier);
+        let own = defined(role, part);
         let by_shared_text = known.difference(&own).map(|id| (shared_text(role, id), id.clone())).collect();
         Self { role, known, by_shared_text }
     }

@@ -40,7 +40,9 @@ pub struct Located {
 
 impl Located {
     fn new(origin: Origin, severity: Severity, rule: &str, message: String, path: String) -> Self {
-        let (file, line, rule) = (origin.file.to_string(), origin.line, rule.to_owned());
+        let file = origin.file.to_string();
+        let line = origin.line;
+        let rule = rule.to_owned();
         let finding =
             Finding { column: 1, end_column: 1, end_line: line + 1, file, line, message, path, rule, severity };
         Self { origin, finding, is_of_merge: true }

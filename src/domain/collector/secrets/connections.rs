@@ -58,7 +58,8 @@ impl Connections {
         let type_name = component.id.split('/').next().unwrap_or_default();
         let asks_for_tls = component.settings.at(&["tls", "insecure"]).is_some_and(is_false);
         let has_tls = asks_for_tls || has_tls_by_default(component.section, type_name);
-        let (mut found, mut has_endpoint) = (Self::default(), false);
+        let mut found = Self::default();
+        let mut has_endpoint = false;
         walk(component.settings, &mut Vec::new(), &mut |path, node| {
             let path: Vec<_> = path.iter().flat_map(|key| key.split("::")).map(str::to_ascii_lowercase).collect();
             let key = path.last().map_or("", String::as_str);

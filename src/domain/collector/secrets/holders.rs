@@ -105,7 +105,8 @@ pub fn uses(files: &Files) -> Result<Vec<SecretUse>, Untraceable> {
     if let Some(at) = second_spelling(&roots) {
         return Err(untraceable(at, Obscurity::SecondSpelling));
     }
-    let (mut collectors, mut trees) = (Vec::new(), Vec::new());
+    let mut collectors = Vec::new();
+    let mut trees = Vec::new();
     for (file, root) in files.iter().zip(roots) {
         let root = check::expand_paths(root);
         if bridge::is_resource(&root) { collectors.push(root) } else { trees.push((&*file.name, root)) }
@@ -184,7 +185,8 @@ fn follow(
         let secrets = secrets(component.settings, |_| true);
         let labels = self::secrets(component.settings, |path| becomes_label(component, path));
         let forms = forms(component.settings);
-        let (mut pending, mut holders) = (Vec::from_iter((!secrets.is_empty()).then_some(index)), BTreeSet::new());
+        let mut pending = Vec::from_iter((!secrets.is_empty()).then_some(index));
+        let mut holders = BTreeSet::new();
         while let Some(index) = pending.pop() {
             if !holders.insert(index) {
                 continue;

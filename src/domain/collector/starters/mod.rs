@@ -12,7 +12,6 @@ use std::sync::LazyLock;
 
 use ampora_api_types::flow::Signal;
 use ampora_api_types::starters::{Starter, StarterChoice, StarterField, StarterFile, Starters};
-use ampora_fleet::records::FileRules;
 use ampora_proto::config::{File, Files};
 use serde::Deserialize;
 
@@ -97,11 +96,13 @@ pub fn fields(choice: &StarterChoice) -> Result<Vec<(String, &'static StarterFie
 /// # Errors
 /// Fails like [`fields`], or if a value is unknown, missing or malformed.
 pub fn combine(choice: &StarterChoice) -> Result<StarterFile, StarterError> {
-    let (chosen, fields) = (Chosen::of(choice)?, fields(choice)?);
+    let chosen = Chosen::of(choice)?;
+    let fields = fields(choice)?;
     if let Some(unknown) = choice.values.keys().find(|given| fields.iter().all(|(key, _)| key != *given)) {
         return Err(StarterError::UnknownField(unknown.clone()));
     }
-    let (mut texts, mut secrets) = (vec![LIBRARY.base.clone()], BTreeMap::new());
+    let mut texts = vec![LIBRARY.base.clone()];
+    let mut secrets = BTreeMap::new();
     for entry in chosen.entries() {
         let values = Values::of(entry, &choice.values)?;
         texts.extend(entry.yaml.iter().map(|text| values.fill(text)));
@@ -109,7 +110,8 @@ pub fn combine(choice: &StarterChoice) -> Result<StarterFile, StarterError> {
     }
     texts.push(chosen.pipelines());
     let names = |entries: &[&Entry]| entries.iter().map(|it| &*it.starter.name).collect::<Vec<_>>().join(", ");
-    let (sources, destinations) = (names(&chosen.sources), names(&chosen.destinations));
+    let sources = names(&chosen.sources);
+    let destinations = names(&chosen.destinations);
     let title = format!("# Sources: {sources}\n# Destinations: {destinations}\n");
     Ok(StarterFile { body: title + &merge_with_comments(&texts)?, secrets })
 }
@@ -185,7 +187,8 @@ fn merge_with_comments(texts: &[String]) -> Result<String, parts::MergeError> {
     let part = |(name, files)| Part { name, files, overrides: false };
     let merged = parts::merge(base, base_files, &rest.iter().map(|it| part((it.0, &it.1))).collect::<Vec<_>>())?;
     let plain: String = merged.files.iter().map(|file| String::from_utf8_lossy(&file.body)).collect();
-    let (mut text, mut seen) = (String::new(), BTreeSet::new());
+    let mut text = String::new();
+    let mut seen = BTreeSet::new();
     for (line, number) in plain.lines().zip(1..) {
         let origin = merged.origin(&Place { file: String::new(), line: number });
         let indentation = &line[..line.len() - line.trim_start().len()];

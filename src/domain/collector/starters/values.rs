@@ -20,7 +20,8 @@ static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\{\{([a-z_]+
 
 /// The pattern and the description of each kind of value. The pattern of a list is that of one item.
 static FORMS: LazyLock<[(Kind, Regex, &str); 7]> = LazyLock::new(|| {
-    let (host, port) = (r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])", ":[0-9]{1,5}");
+    let host = r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])";
+    let port = ":[0-9]{1,5}";
     [
         (Kind::Address, format!("(https?://)?{host}{port}"), "a host and a port"),
         (Kind::Header, "[A-Za-z0-9_-]{1,64}".to_owned(), "the name of a header"),
@@ -58,7 +59,8 @@ impl Values {
             }
         }
         let Some(endpoint) = texts.get("endpoint") else { return Ok(Self { yaml, secret: None }) };
-        let (is_insecure, host) = (endpoint.starts_with("http://"), host(endpoint));
+        let is_insecure = endpoint.starts_with("http://");
+        let host = host(endpoint);
         let lacks = |field: &str, what: &str| {
             Err(StarterError::InvalidValue(format!("{}.{field}", entry.starter.name), what.to_owned()))
         };

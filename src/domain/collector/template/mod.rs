@@ -137,7 +137,8 @@ impl Template {
     /// # Errors
     /// Fails if a reference is malformed, or a label or secret stands where it may not.
     pub fn new(files: &Files, rules: FileRules) -> Result<Self, ValueError> {
-        let (mut pieces, mut references) = (Vec::new(), Vec::new());
+        let mut pieces = Vec::new();
+        let mut references = Vec::new();
         for file in files {
             let source = Source::read(file, rules)?;
             pieces.push(source.as_ref().map(Pieces::cut).transpose()?.unwrap_or_default());
@@ -209,7 +210,8 @@ impl Template {
         mut new_text: impl FnMut(&File, &Pieces) -> Result<Option<String>, ValueError>,
     ) -> Result<Files, ValueError> {
         let too_large = || Problem::TooLarge.at(self.references.first().map(|it| it.place.clone()).unwrap_or_default());
-        let (mut files, mut bytes) = (Vec::with_capacity(self.pieces.len()), 0);
+        let mut files = Vec::with_capacity(self.pieces.len());
+        let mut bytes = 0;
         for (file, pieces) in self.files.iter().zip(&self.pieces) {
             let text = if pieces.is_fixed() { None } else { new_text(file, pieces)? };
             let body = text.map_or_else(|| file.body.clone(), Into::into);

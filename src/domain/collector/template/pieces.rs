@@ -102,7 +102,8 @@ impl Pieces {
     }
 
     fn push_slot(&mut self, written: &Written<'_>, line: usize, position: Position, is_expanded: bool) {
-        let (name, default) = (written.name.to_owned(), written.default.map(str::to_owned));
+        let name = written.name.to_owned();
+        let default = written.default.map(str::to_owned);
         self.slots.push(Slot {
             offset: self.text.len(),
             kind: written.kind,
@@ -127,7 +128,8 @@ impl Pieces {
     ) -> Result<String, ValueError> {
         /// The room that is reserved for each value.
         const VALUE_BYTES: usize = 64;
-        let (mut out, mut copied_to) = (String::with_capacity(self.text.len() + VALUE_BYTES * self.slots.len()), 0);
+        let mut out = String::with_capacity(self.text.len() + VALUE_BYTES * self.slots.len());
+        let mut copied_to = 0;
         for slot in &self.slots {
             out.push_str(&self.text[copied_to..slot.offset]);
             copied_to = slot.offset;
@@ -178,7 +180,8 @@ impl Slot {
 /// Returns how many references of the collector are open after a text if `depth` were before it, and whether the text
 /// opens any.
 fn nesting(text: &str, mut depth: usize) -> (usize, bool) {
-    let (mut follows_dollar, mut opens) = (false, false);
+    let mut follows_dollar = false;
+    let mut opens = false;
     for character in text.chars() {
         match character {
             '{' if follows_dollar || depth > 0 => (depth, opens) = (depth + 1, true),

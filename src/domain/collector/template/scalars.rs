@@ -48,8 +48,10 @@ pub(super) fn find(text: &str) -> Result<Vec<Scalar>, usize> {
     let offsets: Vec<_> = text.char_indices().map(|(offset, _)| offset).collect();
     let offset = |index: usize| offsets.get(index).copied().unwrap_or(text.len());
     let translated = yaml::translate(text);
-    let (mut found, mut anchors) = (Vec::<Scalar>::new(), BTreeMap::new());
-    let (mut open, mut previous_end) = (Vec::<Collection>::new(), 0);
+    let mut found = Vec::<Scalar>::new();
+    let mut anchors = BTreeMap::new();
+    let mut open = Vec::<Collection>::new();
+    let mut previous_end = 0;
     for next in Parser::new_from_str(&translated) {
         let (event, span) = next.map_err(|error| error.marker().line())?;
         let range = offset(span.start.index())..offset(span.end.index());
@@ -63,7 +65,8 @@ pub(super) fn find(text: &str) -> Result<Vec<Scalar>, usize> {
             if references::scan(&value).next().is_some() {
                 anchors.extend(event.anchor_id().map(|anchor| (anchor, found.len())));
                 let is_converted = event.tag().is_some_and(|tag| !tag.is_yaml_core_schema_tag("str"));
-                let (content_start, indentation) = (range.start, span.start.col());
+                let content_start = range.start;
+                let indentation = span.start.col();
                 let range = extent(text, previous_end, range.clone(), style).ok_or(span.start.line())?;
                 found.push(Scalar {
                     range,
@@ -190,7 +193,8 @@ impl Requoted {
         if let Some(left) = self.breaks_left.checked_sub(1) {
             out.push_str("\\\n");
             out.extend(std::iter::repeat_n(' ', self.indentation));
-            (self.breaks_left, self.is_at_line_start) = (left, true);
+            self.breaks_left = left;
+            self.is_at_line_start = true;
         }
     }
 }

@@ -60,12 +60,14 @@ impl<'a> Source<'a> {
 
     /// Describes all references outside comments.
     pub(super) fn references(&self) -> Vec<Reference> {
-        let (mut counted_to, mut column) = (0, 1);
+        let mut counted_to = 0;
+        let mut column = 1;
         let describe = |(written, offset): (Written<'_>, usize)| {
             let place = self.place(offset);
             let line_start = self.line_starts[place.line - 1];
             if !(line_start..=offset).contains(&counted_to) {
-                (counted_to, column) = (line_start, 1);
+                counted_to = line_start;
+                column = 1;
             }
             column += self.text[std::mem::replace(&mut counted_to, offset)..offset].chars().count();
             let Written { kind, name, default, range } = written;

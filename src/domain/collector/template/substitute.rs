@@ -12,7 +12,9 @@ use crate::yaml::scalar::{fits_plain, is_printable, is_typed};
 
 /// Returns the text of a file with its variables replaced.
 pub(super) fn substitute(source: &Source<'_>, resolver: &mut Resolver<'_>) -> Result<String, ValueError> {
-    let (text, mut out, mut copied_to) = (&*source.text, String::new(), 0);
+    let text = &*source.text;
+    let mut out = String::new();
+    let mut copied_to = 0;
     let Some(scalars) = &source.scalars else {
         let values = values(source, source.all().into_iter(), Notation::Verbatim, resolver)?;
         return Ok(splice(text, &values));

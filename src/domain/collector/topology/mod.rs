@@ -55,7 +55,8 @@ impl Topology {
     /// Reads merged files. Takes time in proportion to their size.
     pub(crate) fn of(root: &YamlNode) -> Self {
         let outline = Outline::of(root);
-        let (mut topology, mut wiring) = (Self::default(), Wiring::default());
+        let mut topology = Self::default();
+        let mut wiring = Wiring::default();
         let started = |kind| outline.started(kind).take(MAX_COMPONENTS);
         let mut receivers = BTreeMap::new();
         for kind in [ComponentKind::Receiver, ComponentKind::Processor, ComponentKind::Exporter] {
@@ -83,7 +84,8 @@ impl Topology {
             let pipelines: Vec<_> = pipelines.take(MAX_COMPONENTS).collect();
             let is_used = |id: &str| pipelines.iter().any(|pipeline| pipeline.receivers.contains(id));
             let used: BTreeMap<_, _> = receivers.clone().into_iter().filter(|(id, _)| is_used(id)).collect();
-            let (mut known, copies) = (BTreeMap::new(), &mut wiring.copies[signal]);
+            let mut known = BTreeMap::new();
+            let copies = &mut wiring.copies[signal];
             copies.extend(used.keys().map(|id| (Arc::clone(id), paths(&pipelines, id, FORWARDS_MAX, &mut known) - 1)));
             copies.retain(|_, copies| *copies > 0);
             wiring.unknown[signal] = unknown_components(&outline, &pipelines);
@@ -179,7 +181,8 @@ fn unknown_components(outline: &Outline<'_>, pipelines: &[&PipelineIds]) -> BTre
 
 impl Fingerprint {
     fn of(root: &YamlNode, settings: &YamlNode) -> Self {
-        let (mut texts, mut secret_references) = (BTreeSet::new(), Vec::new());
+        let mut texts = BTreeSet::new();
+        let mut secret_references = Vec::new();
         let mut digest = Sha256::new().chain_update(hash(settings, &mut texts));
         let extensions = root.get("extensions").map_or(&[][..], YamlNode::entries);
         let used: BTreeMap<_, _> =

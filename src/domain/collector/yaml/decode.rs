@@ -256,7 +256,8 @@ impl<'de> Visitor<'de> for KeyDecoder<'_> {
 
     fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<String, A::Error> {
         let (IgnoredAny, key) = tagged.variant()?;
-        let (seen_keys, map) = (self.seen_keys, self.map.for_child());
+        let seen_keys = self.seen_keys;
+        let map = self.map.for_child();
         let key = key.newtype_variant_seed(KeyDecoder { seen_keys, map })?;
         self.reject_at_root(key)
     }

@@ -113,7 +113,8 @@ pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
 /// In all other contexts, both the originals and their substitutes are ordinary text.
 pub(crate) fn translate(text: &str) -> String {
     let mut translated = String::with_capacity(text.len());
-    let (mut previous, mut is_escaped) = (' ', false);
+    let mut previous = ' ';
+    let mut is_escaped = false;
     let mut characters = text.char_indices().peekable();
     let mut references = references::scan(text).filter(|it| it.is_valid()).map(|it| it.range).peekable();
     while let Some((offset, character)) = characters.next() {
@@ -128,7 +129,8 @@ pub(crate) fn translate(text: &str) -> String {
         };
         let substitute = SUBSTITUTES.iter().find(|(original, _)| is_hidden && *original == character);
         translated.push(substitute.map_or(character, |(_, substitute)| *substitute));
-        (previous, is_escaped) = (character, character == '\\' && !is_escaped);
+        previous = character;
+        is_escaped = character == '\\' && !is_escaped;
     }
     translated
 }

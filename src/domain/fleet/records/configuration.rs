@@ -32,7 +32,8 @@ impl Configuration {
     /// Returns one of the versions as a release without a team, variables and telemetry.
     pub fn reference_to(&self, version: &Version) -> ReleaseRef {
         let Version { number, hash, synopsis, .. } = *version;
-        let (id, configuration) = (super::release_id(hash, hash, false), Arc::clone(&self.name));
+        let id = super::release_id(hash, hash, false);
+        let configuration = Arc::clone(&self.name);
         ReleaseRef {
             id,
             team: None,

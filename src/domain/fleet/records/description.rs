@@ -119,7 +119,8 @@ impl Description {
     /// Iterates over the identifying and non-identifying attributes, merged and sorted by key. Identifying ones take
     /// precedence.
     pub fn labels(&self) -> impl Iterator<Item = Label<'_>> + Clone {
-        let (mut keys, mut values) = (Texts(&self.shape).skip(2), Texts(&self.values));
+        let mut keys = Texts(&self.shape).skip(2);
+        let mut values = Texts(&self.values);
         let (name, _) = values.next().unwrap_or_default();
         from_fn(move || {
             let ((key, scalar), (value, is_name)) = keys.next().zip(values.next())?;

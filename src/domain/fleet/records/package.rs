@@ -160,7 +160,8 @@ impl ReleaseRef {
         if self.collector() == collector.as_ref() {
             return self;
         }
-        let (base, parts) = (Source { collector, ..self.base().into_owned() }, self.parts().to_vec());
+        let base = Source { collector, ..self.base().into_owned() };
+        let parts = self.parts().to_vec();
         self.made_of(base, parts, key)
     }
 }
@@ -183,7 +184,8 @@ impl AgentRecord {
 
     /// Returns the file with which the agent runs a release; `None` if it runs its own collector, or there is none.
     pub fn package_in<'a>(&self, release: &'a ReleaseRef) -> Option<&'a CollectorFile> {
-        let (collector, platform) = (release.collector()?, self.package_platform()?);
+        let collector = release.collector()?;
+        let platform = self.package_platform()?;
         collector.files.iter().find(|file| *file.platform == *platform)
     }
 

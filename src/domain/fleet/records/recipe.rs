@@ -109,7 +109,8 @@ pub struct Unrenderable {
 impl Source {
     /// Describes files that need no further value.
     pub fn fixed(template: ConfigHash, hash: ConfigHash) -> Self {
-        let (labels, secrets) = (Vec::new(), UsedSecrets::new());
+        let labels = Vec::new();
+        let secrets = UsedSecrets::new();
         Self { template, hash, labels, secrets, rules: FileRules::First, counts_volume: false, collector: None }
     }
 
@@ -227,8 +228,10 @@ impl AgentRecord {
         let Some(key) = release.recipe.as_ref().map(|recipe| recipe.key).or_else(own_key) else {
             return release.hash;
         };
-        let (base, mut parts) = (release.base(), self.parts_of(release).peekable());
-        let (tap, package) = (self.tap_in(release), self.package_in(release));
+        let base = release.base();
+        let mut parts = self.parts_of(release).peekable();
+        let tap = self.tap_in(release);
+        let package = self.package_in(release);
         if base.is_fixed() && parts.peek().is_none() && !base.counts_volume && tap.is_none() && package.is_none() {
             return base.hash;
         }

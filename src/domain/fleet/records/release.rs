@@ -133,7 +133,8 @@ impl ReleaseRef {
         if self.counts_volume() == counts_volume {
             return self;
         }
-        let (base, parts) = (Source { counts_volume, ..self.base().into_owned() }, self.parts().to_vec());
+        let base = Source { counts_volume, ..self.base().into_owned() };
+        let parts = self.parts().to_vec();
         self.made_of(base, parts, key)
     }
 

@@ -75,7 +75,8 @@ impl fmt::Display for Revision {
 impl Release {
     /// Says in a few words how this release differs from an earlier one.
     pub fn summary(&self, earlier: Option<&Self>) -> String {
-        let (old, new) = (earlier.map(|it| &it.reference), &self.reference);
+        let old = earlier.map(|it| &it.reference);
+        let new = &self.reference;
         let name = |it: &ReleaseRef| format!("{}@{}", it.configuration, it.version);
         let mut found = Vec::from_iter(match old {
             None => Some(name(new)),
@@ -114,7 +115,9 @@ impl Release {
 }
 
 fn part_differences(old: &[Part], new: &[Part]) -> Vec<String> {
-    let (mut found, mut unpaired, mut is_reordered) = (Vec::new(), Vec::from_iter(old.iter().enumerate()), false);
+    let mut found = Vec::new();
+    let mut unpaired = Vec::from_iter(old.iter().enumerate());
+    let mut is_reordered = false;
     let mut last = 0;
     for part in new {
         let name = &part.configuration;

@@ -168,10 +168,12 @@ fn reported_label<'a>(key: &str, agent: &'a AgentRecord) -> Option<Option<&'a st
 ///
 /// It backtracks only to the last `*`, so the number of steps is at most the product of the two lengths.
 fn matches_glob(pattern: &Arc<str>, text: &str) -> bool {
-    let (mut pattern, mut text) = (pattern.chars(), text.chars());
+    let mut pattern = pattern.chars();
+    let mut text = text.chars();
     let mut last_star = None;
     loop {
-        let (expected, mut rest) = (pattern.clone().next(), text.clone());
+        let expected = pattern.clone().next();
+        let mut rest = text.clone();
         let character = rest.next();
         match (expected, character) {
             (Some('*'), _) => {
@@ -190,7 +192,8 @@ fn matches_glob(pattern: &Arc<str>, text: &str) -> bool {
                 if retry_text.next().is_none() {
                     return false;
                 }
-                (pattern, text) = (after_star.clone(), retry_text.clone());
+                pattern = after_star.clone();
+                text = retry_text.clone();
                 last_star = Some((after_star, retry_text));
             }
         }

@@ -44,7 +44,8 @@ impl Fleet {
             self.meta_mut().fleet_time = entry.fleet_time;
         }
         let mut cx = Context::new(index, self.meta.fleet_time, self.deadline_time(self.meta.fleet_time), entry);
-        (cx.team, cx.is_rehearsal) = (team, is_rehearsal);
+        cx.team = team;
+        cx.is_rehearsal = is_rehearsal;
         let outcome = match self.perform_once(&mut cx, entry) {
             Ok(outcome) => outcome,
             Err(rejection) => Outcome::Rejected(rejection),

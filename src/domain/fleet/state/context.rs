@@ -113,7 +113,10 @@ impl<'a> Context<'a> {
     /// Takes over the rows and effects of a copy from [`Self::on_behalf_of`].
     pub(super) fn take_over(&mut self, copy: Context<'_>) {
         let Context { dirty, puts, effects, changed_dispatches, .. } = copy;
-        (self.dirty, self.puts, self.effects, self.changed_dispatches) = (dirty, puts, effects, changed_dispatches);
+        self.dirty = dirty;
+        self.puts = puts;
+        self.effects = effects;
+        self.changed_dispatches = changed_dispatches;
     }
 
     /// The actor for the audit record.

@@ -35,7 +35,8 @@ impl Fleet {
     /// If a key is repeated, a value does not belong to its key, or rows are inconsistent.
     pub fn load(rows: impl Iterator<Item = (RowKey, Row)>) -> Result<Self, LoadError> {
         let mut fleet = Self::default();
-        let (mut has_rows, mut has_meta) = (false, false);
+        let mut has_rows = false;
+        let mut has_meta = false;
         for (key, row) in rows {
             has_rows = true;
             has_meta |= key == RowKey::Meta;

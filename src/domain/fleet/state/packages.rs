@@ -72,7 +72,8 @@ impl Command for PutPackage {
         }
         file.signatures.drain(..(file.signatures.len() + 1).saturating_sub(Package::SIGNATURES_MAX));
         file.signatures.push(Arc::clone(&self.signature));
-        let (platform, sha256) = (Json::from(&file.platform), Json::text(manifest.file.sha256));
+        let platform = Json::from(&file.platform);
+        let sha256 = Json::text(manifest.file.sha256);
         let after = Json::object([("key", Json::text(key)), ("platform", platform), ("sha256", sha256)]);
         cx.audit(AuditAction::PackagePut, &id, Json::Null, after);
         files.insert(place.unwrap_or_else(|index| index), file);

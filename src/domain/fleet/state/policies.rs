@@ -50,7 +50,8 @@ impl Command for PutPolicy {
             return Err(limit_reached(what, max));
         }
         if stored.as_deref() != Some(&policy) {
-            let (before, after) = (Json::or_null(stored.as_deref()), Json::from(&policy));
+            let before = Json::or_null(stored.as_deref());
+            let after = Json::from(&policy);
             cx.audit_in(policy.team.as_ref(), AuditAction::PolicyPut, name, before, after);
             fleet.publish_policy(cx, NoticeKind::PolicySaved, &policy);
             fleet.policies.put(cx, Arc::clone(name), policy);

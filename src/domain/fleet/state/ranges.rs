@@ -32,7 +32,9 @@ fn walk<K: Ord + Clone, V: Clone, const N: usize>(
 ) -> impl Iterator<Item = (&K, &V)> {
     let from_start = (range.start_bound().cloned(), Unbounded);
     // `first` is the last node that begins before the range. The stack has the later nodes on the path, the next on top.
-    let (mut first, mut stack, mut next) = (None, Vec::new(), root);
+    let mut first = None;
+    let mut stack = Vec::new();
+    let mut next = root;
     while let Some(node) = next {
         if node.pairs().next().is_some_and(|(key, _)| !from_start.contains(key)) {
             next = node.right();

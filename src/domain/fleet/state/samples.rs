@@ -119,7 +119,9 @@ impl Command for TakeSample {
         ]);
         cx.audit_in(team.as_ref(), AuditAction::SampleTake, &group, Json::Null, details);
         cx.audit_subject(AuditSubject::group(&group));
-        let (opened_at, taken_at, taken_by) = (cx.fleet_time, cx.wall_time, Arc::clone(cx.actor));
+        let opened_at = cx.fleet_time;
+        let taken_at = cx.wall_time;
+        let taken_by = Arc::clone(cx.actor);
         let sample = Sample {
             id,
             group,

@@ -40,7 +40,8 @@ fn position(slot: Slot, shift: u32) -> usize {
 impl<T: Clone> Slots<T> {
     /// Returns the value in a slot.
     pub fn get(&self, slot: Slot) -> Option<&T> {
-        let (mut node, mut shift) = (&self.0, u32::BITS);
+        let mut node = &self.0;
+        let mut shift = u32::BITS;
         while let Node::Branch(children) = node {
             shift -= BITS;
             node = &children[position(slot, shift)];
@@ -50,7 +51,8 @@ impl<T: Clone> Slots<T> {
 
     /// Fills or empties a slot, and returns its previous value.
     pub fn replace(&mut self, slot: Slot, value: Option<T>) -> Option<T> {
-        let (mut node, mut shift) = (&mut self.0, u32::BITS - BITS);
+        let mut node = &mut self.0;
+        let mut shift = u32::BITS - BITS;
         loop {
             match node {
                 Node::Empty if shift == 0 => *node = Node::Leaf(Arc::new([const { None }; WIDTH])),

@@ -131,7 +131,8 @@ impl Fleet {
         check_length(name, KEY_BYTES_MAX, "name of a source")?;
         check_length(commit.as_deref().unwrap_or_default(), KEY_BYTES_MAX, "commit")?;
         let team = cx.team.cloned();
-        let (key, stored) = (ApplySource::key(team.as_ref(), name), self.source(team.as_ref(), name).cloned());
+        let key = ApplySource::key(team.as_ref(), name);
+        let stored = self.source(team.as_ref(), name).cloned();
         let (mut objects, mut teams) =
             stored.as_ref().map(|it| (it.objects.clone(), it.teams.clone())).unwrap_or_default();
         for (object, claim) in claims {
@@ -154,12 +155,15 @@ impl Fleet {
             return Err(limit_reached("sources", SOURCES_MAX));
         }
         self.take_from_other_sources(cx, &key, &objects)?;
-        let (name, commit, applied_by) = (Arc::clone(name), commit.clone(), Arc::clone(cx.actor));
+        let name = Arc::clone(name);
+        let commit = commit.clone();
+        let applied_by = Arc::clone(cx.actor);
         let source = ApplySource { name, team, commit, applied_at: cx.wall_time, applied_by, objects, teams };
         if encoded_bytes(&source) > SOURCE_BYTES_MAX {
             return Err(limit_reached("bytes in the names of a source's objects", SOURCE_BYTES_MAX));
         }
-        let (before, after) = (Json::or_null(stored.as_deref()), Json::from(&source));
+        let before = Json::or_null(stored.as_deref());
+        let after = Json::from(&source);
         cx.audit_in(source.team.as_ref(), AuditAction::SourceApply, &source.name, before, after);
         self.sources.put(cx, key, source);
         self.append_audit_record(cx);

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::evidence::Evidence;
 use crate::{
     hour::MINUTE_MS,
-    loss::{Cause, Loss},
+    loss::Loss,
     packed::whole,
     report::{State, Window},
     signal::{Counts, PerSignal, Signal},

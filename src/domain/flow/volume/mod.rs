@@ -186,7 +186,8 @@ impl Ledger {
     ) {
         let total: usize = self.cells.values().sum();
         let held = self.cells.entry(place.team.cloned()).or_default();
-        let (before, mut route) = (*held, place.route());
+        let before = *held;
+        let mut route = place.route();
         let limit = TEAM_CELLS_MAX.min(before + CELLS_MAX.saturating_sub(total));
         if before >= limit && !self.routes.contains_key(&route) {
             route.2 = OTHER.into();
@@ -284,7 +285,8 @@ pub struct Rate {
 
 /// Returns the rates of the services of one route that had records in the window.
 pub fn rates(services: &BTreeMap<Arc<str>, Tally>, window: Window) -> impl Iterator<Item = (&Arc<str>, Rate)> {
-    let (mut recent, mut earlier) = (Size::default(), Size::default());
+    let mut recent = Size::default();
+    let mut earlier = Size::default();
     for tally in services.values() {
         recent.add(tally.recent);
         earlier.add(tally.earlier);

@@ -27,16 +27,11 @@ impl Teams {
     }
 
     /// Returns the census of a team, if the teams are told apart.
-    pub(super) fn census_of(
-        &mut self,
-        fleet: &Fleet,
-        rollout: &Arc<Rollout>,
-        team: Option<&Arc<str>>,
-    ) -> Option<&mut Census> {
+    pub(super) fn census_of(&mut self, rollout: &Arc<Rollout>, team: Option<&Arc<str>>) -> Option<&mut Census> {
         Some(self.censuses.as_mut()?.entry(team.cloned()).or_insert_with_key(|team| {
             // The token of one team makes no guests of the agents of another.
             let has_dedicated_token = self.dedicated.contains(team) || self.dedicated.contains(&None);
-            Census { team: team.clone(), ..Census::new(fleet, rollout, has_dedicated_token) }
+            Census { team: team.clone(), ..Census::new(rollout, has_dedicated_token) }
         }))
     }
 

@@ -25,7 +25,8 @@ pub(super) fn of(
     deliveries: &[Delivery<'_>],
     focus: &ReplayFocus,
 ) -> Result<Option<ReplayDetail>, UnknownFocus> {
-    let (lanes, none) = (&comparison.new.plan.lanes, BTreeSet::new());
+    let lanes = &comparison.new.plan.lanes;
+    let none = BTreeSet::new();
     let at_steps = steps
         .iter()
         .map(|((lane, position), pairs)| (&lanes[*lane].steps[*position].id, Some(&lanes[*lane].id), pairs, &none));
@@ -116,7 +117,8 @@ pub(super) fn field_effects(pairs: &[Pair<'_>], ignored: &BTreeSet<String>) -> V
                 (Some(_), Some(_), _) => (FieldChange::Replaced, size("", new.as_ref()) - size("", old.as_ref())),
             };
             let (records, values, sum) = effects.entry((field, change, to)).or_default();
-            (*records, *sum) = (*records + 1, *sum + growth);
+            *records += 1;
+            *sum += growth;
             values.extend(new.or(old).as_ref().map(text));
         }
     }

@@ -104,8 +104,8 @@ fn drops(step: &Step, pairs: &[Pair<'_>]) -> Option<ReplayFinding> {
         let all = pairs.iter().filter(|pair| pair.before.is_some_and(has_it));
         (all.clone().filter_map(Pair::dropped).count() as u64, all.count() as u64)
     };
-    let (id, [untraced, all, errors]) =
-        (&step.id, [Record::lacks_trace_id, |_: &Record| true, Record::is_error].map(among));
+    let id = &step.id;
+    let [untraced, all, errors] = [Record::lacks_trace_id, |_: &Record| true, Record::is_error].map(among);
     let is_whole = |(dropped, all): (u64, u64)| dropped == all && all >= 5;
     if step.kind == "probabilisticsampler" && is_whole(untraced) {
         let text = format!("{id} drops all {} without a trace ID", records(untraced.0));
@@ -152,10 +152,11 @@ fn sensitive_findings(Delivery { exit: (id, _), address, pairs }: &Delivery<'_>,
         let fields = with_it.iter().flat_map(|(_, after)| after.sensitive_fields()).filter(|(_, own)| own == kind);
         let [services, fields] = [services.collect(), fields.map(|(name, _)| name).collect()].map(some_of);
         let origin = if services.is_empty() { services } else { format!(", in records from {services}") };
-        let (place, article) =
-            (address.as_deref().unwrap_or(id), if *kind == SensitiveKind::EmailAddress { "an" } else { "a" });
-        let (count, all, noun) =
-            (figure(with_it.len() as u64), records(delivered().count() as u64), sensitive::noun(kind));
+        let place = address.as_deref().unwrap_or(id);
+        let article = if *kind == SensitiveKind::EmailAddress { "an" } else { "a" };
+        let count = figure(with_it.len() as u64);
+        let all = records(delivered().count() as u64);
+        let noun = sensitive::noun(kind);
         let text =
             format!("{count} of {all} {} {place} with {article} {noun}", pluralize(with_it.len(), "reaches", "reach"));
         let known = has_old && with_it.iter().all(|(before, _)| before.is_some_and(|it| it.sensitive().contains(kind)));

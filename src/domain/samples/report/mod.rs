@@ -63,7 +63,8 @@ impl Comparison {
     /// # Errors
     /// Fails if the focus names nothing that the sample passes.
     pub fn report(&self, focus: Option<&ReplayFocus>) -> Result<Replay, UnknownFocus> {
-        let (deliveries, steps) = (self.deliveries(), step_pairs(&self.new));
+        let deliveries = self.deliveries();
+        let steps = step_pairs(&self.new);
         let exporters: Vec<_> = deliveries.iter().map(outcome).collect();
         let [skipped, approximate] = remarks(&self.new);
         let findings = findings::of(self, &steps, &deliveries);
@@ -126,7 +127,8 @@ impl Comparison {
 
     /// Compares the sample with one copy of each record that reaches any exporter.
     fn whole(&self) -> Delivery<'_> {
-        let (before, mut numbers) = (Vec::from_iter(self.new.input.records()), BTreeSet::new());
+        let before = Vec::from_iter(self.new.input.records());
+        let mut numbers = BTreeSet::new();
         let delivered = self.new.exits().into_values().flat_map(|(_, records)| records);
         let after: Vec<_> = delivered.filter(|it| it.number == 0 || numbers.insert(it.number)).collect();
         Delivery {
@@ -137,7 +139,8 @@ impl Comparison {
     }
 
     fn pipeline(&self, index: usize, steps: &StepPairs<'_>) -> ReplayedPipeline {
-        let (lane, entering) = (&self.new.plan.lanes[index], self.new.after(index, 0));
+        let lane = &self.new.plan.lanes[index];
+        let entering = self.new.after(index, 0);
         let step = |position: usize| {
             let id = &lane.steps[position].id;
             ReplayedStep {
@@ -199,7 +202,8 @@ fn outcome(Delivery { exit: (id, signal), address, pairs }: &Delivery<'_>) -> Ex
 }
 
 fn step_pairs(run: &Run) -> StepPairs<'_> {
-    let (mut all, none) = (StepPairs::new(), BTreeSet::new());
+    let mut all = StepPairs::new();
+    let none = BTreeSet::new();
     for index in run.used_lanes() {
         for position in 0..run.plan.lanes[index].steps.len() {
             let pairs = matching::pairs(&run.after(index, position), &run.after(index, position + 1), &none);
@@ -248,9 +252,11 @@ fn earlier_step(old: &Run, lane: &Lane, position: usize) -> EarlierStep {
     let Some(index) = old.plan.lanes.iter().position(|other| other.id == lane.id) else {
         return EarlierStep { new: true, edited: false, records: 0, bytes: 0 };
     };
-    let (steps, step) = (&old.plan.lanes[index].steps, &lane.steps[position]);
+    let steps = &old.plan.lanes[index].steps;
+    let step = &lane.steps[position];
     let shared = lane.steps[..=position].iter().rev().find_map(|own| steps.iter().position(|it| it.id == own.id));
-    let (records, same) = (old.after(index, shared.map_or(0, |at| at + 1)), steps.iter().find(|it| it.id == step.id));
+    let records = old.after(index, shared.map_or(0, |at| at + 1));
+    let same = steps.iter().find(|it| it.id == step.id);
     EarlierStep {
         new: same.is_none(),
         edited: same.is_some_and(|same| same.settings != step.settings),

@@ -8,7 +8,8 @@ use crate::matching;
 
 /// The counts come from `outcomes`.
 pub(super) fn summary(replay: &Replay, outcomes: &[ExporterOutcome]) -> String {
-    let (counts, name) = (matching::sum(outcomes.iter().map(|it| it.counts)), &replay.config);
+    let counts = matching::sum(outcomes.iter().map(|it| it.counts));
+    let name = &replay.config;
     let all = match &replay.against {
         Some(old) => format!("the {} that {old} delivers", records(counts.before())),
         None => format!("the {}", records(counts.before())),

@@ -155,8 +155,7 @@ pub struct RowHealth {
 /// The configuration that an agent should run.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RowConfig {
-    #[schema(value_type = ConfigState)]
-    pub state: Option<ConfigState>,
+    pub state: ConfigState,
     pub why: ConfigCondition,
     pub desired: Option<DesiredVersion>,
     /// The revision of its group that the agent should run. Omitted if it has no number.

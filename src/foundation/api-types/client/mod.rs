@@ -227,7 +227,8 @@ impl Client {
         request: &Request,
         response: reqwest::Response,
     ) -> Result<(StatusCode, Value), CallError> {
-        let (status, is_change) = (response.status(), request.method != Method::GET);
+        let status = response.status();
+        let is_change = request.method != Method::GET;
         if !status.is_success() {
             return Err(self.refusal(request, response, is_change).await);
         }

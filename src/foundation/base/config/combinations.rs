@@ -112,7 +112,8 @@ fn check_join(config: &Config, report: &mut impl FnMut(&str, String)) {
 
 /// Returns an error message if `cluster.seeds` and its related keys are incomplete or in conflict.
 fn seeds_problem(config: &Config) -> Option<&'static str> {
-    let (cluster, advertised) = (&config.cluster, config.peer.advertise.as_ref());
+    let cluster = &config.cluster;
+    let advertised = config.peer.advertise.as_ref();
     if cluster.seeds.is_empty() {
         cluster.secret.as_ref().map(|_| "`cluster.secret` needs `cluster.seeds`")
     } else if cluster.secret.is_none() {
@@ -130,7 +131,9 @@ fn seeds_problem(config: &Config) -> Option<&'static str> {
 
 /// Checks that no listener is exposed by accident, and that no two listeners use the same address.
 fn check_listeners(config: &Config, is_set: &impl Fn(&str) -> bool, report: &mut impl FnMut(&str, String)) {
-    let (opamp, admin, metrics) = (&config.opamp, &config.admin, &config.metrics);
+    let opamp = &config.opamp;
+    let admin = &config.admin;
+    let metrics = &config.metrics;
     if !is_loopback(opamp.listen) && opamp.auth.is_none() {
         report(
             "opamp.listen",

@@ -29,7 +29,8 @@ impl<T: 'static> Syntax<T> {
         parse: impl Fn(&RawValue) -> Result<T, String> + Send + Sync + 'static,
         display: impl Fn(&T) -> DisplayValue + Send + Sync + 'static,
     ) -> Self {
-        let (parse, display) = (Box::new(parse), Box::new(display));
+        let parse = Box::new(parse);
+        let display = Box::new(display);
         Self { accepts: accepts.into(), if_unset: "none", parse, display }
     }
 

@@ -184,7 +184,8 @@ impl Certificates {
         match self.files.server_config(&contents) {
             Ok((server_config, validity)) => {
                 self.current.store(Arc::new(server_config));
-                (state.active_fingerprint, state.refused_fingerprint) = (fingerprint, None);
+                state.active_fingerprint = fingerprint;
+                state.refused_fingerprint = None;
                 *self.validity_state.lock() = ValidityState { validity, last_warning: None };
                 self.count_reload("reloaded");
                 tracing::info!(listener = self.listener, "new certificates are in use");

@@ -146,7 +146,8 @@ impl TlsFiles {
 
     /// Attributes an error from combining the certificate and the key to the file that caused it.
     fn key_error(&self, error: rustls::Error) -> TlsError {
-        let (certificate, key) = (self.certificate.clone(), self.key.clone());
+        let certificate = self.certificate.clone();
+        let key = self.key.clone();
         if error == rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) {
             TlsError::Mismatch(certificate, key)
         } else if matches!(error, rustls::Error::InvalidCertificate(_)) {

@@ -34,7 +34,8 @@ impl Validity {
         for der in chain {
             let (_, certificate) = X509Certificate::from_der(der).ok()?;
             let dates = certificate.validity();
-            let (from_s, until_s) = (dates.not_before.timestamp(), dates.not_after.timestamp());
+            let from_s = dates.not_before.timestamp();
+            let until_s = dates.not_after.timestamp();
             overlap = Some(overlap.map_or(Self { from_s, until_s }, |overlap| Self {
                 from_s: overlap.from_s.max(from_s),
                 until_s: overlap.until_s.min(until_s),

@@ -70,7 +70,8 @@ where
     F: FormatEvent<S, N>,
 {
     fn format_event(&self, context: &FmtContext<'_, S, N>, writer: Writer<'_>, event: &Event<'_>) -> fmt::Result {
-        let (metadata, mut finder) = (event.metadata(), LimitFinder(None));
+        let metadata = event.metadata();
+        let mut finder = LimitFinder(None);
         event.record(&mut finder);
         let Some((field, limit)) = finder.0 else {
             return self.format.format_event(context, writer, event);

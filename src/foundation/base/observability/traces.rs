@@ -87,7 +87,10 @@ fn parse_traceparent(header: &str) -> Option<SpanContext> {
     let is_hex = |field: &str| field.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     let mut fields = header.split('-');
     let mut next = |digits: usize| fields.next().filter(|field| field.len() == digits && is_hex(field));
-    let (version, trace_id, span_id, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
+    let version = next(2)?;
+    let trace_id = next(32)?;
+    let span_id = next(16)?;
+    let flags = next(2)?;
     if version == "ff" || version == "00" && fields.next().is_some() {
         return None;
     }

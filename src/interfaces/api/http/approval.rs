@@ -87,9 +87,11 @@ pub(crate) fn request_body(
     request: &ChangeRequest,
     caller: &Caller,
 ) -> Result<rest::ChangeRequest, Problem> {
-    let (fleet, now) = (api.backend.view().fleet, api.deadline_time());
+    let fleet = api.backend.view().fleet;
+    let now = api.deadline_time();
     let Description { consequences, groups, edits, effect, .. } = description(request)?;
-    let (ending, expires_at) = (request.ending(now), rfc3339(request.requested_at + REQUEST_OPEN_MS));
+    let ending = request.ending(now);
+    let expires_at = rfc3339(request.requested_at + REQUEST_OPEN_MS);
     let decided = |Decision { by, at, comment, .. }: &Decision| RequestDecision {
         by: by.clone(),
         at: rfc3339(*at),
@@ -134,7 +136,9 @@ pub(crate) async fn reviewed_body(
             if let Some(denial) = effect.policies.iter().find(|it| it.denies) {
                 body.cannot_approve = Some(denial.to_string());
             }
-            (body.consequences, body.groups, body.effect) = (consequences, groups, effect.with_sentences());
+            body.consequences = consequences;
+            body.groups = groups;
+            body.effect = effect.with_sentences();
         }
         Err(error) => body.effect.notes.push(format!("the change cannot be made at present: {error}")),
     }
@@ -160,7 +164,8 @@ async fn review(
     change: &Change,
     stored: &Effect,
 ) -> Result<Description, ChangeError> {
-    let (actor, team) = (Arc::clone(&request.requester.actor), request.requester.team.clone());
+    let actor = Arc::clone(&request.requester.actor);
+    let team = request.requester.team.clone();
     let origin = Origin { actor, team, request_id: Arc::default(), idempotency: None, trace: None };
     api.change_context(origin).review(&api.backend.view(), change, stored).await
 }

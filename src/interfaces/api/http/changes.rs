@@ -19,7 +19,8 @@ use crate::Api;
 impl Api {
     /// Returns the context for a change that `origin` makes now.
     pub(crate) fn change_context(&self, origin: Origin) -> ChangeContext<'_> {
-        let (now, fleet) = (self.backend.now(), self.backend.view().fleet);
+        let now = self.backend.now();
+        let fleet = self.backend.view().fleet;
         ChangeContext {
             bodies: self,
             origin,

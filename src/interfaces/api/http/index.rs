@@ -143,7 +143,8 @@ impl Api {
     }
 
     async fn update_index(&self) -> Result<Arc<AgentIndex>, Problem> {
-        let (min_applied_index, shared) = (self.backend.view().applied_index, Arc::clone(&self.shared_index));
+        let min_applied_index = self.backend.view().applied_index;
+        let shared = Arc::clone(&self.shared_index);
         let guard = Arc::clone(&shared.update_lock).lock_owned().await;
         let index = shared.latest.lock().clone().unwrap_or_default();
         let context = self.state_context();

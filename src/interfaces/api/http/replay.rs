@@ -75,7 +75,8 @@ impl Api {
         run(move || {
             let decoded = requests.into_iter().filter(|(point, _)| is_wanted(point)).filter_map(|(point, request)| {
                 let mut batch = Batch::decode(point.signal, &request).ok()?;
-                (batch.receivers, batch.passed) = (point.components, point.passed);
+                batch.receivers = point.components;
+                batch.passed = point.passed;
                 Some(batch)
             });
             decoded.collect()
@@ -146,7 +147,8 @@ pub(crate) async fn replay_change(
     if write.caller.role < Role::Operator || write.calling_cluster.is_some() {
         return Vec::new();
     }
-    let (after, now) = (&planned.after.fleet, api.backend.now().fleet_time);
+    let after = &planned.after.fleet;
+    let now = api.backend.now().fleet_time;
     let has_new_files = |sample: &&Arc<Sample>| {
         before.group(&sample.group).zip(after.group(&sample.group)).is_some_and(|(old, new)| {
             let mut releases = old.assigned.iter().zip(&new.assigned);
@@ -183,7 +185,8 @@ async fn replay_group(
     sample: &Sample,
 ) -> ChangeReplay {
     let replaying = async {
-        let (after, bodies) = (&planned.after.fleet, (api as &dyn Bodies, &planned.new_files));
+        let after = &planned.after.fleet;
+        let bodies = (api as &dyn Bodies, &planned.new_files);
         let [old, new] = [before.existing_group(&sample.group)?, after.existing_group(&sample.group)?];
         let old = Stack::of(bodies, before, (old, None), &sample.taps).await?;
         api.settings.collectors.choose(old.collector_version()).await?;
@@ -193,7 +196,8 @@ async fn replay_group(
             .await?;
         api.replay(sample, (&new, Some(&old)), None).await
     };
-    let (group, id) = (Arc::clone(&sample.group), Arc::clone(&sample.id));
+    let group = Arc::clone(&sample.group);
+    let id = Arc::clone(&sample.id);
     let empty = |summary: &str, warns| ChangeReplay {
         group: Arc::clone(&group),
         sample: Arc::clone(&id),

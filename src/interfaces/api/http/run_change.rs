@@ -134,7 +134,8 @@ pub(crate) async fn run_change<P: Plannable>(
     let context = || api.change_context_for(write.step_origin(), write.caller.role);
     if is_dry_run {
         // A dry run leaves no audit record, so another cluster must not be able to confirm guesses with it.
-        let (local, is_foreign) = (context(), write.calling_cluster.is_some());
+        let local = context();
+        let is_foreign = write.calling_cluster.is_some();
         let context =
             ChangeContext { hides_secrets: local.hides_secrets || is_foreign, chooses_versions: is_foreign, ..local };
         let view = api.backend.view();
@@ -165,7 +166,8 @@ pub(crate) async fn run_change<P: Plannable>(
             }
             result => result?,
         };
-        let (effect, counts) = (planned.effect.clone(), planned.counts.take());
+        let effect = planned.effect.clone();
+        let counts = planned.counts.take();
         if planned.change.edits.is_empty() {
             return Ok(Ran::Made(Box::new(Made { outcome: planned.outcome, effect, counts, report: Some(report) })));
         }
@@ -231,7 +233,8 @@ async fn propose(api: &Api, write: &WriteRequest, view: &View, mut planned: Plan
         None => planned.change.split(id).map(|(parts, change)| (parts, Proposal::from(change)))?,
         Some(account) => {
             let change = Change { basis: Some(view.applied_index), ..planned.change };
-            let (person, token) = (write.caller.responsible.clone(), write.caller.token.clone());
+            let person = write.caller.responsible.clone();
+            let token = write.caller.token.clone();
             RequestChange { change, account, person, token }.split(id).map(|(parts, it)| (parts, it.into()))?
         }
     };

@@ -52,7 +52,8 @@ impl Backend for TeamBackend {
 
     /// Has the figures of the team's groups. Those of a group without a team include the agents of others.
     fn flow(&self) -> Arc<Board> {
-        let (board, fleet) = (self.whole.flow(), self.view().fleet);
+        let board = self.whole.flow();
+        let fleet = self.view().fleet;
         let figures = board.figures.within(&fleet);
         Arc::new(Board { figures, missing: board.missing.clone(), ..Board::default() })
     }

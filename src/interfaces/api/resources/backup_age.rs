@@ -19,7 +19,8 @@ impl BackupAge {
     /// Returns `None` if no backups are scheduled.
     pub(crate) fn of(api: &Api) -> Option<Self> {
         let max = api.settings.backup_age_max?;
-        let (fleet, now) = (api.backend.view().fleet, api.backend.now().fleet_time);
+        let fleet = api.backend.view().fleet;
+        let now = api.backend.now().fleet_time;
         let age = Duration::from_millis(fleet.backup_age_ms(now).unwrap_or(now.ms_since(FleetTime::ZERO)));
         Some(Self { age, max })
     }

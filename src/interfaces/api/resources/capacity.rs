@@ -105,7 +105,8 @@ async fn show(
 ) -> Result<Json<Capacity>, Problem> {
     let starting_error = || ProposeError::Unavailable("the node is starting".to_owned());
     let usage = api.backend.usage().await.ok_or_else(starting_error)?;
-    let (mut readings, mut incomplete) = (Vec::new(), Vec::new());
+    let mut readings = Vec::new();
+    let mut incomplete = Vec::new();
     for (node, result) in usage {
         match result {
             Ok(measured) => readings.extend(measured.into_iter().map(|reading| (Some(node.0), reading))),

@@ -81,7 +81,7 @@ async fn put(
     PathParams(name): PathParams<String>,
     write: WriteRequest,
 ) -> Result<(StatusCode, Json<rest::EnrollmentRule>), Problem> {
-    let rule = validate(&api, &api.backend.view().fleet, validate_name(&name, "/path/name")?, write.json()?)?;
+    let rule = validate(&api.backend.view().fleet, validate_name(&name, "/path/name")?, write.json()?)?;
     let exists = api.backend.view().fleet.enrollment_rule(&rule.name).is_some();
     let body = describe(&rule);
     write.propose(&api, PutEnrollmentRule { rule }).await?;
@@ -97,13 +97,8 @@ async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub(crate) fn validate(
-    api: &Api,
-    fleet: &Fleet,
-    name: Arc<str>,
-    form: NewEnrollmentRule,
-) -> Result<EnrollmentRule, Problem> {
-    let labels = validate_labels(api, form.labels, form.team.as_ref(), form.forget_after_seconds)?;
+pub(crate) fn validate(fleet: &Fleet, name: Arc<str>, form: NewEnrollmentRule) -> Result<EnrollmentRule, Problem> {
+    let labels = validate_labels(form.labels, form.team.as_ref(), form.forget_after_seconds)?;
     let mut used = Vec::new();
     for (key, template) in &labels {
         let names = rules::placeholders(template).filter(|names| names.is_empty() || **key != *TEAM_LABEL);

@@ -69,7 +69,8 @@ fn routes() -> Vec<Route> {
 }
 
 async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Json<EnrollmentTokenList> {
-    let (view, now) = (api.backend.view(), api.backend.now());
+    let view = api.backend.view();
+    let now = api.backend.now();
     let tokens = view.fleet.enrollment_tokens(after.as_deref());
     page.respond(view.applied_index, tokens, |token| token.id.as_bytes(), |token| to_body(&view, now, token))
 }
@@ -103,7 +104,7 @@ async fn create(State(api): State<Api>, reader: ReadRequest, write: WriteRequest
         exchanges: 0,
         expires_at: expiry.deadline_time,
         expires_at_wall: expiry.wall_time,
-        labels: validate_labels(&api, form.labels.unwrap_or_default(), form.team.as_ref(), form.forget_after_seconds)?,
+        labels: validate_labels(form.labels.unwrap_or_default(), form.team.as_ref(), form.forget_after_seconds)?,
         created_at: now.wall_time,
         created_by: write.origin.actor.clone(),
     };
@@ -123,7 +124,8 @@ async fn delete(
     QueryParams(query): QueryParams<RevokeQuery>,
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
-    let (id, with_agents) = (Arc::<str>::from(id), query.with_agents.unwrap_or_default());
+    let id = Arc::<str>::from(id);
+    let with_agents = query.with_agents.unwrap_or_default();
     if with_agents {
         require_authentication(&api)?;
     }
@@ -147,17 +149,16 @@ async fn delete(
 
 /// Validates the server labels of a token or rule, and returns them sorted by key, with those for its settings.
 pub(super) fn validate_labels(
-    api: &Api,
     mut requested: BTreeMap<String, String>,
     team: Option<&Arc<str>>,
     forget_after: Option<u64>,
 ) -> Result<Labels, Problem> {
     requested.extend(forget_after.map(|seconds| (FORGET_AFTER_LABEL.to_owned(), seconds.to_string())));
-    if let Some(text) = requested.get(FORGET_AFTER_LABEL) {
-        let refusal = |detail| Err(Problem::at(Code::ValidationFailed, "/forget_after_seconds", detail));
-        if !text.parse().is_ok_and(|seconds| FORGET_AFTER_SECONDS.contains(&seconds)) {
-            return refusal("the time after which agents are forgotten must be from a minute to ten years");
-        }
+    if let Some(text) = requested.get(FORGET_AFTER_LABEL)
+        && !text.parse().is_ok_and(|seconds| FORGET_AFTER_SECONDS.contains(&seconds))
+    {
+        let detail = "the time after which agents are forgotten must be from a minute to ten years";
+        return Err(Problem::at(Code::ValidationFailed, "/forget_after_seconds", detail));
     }
     if let Some(team) = team
         && requested.insert(TEAM_LABEL.to_owned(), team.to_string()).is_some_and(|other| *other != **team)

@@ -124,7 +124,8 @@ impl RegionHandler for RegionServer {
     }
 
     fn serve(&self, stream: RegionStream, key: KeyHash, peer: SocketAddr) -> BoxFuture<'static, ()> {
-        let (server, server_for_requests) = (self.clone(), self.clone());
+        let server = self.clone();
+        let server_for_requests = self.clone();
         let handler = move |request: http::Request<Incoming>| {
             let mut request = request.map(Body::new);
             request.extensions_mut().insert(RegionKey(key));

@@ -57,7 +57,8 @@ pub fn serve(listener: TcpListener, acceptor: ConnectionAcceptor, router: Router
         let Some(slot) = slots.take(peer.ip()) else {
             return;
         };
-        let (acceptor, router) = (acceptor.clone(), router.clone());
+        let acceptor = acceptor.clone();
+        let router = router.clone();
         let tasks = connection_tasks.clone();
         connection_tasks.spawn(async move {
             let evicted = slot.evicted();
@@ -102,7 +103,8 @@ async fn serve_connection(
         request.extensions_mut().insert(client);
         request.extensions_mut().insert(ingress);
         let response_future = router.clone().oneshot(request);
-        let (slot, anonymous_streak) = (slot.clone(), anonymous_streak.clone());
+        let slot = slot.clone();
+        let anonymous_streak = anonymous_streak.clone();
         async move {
             let busy = BusyGuard::new(slot);
             match response_future.await {

@@ -128,7 +128,8 @@ pub(super) async fn wait(context: &CommandContext, mut request: Reply<ChangeRequ
 
 /// Fails with a message for a request that has not been applied.
 pub(super) fn verdict(context: &CommandContext, request: &ChangeRequest) -> Result<(), CliError> {
-    let (id, link) = (cell(&request.id), link(context, request));
+    let id = cell(&request.id);
+    let link = link(context, request);
     if request.state == ChangeRequestState::Applied {
         Ok(())
     } else if request.state == ChangeRequestState::Open {
@@ -195,7 +196,8 @@ fn details_text(request: &ChangeRequest, options: &RenderOptions) -> String {
         is_open.then(|| ("expires", cell(&request.expires_at))),
         request.cannot_approve.as_ref().filter(|_| is_open).map(|reason| ("hint", cell(reason))),
     ];
-    let (card, diffs) = (card(&lines.into_iter().flatten().collect::<Vec<_>>()), effect::diffs_text(&request.effect));
+    let card = card(&lines.into_iter().flatten().collect::<Vec<_>>());
+    let diffs = effect::diffs_text(&request.effect);
     if diffs.is_empty() { card } else { format!("{card}\n{}\n", diffs.trim_end()) }
 }
 

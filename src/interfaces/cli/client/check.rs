@@ -257,7 +257,8 @@ fn order_text(report: &CheckedConfiguration, files: &[InputFile]) -> String {
 fn finding_text(finding: &Finding, files: &[InputFile]) -> String {
     let headline = format!("{}: {}\n", cell(&finding.severity), cell(&finding.message));
     let file = files.iter().find(|file| file.name == finding.file);
-    let (line, column) = (finding.line, finding.column);
+    let line = finding.line;
+    let column = finding.column;
     let line_index = line.saturating_sub(1);
     let Some((file, source)) = file.and_then(|file| Some((file, file.text.lines().nth(line_index)?))) else {
         return format!("{headline}\n");

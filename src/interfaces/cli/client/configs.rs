@@ -312,7 +312,8 @@ fn hash_cell(hash: &str, options: &RenderOptions) -> String {
 /// Formats the result of `configs put`. `is_created` is false if the newest version already had the same content.
 fn put_text(created: &CreatedVersion, is_created: bool) -> String {
     let name = &created.version.name;
-    let (version, hash) = (version_name(name, created.version.version), cell(&created.version.hash));
+    let version = version_name(name, created.version.version);
+    let hash = cell(&created.version.hash);
     let message = match created.same_bytes_as {
         _ if !is_created => format!("{version} is the newest version and has these bytes already, hash {hash}"),
         Some(earlier) => format!("{version} created, hash {hash}: the same bytes as {}", version_name(name, earlier)),

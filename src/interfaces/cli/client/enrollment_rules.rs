@@ -149,7 +149,8 @@ pub(super) async fn run(context: &CommandContext, command: RulesCommand) -> Resu
             let [authorities, keys] = [authorities, keys].map(|file| file.as_deref().map(read_token).transpose());
             let certificate =
                 authorities?.zip(pattern).map(|(authorities, pattern)| CertificateRule { authorities, pattern });
-            let (claims, keys) = (claims.into_iter().collect(), keys?.map(Arc::from));
+            let claims = claims.into_iter().collect();
+            let keys = keys?.map(Arc::from);
             let jwt = issuer.zip(audience.zip(identity));
             let jwt = jwt.map(|(issuer, (audience, identity))| JwtRule { issuer, audience, claims, identity, keys });
             let body = NewEnrollmentRule {

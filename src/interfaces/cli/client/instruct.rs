@@ -239,7 +239,9 @@ async fn wait_until_done(
 ) -> Result<Reply<Dispatch>, ClientError> {
     let started = SystemClock.micros();
     let progress = ProgressLine::new(&context.output);
-    let (mut latest, mut failures, mut wait) = (created, 0, POLL_INTERVAL_MIN);
+    let mut latest = created;
+    let mut failures = 0;
+    let mut wait = POLL_INTERVAL_MIN;
     while latest.state != DispatchState::Done {
         if SystemClock.elapsed(started) > timeout {
             return Err(ClientError::Undelivered(format!(

@@ -114,7 +114,8 @@ fn file_text(file: &PackageFile) -> String {
 
 /// Describes how far an agent is with the collector of its group, such as `downloading otelcol@0.164.0, 40 %`.
 pub(super) fn collector_text(collector: &AgentCollector) -> Option<String> {
-    let (state, desired) = (collector.state, collector.desired.as_ref()?);
+    let state = collector.state;
+    let desired = collector.desired.as_ref()?;
     Some(cell(match (collector.percent, &collector.error) {
         (_, Some(error)) => format!("{desired} {state}: {error}"),
         (Some(percent), _) => format!("{desired} {state}, {percent} %"),
@@ -133,8 +134,8 @@ pub(super) async fn run(context: &CommandContext, command: PackagesCommand) -> R
             let Manifest { package, platform, .. } = &manifest;
             print_note(&format!("Uploading {package} for {platform}, {} MB.", bytes.len().div_ceil(1_000_000)));
             let call = PUT_PACKAGE_FILE.at([package.name(), &package.version().to_string(), platform.as_str()]);
-            let (call, signature) =
-                (call.raw_body("application/octet-stream", bytes.into()), key.sign(manifest).to_string());
+            let call = call.raw_body("application/octet-stream", bytes.into());
+            let signature = key.sign(manifest).to_string();
             context.show(&context.client.upload(call, (SIGNATURE_HEADER, &signature)).await?, ONE)
         }
         PackagesCommand::List { limit } => context.list(LIST_PACKAGES.call(), limit.limit, LIST).await,
@@ -151,7 +152,8 @@ pub(super) async fn run(context: &CommandContext, command: PackagesCommand) -> R
 
 /// Writes a new key and its public part. It never replaces a file, because hosts may trust the key in that.
 pub(super) fn keygen(private: &Path) -> Result<(), CliError> {
-    let (public, text) = (private.with_extension("pub"), SigningKey::new_pem(entropy::bytes()));
+    let public = private.with_extension("pub");
+    let text = SigningKey::new_pem(entropy::bytes());
     let key = SigningKey::from_pem(&text).map_err(|error| unusable(private, &error))?.public_key();
     let create = |path: &Path, mode, text: &str| {
         let mut file = File::options().write(true).create_new(true).mode(mode).open(path)?;

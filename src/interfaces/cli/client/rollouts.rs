@@ -219,7 +219,8 @@ pub(super) async fn run(context: &CommandContext, command: RolloutsCommand) -> R
 }
 
 async fn list(context: &CommandContext, args: ListArgs) -> Result<(), CliError> {
-    let (client, limit) = (&context.client, args.limit.limit);
+    let client = &context.client;
+    let limit = args.limit.limit;
     let fetch_requests = async || client.list(change_requests::list_call(args.all, args.group.clone()), limit).await;
     if args.requests {
         return watch::show(context, args.watch, change_requests::LIST, fetch_requests).await;
@@ -239,7 +240,8 @@ async fn list(context: &CommandContext, args: ListArgs) -> Result<(), CliError> 
             && let Some(requests) = fetch_requests().await.ok().filter(|reply| !reply.body.items.is_empty())
         {
             // A watch rebuilds the body from the JSON.
-            (reply.body.requests, reply.json["requests"]) = (Some(requests.body), requests.json);
+            reply.body.requests = Some(requests.body);
+            reply.json["requests"] = requests.json;
         }
         Ok(reply)
     };

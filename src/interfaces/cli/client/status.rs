@@ -99,7 +99,8 @@ async fn fetch_status(context: &CommandContext) -> Result<(Reply<Status>, bool),
         has_more_groups,
     });
     // The JSON output also has the fields that this version does not know.
-    (status.json["ready"], status.json["cluster"]) = (ready_json.into(), cluster_json.into());
+    status.json["ready"] = ready_json.into();
+    status.json["cluster"] = cluster_json.into();
     Ok((status, is_ready))
 }
 

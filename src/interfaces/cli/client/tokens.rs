@@ -127,7 +127,8 @@ fn remaining_tokens_warning(tokens: &[Token], revoked: &Token) -> Option<String>
     let created = tokens.iter().filter(|token| token.id != revoked.id && token.created_by.as_ref() == Some(actor));
     let created: Vec<String> = created.map(|token| format!("{} ({})", token.id, token.name)).collect();
     (revoked.role == Role::Admin && !created.is_empty()).then(|| {
-        let (creator, created) = (cell(actor), joined(created, ", "));
+        let creator = cell(actor);
+        let created = joined(created, ", ");
         format!(
             "tokens that {creator} created still work: {created}. Revoke them too if {creator} is no longer trusted"
         )

@@ -51,7 +51,8 @@ impl Collector {
         {
             extensions.push("opamp".into());
         }
-        let (extensions, pipelines) = (component_names(&config["service"], "extension"), pipeline_names(&config));
+        let extensions = component_names(&config["service"], "extension");
+        let pipelines = pipeline_names(&config);
         Ok(Self { effective: format_with_jobs(config)?, extensions, pipelines })
     }
 
@@ -86,12 +87,14 @@ impl Collector {
 /// Formats a configuration as YAML, with as many scrape jobs as it takes to reach [`EFFECTIVE_BYTES`].
 fn format_with_jobs(mut config: Value) -> Result<String, yaml_serde::Error> {
     // The first copy shows the size of a job, so that the file is formatted only three times.
-    let (mut text, mut job_bytes) = (yaml_serde::to_string(&config)?, usize::MAX);
+    let mut text = yaml_serde::to_string(&config)?;
+    let mut job_bytes = usize::MAX;
     while text.len() < EFFECTIVE_BYTES
         && let Some(Value::Array(jobs)) = config.pointer_mut(JOBS_POINTER)
         && let Some(first) = jobs.first().map(Value::to_string)
     {
-        let (bytes_before, copies) = (text.len(), (EFFECTIVE_BYTES - text.len()).div_ceil(job_bytes));
+        let bytes_before = text.len();
+        let copies = (EFFECTIVE_BYTES - text.len()).div_ceil(job_bytes);
         for _ in 0..copies {
             let name = format!("service-{:02}", jobs.len());
             jobs.push(yaml_serde::from_str(&first.replace("service-00", &name))?);

@@ -109,7 +109,8 @@ impl Metrics {
     /// Returns the metrics of the process, whose needs grow with its traffic.
     fn process(&self) -> Scope {
         let traffic: f64 = self.settings.items_per_second.into_iter().map(f64::from).sum();
-        let (bytes, cores) = (90e6 + traffic * 20e3, 0.005 + traffic * 25e-6);
+        let bytes = 90e6 + traffic * 20e3;
+        let cores = 0.005 + traffic * 25e-6;
         let mut scope = Scope::default();
         for (name, seconds) in [("uptime", self.seconds()), ("cpu_seconds", self.seconds() * cores)] {
             let value = Some(number_data_point::Value::AsDouble(seconds));

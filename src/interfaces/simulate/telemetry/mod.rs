@@ -75,7 +75,8 @@ impl Agent for ReportingAgent {
     }
 
     fn receive(&mut self, plan: &SimulationPlan, mut message: wire::ServerToAgent, wall_time: WallTime) -> Reaction {
-        let (config, settings) = (message.remote_config.clone(), message.connection_settings.take());
+        let config = message.remote_config.clone();
+        let settings = message.connection_settings.take();
         let reaction = self.agent.receive(plan, message, wall_time);
         // An offer without any signal changes nothing. Any other offer withdraws the signals that it leaves out.
         let targets = settings
@@ -92,7 +93,8 @@ impl Agent for ReportingAgent {
             }
             if let Some((metrics, logs)) = targets {
                 restarts |= metrics != launch.metrics || logs != launch.logs;
-                (launch.metrics, launch.logs) = (metrics, logs);
+                launch.metrics = metrics;
+                launch.logs = logs;
             }
             launch.uid = self.agent.uid();
             restarts

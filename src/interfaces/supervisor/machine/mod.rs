@@ -156,7 +156,8 @@ impl Machine {
             Input::Saved(result) => self.saved(now, result),
             Input::Health { has_started, ill } => {
                 if let Some(run) = &mut self.run {
-                    (run.has_started, self.ill) = (has_started, ill);
+                    run.has_started = has_started;
+                    self.ill = ill;
                 }
             }
             Input::Exited(detail) => self.exited(now, detail),
@@ -224,7 +225,8 @@ impl Machine {
             run.due_at = run.due_at.or(Some(BootTime::ZERO));
         }
         self.answer(&pair, Applying, String::new());
-        (self.record.trial, self.record.interruptions) = (Some(pair), 0);
+        self.record.trial = Some(pair);
+        self.record.interruptions = 0;
     }
 
     fn checked(&mut self, now: BootTime, result: Result<bool, Failure>) {
@@ -266,10 +268,13 @@ impl Machine {
 
     fn replace_collector(&mut self, now: BootTime) {
         if self.is_alive {
-            (self.step, self.run) = (Step::Stopping, None);
+            self.step = Step::Stopping;
+            self.run = None;
             self.effects.push(Effect::Stop);
         } else {
-            (self.step, self.is_alive, self.start_at) = (Step::Idle, true, None);
+            self.step = Step::Idle;
+            self.is_alive = true;
+            self.start_at = None;
             self.run = Some(Run { has_started: false, well_since: None, due_at: Some(now + self.rules.patience_ms) });
             self.effects.push(Effect::Start);
         }
@@ -328,7 +333,9 @@ impl Machine {
         if self.record.trial.is_some() && self.record.has_way_back_from(&pair) {
             // The answer waits until it is known whether the way back works.
             self.record.failure = is_awaited.then(|| failure.message());
-            (self.record.trial, self.run, self.start_at) = (None, None, Some(now));
+            self.record.trial = None;
+            self.run = None;
+            self.start_at = Some(now);
         } else if is_awaited {
             let fault = if self.record.working.is_some() { Fault::WayBackFailed } else { failure.0 };
             self.conclude(fault.message(&failure.1));
@@ -342,8 +349,10 @@ impl Machine {
             // The pair is tried again as soon as its package is back.
             self.answer(&pair, Failed, failure.message());
             self.offer.get_or_insert(pair);
-            (self.record.working, self.record.trial) = (Some(previous), None);
-            (self.run, self.start_at) = (None, Some(now));
+            self.record.working = Some(previous);
+            self.record.trial = None;
+            self.run = None;
+            self.start_at = Some(now);
         }
     }
 
@@ -361,7 +370,8 @@ impl Machine {
     /// Turns the last answer into a failure.
     fn conclude(&mut self, message: String) {
         if let Some(status) = &mut self.record.status {
-            (status.status, status.error_message) = (Failed.into(), message);
+            status.status = Failed.into();
+            status.error_message = message;
         }
     }
 }

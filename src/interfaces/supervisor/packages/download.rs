@@ -76,7 +76,8 @@ struct Progress {
 impl Download {
     /// Leaves the program and its signatures in the folder. It continues a file that an earlier try has left there.
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let (manifest, path) = (self.signature.manifest.clone(), self.folder.join(FILE));
+        let manifest = self.signature.manifest.clone();
+        let path = self.folder.join(FILE);
         let program = self.folder.join(manifest.package.name());
         fs::create_dir_all(&self.folder).map_err(unwritable)?;
         super::remove(&program);
@@ -125,7 +126,8 @@ impl Download {
     }
 
     fn request(&self) -> anyhow::Result<RequestBuilder> {
-        let (url, tls) = (self.source.download_url.parse()?, &self.settings.tls);
+        let url = self.source.download_url.parse()?;
+        let tls = &self.settings.tls;
         let request = Credentials::read(tls)?.for_download(tls, &url)?.get(url);
         let headers = self.source.headers.iter().flat_map(|headers| &headers.headers);
         Ok(headers.fold(request, |request, header| request.header(&header.key, &header.value)))
@@ -180,7 +182,8 @@ impl Download {
     fn note(&self, progress: &mut Progress, bytes: u64) {
         let now = SystemClock.boot_time();
         if bytes > progress.bytes {
-            (progress.bytes, progress.at) = (bytes, now);
+            progress.bytes = bytes;
+            progress.at = now;
         }
         let percent = bytes * 100 / self.signature.manifest.file.size;
         if percent >= u64::from(*self.percent.borrow()) + REPORT_PERCENT && now >= progress.reported_at + REPORT_MS {

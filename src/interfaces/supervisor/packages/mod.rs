@@ -158,9 +158,11 @@ impl Packages {
             result = &mut active.result => result,
             Ok(()) = active.percent.changed() => return,
         };
-        let (signature, choice) = (active.signature.clone(), choice_of(&active.signature));
+        let signature = active.signature.clone();
+        let choice = choice_of(&active.signature);
         self.active = None;
-        let (partial, complete) = (partial_folder_of(&self.directory, &choice), folder_of(&self.directory, &choice));
+        let partial = partial_folder_of(&self.directory, &choice);
+        let complete = folder_of(&self.directory, &choice);
         match result.and_then(|()| ampora_files::rename(&partial, &complete).map_err(unwritable)) {
             Ok(()) => {
                 tracing::info!("stored {}", choice.package);
@@ -186,8 +188,8 @@ impl Packages {
         }
         for (name, offered) in self.offer.iter().flat_map(|offer| &offer.packages) {
             let status = packages.entry(name.clone()).or_default();
-            (status.server_offered_version, status.server_offered_hash) =
-                (offered.version.clone(), offered.hash.clone());
+            status.server_offered_version = offered.version.clone();
+            status.server_offered_hash = offered.hash.clone();
             if let Some(choice) = offered_choice(name, offered).filter(|it| self.stored().contains(it)) {
                 // Another file of the same name may be stored too.
                 status.agent_has_hash = choice.package.hash(choice.file).0.to_vec().into();

@@ -47,7 +47,8 @@ impl Trust {
         if let Some(minimum) = self.min_version.as_ref().filter(|minimum| choice.package.version() < minimum) {
             return Err(untrusted(format!("the host takes no version below {minimum}")));
         }
-        let (text, platform) = (String::from_utf8_lossy(signatures), Platform::of_this_program());
+        let text = String::from_utf8_lossy(signatures);
+        let platform = Platform::of_this_program();
         let parsed = text.lines().take(SIGNATURES_MAX).filter_map(|line| line.parse::<Signature>().ok());
         let mut failure =
             untrusted(format!("none of the host's keys has signed the package: it trusts {}", self.fingerprints()));

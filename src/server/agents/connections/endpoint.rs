@@ -306,7 +306,8 @@ impl AgentSocket {
     /// because a gateway may not report that an agent has died.
     fn make_room(&mut self) -> bool {
         if self.agents.len() >= AGENTS_PER_SOCKET_MAX {
-            let (server, connection) = (&self.server, self.source.connection());
+            let server = &self.server;
+            let connection = self.source.connection();
             self.agents.retain(|agent| {
                 let has_gone = last_seen::has_left_socket(&server.node, agent, connection);
                 if has_gone {

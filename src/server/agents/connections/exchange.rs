@@ -111,7 +111,8 @@ pub fn handle(
         Cleaned::Now { is_withheld } => return handle_clean(server, source, attached_agent, incoming, is_withheld),
         Cleaned::Later(cleaning) => cleaning,
     };
-    let (server, source) = (server.clone(), source.clone());
+    let server = server.clone();
+    let source = source.clone();
     Reply::Pending(Box::pin(async move {
         let Some((message, is_withheld)) = cleaning.await else {
             let reply = enrollment::overload_reply(&server.node, &source, incoming.uid, SEARCH_ERROR);
@@ -151,7 +152,8 @@ fn serve(
     mut arrival: Arrival,
     is_retry: bool,
 ) -> Reply {
-    let (sent_uid, kind) = (arrival.incoming.uid, message_kind(&arrival.incoming.message));
+    let sent_uid = arrival.incoming.uid;
+    let kind = message_kind(&arrival.incoming.message);
     let is_poll = source.transport() == Transport::Http;
     loop {
         let uid = arrival.uid();
@@ -188,7 +190,9 @@ fn serve(
         if !needs_commit && state.ownership.is_owned() && guard.is_some() {
             return process(server, source, &agent, state, arrival, now);
         }
-        let (server, source, agent) = (server.clone(), source.clone(), agent.clone());
+        let server = server.clone();
+        let source = source.clone();
+        let agent = agent.clone();
         return Reply::Pending(Box::pin(async move {
             let guard = agent.message_lock.lock().await;
             if is_poll && !is_retry && !agent.lock().ownership.is_connected() {
@@ -236,7 +240,8 @@ async fn prepare(
     agent: &Arc<Agent>,
     arrival: &mut Arrival,
 ) -> Result<(), EncodedMessage> {
-    let (uid, transport) = (arrival.incoming.uid, source.transport());
+    let uid = arrival.incoming.uid;
+    let transport = source.transport();
     if let Err(error) = enrollment::enroll(&server.owner, source, agent.uid).await {
         let reply = enrollment::error_reply(&server.node, source, uid, error);
         return Err(encode(transport, &reply));
@@ -283,7 +288,8 @@ fn process(
     mut arrival: Arrival,
     mut now: BootTime,
 ) -> Reply {
-    let (uid, message) = (agent.uid, &arrival.incoming.message);
+    let uid = agent.uid;
+    let message = &arrival.incoming.message;
     let mut parts = arrival.parts.take();
     if message.agent_description.is_some() {
         MutexGuard::unlocked(&mut state, || {
@@ -294,8 +300,8 @@ fn process(
     }
     state.was_withheld |= arrival.is_withheld;
     connection_settings::note_message(&mut state, message);
-    let (certificate, is_heartbeat) =
-        (arrival.certificate.take(), message_kind(&arrival.incoming.message) == MessageKind::Heartbeat);
+    let certificate = arrival.certificate.take();
+    let is_heartbeat = message_kind(&arrival.incoming.message) == MessageKind::Heartbeat;
     // Agents ignore connection settings beside a command, so nothing else is offered beside a certificate.
     let mut outcome = run_session(&server.reports, source, &mut state, arrival, certificate.is_none(), now);
     if !outcome.goodbye {
@@ -329,7 +335,9 @@ fn process(
     if !reply.has_offers() {
         return Reply::Ready((outgoing::frame_message(agent, source.transport(), reply, None, None), attachment));
     }
-    let (server, source, agent) = (server.clone(), source.clone(), agent.clone());
+    let server = server.clone();
+    let source = source.clone();
+    let agent = agent.clone();
     Reply::Pending(Box::pin(async move {
         let message = outgoing::build(&server, &agent, &source, reply).await;
         (message, attachment)
@@ -345,7 +353,8 @@ fn run_session(
     may_instruct: bool,
     now: BootTime,
 ) -> MessageOutcome {
-    let (uid, incoming) = (arrival.uid(), arrival.incoming);
+    let uid = arrival.uid();
+    let incoming = arrival.incoming;
     if state.full_state_reserved.is_outstanding() && incoming.message.agent_description.is_some() {
         let reserved = std::mem::take(&mut state.full_state_reserved);
         let bytes = incoming.message.encoded_len();

@@ -96,7 +96,8 @@ async fn load_offer(server: &AgentServer, agent: &Agent, hash: [u8; 32]) -> Resu
             None => Arc::clone(record),
         })
     };
-    let (offers, hash) = (&server.offers, ConfigHash(hash));
+    let offers = &server.offers;
+    let hash = ConfigHash(hash);
     offers.suitability.check(&server.reports, hash, latest_record).await?;
     offers.cache.get(hash, &offers.node.consensus, &offers.node.vault, latest_record).await
 }
@@ -106,7 +107,8 @@ fn note_failed_offer(reports: &Reports, agent: &Agent, hash: [u8; 32], error: &O
     if let OfferError::Unrenderable(_) | OfferError::Unsuited(_) = error {
         let reason = truncate_bytes(&error.to_string(), TEXT_BYTES_MAX).into();
         let unrenderable = Some(Arc::new(Unrenderable { hash: ConfigHash(hash), reason }));
-        let (update, now) = (AgentUpdate { unrenderable, ..AgentUpdate::default() }, reports.node.clock.boot_time());
+        let update = AgentUpdate { unrenderable, ..AgentUpdate::default() };
+        let now = reports.node.clock.boot_time();
         let quota_key = agent.with(|state| state.quota_key(&reports.node, Some(agent.uid)));
         reports.batches.report(agent.uid, quota_key, update, &reports.node.consensus, now);
     } else if !matches!(error, OfferError::Outdated) {

@@ -54,7 +54,8 @@ pub(super) async fn drive(flow: &Arc<Flow>, data_dir: &Path, stop: &Cancellation
         tracing::warn!(%error, path = %path.display(), "the series of the data flow cannot be read in full");
     }
     flow.has_gap.store(true, Ordering::Relaxed);
-    let (mut fill_at, mut save_at) = (flow.node.clock.boot_time(), flow.node.clock.boot_time());
+    let mut fill_at = flow.node.clock.boot_time();
+    let mut save_at = flow.node.clock.boot_time();
     loop {
         let now = flow.node.clock.boot_time();
         if now >= fill_at && flow.has_gap.swap(false, Ordering::Relaxed) {
@@ -112,7 +113,8 @@ fn load(flow: &Flow, path: &Path) -> io::Result<()> {
         opened => BufReader::new(opened?),
     };
     loop {
-        let (mut length, mut bytes) = ([0; 4], Vec::new());
+        let mut length = [0; 4];
+        let mut bytes = Vec::new();
         file.read_exact(&mut length)?;
         if length == [0; 4] {
             return Ok(());
@@ -126,12 +128,14 @@ fn load(flow: &Flow, path: &Path) -> io::Result<()> {
 fn save(flow: &Flow, path: &Path) -> io::Result<u64> {
     let replacement = Replacement::new(path)?;
     let mut file = BufWriter::new(replacement.file());
-    let (mut series, mut pages) = (page(flow, None), 0);
+    let mut series = page(flow, None);
+    let mut pages = 0;
     while let Some((last, _)) = series.last() {
         let bytes = encode(EnvelopeKind::FlowSeries, &series)?;
         file.write_all(&u32::try_from(bytes.len()).map_err(io::Error::other)?.to_be_bytes())?;
         file.write_all(&bytes)?;
-        (series, pages) = (page(flow, Some(last)), pages + 1);
+        series = page(flow, Some(last));
+        pages += 1;
     }
     file.write_all(&[0; 4])?;
     file.into_inner()?;

@@ -65,19 +65,22 @@ pub(super) async fn drive(flow: &Arc<Flow>, stop: &CancellationToken) {
 
 /// Makes one digest and one board. Returns whether there is anything to exchange.
 async fn exchange(flow: &Arc<Flow>, fleet: Fleet, was_in_use: bool) -> bool {
-    let (fleet_time, own) = (flow.node.consensus.fleet_time(), Some(flow.node.id));
+    let fleet_time = flow.node.consensus.fleet_time();
+    let own = Some(flow.node.id);
     flow.logs.retain(|uid| fleet.log_stream(uid, fleet_time).is_some() && intake::owner(&fleet, uid) == own);
     flow.samples.sweep(&flow.node, &fleet);
     // Agents go on reporting while a rollout switches telemetry off, and some report without being asked.
     let has_telemetry = !flow.board().standings.is_empty()
         || fleet.groups(None).any(|it| it.telemetry || it.settled.as_ref().is_some_and(|it| it.telemetry));
     let summing = {
-        let (flow, fleet) = (Arc::clone(flow), fleet.clone());
+        let flow = Arc::clone(flow);
+        let fleet = fleet.clone();
         heavy(move || {
             flow.volume.sweep(&fleet, flow.node.clock.wall_time());
             let (digest, mut sightings) = tracks::sweep(&flow, &fleet, has_telemetry);
             sightings.refusals = flow.node.refusals.current(flow.node.clock.wall_time());
-            let (digest, sightings) = (Arc::new(digest), Arc::new(sightings));
+            let digest = Arc::new(digest);
+            let sightings = Arc::new(sightings);
             flow.sightings.insert(flow.node.id, Arc::clone(&sightings), flow.node.clock.boot_time());
             flow.digests.insert(flow.node.id, Arc::clone(&digest), flow.node.clock.boot_time());
             publish(&flow, &fleet, has_telemetry);
@@ -105,7 +108,8 @@ fn publish(flow: &Flow, fleet: &Fleet, has_telemetry: bool) {
     let standings = digests.values().flat_map(|digest| digest.standings.iter().copied()).collect();
     let mut missing = other_nodes(&flow.node, fleet);
     missing.retain(|node| has_telemetry && !digests.contains_key(node));
-    let (seen, mut sightings) = (flow.sightings.current(fleet, flow.node.clock.boot_time()), Sightings::default());
+    let seen = flow.sightings.current(fleet, flow.node.clock.boot_time());
+    let mut sightings = Sightings::default();
     seen.values().for_each(|part| sightings.merge(part));
     let is_complete = !has_telemetry || other_nodes(&flow.node, fleet).iter().all(|node| seen.contains_key(node));
     let sightings = is_complete.then_some(sightings);
@@ -118,6 +122,7 @@ fn publish(flow: &Flow, fleet: &Fleet, has_telemetry: bool) {
         old.archive.write().record(flow.node.clock.wall_time(), &traffic, &tiers);
         flow.is_unsaved.store(true, Ordering::Relaxed);
     }
-    let (standings, archive) = (old.standings.replaced_by(standings), Arc::clone(&old.archive));
+    let standings = old.standings.replaced_by(standings);
+    let archive = Arc::clone(&old.archive);
     *flow.board.write() = Arc::new(Board { figures, standings, missing, sightings, archive });
 }

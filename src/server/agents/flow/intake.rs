@@ -247,7 +247,8 @@ pub(super) fn forward(flow: &Arc<Flow>, node: NodeId, message: Message, permits:
     if permits.is_empty() {
         return;
     }
-    let (sender, stop) = (Arc::clone(flow), flow.node.tasks.stopping());
+    let sender = Arc::clone(flow);
+    let stop = flow.node.tasks.stopping();
     flow.node.tasks.spawn(async move {
         let reply = stop.run_until_cancelled(messages::call(&sender, node, message)).await;
         if !matches!(reply, Some(Some(Reply::Taken))) {

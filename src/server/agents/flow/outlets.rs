@@ -80,8 +80,10 @@ pub(super) async fn load_reported(flow: &Flow, effective: BodyHash) -> Option<Ar
 
 /// Compares the files of a rollout's release with those that some agents ran before, each given with its release.
 pub async fn difference(flow: &Flow, rollout: &Rollout, earlier: &[(InstanceUid, Option<ReleaseId>)]) -> Difference {
-    let (fleet, mut difference) = (flow.node.consensus.view().fleet.clone(), Difference::default());
-    let (secrets, mut seen) = (rollout.renewed_secrets(), BTreeSet::new());
+    let fleet = flow.node.consensus.view().fleet.clone();
+    let mut difference = Difference::default();
+    let secrets = rollout.renewed_secrets();
+    let mut seen = BTreeSet::new();
     for (agent, earlier) in earlier.iter().filter_map(|(uid, earlier)| Some((fleet.agent(*uid)?, *earlier))) {
         // A new pod has run nothing before, so it is compared with the release that the rollout replaces.
         let earlier = earlier.or(rollout.from.as_ref().map(|from| from.id)).unwrap_or(rollout.to.id);
@@ -89,7 +91,8 @@ pub async fn difference(flow: &Flow, rollout: &Rollout, earlier: &[(InstanceUid,
         let combinations = [old, new].map(|release| release.map(|it| agent.combination_of(&it.reference)));
         let collectors = [old, new].map(|release| release.and_then(|it| agent.package_in(&it.reference)));
         if seen.insert(combinations) {
-            let (old, new) = (load_release(flow, old, agent).await, load_release(flow, new, agent).await);
+            let old = load_release(flow, old, agent).await;
+            let new = load_release(flow, new, agent).await;
             let was_incomplete = difference.is_incomplete;
             old.topology.add_difference(&new.topology, &secrets, &mut difference);
             // The same files have the same receivers, even if a reference hides them.
@@ -107,7 +110,8 @@ pub async fn difference(flow: &Flow, rollout: &Rollout, earlier: &[(InstanceUid,
 
 async fn load_release(flow: &Flow, release: Option<&Arc<Release>>, agent: &AgentRecord) -> Arc<Outlets> {
     let Some(release) = release else { return Arc::default() };
-    let (cache, combination) = (&flow.outlets.cached, agent.combination_of(&release.reference));
+    let cache = &flow.outlets.cached;
+    let combination = agent.combination_of(&release.reference);
     if let Some(outlets) = cache.lock().get(&combination) {
         return Arc::clone(outlets);
     }

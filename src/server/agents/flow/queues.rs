@@ -24,7 +24,8 @@ pub(super) fn judge(
     stuck: &[&Arc<str>],
 ) -> (Standing, StuckQueue) {
     let compared = fleet.rollout_sparing_queues(agent).and_then(|open| {
-        let (new, secrets) = (flow.outlets.get_or_request(&open.to, agent)?, open.renewed_secrets());
+        let new = flow.outlets.get_or_request(&open.to, agent)?;
+        let secrets = open.renewed_secrets();
         Some((open.id, stuck.iter().any(|exporter| topology.alters_exporter(&new.topology, &secrets, exporter))))
     });
     let standing = if compared.is_some_and(|(_, is_altered)| !is_altered) { Standing::Held } else { Standing::Stuck };

@@ -56,7 +56,8 @@ impl Held {
 impl Samples {
     /// Begins the open samples of this node, and drops those that are deleted. Without a quorum, they still expire.
     pub(super) fn sweep(&self, node: &LocalNode, fleet: &Fleet) {
-        let (mut all, now) = (self.0.lock(), node.clock.boot_time());
+        let mut all = self.0.lock();
+        let now = node.clock.boot_time();
         all.retain(|id, held| fleet.sample(id).is_some() && now.ms_since(held.since) < SAMPLE_LIFETIME_MS);
         for sample in fleet.samples().filter(|sample| sample.is_open && sample.node == node.id) {
             let new = || Held { since: now, batches: Vec::new(), figures: BTreeMap::new() };
@@ -98,7 +99,8 @@ impl Samples {
 
 /// Adds a request to a sample of this node, and closes its taps once it is full.
 pub(super) async fn add(flow: &Arc<Flow>, id: Arc<str>, point: TapPoint, request: Bytes) {
-    let (node, fleet) = (&flow.node, flow.node.consensus.view().fleet.clone());
+    let node = &flow.node;
+    let fleet = flow.node.consensus.view().fleet.clone();
     let Some(sample) = fleet.sample(&id).filter(|sample| sample.is_open).cloned() else { return };
     flow.samples.sweep(node, &fleet);
     let holder = Arc::clone(flow);

@@ -56,7 +56,8 @@ fn wanting<'a>(flow: &Flow, fleet: &'a Fleet, uid: InstanceUid, point: &TapPoint
 pub(super) fn take(flow: &Arc<Flow>, sender: &Exporter, uid: InstanceUid, body: &[u8]) -> Result<(), BadExport> {
     let point = points(sender).and_then(|mut points| points.pop()).ok_or(BadExport::Malformed)?;
     let batch = Batch::decode_first(point.signal, body, BATCH_RECORDS_MAX, BATCH_BYTES_MAX);
-    let (mut batch, fleet) = (batch.map_err(|_| BadExport::Malformed)?, &flow.node.consensus.view().fleet);
+    let mut batch = batch.map_err(|_| BadExport::Malformed)?;
+    let fleet = &flow.node.consensus.view().fleet;
     let scrub = Scrub::of(&flow.sessions, uid);
     let Some(agent) = fleet.agent(uid).filter(|_| !scrub.as_ref().is_some_and(Scrub::withholds)) else {
         count_exports(ExportOutcome::Unwanted, 1);

@@ -125,13 +125,7 @@ impl Watched {
 
     /// Records a sample, and returns the items since the previous one. `current` describes the sample's process, if
     /// that is new.
-    fn record(
-        &mut self,
-        fleet: &Fleet,
-        mut sample: Export,
-        current: Process,
-        now: WallTime,
-    ) -> Option<PerSignal<Counts>> {
+    fn record(&mut self, mut sample: Export, current: Process, now: WallTime) -> Option<PerSignal<Counts>> {
         // The last export of a process arrives when the agent already has its next configuration.
         self.process.take_if(|process| process.start != current.start);
         if let Some(process) = self.process.as_mut().filter(|process| *process.outlets == Outlets::default()) {
@@ -195,13 +189,15 @@ impl Watched {
         else {
             return;
         };
-        let (age_ms, mut rates) = (now.ms_since(self.heard_at.unwrap_or(now)), Vec::new());
+        let age_ms = now.ms_since(self.heard_at.unwrap_or(now));
+        let mut rates = Vec::new();
         for signal in Signal::ALL {
             let rate = |id: Option<&Arc<str>>| {
                 let counted = counted.iter().filter(|it| it.signal == signal && id.is_none_or(|id| it.id == *id));
                 ((signal, id.cloned()), SourceRate { rate: counted.map(|it| it.accepted + it.refused).sum(), age_ms })
             };
-            let (configured, before) = (process.outlets.topology.receivers(signal), rates.len());
+            let configured = process.outlets.topology.receivers(signal);
+            let before = rates.len();
             let is_unknown = configured.is_none();
             rates.extend(configured.into_iter().flatten().map(|id| rate(Some(id))));
             rates.extend((is_unknown || rates.len() > before).then(|| rate(None)));
@@ -220,7 +216,8 @@ impl Watched {
 
 /// Notes that this node has sent an offer that restarts the collector. An offer of telemetry begins a track.
 pub(crate) fn note_offer(flow: &Flow, uid: InstanceUid, offers_telemetry: bool) {
-    let (tracks, at) = (&flow.tracks, flow.node.clock.wall_time() - CLOCK_SLACK_MS);
+    let tracks = &flow.tracks;
+    let at = flow.node.clock.wall_time() - CLOCK_SLACK_MS;
     let is_first = offers_telemetry && !is_asked(&flow.node.consensus.view().fleet, uid);
     if offers_telemetry || tracks.read(uid, |_| ()).is_some() {
         let fleet_time = flow.node.consensus.fleet_time();
@@ -242,7 +239,8 @@ fn owned<'a>(node: &LocalNode, fleet: &'a Fleet, uid: InstanceUid) -> Option<&'a
 
 /// Records samples of this node's agents.
 pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Export)>) {
-    let (fleet, now) = (flow.node.consensus.view().fleet.clone(), flow.node.clock.wall_time());
+    let fleet = flow.node.consensus.view().fleet.clone();
+    let now = flow.node.clock.wall_time();
     let mut items = BTreeMap::<Arc<str>, PerSignal<Counts>>::new();
     for (uid, sample) in samples {
         let Some(record) = owned(&flow.node, &fleet, uid) else {
@@ -263,10 +261,11 @@ pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Export)>) {
         let counts = flow.tracks.update(uid, now, |watched| {
             watched.group = Some(Arc::clone(&group));
             watched.follow(&fleet, record);
-            watched.record(&fleet, sample, process, now)
+            watched.record(sample, process, now)
         });
         count_exports(ExportOutcome::Used, 1);
-        let (counts, sums) = (counts.unwrap_or_default(), items.entry(group).or_default());
+        let counts = counts.unwrap_or_default();
+        let sums = items.entry(group).or_default();
         Signal::ALL.into_iter().for_each(|signal| sums[signal] += counts[signal]);
     }
     items.iter().for_each(|(group, counts)| count_items(group, counts));
@@ -300,7 +299,8 @@ fn count_items(group: &Arc<str>, counts: &PerSignal<Counts>) {
 /// Begins the tracks of new agents, drops those of agents that have gone, and sums up the rest. Takes some microseconds
 /// for each agent.
 pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> (Digest, Sightings) {
-    let (tracks, now) = (&flow.tracks, flow.node.clock.wall_time());
+    let tracks = &flow.tracks;
+    let now = flow.node.clock.wall_time();
     let is_due = |uid: &InstanceUid| {
         tracks.read(*uid, |_| ()).is_none()
             && owned(&flow.node, fleet, *uid).is_some_and(|record| record.sent_telemetry())
@@ -308,7 +308,9 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> (Digest,
     if has_telemetry {
         flow.sessions.registry.uids().into_iter().filter(is_due).for_each(|uid| tracks.update(uid, now, |_| ()));
     }
-    let (mut digest, mut sightings, mut queues) = (Digest::default(), Sightings::default(), BTreeMap::new());
+    let mut digest = Digest::default();
+    let mut sightings = Sightings::default();
+    let mut queues = BTreeMap::new();
     for shard in &tracks.0 {
         shard.lock().retain(|uid, watched| {
             let is_watched = |record: &&Arc<AgentRecord>| record.sent_telemetry() || !record.reports_own_metrics();
@@ -349,7 +351,8 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> (Digest,
 /// Sums the current rates of some agents, and their complete minutes of the last hour if `with_hour` is set.
 pub(super) fn sum(flow: &Flow, uids: &[InstanceUid], with_hour: bool) -> (Figures, HourSums) {
     let now = flow.node.clock.wall_time();
-    let (mut figures, mut hour) = (Figures::default(), HourSums::default());
+    let mut figures = Figures::default();
+    let mut hour = HourSums::default();
     for uid in uids {
         flow.tracks.read(*uid, |watched| {
             watched.add_to(&mut figures, *uid, now, None);
@@ -378,7 +381,8 @@ fn sum_with_shared_names(
             wanted.add(&fleet.quota_key(Some(uid), None, None), names);
         }
     }
-    let (names, mut figures) = (wanted.choose(), Figures::default());
+    let names = wanted.choose();
+    let mut figures = Figures::default();
     for uid in uids {
         tracks.read(uid, |watched| watched.add_to(&mut figures, uid, now, Some(&names)));
     }
@@ -387,7 +391,8 @@ fn sum_with_shared_names(
 
 /// Returns the figures of one agent.
 pub(super) async fn agent_figures(flow: &Flow, uid: InstanceUid) -> Option<AgentFigures> {
-    let (fleet, now) = (flow.node.consensus.view().fleet.clone(), flow.node.clock.wall_time());
+    let fleet = flow.node.consensus.view().fleet.clone();
+    let now = flow.node.clock.wall_time();
     let asked = Some(fleet.agent_record(uid)?).filter(|agent| agent.reports_own_metrics());
     let outlets = OptionFuture::from(asked.map(|agent| outlets::load(flow, &fleet, agent))).await;
     flow.tracks.read(uid, |watched| AgentFigures {

@@ -84,7 +84,8 @@ fn name(bytes: &[u8]) -> &str {
 /// Adds an export of counts.
 pub(super) fn take(flow: &Flow, sender: &Exporter, uid: InstanceUid, body: Bytes) -> Result<(), BadExport> {
     let points = taps::points(sender).ok_or(BadExport::Malformed)?;
-    let (fleet, now) = (&flow.node.consensus.view().fleet, flow.node.clock.wall_time());
+    let fleet = &flow.node.consensus.view().fleet;
+    let now = flow.node.clock.wall_time();
     let Some((agent, group)) = fleet.agent(uid).and_then(|agent| Some((agent, counting_group(fleet, agent)?))) else {
         count_exports(ExportOutcome::Unwanted, 1);
         return Ok(());

@@ -42,7 +42,8 @@ pub(crate) fn authenticate(
 /// Returns the sender of an export; `None` if it has no valid credential. Failures do not count toward the limit of
 /// attempts, because the collector of a forgotten agent would lock out its own supervisor.
 pub(crate) fn exporter(node: &LocalNode, client: IpAddr, headers: &HeaderMap) -> Option<Exporter> {
-    let (fleet, needs_token) = (&node.consensus.view().fleet, node.settings.needs_token);
+    let fleet = &node.consensus.view().fleet;
+    let needs_token = node.settings.needs_token;
     if let Some(offered) = bearer_token(headers).filter(|text| text.starts_with(credential::PREFIX)) {
         let uid = credential::verify(fleet, offered, needs_token)?;
         let quota_key = fleet.quota_key(Some(uid), None, Some(client));

@@ -48,7 +48,8 @@ impl OpenSockets {
         let mut from = Unbounded;
         loop {
             {
-                let (sockets, mut last) = (self.0.lock(), None);
+                let sockets = self.0.lock();
+                let mut last = None;
                 let fleet = fleet();
                 for (connection, socket) in sockets.range((from, Unbounded)).take(SOCKETS_PER_LOCK) {
                     if socket.principals.iter().any(|principal| fleet.check_standing(principal).is_err()) {

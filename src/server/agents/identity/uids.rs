@@ -116,7 +116,8 @@ pub(crate) fn route(
     arrival: &Arrival,
     now: BootTime,
 ) -> MessageRoute {
-    let (uid, message) = (arrival.uid(), &arrival.incoming.message);
+    let uid = arrival.uid();
+    let message = &arrival.incoming.message;
     let has_new_uid = arrival.new_uid.is_some() && source.identity().is_none();
     // If this is the first message under a replacement uid that the agent did not ask for, remember the shared uid.
     if has_new_uid && state.last_seen == BootTime::ZERO && message.flags & REQUEST_INSTANCE_UID == 0 {

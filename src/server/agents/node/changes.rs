@@ -212,7 +212,8 @@ impl Changes {
 
 impl EffectSink for Changes {
     fn publish(&self, _index: u64, effects: Vec<Effect>) {
-        let (mut wake_desired, mut wake_deliveries) = (false, false);
+        let mut wake_desired = false;
+        let mut wake_deliveries = false;
         for effect in &effects {
             let (affects_desired, affects_deliveries) = self.record_effect(effect);
             wake_desired |= affects_desired;

@@ -35,7 +35,8 @@ pub async fn drive(node: Arc<LocalNode>, stop: CancellationToken) {
     // If this node is the only voter, it has already recorded the offset for this term during startup.
     let mut recorded_term = (status.voters == [status.node]).then_some(status.term);
     // `clock_correction` holds the time of the last query and the amount to add to this node's wall time.
-    let (mut clock_correction, mut logged_nodes) = (None, Vec::new());
+    let mut clock_correction = None;
+    let mut logged_nodes = Vec::new();
     loop {
         tokio::select! {
             _ = tick.tick() => {}
@@ -43,7 +44,8 @@ pub async fn drive(node: Arc<LocalNode>, stop: CancellationToken) {
         }
         let status = node.consensus.status();
         if status.leader != Some(status.node) {
-            (recorded_term, clock_correction) = (None, None);
+            recorded_term = None;
+            clock_correction = None;
             continue;
         }
         let is_new_term = recorded_term != Some(status.term);

@@ -34,13 +34,15 @@ pub(crate) async fn implied_status(
     if description.kind() == AgentKind::Bridge {
         return None;
     }
-    let (node, fleet) = (&offers.node, offers.node.consensus.view().fleet.clone());
+    let node = &offers.node;
+    let fleet = offers.node.consensus.view().fleet.clone();
     let stored = fleet.agent_record(uid)?;
     let mut agent = AgentRecord { description, ..AgentRecord::clone(stored) };
     fleet.note_own_move(stored, &mut agent);
     let hash = agent.hash_of(&fleet.desired(&agent).version?);
     let offer = offers.cache.get(hash, &node.consensus, &node.vault, |_| Some(agent.into())).await.ok()?;
-    let (offered, present) = (wire::ServerToAgent::decode(offer).ok()?.remote_config?.config?, files_of(message)?);
+    let offered = wire::ServerToAgent::decode(offer).ok()?.remote_config?.config?;
+    let present = files_of(message)?;
     let has =
         |(name, file): (_, &wire::AgentConfigFile)| present.config_map.get(name).is_some_and(|it| it.body == file.body);
     offered.config_map.iter().all(has).then(|| wire::RemoteConfigStatus {

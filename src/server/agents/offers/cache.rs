@@ -127,9 +127,10 @@ impl OfferCache {
         }
         let shared_load = self.loading.lock().entry(combination).or_default().clone();
         let load = || async {
-            let (layers, tap) =
-                (Layer::of_agent(release, agent), agent.tap_in(&release.reference).map(|tap| tap.shape));
-            let (choice, shared_hash) = (agent.choice_in(&release.reference), (combination == hash).then_some(hash));
+            let layers = Layer::of_agent(release, agent);
+            let tap = agent.tap_in(&release.reference).map(|tap| tap.shape);
+            let choice = agent.choice_in(&release.reference);
+            let shared_hash = (combination == hash).then_some(hash);
             let loaded = load(layers, tap, choice, shared_hash, consensus).await;
             if let Ok(prepared) = &loaded {
                 self.cached.lock().insert(combination, prepared.clone());
@@ -150,7 +151,8 @@ fn fill(
     fleet: &Fleet,
     vault: &Vault,
 ) -> Result<Files, OfferError> {
-    let (mut secrets, mut contents) = (BTreeMap::new(), None);
+    let mut secrets = BTreeMap::new();
+    let mut contents = None;
     for id in agent.secrets_of(release).filter_map(|(_, value)| value) {
         // A default must never stand in for a value that exists.
         let text =
@@ -192,7 +194,8 @@ async fn load(
     shared_hash: Option<ConfigHash>,
     consensus: &Consensus,
 ) -> Result<Prepared, OfferError> {
-    let (layers, key) = (read_layers(layers, consensus).await?, consensus.view().fleet.meta().hash_key);
+    let layers = read_layers(layers, consensus).await?;
+    let key = consensus.view().fleet.meta().hash_key;
     if let ([(Layer { source, .. }, files)], Some(hash)) = (&layers[..], shared_hash)
         && hash == source.template
     {

@@ -61,7 +61,8 @@ pub(crate) fn offer(
     certificate: Option<Box<wire::OpAmpConnectionSettings>>,
     is_heartbeat: bool,
 ) {
-    let (wanted, offered) = (offers.heartbeat_seconds.load(Ordering::Relaxed), state.settings.heartbeat_seconds);
+    let wanted = offers.heartbeat_seconds.load(Ordering::Relaxed);
+    let offered = state.settings.heartbeat_seconds;
     if certificate.is_none() {
         let capabilities = state.session.capabilities();
         // An agent that accepts settings may reconnect for each offer, so it gets at most one per heartbeat (C-179).

@@ -81,7 +81,8 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
         && queue.altered_by != Some(open.id)
     {
         let current = latest.rollout_history.release.and_then(|id| fleet.release(id));
-        (desired.version, desired.basis) = (current.map(|release| release.reference.clone()), Basis::Kept);
+        desired.version = current.map(|release| release.reference.clone());
+        desired.basis = Basis::Kept;
     }
     let is_unassigned = desired.has_nothing_to_offer();
     super::packages::update_session(sessions, fleet, &latest, &mut desired, state);

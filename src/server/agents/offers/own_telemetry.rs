@@ -132,7 +132,8 @@ impl Destination {
     }
 
     fn settings(&self, signal: &str) -> wire::TelemetryConnectionSettings {
-        let (destination_endpoint, headers) = (format!("{}/v1/{signal}", self.url), Some(self.headers()));
+        let destination_endpoint = format!("{}/v1/{signal}", self.url);
+        let headers = Some(self.headers());
         wire::TelemetryConnectionSettings { destination_endpoint, headers, ..Default::default() }
     }
 

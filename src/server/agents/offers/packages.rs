@@ -63,7 +63,8 @@ pub(super) fn update_session(
     state.session.set_packages(is_offered.then(|| hash_of_all(fleet, &choices)));
     state.packages = Some(Box::new(choices));
     if desired.version.as_ref().is_some_and(|release| agent.missing_package(release).is_some()) {
-        (desired.version, desired.basis) = (fleet.release_during_download(agent).cloned(), Basis::Kept);
+        desired.version = fleet.release_during_download(agent).cloned();
+        desired.basis = Basis::Kept;
     }
 }
 
@@ -74,7 +75,8 @@ pub(crate) fn begin_downloads(sessions: &Sessions) {
     for uid in active.into_iter().filter(|uid| sessions.registry.get(*uid).is_none_or(|agent| !is_here(&agent))) {
         sessions.downloads.lock().forget(uid);
     }
-    let (limit, now) = (sessions.node.settings.downloads_max, sessions.node.clock.boot_time());
+    let limit = sessions.node.settings.downloads_max;
+    let now = sessions.node.clock.boot_time();
     let begun = sessions.downloads.lock().advance(limit, now);
     for agent in begun.into_iter().filter_map(|uid| sessions.registry.get(uid)) {
         agent.with(|state| {
@@ -113,15 +115,16 @@ fn hash_of_all(fleet: &Fleet, choices: &[Choice]) -> [u8; 32] {
 /// Adds the packages to a message that the session has given an offer of them.
 pub(crate) fn complete(node: &LocalNode, destination: &Destination, agent: &Agent, outgoing: &mut Outgoing) {
     let Some(offer) = &mut outgoing.message.packages_available else { return };
-    let (fleet, choices) =
-        (&node.consensus.view().fleet, agent.with(|state| state.packages.clone()).unwrap_or_default());
+    let fleet = &node.consensus.view().fleet;
+    let choices = agent.with(|state| state.packages.clone()).unwrap_or_default();
     offer.all_packages_hash = hash_of_all(fleet, &choices).to_vec().into();
     for (Choice { package, file: sha256 }, file) in stored(fleet, &choices) {
         let (download_url, headers) = match &node.settings.mirror_url {
             Some(mirror) => (format!("{mirror}/{}", file.name), None),
             None => destination.access(&format!("{PACKAGES_PATH}{sha256}/{}", file.name)),
         };
-        let (content_hash, signature) = (Bytes::copy_from_slice(&sha256.0), file.signatures.join("\n").into());
+        let content_hash = Bytes::copy_from_slice(&sha256.0);
+        let signature = file.signatures.join("\n").into();
         let available = wire::PackageAvailable {
             r#type: wire::PackageType::Addon.into(),
             version: package.version().to_string(),

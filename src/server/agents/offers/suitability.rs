@@ -51,7 +51,8 @@ impl Suitability {
             })
         };
         let Some((release, list, agent)) = subject else { return Ok(()) };
-        let (mut results, key) = (self.0.lock().await, (agent.combination_of(&release.reference), list));
+        let mut results = self.0.lock().await;
+        let key = (agent.combination_of(&release.reference), list);
         if !results.contains(&key)
             && let Some(found) = Box::pin(find_missing(reports, &release, &agent, list)).await
         {
@@ -71,7 +72,8 @@ async fn find_missing(
     // The list comes first. Without it, nothing is cached, and each offer would merge the files under the lock.
     let holder = Arc::clone(reports);
     let list = heavy(move || reported::components(holder.bodies.get(list).ok()??).ok()).await.ok()??;
-    let (layers, counts_volume) = (Layer::of_agent(release, agent), release.reference.counts_volume());
+    let layers = Layer::of_agent(release, agent);
+    let counts_volume = release.reference.counts_volume();
     let files = read_files(layers.clone(), &reports.node.consensus).await.ok()?;
     let search = heavy(move || {
         // Viewers read the reason, and the value of a variable may be secret.

@@ -117,7 +117,8 @@ async fn reclaim(owner: Arc<Owner>, agent: Arc<Agent>) {
 
 /// Claims the session until it is granted or refused, or the connection is gone.
 async fn run_claim(owner: Arc<Owner>, agent: Arc<Agent>, claim: Claim) -> ClaimStatus {
-    let (owner, agent) = (&*owner, &*agent);
+    let owner = &*owner;
+    let agent = &*agent;
     let uid = agent.uid;
     let mut expected = expected_session(&owner.node, uid);
     for _ in 0..CLAIM_TRIES {
@@ -135,8 +136,8 @@ async fn run_claim(owner: Arc<Owner>, agent: Arc<Agent>, claim: Claim) -> ClaimS
             break;
         }
         let expected_fence = recorded.map(|session| session.fence);
-        let (quota_key, first_report) =
-            (agent.with(|state| state.quota_key(&owner.node, None)), claim.first_report.clone());
+        let quota_key = agent.with(|state| state.quota_key(&owner.node, None));
+        let first_report = claim.first_report.clone();
         let outcome = owner.reports.batches.claim(uid, quota_key, expected_fence, claim.transport, first_report);
         match outcome.await {
             Ok(OpOutcome::Granted { fence, created, .. }) => {

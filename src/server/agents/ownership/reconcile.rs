@@ -142,7 +142,8 @@ fn group_of_new_offer(sessions: &Sessions, uid: InstanceUid) -> Option<GroupName
     let record =
         view.fleet.agent_record(uid).filter(|record| record.session.is_some_and(|it| Some(it.fence) == fence))?;
     let desired = view.fleet.desired(record);
-    let (offer, config) = (record.offer_of(desired.version.as_ref()?), &record.config);
+    let offer = record.offer_of(desired.version.as_ref()?);
+    let config = &record.config;
     let has_fetched =
         |hash| config.sent_hash == Some(ConfigHash(hash)) || config.reported_hash.as_deref() == Some(&hash[..]);
     let is_new = (Some(offer.hash.0), offer.telemetry) != (hash, has_telemetry);
@@ -179,7 +180,8 @@ fn reconcile(owner: &Arc<Owner>, uid: InstanceUid) {
         return;
     };
     // The fence is read before the view, so that the view includes its grant.
-    let (fence, view) = (agent.fence(), owner.node.consensus.view());
+    let fence = agent.fence();
+    let view = owner.node.consensus.view();
     let record = view.fleet.agent_record(uid);
     // Installing a snapshot does not report which sessions this node has lost, so check each one.
     if let Some(fence) = fence.filter(|fence| record.and_then(|it| it.session).is_none_or(|it| it.fence != *fence)) {

@@ -39,7 +39,8 @@ const INSTRUCTION_TTL_MS: u64 = 10 * 60 * 1000;
 pub async fn drive(owner: Arc<Owner>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(TICK);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (mut ticks, mut until_sweep) = (0_u32, SWEEP_INTERVAL);
+    let mut ticks = 0_u32;
+    let mut until_sweep = SWEEP_INTERVAL;
     let mut undescribed = UndescribedTracker::default();
     loop {
         tokio::select! {

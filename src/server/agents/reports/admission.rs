@@ -77,7 +77,8 @@ type Line = tokio::sync::Mutex<()>;
 
 impl SocketLines {
     fn line_of(&self, quota_key: &QuotaKey) -> Arc<Line> {
-        let (mut lines, team) = (self.0.lock(), quota_key.team().cloned());
+        let mut lines = self.0.lock();
+        let team = quota_key.team().cloned();
         lines.get(&team).and_then(Weak::upgrade).unwrap_or_else(|| {
             let line = Arc::default();
             lines.retain(|_, line| line.strong_count() > 0);

@@ -12,7 +12,6 @@ use ampora_fleet::records::{
     AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, DescriptionFields, Health, PackageAggregate,
     PackageState, PipelineSet,
 };
-use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::{KEY_BYTES_MAX, REPORTED_ERROR_BYTES_MAX};
 use ampora_ids::{BodyHash, InstanceUid};
 use ampora_proto::attributes;
@@ -72,13 +71,15 @@ pub struct Body {
 impl LargeParts {
     /// Converts the parts of a message that has not reached the session yet.
     pub fn of_message(uid: InstanceUid, message: &wire::AgentToServer) -> Box<Self> {
-        let (health, effective) = (message.health.as_ref(), message.effective_config.as_ref());
+        let health = message.health.as_ref();
+        let effective = message.effective_config.as_ref();
         Box::new(Self::new(uid, message.agent_description.as_ref(), health, effective))
     }
 
     /// Converts the parts of a report.
     pub fn of_report(uid: InstanceUid, report: &Report) -> Self {
-        let (health, effective) = (report.health.as_ref(), report.effective_config.as_ref());
+        let health = report.health.as_ref();
+        let effective = report.effective_config.as_ref();
         Self::new(uid, report.description.as_ref(), health, effective)
     }
 
@@ -160,7 +161,8 @@ pub fn to_update(
 fn custom_capabilities(reported: &wire::CustomCapabilities) -> Vec<Arc<str>> {
     let names = reported.capabilities.iter();
     let names = names.filter(|name| (1..=KEY_BYTES_MAX).contains(&name.len()));
-    let (mut kept, mut has_more) = (Vec::new(), false);
+    let mut kept = Vec::new();
+    let mut has_more = false;
     let mut bytes_left = CUSTOM_CAPABILITIES_BYTES_MAX - 1;
     for name in names {
         if name.len() < bytes_left {

@@ -40,7 +40,8 @@ pub fn select_within_limits<'a>(
     // The sort is stable, so ties stay in key order.
     ranked.sort_by_key(|(rank, _)| *rank);
     let mut labels = Vec::new();
-    let (mut bytes_left, mut key_bytes_left) = (LABELS_BYTES_MAX, DROPPED_KEYS_BYTES_MAX);
+    let mut bytes_left = LABELS_BYTES_MAX;
+    let mut key_bytes_left = DROPPED_KEYS_BYTES_MAX;
     let mut has_dropped = false;
     for ((_, _, bytes), attribute) in ranked {
         let key = attribute.key;

@@ -149,7 +149,8 @@ impl PendingReports {
     /// Takes the agent's next pending update, even if it is not due, and counts it as in flight.
     pub fn take(&mut self, uid: InstanceUid) -> Option<AgentUpdate> {
         let pending = self.pending.get_mut(&uid)?;
-        let (failed, unhealthy) = (pending.failed.take(), pending.unhealthy.take());
+        let failed = pending.failed.take();
+        let unhealthy = pending.unhealthy.take();
         *self.in_flight.entry(uid).or_default() += 1;
         if failed.is_some() || unhealthy.is_some() {
             return Some(AgentUpdate {

@@ -62,7 +62,8 @@ pub(crate) fn record_disconnected(
     why: DisconnectReason,
 ) {
     state.last_reported.clear();
-    let (at, event) = (reports.node.clock.wall_time(), AgentEvent::Disconnected(why));
+    let at = reports.node.clock.wall_time();
+    let event = AgentEvent::Disconnected(why);
     reports.history.push(state.quota_key(&reports.node, Some(uid)), PendingEvent { at, agent: uid, fence, event });
 }
 

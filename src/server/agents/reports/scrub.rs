@@ -97,7 +97,8 @@ pub(crate) fn clean(
         scrub.message(sessions, message);
         return Cleaned::Now { is_withheld: scrub.withholds };
     }
-    let (sessions, mut message) = (Arc::clone(sessions), std::mem::take(message));
+    let sessions = Arc::clone(sessions);
+    let mut message = std::mem::take(message);
     Cleaned::Later(Box::pin(async move {
         let turn = sessions.scrubbing.turn(scrub.team.as_ref()).lock_owned().await;
         // The job holds the turn, even if the agent stops waiting.

@@ -31,7 +31,8 @@ pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
         }
         let view = reports.node.consensus.view();
         let now = UNIX_EPOCH + Duration::from_millis(reports.node.clock.wall_time().as_ms());
-        let (tasks, reports) = (&reports.node.tasks, reports.clone());
+        let tasks = &reports.node.tasks;
+        let reports = reports.clone();
         let sweep_task = tasks.spawn_blocking(move || {
             let mut referenced = referenced_bodies(&view.fleet);
             referenced.extend(reports.known_components.bodies().into_iter().map(BodyKey::from));

@@ -36,7 +36,8 @@ pub(crate) fn first_report(
         available_components: message.available_components.clone(),
         ..Report::default()
     };
-    let (mut reporter, wall_time) = (reports.body_reporter(uid, source), reports.node.clock.wall_time());
+    let mut reporter = reports.body_reporter(uid, source);
+    let wall_time = reports.node.clock.wall_time();
     // The fleet may lack the agent for many messages, because it is full or has no quorum. These must be rate limited.
     let has_room = view.fleet.agent_records_len() < reports.node.agents_max as usize;
     reporter.is_new_agent = has_room && agent.with(|state| state.session.last_sequence().is_none());
@@ -56,12 +57,14 @@ pub(crate) fn record_report(
     parts: Option<Box<LargeParts>>,
 ) {
     let mut parts = parts.map_or_else(|| LargeParts::of_report(agent.uid, report), |parts| *parts);
-    let (reporter, wall_time) = (reports.body_reporter(agent.uid, source), reports.node.clock.wall_time());
+    let reporter = reports.body_reporter(agent.uid, source);
+    let wall_time = reports.node.clock.wall_time();
     parts.compact(&reports.bodies, &reporter.quota_key);
     let mut update = convert::to_update(&reporter, report, &mut parts, &reports.bodies, wall_time);
     components::share(reports, source, agent.uid, &mut update);
     update.moves_body_node = body_nodes::completes_move(reports, agent.uid, &update);
     recorder::record_report(reports, agent, &reporter.quota_key, report, &update, &parts);
-    let (consensus, now) = (&reports.node.consensus, reports.node.clock.boot_time());
+    let consensus = &reports.node.consensus;
+    let now = reports.node.clock.boot_time();
     reports.batches.report(agent.uid, reporter.quota_key, update, consensus, now);
 }

@@ -72,7 +72,8 @@ impl Downloads {
                     START_MS
                 };
         }
-        (entry.is_urgent, entry.progress) = (is_urgent, progress);
+        entry.is_urgent = is_urgent;
+        entry.progress = progress;
         if has_turn { &mut self.active } else { &mut self.waiting }.insert(uid, entry);
         has_turn
     }

@@ -168,7 +168,8 @@ impl Budgets {
             None => self.bytes.refund(expected - bytes),
         }
         let kib = u16::try_from(bytes.div_ceil(KIB)).unwrap_or(u16::MAX);
-        let (old, new) = (i32::from(self.estimate_kib), i32::from(kib));
+        let old = i32::from(self.estimate_kib);
+        let new = i32::from(kib);
         // Round away from zero, so that the estimate converges.
         let step = (new - old) / ESTIMATE_SMOOTHING + (new - old).signum();
         let estimate = if (new - old).abs() <= step.abs() { new } else { old + step };

@@ -178,7 +178,8 @@ impl Registry {
 
     /// Returns the number of connections that agents use. A polling agent counts as one, and so does a gateway.
     pub fn connection_count(&self) -> usize {
-        let (mut polling, mut sockets) = (0, BTreeSet::new());
+        let mut polling = 0;
+        let mut sockets = BTreeSet::new();
         for agent in self.select(|state| state.ownership.is_connected()) {
             match agent.lock().ownership.connection() {
                 Some(POLLS) => polling += 1,

@@ -25,7 +25,8 @@ const SWEEPS_PER_WINDOW: u64 = 20;
 pub async fn drive(sessions: Arc<Sessions>, stop: CancellationToken) {
     let sweep_interval = Duration::from_millis(sessions.node.settings.heartbeat_window_ms / SWEEPS_PER_WINDOW);
     let work = async {
-        let (mut pause, mut until_sweep) = (TICK, Duration::ZERO);
+        let mut pause = TICK;
+        let mut until_sweep = Duration::ZERO;
         loop {
             tokio::time::sleep(pause).await;
             until_sweep = until_sweep.saturating_sub(pause);
@@ -50,7 +51,8 @@ async fn propose_changes(sessions: &Sessions, check_all_agents: bool) {
     let is_leader = sessions.node.consensus.status().leader == Some(sessions.node.id);
     let mut uids: Vec<_> = fleet.silences().map(|(uid, _)| uid).collect();
     if check_all_agents {
-        let (now, window_ms) = (sessions.node.clock.boot_time(), sessions.node.settings.heartbeat_window_ms);
+        let now = sessions.node.clock.boot_time();
+        let window_ms = sessions.node.settings.heartbeat_window_ms;
         let silent = sessions.registry.select(|state| Presence::of(state, now, window_ms).is_silent(window_ms));
         uids.extend(silent.map(|agent| agent.uid).filter(|uid| fleet.recorded_silence(*uid).is_none()));
     }

@@ -63,7 +63,8 @@ impl UndescribedTracker {
     /// Replaces the set of tracked agents and returns those to log now.
     fn take_due(&mut self, connected: impl Iterator<Item = InstanceUid>, now: BootTime) -> Vec<InstanceUid> {
         if now >= self.minute_start + MINUTE_MS {
-            (self.minute_start, self.logged_this_minute) = (now, 0);
+            self.minute_start = now;
+            self.logged_this_minute = 0;
         }
         let previous_agents = std::mem::take(&mut self.agents);
         let mut due = Vec::new();

@@ -108,7 +108,8 @@ impl Planner<'_> {
     /// Returns `true` if these files are in the release on which a group has settled, or in the one before. The check
     /// may have gained errors since, and must not block the way back.
     fn was_run(&self, files: &Files) -> bool {
-        let (fleet, hash) = (&self.before.fleet, hash_files(&self.before.fleet, files));
+        let fleet = &self.before.fleet;
+        let hash = hash_files(&self.before.fleet, files);
         let proven = fleet.groups(None).flat_map(|group| group.settled.iter().chain(&group.previous));
         proven.flat_map(ReleaseRef::versions).any(|(.., template)| template == hash)
     }

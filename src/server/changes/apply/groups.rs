@@ -65,7 +65,8 @@ impl Planner<'_> {
             let group = Arc::clone(&put.name);
             self.request.group_safeguards.insert(Arc::clone(&group), safeguards);
             let stored = fleet.group(&name);
-            let (change, under_way) = (&self.request.change, fleet.open_rollout(&name).filter(|it| it.is_under_way()));
+            let change = &self.request.change;
+            let under_way = fleet.open_rollout(&name).filter(|it| it.is_under_way());
             let is_replaced = under_way.is_some_and(|open| change.replaces.contains(&open.id));
             if let Some(reason) = stored.zip(release.as_ref()).and_then(|(it, release)| withheld(fleet, it, release)) {
                 self.result.skipped.push(SkippedGroup { group, reason });
@@ -97,7 +98,8 @@ impl Planner<'_> {
     pub(super) fn foreign_rollout(&self, group: &str) -> Option<String> {
         let fleet = &self.before.fleet;
         let open = fleet.open_rollout(group).filter(|open| open.is_active())?;
-        let (id, cluster) = (open.id, open.cluster.as_ref()?);
+        let id = open.id;
+        let cluster = open.cluster.as_ref()?;
         (!self.request.change.replaces.contains(&id))
             .then(|| format!("cluster {cluster} runs rollout {id} in it; wait for its end, or add `--replaces {id}`"))
     }
@@ -172,7 +174,8 @@ impl Planner<'_> {
             }));
         }
         for group in deleted {
-            let (name, revision) = (Arc::clone(&group.name), Some(group.revision));
+            let name = Arc::clone(&group.name);
+            let revision = Some(group.revision);
             request.change.edits.push(Edit::DeleteGroup { name, revision });
         }
         request.change.edits.extend(self.declaration(groups, deleted, renames).map(Edit::Declare));

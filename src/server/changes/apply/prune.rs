@@ -18,7 +18,8 @@ use crate::sources::NamedSource;
 impl Planner<'_> {
     /// Returns the groups to delete. A group to which another cluster is rolling out is skipped.
     pub(super) fn unlisted_groups(&mut self) -> Vec<Arc<Group>> {
-        let (fleet, mut deleted) = (&self.before.fleet, Vec::new());
+        let fleet = &self.before.fleet;
+        let mut deleted = Vec::new();
         for group in fleet.groups(None) {
             if is_pruned(
                 fleet,

@@ -38,7 +38,8 @@ pub(super) fn of(
     routes: &NewRoutes,
     label_hosts: &LabelHosts,
 ) -> (String, Vec<Consequence>) {
-    let (mut all, tapped) = (Vec::new(), comparison.after.starts_samples(comparison.before));
+    let mut all = Vec::new();
+    let tapped = comparison.after.starts_samples(comparison.before);
     let kinds = [
         (ConsequenceKind::Destination, label_hosts.iter().map(yielded_hosts).collect()),
         (ConsequenceKind::Destination, tapped.iter().map(taps).collect()),
@@ -84,7 +85,8 @@ fn taps(group: &Arc<str>) -> (String, String) {
 }
 
 fn collector(comparison: &Comparison<'_>, group: &str) -> Option<(String, String)> {
-    let (old, new) = (comparison.before.group(group).and_then(|it| it.collector()), comparison.after.group(group)?);
+    let old = comparison.before.group(group).and_then(|it| it.collector());
+    let new = comparison.after.group(group)?;
     let files = new.collector().into_iter().flat_map(|it| &it.files);
     let files: Vec<_> = files.map(|file| format!("{} for {}", file.sha256, file.platform)).collect();
     let hashes = if files.is_empty() { String::new() } else { format!(" Its SHA-256 is {}.", enumerated(&files)) };

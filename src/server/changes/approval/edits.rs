@@ -44,7 +44,8 @@ pub(super) async fn rollouts(comparison: &Comparison<'_>, impact: &Impact) -> Ve
 
 /// Describes each object that differs.
 pub(super) fn of(comparison: &Comparison<'_>) -> Vec<RequestedEdit> {
-    let (before, after) = (comparison.before, comparison.after);
+    let before = comparison.before;
+    let after = comparison.after;
     let mut edits: Vec<_> = comparison.groups.iter().filter_map(|name| of_group(comparison, name)).collect();
     for name in after.changed_configurations(before) {
         let details = Vec::from_iter(after.configuration(&name).map(|it| format!("version {} added", it.newest)));

@@ -48,7 +48,8 @@ impl Draft {
         routes: &NewRoutes,
         comment: Arc<str>,
     ) -> Self {
-        let (groups, edits) = (edits::rollouts(comparison, impact).await, edits::of(comparison));
+        let groups = edits::rollouts(comparison, impact).await;
+        let edits = edits::of(comparison);
         let label_hosts = label_hosts::of(comparison, additions, routes).await;
         let (title, consequences) = consequences::of(comparison, effect, additions, routes, &label_hosts);
         let description = Description { consequences, groups, edits, ..Description::default() };
@@ -70,7 +71,8 @@ impl ChangeContext<'_> {
     ) -> BoxFuture<'a, Result<Description, ChangeError>> {
         Box::pin(async move {
             let (after, _) = self.apply_to_copy(view, &change.clone().into())?;
-            let (comparison, no_files) = (Comparison::new(&view.fleet, &after.fleet, change), BTreeMap::new());
+            let comparison = Comparison::new(&view.fleet, &after.fleet, change);
+            let no_files = BTreeMap::new();
             let (impact, ..) = measure(&comparison, &after.fleet, None).await;
             let mut effect = Effect {
                 approval: stored.approval.clone(),
@@ -118,12 +120,14 @@ fn encode(mut description: Description) -> String {
     description.effect.sentences.clear();
     if json!(description).to_string().len() > DESCRIPTION_BYTES_MAX {
         let Description { groups, effect: Effect { starts, approval, notes, .. }, .. } = &mut description;
-        let (count, objects) = (groups.len(), |name: &Arc<str>| approval.iter().any(|it| it.group == *name));
+        let count = groups.len();
+        let objects = |name: &Arc<str>| approval.iter().any(|it| it.group == *name);
         groups.retain(|group| objects(&group.name));
         starts.retain(|started| objects(&started.group));
         notes.extend((groups.len() < count).then(|| format!("only {} of {count} rollouts are listed", groups.len())));
     }
-    let (Effect { diffs, approval, .. }, mut seen) = (&description.effect, BTreeSet::new());
+    let Effect { diffs, approval, .. } = &description.effect;
+    let mut seen = BTreeSet::new();
     let importance = |(index, diff): (usize, &GroupDiff)| {
         let is_needed = approval.iter().any(|it| it.group == diff.group) && seen.insert(diff.text.clone());
         (is_needed, Reverse(diff.text.len()), index)
@@ -155,7 +159,8 @@ pub(crate) fn switches(comparison: &Comparison<'_>, impact: &Impact, is_reviewed
         let [from, to] = [old, comparison.after.group(name)].map(|group| group?.assigned.as_ref());
         if let Some(new) = to.filter(|new| from.is_none_or(|old| old.id != new.id)) {
             let all = |it: Option<&ReleaseRef>| it.iter().flat_map(|it| it.parts()).map(|_| true).collect::<PartSet>();
-            let (group, parts) = (Some(Arc::clone(name)), [all(from), all(to)]);
+            let group = Some(Arc::clone(name));
+            let parts = [all(from), all(to)];
             switches.entry(Switch { group, from: from.map(|it| it.id), to: new.id, parts }).or_default();
         }
     }

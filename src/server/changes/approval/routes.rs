@@ -22,7 +22,9 @@ pub(crate) type NewRoutes = BTreeMap<Arc<str>, BTreeSet<Route>>;
 
 /// Compares the new files of the protected groups with their present ones.
 pub(crate) async fn new_routes(renderer: &mut Renderer<'_>, comparison: &Comparison<'_>) -> NewRoutes {
-    let (before, after, mut found) = (comparison.before, comparison.after, NewRoutes::new());
+    let before = comparison.before;
+    let after = comparison.after;
+    let mut found = NewRoutes::new();
     let mut reader = Reader { renderer, known: BTreeMap::new() };
     for name in &comparison.groups {
         if let Some((old, new)) = before.group(name).zip(after.group(name))

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ampora_api_types::policies::Violation;
 use ampora_collector::composition::Layer;
-use ampora_fleet::records::{Group, Policy, Release, Source};
+use ampora_fleet::records::{FileRules, Group, Policy, Release, Source};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_policy::{Facts, group_value};
@@ -36,7 +36,8 @@ pub fn present_violations<'a>(
     groups: Vec<&'a Arc<Group>>,
 ) -> BoxFuture<'a, Result<Vec<Violation>, ChangeError>> {
     Box::pin(async move {
-        let (mut reader, mut found) = (Reader::new(bodies, new_files, policies, false), Vec::new());
+        let mut reader = Reader::new(bodies, new_files, policies, false);
+        let mut found = Vec::new();
         for group in groups {
             if reader.reaches(group) {
                 let mut dossier = Dossier::new(facts(group));
@@ -105,7 +106,8 @@ fn facts(group: &Group) -> Facts {
 ///
 /// Without members, these are the layers of one with every part.
 async fn in_use(fleet: &Fleet, group: &Group, release: &Release) -> Vec<Vec<Layer>> {
-    let (parts, temporary) = (release.reference.parts(), &group.temporary);
+    let parts = release.reference.parts();
+    let temporary = &group.temporary;
     let is_selective = parts.iter().chain(temporary.iter().map(|it| &it.part)).any(|part| part.selector.is_some());
     let mut combinations = Vec::new();
     if is_selective {

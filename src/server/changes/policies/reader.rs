@@ -82,7 +82,8 @@ impl<'a> Reader<'a> {
         if self.policies.is_empty() {
             return Ok(Vec::new());
         }
-        let (mut read, mut is_disguised) = (BTreeMap::new(), false);
+        let mut read = BTreeMap::new();
+        let mut is_disguised = false;
         let layers = dossier.steps.iter_mut().flat_map(|(it, _)| it.had.iter_mut().flatten().chain(&mut it.wanted));
         for layer in Vec::from_iter(layers) {
             if let Entry::Vacant(vacant) = read.entry(layer.source.template) {
@@ -102,7 +103,8 @@ impl<'a> Reader<'a> {
             None => {
                 let gap =
                     format!("the combinations of the judged groups have more than {JUDGED_BYTES_MAX} bytes in total");
-                (dossier.steps, dossier.gap) = (Vec::new(), Judged::Unknown(gap));
+                dossier.steps = Vec::new();
+                dossier.gap = Judged::Unknown(gap);
             }
         }
         let judge = self.judge.take().unwrap_or_else(|| Judge::new(self.policies.iter().cloned()));
@@ -110,7 +112,8 @@ impl<'a> Reader<'a> {
         let (mut found, judge) = task.await.map_err(ChangeError::unchecked)?;
         self.judge = Some(judge);
         for violation in found.iter_mut().filter(|_| is_disguised) {
-            (violation.denies, violation.error) = (false, Some("some values are hidden from viewers".to_owned()));
+            violation.denies = false;
+            violation.error = Some("some values are hidden from viewers".to_owned());
         }
         Ok(found)
     }

@@ -34,7 +34,8 @@ pub(crate) fn resolve(
 ) -> Result<UsedSecrets, ChangeError> {
     let mut used = UsedSecrets::new();
     for reference in filled.references().iter().filter(|it| it.kind == ValueKind::Secret) {
-        let (name, secret) = (&reference.name, fleet.secret(team, &reference.name));
+        let name = &reference.name;
+        let secret = fleet.secret(team, &reference.name);
         let problem = match secret {
             None if !reference.has_default => "does not exist",
             Some(secret) if fleet.is_lost(secret) => "was lost with its key, and must be set again",
@@ -135,7 +136,8 @@ pub(crate) fn warnings(context: &ChangeContext<'_>, comparison: &Comparison<'_>)
 
 /// Warns of each current value that a rollback or a revert has taken from a group, and that the change brings back.
 fn retried_values(comparison: &Comparison<'_>) -> Vec<String> {
-    let (before, mut warnings) = (comparison.before, Vec::new());
+    let before = comparison.before;
+    let mut warnings = Vec::new();
     for rollout in &comparison.started {
         let Some(group) = before.group(&rollout.group) else { continue };
         let retried = outdated_secrets(before, group).filter(|it| rollout.to.secret(&it.name) == Some(it.value));
@@ -159,7 +161,8 @@ pub fn outdated_secrets<'a>(fleet: &'a Fleet, group: &'a Group) -> impl Iterator
 }
 
 fn warning(context: &ChangeContext<'_>, fleet: &Fleet, group: &Group) -> Option<String> {
-    let (release, name) = (fleet.target_release(group)?, &group.name);
+    let release = fleet.target_release(group)?;
+    let name = &group.name;
     let (first, _) = release.secrets().find(|(_, value)| value.is_some())?;
     if !context.agents_enroll {
         return Some(format!("opamp.auth is open, so any program that connects can get the secret {first}"));

@@ -243,7 +243,8 @@ impl LinkDriver {
         calls: &mut mpsc::Receiver<QueuedCall>,
     ) -> io::Result<()> {
         let (mut incoming, mut outgoing) = split(stream);
-        let (book, node) = (self.context.book.clone(), self.node);
+        let book = self.context.book.clone();
+        let node = self.node;
         let kind = self.lane.frame_kind();
         let is_endpoint_current = || book.all().get(&node) == Some(&connection.endpoint);
         let next_call = &mut self.next_call;

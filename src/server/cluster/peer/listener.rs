@@ -128,7 +128,8 @@ fn on_accept(state: &Arc<PeerListenerState>, stream: TcpStream, peer: SocketAddr
     let Some(slot) = state.slots.take(peer.ip()) else {
         return PeerRejection::Overloaded.count();
     };
-    let (state, stopping) = (state.clone(), tasks.stopping());
+    let state = state.clone();
+    let stopping = tasks.stopping();
     tasks.spawn(async move {
         let evicted = slot.evicted();
         let serving = async {
@@ -155,7 +156,8 @@ struct PeerCredentials {
 impl PeerCredentials {
     fn from_stream(stream: &TlsStream<WriteTimeout<TcpStream>>) -> Option<Self> {
         let session = stream.get_ref().1;
-        let (key, channel) = (peer_key(session)?, channel_binding(session).ok()?);
+        let key = peer_key(session)?;
+        let channel = channel_binding(session).ok()?;
         Some(Self { key, channel })
     }
 }

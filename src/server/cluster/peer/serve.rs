@@ -121,7 +121,8 @@ pub(super) async fn serve<S: AsyncRead + AsyncWrite>(stream: S, context: &ServeC
     let writing = async {
         while let Some(done) = done_rx.recv().await {
             // An answer has no time limit, so that field of its header is zero.
-            let (number, zero) = (done.number, Duration::ZERO);
+            let number = done.number;
+            let zero = Duration::ZERO;
             frames::write(&mut outgoing, number, zero, FrameKind::Answer, &done.answer).await?;
         }
         Ok(())

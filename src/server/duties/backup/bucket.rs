@@ -82,7 +82,8 @@ impl<'a> Bucket<'a> {
 
 impl Destination for Bucket<'_> {
     async fn put(&self, name: &str, backup: PreparedBackup) -> anyhow::Result<()> {
-        let (key, checksum) = (self.key(name), BASE64_STANDARD.encode(backup.sha256));
+        let key = self.key(name);
+        let checksum = BASE64_STANDARD.encode(backup.sha256);
         let mut action = self.bucket.put_object(Some(&self.credentials), &key);
         action.headers_mut().insert(CHECKSUM_HEADER, &checksum);
         let chunks = ReaderStream::with_capacity(tokio::fs::File::from_std(backup.file), CHUNK_BYTES);

@@ -29,7 +29,8 @@ impl Destination for Directory<'_> {
             let mut file = File::create_new(&partial_path).await?;
             tokio::io::copy(&mut File::from_std(backup.file), &mut file).await?;
             file.sync_all().await?;
-            let (from, to) = (partial_path.clone(), self.0.join(name));
+            let from = partial_path.clone();
+            let to = self.0.join(name);
             anyhow::Ok(Tasks::new().spawn_blocking(move || ampora_files::rename(&from, &to)).await??)
         };
         let result = write.await;
@@ -40,7 +41,8 @@ impl Destination for Directory<'_> {
     }
 
     async fn list(&self, prefix: &str) -> anyhow::Result<Vec<String>> {
-        let (mut entries, mut names) = (fs::read_dir(self.0).await?, Vec::new());
+        let mut entries = fs::read_dir(self.0).await?;
+        let mut names = Vec::new();
         while let Some(entry) = entries.next_entry().await? {
             let name = entry.file_name().into_string().ok();
             names.extend(name.filter(|name| name.starts_with(prefix)));

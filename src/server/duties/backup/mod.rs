@@ -72,7 +72,8 @@ impl BackupDuty {
     /// Makes a backup whenever one is due, until the future is dropped.
     pub async fn perform(self: Arc<Self>, lease: LeaseGuard) {
         let consensus = &lease.node().consensus;
-        let (mut pause, mut failed_backup) = (PERIOD, None);
+        let mut pause = PERIOD;
+        let mut failed_backup = None;
         loop {
             tokio::time::sleep(pause).await;
             let age_ms = consensus.view().fleet.backup_age_ms(consensus.fleet_time());
@@ -85,7 +86,8 @@ impl BackupDuty {
                 tracing::warn!(error = format!("{error:#}"), "the scheduled backup failed");
                 pause = (pause * 2).min(PAUSE_MAX).min(self.settings.interval);
             } else {
-                (pause, failed_backup) = (PERIOD, None);
+                pause = PERIOD;
+                failed_backup = None;
             }
         }
     }
@@ -108,7 +110,8 @@ impl BackupDuty {
         failed_backup: &mut Option<String>,
     ) -> anyhow::Result<()> {
         let node = lease.node();
-        let (view, wall_time) = (node.consensus.view(), node.clock.wall_time());
+        let view = node.consensus.view();
+        let wall_time = node.clock.wall_time();
         // The prefix contains the lineage, so that a new cluster (such as an empty one after the loss of all disks)
         // cannot delete its predecessor's backups.
         let prefix = format!("ampora-{:032x}-", view.fleet.meta().lineage);
@@ -143,7 +146,8 @@ impl BackupDuty {
     /// Writes a backup and verifies it by reading it back. Fails rather than use up the space that the log needs.
     fn prepare(&self, fleet: &Fleet, header: &Header) -> anyhow::Result<PreparedBackup> {
         let mut file = tempfile::tempfile_in(&self.data_dir)?;
-        let (disk, mut sha256) = (Disk::new(&self.data_dir, None), Sha256::new());
+        let disk = Disk::new(&self.data_dir, None);
+        let mut sha256 = Sha256::new();
         let write = |chunk: Vec<u8>| {
             if !disk.has_spare_space() {
                 return Err(io::ErrorKind::StorageFull.into());

@@ -33,7 +33,8 @@ impl BulkActions {
     /// Proposes the steps that are due.
     pub(super) async fn advance(&mut self, lease: &LeaseGuard) {
         let consensus = &lease.node().consensus;
-        let (view, now) = (consensus.view(), consensus.fleet_time());
+        let view = consensus.view();
+        let now = consensus.fleet_time();
         let mut previous_timers = std::mem::take(&mut self.0);
         for dispatch in view.fleet.open_bulk_actions() {
             let mut timer = previous_timers.remove(&dispatch.id).unwrap_or_default();
@@ -58,7 +59,8 @@ impl StepTimer {
         let first = plan.as_ref().and_then(|plan| plan.moves.first());
         let planned = first.map(|step| (discriminant(step), delivery_count));
         if planned != self.planned {
-            (self.planned, self.since) = (planned, now);
+            self.planned = planned;
+            self.since = now;
         }
         let plan = plan.filter(|plan| now.ms_since(self.since) >= plan.after_ms)?;
         self.planned = None;

@@ -22,7 +22,8 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 pub(super) async fn run(lease: &LeaseGuard, sender: &Sender, name: Arc<str>) -> Arc<str> {
     let node = lease.node();
     // The cursor moves only with a delivery. `searched` saves an idle courier from reading the backlogs of others again.
-    let (mut searched, mut failures) = (0, 0_u32);
+    let mut searched = 0;
+    let mut failures = 0_u32;
     loop {
         let fleet = node.consensus.view().fleet.clone();
         let Some(notification) = fleet.notification(&name).cloned() else {
@@ -57,7 +58,8 @@ async fn attempt(
     notification: &Notification,
     notice: &Notice,
 ) -> Result<(), SendError> {
-    let (node, name) = (lease.node(), &notification.name);
+    let node = lease.node();
+    let name = &notification.name;
     let result = sender.send((&fleet, &node.vault), notification, &Message::from(notice), node.clock.wall_time()).await;
     drop(fleet);
     let counter = if result.is_ok() { names::NOTIFICATIONS_DELIVERED } else { names::NOTIFICATION_FAILURES };

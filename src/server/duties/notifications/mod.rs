@@ -32,7 +32,8 @@ pub async fn perform(lease: LeaseGuard, sender: Sender, flow: Arc<Flow>) {
 
 /// Runs one courier for each notification, so that no receiver waits for another.
 async fn run_couriers(lease: &LeaseGuard, sender: &Sender) {
-    let (mut names, mut couriers) = (BTreeSet::new(), FuturesUnordered::new());
+    let mut names = BTreeSet::new();
+    let mut couriers = FuturesUnordered::new();
     loop {
         for notification in lease.node().consensus.view().fleet.notifications(None) {
             if names.insert(Arc::clone(&notification.name)) {
@@ -53,7 +54,8 @@ async fn sweep(lease: &LeaseGuard) {
     loop {
         tokio::time::sleep(SWEEP_INTERVAL).await;
         let spent: Vec<_> = {
-            let (fleet, now) = (&consensus.view().fleet, consensus.fleet_time());
+            let fleet = &consensus.view().fleet;
+            let now = consensus.fleet_time();
             fleet.notices(0).filter(|notice| fleet.is_spent(notice, now)).map(|notice| notice.seq).collect()
         };
         for notices in spent.chunks(NOTICES_STEP) {

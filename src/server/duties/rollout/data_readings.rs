@@ -20,7 +20,8 @@ pub(super) async fn keep_current(
     loop {
         let now = flow.node.consensus.fleet_time();
         let (due, wait_ms) = {
-            let (samples, mut schedule) = (samples.borrow_and_update(), Vec::new());
+            let samples = samples.borrow_and_update();
+            let mut schedule = Vec::new();
             readings.send_if_modified(|readings| {
                 readings.retain(|subject, _| samples.binary_search_by_key(subject, DataSample::subject).is_ok());
                 let next_at = |it: &DataSample| readings.get(&it.subject()).map(|last| last.next_at(&it.rollout));

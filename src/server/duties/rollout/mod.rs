@@ -76,7 +76,8 @@ async fn run_rounds(
         let view = node.consensus.view();
         transitions.update_metrics(&view.fleet);
         quarantine_log.log_new(&view.fleet, node.clock.wall_time());
-        let (now, began_at) = (node.consensus.fleet_time(), node.clock.boot_time());
+        let now = node.consensus.fleet_time();
+        let began_at = node.clock.boot_time();
         let mut censuses = take_census(&view.fleet, now, flow.board().standings.held()).await;
         readings.mark_unchanged();
         samples.send_replace(censuses.iter_mut().flat_map(|it| it.exchange_readings(&readings.borrow())).collect());
@@ -109,11 +110,13 @@ async fn run_rounds(
 
 async fn take_census(fleet: &Fleet, now: FleetTime, held: BTreeSet<InstanceUid>) -> Vec<Census> {
     let mut censuses = Censuses::new(fleet, now, held);
-    let (mut after, mut has_more) = (None, fleet.open_rollouts().next().is_some());
+    let mut after = None;
+    let mut has_more = fleet.open_rollouts().next().is_some();
     while has_more {
         let chunk: Vec<_> = fleet.agents(after).take(RECORDS_PER_YIELD).collect();
         chunk.iter().for_each(|agent| censuses.add(agent));
-        (after, has_more) = (chunk.last().map(|agent| agent.uid), chunk.len() == RECORDS_PER_YIELD);
+        after = chunk.last().map(|agent| agent.uid);
+        has_more = chunk.len() == RECORDS_PER_YIELD;
         if has_more {
             tokio::task::yield_now().await;
         }
@@ -125,7 +128,8 @@ impl Duty {
     /// Plans all rollouts and proposes their moves. Returns the fleet time of the next check.
     async fn move_rollouts(&mut self, fleet: &Fleet, censuses: Vec<Census>, now: FleetTime) -> Option<FleetTime> {
         let time = Now { fleet_time: now, wall_time: fleet.agreed_wall_time(now), planning_since: self.started_at };
-        let (mut moves, mut checks) = (Vec::<RolloutMove>::new(), Vec::new());
+        let mut moves = Vec::<RolloutMove>::new();
+        let mut checks = Vec::new();
         for census in censuses {
             let decision = plan(&census, fleet.rollout_rules(), time);
             moves.extend(decision.rollout_move);

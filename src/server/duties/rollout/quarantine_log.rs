@@ -27,7 +27,8 @@ impl QuarantineTracker {
     /// Returns the quarantines that are new since the previous call, with their groups.
     fn take_new(&mut self, fleet: &Fleet, wall_time: WallTime) -> Vec<(Arc<str>, Quarantined)> {
         let previously_seen = self.seen.take();
-        let (mut seen, mut new) = (BTreeSet::new(), Vec::new());
+        let mut seen = BTreeSet::new();
+        let mut new = Vec::new();
         for group in fleet.groups(None) {
             for quarantine in fleet.quarantines(&group.name) {
                 // A quarantine that another group has inherited is not new.

@@ -26,12 +26,14 @@ pub(super) async fn find_outdated(fleet: &Fleet) -> Vec<&AgentRecord> {
         outdated.extend(tapped.filter(|it| !fleet.has_due_parts(it)).map(|it| (it.uid, &**it)));
         selectors.extend(group.temporary.iter().map(|it| it.part.selector.as_ref().unwrap_or(&group.selector)));
     }
-    let (mut after, mut has_more) = (None, !selectors.is_empty());
+    let mut after = None;
+    let mut has_more = !selectors.is_empty();
     let search = fleet.search_any(selectors);
     while has_more {
         let step = search.step(after, RECORDS_PER_YIELD);
         outdated.extend(step.agents.into_iter().filter(|it| !fleet.has_due_parts(it)).map(|it| (it.uid, &**it)));
-        (after, has_more) = (step.next, step.next.is_some());
+        after = step.next;
+        has_more = step.next.is_some();
         tokio::task::yield_now().await;
     }
     outdated.into_values().collect()

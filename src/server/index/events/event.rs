@@ -158,6 +158,7 @@ fn kind_of_change(before: Option<&IndexedAgent>, after: &IndexedAgent) -> Option
 pub fn encode(kind: LiveKind, at: WallTime, object: &impl Serialize) -> Arc<str> {
     // Serialization fails only for maps whose keys are not strings.
     let object = serde_json::to_string(object).unwrap_or_else(|_| "{}".to_owned());
-    let (kind, at) = (kind.as_str(), rfc3339(at));
+    let kind = kind.as_str();
+    let at = rfc3339(at);
     format!("event: {kind}\ndata: {{\"at\":\"{at}\",\"kind\":\"{kind}\",\"object\":{object}}}\n").into()
 }

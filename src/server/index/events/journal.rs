@@ -55,7 +55,8 @@ impl Journal {
             let later = entries.changed.split_off(end);
             (std::mem::replace(&mut entries.changed, later), entries.complete_from)
         };
-        let (mut first_indexes, mut change_count) = (BTreeMap::new(), 0);
+        let mut first_indexes = BTreeMap::new();
+        let mut change_count = 0;
         for (index, subject) in taken.into_iter().filter(|(index, _)| *index > from) {
             first_indexes.entry(subject).or_insert(index);
             change_count += 1;

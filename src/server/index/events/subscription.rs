@@ -106,7 +106,10 @@ impl Subscription {
         };
         live::count_resync(reason);
         self.deferred_event = None;
-        (self.batch_number, self.offset, self.lineage, self.resumed_index) = (end, 0, head.lineage, 0);
+        self.batch_number = end;
+        self.offset = 0;
+        self.lineage = head.lineage;
+        self.resumed_index = 0;
         let text = encode(LiveKind::Resync, wall_time, &json!({"reason": reason.as_str()}));
         Some(format!("{text}id: {head}\n\n"))
     }
@@ -132,7 +135,8 @@ impl Subscription {
         if self.offset < batch.events.len() {
             self.deferred_event = latest.cloned();
         } else {
-            (self.batch_number, self.offset) = (self.batch_number + 1, 0);
+            self.batch_number += 1;
+            self.offset = 0;
             chunk.extend(latest.map(|text| format!("{text}id: {}\n\n", batch.id)));
         }
         for (kind, count) in LiveKind::ALL.iter().zip(delivered).filter(|(_, count)| *count > 0) {

@@ -64,7 +64,8 @@ impl Archive {
         let destinations = traffic.destinations().into_iter();
         let destinations = destinations.map(|(name, sums)| (Subject::Destination(name), sums.rates()));
         let edges = traffic.edges.clone().into_iter().map(|((from, to), sums)| (Subject::Edge(from, to), sums.rates()));
-        let (mut lacks_room, refused) = ([false; 4], self.beyond_shares(traffic, tiers, now));
+        let mut lacks_room = [false; 4];
+        let refused = self.beyond_shares(traffic, tiers, now);
         let subjects = fleet.into_iter().chain(groups).chain(destinations).chain(edges);
         for (subject, rates) in subjects.filter(|(subject, _)| !refused.contains(subject)) {
             let kind = subject.kind();
@@ -83,11 +84,13 @@ impl Archive {
     fn beyond_shares(&mut self, traffic: &Traffic, tiers: &Tiers, now: WallTime) -> BTreeSet<Subject> {
         let edges = traffic.edges.keys().map(|(from, to)| Subject::Edge(Arc::clone(from), Arc::clone(to)));
         let new = Vec::from_iter(edges.filter(|edge| !self.series.contains_key(edge)));
-        let (mut refused, mut crowded) = (BTreeSet::new(), BTreeSet::new());
+        let mut refused = BTreeSet::new();
+        let mut crowded = BTreeSet::new();
         if new.is_empty() {
             return refused;
         }
-        let (mut shares, mut owners) = (SERIES_MAX.map(|max| Shares::new(max, SHARE_PERCENT)), BTreeMap::new());
+        let mut shares = SERIES_MAX.map(|max| Shares::new(max, SHARE_PERCENT));
+        let mut owners = BTreeMap::new();
         for edge in self.series.keys().chain(&new) {
             let Subject::Edge(from, to) = edge else { continue };
             let Some(quota_key) = tiers.quota_key(from) else { break };

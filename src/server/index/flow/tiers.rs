@@ -116,7 +116,8 @@ impl Tiers {
         PerSignal::from_fn(|signal| {
             let mut total = Rates::default();
             for (name, sums) in &traffic.groups {
-                let (rates, inflow) = (sums[signal].rates, inflows.get(name).map_or(0.0, |inflow| inflow[signal].sent));
+                let rates = sums[signal].rates;
+                let inflow = inflows.get(name).map_or(0.0, |inflow| inflow[signal].sent);
                 total += Rates { accepted: (rates.accepted - inflow).max(0.0), sent: rates.sent - inflow, ..rates };
             }
             Rates { sent: total.sent.max(0.0), ..total }

@@ -35,7 +35,8 @@ fn all_count_since(rollout: &Rollout) -> Option<WallTime> {
     if rollout.from.as_ref().is_some_and(|from| from.counts_volume()) {
         return Some(rollout.started_at);
     }
-    let (settled_at, changed_at) = (rollout.settled_at?, rollout.changed_at_fleet);
+    let settled_at = rollout.settled_at?;
+    let changed_at = rollout.changed_at_fleet;
     Some(rollout.changed_at + settled_at.ms_since(changed_at) - changed_at.ms_since(settled_at))
 }
 
@@ -50,7 +51,8 @@ pub async fn gather<F: Future<Output = Option<Answer>>>(
         fleet.nodes().map(|node| (node.id, node.live)).partition(|(_, is_live)| *is_live);
     let calls: Vec<_> =
         live.iter().map(|(node, _)| ask(*node, Question::Volume { windows: windows.clone(), now })).collect();
-    let (mut sum, mut missing) = (Tallies::new(), Vec::from_iter(dead.into_iter().map(|(node, _)| node)));
+    let mut sum = Tallies::new();
+    let mut missing = Vec::from_iter(dead.into_iter().map(|(node, _)| node));
     for ((node, _), answer) in live.into_iter().zip(join_all(calls).await) {
         missing.extend((!matches!(answer, Some(Answer::Volume(_, true)))).then_some(node));
         if let Some(Answer::Volume(tallies, _)) = answer {

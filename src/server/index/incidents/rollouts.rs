@@ -68,7 +68,8 @@ fn change_in(fleet: &Fleet, group: &str, release: &ReleaseRef) -> Option<String>
 }
 
 fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Alert {
-    let (name, release) = (&group.name, group.assigned.as_ref().unwrap_or(&quarantine.release));
+    let name = &group.name;
+    let release = group.assigned.as_ref().unwrap_or(&quarantine.release);
     // A group can inherit a quarantine, so the rollout that caused it may be that of another group.
     let is_cause = |rollout: &&Arc<Rollout>| rollout.to.id == quarantine.release.id && rollout.gate.is_some();
     let cause = latest(fleet, name).filter(is_cause).or_else(|| fleet.rollouts(None).find(is_cause));
@@ -101,12 +102,14 @@ fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Alert {
 
 /// Returns the alert of a pause, unless the pause only waits for the end of an outage that has an alert of its own.
 fn paused(context: &AlertContext<'_>, rollout: &Rollout) -> Option<Alert> {
-    let (fleet, group) = (&context.index.fleet, &rollout.group);
+    let fleet = &context.index.fleet;
+    let group = &rollout.group;
     let is_losing = context.figures.losses.keys().any(|place| place.group == *group);
     if is_losing && verdict(rollout) == Some(Verdict::Backend) {
         return None;
     }
-    let (name, counts) = (release_name(fleet, group, &rollout.to), rollout.progress.counts);
+    let name = release_name(fleet, group, &rollout.to);
+    let counts = rollout.progress.counts;
     let summary = change_in(fleet, group, &rollout.to);
     let paused = Alert {
         title: format!("A gate has paused {group} {name}").into(),
@@ -141,8 +144,10 @@ fn paused(context: &AlertContext<'_>, rollout: &Rollout) -> Option<Alert> {
 
 /// Returns an alert if a group of several teams has left some of them out of its revision.
 fn left_out(fleet: &Fleet, group: &Group) -> Option<Alert> {
-    let (rollout, first) = (latest(fleet, &group.name)?, fleet.teams_left_out(group).next()?);
-    let (name, teams) = (release_name(fleet, &group.name, &rollout.to), fleet.teams_left_out(group).count());
+    let rollout = latest(fleet, &group.name)?;
+    let first = fleet.teams_left_out(group).next()?;
+    let name = release_name(fleet, &group.name, &rollout.to);
+    let teams = fleet.teams_left_out(group).count();
     let teams = if teams == 1 { "a team".to_owned() } else { format!("{teams} teams") };
     Some(Alert {
         title: format!("{} could not roll out {name} to {teams}", group.name).into(),

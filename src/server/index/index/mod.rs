@@ -302,11 +302,6 @@ impl AgentIndex {
         self.shown.by_group.get(group).copied().unwrap_or(0)
     }
 
-    /// Iterates over the names of the groups that have members.
-    pub fn groups_with_members(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.shown.by_group.into_iter().map(|(name, _)| name)
-    }
-
     /// Returns the numbers of agents by group and standing.
     pub fn count_standings(&self) -> impl Iterator<Item = (Option<&Arc<str>>, Standing, usize)> {
         self.shown.by_standing.into_iter().map(|((group, standing), count)| (group.as_ref(), *standing, *count))

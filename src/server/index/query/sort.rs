@@ -107,7 +107,8 @@ impl Order {
         let touch = |agent: &&IndexedAgent| {
             if reads_names { agent.name(self.role).bytes().next().map_or(0, usize::from) } else { 0 }
         };
-        let (lowest, highest) = (after.map_or(0, SortKey::abbreviation), Cell::new(u128::MAX));
+        let lowest = after.map_or(0, SortKey::abbreviation);
+        let highest = Cell::new(u128::MAX);
         let candidates =
             agents.filter(|agent| self.abbreviation(agent).is_none_or(|it| (lowest..=highest.get()).contains(&it)));
         for agent in prefetched(candidates, touch) {

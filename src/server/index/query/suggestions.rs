@@ -43,7 +43,8 @@ pub fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> Vec<Sugg
     }
     if let Some((key, part)) = text.split_once('=') {
         let key = key.trim_end_matches('!').trim();
-        let (column, part) = (Column::named(key), part.trim_matches([' ', '"', '=', '~']).to_lowercase());
+        let column = Column::named(key);
+        let part = part.trim_matches([' ', '"', '=', '~']).to_lowercase();
         let values = agents.filter_map(|agent| column.value(agent, filter.role));
         let mut histogram = Histogram::new();
         for value in values.filter(|value| contains_ignoring_case(value, &part)) {
@@ -84,7 +85,9 @@ fn version_bounds(key: &str, relation: Relation, versions: &Histogram<'_>, part:
     let suggestions = bounds.into_iter().filter_map(|(bound, _)| {
         let matching = versions.iter().filter(|(version, _)| relation.holds(version, bound));
         let count: usize = matching.map(|(_, count)| count).sum();
-        let (key, operator, value) = (key.to_owned(), Some(relation.to_string()), bound.to_string());
+        let key = key.to_owned();
+        let operator = Some(relation.to_string());
+        let value = bound.to_string();
         (count > 0).then_some(Suggestion::Value { key, operator, value, count })
     });
     suggestions.take(ITEMS_MAX).collect()

@@ -59,7 +59,9 @@ impl Dictionary {
     /// Prepares the search for patterns whose waypoints have this base. It is fastest if most of them are in order.
     pub(super) fn new(mut patterns: Vec<Arc<Pattern>>, base: u64) -> Self {
         patterns.sort_by(|a, b| (&a.bytes, &a.reference).cmp(&(&b.bytes, &b.reference)));
-        let (mut waypoints, mut shorter, mut prefixes) = (HashMap::default(), Vec::new(), Vec::<usize>::new());
+        let mut waypoints = HashMap::default();
+        let mut shorter = Vec::new();
+        let mut prefixes = Vec::<usize>::new();
         for (index, pattern) in patterns.iter().enumerate() {
             while prefixes.pop_if(|it| !pattern.bytes.starts_with(&patterns[*it].bytes)).is_some() {}
             shorter.push(prefixes.last().copied());
@@ -80,7 +82,8 @@ impl Dictionary {
     /// Iterates over the positions at which patterns begin, in order, each with the index of the longest one.
     pub(super) fn find<'a>(&'a self, text: &'a [u8]) -> impl Iterator<Item = (usize, usize)> {
         // The hashes of the text from some earlier position up to `start`, `start + 1` and so on.
-        let (mut hashes, mut start) = (VecDeque::new(), 0);
+        let mut hashes = VecDeque::new();
+        let mut start = 0;
         self.beginnings.find_overlapping_iter(text).filter_map(move |beginning| {
             hashes.drain(..hashes.len().min(beginning.start() - start));
             start = beginning.start();
@@ -94,13 +97,15 @@ impl Dictionary {
             count_step();
             hashes.push_back(hashes.back().map_or(0, |hash| extended(*hash, text[hashes.len() - 1], self.base)));
         }
-        let (mut length, mut longest) = (0, None);
+        let mut length = 0;
+        let mut longest = None;
         for step in (0..=reach.ilog2()).rev().map(|bit| 1 << bit) {
             count_step();
             let Some(end) = hashes.get(length + step) else { continue };
             let hash = (end + MODULUS - product(hashes[0], self.powers[length + step])) % MODULUS;
             if let Some(pattern) = self.waypoints.get(&hash) {
-                (length, longest) = (length + step, *pattern);
+                length += step;
+                longest = *pattern;
             }
         }
         longest

@@ -74,7 +74,8 @@ impl Scrubber {
         for (id, (name, value)) in added {
             let reference: Arc<str> = format!("{REFERENCE_START}{name}}}").into();
             let pattern = |bytes: Vec<u8>, value_bytes| {
-                let (waypoints, reference) = (waypoints(&bytes, self.base), Arc::clone(&reference));
+                let waypoints = waypoints(&bytes, self.base);
+                let reference = Arc::clone(&reference);
                 (bytes.len() >= PATTERN_BYTES_MIN)
                     .then(|| Arc::new(Pattern { bytes, value: id, value_bytes, reference, waypoints }))
             };
@@ -107,7 +108,8 @@ impl Scrubber {
             return None;
         }
         found.sort_by_key(|(range, _)| (range.start, usize::MAX - range.end));
-        let (mut scrubbed, mut copied_to) = (Vec::with_capacity(text.len()), 0);
+        let mut scrubbed = Vec::with_capacity(text.len());
+        let mut copied_to = 0;
         for (range, Pattern { reference, .. }) in found {
             if range.start >= copied_to {
                 scrubbed.extend([&text[copied_to..range.start], reference.as_bytes()].concat());
@@ -156,7 +158,8 @@ impl Search {
         value_bytes_min: usize,
         is_sought: impl Fn(ValueId) -> bool,
     ) -> Option<usize> {
-        let (mut next, mut passed) = (Some(longest), Vec::new());
+        let mut next = Some(longest);
+        let mut passed = Vec::new();
         while let Some(index) = next {
             count_step();
             if let Some(known) = self.sought.get(&(value_bytes_min, form, index)) {

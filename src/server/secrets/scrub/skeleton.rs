@@ -21,7 +21,8 @@ pub(super) fn locate<'a>(text: &[u8], ranges: impl Iterator<Item = &'a mut Range
         return;
     }
     let mut sources: BTreeMap<_, _> = ranges.iter().flat_map(|it| [(it.start, 0..0), (it.end - 1, 0..0)]).collect();
-    let (mut wanted, mut index) = (sources.iter_mut().peekable(), 0);
+    let mut wanted = sources.iter_mut().peekable();
+    let mut index = 0;
     visit(text, |_, source| {
         if let Some((_, place)) = wanted.next_if(|(wanted, _)| **wanted == index) {
             *place = source;

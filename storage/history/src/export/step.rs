@@ -267,7 +267,8 @@ impl Exporter {
     ) -> io::Result<(u64, Vec<SpooledEvent>)> {
         let mut latest: BTreeMap<(InstanceUid, EventKind), SpooledEvent> = BTreeMap::new();
         let mut upto = cursors.latest;
-        let (mut examined, mut bytes) = (0, 0);
+        let mut examined = 0;
+        let mut bytes = 0;
         while examined < self.limits.latest_events && bytes < self.limits.bytes {
             let page = spool.read(stream.id, upto, self.limits.events, self.limits.bytes)?;
             let page_start = upto;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use ampora_fleet::records::AuditRecord;
+use ampora_fleet::records::{AuditRecord, AuditSubject};
 use ampora_time::{DeadlineTime, WallTime};
 use serde_json::Value;
 use tokio_postgres::Row;
@@ -153,7 +153,8 @@ pub async fn audit(connection: &mut PooledConnection, query: &AuditQuery) -> Res
     let (at, lineage, seq) = query.below.unwrap_or((WallTime::MAX, u128::MAX, u64::MAX));
     let since = days::to_system_time(query.since.unwrap_or_default());
     let until = days::to_system_time(query.until.unwrap_or(WallTime::MAX));
-    let (at, lineage) = (days::to_system_time(at), uuid::Uuid::from_u128(lineage));
+    let at = days::to_system_time(at);
+    let lineage = uuid::Uuid::from_u128(lineage);
     let seq = bigint(seq).unwrap_or(i64::MAX);
     let limit = i64::from(query.limit).min(PAGE_MAX as i64);
     let parameters: [Parameter<'_>; 9] = [
@@ -180,7 +181,8 @@ SELECT hash FROM audit_events WHERE lineage = $1 AND seq = $2 ORDER BY at DESC L
 /// # Errors
 /// Fails if the query fails.
 pub async fn hash_of(connection: &mut PooledConnection, lineage: u128, seq: u64) -> Result<Option<[u8; 32]>, Error> {
-    let (lineage, seq) = (uuid::Uuid::from_u128(lineage), bigint(seq)?);
+    let lineage = uuid::Uuid::from_u128(lineage);
+    let seq = bigint(seq)?;
     let parameters: [Parameter<'_>; 2] = [(&lineage, Type::UUID), (&seq, Type::INT8)];
     let tx = connection.begin(Purpose::Read).await?;
     let rows = tx.query("audit_hash", SELECT_HASH, &parameters).await?;
@@ -215,6 +217,7 @@ fn record_from_row(row: &Row) -> Result<(u128, AuditRecord), Error> {
         previous: hash(12)?,
         hash: hash(13)?,
         team: None,
+        subject: AuditSubject::default(),
     };
     Ok((lineage.as_u128(), record))
 }

@@ -123,7 +123,8 @@ async fn try_write(
 /// defines today.
 fn missing_days(existing_partitions: &Partitions, events: &[SpooledEvent], kept_days: u64) -> BTreeSet<Day> {
     let today = Day::of(existing_partitions.now);
-    let (oldest, newest) = (today.before(kept_days.max(1)), today.after(AHEAD_DAYS));
+    let oldest = today.before(kept_days.max(1));
+    let newest = today.after(AHEAD_DAYS);
     let times = events.iter().map(|spooled| spooled.event.at);
     // if there is no partition at all, create one for today, which also takes events of other days
     let now = existing_partitions.is_empty().then_some(existing_partitions.now);

@@ -120,7 +120,8 @@ impl<'a> Rows<'a> {
         lineage: u64,
         agents: &BTreeMap<InstanceUid, BTreeMap<EventKind, usize>>,
     ) -> Self {
-        let (events, node) = (batch.events, batch.stream.node);
+        let events = batch.events;
+        let node = batch.stream.node;
         let mut rows = Self::default();
         for (agent, kinds) in agents {
             let newest = kinds.values().max_by_key(|index| rank(&events[**index]));
@@ -155,7 +156,8 @@ impl<'a> Rows<'a> {
 fn state_json(batch: &Batch<'_>, bodies: &BatchBodies<'_>, lineage: u64, kinds: &BTreeMap<EventKind, usize>) -> String {
     let mut state = String::from("{");
     for (kind, index) in kinds {
-        let (spooled, stream) = (&batch.events[*index], batch.stream);
+        let spooled = &batch.events[*index];
+        let stream = batch.stream;
         let event = &spooled.event;
         let comma = if state.len() > 1 { "," } else { "" };
         let _ = write!(

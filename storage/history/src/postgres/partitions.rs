@@ -122,7 +122,8 @@ impl Partitions {
 
     /// Returns whether a partition overlaps a day.
     fn overlaps(&self, day: Day) -> bool {
-        let (from, to) = (day.start(), day.after(1).start());
+        let from = day.start();
+        let to = day.after(1).start();
         self.ranges.iter().any(|range| range.from < to && from < range.to)
     }
 }
@@ -177,7 +178,8 @@ async fn ensure_day(connection: &mut PooledConnection, day: Day) -> Result<bool,
         return Ok(false);
     }
     // create the table separately and then attach it, which does not block reads and writes
-    let (name, next) = (day.partition_name(), day.after(1));
+    let name = day.partition_name();
+    let next = day.after(1);
     let sql = format!(
         "CREATE TABLE {name} (LIKE agent_status_history INCLUDING DEFAULTS INCLUDING STORAGE); \
          ALTER TABLE agent_status_history ATTACH PARTITION {name} \

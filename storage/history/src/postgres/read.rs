@@ -42,7 +42,8 @@ pub async fn history(connection: &mut PooledConnection, query: &Query) -> Result
     let before = query.until.unwrap_or(WallTime::MAX);
     let before = before.min(below.at + 1);
     let since = days::to_system_time(query.since.unwrap_or_default());
-    let (before, below_at) = (days::to_system_time(before), days::to_system_time(below.at));
+    let before = days::to_system_time(before);
+    let below_at = days::to_system_time(below.at);
     let stream = uuid::Uuid::from_u128(below.stream.0);
     let seq = bigint(below.seq).unwrap_or(i64::MAX);
     // allow one extra item, from which the caller learns whether another page follows
@@ -155,7 +156,8 @@ pub async fn fleet_at(
 ) -> Result<(Vec<AgentSnapshot>, Option<InstanceUid>), Error> {
     let limit = usize::from(limit).min(PAGE_MAX + 1);
     let after = after.unwrap_or(InstanceUid::nil());
-    let (time, rows_max) = (days::to_system_time(time), limit as i64);
+    let time = days::to_system_time(time);
+    let rows_max = limit as i64;
     let parameters: [Parameter<'_>; 3] = [(&after, Type::UUID), (&rows_max, Type::INT8), (&time, Type::TIMESTAMPTZ)];
     let tx = connection.begin(Purpose::Read).await?;
     let rows = tx.query("fleet_at", SELECT_FLEET_AT, &parameters).await?;

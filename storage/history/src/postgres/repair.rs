@@ -64,7 +64,8 @@ impl<'a> BatchBodies<'a> {
 
     /// Returns the index of a body that the server rejects.
     async fn find_rejected_body(&self, connection: &mut PooledConnection) -> Result<Option<usize>, Error> {
-        let (mut from, mut to) = (0, self.events.len());
+        let mut from = 0;
+        let mut to = self.events.len();
         if self.server_accepts(connection, from, to).await? {
             return Ok(None);
         }
@@ -82,7 +83,8 @@ impl<'a> BatchBodies<'a> {
     async fn server_accepts(&self, connection: &mut PooledConnection, from: usize, to: usize) -> Result<bool, Error> {
         let bodies: Vec<_> = (from..to).map(|index| Jsonb(self.body_at_event_time(index))).collect();
         let tx = connection.begin(Purpose::Write).await?;
-        let (sql, parameter) = ("SELECT cardinality($1)", (&bodies as _, Type::JSONB_ARRAY));
+        let sql = "SELECT cardinality($1)";
+        let parameter = (&bodies as _, Type::JSONB_ARRAY);
         match tx.query("probe", sql, &[parameter]).await {
             Ok(_) => Ok(true),
             Err(error) if error.is_data_error() => Ok(false),

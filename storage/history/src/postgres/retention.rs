@@ -104,7 +104,8 @@ pub async fn sweep(
     let oldest = Day::of(now).before(periods.history_days);
     drop_partitions(connection, lease_fence, &existing, oldest, &mut counts).await?;
     let cutoff = |days: u64| now - days.saturating_mul(days::DAY_MS);
-    let (history_cutoff, audit_cutoff) = (cutoff(periods.history_days), cutoff(periods.audit_days));
+    let history_cutoff = cutoff(periods.history_days);
+    let audit_cutoff = cutoff(periods.audit_days);
     let cursor_cutoff = cutoff(periods.history_days.saturating_add(CURSOR_EXTRA_DAYS));
     let steps = [
         (DELETE_AGENTS, history_cutoff, &mut counts.agents),
@@ -126,7 +127,8 @@ async fn delete(
     sql: &str,
     before: WallTime,
 ) -> Result<u64, Error> {
-    let (before, rows_max) = (days::to_system_time(before), ROWS_MAX.cast_signed());
+    let before = days::to_system_time(before);
+    let rows_max = ROWS_MAX.cast_signed();
     let tx = begin_fenced(connection, lease_fence).await?;
     let parameters: [Parameter<'_>; 2] = [(&before, Type::TIMESTAMPTZ), (&rows_max, Type::INT8)];
     let deleted = tx.execute("retention", sql, &parameters).await?;

@@ -120,7 +120,8 @@ fn has_key(body: &str, key: &str) -> bool {
 /// Returns whether JSONB can store the text, as far as a scan of its bytes shows. The server checks the syntax.
 fn is_jsonb_compatible(json: &str) -> bool {
     let bytes = json.as_bytes();
-    let (mut at, mut depth) = (0, 0_usize);
+    let mut at = 0;
+    let mut depth = 0_usize;
     while let Some(byte) = bytes.get(at) {
         at = match byte {
             b'"' => match string_end(bytes, at + 1) {

@@ -50,7 +50,8 @@ impl Draft {
     /// Indexes the records of a file, up to the first one that is incomplete or damaged.
     pub(super) fn recover(file: Arc<dyn SpoolFile>) -> io::Result<Self> {
         let mut draft = Self::new(file, true);
-        let (index, mut offset) = (draft.index.get_mut(), 0);
+        let index = draft.index.get_mut();
+        let mut offset = 0;
         while let Some((record, span)) = Record::read_at(&*draft.file, offset)? {
             match record {
                 Record::Document(document) => drop(index.documents.insert(document.hash, span)),
@@ -70,7 +71,9 @@ impl Draft {
     pub(super) fn append(&self, events: &[Numbered<'_>]) -> io::Result<()> {
         self.cut_tail()?;
         let base = self.summary().record_bytes;
-        let (mut out, mut entries, mut documents) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let mut out = Vec::new();
+        let mut entries = Vec::new();
+        let mut documents = BTreeMap::new();
         for &(seq, event, document) in events {
             if let Some(document) = document
                 && !documents.contains_key(&document.hash)
@@ -95,7 +98,8 @@ impl Draft {
 
     /// Forgets the events after `seq`, and all other bytes that follow the last remaining event.
     pub(super) fn discard_after(&self, seq: u64) {
-        let (mut index, mut summary) = (self.index.write(), Summary::default());
+        let mut index = self.index.write();
+        let mut summary = Summary::default();
         index.entries.retain(|entry| entry.seq <= seq);
         index.entries.iter().for_each(|entry| summary.add(entry));
         index.documents.retain(|_, span| {
@@ -124,7 +128,8 @@ impl Draft {
         self.has_tail.store(true, Ordering::Relaxed);
         self.index.write().entries.sort_unstable();
         let index = self.index.read();
-        let (mut out, mut offset) = (Vec::new(), u64::from(index.summary.record_bytes));
+        let mut out = Vec::new();
+        let mut offset = u64::from(index.summary.record_bytes);
         for entries in index.entries.chunks(ROWS_PER_WRITE) {
             entries.iter().for_each(|entry| entry.put_row(&mut out));
             self.file.write(offset, &out)?;

@@ -43,8 +43,11 @@ pub(super) struct Name {
 
 impl Name {
     pub(super) fn file_name(&self) -> String {
-        let (ordinal, seq, stream) = (self.ordinal, self.first_seq, self.stream);
-        let (id, node) = (stream.id, stream.node.0);
+        let ordinal = self.ordinal;
+        let seq = self.first_seq;
+        let stream = self.stream;
+        let id = stream.id;
+        let node = stream.node.0;
         format!("{ordinal:08x}-{seq:012x}-{id}-{node:x}.seg")
     }
 
@@ -323,7 +326,8 @@ impl<'a> Fields<'a> {
     }
 
     fn span(&mut self) -> Option<Span> {
-        let (offset, bytes) = (self.u32()?, self.u32()?);
+        let offset = self.u32()?;
+        let bytes = self.u32()?;
         Some(Span { offset, bytes })
     }
 

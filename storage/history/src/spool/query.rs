@@ -73,7 +73,8 @@ impl Spool {
         let kinds: Vec<_> = kinds.chain(query.kinds.is_empty().then_some(None)).collect();
         let flushed = self.flushed();
         let names = self.names(&|segment| {
-            let (oldest_at, newest_at) = (segment.live_oldest_at, segment.summary.newest_at);
+            let oldest_at = segment.live_oldest_at;
+            let newest_at = segment.summary.newest_at;
             segment.is_loaded
                 && query.since.is_none_or(|since| newest_at >= since)
                 && query.until.is_none_or(|until| oldest_at < until)

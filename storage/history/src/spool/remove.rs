@@ -112,7 +112,8 @@ impl Spool {
         let Some(reader) = self.reader(name)? else {
             return Ok(0);
         };
-        let (summary, hidden) = (reader.segment.summary, reader.segment.hidden);
+        let summary = reader.segment.summary;
+        let hidden = reader.segment.hidden;
         let mut live = Summary::default();
         if hidden.upto_seq < name.first_seq && hidden.before <= summary.oldest_at {
             live = summary;
@@ -123,7 +124,8 @@ impl Spool {
             self.delete(writer, name)?;
         }
         self.update(name, |segment| {
-            (segment.live_events, segment.live_oldest_at) = (live.events, live.oldest_at);
+            segment.live_events = live.events;
+            segment.live_oldest_at = live.oldest_at;
         });
         Ok(reader.segment.live_events.saturating_sub(live.events).into())
     }
@@ -177,7 +179,8 @@ impl Spool {
 
     /// Replaces a segment by a copy of some of its events. Returns how many of them were intact.
     fn replace(&self, writer: &mut WriteState, reader: &Reader, kept: &[Entry]) -> io::Result<u32> {
-        let (name, draft) = (reader.segment.name, self.copy(reader, kept)?);
+        let name = reader.segment.name;
+        let draft = self.copy(reader, kept)?;
         let summary = draft.summary();
         if summary.events == 0 {
             self.directory.remove(REWRITE_FILE)?;

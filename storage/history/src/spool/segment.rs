@@ -134,7 +134,8 @@ impl Reader {
 
     /// Returns the live events of an agent, sorted by kind and time. With `kind`, returns only those of that kind.
     pub(super) fn find(&self, agent: InstanceUid, kind: Option<EventKind>) -> io::Result<Vec<Entry>> {
-        let (wanted, mut found) = ((agent, kind), Vec::new());
+        let wanted = (agent, kind);
+        let mut found = Vec::new();
         let key = |entry: &Entry| (entry.agent, kind.map(|_| entry.kind));
         if self.segment.draft.is_some() {
             self.for_each(&mut |_, entry| found.extend((key(entry) == wanted).then_some(*entry)))?;
@@ -161,7 +162,8 @@ impl Reader {
 
     /// Returns the rows of a table from the first one that may be `key` or greater. A damaged row may be anything.
     fn search(&self, offset: u64, row_bytes: usize, rows: u32, key: &[u8]) -> io::Result<Range<u32>> {
-        let (mut low, mut high) = (0, rows);
+        let mut low = 0;
+        let mut high = rows;
         while low < high {
             let middle = low.midpoint(high);
             let row = self.read(offset + u64::from(middle) * row_bytes as u64, row_bytes)?;

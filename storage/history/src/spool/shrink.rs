@@ -107,7 +107,8 @@ impl Spool {
         let mut writer = self.writer.lock();
         self.retry_loading(&mut writer);
         let exceeds = |state: &ShrinkState| {
-            let (segments, segments_max) = (self.segments.read().len(), self.limits.segments_max);
+            let segments = self.segments.read().len();
+            let segments_max = self.limits.segments_max;
             let is_started = !matches!(state, ShrinkState::Idle);
             let target = |max: u64| max - u64::from(is_started) * (max / 8);
             self.disk_bytes() > target(bytes_max) || segments as u64 > target(segments_max as u64)
@@ -203,7 +204,8 @@ impl Spool {
             if !exceeds() {
                 break;
             }
-            let (name, last_seq) = (segment.name, segment.summary.last_seq);
+            let name = segment.name;
+            let last_seq = segment.summary.last_seq;
             let sent = writer.sent(name.stream.id);
             if sent.is_any_in_flight(name.first_seq, last_seq) {
                 continue;

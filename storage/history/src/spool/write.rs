@@ -116,7 +116,8 @@ impl Spool {
             let summary = draft.summary();
             self.update(name, |segment| {
                 segment.summary = summary;
-                (segment.live_events, segment.live_oldest_at) = (summary.events, summary.oldest_at);
+                segment.live_events = summary.events;
+                segment.live_oldest_at = summary.oldest_at;
             });
             // If the tail cannot be cut now, the next append tries again.
             if let Err(error) = draft.cut_tail().and(self.recount(writer, name)) {

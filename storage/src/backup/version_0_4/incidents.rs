@@ -10,7 +10,6 @@ use ampora_time::WallTime;
 use super::layouts::Input;
 use crate::codec::CodecError;
 
-#[expect(clippy::wildcard_enum_match_arm, reason = "no other notice told of an incident")]
 pub(super) fn incident(input: &mut Input<'_>) -> Result<Incident, CodecError> {
     let id = input.read()?;
     let mut alert = alert(input)?;

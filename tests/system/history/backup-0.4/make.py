@@ -206,7 +206,8 @@ def apply_directory(tokens):
             text = f"selector: role=guarded-{number}\npriority: {priority}\napproval: always\n"
             (directory / f"guarded-by-approval-{number:02}.yaml").write_text(text)
         ampora("apply", "-f", "fleet", "--source", "git", "--commit", "0123abc", *options)
-    ampora("groups", "put", "guarded-by-approval-00", "--priority", "3", "--token", tokens["bob"], may_fail=True)
+    ampora("groups", "put", "guarded-by-approval-00", "--priority", "3", "--comment", "by hand", "--token",
+           tokens["bob"], may_fail=True)
     request = json.loads(rest("change-requests"))["items"][0]["id"]
     ampora("rollouts", "reject", request, "--comment", "not now", "--token", tokens["ada"])
 

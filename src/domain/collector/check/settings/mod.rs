@@ -185,7 +185,8 @@ fn is_literal_key(key: &str) -> bool {
 
 /// Says what a value must be, unless it is that. The caller has dealt with lists and maps that are expected.
 fn unmet_requirement(node: &YamlNode, expected: &SettingType) -> Option<String> {
-    let (scalar, text) = (Scalar::of(node), node.text().unwrap_or_default());
+    let scalar = Scalar::of(node);
+    let text = node.text().unwrap_or_default();
     let is_string = scalar == Some(Scalar::String);
     if !expected.values.is_empty() {
         // Many components ignore the case of such values, and some also accept the number of a constant.

@@ -77,7 +77,8 @@ impl Fleet {
             let fails_again = update.config.as_ref().is_some_and(|report| report.status == ConfigStatus::Failed);
             if is_new && !fails_again && update.sent_hash.is_some() && agent.config.failed_hash == update.sent_hash {
                 let config = Arc::make_mut(&mut agent.config);
-                (config.failed_hash, config.error) = (None, Arc::default());
+                config.failed_hash = None;
+                config.error = Arc::default();
             }
         }
         let keeps_files = update.sent_hash.is_none() || update.sent_hash == before.running_hash();
@@ -144,7 +145,8 @@ impl Fleet {
         let rollout_history = Arc::make_mut(&mut agent.rollout_history);
         rollout_history.is_unverified = false;
         if unexpected.is_some() {
-            (rollout_history.release, rollout_history.attempt) = (settled, None);
+            rollout_history.release = settled;
+            rollout_history.attempt = None;
             rollout_history.is_native &= settled.is_some();
         }
         let latest = group.and_then(|group| self.rollout(group.rollout?));
@@ -208,7 +210,8 @@ impl Fleet {
         before: &AgentRecord,
     ) -> bool {
         let rollout = if let Basis::Rollout(id) = basis { Some(id) } else { None };
-        let (has_it, attempt) = (agent.rollout_history.release == Some(release), agent.attempt());
+        let has_it = agent.rollout_history.release == Some(release);
+        let attempt = agent.attempt();
         let is_made_by =
             |id: RolloutId| self.rollout(id).zip(attempt).is_some_and(|(it, attempt)| it.has_made(attempt));
         let is_return = attempt
@@ -235,7 +238,8 @@ impl Fleet {
         let rollout_history = Arc::make_mut(&mut agent.rollout_history);
         rollout_history.release = Some(release);
         if group.is_some() {
-            (rollout_history.group, rollout_history.is_native) = (group, false);
+            rollout_history.group = group;
+            rollout_history.is_native = false;
         }
         // An agent that is sent back from a withdrawn rollout keeps that attempt, so that the rollback can count it.
         let is_withdrawn = rollout_history.attempt.as_ref().is_some_and(|attempt| self.is_rolling_back(attempt));
@@ -247,7 +251,7 @@ impl Fleet {
                 rollback_target,
                 offered_at: now,
                 confirmed_at: None,
-                bad_health: self.health_at_offer(now, before),
+                bad_health: Self::health_at_offer(now, before),
                 timed_out_at: None,
                 failure: None,
             });
@@ -308,8 +312,11 @@ impl Fleet {
             return None;
         }
         let release = &self.releases.get(&stored.release)?.reference;
-        let (hash, mut attempt) = (agent.hash_of(release), stored.clone());
-        let (config, is_confirmed, is_unhealthy) = (&agent.config, agent.runs(release), agent.is_unhealthy());
+        let hash = agent.hash_of(release);
+        let mut attempt = stored.clone();
+        let config = &agent.config;
+        let is_confirmed = agent.runs(release);
+        let is_unhealthy = agent.is_unhealthy();
         attempt.confirmed_at = attempt.confirmed_at.or(is_confirmed.then_some(now));
         if is_confirmed && !is_unhealthy {
             attempt.failure.take_if(|failure| failure.gate == Gate::Failed);
@@ -323,9 +330,9 @@ impl Fleet {
         if has_failed && config.reported() == Some(hash) && may_recover {
             attempt.timed_out_at = attempt.timed_out_at.or(Some(now)).filter(|_| is_unhealthy);
         } else if has_failed {
-            self.fail(&mut attempt, agent, hash, Gate::Failed, now);
-        } else if is_watched && self.keeps_exiting(&attempt, agent) {
-            self.fail(&mut attempt, agent, hash, Gate::Unhealthy, now);
+            Self::fail(&mut attempt, agent, hash, Gate::Failed, now);
+        } else if is_watched && Self::keeps_exiting(&attempt, agent) {
+            Self::fail(&mut attempt, agent, hash, Gate::Unhealthy, now);
         }
         (attempt != *stored).then_some(attempt)
     }
@@ -391,7 +398,7 @@ impl Fleet {
         if let Some((_, gate)) = due {
             let release = self.releases.get(&attempt.release);
             let hash = release.map_or(ConfigHash([0; 32]), |release| before.hash_of(&release.reference));
-            self.fail(attempt, &before, hash, gate, cx.fleet_time);
+            Self::fail(attempt, &before, hash, gate, cx.fleet_time);
             self.put_followed_agent(cx, &before, agent);
         }
     }
@@ -411,7 +418,8 @@ impl Fleet {
             let mut agent = (*before).clone();
             let rollback_target = self.rollback_target_of(&agent);
             let rollout_history = Arc::make_mut(&mut agent.rollout_history);
-            (rollout_history.release, rollout_history.attempt) = (rollback_target, None);
+            rollout_history.release = rollback_target;
+            rollout_history.attempt = None;
             self.put_followed_agent(cx, &before, agent);
         }
     }

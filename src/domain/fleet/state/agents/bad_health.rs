@@ -47,8 +47,10 @@ impl Fleet {
 
     /// Returns the fleet time at which an attempt fails if the agent stays as it is, and the gate that then counts it.
     pub fn fails_at(&self, agent: &AgentRecord, attempt: &Attempt) -> Option<(FleetTime, Gate)> {
-        let (rules, BadHealth { past_ms, since, episodes, .. }) = (self.rollout_rules(), attempt.bad_health);
-        let (ill_ms, start_ms) = (rules.unhealthy_limit_ms(), rules.confirm_timeout_ms);
+        let rules = self.rollout_rules();
+        let BadHealth { past_ms, since, episodes, .. } = attempt.bad_health;
+        let ill_ms = rules.unhealthy_limit_ms();
+        let start_ms = rules.confirm_timeout_ms;
         let left_ms = match self.counted_condition(agent, &attempt.bad_health) {
             _ if attempt.failure.is_some() => return None,
             None | Some(Condition::Healthy) => return None,
@@ -73,13 +75,13 @@ impl Fleet {
 
     /// Returns `true` if bad health has begun too often. The planner decides that for ill components, because the
     /// control may have them too.
-    pub(super) fn keeps_exiting(&self, attempt: &Attempt, agent: &AgentRecord) -> bool {
+    pub(super) fn keeps_exiting(attempt: &Attempt, agent: &AgentRecord) -> bool {
         let has_ill_components = agent.health.as_ref().is_some_and(|health| health.components.names_components());
         attempt.bad_health.episodes >= EPISODES_MAX && agent.is_unhealthy() && !has_ill_components
     }
 
     /// Returns the bad health with which an attempt begins.
-    pub(super) fn health_at_offer(&self, now: FleetTime, agent: &AgentRecord) -> BadHealth {
+    pub(super) fn health_at_offer(now: FleetTime, agent: &AgentRecord) -> BadHealth {
         let initial = BadHealth { precedes_offer: agent.is_unhealthy(), ..BadHealth::default() };
         let illness_before = agent.health.as_ref().and_then(Health::illness);
         let is_timed = illness_before.is_none() && (agent.is_unhealthy() || agent.description.is_bridge());
@@ -95,7 +97,8 @@ impl Fleet {
         [before, agent]: [&AgentRecord; 2],
         is_confirmed: bool,
     ) {
-        let (was, is) = (self.counted_condition(before, it), self.counted_condition(agent, it));
+        let was = self.counted_condition(before, it);
+        let is = self.counted_condition(agent, it);
         // The first message of a process has its description.
         let is_first_health = update.health.is_some() && std::mem::take(&mut it.was_lost);
         let was_killed = is_first_health && update.description.is_some() && is == Some(Condition::Starting);
@@ -155,7 +158,7 @@ impl Fleet {
     }
 
     /// Forgets how often an agent that shuts down without an error has been unhealthy. The duration still counts.
-    pub(in crate::state) fn excuse_restart(&self, agent: &mut AgentRecord) {
+    pub(in crate::state) fn excuse_restart(agent: &mut AgentRecord) {
         let is_clean = agent.health.as_ref().is_none_or(|health| health.last_error.is_empty())
             || agent.condition() == Condition::Starting;
         if is_clean
@@ -186,14 +189,7 @@ impl Fleet {
     }
 
     /// Records a failure with the most specific reason that is known, unless the attempt has one already.
-    pub(super) fn fail(
-        &self,
-        attempt: &mut Attempt,
-        agent: &AgentRecord,
-        hash: ConfigHash,
-        gate: Gate,
-        now: FleetTime,
-    ) {
+    pub(super) fn fail(attempt: &mut Attempt, agent: &AgentRecord, hash: ConfigHash, gate: Gate, now: FleetTime) {
         let reported = Some(&agent.config.error).filter(|_| gate == Gate::Failed);
         let health = agent.health.iter().filter(|health| !health.healthy);
         let mut texts = reported.into_iter().chain(health.flat_map(|health| [&health.last_error, &health.status]));

@@ -4,7 +4,7 @@ use ampora_ids::{Fence, InstanceUid};
 use serde::{Deserialize, Serialize};
 
 use crate::effect::Effect;
-use crate::outcome::{ApprovalRejection, Rejection, Removal};
+use crate::outcome::{Rejection, Removal};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{AuditAction, DeliveryError, DeliveryState};
 use crate::state::Fleet;

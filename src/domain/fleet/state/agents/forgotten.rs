@@ -70,7 +70,8 @@ impl Fleet {
         if let Some(row) = self.forgotten_agent(uid) {
             Arc::make_mut(&mut record.profile).server_labels = row.labels_of_people().cloned().collect();
             let history = Arc::make_mut(&mut record.rollout_history);
-            (history.was_protected, history.team_since) = (row.was_protected, row.team_since);
+            history.was_protected = row.was_protected;
+            history.team_since = row.team_since;
         }
         record
     }

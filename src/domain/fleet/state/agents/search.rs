@@ -171,7 +171,8 @@ impl<'a> Search<'a> {
     /// Performs one step of the search, starting after the uid `after`. Examines at most `scan_limit` records.
     pub fn step(&self, after: Option<InstanceUid>, scan_limit: usize) -> SearchStep<'a> {
         let mut candidates = self.candidates.clone().after(&self.fleet.agents, after);
-        let (mut agents, mut last) = (Vec::new(), None);
+        let mut agents = Vec::new();
+        let mut last = None;
         for (uid, slot) in candidates.by_ref().take(scan_limit) {
             agents.extend(self.fleet.agent_at(slot).filter(|record| self.is_match(record)));
             last = Some(uid);

@@ -73,8 +73,8 @@ impl Command for StreamLogs {
 impl Fleet {
     /// Rejects a stream of an agent whose team, or whose token or rule, has used up its share.
     fn check_stream_share(&self, agent: InstanceUid, now: FleetTime) -> Result<(), Rejection> {
-        let (mut shares, quota_key) =
-            (Shares::new(LOG_STREAMS_MAX, SHARE_PERCENT), self.quota_key(Some(agent), None, None));
+        let mut shares = Shares::new(LOG_STREAMS_MAX, SHARE_PERCENT);
+        let quota_key = self.quota_key(Some(agent), None, None);
         for stream in self.log_streams().filter(|it| now < it.until) {
             shares.hold(&self.quota_key(Some(stream.agent), None, None), 1);
         }

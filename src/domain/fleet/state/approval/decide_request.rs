@@ -75,9 +75,11 @@ impl Command for DecideRequest {
             Answer::Reject => (AuditAction::ChangeRequestReject, None),
             Answer::Withdraw => (AuditAction::ChangeRequestWithdraw, None),
         };
-        let (mut copy, mut copy_cx) = (fleet.clone(), cx.clone());
+        let mut copy = fleet.clone();
+        let mut copy_cx = cx.clone();
         copy.audit_request(&mut copy_cx, action, &request, comment);
-        let (by, comment) = (Some(Arc::clone(cx.actor)), Arc::clone(comment));
+        let by = Some(Arc::clone(cx.actor));
+        let comment = Arc::clone(comment);
         let decision = Decision { ending: answer.ending(), by, at: cx.wall_time, comment, rollouts: Vec::new() };
         // People hear of the approval before they hear of the rollouts that it starts.
         copy.announce_decision(&mut copy_cx, &request, &decision);
@@ -89,7 +91,8 @@ impl Command for DecideRequest {
                 return Ok(Ending::Outdated);
             }
         };
-        (*fleet, *cx) = (copy, copy_cx);
+        *fleet = copy;
+        *cx = copy_cx;
         fleet.close(cx, &request, Decision { rollouts, ..decision });
         fleet.close_lapsed_requests(cx);
         Ok(answer.ending())

@@ -101,7 +101,8 @@ impl Fleet {
     /// files, whatever the agent reports.
     fn objections_whatever_described(&self, agent: &AgentRecord, new: &Labels) -> Vec<Objection> {
         let old = &agent.profile.server_labels;
-        let (labels, team) = (Relabeling([old, new]), team_in(old));
+        let labels = Relabeling([old, new]);
+        let team = team_in(old);
         let admitting: Vec<_> = self.groups.values().filter(|group| group.admits(team)).collect();
         let certain: Vec<_> = admitting.iter().filter(|it| it.selector.matches_by_server_labels(old)).collect();
         let attracting: Vec<_> = admitting.iter().filter(|it| it.selector.may_become(true, labels.0)).collect();
@@ -138,8 +139,8 @@ impl Fleet {
         new: &AgentRecord,
     ) -> Option<ObjectionCause> {
         let change = request.change.as_ref()?;
-        let (premises, labels) =
-            (&request.premises, Relabeling([&old.profile.server_labels, &new.profile.server_labels]));
+        let premises = &request.premises;
+        let labels = Relabeling([&old.profile.server_labels, &new.profile.server_labels]);
         let selects = |it: &Membership, agent: &AgentRecord| {
             let may_match = agent.rollout_history.was_protected && it.selector.may_match(&agent.profile.server_labels);
             it.admits(agent.team()) && (may_match || it.selector.matches(agent))

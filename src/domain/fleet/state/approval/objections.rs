@@ -14,12 +14,14 @@ use crate::state::Fleet;
 impl Fleet {
     /// Returns the reasons why the change that has made this fleet from `before` needs approval, sorted.
     pub fn objections(&self, before: &Self, change: &Change) -> Vec<Objection> {
-        let (before, after) = (before.whole(), self.whole());
+        let before = before.whole();
+        let after = self.whole();
         let protected: Vec<_> = before.groups.values().filter(|group| group.approval != Approval::None).collect();
         if protected.is_empty() {
             return Vec::new();
         }
-        let (mut found, mut edited) = (BTreeSet::new(), BTreeSet::new());
+        let mut found = BTreeSet::new();
+        let mut edited = BTreeSet::new();
         for edit in before.staged_edits_of(change).unwrap_or_default().into_iter().chain(&change.edits) {
             match edit {
                 Edit::Revert { name, to, .. } if to.is_none() || goes_back_one_release(&before, &after, name) => {}
@@ -48,7 +50,8 @@ impl Fleet {
             }
         }
         for name in edited {
-            let (old, new) = (before.group(name), after.group(name));
+            let old = before.group(name);
+            let new = after.group(name);
             if let Some(old) = old.filter(|old| old.approval != Approval::None) {
                 let is_lifted = before.quarantines(name) != after.quarantines(name);
                 let causes =
@@ -120,7 +123,8 @@ fn goes_back_one_release(before: &Fleet, after: &Fleet, name: &str) -> bool {
 /// Returns `true` if two states of a group differ at most in temporary parts that end earlier, and in taps that end.
 fn at_most_ends_parts(old: &Group, new: &Group) -> bool {
     let Group { revision, changed_at, .. } = *new;
-    let (temporary, changed_by) = (new.temporary.clone(), Arc::clone(&new.changed_by));
+    let temporary = new.temporary.clone();
+    let changed_by = Arc::clone(&new.changed_by);
     new.temporary.iter().all(|it| old.has_granted(it))
         && *new
             == Group { temporary, revision, changed_at, changed_by, samples: old.samples && new.samples, ..old.clone() }

@@ -94,7 +94,8 @@ impl Fleet {
     pub(super) fn sole_owner(&self, before: &Self, protected: &[Arc<str>]) -> Option<Arc<str>> {
         let mut owners = BTreeSet::new();
         let groups: Vec<_> = self.changed_groups(before).into_iter().chain(protected.to_vec()).collect();
-        let (configurations, agents) = (self.changed_configurations(before), self.changed_agents(before));
+        let configurations = self.changed_configurations(before);
+        let agents = self.changed_agents(before);
         let secrets = self.secrets.changed_since(&before.secrets);
         for fleet in [before, self] {
             owners.extend(groups.iter().filter_map(|name| fleet.group(name)).map(|it| it.team.as_ref()));

@@ -63,7 +63,8 @@ impl Fleet {
         for share in Share::all(team, groups, bystanders) {
             let after = Json::object([("reason", Json::from(reason))]);
             self.audit_groups(cx, share.team, AuditAction::ChangeEmergency, share.groups, &after);
-            let (actor, comment) = (Some(Arc::clone(cx.actor)), Arc::clone(reason));
+            let actor = Some(Arc::clone(cx.actor));
+            let comment = Arc::clone(reason);
             let (groups, omitted) = self.groups_to_name(share.groups);
             let subject =
                 Subject::Approval { request: None, groups, omitted, actor, comment, is_excerpt: share.is_excerpt };

@@ -39,7 +39,8 @@ impl Command for RequestChange {
             return Ok(existing.id);
         }
         let request = self.to_record(fleet, cx)?;
-        let (id, is_full) = (request.id, fleet.change_requests.len() >= REQUESTS_MAX);
+        let id = request.id;
+        let is_full = fleet.change_requests.len() >= REQUESTS_MAX;
         let oldest = fleet.change_requests.values().find(|it| is_full && it.ending(cx.deadline_time).is_some());
         if let Some(oldest) = oldest.map(|it| it.id) {
             fleet.change_requests.remove(cx, &oldest);
@@ -48,7 +49,8 @@ impl Command for RequestChange {
         for part in 0..parts {
             fleet.staged_edits.remove(cx, &(staged_id, part));
         }
-        let (actor, comment) = (Some(cx.actor), &self.account.comment);
+        let actor = Some(cx.actor);
+        let comment = &self.account.comment;
         fleet.audit_request(cx, AuditAction::ChangeRequestOpen, &request, comment);
         fleet.announce_request(cx, NoticeKind::RequestOpened, &request, actor, comment);
         fleet.change_requests.put(cx, id, request);

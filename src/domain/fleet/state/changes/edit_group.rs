@@ -277,7 +277,8 @@ impl Fleet {
     pub(super) fn store_edited_group(&mut self, cx: &mut Context<'_>, action: AuditAction, group: Group) {
         let group = Group { revision: cx.index, changed_at: cx.wall_time, changed_by: Arc::clone(cx.actor), ..group };
         // Values may be secret, so only the names of the variables are recorded.
-        let (old, new) = (self.variables(&group.name), &group.variables);
+        let old = self.variables(&group.name);
+        let new = &group.variables;
         let removed = old.keys().filter(|name| !new.contains_key(*name));
         let added_or_updated = new.keys().filter(|name| old.get(*name) != new.get(*name));
         let changed: Vec<&str> = added_or_updated.chain(removed).map(|name| &**name).collect();

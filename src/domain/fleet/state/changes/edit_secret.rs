@@ -48,7 +48,8 @@ impl Fleet {
                 self.revise_keyring(cx, Keyring::clone(&self.keyring));
                 let last =
                     self.secret_values().filter(|it| it.is_of(team.as_ref(), &put.name)).map(|it| it.version).max();
-                let (secret, version) = (Arc::clone(&put.name), last.unwrap_or(0).saturating_add(1));
+                let secret = Arc::clone(&put.name);
+                let version = last.unwrap_or(0).saturating_add(1);
                 SecretValue { id, secret, team: team.clone(), version, sealed, has_brace, hosts, is_revoked: false }
             }
             (None, Some(current)) => SecretValue { hosts, ..SecretValue::clone(current) },

@@ -88,7 +88,8 @@ impl Command for Change {
             copy.enforce_approval(&mut copy_cx, self, fleet)?;
             copy.close_lapsed_requests(&mut copy_cx);
         }
-        (*fleet, *cx) = (copy, copy_cx);
+        *fleet = copy;
+        *cx = copy_cx;
         Ok(changed)
     }
 }

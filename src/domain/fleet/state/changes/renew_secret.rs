@@ -52,7 +52,8 @@ impl Fleet {
             Some(stored) => Ok((*secret, stored.value)),
             None => Err(Rejection::UnknownSecret(Arc::clone(secret))),
         });
-        let (current, key) = (current.collect::<Result<Vec<_>, _>>()?, self.meta.hash_key);
+        let current = current.collect::<Result<Vec<_>, _>>()?;
+        let key = self.meta.hash_key;
         let renew = |release: &ReleaseRef| {
             current.iter().fold(release.clone(), |release, (secret, value)| release.with_secret(secret, *value, key))
         };
@@ -96,7 +97,8 @@ impl Fleet {
             self.put_release(cx, withdrawn)?;
         }
 
-        (group.telemetry, group.volume) = (kept.telemetry, kept.counts_volume());
+        group.telemetry = kept.telemetry;
+        group.volume = kept.counts_volume();
         assign(&mut group, Some(renewed.reference.clone()));
         self.put_release(cx, renewed)?;
         session.intents.entry(Arc::clone(name)).or_default().cause = Cause::Assigned;

@@ -281,12 +281,15 @@ fn take_over_from(it: &Situation<'_>, open: &Rollout, new: &mut Rollout) {
     // Another declared drop voids the verdict of the data gate, and the pause that it has caused.
     let keeps_verdict = new.expected_drop == open.expected_drop;
     if keeps_verdict {
-        (new.loss_accepted_at, new.progress.data) = (open.loss_accepted_at, open.progress.data.clone());
+        new.loss_accepted_at = open.loss_accepted_at;
+        new.progress.data = open.progress.data.clone();
     }
     // Neither a rename nor arriving agents end a pause.
     let keeps_state = it.intent.cause == Cause::None && !it.leaves_plan_of(open) && new.plan != RolloutPlan::AllAtOnce;
     if keeps_state && (keeps_verdict || open.gate != Some(Gate::Data)) {
-        (new.state, new.reason, new.gate) = (open.state, Arc::clone(&open.reason), open.gate);
+        new.state = open.state;
+        new.reason = Arc::clone(&open.reason);
+        new.gate = open.gate;
     }
     // Only a resume accepts the loss of stuck queues.
     if open.state == RolloutState::Paused && new.state != RolloutState::Paused {

@@ -60,7 +60,8 @@ impl Change {
         if encoded_bytes(&self) + other_bytes <= ENTRY_BYTES_MAX {
             return Ok((Vec::new(), self));
         }
-        let (mut parts, mut room) = (Vec::<StageEdits>::new(), 0);
+        let mut parts = Vec::<StageEdits>::new();
+        let mut room = 0;
         for edit in std::mem::take(&mut self.edits) {
             let bytes = encoded_bytes(&edit);
             if bytes > room {

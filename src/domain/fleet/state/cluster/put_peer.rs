@@ -29,7 +29,8 @@ impl Command for PutPeer {
         }
         // A node that was down while the feature level was raised can still start with an old build, because its data
         // directory does not record the new level. Such a node is rejected here.
-        let (level, current) = (peer.level, fleet.meta.feature_level);
+        let level = peer.level;
+        let current = fleet.meta.feature_level;
         if level < current {
             return Err(Rejection::LevelTooLow { level, current });
         }

@@ -33,7 +33,8 @@ impl Command for SetMemberRole {
         if fleet.nodes.get(&node).is_none() && fleet.peers.get(&node).is_none() {
             return Err(Rejection::UnknownNode(node));
         }
-        let (was_demoted, is_demoted) = (fleet.is_demoted(node), role == MemberRole::Learner);
+        let was_demoted = fleet.is_demoted(node);
+        let is_demoted = role == MemberRole::Learner;
         let to_json = |is_demoted: bool, role: MemberRole| {
             Json::object([("held", Json::from(is_demoted)), ("role", Json::from(role.as_str()))])
         };

@@ -78,7 +78,8 @@ impl CreateVersion {
                 return Err(limit_reached("configurations", CONFIGURATIONS_MAX));
             }
             None => {
-                let (name, team) = (Arc::clone(&self.configuration), fleet.owner_of_new(cx, self.team.as_ref())?);
+                let name = Arc::clone(&self.configuration);
+                let team = fleet.owner_of_new(cx, self.team.as_ref())?;
                 if team.as_ref().is_some_and(|team| is_reserved_for_others(&name, team))
                     || cx.team.is_some() && is_reserved_for_region(fleet, &name)
                 {

@@ -110,7 +110,8 @@ impl IssueCredential {
     }
 
     fn plan(&self, fleet: &Fleet, now: Moment) -> Result<Plan, EnrollmentRefusal> {
-        let (agent, expires_at) = (self.agent, self.certificate.map(|(_, until)| until));
+        let agent = self.agent;
+        let expires_at = self.certificate.map(|(_, until)| until);
         let stored = fleet.credentials.get(&agent);
         if stored.is_some_and(|stored| stored.revoked_at.is_some()) {
             return Err(EnrollmentRefusal::AgentRevoked);

@@ -49,7 +49,8 @@ impl Fleet {
 impl Derived {
     /// Updates the sizes of the teams after an agent has changed.
     pub(in crate::state) fn index_team(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
-        let (old, new) = (old.and_then(AgentRecord::team), new.and_then(AgentRecord::team));
+        let old = old.and_then(AgentRecord::team);
+        let new = new.and_then(AgentRecord::team);
         if old != new {
             old.into_iter().for_each(|team| add_to(&mut self.team_sizes, team, -1));
             new.into_iter().for_each(|team| add_to(&mut self.team_sizes, team, 1));

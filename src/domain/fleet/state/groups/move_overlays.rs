@@ -75,8 +75,8 @@ impl Fleet {
 
     /// Returns `true` if the overlay of an agent has just the parts that are [due](Self::due_parts), and its due tap.
     pub fn has_due_parts(&self, agent: &AgentRecord) -> bool {
-        let (held, due) =
-            (agent.rollout_history.overlay.as_ref().map_or(&[][..], |it| &it.parts), self.due_parts(agent));
+        let held = agent.rollout_history.overlay.as_ref().map_or(&[][..], |it| &it.parts);
+        let due = self.due_parts(agent);
         let tap = agent.rollout_history.overlay.as_ref().and_then(|it| it.tap);
         tap == self.due_tap(agent)
             && held.len() == due.len()
@@ -121,7 +121,8 @@ impl Fleet {
         let parts = self.due_parts(&before).into_iter().cloned().collect();
         let mut agent = (*before).clone();
         let rollout_history = Arc::make_mut(&mut agent.rollout_history);
-        let (key, was_failing) = (self.meta.hash_key.for_offers(), self.is_failing(&before));
+        let key = self.meta.hash_key.for_offers();
+        let was_failing = self.is_failing(&before);
         let sent = before.rollout_history.overlay.as_ref().map(|old| old.sent.clone()).unwrap_or_default();
         let tap = self.due_tap(&before);
         rollout_history.overlay = Some(Arc::new(Overlay { key, parts, failure: None, was_failing, sent, tap }));
@@ -132,7 +133,8 @@ impl Fleet {
         if agent.has_active_overlay() && self.desired(&agent).version.is_some_and(|release| agent.has_refused(&release))
         {
             let config = Arc::make_mut(&mut agent.config);
-            (config.failed_hash, config.error) = (None, Arc::default());
+            config.failed_hash = None;
+            config.error = Arc::default();
         }
         self.follow_overlay(&mut agent);
         self.put_followed_agent(cx, &before, agent);

@@ -39,7 +39,8 @@ impl Command for NoteAttempt {
             let error = self.error.as_ref().map(|error| error[..error.floor_char_boundary(TEXT_BYTES_MAX)].into());
             notification.failure = error.map(|error| SendFailure { since, error });
             if self.error.is_none() {
-                (notification.cursor, notification.delivered_at) = (self.seq, Some(cx.wall_time));
+                notification.cursor = self.seq;
+                notification.delivered_at = Some(cx.wall_time);
             }
         }
         Ok(())

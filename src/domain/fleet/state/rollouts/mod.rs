@@ -10,6 +10,7 @@ pub(super) mod teams;
 use std::sync::Arc;
 
 use ampora_ids::RolloutId;
+use ampora_text::truncate_bytes;
 use ampora_time::FleetTime;
 
 use super::Fleet;

@@ -12,7 +12,7 @@ use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
-    AuditAction, Gate, GateAction, LOST_MESSAGE, Obstacle, OpenedStage, Progress, Quarantined, Rollout, RolloutPlan,
+    AuditAction, Gate, GateAction, LOST_MESSAGE, OpenedStage, Progress, Quarantined, Rollout, RolloutPlan,
     RolloutState, StageState, StoppedTeam,
 };
 use crate::state::Fleet;
@@ -158,7 +158,8 @@ impl Fleet {
             Step::End => return self.end_rollout(cx, rollout),
             _ if !rollout.is_active() => return,
             Step::Stop { gate, agents } if may_stop(&rollout, gate) => {
-                let (message, rolls_back) = (explain_stop(&rollout.progress, gate), rolls_back(&rollout, gate));
+                let message = explain_stop(&rollout.progress, gate);
+                let rolls_back = rolls_back(&rollout, gate);
                 return self.stop_at_gate(cx, rollout, (gate, agents, &message), rolls_back);
             }
             Step::Halt { gate, agents, ref reason, may_roll_back } => {
@@ -175,7 +176,8 @@ impl Fleet {
             Step::StopTeam(ref stop) => return self.stop_team(cx, rollout, stop),
             Step::MarkFailed(ref agents) => return agents.iter().for_each(|uid| self.fail_if_due(cx, *uid)),
             Step::Hold(until) => {
-                (rollout.held_until, rollout.offering_since) = (until, cx.fleet_time);
+                rollout.held_until = until;
+                rollout.offering_since = cx.fleet_time;
             }
             Step::Open { threshold, ref named, size } if may_widen && rollout.is_between_stages() => {
                 let planned = rollout.staged_plan().map(|plan| plan.stages.len());
@@ -254,7 +256,8 @@ impl Fleet {
         };
         let fields = [("group", Json::from(&group)), ("reason", Json::Text(reason))];
         let after = Json::Object(fields.into_iter().chain(revision).collect());
-        let (team, target) = (group.team.clone(), Arc::clone(&group.name));
+        let team = group.team.clone();
+        let target = Arc::clone(&group.name);
         let change = AuditedChange { team, action: AuditAction::GroupQuarantine, target, before, after, subject };
         self.record_event(cx, ROLLOUT_ACTOR, change);
         self.add_quarantine(cx, &group.name, quarantine);
@@ -315,7 +318,8 @@ fn open_stage(cx: &Context<'_>, rollout: &mut Rollout, stage: OpenedStage) {
 /// Takes a step within the current stage. Returns `None` if the step is not one, or is not valid in its state.
 fn move_stage(cx: &Context<'_>, rollout: &mut Rollout, step: &Step) -> Option<()> {
     let is_manual = rollout.planned_stage(rollout.stages.len().checked_sub(1)?).is_some_and(|stage| stage.is_manual);
-    let (may_offer, is_running) = (rollout.may_offer(), rollout.state == RolloutState::Running);
+    let may_offer = rollout.may_offer();
+    let is_running = rollout.state == RolloutState::Running;
     let stage = rollout.stages.last_mut()?;
     match (step, stage.state) {
         (Step::Replace(named), StageState::Running | StageState::Soaking { .. }) if may_offer => {

@@ -177,7 +177,8 @@ impl Fleet {
 
 /// Puts the first item of each owner first, then the second of each, and so on.
 fn sort_in_turns<T: Copy, K: Ord>(items: &mut Vec<T>, owner: impl Fn(T) -> K) {
-    let (mut counts, mut turns) = (BTreeMap::new(), BTreeMap::<usize, Vec<T>>::new());
+    let mut counts = BTreeMap::new();
+    let mut turns = BTreeMap::<usize, Vec<T>>::new();
     for item in items.drain(..) {
         turns.entry(*counts.entry(owner(item)).and_modify(|count| *count += 1).or_default()).or_default().push(item);
     }

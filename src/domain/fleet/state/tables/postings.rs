@@ -56,8 +56,8 @@ impl Postings {
         if old.zip(new).is_some_and(|(old, new)| old.has_labels_of(new)) {
             return;
         }
-        let ([before, after], (position, bit)) =
-            ([old, new].map(|it| it.map(terms_of).unwrap_or_default()), word_of(slot));
+        let [before, after] = [old, new].map(|it| it.map(terms_of).unwrap_or_default());
+        let (position, bit) = word_of(slot);
         let removed = before.iter().filter(|term| after.binary_search(term).is_err());
         for term in removed.chain(after.iter().filter(|term| before.binary_search(term).is_err())) {
             self.0.update_cow((*term, position), bit, |key, bit, stored| {
@@ -85,7 +85,8 @@ impl Postings {
 
 /// Returns the hashes of all terms under which an agent is indexed, sorted and without duplicates.
 fn terms_of(record: &AgentRecord) -> Vec<TermHash> {
-    let (description, server) = (&record.description, &record.profile.server_labels);
+    let description = &record.description;
+    let server = &record.profile.server_labels;
     let fields = [
         (Field::Name, description.name()),
         (Field::AgentType, description.agent_type()),

@@ -57,7 +57,8 @@ impl SharedWork {
     fn add(&self, quota_key: &QuotaKey, bytes: usize, now: BootTime, can_wait: bool) -> u64 {
         let Some(team) = quota_key.team().filter(|_| self.is_contested()) else { return 0 };
         let cost = (bytes * self.teams.count().min(PARTS_MAX)).div_ceil(BYTES_PER_MICROSECOND * self.processors);
-        let (now, mut busy_until) = (now.as_ms().saturating_mul(1000), self.busy_until.lock());
+        let now = now.as_ms().saturating_mul(1000);
+        let mut busy_until = self.busy_until.lock();
         if !busy_until.contains_key(team) {
             busy_until.retain(|_, until| *until > now);
         }

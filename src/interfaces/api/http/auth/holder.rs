@@ -24,7 +24,8 @@ pub(crate) struct Holder {
 impl Holder {
     /// Returns the token with this secret.
     pub(crate) fn with_secret(api: &Api, secret: &str) -> Option<Self> {
-        let (fleet, hash) = (api.whole().backend.view().fleet, secrets::hash(secret));
+        let fleet = api.whole().backend.view().fleet;
+        let hash = secrets::hash(secret);
         Self::of_token(api, &fleet, fleet.token(&hash).filter(|token| secrets::equal(&token.hash, &hash))?)
     }
 
@@ -46,7 +47,8 @@ impl Holder {
 
     /// Returns the highest role that the person with this ID has in each team, and in the whole cluster.
     pub(crate) fn roles(api: &Api, id: &str) -> BTreeMap<Option<Arc<str>>, Role> {
-        let (fleet, mut roles) = (api.whole().backend.view().fleet, BTreeMap::new());
+        let fleet = api.whole().backend.view().fleet;
+        let mut roles = BTreeMap::new();
         let Some(person) = fleet.person(id) else { return roles };
         for binding in fleet.role_bindings(None).filter(|binding| binding.admits(person)) {
             let role = roles.entry(binding.team.clone()).or_insert(binding.role);

@@ -91,7 +91,8 @@ impl SessionScope {
         change: BrowserChange,
     ) -> Result<u64, ProposeError> {
         if self == SessionScope::Node {
-            let (fleet, now) = (api.whole().backend.view().fleet, self.now(api));
+            let fleet = api.whole().backend.view().fleet;
+            let now = self.now(api);
             let mut by_holder = api.local_sessions.lock();
             by_holder.retain(|(id, hash), _| match hash {
                 Some(hash) => fleet.token(hash).is_some(),

@@ -87,7 +87,9 @@ impl Ticket {
 
     /// Returns the user of the session, unless it has ended.
     pub(crate) fn caller(&self, api: &Api) -> Option<Caller> {
-        let (holder, scope, hash) = (self.holder(api)?, self.scope(), self.hash());
+        let holder = self.holder(api)?;
+        let scope = self.scope();
+        let hash = self.hash();
         let now = scope.now(api);
         let left_ms = scope.sessions(api, &holder)?.session(&hash, now)?.expires_at.ms_since(now);
         Some(Caller {
@@ -138,7 +140,8 @@ fn cookie_name(api: &Api) -> String {
 
 /// Returns the value of `Set-Cookie`. A lifetime of 0 removes the cookie.
 pub(crate) fn cookie(api: &Api, url: &RequestedUrl, value: &str, lifetime_ms: u64) -> Result<HeaderValue, Problem> {
-    let (name, seconds) = (cookie_name(api), lifetime_ms.div_ceil(1_000));
+    let name = cookie_name(api);
+    let seconds = lifetime_ms.div_ceil(1_000);
     let secure = if url.is_https { "; Secure" } else { "" };
     let text = format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}");
     HeaderValue::try_from(text).map_err(|error| Problem::new(Code::Internal, error))

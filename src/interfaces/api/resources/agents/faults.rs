@@ -69,10 +69,12 @@ fn unhealthy_tree_hash(record: &AgentRecord) -> Option<BodyHash> {
 /// Names the failing component by descending into the first unhealthy child at each level. Collectors use
 /// `pipeline:traces` and `exporter:otlp` as names.
 fn failing_component(mut tree: &Value) -> Option<Arc<str>> {
-    let (mut pipeline, mut component) = (None, None::<&str>);
+    let mut pipeline = None;
+    let mut component = None::<&str>;
     while let Some((name, child)) = first_unhealthy_child(tree) {
         pipeline = component.and_then(|parent| parent.strip_prefix("pipeline:")).or(pipeline);
-        (component, tree) = (Some(name.as_str()), child);
+        component = Some(name.as_str());
+        tree = child;
     }
     let component = ampora_redact::text(component?).replacen(':', " ", 1);
     Some(match pipeline {

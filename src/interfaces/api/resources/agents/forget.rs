@@ -57,7 +57,8 @@ fn forget_proposal(api: &Api, uid: InstanceUid) -> Result<ForgetAgent, Problem> 
         }
         Some((record, AgentState::Disconnected)) => {
             if let Some(rollout) = view.fleet.rollout_counting(record, 0) {
-                let (id, group) = (rollout.id, &rollout.group);
+                let id = rollout.id;
+                let group = &rollout.group;
                 let detail = format!("rollout {id} of group {group} keeps the agents that have gone since its start");
                 return Err(Problem::new(Code::RolloutOpen, detail));
             }

@@ -180,7 +180,8 @@ impl PageKey for Position {
     fn decode(bytes: &[u8]) -> Option<Self> {
         let (at, rest) = bytes.split_first_chunk()?;
         let (stream, seq) = rest.split_first_chunk()?;
-        let (at, stream) = (WallTime::from_ms(u64::from_be_bytes(*at)), StreamId(u128::from_be_bytes(*stream)));
+        let at = WallTime::from_ms(u64::from_be_bytes(*at));
+        let stream = StreamId(u128::from_be_bytes(*stream));
         Some(Self { at, stream, seq: u64::decode(seq)? })
     }
 }

@@ -32,9 +32,11 @@ async fn stream(
         let detail = format!("a stream lasts at most {LOG_STREAM_SECONDS_MAX} seconds");
         return Err(Problem::at(Code::ValidationFailed, "/seconds", detail));
     }
-    let (view, now) = (api.backend.view(), api.backend.now());
+    let view = api.backend.view();
+    let now = api.backend.now();
     let record = find_agent(&view, &uid)?;
-    let (opens, dry_run) = (seconds > 0, query.dry_run.unwrap_or(false));
+    let opens = seconds > 0;
+    let dry_run = query.dry_run.unwrap_or(false);
     if let Some(obstacle) = obstacle(&record).filter(|_| opens) {
         return Err(Problem::new(Code::LacksCapability, obstacle));
     }

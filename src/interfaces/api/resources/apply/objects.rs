@@ -50,7 +50,8 @@ pub(super) struct Steps<'a> {
 impl Steps<'_> {
     /// Adds the proposals of a phase, and last the one that marks what the source owns.
     pub(super) async fn add(&mut self, phase: Phase) -> Result<(), Problem> {
-        let (state, fleet) = (&self.declared.state, self.view.fleet.clone());
+        let state = &self.declared.state;
+        let fleet = self.view.fleet.clone();
         let names = [
             Vec::from_iter(state.teams.keys()),
             Vec::from_iter(state.policies.keys()),
@@ -97,8 +98,12 @@ impl Steps<'_> {
     }
 
     async fn put(&mut self, object: &Object) -> Result<(), Problem> {
-        let (api, state, fleet, key) = (self.api, &self.declared.state, &self.view.fleet, &*object.name);
-        let (name, exists) = (validate_name(key, "")?, fleet.declared_digest(None, object).is_some());
+        let api = self.api;
+        let state = &self.declared.state;
+        let fleet = &self.view.fleet;
+        let key = &*object.name;
+        let name = validate_name(key, "")?;
+        let exists = fleet.declared_digest(None, object).is_some();
         let proposal = if let Some(team) = state.teams.get(key).filter(|_| object.kind == ObjectKind::Team) {
             Some(PutTeam { name, description: Some(team.description.clone().unwrap_or_default()) }.into())
         } else if let Some(policy) = state.policies.get(key).filter(|_| object.kind == ObjectKind::Policy) {
@@ -108,12 +113,13 @@ impl Steps<'_> {
             Some(PutRoleBinding { binding }.into())
         } else if let Some(rule) = state.enrollment_rules.get(key).filter(|_| object.kind == ObjectKind::EnrollmentRule)
         {
-            Some(PutEnrollmentRule { rule: enrollment_rules::validate(api, fleet, name, rule.clone())? }.into())
+            Some(PutEnrollmentRule { rule: enrollment_rules::validate(fleet, name, rule.clone())? }.into())
         } else {
             let mut body = state.notifications.get(key).cloned().unwrap_or_default();
             if exists && self.declared.role < Role::Admin {
                 // The answer must not confirm a guess.
-                (body.url, body.signing_secret) = (None, None);
+                body.url = None;
+                body.signing_secret = None;
             } else if !exists && body.url.is_none() {
                 self.result.warnings.push(format!("the notification {key} is left out, because it has no URL yet"));
                 return Ok(());

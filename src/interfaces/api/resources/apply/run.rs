@@ -38,7 +38,9 @@ impl Run<'_> {
     /// Returns what the request would do, with the replays of its groups if `with_replays` is set.
     pub(super) async fn rehearse(&self, with_replays: bool) -> Result<ApplyResult, Problem> {
         let context = self.api.change_context_for(self.write.step_origin(), self.write.caller.role);
-        let (start, mut others, mut wanted) = (self.api.backend.view(), ApplyResult::default(), Vec::new());
+        let start = self.api.backend.view();
+        let mut others = ApplyResult::default();
+        let mut wanted = Vec::new();
         let mut next = |planned: &Planned| {
             wanted.extend(planned.request_fingerprint());
             View { applied_index: planned.after.applied_index + 1, fleet: planned.after.fleet.clone() }
@@ -87,7 +89,8 @@ impl Run<'_> {
     pub(super) async fn groups_to_leave_out(&self) -> Result<BTreeSet<Arc<str>>, Problem> {
         let Declared { secrets: Some(secrets), state, query, .. } = self.declared else { return Ok(BTreeSet::new()) };
         let context = self.api.change_context_for(self.write.step_origin(), self.write.caller.role);
-        let (start, mut unused) = (self.api.backend.view(), ApplyResult::default());
+        let start = self.api.backend.view();
+        let mut unused = ApplyResult::default();
         let (view, _) = self.plan_objects(&context, start, Phase::Before, &mut unused).await?;
         let after = secrets.plan(&context, &view).await?.after;
         let view = View { applied_index: after.applied_index + 1, fleet: after.fleet };
@@ -96,7 +99,8 @@ impl Run<'_> {
 
     /// Makes the changes. If some need approval, the others are still made, and the error has the first request.
     pub(super) async fn perform(&self) -> Result<ApplyResult, NotMade> {
-        let (mut others, mut requests) = (ApplyResult::default(), Vec::new());
+        let mut others = ApplyResult::default();
+        let mut requests = Vec::new();
         if self.declared.has_several_steps(&self.api.backend.view().fleet) {
             self.api.backend.read_barrier().await?;
             let rehearsed = self.rehearse(false).await?;
@@ -118,7 +122,8 @@ impl Run<'_> {
                 }
             }
             let secrets = rehearsed.changes.into_iter().filter(|change| change.kind == PlannedKind::Secret);
-            let (listed, count) = (self.declared.state.secrets.len(), others.changes.len());
+            let listed = self.declared.state.secrets.len();
+            let count = others.changes.len();
             others.changes.extend(secrets);
             others.unchanged += listed - (others.changes.len() - count);
         }
@@ -133,7 +138,8 @@ impl Run<'_> {
             Err(NotMade::Requested(request)) => requests.push(request),
             Err(failed) => return Err(failed),
         }
-        let (mut result, fleet) = (join(others, result), self.api.backend.view().fleet);
+        let mut result = join(others, result);
+        let fleet = self.api.backend.view().fleet;
         self.note_requests(&fleet, |open| requests.iter().any(|it| it.id == open.id.to_string()), &mut result);
         for id in result.withdrawn.iter().filter_map(|id| id.parse().ok()).map(ChangeRequestId) {
             let decision = DecideRequest { id, answer: Answer::Withdraw, comment: NO_LONGER_ASKED.into() };
@@ -210,7 +216,8 @@ impl Run<'_> {
     fn note_requests(&self, fleet: &Fleet, is_wanted: impl Fn(&ChangeRequest) -> bool, result: &mut ApplyResult) {
         let source = self.declared.source.as_ref().map(|source| &source.name);
         for request in fleet.open_requests(self.api.deadline_time()).filter(|request| !is_wanted(request)) {
-            let (id, requester) = (request.id, &request.requester);
+            let id = request.id;
+            let requester = &request.requester;
             if requester.team.as_ref() != fleet.scope() || request.change.as_ref().and_then(Change::source) != source {
                 continue;
             } else if source.is_some() {
@@ -258,7 +265,8 @@ fn note_secrets<'a>(
     names: impl Iterator<Item = (Option<&'a Arc<str>>, &'a Arc<str>)>,
     result: &mut ApplyResult,
 ) {
-    let (after, count) = (&planned.after.fleet, result.changes.len());
+    let after = &planned.after.fleet;
+    let count = result.changes.len();
     for (team, name) in names {
         let [old, new] = [before, after].map(|fleet| {
             fleet.secret(team.or(fleet.scope()), name).and_then(|secret| fleet.secret_value(secret.value))

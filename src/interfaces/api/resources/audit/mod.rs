@@ -134,17 +134,15 @@ async fn list(State(api): State<Api>, QueryParams(query): QueryParams<AuditQuery
 }
 
 /// A visitor's decision about a record during a scan.
-pub(crate) enum ScanStep {
+enum ScanStep {
     /// Counts the record toward the page.
     Take,
     /// Skips the record.
     Skip,
-    /// Skips the record and ends the scan.
-    End,
 }
 
 /// Visits records from newest to oldest until the page is full. Returns the next page's token.
-pub(crate) async fn scan_page(
+async fn scan_page(
     api: &Api,
     view: &View,
     page: &PageRequest,
@@ -155,18 +153,19 @@ pub(crate) async fn scan_page(
     let bounds = view.fleet.audit();
     let mut next_seq = after.map_or(bounds.last, |seq| seq.saturating_sub(1).min(bounds.last));
     let first = bounds.first.max(1);
-    let (mut taken, mut scanned) = (0, 0);
+    let mut taken = 0;
+    let mut scanned = 0;
     while next_seq >= first && scanned < SCANNED_MAX && taken < page.limit {
         let batch_start = next_seq.saturating_sub(RECORDS_PER_READ - 1).max(first);
         for row in read_rows(api, batch_start, next_seq).await.into_iter().rev() {
             if taken == page.limit {
                 break;
             }
-            (next_seq, scanned) = (row.seq - 1, scanned + 1);
+            next_seq = row.seq - 1;
+            scanned += 1;
             match visit(row) {
                 ScanStep::Take => taken += 1,
                 ScanStep::Skip => {}
-                ScanStep::End => return None,
             }
         }
     }

@@ -1,7 +1,5 @@
 //! Converts audit records to their form in the API.
 
-use std::sync::Arc;
-
 use ampora_api_types::audit::{self as rest, AuditDamaged, AuditItem};
 use ampora_fleet::records::AuditRecord;
 use ampora_fleet::state::Fleet;
@@ -17,7 +15,7 @@ pub(super) fn describe(fleet: &Fleet, record: &AuditRecord) -> AuditItem {
     AuditItem::Record(Box::new(rest::AuditRecord {
         action: record.action.clone(),
         actor: record.actor.clone(),
-        agent_name: record.subject.agent.and_then(|uid| agent_name(fleet, uid)),
+        agent_name: concerned_agent(record).and_then(|uid| agent_name(fleet, uid)),
         after,
         at: rfc3339(record.at),
         at_ms: record.at.as_ms(),
@@ -32,6 +30,11 @@ pub(super) fn describe(fleet: &Fleet, record: &AuditRecord) -> AuditItem {
         target: record.target.clone(),
         token_id: record.request_id.rsplit_once(TOKEN_SEPARATOR).map(|(_, token)| token.to_owned()),
     }))
+}
+
+/// Returns the agent that a record concerns. A record that is read from Postgres has no subject, but its target may be a uid.
+fn concerned_agent(record: &AuditRecord) -> Option<InstanceUid> {
+    record.subject.agent.or_else(|| InstanceUid::parse_str(&record.target).ok())
 }
 
 pub(super) fn damaged(seq: u64, why: &str) -> AuditItem {

@@ -96,7 +96,8 @@ fn verify_record(api: &Api, progress: &mut VerifyProgress, audit_row: AuditRow) 
         Ok(Some(record)) => record,
         Ok(None) if seq < api.backend.view().fleet.audit().first => {
             // Retention removed the record during the scan.
-            (progress.next_seq, progress.previous_hash) = (seq + 1, None);
+            progress.next_seq = seq + 1;
+            progress.previous_hash = None;
             return Ok(());
         }
         Ok(None) => return Err(chain_break("the record is missing")),
@@ -111,7 +112,8 @@ fn verify_record(api: &Api, progress: &mut VerifyProgress, audit_row: AuditRow) 
     if record.digest() != record.hash {
         return Err(chain_break("the record's content does not match its hash"));
     }
-    (progress.next_seq, progress.previous_hash) = (seq + 1, Some(record.hash));
+    progress.next_seq = seq + 1;
+    progress.previous_hash = Some(record.hash);
     progress.records += 1;
     Ok(())
 }

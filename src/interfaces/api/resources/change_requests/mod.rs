@@ -74,7 +74,8 @@ async fn list(
     let filters = [query.group.as_deref(), query.state.as_ref().map(ChangeRequestState::as_str)];
     let page = PageRequest::new(LIST_CHANGE_REQUESTS.signature.path, query.limit.as_deref(), &filters)?;
     let before = page.after(query.r#continue.as_deref())?.map(ChangeRequestId);
-    let (view, now) = (api.backend.view(), api.deadline_time());
+    let view = api.backend.view();
+    let now = api.deadline_time();
     let is_wanted = |request: &&Arc<ChangeRequest>| {
         query.state.as_ref().is_none_or(|state| *state == state_name(request.ending(now)))
             && query.group.as_deref().is_none_or(|name| request.groups.iter().any(|group| **group == *name))

@@ -76,7 +76,8 @@ async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Res
     let uses = u32::try_from(uses).unwrap_or(JOIN_USES_MAX);
     let ttl_ms = token_ttl_ms(form.ttl_seconds)?;
     api.backend.open_peer_listener().await?;
-    let (view, now) = (api.backend.view(), api.backend.now());
+    let view = api.backend.view();
+    let now = api.backend.now();
     let new_token = generate_token(&api, &view);
     let hash = new_token.key().map(|key| key.key_hash());
     let hash = hash.map_err(|error| Problem::new(Code::Internal, error))?;
@@ -193,7 +194,8 @@ async fn join(State(api): State<Api>, write: WriteRequest) -> Result<Response, P
     if let Err(error) = DecodedJoinToken::decode(&form.token) {
         return Err(Problem::at(Code::ValidationFailed, "/token", error));
     }
-    let (view, status) = (api.backend.view(), api.backend.status());
+    let view = api.backend.view();
+    let status = api.backend.status();
     let is_standalone = status.voters == [status.node]
         && status.learners.is_empty()
         && view.fleet.nodes().all(|node| node.id == status.node || !node.live);

@@ -28,7 +28,8 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Json<JoinTokenList> {
-    let (view, now) = (api.backend.view(), api.backend.now());
+    let view = api.backend.view();
+    let now = api.backend.now();
     let tokens = view.fleet.join_tokens().filter(|token| after.as_deref().is_none_or(|after| &*token.id > after));
     page.respond(view.applied_index, tokens, |token| token.id.as_bytes(), |token| summarize(&view, now, token))
 }

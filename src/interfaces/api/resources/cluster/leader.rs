@@ -36,7 +36,8 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn transfer(State(api): State<Api>, write: WriteRequest) -> Result<Json<Leader>, Problem> {
     let form: NewLeader = write.json()?;
-    let (view, status) = (api.backend.view(), api.backend.status());
+    let view = api.backend.view();
+    let status = api.backend.status();
     let target = form.node_id.map(NodeId);
     let earlier_result = stored_result(&view, &write);
     if earlier_result.is_none() {
@@ -73,7 +74,8 @@ async fn finalize(
     let view = api.backend.view();
     let max_level = view.fleet.level_of_members().unwrap_or_else(Feature::newest_level);
     let level = form.level.unwrap_or(max_level);
-    let (previous_level, dry_run) = (view.fleet.meta().feature_level, query.dry_run == Some(true));
+    let previous_level = view.fleet.meta().feature_level;
+    let dry_run = query.dry_run == Some(true);
     // A node that is down may restart with an older version than the one that it announced.
     let is_down = |id: &NodeId| view.fleet.node(*id).is_none_or(|node| !node.live);
     if level > previous_level

@@ -55,7 +55,8 @@ async fn set_role(State(api): State<Api>, write: WriteRequest) -> Result<(Status
             return Err(Problem::at(Code::ValidationFailed, "/role", "role must be voter or learner"));
         }
     };
-    let (view, status) = (api.backend.view(), api.backend.status());
+    let view = api.backend.view();
+    let status = api.backend.status();
     let mut is_immediate = true;
     if !is_replay(&view, &write) {
         require_member(&view, &status, node)?;
@@ -107,7 +108,8 @@ async fn remove(
     write: WriteRequest,
 ) -> Result<Json<Membership>, Problem> {
     let node = NodeId(id);
-    let (view, status) = (api.backend.view(), api.backend.status());
+    let view = api.backend.view();
+    let status = api.backend.status();
     if !is_replay(&view, &write) {
         require_member(&view, &status, node)?;
         let voters = current_voters(&view, &status);
@@ -127,7 +129,8 @@ async fn remove(
 ///
 /// The demotion has its own audit record, and stays in effect if the removal fails.
 async fn demote_before_removal(api: &Api, write: &WriteRequest, node: NodeId) -> Result<(), Problem> {
-    let (status, role) = (api.backend.status(), MemberRole::Learner);
+    let status = api.backend.status();
+    let role = MemberRole::Learner;
     let before = role_of(&status, node);
     let proposal = SetMemberRole { node, before, role };
     write.submit_audited_step(api, proposal.into()).await?;
@@ -173,7 +176,8 @@ fn require_quorum(result: Result<(), ampora_cluster::quorum::QuorumError>) -> Re
 /// Checks that the number of voters `after` a promotion is within the limit and odd. An even number tolerates no more
 /// failures than the odd number below it.
 fn check_voter_count(current: &Voters, after: &BTreeSet<NodeId>, max: u32) -> Result<(), Problem> {
-    let (before, after) = (current.voters.len(), after.len());
+    let before = current.voters.len();
+    let after = after.len();
     if u32::try_from(after).is_ok_and(|after| after > max) {
         let detail = format_args!("`cluster.voters` is {max}, and there are {before} voters");
         return Err(Problem::new(Code::VotersLimit, detail));

@@ -65,7 +65,8 @@ fn routes() -> Vec<Route> {
 
 async fn show(State(api): State<Api>, QueryParams(NoQuery {}): QueryParams<NoQuery>) -> Result<Json<Cluster>, Problem> {
     let index = api.index().await?;
-    let (view, status) = (api.backend.view(), api.backend.status());
+    let view = api.backend.view();
+    let status = api.backend.status();
     let progress = api.backend.progress().await;
     let unreachable = api.backend.unreachable();
     let progress = progress.unwrap_or_default();

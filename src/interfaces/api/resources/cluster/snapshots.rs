@@ -161,7 +161,8 @@ fn snapshot_id(write: &WriteRequest) -> String {
 
 /// Takes a snapshot of the current state of the fleet.
 fn capture(api: &Api, id: String) -> RetainedSnapshot {
-    let (view, now) = (api.backend.view(), api.backend.now());
+    let view = api.backend.view();
+    let now = api.backend.now();
     let lifetime = api.settings.limits.snapshot_lifetime;
     let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
     RetainedSnapshot {

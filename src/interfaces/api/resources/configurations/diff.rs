@@ -35,7 +35,8 @@ pub(super) async fn diff(
     if is_raw {
         audit_raw_read(&api, &reader, &configuration, to, Some(from.number)).await?;
     }
-    let (old, new) = (read_files(&api, from.hash).await?, read_files(&api, to.hash).await?);
+    let old = read_files(&api, from.hash).await?;
+    let new = read_files(&api, to.hash).await?;
     let labels = [from, to].map(|version| format!("{name}@{}", version.number));
     let task = Tasks::new().spawn_blocking(move || compare(&labels, [&old, &new], is_raw, LIMITS));
     let files = task.await.map_err(|error| {

@@ -60,7 +60,8 @@ async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<ConfigurationListQuery>,
 ) -> Result<Json<ConfigurationList>, Problem> {
-    let (text, contains) = (query.text.as_deref(), query.contains.as_deref());
+    let text = query.text.as_deref();
+    let contains = query.contains.as_deref();
     let page = PageRequest::new(LIST_CONFIGURATIONS.signature.path, query.limit.as_deref(), &[text, contains])?;
     let after: Option<String> = page.after(query.r#continue.as_deref())?;
     let index = api.index().await?;
@@ -90,7 +91,8 @@ pub(crate) fn groups_by_configuration(index: &AgentIndex) -> BTreeMap<Arc<str>, 
         for (position, (name, version)) in of_release.chain(temporary).enumerate() {
             let users = groups.entry(Arc::clone(name)).or_default();
             if users.last().is_none_or(|last| last.group != group.name) {
-                let (agents, part) = (index.count_members(&group.name), position > 0 || group.assigned.is_none());
+                let agents = index.count_members(&group.name);
+                let part = position > 0 || group.assigned.is_none();
                 users.push(ConfigurationUser { agents, group: Arc::clone(&group.name), part, version });
             }
         }
@@ -229,7 +231,8 @@ async fn create(
     reject_redacted(&api, &api.backend.view().fleet, &name, &files).await?;
     let current_newest = api.backend.view().fleet.configuration(&name).map(|existing| existing.newest.into());
     let expected_newest = precondition::expected_revision(&write.headers, current_newest)?;
-    let (fleet, object) = (api.backend.view().fleet, ObjectKind::Configuration.named(Arc::clone(&name)));
+    let fleet = api.backend.view().fleet;
+    let object = ObjectKind::Configuration.named(Arc::clone(&name));
     let hash = hash_files(&fleet, &files);
     let is_newest = fleet.configuration(&name).and_then(|it| it.versions.last()).is_some_and(|it| it.hash == hash);
     if let Some(warning) = sources::warning(&fleet, &object).filter(|_| comment.trim().is_empty() && !is_newest) {

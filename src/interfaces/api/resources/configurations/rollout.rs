@@ -68,7 +68,8 @@ impl Plannable for ToNewest {
             skipped.push(note);
             tried = context.plan(view, request.clone()).await;
         }
-        let (mut planned, groups) = (tried?, request.parts.into_keys().collect());
+        let mut planned = tried?;
+        let groups = request.parts.into_keys().collect();
         planned.effect.notes.extend(skipped);
         Ok((planned, (newest, groups)))
     }
@@ -83,7 +84,8 @@ async fn roll_out(
     let NewestRollout { allow_missing, expected_drop } = write.json()?;
     let mut request = RequestedChange::new(Vec::new(), &query)?.expecting(expected_drop)?;
     request.safeguards.on_missing = OnMissing::of(allow_missing);
-    let (change, dry_run) = (ToNewest { name, request }, query.is_dry_run());
+    let change = ToNewest { name, request };
+    let dry_run = query.is_dry_run();
     let (effect, report) = match run_change(&api, &write, &change, dry_run).await? {
         Ran::Tried(planned, report) => (planned.effect, Some(report)),
         Ran::Made(made) => (made.effect, made.report),

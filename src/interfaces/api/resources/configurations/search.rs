@@ -40,14 +40,16 @@ pub(super) async fn page<'a>(
 ) -> Result<(Found<'a>, Option<String>), Problem> {
     let in_use = versions_in_use(fleet);
     let wanted: Arc<str> = text.to_lowercase().into();
-    let (mut found, mut bytes_read) = (Found::new(), 0);
+    let mut found = Found::new();
+    let mut bytes_read = 0;
     let mut candidates = candidates.into_iter();
     while let Some(configuration) = candidates.next() {
         let mut lines = Vec::new();
         for version in configuration.versions.iter().rev() {
             let number = version.number;
             if number == configuration.newest || in_use.contains(&(&*configuration.name, number)) {
-                let (files, wanted) = (read_files(api, version.hash).await?, Arc::clone(&wanted));
+                let files = read_files(api, version.hash).await?;
+                let wanted = Arc::clone(&wanted);
                 let searched = heavy(move || first_line(&files, number, &wanted)).await;
                 let (line, bytes) = searched.map_err(|error| read_error(&error))?;
                 lines.extend(line);

@@ -130,7 +130,8 @@ fn parse_uids(texts: &[UidText], max: usize, pointer: &str) -> Result<BTreeSet<I
 async fn matching_agents(api: &Api, selector: &Selector) -> Vec<InstanceUid> {
     let view = api.backend.view();
     let search = view.fleet.search(Some(selector));
-    let (mut found, mut after) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut after = None;
     loop {
         let step = search.step(after, STRIDE);
         found.extend(step.agents.iter().map(|agent| agent.uid));

@@ -77,7 +77,8 @@ impl Observation {
 /// Returns the events that describe the changes from `old` to `new`. The caller has already compared the agents, and
 /// passes the result as `agent_changes`.
 pub(super) fn between(api: &Api, old: &Observation, new: &Observation, agent_changes: Vec<AgentChange>) -> EventBatch {
-    let (from, id) = (old.id(), new.id());
+    let from = old.id();
+    let id = new.id();
     // The journal lists the objects that log entries have changed. It returns `None` if it lacks part of the range.
     let changed_subjects = api.journal.take(from.index, id.index);
     let is_journal_complete = changed_subjects.is_some();
@@ -156,7 +157,8 @@ impl BatchBuilder<'_> {
     }
 
     fn add_configuration_events(&mut self) {
-        let (old, new) = (&self.old.view.fleet, &self.new.view.fleet);
+        let old = &self.old.view.fleet;
+        let new = &self.new.view.fleet;
         // The groups that use each configuration, computed when first needed.
         let mut using_groups = None;
         for name in new.changed_configurations(old) {
@@ -181,7 +183,9 @@ impl BatchBuilder<'_> {
     }
 
     fn add_group_events(&mut self) {
-        let (old, new, now) = (&self.old.view.fleet, &self.new.view.fleet, self.new.now);
+        let old = &self.old.view.fleet;
+        let new = &self.new.view.fleet;
+        let now = self.new.now;
         let changed_rollouts: Vec<_> = new.changed_rollouts(old).into_iter().filter_map(|id| new.rollout(id)).collect();
         // A group shows the failures of its latest rollout, although they are not part of its record.
         let recounted = changed_rollouts.iter().filter(|record| {
@@ -210,7 +214,8 @@ impl BatchBuilder<'_> {
     }
 
     fn add_request_events(&mut self) {
-        let (old, new) = (&self.old.view.fleet, &self.new.view.fleet);
+        let old = &self.old.view.fleet;
+        let new = &self.new.view.fleet;
         for request in new.changed_requests(old).into_iter().filter_map(|id| new.change_request(id)) {
             let state = state_name(request.decision.as_ref().map(|decision| decision.ending));
             self.add(LiveKind::ChangeRequestChanged, &json!({"id": request.id.to_string(), "state": state}));
@@ -218,7 +223,8 @@ impl BatchBuilder<'_> {
     }
 
     fn add_dispatch_events(&mut self) {
-        let (old, new) = (&self.old.view.fleet, &self.new.view.fleet);
+        let old = &self.old.view.fleet;
+        let new = &self.new.view.fleet;
         for (id, agent) in new.changed_deliveries(old) {
             if let Some(delivery) = new.delivery(id, agent) {
                 let item = dispatches::response::describe_delivery(&self.new.view, delivery);

@@ -84,7 +84,8 @@ impl Api {
 
     /// Publishes the changes since the last call as one batch, and as one batch for each team that has a stream.
     pub(crate) async fn publish(&self) -> Result<(), Problem> {
-        let (index, bytes_max) = (self.index().await?, self.settings.limits.event_bytes);
+        let index = self.index().await?;
+        let bytes_max = self.settings.limits.event_bytes;
         self.record_health(&index);
         self.publish_batch(bytes_max).await?;
         if self.team().is_some() {
@@ -119,7 +120,8 @@ impl Api {
         let bus = self.state::<EventBus>();
         let mut last_published = bus.last_published.lock().await;
         let new = Arc::new(Observation::new(self, self.index().await?));
-        let (id, wall_time) = (new.id(), new.now.wall_time);
+        let id = new.id();
+        let wall_time = new.now.wall_time;
         let batch = match &*last_published {
             Some(old) if old.id().lineage == id.lineage => self.compare(old, &new).await?,
             Some(_) | None => {
@@ -143,7 +145,8 @@ impl Api {
         if new.is_same_as(old) {
             return Ok(None);
         }
-        let (before, after) = (Arc::clone(&old.index), Arc::clone(&new.index));
+        let before = Arc::clone(&old.index);
+        let after = Arc::clone(&new.index);
         let agents = blocking(move || AgentChange::between(&before, &after)).await?;
         // The event of an unhealthy agent names its failing component. Read the health reports only for open streams.
         if self.state::<EventBus>().ring.receiver_count() > 0 {
@@ -151,7 +154,9 @@ impl Api {
             let health_trees = faults.missing(agents.iter().map(|change| &change.agent.record));
             faults.load(self, health_trees).await;
         }
-        let (api, old, new) = (self.clone(), Arc::clone(old), Arc::clone(new));
+        let api = self.clone();
+        let old = Arc::clone(old);
+        let new = Arc::clone(new);
         blocking(move || Some(batch::between(&api, &old, &new, agents))).await
     }
 }

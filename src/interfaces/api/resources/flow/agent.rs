@@ -21,7 +21,8 @@ use crate::http::problem::{Code, Problem};
 use crate::resources::agents::parse_uid;
 
 async fn find(api: &Api, uid: &str) -> Result<(Fleet, IndexedAgent), Problem> {
-    let (uid, index) = (parse_uid(uid)?, api.index().await?);
+    let uid = parse_uid(uid)?;
+    let index = api.index().await?;
     let agent =
         index.agent(uid).ok_or_else(|| Problem::new(Code::AgentNotFound, format_args!("there is no agent {uid}")))?;
     Ok((index.fleet.clone(), agent.clone()))

@@ -41,14 +41,16 @@ pub(super) async fn show(
         return Err(invalid_parameter("until", "needs an earlier since, within the last week"));
     }
     let overview = Overview { signal: query.signal, since: since.unwrap_or(now - HOUR_MS), ..Overview::default() };
-    let (index, group) = (api.index().await?, filter.only_group().cloned());
+    let index = api.index().await?;
+    let group = filter.only_group().cloned();
     // The board has sums by group, so it cannot tell a team's agents from the others in a group without a team.
     let is_on_board = match api.team() {
         None => filter.is_all() || group.is_some(),
         Some(_) => group.as_ref().is_some_and(|name| index.fleet.group(name).is_some()),
     };
     if is_on_board {
-        let (board, archive) = (api.backend.flow(), api.backend.flow_archive(group.as_deref()));
+        let board = api.backend.flow();
+        let archive = api.backend.flow_archive(group.as_deref());
         let overview = Overview { group, ..overview };
         blocking(move || of_board(overview, &index, &board, &archive, since.is_some(), until.unwrap_or(now)))
             .await
@@ -83,7 +85,8 @@ fn of_board(
     wants_means: bool,
     now: WallTime,
 ) -> FleetFlow {
-    let (group, since) = (overview.group.clone(), overview.since);
+    let group = overview.group.clone();
+    let since = overview.since;
     let counts = index.count_standings().filter(|(name, ..)| group.is_none() || *name == group.as_ref());
     counts.for_each(|(name, standing, agents)| overview.census.add(name, standing, agents));
     overview.traffic = board.figures.traffic(&Tiers::of(&index.fleet), group.as_deref());
@@ -110,7 +113,8 @@ fn of_board(
 
 async fn of_owners(mut overview: Overview, api: &Api, filter: AgentFilter) -> Result<FleetFlow, Problem> {
     let scan = api.scan(move |index| {
-        let (mut census, mut owners) = (Census::default(), BTreeMap::<NodeId, Vec<_>>::new());
+        let mut census = Census::default();
+        let mut owners = BTreeMap::<NodeId, Vec<_>>::new();
         for agent in index.unordered().filter(|agent| filter.matches(agent) && !agent.record.has_left()) {
             census.add(agent.assignment.group.as_ref(), agent.flow, 1);
             if let Some(owner) = agent.owner().filter(|_| agent.flow.state() != FlowState::Off) {
@@ -124,7 +128,8 @@ async fn of_owners(mut overview: Overview, api: &Api, filter: AgentFilter) -> Re
     let calls = owners.into_iter().map(|(owner, uids)| async move {
         (owner, api.backend.ask_owner(owner, Question::Selection { uids, with_hour }).await)
     });
-    let (mut figures, mut hour) = (Figures::default(), HourSums::default());
+    let mut figures = Figures::default();
+    let mut hour = HourSums::default();
     for (owner, answer) in join_all(calls).await {
         if let Some(Answer::Selection(part, part_of_hour)) = answer {
             figures.merge(&part);

@@ -88,7 +88,8 @@ fn unconfirmed(edge: &PerSignal<Sum>) -> impl Iterator<Item = (Signal, f64)> {
 
 impl Overview {
     pub(super) fn render(self, index: &AgentIndex, figures: &Figures) -> FleetFlow {
-        let (fleet, tiers) = (&index.fleet, Tiers::of(&index.fleet));
+        let fleet = &index.fleet;
+        let tiers = Tiers::of(&index.fleet);
         let mut all = PerSignal::<Sum>::default();
         self.traffic.groups.values().for_each(|sums| all.merge(sums));
         let signals = values::signal_rates(&tiers.end_to_end(&self.traffic), |signal| queue_share(&all[signal]));
@@ -138,7 +139,8 @@ impl Overview {
     }
 
     fn destinations(&self, index: &AgentIndex, figures: &Figures, tiers: &Tiers) -> Vec<DestinationFlow> {
-        let (mut rows, mut leaving) = (Vec::new(), self.traffic.clone());
+        let mut rows = Vec::new();
+        let mut leaving = self.traffic.clone();
         leaving.edges.retain(|(from, to), _| tiers.group_at(from, to).is_none());
         for (name, sums) in &leaving.destinations() {
             for (signal, sum) in self.listed(sums) {

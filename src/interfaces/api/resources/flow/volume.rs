@@ -34,10 +34,12 @@ pub(super) async fn show(
     State(api): State<Api>,
     QueryParams(query): QueryParams<VolumeQuery>,
 ) -> Result<Json<Volume>, Problem> {
-    let (fleet, now) = (api.backend.view().fleet, api.backend.now().wall_time);
+    let fleet = api.backend.view().fleet;
+    let now = api.backend.now().wall_time;
     let named = query.group.as_deref().map(|name| find_group(&fleet, name)).transpose()?;
     let groups = fleet.groups(None).filter(|group| group.volume && named.is_none_or(|named| named.name == group.name));
-    let (mut windows, mut starting) = (BTreeMap::new(), BTreeSet::new());
+    let mut windows = BTreeMap::new();
+    let mut starting = BTreeSet::new();
     for group in groups {
         match volume::window(&fleet, group, now) {
             Some(window) => drop(windows.insert(Arc::clone(&group.name), window)),
@@ -52,7 +54,9 @@ pub(super) async fn show(
         return Ok(Json(Volume { measure: MEASURE.to_owned(), items: Vec::new(), omitted: 0, notes }));
     }
     let (tallies, missing) = volume::gather(&fleet, &windows, now, |node, it| api.backend.ask_owner(node, it)).await;
-    let (mut rows, mut unmeasured, mut counting) = (Rows::new(), BTreeSet::new(), BTreeSet::new());
+    let mut rows = Rows::new();
+    let mut unmeasured = BTreeSet::new();
+    let mut counting = BTreeSet::new();
     for ((group, signal, destination), services) in &tallies {
         for (service, rate) in windows.get(group).into_iter().flat_map(|window| rates(services, *window)) {
             counting.insert(group);
@@ -124,7 +128,8 @@ pub(crate) fn of_revision(fleet: &Fleet, noted: records::RevisionVolume) -> Opti
         records_per_second: rounded(figure.records as f64 / 3600.0),
         bytes_per_second: figure.bytes.map(|bytes| rounded(bytes as f64 / 3600.0)),
     };
-    let (before, after) = (rates(noted.before), rates(noted.after?));
+    let before = rates(noted.before);
+    let after = rates(noted.after?);
     let change = |(before, after): (f64, f64), noun: &str| match percent_text(before, after) {
         Some(change) => format!("{change} {noun}"),
         None if before > 0.0 || after <= 0.0 => format!("as many {noun}"),

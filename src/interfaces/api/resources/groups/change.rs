@@ -38,7 +38,8 @@ pub(super) async fn put(
     authorize_change(&api, group_selectors(&body, ""), write.caller.role).await?;
     let query = query.with_max_affected(body.max_affected).with_plan_overrides(body.now.take(), body.replaces.take());
     let query = query.with_emergency(body.emergency.take());
-    let (on_missing, expected_drop) = (OnMissing::of(body.allow_missing), body.expected_drop);
+    let on_missing = OnMissing::of(body.allow_missing);
+    let expected_drop = body.expected_drop;
     let parts = body.parts.take().map(DeclaredParts::of).transpose()?;
     let collector = body.collector.take();
     let mut put = to_edit(body, Arc::clone(&name), expected_revision(&api, &write, &name)?)?;
@@ -132,7 +133,8 @@ fn expected_revision(api: &Api, write: &WriteRequest, name: &str) -> Result<Opti
 
 /// Responds with the changed group and the effect of the change.
 async fn group_response(api: &Api, write: &WriteRequest, name: &str, ran: Ran<()>) -> Result<Response, Problem> {
-    let (role, unknown) = (write.caller.role, || Rejection::UnknownGroup(name.into()));
+    let role = write.caller.role;
+    let unknown = || Rejection::UnknownGroup(name.into());
     match ran {
         Ran::Tried(mut planned, ()) => {
             let group = planned.after.fleet.group(name).ok_or_else(unknown)?;

@@ -22,7 +22,8 @@ pub(super) async fn warning(api: &Api, fleet: &Fleet, group: &Group) -> Option<S
     let version = target_with_unnamed_file(fleet, group)?;
     let lookup = tokio::time::timeout(READ_TIMEOUT, reported_file_name(api, fleet, group, version)).await;
     let name = lookup.ok().flatten()?;
-    let (configuration, number) = (&version.configuration, version.version);
+    let configuration = &version.configuration;
+    let number = version.version;
     let name = if is_suggestible(&name) { &name } else { "NAME" };
     Some(format!(
         "agents of this group use named files, and may ignore the file without a name in {configuration}@{number}: \

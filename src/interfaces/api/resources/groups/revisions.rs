@@ -63,7 +63,8 @@ async fn list(
     QueryParams(NoQuery {}): QueryParams<NoQuery>,
 ) -> Result<Json<RevisionList>, Problem> {
     let view = api.backend.view();
-    let (fleet, group) = (&view.fleet, find_group(&view.fleet, &name)?);
+    let fleet = &view.fleet;
+    let group = find_group(&view.fleet, &name)?;
     let rollouts: Vec<_> = fleet.rollouts(None).filter(|rollout| rollout.group == group.name).collect();
     let mut items: Vec<_> = fleet.revisions(&name).map(|it| revision_body(fleet, group, it, &rollouts)).collect();
     items.reverse();

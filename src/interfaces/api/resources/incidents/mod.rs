@@ -141,7 +141,9 @@ async fn list(
         Some("all") => true,
         Some(_) => return Err(invalid_parameter("state", "must be open or all")),
     };
-    let (view, alerts, group) = (api.backend.view(), api.backend.alerts(), query.group.as_deref());
+    let view = api.backend.view();
+    let alerts = api.backend.alerts();
+    let group = query.group.as_deref();
     group.map_or(Ok(()), |name| require_known_group(&view.fleet, name))?;
     let page =
         PageRequest::new(LIST_INCIDENTS.signature.path, query.limit.as_deref(), &[query.state.as_deref(), group])?;

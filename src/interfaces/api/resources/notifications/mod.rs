@@ -120,7 +120,8 @@ async fn put(
     if write.earlier_outcome(&fleet)?.is_none() {
         if edit.signing_key.as_ref().map_or(replaces.is_none(), Option::is_none) {
             let (key, text) = Credential::new_signing_secret();
-            (edit.signing_key, generated) = (Some(Some(key)), Some(text));
+            edit.signing_key = Some(Some(key));
+            generated = Some(text);
         }
         let settings = edit.into_settings(&api, &fleet, &name)?;
         let signing_key = settings.signing_key.clone();
@@ -129,7 +130,8 @@ async fn put(
         let stored = api.backend.view().fleet.notification(&name).cloned();
         generated = generated.filter(|_| stored.is_some_and(|it| it.settings.signing_key == signing_key));
     }
-    let (status, fleet) = (replaces.map_or(StatusCode::CREATED, |_| StatusCode::OK), api.backend.view().fleet);
+    let status = replaces.map_or(StatusCode::CREATED, |_| StatusCode::OK);
+    let fleet = api.backend.view().fleet;
     Ok((status, Json(rest::Notification { signing_secret: generated, ..to_body(&fleet, find(&fleet, &name)?) })))
 }
 
@@ -149,7 +151,8 @@ async fn test(
 ) -> Result<Json<NotificationTest>, Problem> {
     // Another node may have stored the URL a moment ago.
     api.backend.read_barrier().await?;
-    let (fleet, now) = (api.backend.view().fleet, api.backend.now().wall_time);
+    let fleet = api.backend.view().fleet;
+    let now = api.backend.now().wall_time;
     let notification = find(&fleet, &name)?;
     let key = write.origin.idempotency.as_ref().map_or(&write.origin.request_id, |idempotency| &idempotency.key);
     let message = Message::test(&name, &write.caller.actor, key, now);
@@ -165,7 +168,8 @@ pub(crate) fn declare(
     name: Arc<str>,
     body: rest::PutNotification,
 ) -> Result<Option<PutNotification>, Problem> {
-    let (mut edit, replaces) = (Edit::parse(api, body)?, fleet.notification(&name).map(|stored| stored.revision));
+    let mut edit = Edit::parse(api, body)?;
+    let replaces = fleet.notification(&name).map(|stored| stored.revision);
     edit.format.get_or_insert(MessageFormat::Json);
     edit.kinds.get_or_insert_with(|| vec!["*".into()]);
     edit.group.get_or_insert_default();
@@ -202,7 +206,8 @@ impl Edit {
     }
 
     fn into_settings(self, api: &Api, fleet: &Fleet, name: &str) -> Result<NotificationSettings, Problem> {
-        let (contents, keyring) = (api.backend.vault().contents(fleet), fleet.keyring());
+        let contents = api.backend.vault().contents(fleet);
+        let keyring = fleet.keyring();
         let stored = fleet.notification(name).map(|stored| &stored.settings);
         let seal_or_keep = |given: Option<Credential>, stored: Option<&Sealed>, pointer: &str| {
             let invalid = |detail| Err(Problem::at(Code::ValidationFailed, pointer, detail));

@@ -56,7 +56,8 @@ pub(super) async fn complete(
     query: &OnboardingQuery,
     mut labels: BTreeMap<String, String>,
 ) -> Result<(), Problem> {
-    let (role, cluster) = (query.role.unwrap_or(CollectorRole::Node), query.cluster.as_deref().unwrap_or(OWN_CLUSTER));
+    let role = query.role.unwrap_or(CollectorRole::Node);
+    let cluster = query.cluster.as_deref().unwrap_or(OWN_CLUSTER);
     if cluster.is_empty() {
         return Err(Problem::at(Code::InvalidParameter, "/query/cluster", "the name of a cluster cannot be empty"));
     }
@@ -162,7 +163,13 @@ fn rule(
         keys,
     };
     OnboardingRule {
-        body: NewEnrollmentRule { certificate: None, jwt: Some(jwt), labels, forget_after_seconds, team },
+        body: NewEnrollmentRule {
+            certificate: None,
+            jwt: Some(jwt),
+            labels,
+            forget_after_seconds: Some(forget_after_seconds),
+            team,
+        },
         command,
         name: rule_name,
     }
@@ -191,7 +198,8 @@ fn helm_values(role: CollectorRole, manifests: &str) -> Result<String, yaml_serd
         yaml_serde::Deserializer::from_str(manifests).map(Value::deserialize).collect::<Result<Vec<_>, _>>()?;
     let of_kind = |kind| objects.iter().filter(move |object| object["kind"] == kind);
     let workload = &objects.last().unwrap_or(&Value::Null)["spec"];
-    let (pod, container) = (&workload["template"]["spec"], &workload["template"]["spec"]["containers"][0]);
+    let pod = &workload["template"]["spec"];
+    let container = &workload["template"]["spec"]["containers"][0];
     let (repository, version_key, version) = split_image(container["image"].as_str().unwrap_or_default());
     let off = json!({"enabled": false});
     let values = json!({

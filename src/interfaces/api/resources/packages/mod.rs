@@ -10,7 +10,6 @@ use ampora_api_types::packages::{
     self as rest, DELETE_PACKAGE, LIST_PACKAGES, PUT_PACKAGE_FILE, PackageList, SHOW_PACKAGE, SIGNATURE_HEADER,
 };
 use ampora_api_types::paging::{NoQuery, PageQuery};
-use ampora_changes::ChangeError;
 use ampora_fleet::outcome::{PackageRejection, Rejection};
 use ampora_fleet::proposal::{DeletePackage, PutPackage};
 use ampora_fleet::records::Package;
@@ -108,7 +107,8 @@ async fn put(
     PathParams((name, version, platform)): PathParams<(String, String, String)>,
     request: Request,
 ) -> Result<(StatusCode, Json<rest::Package>), Problem> {
-    let ((parts, body), id) = (request.into_parts(), format!("{name}@{version}"));
+    let (parts, body) = request.into_parts();
+    let id = format!("{name}@{version}");
     let signature = read_signature(&parts.headers, &id, &platform)?;
     // The signature stands for the file in the key of the request.
     let without_file = Request::from_parts(parts, Body::from(signature.to_string()));
@@ -138,7 +138,8 @@ fn read_signature(headers: &HeaderMap, id: &str, platform: &str) -> Result<Signa
     let invalid = |detail: String| Problem::at(Code::PackageInvalid, "/headers/ampora-signature", detail);
     let text = headers.get(SIGNATURE_HEADER).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let signature: Signature = text.parse().map_err(|error| invalid(format!("{SIGNATURE_HEADER}: {error}")))?;
-    let (signed, signed_platform) = (signature.manifest.package.to_string(), signature.manifest.platform.as_str());
+    let signed = signature.manifest.package.to_string();
+    let signed_platform = signature.manifest.platform.as_str();
     if (&*signed, signed_platform) == (id, platform) {
         Ok(signature)
     } else {
@@ -163,7 +164,8 @@ async fn find(api: &Api, id: &str) -> Result<Json<rest::Package>, Problem> {
 
 fn describe(fleet: &Fleet, package: &Package, holders: &Holders) -> rest::Package {
     let files = package.files.iter().map(|file| {
-        let (sha256, signatures) = (Digest(file.sha256), file.signatures.iter().flat_map(|it| it.parse::<Signature>()));
+        let sha256 = Digest(file.sha256);
+        let signatures = file.signatures.iter().flat_map(|it| it.parse::<Signature>());
         rest::PackageFile {
             platform: file.platform.clone(),
             name: file.name.clone(),

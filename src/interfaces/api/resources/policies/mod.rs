@@ -66,7 +66,8 @@ async fn list(
     QueryParams(query): QueryParams<PolicyListQuery>,
     read: ReadRequest,
 ) -> Result<Json<PolicyList>, Problem> {
-    let (view, name) = (api.backend.view(), query.group.as_deref());
+    let view = api.backend.view();
+    let name = query.group.as_deref();
     let group = name.map(|name| find_group(&view.fleet, name)).transpose()?;
     let page = PageRequest::new(LIST_POLICIES.signature.path, query.limit.as_deref(), &[name])?;
     let after: Option<String> = page.after(query.r#continue.as_deref())?;
@@ -118,7 +119,8 @@ async fn library(QueryParams(NoQuery {}): QueryParams<NoQuery>) -> Json<PolicyLi
 pub(crate) async fn validate(name: Arc<str>, request: NewPolicy) -> Result<Policy, Problem> {
     let parsed = heavy(move || ampora_policy::parse(&name, request)).await;
     parsed.map_err(|_| Problem::new(Code::Internal, "the policy could not be parsed"))?.map_err(|(field, error)| {
-        let (line, column) = (Some(error.line as u64), Some(error.column as u64));
+        let line = Some(error.line as u64);
+        let column = Some(error.column as u64);
         let problem = Problem::new(Code::ValidationFailed, format_args!("{field}, {error}"));
         problem.with(ProblemDetail { pointer: Some(format!("/{field}")), line, column, detail: error.message })
     })

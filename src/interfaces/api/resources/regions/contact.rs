@@ -27,7 +27,8 @@ const ROSTER_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Returns the keys and addresses of this cluster. Voters come first, so that they are included even if the lists are
 /// truncated.
 pub(super) fn own_roster(api: &Api) -> WireRoster {
-    let (view, status) = (api.backend.view(), api.backend.status());
+    let view = api.backend.view();
+    let status = api.backend.status();
     let mut peers: Vec<_> = view.fleet.peers().collect();
     peers.sort_by_key(|peer| !status.voters.contains(&peer.id));
     let mut keys: Vec<_> = peers.iter().take(Roster::KEYS_MAX).map(|peer| peer.key).collect();
@@ -55,7 +56,8 @@ pub(super) fn contact_periodically(api: Api, remote: Arc<Remote>) -> BoxFuture<'
                 result = attempt_contact(&api, &remote).await;
             }
             remote.record_contact(began_at, result);
-            let (name, roster) = (&remote.link.name, remote.link.roster());
+            let name = &remote.link.name;
+            let roster = remote.link.roster();
             let regions = Arc::clone(api.backend.view().fleet.regions());
             if regions.added.get(name).is_some_and(|stored| roster.supersedes(&stored.roster)) {
                 record_roster(&api, name, RegionStep::UpdateRegion(roster)).await;

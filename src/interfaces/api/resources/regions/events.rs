@@ -55,7 +55,8 @@ impl RegionWatch {
 
     /// Returns the events for the changes since the last call, if there are any.
     pub(crate) fn take_changes(&mut self, api: &Api, wall_time: WallTime) -> Option<String> {
-        let (mut previous, mut objects) = (std::mem::take(&mut self.0), Vec::new());
+        let mut previous = std::mem::take(&mut self.0);
+        let mut objects = Vec::new();
         for remote in api.remotes() {
             let was_reachable = previous.remove(&remote.link.name);
             if let Some(is_reachable) = remote.is_reachable() {

@@ -105,15 +105,18 @@ pub(crate) async fn start_rollout(
     let configuration = find_configuration(&api.backend.view().fleet, &rollout.configuration.name)?.clone();
     let version = find_version(&configuration, rollout.configuration.version)?;
     let number = version.number;
-    (rollout.configuration.version, rollout.max_affected) = (Some(number), query.max_affected);
-    (rollout.now, rollout.replaces) = (query.now.clone(), query.replaces.clone());
+    rollout.configuration.version = Some(number);
+    rollout.max_affected = query.max_affected;
+    rollout.now = query.now.clone();
+    rollout.replaces = query.replaces.clone();
     rollout.emergency.clone_from(&query.emergency);
     let files = read_files(api, version.hash).await?;
     let hash = hex::encode(config::hash(&files));
     let send = |files| {
         let team = configuration.team.as_deref().map(str::to_owned);
         let body = ExportedRollout { rollout: rollout.clone(), team, hash: hash.clone(), files };
-        let (comment, commit) = (query.comment.clone(), query.commit.clone());
+        let comment = query.comment.clone();
+        let commit = query.commit.clone();
         let query = ChangeQuery { dry_run: Some(query.is_dry_run()), comment, commit, ..ChangeQuery::default() };
         post_to_region(api, &remote, write, IMPORT_ROLLOUT.call().query(&query).body(&body).request)
     };

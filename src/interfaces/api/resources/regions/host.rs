@@ -101,7 +101,8 @@ async fn exchange_rosters(
     }
     if invitation.roster.is_some_and(|stored| roster.supersedes(&stored)) {
         // The task outlives the request, so that a caller cannot bypass `ROSTER_WRITE_INTERVAL` by disconnecting.
-        let (api, name) = (api.clone(), Arc::clone(&name));
+        let api = api.clone();
+        let name = Arc::clone(&name);
         Tasks::new().spawn(async move {
             if let Ok(_guard) = write_lock.try_lock() {
                 contact::record_roster(&api, &name, RegionStep::UpdateInvited(roster)).await;

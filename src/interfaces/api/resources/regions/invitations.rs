@@ -59,7 +59,8 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCo
     }
     let ttl_ms = token_ttl_ms(form.ttl_seconds)?;
     api.backend.open_peer_listener().await?;
-    let (view, now) = (api.backend.view(), api.backend.now());
+    let view = api.backend.view();
+    let now = api.backend.now();
     let token = generate_token(&api, &view);
     let hash = token.key().map_err(|error| Problem::new(Code::Internal, error))?.key_hash();
     let step = RegionStep::Invite(Invitation {

@@ -115,7 +115,8 @@ impl ClusterAnswers {
         &'a self,
         parse_body: impl Fn(&'a [u8]) -> Result<T, CallError>,
     ) -> Result<ParsedAnswers<T>, Problem> {
-        let (mut parsed, mut missing) = (Vec::new(), Vec::new());
+        let mut parsed = Vec::new();
+        let mut missing = Vec::new();
         if let Some((name, answer)) = &self.own {
             let own = parse_body(answer.body()).map_err(|error| Problem::new(Code::Internal, error))?;
             parsed.push((Arc::clone(name), own));

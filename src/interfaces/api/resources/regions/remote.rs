@@ -167,7 +167,8 @@ impl Remote {
 
     /// Records the result of a contact that began at `wall_time`.
     pub(super) fn record_contact(&self, wall_time: WallTime, result: Result<Contact, CallError>) {
-        let (region, mut health) = (&self.link.name, self.health.lock());
+        let region = &self.link.name;
+        let mut health = self.health.lock();
         if self.ended.is_cancelled() {
             return;
         }
@@ -209,7 +210,8 @@ impl Remote {
 
     /// Describes this region for the `incomplete` list of a response.
     pub(super) fn to_missing_region(&self, api: &Api, error: &CallError) -> MissingRegion {
-        let (now, health) = (api.backend.now().wall_time, self.health.lock());
+        let now = api.backend.now().wall_time;
+        let health = self.health.lock();
         MissingRegion {
             region: Arc::clone(&self.link.name),
             reason: error.to_string(),

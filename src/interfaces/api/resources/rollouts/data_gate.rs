@@ -15,7 +15,8 @@ use crate::resources::flow::values::{signal_name, signal_rates};
 const MINUTE_MS: u64 = 60_000;
 
 pub(super) fn data_body(fleet: &Fleet, check: &DataCheck) -> RolloutData {
-    let (judgment, loss) = (&check.judgment, check.judgment.loss.as_ref());
+    let judgment = &check.judgment;
+    let loss = check.judgment.loss.as_ref();
     RolloutData {
         verdict: match judgment.verdict {
             Verdict::Pending => DataVerdict::Pending,

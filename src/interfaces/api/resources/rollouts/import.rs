@@ -185,7 +185,8 @@ fn check_plan(start: &PutGroup, query: &ChangeQuery, allow_missing: bool) -> Res
             "a rollout of another cluster must roll back by itself, because the link may be cut",
         ));
     }
-    let (gates, defaults) = (plan.gates, Gates::default());
+    let gates = plan.gates;
+    let defaults = Gates::default();
     if gates.min_agents < defaults.min_agents
         || Gate::COUNTING.iter().any(|gate| gates.percent.get(*gate) > defaults.percent.get(*gate))
     {
@@ -228,7 +229,8 @@ async fn check_group(
         return Err(Problem::at(Code::RegionForbidden, "/stages", detail));
     }
     let selector = invitation.selector.as_deref().map(|text| parse_selector(text, "/selector")).transpose()?;
-    let (mut members, mut matching) = (0_u32, 0_u32);
+    let mut members = 0_u32;
+    let mut matching = 0_u32;
     visit_members(fleet, group, |agent| {
         members += 1;
         matching += u32::from(selector.as_ref().is_some_and(|selector| selector.matches(agent)));

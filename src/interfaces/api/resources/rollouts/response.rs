@@ -37,7 +37,8 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
     let left_out = record.teams_left_out().filter(|_| record.state != RolloutState::Succeeded);
     let left_out = left_out.map(|team| ampora_redact::text(&team.sentence()).into_owned());
     let reasons = Some(reason).filter(|reason| !reason.is_empty()).into_iter().chain(left_out);
-    let (plan, revision) = (record.staged_plan(), fleet.revision_of(&record.group, record.to.id));
+    let plan = record.staged_plan();
+    let revision = fleet.revision_of(&record.group, record.to.id);
     rest::Rollout {
         applied_index: None,
         comment: revision.map(|it| Arc::clone(&it.explanation.comment)).filter(|comment| !comment.is_empty()),

@@ -25,7 +25,8 @@ pub(super) async fn pause(
 /// `POST /rollouts/pause`: pauses every rollout that can be paused, and lists all open ones.
 pub(super) async fn pause_all(State(api): State<Api>, write: WriteRequest) -> Result<Json<RolloutList>, Problem> {
     write.propose(&api, Change::from(Edit::PauseAll)).await?;
-    let (view, now) = (api.backend.view(), api.backend.now());
+    let view = api.backend.view();
+    let now = api.backend.now();
     let mut open: Vec<_> = view.fleet.open_rollouts().collect();
     open.sort_by_key(|rollout| std::cmp::Reverse(rollout.id));
     let items = open.into_iter().map(|rollout| rollout_body(&view.fleet, rollout, now)).collect();

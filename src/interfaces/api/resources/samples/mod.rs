@@ -147,7 +147,8 @@ async fn find(api: &Api, id: &str) -> Result<Arc<Sample>, Problem> {
 }
 
 async fn describe_one(api: &Api, id: &str) -> Result<rest::Sample, Problem> {
-    let (sample, fleet) = (find(api, id).await?, api.backend.view().fleet);
+    let sample = find(api, id).await?;
+    let fleet = api.backend.view().fleet;
     Ok(describe(api, &fleet, vec![sample]).await.pop().ok_or_else(|| Rejection::UnknownSample(id.into()))?)
 }
 

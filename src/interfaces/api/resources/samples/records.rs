@@ -67,7 +67,9 @@ pub(super) async fn export(
             format!("name at most {CONFIGS_MAX} configurations"),
         ));
     }
-    let (sample, fleet, mut configs) = (find(&api, &id).await?, api.backend.view().fleet, Vec::new());
+    let sample = find(&api, &id).await?;
+    let fleet = api.backend.view().fleet;
+    let mut configs = Vec::new();
     for config in wanted {
         let running = (&**fleet.existing_group(&sample.group)?, None);
         let stack = Stack::of((&api, &BTreeMap::new()), &fleet, running, &sample.taps).await?;

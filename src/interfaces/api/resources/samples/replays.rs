@@ -34,7 +34,9 @@ pub(super) async fn replay(
     let sample = find(&api, &id).await?;
     // The audit comes first, so that this node has every version that was acknowledged before.
     write.submit_audited_step(&api, UseSample { id: Arc::clone(&sample.id), purpose: SampleUse::Read }.into()).await?;
-    let (running, fleet, mut old) = (running(&api, &sample).await?, api.backend.view().fleet, None);
+    let running = running(&api, &sample).await?;
+    let fleet = api.backend.view().fleet;
+    let mut old = None;
     if config.is_some() || against.is_some() {
         let changed = running.changed(&api, &fleet, against.unwrap_or_default()).await;
         old = Some(changed.map_err(|error| Problem::from(error).within("/against"))?);
@@ -55,7 +57,8 @@ pub(super) async fn savings(
     let sample = find(&api, &id).await?;
     read.audit(&api, UseSample { id: Arc::clone(&sample.id), purpose: SampleUse::Read }).await?;
     let stack = running(&api, &sample).await?;
-    let (files, (_turn, collector, input)) = (subject(&stack).await?, api.begin_replay(&sample, &stack).await?);
+    let files = subject(&stack).await?;
+    let (_turn, collector, input) = api.begin_replay(&sample, &stack).await?;
     let with_part = |name: String, part: String| {
         let file = File { name: String::new(), content_type: "text/yaml".to_owned(), body: part.into() };
         let stack = Files::new(vec![file]).map(|files| stack.with(name, files, None));

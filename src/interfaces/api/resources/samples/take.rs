@@ -37,7 +37,8 @@ pub(super) async fn take(
     write: WriteRequest,
 ) -> Result<(StatusCode, Json<rest::Sample>), Problem> {
     let request: NewSample = write.json()?;
-    let (wanted, seconds) = (request.records.unwrap_or(RECORDS_DEFAULT), request.seconds.unwrap_or(SECONDS_DEFAULT));
+    let wanted = request.records.unwrap_or(RECORDS_DEFAULT);
+    let seconds = request.seconds.unwrap_or(SECONDS_DEFAULT);
     let limits = [("/records", wanted, SAMPLE_RECORDS_MAX), ("/seconds", seconds, SAMPLE_SECONDS_MAX)];
     if let Some((pointer, _, max)) = limits.into_iter().find(|(_, value, max)| !(1..=*max).contains(value)) {
         return Err(Problem::at(Code::ValidationFailed, pointer, format!("{} must be from 1 to {max}", &pointer[1..])));
@@ -60,7 +61,9 @@ pub(super) async fn take(
     let named = request.signal.and_then(|signal| Signal::named(signal.as_str()));
     let signal = choose_signal(&api, &view.fleet, group, named).await?;
     let taps = choose_taps(&api, &view.fleet, group, signal, &request.agents).await?;
-    let (group, node, price) = (Arc::clone(&group.name), api.backend.status().node, cost(&taps));
+    let group = Arc::clone(&group.name);
+    let node = api.backend.status().node;
+    let price = cost(&taps);
     let proposal = TakeSample { id: Arc::clone(&id), group, signal, taps, node, wanted, seconds };
     if is_dry_run {
         let (after, _) = api.change_context(write.step_origin()).apply_to_copy(&view, &proposal.into())?;

@@ -40,7 +40,8 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn show(State(api): State<Api>) -> Json<SecretsKey> {
-    let (fleet, vault) = (api.backend.view().fleet, api.backend.vault());
+    let fleet = api.backend.view().fleet;
+    let vault = api.backend.vault();
     let keyring = fleet.keyring();
     Json(SecretsKey {
         id: keyring.key.map(|id| id.to_string()),

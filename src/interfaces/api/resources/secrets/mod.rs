@@ -88,7 +88,8 @@ fn routes() -> Vec<Route> {
 async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Json<SecretList> {
     let view = api.backend.view();
     let key = |secret: &&Arc<Secret>| Secret::key(secret.team.as_ref(), &secret.name).as_bytes().to_vec();
-    let (secrets, mut users) = (view.fleet.secrets(after.as_deref()), users(&view.fleet));
+    let secrets = view.fleet.secrets(after.as_deref());
+    let mut users = users(&view.fleet);
     page.respond(view.applied_index, secrets, key, |secret| to_body(&view.fleet, secret, &mut users))
 }
 
@@ -117,7 +118,8 @@ async fn put(
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
 ) -> Result<(StatusCode, Json<rest::Secret>), NotMade> {
-    let (name, is_dry_run) = (validate_name(&name, "/path/name")?, query.is_dry_run());
+    let name = validate_name(&name, "/path/name")?;
+    let is_dry_run = query.is_dry_run();
     let request = SecretRequest::one(name, parse(&write, "the body")?, query)?;
     let (ChangedSecrets { mut items, dry_run, effect }, is_new) = store(&api, write, &request, is_dry_run).await?;
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };

@@ -148,7 +148,8 @@ pub(super) async fn redeem(
         return Ok(None);
     };
     code.catch_up(api, client).await;
-    let (scope, link) = (code.scope(), link_hash(code.hash(), challenge));
+    let scope = code.scope();
+    let link = link_hash(code.hash(), challenge);
     // Check the code locally first, so that guessed codes cause no writes to the Raft log.
     let has_link = |holder: &Holder| {
         let sessions = scope.sessions(api, holder).unwrap_or_default();

@@ -57,7 +57,8 @@ async fn begin(State(api): State<Api>, client: ClientAddr, request: Request) -> 
         let rule = "a sign-in can return only to a page of the dashboard";
         return Err(Problem::at(Code::ValidationFailed, "/return_to", rule));
     }
-    let (issuers, secret) = (api.state::<Issuers>(), auth::random_hex(&api));
+    let issuers = api.state::<Issuers>();
+    let secret = auth::random_hex(&api);
     let beginning = relying_party(&api)?.begin(&issuers, Attempt { secret: &secret }, api.backend.now().boot_time);
     let url = ask_issuer(&api, client, beginning).await?.map_err(|refusal| refused(&api, client, &refusal))?;
     Ok(Json(rest::Attempt { secret, url: url.into() }))
@@ -80,7 +81,9 @@ pub(super) async fn finish(
     request_id: RequestId,
     client: ClientAddr,
 ) -> Result<Ticket, Problem> {
-    let (party, issuers, attempt) = (relying_party(api)?, api.state::<Issuers>(), Attempt { secret: &answer.secret });
+    let party = relying_party(api)?;
+    let issuers = api.state::<Issuers>();
+    let attempt = Attempt { secret: &answer.secret };
     let finishing = async {
         let code = attempt.code(&answer.state, answer.code.as_deref(), answer.error.as_deref())?;
         party.finish(&issuers, attempt, code, moment(api)).await
@@ -89,7 +92,8 @@ pub(super) async fn finish(
     let fleet = api.backend.view().fleet;
     let person = describe_person(&fleet, &claims, api.backend.now().wall_time);
     let person = person.ok_or_else(|| refused(api, client, &"no claim can serve as the name of the person"))?;
-    let (binding, earlier) = (fleet.binding_of(&person), Holder::with_id(api, &person.id));
+    let binding = fleet.binding_of(&person);
+    let earlier = Holder::with_id(api, &person.id);
     let Some(binding) = binding else {
         log_refusal(client, &unbound(&claims));
         let asks_for_email =
@@ -129,7 +133,8 @@ async fn start_session(api: &Api, author: &Author, person: Person, is_known: boo
 
 /// Builds the record of a person. It keeps only the claims that a binding asks for.
 fn describe_person(fleet: &Fleet, claims: &Claims, signed_in_at: WallTime) -> Option<Person> {
-    let (id, name) = (Person::id_of(claims.issuer(), claims.subject()), person_name(fleet, claims)?);
+    let id = Person::id_of(claims.issuer(), claims.subject());
+    let name = person_name(fleet, claims)?;
     let issuer = Arc::<str>::from(claims.issuer());
     let bindings = fleet.role_bindings(None).filter(|binding| binding.issuer == issuer && binding.audience.is_none());
     let asked_for = bindings.flat_map(|binding| &binding.claims);

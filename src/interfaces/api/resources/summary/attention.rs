@@ -76,7 +76,8 @@ pub(super) fn warning(code: ConcernCode, text: String, since: WallTime) -> Conce
 }
 
 fn of_incident(shown: IncidentView) -> Concern {
-    let (incident, alert) = (shown.body(), shown.alert);
+    let incident = shown.body();
+    let alert = shown.alert;
     Concern {
         severity: incident.severity.clone(),
         message: alert.message,

@@ -42,7 +42,9 @@ fn of_revoked_values(fleet: &Fleet) -> Option<Concern> {
         let values = release.into_iter().flat_map(ReleaseRef::secret_values).filter_map(|id| fleet.secret_value(id));
         values.filter(|value| value.is_revoked).map(|value| (&*value.secret, value.team.as_ref())).collect()
     };
-    let (mut groups, mut secrets, mut is_stuck) = (Vec::new(), BTreeSet::new(), false);
+    let mut groups = Vec::new();
+    let mut secrets = BTreeSet::new();
+    let mut is_stuck = false;
     for group in fleet.groups(None) {
         let [settled, target] = [group.settled.as_ref(), fleet.target_release(group)].map(revoked);
         let of_teams = fleet.teams_left_out(group).flat_map(|stop| revoked(fleet.release_kept_by(stop)));

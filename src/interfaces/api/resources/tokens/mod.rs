@@ -51,7 +51,8 @@ fn routes() -> Vec<Route> {
 }
 
 async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Json<TokenList> {
-    let (view, now) = (api.backend.view(), api.backend.now());
+    let view = api.backend.view();
+    let now = api.backend.now();
     let tokens = view.fleet.tokens_after(after.as_deref());
     page.respond(view.applied_index, tokens, |token| token.id.as_bytes(), |token| to_body(&view, now, token))
 }

@@ -68,7 +68,8 @@ pub(crate) fn check_response(
 
 /// Compiles a schema of `document`, so that it rejects undocumented fields at any depth.
 fn compile(document: &Value, schema: &Value) -> Validator {
-    let (mut schema, mut referenced) = (schema.clone(), Map::new());
+    let mut schema = schema.clone();
+    let mut referenced = Map::new();
     close(document, &mut schema, true, &mut referenced);
     schema["components"] = json!({"schemas": referenced});
     jsonschema::draft202012::new(&schema).unwrap()

@@ -156,7 +156,8 @@ pub(super) async fn forget(context: &CommandContext, args: ForgetArgs) -> Result
 
 /// Forgets the disconnected agents that match the filter, and returns their uids.
 async fn forget_matching(context: &CommandContext, args: ForgetArgs) -> Result<Vec<String>, ClientError> {
-    let (state, fields) = (Some(AgentState::Disconnected.to_string()), Some("row".to_owned()));
+    let state = Some(AgentState::Disconnected.to_string());
+    let fields = Some("row".to_owned());
     let call = LIST_AGENTS.call().query(&AgentListQuery { filter: args.filter, state, fields, ..Default::default() });
     let rows = context.client.list::<AgentRowList, _>(call.returning(), None).await?.body.items;
     if !args.yes {
@@ -164,7 +165,8 @@ async fn forget_matching(context: &CommandContext, args: ForgetArgs) -> Result<V
     }
     let forget = async |uid: String| context.client.call(FORGET_AGENT.at([&uid])).await.map(|_| uid);
     let mut calls = stream::iter(rows).map(|row| forget(row.instance_uid.to_string())).buffered(CONCURRENT_CALLS);
-    let (mut forgotten, mut skipped) = (Vec::new(), BTreeMap::<String, usize>::new());
+    let mut forgotten = Vec::new();
+    let mut skipped = BTreeMap::<String, usize>::new();
     while let Some(result) = calls.next().await {
         match result {
             Ok(uid) => forgotten.push(uid),

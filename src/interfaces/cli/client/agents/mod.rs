@@ -279,7 +279,8 @@ async fn list(context: &CommandContext, filter: FilterArgs, watch: WatchArgs) ->
         let query = narrowed.as_ref().unwrap_or(&query);
         let mut reply: Reply<Listing> = context.client.list(list_agents(query).returning(), limit.limit).await?;
         if narrowed.is_some() {
-            (reply.body.omits_left, reply.json["omits_left"]) = (true, true.into());
+            reply.body.omits_left = true;
+            reply.json["omits_left"] = true.into();
         }
         if reply.body.agents.items.is_empty() && context.client.region.is_none() {
             // Fail if the group does not exist, because an empty list would hide a typo in its name.

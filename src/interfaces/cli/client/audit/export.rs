@@ -5,7 +5,7 @@
 use std::io::Write;
 
 use ampora_api_types::audit::{AuditItem, AuditQuery, LIST_AUDIT};
-use ampora_fleet::records::AuditRecord;
+use ampora_fleet::records::{AuditRecord, AuditSubject};
 use ampora_time::{DeadlineTime, WallTime};
 use serde_json::Value;
 
@@ -119,6 +119,7 @@ fn parse_record(item: &AuditItem) -> Option<AuditRecord> {
         previous: hash(&record.previous)?,
         hash: hash(&record.hash)?,
         team: None,
+        subject: AuditSubject::default(),
     })
 }
 
@@ -147,6 +148,7 @@ mod tests {
             previous,
             hash: [0; 32],
             team: None,
+            subject: AuditSubject::default(),
         };
         record.hash = record.digest();
         json!({

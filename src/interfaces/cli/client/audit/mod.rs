@@ -154,7 +154,8 @@ async fn verify(context: &CommandContext) -> Result<(), CliError> {
     if reply.body.ok {
         return Ok(());
     }
-    let (broken_seq, reason) = (optional(reply.body.broken_at), optional(reply.body.why));
+    let broken_seq = optional(reply.body.broken_at);
+    let reason = optional(reply.body.why);
     Err(ClientError::Audit(format!("the audit chain is broken at record {broken_seq}: {reason}")).into())
 }
 

@@ -55,7 +55,8 @@ impl MergedSources {
         let Some(file) = files.find(|file| *file.name == *origin.file) else { return finding };
         let line = file.text.lines().nth(origin.line.saturating_sub(1)).unwrap_or_default().trim_end();
         let column = line.chars().take_while(|letter| letter.is_whitespace()).count() + 1;
-        let (end_line, end_column) = (origin.line, line.chars().count() + 1);
+        let end_line = origin.line;
+        let end_column = line.chars().count() + 1;
         Finding { file: file.path.clone(), column, end_line, end_column, ..finding }
     }
 }

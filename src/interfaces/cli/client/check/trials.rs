@@ -146,7 +146,9 @@ impl SourceFinding {
             let line = line.unwrap_or_default().trim_end();
             finding.column = line.chars().take_while(|letter| letter.is_whitespace()).count() + 1;
             finding.end_column = line.chars().count() + 1;
-            (finding.file, finding.line, finding.end_line) = (origin.file.to_string(), origin.line, origin.line);
+            finding.file = origin.file.to_string();
+            finding.line = origin.line;
+            finding.end_line = origin.line;
         }
         let quoted = quoted.filter(|_| is_located);
         Self { source: origin.source, text: finding_text(&finding, quoted.as_slice()), finding }
@@ -212,11 +214,12 @@ impl Trials {
             worst.max(if finding.severity == Severity::Error { RunOutcome::Refused } else { RunOutcome::Undecided })
         });
         let findings = findings.into_iter().map(|finding| {
-            let (origin, is_located) =
-                (origin(&merged, &finding), !finding.path.is_empty() || finding.rule == INVALID_YAML);
+            let origin = origin(&merged, &finding);
+            let is_located = !finding.path.is_empty() || finding.rule == INVALID_YAML;
             SourceFinding::new(finding, origin, is_located, sources)
         });
-        let (findings, own_findings) = (findings.collect(), own_findings(own, &merged, sources));
+        let findings = findings.collect();
+        let own_findings = own_findings(own, &merged, sources);
         let group = group.map(str::to_owned);
         self.report.items.push(Item { group, configuration, verdict, findings, own_findings });
         Ok(())

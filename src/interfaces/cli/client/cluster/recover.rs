@@ -94,7 +94,8 @@ pub(in crate::client) fn run(
     let opened = runtime.block_on(StoppedNode::open_survivor(&config));
     runtime.shutdown_background();
     let survivor = opened.map_err(recovery_error)?;
-    let (mut report, now) = (survivor_report(&survivor), SystemClock.wall_time());
+    let mut report = survivor_report(&survivor);
+    let now = SystemClock.wall_time();
     if args.yes {
         let lineage = u128::from_be_bytes(entropy::bytes());
         let old_state_path = survivor.recover(lineage, now).map_err(recovery_error)?;
@@ -105,7 +106,8 @@ pub(in crate::client) fn run(
 }
 
 fn survivor_report(survivor: &StoppedNode) -> Report {
-    let (fleet, log_end) = (&survivor.state.fleet, &survivor.state.end);
+    let fleet = &survivor.state.fleet;
+    let log_end = &survivor.state.end;
     let other_members = fleet.peers().filter(|peer| peer.id != survivor.node);
     let other_members = other_members.map(|peer| RemovedNode { id: peer.id.0, address: peer.address.clone() });
     // The last measurement of downtime has both a wall time and a fleet time, so it converts one to the other.

@@ -112,7 +112,8 @@ impl NewArgs {
             destinations: names(&self.destinations, "destination", &all.destinations, ask)?,
             values: BTreeMap::new(),
         };
-        let (fields, mut keys) = (starters::fields(&choice).map_err(refused)?, BTreeMap::new());
+        let fields = starters::fields(&choice).map_err(refused)?;
+        let mut keys = BTreeMap::new();
         for (name, value) in settings {
             let found: Vec<_> = fields.iter().filter(|(key, field)| key == name || field.name == name).collect();
             let (key, field) = match found[..] {
@@ -160,7 +161,8 @@ fn names(given: &[String], role: &str, starters: &[Starter], ask: Ask<'_>) -> Re
 
 /// Asks on the terminal, if there is one.
 fn ask(output: Output, question: &str) -> Option<String> {
-    let (mut out, mut answer) = (output.can_prompt.then(std::io::stderr)?, String::new());
+    let mut out = output.can_prompt.then(std::io::stderr)?;
+    let mut answer = String::new();
     write!(out, "\n{question}").and_then(|()| out.flush()).ok()?;
     std::io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer).ok()?;
     Some(answer.trim().to_owned()).filter(|answer| !answer.is_empty())
@@ -173,7 +175,8 @@ pub(in crate::client) fn dry_run(args: &NewArgs, output: Output) -> Result<(), C
 
 pub(super) async fn run(context: &CommandContext, args: NewArgs) -> Result<(), CliError> {
     let Draft { file, keys } = args.draft(&mut |question| ask(context.output, question))?;
-    let (name, team) = (&args.name, &args.team.team);
+    let name = &args.name;
+    let team = &args.team.team;
     refuse_existing(context, "configuration", name, SHOW_CONFIGURATION.at([name]).request).await?;
     if args.selector.is_some() {
         refuse_existing(context, "group", name, SHOW_GROUP.at([name]).request).await?;
@@ -182,7 +185,8 @@ pub(super) async fn run(context: &CommandContext, args: NewArgs) -> Result<(), C
     for (secret, path) in keys {
         let show = SHOW_SECRET.at([&secret]).query(&SecretQuery { team: team.clone() });
         refuse_existing(context, "secret", &secret, show.request).await?;
-        let (value, hosts) = (Some(read_key(&path)?), file.secrets.get(&secret).cloned());
+        let value = Some(read_key(&path)?);
+        let hosts = file.secrets.get(&secret).cloned();
         let body = PutSecret { value, hosts, revoke_old: false, team: team.clone() };
         let trial = ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() };
         context.client.call(PUT_SECRET.at([&secret]).query(&trial).body(&body)).await?;

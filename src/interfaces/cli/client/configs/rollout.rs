@@ -37,7 +37,8 @@ pub(super) async fn run(context: &CommandContext, args: RolloutArgs) -> Result<(
 }
 
 fn text(MovedGroups { dry_run, effect, groups, name, version }: &MovedGroups) -> String {
-    let (version, names) = (format!("{}@{version}", cell(name)), joined(groups, ", "));
+    let version = format!("{}@{version}", cell(name));
+    let names = joined(groups, ", ");
     if groups.is_empty() && effect.notes.is_empty() {
         format!("no group uses a version older than {version}\n")
     } else if groups.is_empty() {

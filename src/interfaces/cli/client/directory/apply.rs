@@ -94,8 +94,8 @@ impl ApplyArgs {
     pub(super) fn read(&self, directory: &Path) -> Result<Reading, CliError> {
         let mut reading = Reading::of(directory, self.secrets.as_deref())?;
         for version in reading.request.configurations.values_mut() {
-            (version.comment, version.allow_empty) =
-                (self.effect.comment.clone().unwrap_or_default(), self.allow_empty);
+            version.comment = self.effect.comment.clone().unwrap_or_default();
+            version.allow_empty = self.allow_empty;
         }
         reading.request = ApplyRequest {
             source: self.source.clone(),

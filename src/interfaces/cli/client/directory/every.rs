@@ -37,7 +37,8 @@ pub(in crate::client) fn run(
     let result = runtime.block_on(async {
         // The first process of a container ignores the signals that it does not handle.
         let [terminate, interrupt] = [SignalKind::terminate(), SignalKind::interrupt()].map(signal);
-        let (mut terminate, mut interrupt) = (terminate.map_err(CliError::Runtime)?, interrupt.map_err(CliError::Runtime)?);
+        let mut terminate = terminate.map_err(CliError::Runtime)?;
+let mut interrupt = interrupt.map_err(CliError::Runtime)?;
         tokio::select! {
             result = repeat(args, Duration::from_secs(seconds), connection, process) => result.map(|never| match never {}),
             _ = terminate.recv() => Ok(()),
@@ -54,7 +55,9 @@ async fn repeat(
     connection: &ConnectionArgs,
     process: &ProcessContext,
 ) -> Result<Infallible, CliError> {
-    let (mut earlier, mut shown, mut last_error) = (Value::Null, None, None);
+    let mut earlier = Value::Null;
+    let mut shown = None;
+    let mut last_error = None;
     loop {
         let round = async {
             let reading = read(args).inspect_err(|_| earlier = Value::Null)?;

@@ -99,7 +99,8 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -
         pinned: BTreeSet::new(),
         own_team: session.team.clone(),
     };
-    let (mut newest_versions, mut teams) = (BTreeMap::new(), BTreeMap::new());
+    let mut newest_versions = BTreeMap::new();
+    let mut teams = BTreeMap::new();
     let raw = VersionQuery { raw: Some(true), hash: None };
     for configuration in configurations {
         let name = export.validated_name(&configuration.name)?;
@@ -187,7 +188,8 @@ impl Export<'_> {
         let old_unnamed_path = self.existing.configurations.get(name).and_then(|paths| paths.files.get(""));
         let mut paths = Vec::new();
         for file in files {
-            let (file_name, bytes) = (file.name.as_str(), file_bytes(file));
+            let file_name = file.name.as_str();
+            let bytes = file_bytes(file);
             let implies_type = |path: &Path| file.content_type == upload::content_type(file_name, path, &bytes);
             let path = if file_name.is_empty() {
                 let stem = if files.len() == 1 { folder.clone() } else { folder.join(UNNAMED_STEM) };

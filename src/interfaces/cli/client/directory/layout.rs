@@ -69,7 +69,8 @@ impl Layout {
         if !root.is_dir() {
             return Err(invalid(directory, "this is a file: name the directory that has the folder `groups`"));
         }
-        let (mut objects, mut teams) = (BTreeMap::new(), Paths::new());
+        let mut objects = BTreeMap::new();
+        let mut teams = Paths::new();
         for folder in ADMIN_FOLDERS {
             let found = list_objects(&root, &directory.join(folder), &GROUP_EXTENSIONS)?.into_iter();
             let (folders, files): (Vec<_>, _) = found.partition(|(_, path)| folder == TEAMS && path.is_dir());

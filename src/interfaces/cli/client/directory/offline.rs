@@ -58,7 +58,8 @@ pub(in crate::client) fn judge_files(directory: &Path, files: &Files) -> Result<
 pub(in crate::client) fn judge_groups(directory: &Path) -> Result<Judgment, CliError> {
     let directory = if directory.ends_with(POLICIES) { &directory.join("..") } else { directory };
     let Reading { layout, request, .. } = Reading::of(directory, None)?;
-    let (judge, mut judgment) = (parse(directory, request.policies, &layout.objects[POLICIES])?, Judgment::default());
+    let judge = parse(directory, request.policies, &layout.objects[POLICIES])?;
+    let mut judgment = Judgment::default();
     for (name, group) in &request.groups {
         let plan =
             group.plan.iter().flatten().map(|_| "staged").chain(group.pace.as_ref().map(|it| it.as_str())).next();
@@ -142,7 +143,8 @@ impl Layer {
 fn read_layers(layout: &Layout, group: &PutGroup, path: &Path) -> Result<Option<Vec<Layer>>, ClientError> {
     let own = group.configuration.iter().flatten().map(|it| (&it.name, it.version, None, false));
     let parts = group.parts.iter().flatten().map(|it| (&it.name, it.version, it.selector.as_deref(), it.r#override));
-    let (values, mut layers) = (group.variables.clone().unwrap_or_default(), Vec::new());
+    let values = group.variables.clone().unwrap_or_default();
+    let mut layers = Vec::new();
     for (name, version, selector, overrides) in own.chain(parts) {
         let name = version.map_or_else(|| name.clone(), |number| format!("{name}@{number}"));
         let Some(paths) = layout.configurations.get(&name) else { return Ok(None) };

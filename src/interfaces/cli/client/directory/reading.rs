@@ -80,10 +80,13 @@ pub(super) fn read_all<T: DeserializeOwned>(paths: &Paths, what: &str) -> Result
 }
 
 fn read_configurations(layout: &Layout) -> Result<BTreeMap<String, NewVersion>, ClientError> {
-    let (directory, mut versions, mut request_bytes) = (&layout.directory, BTreeMap::new(), 0);
+    let directory = &layout.directory;
+    let mut versions = BTreeMap::new();
+    let mut request_bytes = 0;
     let types = content_types::read(directory, layout)?;
     for (name, paths) in &layout.configurations {
-        let (mut files, mut version_bytes) = (Vec::new(), 0);
+        let mut files = Vec::new();
+        let mut version_bytes = 0;
         for (file_name, path) in &paths.files {
             let bytes = upload::read(path)?;
             version_bytes += bytes.len();

@@ -54,7 +54,8 @@ fn scaled(mut value: f64) -> String {
     let mut prefix = "";
     for larger in [" k", " M", " G"] {
         if value >= 999.5 {
-            (value, prefix) = (value / 1000.0, larger);
+            value /= 1000.0;
+            prefix = larger;
         }
     }
     rounded(value, usize::from(value < 100.0) + usize::from(value < 10.0)) + prefix

@@ -47,7 +47,8 @@ pub(in crate::client) fn with_parts(parts: Vec<Part>, mut added: Vec<Part>) -> V
         let is_temporary = new.until.is_some();
         new.name == old.name && is_temporary == old.until.is_some() && (!is_temporary || new.selector == old.selector)
     };
-    let (all, mut merged) = (added.clone(), Vec::new());
+    let all = added.clone();
+    let mut merged = Vec::new();
     for old in parts {
         if all.iter().any(|new| replaces(new, &old)) {
             merged.extend(added.extract_if(.., |new| replaces(new, &old)));

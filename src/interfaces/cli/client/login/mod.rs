@@ -61,7 +61,8 @@ pub(crate) fn login(args: LoginArgs, leading_args: ConnectionArgs, process: &Pro
         sign_in_by_browser(context, paste, open).await
     })?;
     let until = session.expires_at.as_ref().map(|at| format!(", until {}", cell(at))).unwrap_or_default();
-    let (user, role) = (cell(&session.name), cell(&session.role));
+    let user = cell(&session.name);
+    let role = cell(&session.role);
     let team = session.team.as_ref().map(|team| format!(" in team {}", cell(team))).unwrap_or_default();
     let mut text = format!("signed in as {user} ({role}{team}){until}; the current context is {}\n", cell(&name));
     for other in session.choices.iter().filter(|choice| choice.team != session.team) {
@@ -70,7 +71,8 @@ pub(crate) fn login(args: LoginArgs, leading_args: ConnectionArgs, process: &Pro
         text += &format!("`ampora context use {} {option}` makes you {} there\n", cell(&name), cell(&other.role));
     }
     Contexts::update(process, |contexts| {
-        let (user, expires_at) = (Some(session.name.to_string()), session.expires_at);
+        let user = Some(session.name.to_string());
+        let expires_at = session.expires_at;
         let team = session.team.as_deref().map(str::to_owned);
         contexts.by_name.insert(name.clone(), Context { token: Some(token), user, team, expires_at, ..saved });
         contexts.current = Some(name);

@@ -86,7 +86,8 @@ fn parse_cluster_name(text: &str) -> Result<String, &'static str> {
 
 const INVITED: Renderers<CreatedInvitation> = Renderers {
     text: |invitation, _| {
-        let (expiry, command) = (cell(&invitation.expires_at), optional(invitation.command.as_ref()));
+        let expiry = cell(&invitation.expires_at);
+        let command = optional(invitation.command.as_ref());
         let name_hint = if command.contains(" NAME ") { "\nReplace NAME with a name for this cluster.\n" } else { "" };
         format!("Run this in the other cluster. It works once, until {expiry}.\n\n{command}\n{name_hint}")
     },
@@ -95,7 +96,8 @@ const INVITED: Renderers<CreatedInvitation> = Renderers {
 
 const ADDED: Renderers<Region> = Renderers {
     text: |region, _| {
-        let (name, grant) = (cell(&region.name), cell(&region.grant));
+        let name = cell(&region.name);
+        let grant = cell(&region.grant);
         format!("region {name} added, with the grant `{grant}`\ntry: ampora agents list --region {name}\n")
     },
     names: |region| vec![cell(&region.name)],

@@ -29,7 +29,8 @@ pub struct AdvanceArgs {
 pub(super) async fn run(context: &CommandContext, args: AdvanceArgs) -> Result<(), CliError> {
     let id = args.rollout.target.open_id(context).await?;
     let seen = context.client.call(SHOW_ROLLOUT.at([&id])).await?;
-    let (current, title) = (stage_number(&seen.body), title(&seen.body));
+    let current = stage_number(&seen.body);
+    let title = title(&seen.body);
     match args.stage {
         Some(named) if named > current => {
             return Err(CliError::Failed(format!("nothing was changed: stage {named} of {title} has not opened")));

@@ -30,7 +30,8 @@ pub(super) fn lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
 
 /// Returns the commands that can follow a stop by a gate.
 pub(super) fn hints(rollout: &Rollout) -> Vec<String> {
-    let (id, group) = (super::argument(&rollout.group, &rollout.id), cell(&rollout.group));
+    let id = super::argument(&rollout.group, &rollout.id);
+    let group = cell(&rollout.group);
     let Some(data) = rollout.data.as_ref().filter(|_| rollout.gate == Some(Gate::Data)) else {
         let hint = format!(
             "if the revision is the cause: `ampora rollouts rollback {id}`; if not: `ampora rollouts resume {id}`"

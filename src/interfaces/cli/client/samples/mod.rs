@@ -172,7 +172,8 @@ fn sample_text(sample: &Sample, _: &RenderOptions) -> String {
     ];
     for SamplePoint { destinations, records, sensitive, .. } in &sample.points {
         lines.extend(sensitive.iter().map(|found| {
-            let (places, noun) = (joined(destinations, ", "), noun(&found.kind));
+            let places = joined(destinations, ", ");
+            let noun = noun(&found.kind);
             ("warning", format!("{noun} in {} of the {records} records tapped on their way to {places}", found.records))
         }));
     }
@@ -220,7 +221,8 @@ async fn take(context: &CommandContext, args: TakeArgs) -> Result<(), CliError> 
         request.allow_restarts = true;
     }
     let mut reply = context.client.call(call.body(&request)).await?;
-    let (progress, mut shown) = (ProgressLine::new(&context.output), 0);
+    let progress = ProgressLine::new(&context.output);
+    let mut shown = 0;
     let follows = args.follow && context.output.is_human_readable();
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
     while reply.body.state == SampleState::Open {

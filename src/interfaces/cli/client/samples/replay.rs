@@ -8,7 +8,6 @@ use ampora_api_types::configurations::{SHOW_VERSION, VersionQuery};
 use ampora_api_types::replays::{NewReplay, Outcome, REPLAY_SAMPLE, ReplayConfig, ReplayFocus};
 use ampora_api_types::samples::{EXPORT_SAMPLE, NewSampleExport};
 use ampora_collector::parts::{self, Part};
-use ampora_fleet::records::FileRules;
 use ampora_proto::config::{File, Files};
 use ampora_replay::{Collector, Launcher, ReplayError, Subject};
 use ampora_samples::{Input, SampleFile};
@@ -123,7 +122,8 @@ pub(in crate::client) async fn run(
 ) -> Result<(), CliError> {
     let outcomes = vec![Outcome::Dropped, Outcome::Changed, Outcome::Added];
     let focus = ReplayFocus { outcomes, count: Some(args.limit), ..ReplayFocus::default() };
-    let (program, node) = (args.collector.clone(), context.filter(|_| !is_file(&args.sample)));
+    let program = args.collector.clone();
+    let node = context.filter(|_| !is_file(&args.sample));
     let reply = match (program, node) {
         (None, None) => return Err(CliError::Usage("a sample in a file needs --collector")),
         (None, Some(context)) => {
@@ -183,7 +183,8 @@ async fn download(context: &CommandContext, args: &ReplayArgs) -> Result<Prepare
 
 async fn read_locally(context: Option<&CommandContext>, args: &ReplayArgs) -> Result<Prepared, CliError> {
     let name = args.config.as_ref().ok_or(CliError::Usage("a sample in a file needs --config"))?;
-    let (mut new, mut old) = (read_config(context, name).await?, None);
+    let mut new = read_config(context, name).await?;
+    let mut old = None;
     if let Some(name) = &args.against {
         old = Some(read_config(context, name).await?);
     }

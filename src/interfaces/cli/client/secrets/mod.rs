@@ -144,7 +144,8 @@ pub(super) fn read_directory(directory: &Path, has_teams: bool) -> Result<BTreeM
     let mut values = BTreeMap::new();
     for entry in fs::read_dir(directory).map_err(input::read_error(directory))? {
         let entry = entry.map_err(input::read_error(directory))?;
-        let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let path = entry.path();
         if name.starts_with('.') {
             continue;
         }
@@ -168,7 +169,8 @@ pub(super) fn read_directory(directory: &Path, has_teams: bool) -> Result<BTreeM
 
 /// Reads a value that must not appear on a terminal or in a command line.
 pub(super) fn read_value(path: &Path) -> Result<String, CliError> {
-    let (file, mut text) = (input::open(path)?, String::new());
+    let file = input::open(path)?;
+    let mut text = String::new();
     if file.is_terminal() {
         return Err(CliError::Usage("a terminal would show the value: pipe it in, or name a file"));
     }

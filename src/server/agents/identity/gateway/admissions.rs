@@ -173,7 +173,8 @@ impl Admissions {
         let Some(turn) = &mut self.turn else {
             return;
         };
-        (turn.expected_agents, turn.quiet_ticks) = (turn.expected_agents - 1, 0);
+        turn.expected_agents -= 1;
+        turn.quiet_ticks = 0;
         if turn.expected_agents == 0 {
             self.begin_next_turn();
         }

@@ -76,7 +76,8 @@ impl Gateway {
         socket: &MessageSource,
         request: &ConnectRequest,
     ) -> Option<Bytes> {
-        let (id, headers) = (&request.request_uid, request.headers());
+        let id = &request.request_uid;
+        let headers = request.headers();
         let refuse = |reason, status, response_headers| {
             log_refusal_with(self.address, reason, &format!("forwarded for {:?}", request.remote_address));
             Some(protocol::encode_result(id, status, &response_headers))
@@ -88,7 +89,8 @@ impl Gateway {
         let decision = match authentication::authenticate(identities, self.address, &headers, None) {
             Ok(None) => Decision::Admit,
             Ok(Some(Principal::Agent(identity))) => {
-                let (agent, principal) = (identity.agent, Principal::Agent(identity));
+                let agent = identity.agent;
+                let principal = Principal::Agent(identity);
                 if self.identities.insert(agent, principal.clone()).is_none_or(|known| known != principal) {
                     revocation::watch_socket(identities, socket, &principal);
                 }

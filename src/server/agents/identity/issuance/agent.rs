@@ -60,7 +60,8 @@ async fn serve(
     let host = host.filter(|_| source.can_use_certificate).ok_or(NO_DIRECT_TLS)?;
 
     let material = Material::Key(CertificateRequest::parse(&request.csr, agent.uid)?);
-    let (presented, quota_key) = (Some(principal.proof()), source.quota_key(&identities.node, Some(agent.uid)));
+    let presented = Some(principal.proof());
+    let quota_key = source.quota_key(&identities.node, Some(agent.uid));
     let certificate =
         issue(identities, Order { agent: agent.uid, material, grant: None, presented, quota_key }).await?;
     let scheme = if source.transport() == Transport::WebSocket { "wss" } else { "https" };

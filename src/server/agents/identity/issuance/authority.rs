@@ -31,7 +31,8 @@ pub(super) async fn current(identities: &Identities) -> Result<Arc<Authority>, F
 }
 
 async fn create(identities: &Identities) -> Result<(), AnyError> {
-    let (fleet, vault) = (identities.node.consensus.view().fleet.clone(), Arc::clone(&identities.node.vault));
+    let fleet = identities.node.consensus.view().fleet.clone();
+    let vault = Arc::clone(&identities.node.vault);
     if fleet.keyring().key.is_none() {
         let keyring = heavy(move || vault.new_keyring(&fleet)).await??;
         let keys = identities.issuance.keys.get().ok_or("the node is starting")?;

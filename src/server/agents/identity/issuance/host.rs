@@ -45,7 +45,8 @@ pub(crate) async fn answer_host(identities: &Identities, from: CredentialRequest
         Ok(issued) => return Ok(encode(&issued)),
         Err(Failure::Unavailable(text)) => {
             log_refusal_with(from.client, "no credential can be issued now", &text);
-            let (status, retry_after_seconds) = (StatusCode::SERVICE_UNAVAILABLE, Some(RETRY_AFTER_SECONDS));
+            let status = StatusCode::SERVICE_UNAVAILABLE;
+            let retry_after_seconds = Some(RETRY_AFTER_SECONDS);
             return Err(Denial { status, text, retry_after_seconds });
         }
         Err(Failure::Malformed(reason)) => (StatusCode::BAD_REQUEST, reason, String::new()),

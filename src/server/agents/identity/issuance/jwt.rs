@@ -19,8 +19,10 @@ const UNKNOWN_KEY: &str = "no enrollment rule accepts the JWT, because none know
 pub(super) async fn attest(identities: &Identities, jwt: &Jwt<'_>) -> Result<(InstanceUid, RuleGrant), Failure> {
     let fleet = identities.node.consensus.view().fleet.clone();
     let now = Moment { boot_time: identities.node.clock.boot_time(), wall_time: identities.node.clock.wall_time() };
-    let (mut reason, mut has_outage) = (Refusal::untrusted(jwt).to_string(), false);
-    let (mut tried, mut text) = (None::<Option<_>>, UNKNOWN_KEY);
+    let mut reason = Refusal::untrusted(jwt).to_string();
+    let mut has_outage = false;
+    let mut tried = None::<Option<_>>;
+    let mut text = UNKNOWN_KEY;
     for rule in fleet.enrollment_rules(None).cloned().collect::<Vec<_>>() {
         let Attestation::Jwt { issuer, audience, claims: wanted, identity, keys } = &rule.attestation else {
             continue;

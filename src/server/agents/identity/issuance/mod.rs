@@ -156,7 +156,8 @@ async fn sign(
     request: CertificateRequest,
 ) -> Result<Certificate, Failure> {
     let authority = authority::current(identities).await?;
-    let (fleet, now) = (identities.node.consensus.view().fleet.clone(), identities.node.clock.wall_time());
+    let fleet = identities.node.consensus.view().fleet.clone();
+    let now = identities.node.clock.wall_time();
     if authority.expires_at <= now {
         return Err(Failure::Unavailable(
             "the cluster's authority has expired: run `ampora admin authority rotate`".into(),
@@ -169,7 +170,8 @@ async fn sign(
     let is_fresh = |end: &WallTime| *end <= latest && latest.ms_since(*end) < lifetime_ms / EXTENSION_DIVISOR;
     let expires_at = stored.filter(is_fresh).unwrap_or(latest);
 
-    let (signer, vault) = (Arc::clone(&authority), Arc::clone(&identities.node.vault));
+    let signer = Arc::clone(&authority);
+    let vault = Arc::clone(&identities.node.vault);
     let signed = heavy(move || Signer::open(&signer, &fleet, &vault)?.sign(&request, agent, now, expires_at)).await;
     match signed {
         Ok(Ok(der)) => Ok(Certificate { der, expires_at, authority }),

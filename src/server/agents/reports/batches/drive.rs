@@ -82,7 +82,8 @@ impl Batcher {
 /// Proposes batches until `stop` is cancelled, then flushes the queue.
 pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
     let batches = &reports.batches;
-    let (mut epoch, mut number) = (reports.node.liveness.epoch(), 1);
+    let mut epoch = reports.node.liveness.epoch();
+    let mut number = 1;
     // Stays empty unless `Mutant::ReportsOutOfOrder` is active.
     let mut withheld = Vec::new();
     loop {
@@ -100,7 +101,8 @@ pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
             continue;
         }
         if batch.epoch != epoch {
-            (epoch, number) = (batch.epoch, 1);
+            epoch = batch.epoch;
+            number = 1;
         }
         match commit(&reports.node, number, batch, &mut withheld, &stop).await {
             BatchResult::Committed(completed, ignored) => {
@@ -159,7 +161,8 @@ async fn commit(
     withheld: &mut Vec<QueuedOp>,
     stop: &CancellationToken,
 ) -> BatchResult {
-    let (mut retry_delay, mut has_warned) = (RETRY_FIRST, false);
+    let mut retry_delay = RETRY_FIRST;
+    let mut has_warned = false;
     loop {
         let proposal = NodeBatch {
             node: node.id,

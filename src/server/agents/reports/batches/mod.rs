@@ -319,7 +319,8 @@ impl Batcher {
         if now != SHUTDOWN_TIME {
             record_lag(queue.reports.next_due(), now);
         }
-        let (mut rows, mut bytes) = (0, 0);
+        let mut rows = 0;
+        let mut bytes = 0;
         while rows + ROWS_PER_OP_MAX <= OPS_PROPOSED_MAX && bytes < BATCH_BYTES_MAX {
             let Some(queued) = queue.next_op(now, may_burst) else {
                 break;

@@ -182,7 +182,8 @@ impl RetentionPlanner {
     /// more than [`DISPATCHES_SOFT_MAX`] dispatches.
     fn due_dispatches(&self, fleet: &Fleet, now: FleetTime) -> Vec<DispatchId> {
         let mut unexpired_count: usize = 0;
-        let (mut due, mut unexported) = (Vec::new(), Vec::new());
+        let mut due = Vec::new();
+        let mut unexported = Vec::new();
         for dispatch in fleet.dispatches(None) {
             if !is_past_retention(dispatch, now) {
                 unexpired_count += 1;

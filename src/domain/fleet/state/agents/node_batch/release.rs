@@ -32,7 +32,7 @@ impl Fleet {
         let mut agent = (**agent).clone();
         self.time_health(cx.fleet_time, &mut agent, false);
         if reason == ReleaseReason::Goodbye {
-            self.excuse_restart(&mut agent);
+            Self::excuse_restart(&mut agent);
         }
         agent.session = None;
         agent.released = Some(Box::new(Released { reason, at: cx.fleet_time, wall_time: cx.wall_time, last_sequence }));
