@@ -24,7 +24,7 @@ static RUNTIME: LazyLock<Runtime> =
     LazyLock::new(|| tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap());
 
 /// Runs a future to its end. It uses a thread of its own, because the caller may be inside another runtime.
-pub(crate) fn block_on<T: Send>(future: impl Future<Output = T> + Send) -> T {
+pub fn block_on<T: Send>(future: impl Future<Output = T> + Send) -> T {
     let joined = std::thread::scope(|scope| scope.spawn(|| RUNTIME.block_on(future)).join());
     joined.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

@@ -14,7 +14,7 @@ pub mod proxy;
 pub mod requests;
 
 pub use agent::Agent;
-pub use api::{Api, Response, fetch, http_client, sample, send, sum_of_samples};
+pub use api::{Api, Response, block_on, fetch, http_client, sample, send, sum_of_samples};
 pub use calls::{client, is_transient, refusal};
 pub use cluster::Cluster;
 pub use kubernetes::Kubernetes;

@@ -182,6 +182,11 @@ impl Server {
         psql(&self.programs, &self.url(database), sql)
     }
 
+    /// Runs the statements of a file, such as a dump.
+    pub fn run_file(&self, database: &str, file: &Path) {
+        run_psql(&self.programs, &self.url(database), ["-f", file.to_str().unwrap()]);
+    }
+
     /// Writes a file, readable only by the server, into the data directory.
     pub fn write(&self, name: &str, text: &str) {
         let path = self.home.join("data").join(name);
@@ -277,7 +282,12 @@ pub fn sql_at(url: &str, sql: &str) -> String {
 }
 
 fn psql(programs: &Path, url: &str, sql: &str) -> String {
+    run_psql(programs, url, ["-c", sql])
+}
+
+/// `input` is the option that says what to run, with its value.
+fn run_psql(programs: &Path, url: &str, input: [&str; 2]) -> String {
     let mut command = Command::new(programs.join("psql"));
-    command.args(["-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1"]).args(["-d", url, "-c", sql]);
+    command.args(["-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1"]).args(["-d", url]).args(input);
     Output::of(&mut command).succeeded().trim_end().to_owned()
 }

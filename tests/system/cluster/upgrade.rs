@@ -1,13 +1,34 @@
-//! Upgrades three nodes one by one, from an earlier build to this one.
+//! Upgrades three nodes one by one.
+
+use ampora_fleet::state::Feature;
+use ampora_test_kit::{Agent, Cluster, Process, Program};
+use serde_json::json;
+
+use crate::AMPORA;
+
+/// The program under test plays both versions. As the next one, it supports a feature level that exists only for tests.
+#[test]
+fn a_rolling_upgrade_to_the_next_feature_level_keeps_changes_and_agents() {
+    let mut cluster = upgrade(&AMPORA, &AMPORA.under(&["env", "TEST_AS_NEXT_AMPORA=1"]));
+    assert_eq!(cluster[1].cluster().feature_level, Feature::TestOnly.level());
+
+    cluster.stop(3);
+    cluster.program = AMPORA.clone();
+    let refusal = cluster.start_failing(3, &[]);
+    assert!(refusal.contains("use a newer ampora"), "{refusal}");
+}
 
 mod nightly {
-    use ampora_test_kit::{Agent, Process};
-
-    use crate::{AMPORA, OLD_AMPORA};
-
     #[test]
-    fn a_rolling_upgrade_keeps_changes_and_agents() {
-        let mut cluster = OLD_AMPORA.cluster_of_three(&[]);
+    fn a_rolling_upgrade_from_the_last_release_keeps_changes_and_agents() {
+        super::upgrade(&crate::OLD_AMPORA, &crate::AMPORA);
+    }
+}
+
+/// Returns the cluster after its upgrade has been finalized.
+fn upgrade(old: &Program, new: &Program) -> Cluster {
+        let mut cluster = old.cluster_of_three(&[]);
+        let old_level = cluster[1].cluster().feature_level;
         let mut agent = Agent::connected("edge", cluster[1].opamp_addr);
         // Supervisors fill more fields of a record, and the nodes compare their records whenever one comes or goes.
         let mut simulate = AMPORA.command(cluster[1].home());
@@ -24,11 +45,14 @@ mod nightly {
         let _supervisors = Process::with_log(&mut simulate, &cluster[1].home().join("simulate.log"));
         cluster[1].until_agents("the supervisors have reported", |agents| agents.len() == 4);
         // Node 3 is also downgraded once, which must be possible until the upgrade is finalized.
-        let steps = [(3, &*AMPORA), (3, &*OLD_AMPORA), (3, &*AMPORA), (2, &*AMPORA), (1, &*AMPORA)];
+        let steps = [(3, new), (3, old), (3, new), (2, new), (1, new)];
         for (step, (slot, program)) in (1..).zip(steps) {
             cluster.stop(slot);
             let hash = cluster[cluster.other_node(slot)].assign("edge", &format!("step: {step}\n"));
             cluster.program = program.clone();
+            // Until the last node has the new version, the level cannot rise.
+            let other = &cluster[cluster.other_node(slot)];
+            assert_eq!(other.post("/cluster/feature-level", &json!({})).expect_success()["feature_level"], old_level);
             // The leader records a digest meanwhile.
             std::thread::sleep(std::time::Duration::from_secs(3));
             cluster.start_again(slot);
@@ -54,5 +78,5 @@ mod nightly {
             cluster[slot].run(&["admin", "audit", "verify"]);
             cluster[slot].put_group(&format!("after-{slot}"));
         }
-    }
+    cluster
 }

@@ -12,4 +12,5 @@ mod restarts;
 mod restored;
 pub(crate) mod setup;
 mod tables;
+mod version_0_4;
 mod wire;

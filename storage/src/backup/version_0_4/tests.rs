@@ -1,1 +1,62 @@
-//! Tests.
+//! Converts the sample of every kind of row that the golden tests of version 0.4.0 had. `tests/system` restores a real backup.
+
+use ampora_fleet::records::{ReleaseRef, RolloutState};
+
+use super::*;
+use crate::codec;
+
+/// Returns the sample rows, each with its name, which begins with that of its table.
+fn samples() -> Vec<(&'static str, Row)> {
+    let sample = |line: &'static str| {
+        let (name, envelope) = line.split_once(' ').unwrap();
+        (name, decode_row(&hex::decode(envelope).unwrap()).unwrap_or_else(|error| panic!("{name}: {error}")))
+    };
+    include_str!("rows.txt").lines().map(sample).collect()
+}
+
+fn sample(name: &str) -> Row {
+    samples().into_iter().find(|(own, _)| *own == name).unwrap().1
+}
+
+#[test]
+fn every_kind_of_row_is_read_and_can_be_stored_again() {
+    for (name, row) in samples() {
+        let stored = codec::encode(EnvelopeKind::Row, &row).unwrap();
+        assert_eq!(codec::decode::<Row>(EnvelopeKind::Row, &stored).unwrap(), row, "{name}");
+    }
+}
+
+#[test]
+fn an_open_rollout_or_request_is_an_obstacle() {
+    let Row::Rollout(mut rollout) = sample("rollouts.0") else { panic!() };
+    Arc::make_mut(&mut rollout).state = RolloutState::Succeeded;
+    assert_eq!(obstacle_in(&Row::Rollout(Arc::clone(&rollout))), None);
+    Arc::make_mut(&mut rollout).state = RolloutState::Paused;
+    let expected = format!("rollout {} of group {} is open", rollout.id, rollout.group);
+    assert!(obstacle_in(&Row::Rollout(rollout)).unwrap().starts_with(&expected));
+
+    let Row::ChangeRequest(mut request) = sample("change_requests.0") else { panic!() };
+    Arc::make_mut(&mut request).decision = None;
+    let expected = format!("change request {} is open", request.id);
+    assert!(obstacle_in(&Row::ChangeRequest(request)).unwrap().starts_with(&expected));
+}
+
+#[test]
+fn a_revision_whose_parts_had_the_old_rules_is_refused_by_name() {
+    let Row::Revision(revision) = sample("revisions.0") else { panic!() };
+    let with_part = |rules| {
+        let reference: ReleaseRef = revision.release.reference.clone();
+        let base = reference.base().into_owned();
+        let source = ampora_fleet::records::Source { rules, ..base.clone() };
+        let part = Part { configuration: "extra".into(), version: 1, source, selector: None, overrides: false };
+        let mut revision = Arc::unwrap_or_clone(Arc::clone(&revision));
+        revision.release.reference = reference.made_of(base, vec![part], ampora_fleet::records::HashKey::default());
+        Row::Revision(Arc::new(revision))
+    };
+    assert_eq!(obstacle_in(&with_part(FileRules::Second)), None);
+
+    let mut converter = Converter::default();
+    converter.obstacles.extend(obstacle_in(&with_part(FileRules::First)));
+    let refusal = converter.finish().unwrap_err().to_string();
+    assert!(refusal.contains(&format!("{} revision {} has parts", revision.group, revision.number)), "{refusal}");
+}
