@@ -435,7 +435,7 @@ impl Session {
     /// Returns `true` while offers wait for a restart that is queued or under way.
     fn awaits_restart(&self, now: BootTime) -> bool {
         let queue = self.instructions.as_ref();
-        queue.is_some_and(|it| it.has_restarts() || it.restarting_until().is_some_and(|until| now < until))
+        queue.is_some_and(|queue| queue.has_restarts() || queue.restarting_until().is_some_and(|until| now < until))
     }
 
     fn next_restart(&mut self, uid: &Bytes, now: BootTime) -> Option<Outgoing> {

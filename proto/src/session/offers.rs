@@ -169,7 +169,7 @@ impl OfferState {
     }
 
     fn set_reported(&mut self, bytes: &[u8]) {
-        let known = [self.desired.as_ref(), self.offered.as_ref().map(|it| &it.hash), self.reported.as_ref()];
+        let known = [self.desired.as_ref(), self.offered.as_ref().map(|offer| &offer.hash), self.reported.as_ref()];
         let equal = known.into_iter().flatten().find(|hash| hash[..] == *bytes).cloned();
         self.reported = equal.or_else(|| bytes.try_into().ok().map(Arc::new));
         self.reported_foreign = self.reported.is_none() && !bytes.is_empty();

@@ -23,8 +23,11 @@ impl Startup {
         let Some(health) = &message.health else {
             return;
         };
-        let mut files =
-            message.effective_config.iter().flat_map(|it| &it.config_map).flat_map(|it| it.config_map.values());
+        let mut files = message
+            .effective_config
+            .iter()
+            .flat_map(|config| &config.config_map)
+            .flat_map(|files| files.config_map.values());
         if *health != wire::ComponentHealth::default() {
             self.until = self.until.min(now);
         } else if message.sequence_num == 0 && files.all(|file| file.body.is_empty()) {

@@ -117,7 +117,7 @@ impl Session {
             state.agent_forgot();
         }
         let reports_logs = self.capabilities & agent::REPORTS_OWN_LOGS != 0;
-        let to = state.desired.map(|it| OwnTelemetry { has_logs: it.has_logs && reports_logs, ..it });
+        let to = state.desired.map(|desired| OwnTelemetry { has_logs: desired.has_logs && reports_logs, ..desired });
         if to == state.offered && state.progress != Progress::InDoubt {
             return None;
         }

@@ -53,7 +53,7 @@ impl Address {
         let parts = ADDRESS.captures(&masked)?;
         let shown = |name| parts.name(name).map(|part| shown_references(&endpoint[part.range()]));
         let host = shown("host")?;
-        let scheme = parts.name("scheme").map(|it| it.as_str().to_ascii_lowercase());
+        let scheme = parts.name("scheme").map(|scheme| scheme.as_str().to_ascii_lowercase());
         let implied_port = match scheme.as_deref() {
             _ if host.ends_with('}') => None,
             Some("http") => Some("80"),

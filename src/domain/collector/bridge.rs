@@ -48,7 +48,7 @@ pub fn is_managed(body: &[u8]) -> bool {
 fn has_managed_labels(root: &YamlNode) -> bool {
     let label = |key| root.at(&["metadata", "labels", key]);
     let is_reporting =
-        label(REPORTING_LABEL).and_then(YamlNode::text).is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        label(REPORTING_LABEL).and_then(YamlNode::text).is_some_and(|text| text.eq_ignore_ascii_case("true"));
     label(MANAGED_LABEL).is_some() && !is_reporting
 }
 
@@ -87,7 +87,10 @@ fn check_resource(file: &File, root: Option<&YamlNode>) -> Vec<Finding> {
             severity: Severity::Error,
             rule: "invalid_resource",
             message: message.to_owned(),
-            location: root.filter(|_| !path.is_empty()).and_then(|root| root.at(path)).map_or(start, |it| it.location),
+            location: root
+                .filter(|_| !path.is_empty())
+                .and_then(|root| root.at(path))
+                .map_or(start, |node| node.location),
             path: path.join("::"),
         }
     };

@@ -262,7 +262,7 @@ fn check_merged(root: &YamlNode, findings: &mut Findings) -> CheckReport {
 /// Finds the first `${ampora:…}` that no value can fill. A syntax error is left to the other rules.
 pub(crate) fn unfillable_reference(files: &Files) -> Option<Finding> {
     let error = Template::new(files, FileRules::First).err();
-    let ValueError { place, problem } = error.filter(|it| it.problem != Problem::Unreadable)?;
+    let ValueError { place, problem } = error.filter(|error| error.problem != Problem::Unreadable)?;
     Some(Finding {
         severity: Severity::Error,
         rule: "invalid_reference",
@@ -297,8 +297,10 @@ fn undefined(
     rule: &'static str,
     complain: impl Fn(&str) -> Option<String>,
 ) -> impl Iterator<Item = Finding> {
-    template::references(files).into_iter().filter(move |it| it.kind == kind && !it.has_default).filter_map(
-        move |Reference { name, place, columns, .. }| {
+    template::references(files)
+        .into_iter()
+        .filter(move |reference| reference.kind == kind && !reference.has_default)
+        .filter_map(move |Reference { name, place, columns, .. }| {
             let file = files.iter().position(|file| file.name == place.file).unwrap_or_default();
             Some(Finding {
                 severity: Severity::Warning,
@@ -310,8 +312,7 @@ fn undefined(
                 },
                 path: String::new(),
             })
-        },
-    )
+        })
 }
 
 /// Returns the types of all defined components. Collectors reject an unknown type even if no pipeline uses the

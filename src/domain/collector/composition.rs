@@ -66,7 +66,7 @@ impl Layer {
 /// Describes the stored files `template`, which with their variables are `filled` and have the hash `hash`.
 pub fn source(template: ConfigHash, hash: ConfigHash, filled: &Template, secrets: UsedSecrets) -> Source {
     let mut labels = BTreeMap::new();
-    for reference in filled.references().iter().filter(|it| it.kind == ValueKind::Label) {
+    for reference in filled.references().iter().filter(|reference| reference.kind == ValueKind::Label) {
         *labels.entry(&*reference.name).or_insert(true) &= reference.has_default;
     }
     let labels = labels.into_iter().map(|(key, has_default)| LabelUse { key: Arc::from(key), has_default });
@@ -190,10 +190,12 @@ impl Composition {
     pub fn check_hosts<'a>(&self, hosts_of: impl Fn(&str) -> &'a [Arc<str>]) -> Result<(), CompositionError> {
         let uses = self.secret_uses().as_ref();
         let uses = uses.map_err(|error| CompositionError::Untraceable(self.origin(&error.place), error.clone()))?;
-        if let Some((secret, place)) = uses.iter().find_map(|it| Some((&it.secret, it.as_label.as_ref()?))) {
+        if let Some((secret, place)) =
+            uses.iter().find_map(|secret_use| Some((&secret_use.secret, secret_use.as_label.as_ref()?)))
+        {
             return Err(CompositionError::SecretAsLabel(self.origin(place), secret.clone()));
         }
-        let checked = uses.iter().try_for_each(|it| it.check_hosts(hosts_of(&it.secret)));
+        let checked = uses.iter().try_for_each(|secret_use| secret_use.check_hosts(hosts_of(&secret_use.secret)));
         checked.map_err(|error| CompositionError::Host(self.origin(&error.place), Box::new(error)))
     }
 
@@ -206,7 +208,9 @@ impl Composition {
     /// Returns each secret with the forms that its settings demand.
     pub fn secret_forms(&self) -> impl Iterator<Item = (&str, Form, Origin)> {
         let uses = self.secret_uses().iter().flatten();
-        uses.flat_map(move |it| it.forms.iter().map(move |(form, place)| (&*it.secret, *form, self.origin(place))))
+        uses.flat_map(move |secret_use| {
+            secret_use.forms.iter().map(move |(form, place)| (&*secret_use.secret, *form, self.origin(place)))
+        })
     }
 
     fn secret_uses(&self) -> &Result<Vec<SecretUse>, Untraceable> {

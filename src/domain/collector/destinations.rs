@@ -65,7 +65,7 @@ pub fn of(files: &Files) -> Destinations {
 pub fn with_labels<'a>(address: &str, label: impl Fn(&str) -> Option<&'a str>) -> Option<String> {
     let mut filled = String::new();
     let mut end = 0;
-    for reference in references::scan(address).filter(|it| it.kind == ValueKind::Label) {
+    for reference in references::scan(address).filter(|reference| reference.kind == ValueKind::Label) {
         filled += &address[end..reference.range.start];
         filled += label(reference.name).or(reference.default)?;
         end = reference.range.end;
@@ -99,7 +99,7 @@ impl Outlets {
 #[must_use]
 pub fn outlets(files: &Files) -> Outlets {
     let Some(root) = merged(files) else { return Outlets::default() };
-    let obstacle = own_metrics::obstacle(&root).map(|(_, it)| it);
+    let obstacle = own_metrics::obstacle(&root).map(|(_, obstacle)| obstacle);
     let topology = Topology::of(&root);
     let mut outlets = Outlets { exporters: BTreeMap::new(), obstacle, topology, generated: Prefix::of(&root) };
     for (id, signal) in Destinations::default().used_exporters(&root).into_iter().take(LISTED_MAX) {

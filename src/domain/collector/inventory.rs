@@ -125,10 +125,10 @@ impl Inventory {
             let kind = kind.filter(|kind| outline.is_used(*kind, &id)).or(pushes.then_some(ComponentKind::Exporter));
             let usage = kind.map(|kind| {
                 let has_it = |(role, ids): (ComponentKind, &Ids)| kind.can_act_as(role) && ids.contains(&id);
-                let pipelines = outline.pipelines.iter().filter(|it| it.lists().into_iter().any(has_it));
+                let pipelines = outline.pipelines.iter().filter(|pipeline| pipeline.lists().into_iter().any(has_it));
                 let signals = pipelines.map(|pipeline| pipeline.id.type_name().to_owned()).collect();
                 let mut own = Vec::new();
-                walk(node, &mut Vec::new(), &mut |_, it| own.extend(secrets.iter().filter(|at| holds(it, at))));
+                walk(node, &mut Vec::new(), &mut |_, child| own.extend(secrets.iter().filter(|at| holds(child, at))));
                 Usage { kind, id: id.clone(), signals, secrets: own }
             });
             let place = place(file_names, key.location);
@@ -180,7 +180,7 @@ impl Entry {
     #[must_use]
     pub fn is_like(&self, other: &Self) -> bool {
         let [own, others] =
-            [self, other].map(|it| it.usage.as_ref().map(|usage| (&usage.signals, usage.secrets.len())));
+            [self, other].map(|entry| entry.usage.as_ref().map(|usage| (&usage.signals, usage.secrets.len())));
         (&self.path, &self.value, own) == (&other.path, &other.value, others)
     }
 
@@ -221,7 +221,9 @@ impl Entry {
     pub fn without_each_setting(&self) -> impl Iterator<Item = (Place, Self)> {
         let mut settings = Vec::new();
         walk(&self.node, &mut Vec::new(), &mut |_, node| {
-            settings.extend(node.entries().iter().filter(|(_, it)| it.entries().is_empty()).map(|(_, it)| it.location));
+            settings.extend(
+                node.entries().iter().filter(|(_, child)| child.entries().is_empty()).map(|(_, child)| child.location),
+            );
         });
         settings.into_iter().map(|at| {
             let mut node = self.node.clone();
@@ -273,7 +275,7 @@ fn to_json(node: &YamlNode) -> Value {
             "false" | "False" | "FALSE" => false.into(),
             _ => {
                 let digits = text.replace('_', "");
-                let float = || digits.parse::<f64>().ok().filter(|it| it.is_finite()).map(Value::from);
+                let float = || digits.parse::<f64>().ok().filter(|number| number.is_finite()).map(Value::from);
                 digits.parse::<i64>().ok().map(Value::from).or_else(float).unwrap_or_else(|| text.as_str().into())
             }
         },

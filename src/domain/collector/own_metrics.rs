@@ -67,7 +67,7 @@ pub(crate) fn obstacle(root: &YamlNode) -> Option<(SourceRange, Obstacle)> {
     let is_for_ampora = |reader: &YamlNode| {
         reader.at(&["periodic", "exporter", "otlp", "endpoint"]).and_then(YamlNode::text) == Some(URL)
     };
-    let level = metrics.get("level").filter(|level| level.text().is_some_and(|it| it.eq_ignore_ascii_case("none")));
+    let level = metrics.get("level").filter(|level| level.text().is_some_and(|text| text.eq_ignore_ascii_case("none")));
     if let Some(level) = level {
         Some((level.location, Obstacle::LevelNone))
     } else if metrics.is_null() {

@@ -39,8 +39,9 @@ impl Pipeline {
 /// Returns the pipelines, or `None` if there are too many or a reference may hide a part of them.
 pub(crate) fn read(root: &YamlNode) -> Option<Vec<Pipeline>> {
     let is_written_out = |node: &YamlNode| node.is_null() || matches!(node.value, YamlValue::Map(_));
-    let pipelines = root.at(&["service", "pipelines"]).filter(|it| is_written_out(it))?;
-    let mut sections = ["receivers", "processors", "exporters", "connectors"].into_iter().filter_map(|it| root.get(it));
+    let pipelines = root.at(&["service", "pipelines"]).filter(|pipelines| is_written_out(pipelines))?;
+    let mut sections =
+        ["receivers", "processors", "exporters", "connectors"].into_iter().filter_map(|section| root.get(section));
     if pipelines.entries().len() > PIPELINES_MAX || !sections.all(is_written_out) {
         return None;
     }

@@ -61,7 +61,8 @@ pub(crate) fn scan(text: &str) -> impl Iterator<Item = Written<'_>> {
             };
             let (content, length) = content(rest);
             offset = start + PREFIX.len() + length;
-            let (name, default) = content.split_once(":-").map_or((content, None), |(name, it)| (name, Some(it)));
+            let (name, default) =
+                content.split_once(":-").map_or((content, None), |(name, default)| (name, Some(default)));
             let (kind, name) = ValueKind::of(name);
             return Some(Written { range: start..offset, kind, name, default });
         }

@@ -142,7 +142,7 @@ impl Step {
         let is_from_host = |text: &String| {
             text.starts_with("${")
                 && text.contains(':')
-                && !["${env:", "${ampora:"].iter().any(|it| text.starts_with(it))
+                && !["${env:", "${ampora:"].iter().any(|prefix| text.starts_with(prefix))
         };
         let doubt = DOUBTS.into_iter().find(|(signs, _)| signs.iter().any(|sign| settings.contains(sign)));
         let skipped = |reason: &str| Treatment::Skipped(reason.to_owned());
@@ -274,8 +274,12 @@ impl Plan {
             "metrics": {"level": "none"},
             "logs": {"encoding": "json", "sampling": {"enabled": false}, "disable_stacktrace": true},
         }}});
-        let mut connectors: BTreeMap<_, _> =
-            self.connectors.values().filter(|it| it.runs()).map(|it| (it.id.clone(), it.settings.as_str())).collect();
+        let mut connectors: BTreeMap<_, _> = self
+            .connectors
+            .values()
+            .filter(|connector| connector.runs())
+            .map(|connector| (connector.id.clone(), connector.settings.as_str()))
+            .collect();
         for ((index, lane), port) in self.lanes.iter().enumerate().zip(ports) {
             let listener = format!("otlp/replay-{index}");
             root["receivers"][&listener] = json!({"protocols": {"http": {"endpoint": format!("127.0.0.1:{port}")}}});

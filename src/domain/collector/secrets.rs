@@ -53,8 +53,11 @@ pub fn plain_secret_variables(files: &Files, values: &Variables) -> BTreeSet<Arc
         if let Some(value) = values.get(&name)
             && names.insert(name)
         {
-            pending
-                .extend(references::scan(value).filter(|it| it.kind == ValueKind::Variable).map(|it| it.name.into()));
+            pending.extend(
+                references::scan(value)
+                    .filter(|reference| reference.kind == ValueKind::Variable)
+                    .map(|reference| reference.name.into()),
+            );
         }
     }
     names.retain(|name| values.get(name).is_some_and(|value| ampora_redact::is_plain_credential(value)));

@@ -94,8 +94,8 @@ impl<'a, I: Iterator<Item = (Event<'a>, Span)>> TreeReader<I> {
         let is_plain = matches!(event, Event::Scalar(_, ScalarStyle::Plain, ..)) && !has_other_type;
         // `binary` and `timestamp` are not in the core schema of YAML 1.2.
         let suffix = event.tag().and_then(|tag| tag.suffix_in_namespace("tag:yaml.org,2002:"));
-        let tag = CONVERTING_TAGS.into_iter().find(|it| suffix.as_deref() == Some(*it));
-        let overrides = event.scalar().is_none() && event.tag().is_some_and(|it| it.parts() == ("!", OVERRIDE_TAG));
+        let tag = CONVERTING_TAGS.into_iter().find(|tag| suffix.as_deref() == Some(*tag));
+        let overrides = event.scalar().is_none() && event.tag().is_some_and(|tag| tag.parts() == ("!", OVERRIDE_TAG));
         let tag = if overrides { Some(OVERRIDE_TAG) } else { tag };
         let (value, end) = if let Some(target) = event.alias_id() {
             return copy_within(self.anchors.get(&target)?, &mut self.copy_budget);

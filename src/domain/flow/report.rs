@@ -154,7 +154,10 @@ impl<'a> Window<'a> {
             items => items,
         });
         for (id, copies) in &self.wiring.copies[signal] {
-            let accepted = self.process.find(Kind::Receiver, signal, id).map_or(0, |it| it.items(0..self.intervals).0);
+            let accepted = self
+                .process
+                .find(Kind::Receiver, signal, id)
+                .map_or(0, |component| component.items(0..self.intervals).0);
             counts.filtered = counts.filtered.saturating_sub(accepted * u64::from(*copies));
         }
         counts
@@ -166,13 +169,16 @@ impl<'a> Window<'a> {
 
     /// Returns the first exporter that has counted items as sent without confirming them.
     pub(crate) fn unconfirmed(self) -> Option<&'a Component> {
-        self.process.components.iter().find(|it| self.is_unconfirmed(it) && it.items(0..self.intervals).0 > 0)
+        self.process
+            .components
+            .iter()
+            .find(|component| self.is_unconfirmed(component) && component.items(0..self.intervals).0 > 0)
     }
 
     /// Returns the exporters that hold a queue and send nothing.
     pub(crate) fn stuck(self) -> impl Iterator<Item = &'a Component> {
-        let waiting = self.process.components.iter().filter(|it| it.steps[0].queue > 0);
-        waiting.filter(move |it| it.items(0..self.intervals).0 == 0 && self.loses(it))
+        let waiting = self.process.components.iter().filter(|component| component.steps[0].queue > 0);
+        waiting.filter(move |component| component.items(0..self.intervals).0 == 0 && self.loses(component))
     }
 
     fn loses(self, component: &Component) -> bool {

@@ -261,8 +261,8 @@ impl Track {
 
     /// Returns the past of the current process. It stays the same while the gate keeps asking, once it is known well.
     fn mark(&mut self, now: WallTime) -> Past {
-        let kept = self.marked.take().filter(|it| !it.0.is_brief && now.ms_since(it.1) < MARK_MS);
-        let past = kept.map_or_else(|| Past::of(&self.process), |it| it.0);
+        let kept = self.marked.take().filter(|mark| !mark.0.is_brief && now.ms_since(mark.1) < MARK_MS);
+        let past = kept.map_or_else(|| Past::of(&self.process), |mark| mark.0);
         self.marked = Some(Box::new((past.clone(), now)));
         past
     }

@@ -130,8 +130,8 @@ impl Expression {
         let mut env = Env::stdlib().with_optional_support(true);
         let parsed = env.parser().max_recursion_depth(DEPTH_MAX).parse_with_source_info(text);
         let (root, source) = parsed.map_err(|mut errors| {
-            let first = errors.errors.drain(..).next().map(|it| (it.pos, it.msg)).unwrap_or_default();
-            let [line, column] = [first.0.0, first.0.1].map(|it| usize::try_from(it).unwrap_or(0).max(1));
+            let first = errors.errors.drain(..).next().map(|error| (error.pos, error.msg)).unwrap_or_default();
+            let [line, column] = [first.0.0, first.0.1].map(|number| usize::try_from(number).unwrap_or(0).max(1));
             // The parser goes on to list its tokens, or to print its own types.
             let message = match first.1.split(" expecting {").next().unwrap_or_default() {
                 text if text.contains("ParseError") => "the expression is nested too deeply",
@@ -149,9 +149,9 @@ impl Expression {
                 pending.extend(call.args.drain(..).rev());
                 continue;
             }
-            let is_all = matches!(&expr.expr, Expr::Comprehension(it)
-                if it.iter_range.expr == Expr::Ident("components".to_owned())
-                    && matches!(&it.loop_step.expr, Expr::Call(step) if step.func_name == LOGICAL_AND));
+            let is_all = matches!(&expr.expr, Expr::Comprehension(comprehension)
+                if comprehension.iter_range.expr == Expr::Ident("components".to_owned())
+                    && matches!(&comprehension.loop_step.expr, Expr::Call(step) if step.func_name == LOGICAL_AND));
             rewriter.rewrite_clause(&mut expr).map_err(|(id, message)| {
                 let before =
                     source.offset_for(id).and_then(|(start, _)| text.get(..start as usize)).unwrap_or_default();
@@ -198,10 +198,11 @@ fn add_functions(env: &mut Env, left: &Arc<AtomicUsize>, patterns: Vec<Regex>) -
         charge(&for_reads, size(value.as_ref())).map(|()| value)
     })?;
     env.add_overload_with(MATCHES, "matches", vec![STRING_TYPE, INT_TYPE], move |args| {
-        let text = args.first().and_then(|it| it.as_ref().downcast_ref::<CelString<'_>>());
-        let index = args.last().and_then(|it| usize::try_from(**it.as_ref().downcast_ref::<CelInt>()?).ok());
+        let text = args.first().and_then(|argument| argument.as_ref().downcast_ref::<CelString<'_>>());
+        let index =
+            args.last().and_then(|argument| usize::try_from(**argument.as_ref().downcast_ref::<CelInt>()?).ok());
         let (text, pattern) =
-            text.zip(index.and_then(|it| patterns.get(it))).ok_or(ExecutionError::MissingArgumentOrTarget)?;
+            text.zip(index.and_then(|index| patterns.get(index))).ok_or(ExecutionError::MissingArgumentOrTarget)?;
         charge(&for_matches, MATCHED_BYTE_COST * text.len())?;
         Ok(CowVal::owned(CelBool::from(pattern.is_match(text.as_bytes()))))
     })
@@ -234,7 +235,8 @@ impl<'a> Rewriter<'a> {
         self.rewrite(clause)?;
         let fields = std::mem::take(&mut self.fields);
         let mut mistakes = self.texts.drain(..).filter_map(|(id, text)| {
-            let (field, spelling) = misspelling(&text).filter(|(field, _)| fields.iter().any(|it| it == field))?;
+            let (field, spelling) =
+                misspelling(&text).filter(|(field, _)| fields.iter().any(|known| known == field))?;
             Some((id, format!("policies see the {field} {text} as {spelling}")))
         });
         mistakes.next().map_or(Ok(()), Err)
@@ -262,10 +264,12 @@ impl<'a> Rewriter<'a> {
                 }
                 _ => self.rewrite_call(*id, call)?,
             },
-            Expr::Comprehension(it) => {
-                [&mut it.iter_range, &mut it.accu_init].into_iter().try_for_each(|node| self.rewrite(node))?;
-                self.bound.extend([it.iter_var.clone(), it.accu_var.clone()]);
-                [&mut it.loop_cond, &mut it.loop_step, &mut it.result]
+            Expr::Comprehension(comprehension) => {
+                [&mut comprehension.iter_range, &mut comprehension.accu_init]
+                    .into_iter()
+                    .try_for_each(|node| self.rewrite(node))?;
+                self.bound.extend([comprehension.iter_var.clone(), comprehension.accu_var.clone()]);
+                [&mut comprehension.loop_cond, &mut comprehension.loop_step, &mut comprehension.result]
                     .into_iter()
                     .try_for_each(|node| self.rewrite(node))?;
                 self.bound.truncate(self.bound.len() - 2);
@@ -286,7 +290,11 @@ impl<'a> Rewriter<'a> {
     }
 
     fn rewrite_call(&mut self, id: u64, call: &mut CallExpr) -> Result<(), Mistake> {
-        call.target.iter_mut().map(|it| &mut **it).chain(&mut call.args).try_for_each(|node| self.rewrite(node))?;
+        call.target
+            .iter_mut()
+            .map(|target| &mut **target)
+            .chain(&mut call.args)
+            .try_for_each(|node| self.rewrite(node))?;
         let name = &*call.func_name;
         if name != "matches" {
             let is_operator = !name.starts_with(|first: char| first.is_ascii_alphabetic());
@@ -310,12 +318,12 @@ impl<'a> Rewriter<'a> {
 
     /// Returns whether a name stands for data that has to be charged; `None` if it is unknown.
     fn is_variable(&mut self, name: &str) -> Option<bool> {
-        if self.bound.iter().any(|it| it == name) {
+        if self.bound.iter().any(|bound| bound == name) {
             // A macro builds its result in place, from values that were charged.
             return Some(!name.starts_with('@'));
         }
-        let Some(index) = self.variables.iter().position(|it| *it == name) else {
-            return TYPES.split(' ').any(|it| it == name).then_some(false);
+        let Some(index) = self.variables.iter().position(|variable| *variable == name) else {
+            return TYPES.split(' ').any(|type_name| type_name == name).then_some(false);
         };
         self.reads[index] += 1;
         Some(true)

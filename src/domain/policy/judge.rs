@@ -104,9 +104,9 @@ impl Files {
     fn are_incomplete(&self) -> bool {
         let Self::Merged(merged) = self else { return false };
         let findings = check_files(&merged.files).report.findings;
-        findings
-            .iter()
-            .any(|it| !holds_for_part(it) && (it.severity == Severity::Error || it.rule == "missing_setting"))
+        findings.iter().any(|finding| {
+            !holds_for_part(finding) && (finding.severity == Severity::Error || finding.rule == "missing_setting")
+        })
     }
 }
 
@@ -160,14 +160,16 @@ impl<'a> Case<'a> {
         groups: Option<&Expression>,
     ) {
         let selects = |setting: &Setting| {
-            let verdicts =
-                groups.iter().flat_map(|it| it.clauses.iter().map(|clause| setting.evaluate(it, clause, [None; 2])));
+            let verdicts = groups.iter().flat_map(|expression| {
+                expression.clauses.iter().map(|clause| setting.evaluate(expression, clause, [None; 2]))
+            });
             verdicts
-                .filter(|it| *it != Verdict::Holds)
-                .min_by_key(|it| *it != Verdict::Broken)
+                .filter(|verdict| *verdict != Verdict::Holds)
+                .min_by_key(|verdict| *verdict != Verdict::Broken)
                 .unwrap_or(Verdict::Holds)
         };
-        let lacks_input = |it: &Expression| it.clauses.iter().any(|clause| self.setting.lacks_input_of(clause));
+        let lacks_input =
+            |expression: &Expression| expression.clauses.iter().any(|clause| self.setting.lacks_input_of(clause));
         let cannot_select = groups.is_some_and(lacks_input);
         let selection = if cannot_select { Verdict::Broken } else { selects(&self.setting) };
         if cannot_select || selection == Verdict::Holds && lacks_input(expression) {
@@ -197,14 +199,16 @@ impl<'a> Case<'a> {
         let baseline = || Some(had()).filter(|had| !had.are_incomplete() || files.are_incomplete());
         let (new, old) = (LazyCell::new(|| files.read()), LazyCell::new(|| baseline().unwrap_or(Files::None).read()));
         let is_excused = LazyCell::new(|| !is_in_use && files.are_incomplete());
-        let scopes = LazyCell::new(|| Vec::from_iter(new.iter().flatten().map(|it| Scope::whole(&self.setting, it))));
+        let scopes = LazyCell::new(|| {
+            Vec::from_iter(new.iter().flatten().map(|inventory| Scope::whole(&self.setting, inventory)))
+        });
         let mut broken = Vec::new();
         for &(number, policy, expression, applied) in &self.applying {
             // A violation is worth its line only if it is the first, or the first new one.
             let mut known = self.found.get(&number).map(|(is_new, _)| *is_new);
             let earlier = self.earlier.as_ref().filter(|_| applied);
             for (index, clause) in
-                expression.clauses.iter().enumerate().filter(|(_, it)| !self.setting.lacks_input_of(it))
+                expression.clauses.iter().enumerate().filter(|(_, clause)| !self.setting.lacks_input_of(clause))
             {
                 let test = Test { id: (number, index), expression, clause };
                 let mut note = |is_new, verdict, blame: &dyn Fn() -> Option<Place>| {
@@ -214,10 +218,10 @@ impl<'a> Case<'a> {
                     }
                 };
                 if !clause.reads_files() {
-                    let [verdict, before] =
-                        [Some(&self.setting), earlier].map(|it| Some(it?.evaluate(expression, clause, [None; 2])));
-                    if let Some(verdict) = verdict.filter(|it| *it != Verdict::Holds) {
-                        note(before.is_none_or(|it| it == Verdict::Holds), verdict, &|| None);
+                    let [verdict, before] = [Some(&self.setting), earlier]
+                        .map(|setting| Some(setting?.evaluate(expression, clause, [None; 2])));
+                    if let Some(verdict) = verdict.filter(|verdict| *verdict != Verdict::Holds) {
+                        note(before.is_none_or(|before| before == Verdict::Holds), verdict, &|| None);
                     }
                 } else if let Err(reason) = &*new {
                     note(earlier.is_none() || !self.keeps_files, Verdict::Failed(reason.clone()), &|| None);
@@ -225,8 +229,8 @@ impl<'a> Case<'a> {
                     for scope in &*scopes {
                         let verdict = scope.evaluate(test);
                         if verdict != Verdict::Holds && !*is_excused {
-                            let before = earlier.and_then(|it| {
-                                Some((it, old.iter().flatten().find(|old| old.name == scope.inventory.name)?))
+                            let before = earlier.and_then(|earlier| {
+                                Some((earlier, old.iter().flatten().find(|old| old.name == scope.inventory.name)?))
                             });
                             let (is_new, suspects) = compare(test, scope, before);
                             note(is_new, verdict, &|| blame(test, scope, &suspects));
@@ -237,7 +241,8 @@ impl<'a> Case<'a> {
         }
         drop(scopes);
         for (number, policy, is_new, verdict, place) in broken {
-            let origin = if let Files::Merged(merged) = files { place.map(|it| merged.origin(&it)) } else { None };
+            let origin =
+                if let Files::Merged(merged) = files { place.map(|place| merged.origin(&place)) } else { None };
             self.record(number, policy, is_new, &verdict, origin);
         }
     }
@@ -249,9 +254,9 @@ impl<'a> Case<'a> {
             group: Arc::clone(&self.name),
             message: ampora_redact::shared(&policy.message),
             denies: is_new && policy.mode == PolicyMode::Deny,
-            line: origin.as_ref().map(|it| it.line),
-            file: origin.as_ref().map(|it| ampora_redact::shared(&it.file)),
-            source: origin.map(|it| it.source),
+            line: origin.as_ref().map(|origin| origin.line),
+            file: origin.as_ref().map(|origin| ampora_redact::shared(&origin.file)),
+            source: origin.map(|origin| origin.source),
             error: if let Verdict::Failed(reason) = verdict { Some(reason.clone()) } else { None },
         };
         self.found.insert(number, (is_new, violation));

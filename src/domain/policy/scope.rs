@@ -57,8 +57,8 @@ impl Setting {
     /// Evaluates a clause with these values of `components` and `config`.
     pub(crate) fn evaluate(&self, expression: &Expression, clause: &Clause, files: [Option<&Measured>; 2]) -> Verdict {
         let all = [self.group.as_ref(), self.change.as_ref(), files[0], files[1]];
-        let input = all.iter().flatten().map(|it| it.1).sum();
-        expression.evaluate(clause, &Variables(all.map(|it| it.map(|it| &*it.0))), input)
+        let input = all.iter().flatten().map(|measured| measured.1).sum();
+        expression.evaluate(clause, &Variables(all.map(|variable| variable.map(|measured| &*measured.0))), input)
     }
 
     /// Evaluates a clause for one component that no file has.
@@ -68,7 +68,8 @@ impl Setting {
 
     fn component(&self, entry: &Entry) -> Option<Rc<Component>> {
         let mut known = self.components.borrow_mut();
-        if let Some(same) = known.get(&entry.path).and_then(|forms| forms.iter().find(|it| it.entry.is_like(entry))) {
+        if let Some(same) = known.get(&entry.path).and_then(|forms| forms.iter().find(|form| form.entry.is_like(entry)))
+        {
             return Some(Rc::clone(same));
         }
         let value = entry.component()?;
@@ -123,15 +124,15 @@ impl<'a> Scope<'a> {
             self.components.get_or_init(|| in_use.filter_map(|entry| self.setting.component(entry)).collect())
         };
         if clause.is_per_component {
-            let verdicts = components().iter().map(|it| {
-                let evaluate = || self.setting.evaluate(expression, clause, [Some(&it.alone), None]);
-                it.verdicts.borrow_mut().entry(id).or_insert_with(evaluate).clone()
+            let verdicts = components().iter().map(|component| {
+                let evaluate = || self.setting.evaluate(expression, clause, [Some(&component.alone), None]);
+                component.verdicts.borrow_mut().entry(id).or_insert_with(evaluate).clone()
             });
             // As in CEL, a false result absorbs errors.
             let negative = verdicts.filter(|verdict| *verdict != Verdict::Holds);
             return negative.min_by_key(|verdict| *verdict != Verdict::Broken).unwrap_or(Verdict::Holds);
         }
-        let all = || Measured::new(list(components().iter().map(|it| data(&it.value)).collect()));
+        let all = || Measured::new(list(components().iter().map(|component| data(&component.value)).collect()));
         let config = || Measured::of(&self.inventory.config(self.entries.iter().copied()));
         let list = clause.reads("components").then(|| self.list.get_or_init(all));
         self.setting.evaluate(

@@ -29,7 +29,7 @@ pub fn group_value(group: &Group, collector: Option<&Arc<Collector>>) -> Value {
         (None, Pace::AllAtOnce) => "all-at-once",
     };
     let team = group.team.as_deref().unwrap_or_default();
-    let collector = collector.map(|it| (it.package.name(), it.package.version().to_string()));
+    let collector = collector.map(|collector| (collector.package.name(), collector.package.version().to_string()));
     let collector = collector.as_ref().map(|(name, version)| [*name, version]).unwrap_or_default();
     described_group([&group.name, team, &group.selector.source, approval, plan], collector)
 }

@@ -85,9 +85,9 @@ impl Batch {
                     parent
                         .$scopes
                         .iter()
-                        .map(move |it| (resource + it.scope.as_ref().map_or(0, Message::encoded_len), it))
+                        .map(move |scope| (resource + scope.scope.as_ref().map_or(0, Message::encoded_len), scope))
                 });
-                scopes.flat_map(|(shared, it)| it.$items.iter().map(move |item| $size(shared, item))).sum()
+                scopes.flat_map(|(shared, scope)| scope.$items.iter().map(move |item| $size(shared, item))).sum()
             }};
         }
         let of_metric = |shared: usize, metric: &Metric| {
@@ -132,16 +132,16 @@ impl Batch {
     fn for_each_flags(&mut self, visit: &mut dyn FnMut(&mut u32)) {
         match &mut self.data {
             Data::Traces(data) => {
-                let scopes = data.resource_spans.iter_mut().flat_map(|it| &mut it.scope_spans);
-                scopes.flat_map(|it| &mut it.spans).for_each(|span| visit(&mut span.flags));
+                let scopes = data.resource_spans.iter_mut().flat_map(|resource| &mut resource.scope_spans);
+                scopes.flat_map(|scope| &mut scope.spans).for_each(|span| visit(&mut span.flags));
             }
             Data::Logs(data) => {
-                let scopes = data.resource_logs.iter_mut().flat_map(|it| &mut it.scope_logs);
-                scopes.flat_map(|it| &mut it.log_records).for_each(|log| visit(&mut log.flags));
+                let scopes = data.resource_logs.iter_mut().flat_map(|resource| &mut resource.scope_logs);
+                scopes.flat_map(|scope| &mut scope.log_records).for_each(|log| visit(&mut log.flags));
             }
             Data::Metrics(data) => {
-                let scopes = data.resource_metrics.iter_mut().flat_map(|it| &mut it.scope_metrics);
-                for metric in scopes.flat_map(|it| &mut it.metrics) {
+                let scopes = data.resource_metrics.iter_mut().flat_map(|resource| &mut resource.scope_metrics);
+                for metric in scopes.flat_map(|scope| &mut scope.metrics) {
                     for_each_point(metric, &mut |flags, _, _| visit(flags));
                 }
             }
@@ -153,16 +153,20 @@ impl Batch {
         match &mut self.data {
             Data::Traces(data) => {
                 for parent in &mut data.resource_spans {
-                    let scopes = parent.scope_spans.iter_mut().map(|it| (&mut it.scope, &mut it.schema_url));
+                    let scopes = parent.scope_spans.iter_mut().map(|scope| (&mut scope.scope, &mut scope.schema_url));
                     edit_origin((&mut parent.resource, &mut parent.schema_url), scopes, edit);
-                    parent.scope_spans.iter_mut().flat_map(|it| &mut it.spans).for_each(|span| edit_span(span, edit));
+                    parent
+                        .scope_spans
+                        .iter_mut()
+                        .flat_map(|scope| &mut scope.spans)
+                        .for_each(|span| edit_span(span, edit));
                 }
             }
             Data::Logs(data) => {
                 for parent in &mut data.resource_logs {
-                    let scopes = parent.scope_logs.iter_mut().map(|it| (&mut it.scope, &mut it.schema_url));
+                    let scopes = parent.scope_logs.iter_mut().map(|scope| (&mut scope.scope, &mut scope.schema_url));
                     edit_origin((&mut parent.resource, &mut parent.schema_url), scopes, edit);
-                    for log in parent.scope_logs.iter_mut().flat_map(|it| &mut it.log_records) {
+                    for log in parent.scope_logs.iter_mut().flat_map(|scope| &mut scope.log_records) {
                         log.body.iter_mut().for_each(|body| edit_value("", body, edit));
                         [&mut log.event_name, &mut log.severity_text].into_iter().for_each(|text| edit("", text));
                         edit_attributes(&mut log.attributes, edit);
@@ -171,16 +175,18 @@ impl Batch {
             }
             Data::Metrics(data) => {
                 for parent in &mut data.resource_metrics {
-                    let scopes = parent.scope_metrics.iter_mut().map(|it| (&mut it.scope, &mut it.schema_url));
+                    let scopes = parent.scope_metrics.iter_mut().map(|scope| (&mut scope.scope, &mut scope.schema_url));
                     edit_origin((&mut parent.resource, &mut parent.schema_url), scopes, edit);
-                    for metric in parent.scope_metrics.iter_mut().flat_map(|it| &mut it.metrics) {
+                    for metric in parent.scope_metrics.iter_mut().flat_map(|scope| &mut scope.metrics) {
                         [&mut metric.name, &mut metric.description, &mut metric.unit]
                             .into_iter()
                             .for_each(|text| edit("", text));
                         edit_attributes(&mut metric.metadata, edit);
                         for_each_point(metric, &mut |_, attributes, exemplars| {
                             edit_attributes(attributes, edit);
-                            exemplars.iter_mut().for_each(|it| edit_attributes(&mut it.filtered_attributes, edit));
+                            exemplars
+                                .iter_mut()
+                                .for_each(|exemplar| edit_attributes(&mut exemplar.filtered_attributes, edit));
                         });
                     }
                 }
@@ -210,7 +216,8 @@ impl Batch {
             ($resources:expr, $scopes:ident, $items:ident, $wrap:expr) => {
                 for parent in $resources {
                     let scopes = parent.$scopes.into_iter();
-                    let scopes = scopes.map(|it| (it.scope, it.schema_url, it.$items.into_iter().map($wrap).collect()));
+                    let scopes = scopes
+                        .map(|scope| (scope.scope, scope.schema_url, scope.$items.into_iter().map($wrap).collect()));
                     add(parent.resource, parent.schema_url, scopes.collect());
                 }
             };
@@ -246,7 +253,10 @@ type VisitPoint<'a> = dyn FnMut(&mut u32, &mut Vec<KeyValue>, &mut [Exemplar]) +
 pub(crate) fn for_each_point(metric: &mut Metric, visit: &mut VisitPoint<'_>) {
     macro_rules! each {
         ($data:expr) => {
-            $data.data_points.iter_mut().for_each(|it| visit(&mut it.flags, &mut it.attributes, &mut it.exemplars))
+            $data
+                .data_points
+                .iter_mut()
+                .for_each(|point| visit(&mut point.flags, &mut point.attributes, &mut point.exemplars))
         };
     }
     match &mut metric.data {
@@ -255,7 +265,7 @@ pub(crate) fn for_each_point(metric: &mut Metric, visit: &mut VisitPoint<'_>) {
         Some(metric::Data::Histogram(data)) => each!(data),
         Some(metric::Data::ExponentialHistogram(data)) => each!(data),
         Some(metric::Data::Summary(data)) => {
-            data.data_points.iter_mut().for_each(|it| visit(&mut it.flags, &mut it.attributes, &mut []));
+            data.data_points.iter_mut().for_each(|point| visit(&mut point.flags, &mut point.attributes, &mut []));
         }
         None => {}
     }
@@ -301,8 +311,10 @@ fn edit_attributes(attributes: &mut [KeyValue], edit: &mut Edit<'_>) {
 fn edit_value(key: &str, value: &mut AnyValue, edit: &mut Edit<'_>) {
     let original = match &mut value.value {
         Some(any_value::Value::StringValue(text)) => return edit(key, text),
-        Some(any_value::Value::ArrayValue(it)) => return it.values.iter_mut().for_each(|it| edit_value(key, it, edit)),
-        Some(any_value::Value::KvlistValue(it)) => return edit_attributes(&mut it.values, edit),
+        Some(any_value::Value::ArrayValue(array)) => {
+            return array.values.iter_mut().for_each(|element| edit_value(key, element, edit));
+        }
+        Some(any_value::Value::KvlistValue(list)) => return edit_attributes(&mut list.values, edit),
         Some(any_value::Value::IntValue(number)) => number.to_string(),
         Some(any_value::Value::BytesValue(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
         Some(_) | None => return,

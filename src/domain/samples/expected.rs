@@ -92,14 +92,19 @@ impl Output {
         let mut found = Vec::new();
         for key @ (exporter, _, number) in expected.keys().chain(actual.keys()).collect::<BTreeSet<_>>() {
             let [mut old, mut new] = [&expected, &actual].map(|all| Vec::from_iter(all.get(key).into_iter().flatten()));
-            old.retain(|fields| new.iter().position(|it| it == fields).map(|index| new.remove(index)).is_none());
+            old.retain(|fields| {
+                new.iter().position(|candidate| candidate == fields).map(|index| new.remove(index)).is_none()
+            });
             let name = if *number == 0 { "a new record".to_owned() } else { format!("record {number}") };
             for index in 0..old.len().max(new.len()) {
                 found.push(match (old.get(index), new.get(index)) {
                     (Some(old), Some(new)) => format!("{name} differs at {exporter}:{}", field_differences(old, new)),
                     (Some(old), None) => format!("{name} does not reach {exporter}: {}", gist(old)),
                     (None, new) => {
-                        format!("{name} is not expected at {exporter}: {}", new.map_or_else(String::new, |it| gist(it)))
+                        format!(
+                            "{name} is not expected at {exporter}: {}",
+                            new.map_or_else(String::new, |fields| gist(fields))
+                        )
                     }
                 });
             }

@@ -62,8 +62,10 @@ impl SampleFile {
                 (None, None, Some(resource_logs)) => Data::Logs(LogsData { resource_logs }),
                 (None, Some(resource_metrics), None) => {
                     // The decoder drops the points of a metric silently if it cannot read one of them.
-                    let mut metrics =
-                        resource_metrics.iter().flat_map(|it| &it.scope_metrics).flat_map(|it| &it.metrics);
+                    let mut metrics = resource_metrics
+                        .iter()
+                        .flat_map(|resource| &resource.scope_metrics)
+                        .flat_map(|scope| &scope.metrics);
                     if let Some(metric) = metrics.find(|metric| metric.data.is_none()) {
                         return Err(invalid(&format!("the points of the metric {} cannot be read", metric.name)));
                     }

@@ -99,12 +99,12 @@ pub(crate) fn count<'a, 'b: 'a>(pairs: impl IntoIterator<Item = &'a Pair<'b>>) -
 
 /// Adds up counts.
 pub(crate) fn sum(all: impl Iterator<Item = OutcomeCounts>) -> OutcomeCounts {
-    all.fold(OutcomeCounts::default(), |sum, it| OutcomeCounts {
-        kept: sum.kept + it.kept,
-        changed: sum.changed + it.changed,
-        dropped: sum.dropped + it.dropped,
-        added: sum.added + it.added,
-        bytes_before: sum.bytes_before + it.bytes_before,
-        bytes_after: sum.bytes_after + it.bytes_after,
+    all.fold(OutcomeCounts::default(), |sum, counts| OutcomeCounts {
+        kept: sum.kept + counts.kept,
+        changed: sum.changed + counts.changed,
+        dropped: sum.dropped + counts.dropped,
+        added: sum.added + counts.added,
+        bytes_before: sum.bytes_before + counts.bytes_before,
+        bytes_after: sum.bytes_after + counts.bytes_after,
     })
 }

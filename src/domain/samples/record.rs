@@ -152,7 +152,9 @@ impl Record {
     /// Returns `service.name`, or an empty text.
     pub fn service(&self) -> &str {
         let name = self.context.resource.attributes.iter().find(|attribute| attribute.key == "service.name");
-        if let Some(any_value::Value::StringValue(name)) = name.and_then(|it| it.value.as_ref()?.value.as_ref()) {
+        if let Some(any_value::Value::StringValue(name)) =
+            name.and_then(|attribute| attribute.value.as_ref()?.value.as_ref())
+        {
             name
         } else {
             ""
@@ -162,7 +164,9 @@ impl Record {
     /// Returns `true` for a log record of the level `ERROR` or above, and for a failed span.
     pub fn is_error(&self) -> bool {
         match &self.item {
-            Item::Span(span) => span.status.as_ref().is_some_and(|it| it.code() == status::StatusCode::Error),
+            Item::Span(span) => {
+                span.status.as_ref().is_some_and(|span_status| span_status.code() == status::StatusCode::Error)
+            }
             Item::Metric(_) => false,
             Item::Log(log) if log.severity_number > 0 => log.severity_number >= SeverityNumber::Error as i32,
             Item::Log(log) => ERROR_TEXTS.iter().any(|text| log.severity_text.to_lowercase().starts_with(text)),
@@ -172,7 +176,10 @@ impl Record {
     /// Returns the index in [`LEVELS`] of a log record that has a number for its level.
     pub(crate) fn level(&self) -> Option<usize> {
         let Item::Log(log) = &self.item else { return None };
-        usize::try_from(log.severity_number.checked_sub(1)?).ok().map(|it| it / 4).filter(|it| *it < LEVELS.len())
+        usize::try_from(log.severity_number.checked_sub(1)?)
+            .ok()
+            .map(|number| number / 4)
+            .filter(|level| *level < LEVELS.len())
     }
 
     /// Returns `true` for a log record without a trace ID.
@@ -188,7 +195,7 @@ impl Record {
     /// Returns the fields that differ, each with its value in this record and in the other.
     pub(crate) fn differences(&self, other: &Self, ignored: &BTreeSet<String>) -> BTreeMap<String, [Option<Value>; 2]> {
         let is_near = self.context == other.context;
-        let [own, mut theirs] = [self, other].map(|it| if is_near { it.own_fields() } else { it.fields() });
+        let [own, mut theirs] = [self, other].map(|record| if is_near { record.own_fields() } else { record.fields() });
         let mut found = BTreeMap::new();
         for (name, value) in own {
             let later = theirs.remove(&name);
@@ -216,7 +223,9 @@ impl Record {
             Item::Metric(metric) => add_point(&mut fields, metric),
             Item::Log(log) => {
                 add_attributes(&mut fields, "attributes", &log.attributes);
-                fields.extend(Some(plain(log.body.as_ref())).filter(|it| !it.is_null()).map(|it| ("body".into(), it)));
+                fields.extend(
+                    Some(plain(log.body.as_ref())).filter(|body| !body.is_null()).map(|body| ("body".into(), body)),
+                );
                 let values = [
                     ("event_name", json!(log.event_name)),
                     ("flags", json!(log.flags)),
@@ -252,15 +261,16 @@ impl Record {
         let mask =
             |name: &str, value| if is_opaque(name) { text(value) } else { sensitive::masked(name, &text(value)) };
         let fields: BTreeMap<_, _> =
-            all.iter().map(|(name, it)| (sensitive::masked("", name), mask(name, it))).collect();
+            all.iter().map(|(name, value)| (sensitive::masked("", name), mask(name, value))).collect();
         let times = ["time_unix_nano", "start_time_unix_nano", "observed_time_unix_nano"];
         let time = times.into_iter().find_map(|name| text(all.get(name)?).parse::<u64>().ok());
         let first = |names: &[&str]| names.iter().find_map(|name| fields.get(*name)).cloned();
         let level = self.level().map(|level| LEVELS[level].to_owned()).or_else(|| first(&["severity_text"]));
         // The points of one metric differ only in these.
         let point = (self.signal() == Signal::Metrics).then(|| {
-            let pairs =
-                fields.iter().filter_map(|(name, it)| Some(format!("{}={it}", name.strip_prefix("attributes.")?)));
+            let pairs = fields
+                .iter()
+                .filter_map(|(name, value)| Some(format!("{}={value}", name.strip_prefix("attributes.")?)));
             format!(
                 "{{{}}} {}",
                 Vec::from_iter(pairs).join(", "),
@@ -295,9 +305,11 @@ pub(crate) fn text(value: &Value) -> String {
 fn add_span(fields: &mut Fields, span: &Span) {
     add_attributes(fields, "attributes", &span.attributes);
     let status = span.status.clone().unwrap_or_default();
-    let events = span.events.iter().map(|it| json!({"name": it.name, "attributes": object(&it.attributes)}));
-    let links =
-        span.links.iter().map(|it| json!({"span_id": hex::encode(&it.span_id), "attributes": object(&it.attributes)}));
+    let events = span.events.iter().map(|event| json!({"name": event.name, "attributes": object(&event.attributes)}));
+    let links = span
+        .links
+        .iter()
+        .map(|link| json!({"span_id": hex::encode(&link.span_id), "attributes": object(&link.attributes)}));
     let values = [
         ("end_time_unix_nano", json!(span.end_time_unix_nano)),
         ("events", events.collect()),
@@ -352,11 +364,13 @@ fn is_set(value: &Value) -> bool {
 }
 
 fn add_attributes(fields: &mut Fields, prefix: &str, attributes: &[KeyValue]) {
-    fields.extend(attributes.iter().map(|it| ([prefix, ".", &it.key].concat(), plain(it.value.as_ref()))));
+    fields.extend(
+        attributes.iter().map(|attribute| ([prefix, ".", &attribute.key].concat(), plain(attribute.value.as_ref()))),
+    );
 }
 
 fn object(attributes: &[KeyValue]) -> Value {
-    Value::Object(attributes.iter().map(|it| (it.key.clone(), plain(it.value.as_ref()))).collect())
+    Value::Object(attributes.iter().map(|attribute| (attribute.key.clone(), plain(attribute.value.as_ref()))).collect())
 }
 
 /// Returns a value as plain JSON. Bytes become text, so that they are masked like any other.
@@ -367,7 +381,7 @@ fn plain(value: Option<&AnyValue>) -> Value {
         Some(any_value::Value::IntValue(number)) => json!(number),
         Some(any_value::Value::DoubleValue(number)) if number.is_finite() => json!(number),
         Some(any_value::Value::DoubleValue(number)) => number.to_string().into(),
-        Some(any_value::Value::ArrayValue(array)) => array.values.iter().map(|it| plain(Some(it))).collect(),
+        Some(any_value::Value::ArrayValue(array)) => array.values.iter().map(|element| plain(Some(element))).collect(),
         Some(any_value::Value::KvlistValue(list)) => object(&list.values),
         Some(any_value::Value::BytesValue(bytes)) => bytes.escape_ascii().to_string().into(),
         Some(any_value::Value::StringValueStrindex(_)) | None => Value::Null,

@@ -73,7 +73,7 @@ pub fn propose(run: &Run) -> Vec<Proposal> {
         let is_new = proposals.iter().all(|other| other.name != proposal.name);
         // Two targets of exactly one size are the same records.
         if is_new
-            && proposals.iter().filter(|it| it.kind == proposal.kind).count() < PER_KIND_MAX
+            && proposals.iter().filter(|other| other.kind == proposal.kind).count() < PER_KIND_MAX
             && sizes.insert(bytes)
         {
             proposals.push(proposal);
@@ -100,8 +100,8 @@ fn targets(record: &Record, fields: &Fields) -> Vec<(Target, u64)> {
         record.level().filter(|level| *level < DROPPED_LEVELS).map(|level| Target::Level(service.clone(), level));
     let route =
         ROUTE_KEYS.into_iter().find_map(|key| Some(Target::Route(key, text_of(&format!("attributes.{key}"))?.into())));
-    let beginning =
-        text_of("body").map(|body| body.chars().take_while(|it| !it.is_ascii_digit()).take(*MESSAGE_CHARS.end()));
+    let beginning = text_of("body")
+        .map(|body| body.chars().take_while(|letter| !letter.is_ascii_digit()).take(*MESSAGE_CHARS.end()));
     let beginning = beginning.map(String::from_iter).filter(|text| MESSAGE_CHARS.contains(&text.chars().count()));
     let message = beginning.or_else(|| text_of("name").map(str::to_owned)).map(|text| Target::Message(service, text));
     let route = route.filter(|_| record.signal() != Signal::Metrics);
@@ -125,8 +125,9 @@ impl Target {
             Self::Level(text, _) | Self::Route(_, text) | Self::Attribute(text) => [text, text],
             Self::Message(service, text) => [service, text],
         };
-        let is_plain =
-            |text: &str| text.len() <= 200 && !text.contains(|it: char| it == '$' || it == '@' || it.is_control());
+        let is_plain = |text: &str| {
+            text.len() <= 200 && !text.contains(|letter: char| letter == '$' || letter == '@' || letter.is_control())
+        };
         texts.into_iter().all(|text| is_plain(text) && sensitive::kinds("", text).next().is_none())
     }
 
@@ -148,7 +149,7 @@ impl Target {
         match self {
             Self::Level(service, level) => {
                 let (whose, from) = of(service);
-                let [name, next] = [*level, level + 1].map(|it| LEVELS[it].to_uppercase());
+                let [name, next] = [*level, level + 1].map(|index| LEVELS[index].to_uppercase());
                 let condition = format!(
                     "{from} and severity_number >= SEVERITY_NUMBER_{name} and severity_number < SEVERITY_NUMBER_{next}"
                 );
@@ -185,7 +186,7 @@ impl Target {
 
     fn proposal(&self, run: &Run, signal: Signal) -> Proposal {
         let (words, title, ottl) = self.describe(signal);
-        let words = words.split(|it: char| !it.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+        let words = words.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
         let mut name = ["drop"].into_iter().chain(words.take(4)).collect::<Vec<_>>().join("-").to_lowercase();
         name.truncate(60);
         let (item, singular, context) = match signal {
@@ -220,7 +221,9 @@ impl Target {
 
 /// Escapes a text for a regular expression of Go.
 fn escape(text: &str) -> String {
-    text.chars().flat_map(|it| r"\.+*?()|[]{}^".contains(it).then_some('\\').into_iter().chain([it])).collect()
+    text.chars()
+        .flat_map(|letter| r"\.+*?()|[]{}^".contains(letter).then_some('\\').into_iter().chain([letter]))
+        .collect()
 }
 
 impl Proposal {

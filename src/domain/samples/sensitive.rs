@@ -79,7 +79,10 @@ fn confirmed(kind: &SensitiveKind, text: &str, range: Range<usize>) -> Vec<Range
 
 fn is_mask(text: &str) -> bool {
     let lower = text.to_lowercase();
-    text.starts_with("***") || lower.chars().all(|it| it == 'x') || lower.contains("redacted") || lower == "null"
+    text.starts_with("***")
+        || lower.chars().all(|letter| letter == 'x')
+        || lower.contains("redacted")
+        || lower == "null"
 }
 
 /// Finds cards in a run of digits, spaces and dashes. Other numbers may stand beside them, after a space.
@@ -103,7 +106,7 @@ fn cards(text: &str, run: Range<usize>) -> Vec<Range<usize>> {
 }
 
 fn is_card(text: &str) -> bool {
-    let digits: Vec<u32> = text.chars().filter_map(|it| it.to_digit(10)).collect();
+    let digits: Vec<u32> = text.chars().filter_map(|letter| letter.to_digit(10)).collect();
     let issuer = digits.iter().take(4).fold(0, |number, digit| 10 * number + digit);
     let groups: Vec<_> = text.split([' ', '-']).map(str::len).collect();
     matches!(groups[..], [_] | [4, 4, 4, 4] | [4, 6, 4 | 5])
@@ -149,7 +152,7 @@ pub fn disguise(batch: &mut Batch) {
 
 /// Returns a valid number with the issuer, the length and the delimiters of a card.
 fn made_up_card(original: &str) -> String {
-    let mut digits: Vec<u32> = original.chars().filter_map(|it| it.to_digit(10)).collect();
+    let mut digits: Vec<u32> = original.chars().filter_map(|letter| letter.to_digit(10)).collect();
     let last = digits.len() - 1;
     digits[2..].fill(0);
     digits[2..4].copy_from_slice(if original.starts_with("60") {
@@ -161,7 +164,7 @@ fn made_up_card(original: &str) -> String {
     });
     digits[last] = (10 - luhn(&digits)) % 10;
     let mut digits = digits.into_iter().filter_map(|digit| char::from_digit(digit, 10));
-    original.chars().filter_map(|it| if it.is_ascii_digit() { digits.next() } else { Some(it) }).collect()
+    original.chars().filter_map(|letter| if letter.is_ascii_digit() { digits.next() } else { Some(letter) }).collect()
 }
 
 /// Returns the name of a kind, without an article.

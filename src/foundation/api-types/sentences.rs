@@ -73,7 +73,8 @@ impl Mood {
 type Facts = Vec<(SentenceKind, String)>;
 
 fn facts(effect: &Effect, mood: Mood) -> Facts {
-    let mut facts: Facts = effect.failures.iter().map(|it| (SentenceKind::FailedElsewhere, it.to_string())).collect();
+    let mut facts: Facts =
+        effect.failures.iter().map(|failure| (SentenceKind::FailedElsewhere, failure.to_string())).collect();
     facts.extend(agent_facts(effect, mood));
     if abandoning_group(effect).is_none() {
         facts.extend(move_facts(&effect.moved, mood));

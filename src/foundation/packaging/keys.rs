@@ -26,7 +26,8 @@ impl SigningKey {
     /// # Errors
     /// If the text is not a private key of Ed25519 without a passphrase.
     pub fn from_pem(text: &str) -> Result<Self, SyntaxError> {
-        let pair = pem::parse(text).ok().and_then(|it| Ed25519KeyPair::from_pkcs8_maybe_unchecked(it.contents()).ok());
+        let pair =
+            pem::parse(text).ok().and_then(|block| Ed25519KeyPair::from_pkcs8_maybe_unchecked(block.contents()).ok());
         pair.map(Self).ok_or(SyntaxError("a private Ed25519 key in PEM, without a passphrase"))
     }
 

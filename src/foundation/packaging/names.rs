@@ -48,7 +48,7 @@ impl PackageId {
         if !is_word(name, b"-_") {
             return Err(SyntaxError("a name of at most 63 lowercase letters, digits, `-` and `_`"));
         }
-        let version = Some(version).filter(|it| it.len() <= NAME_BYTES_MAX).and_then(|it| it.parse().ok());
+        let version = Some(version).filter(|text| text.len() <= NAME_BYTES_MAX).and_then(|text| text.parse().ok());
         Ok(Self { name: name.to_owned(), version: version.ok_or(SyntaxError("a version such as 0.164.0"))? })
     }
 

@@ -111,7 +111,7 @@ impl<K: Hash + Eq> Bases<K> {
             return body.clone().into();
         }
         let cached = self.cached.get_mut(&key);
-        if let Some(cached) = cached.filter(|it| it.spent_bytes < PATCHES_PER_BASE * it.base.bytes.len()) {
+        if let Some(cached) = cached.filter(|cached| cached.spent_bytes < PATCHES_PER_BASE * cached.base.bytes.len()) {
             let compact = match patch::between(&cached.base.bytes, body) {
                 Some(patch) => {
                     CompactBody { base: Some(cached.base.clone()), own: patch.into(), whole_bytes: body.len() }

@@ -35,7 +35,8 @@ pub(super) fn undo_report_changes(root: &mut SettingValue, labels: &RedactedLabe
     }
     for kind in ComponentKind::ALL {
         for (id, settings) in root.map_mut(&[kind.section()]).into_iter().flatten() {
-            let type_name = Component::from_id(kind, id).map_or_else(String::new, |it| normalize_type(&it.name));
+            let type_name =
+                Component::from_id(kind, id).map_or_else(String::new, |component| normalize_type(&component.name));
             let component = format!("{} {id}", kind.name());
             // Another release may not have these settings at all.
             if let Some(zeros) = DEFAULTS.get(&["omitted", kind.section(), &type_name]).filter(|_| is_known_release) {

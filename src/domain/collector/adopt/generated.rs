@@ -36,10 +36,11 @@ fn prefix(root: &SettingValue) -> Option<String> {
         let mut urls = keys.filter_map(|key| settings.get(&[key])?.text());
         urls.any(|url| url.ends_with(TAPS_PATH) || url.ends_with(VOLUME_PATH))
     };
-    let names = exporters.iter().filter(|(_, it)| sends_to_ampora(it)).filter_map(|(id, _)| id.split_once('/'));
+    let names =
+        exporters.iter().filter(|(_, exporter)| sends_to_ampora(exporter)).filter_map(|(id, _)| id.split_once('/'));
     names
         .filter_map(|(_, name)| name.split_inclusive('-').next())
-        .find(|it| it.starts_with("ampora"))
+        .find(|prefix| prefix.starts_with("ampora"))
         .map(str::to_owned)
 }
 

@@ -124,7 +124,7 @@ impl Adoption {
     fn convert_collector_config(&mut self, mut root: SettingValue, is_raw: bool, labels: &RedactedLabels) -> String {
         let sections = ComponentKind::ALL.map(ComponentKind::section);
         let extension = supervisor::take_extension(&mut root);
-        let extension_has = |path| extension.as_ref().is_some_and(|it| it.get(path).is_some());
+        let extension_has = |path| extension.as_ref().is_some_and(|extension| extension.get(path).is_some());
         // A supervisor sets `ppid`, the ID of the parent process, in the OpAMP extension.
         if extension.is_some() && !extension_has(&["ppid"]) {
             self.warnings

@@ -37,7 +37,7 @@ pub(super) fn remove_telemetry(root: &mut SettingValue, extension: &SettingValue
         let redacted = value.text().map(|text| ampora_redact::labelled(name, &secrets::unmark(text)).into_owned());
         let equals_label = redacted.is_some() && labels.get(name).map(|value| &**value) == redacted.as_deref();
         let is_custom_service_name =
-            name == "service.name" && !value.text().is_some_and(|it| it.starts_with("otelcol"));
+            name == "service.name" && !value.text().is_some_and(|text| text.starts_with("otelcol"));
         name == INSTANCE_ID
             || equals_label
                 && !is_custom_service_name

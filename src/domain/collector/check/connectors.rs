@@ -53,7 +53,8 @@ pub(super) fn check(outline: &Outline<'_>, findings: &mut Findings) {
     }
     let cycle: Vec<_> = find_cycle(&successors).into_iter().filter_map(|node| outline.pipelines.get(node)).collect();
     if let Some(first) = cycle.first() {
-        let names: Vec<_> = cycle.iter().chain([first]).take(CYCLE_NAMES_MAX).map(|it| it.id.shown()).collect();
+        let names: Vec<_> =
+            cycle.iter().chain([first]).take(CYCLE_NAMES_MAX).map(|connector| connector.id.shown()).collect();
         let message = format!("connectors lead data in a cycle: {}", names.join(" -> "));
         findings.error("connector_cycle", first.id.location, &first.path(Exporter), message);
     }

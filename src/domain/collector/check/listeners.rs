@@ -61,7 +61,7 @@ pub(super) fn check(root: &YamlNode, outline: &Outline<'_>, findings: &mut Findi
         for (key, settings) in root.get(kind.section()).map(YamlNode::entries).unwrap_or_default() {
             let id = Id::of(key);
             let type_name = id.type_name().replace('_', "");
-            let listeners = LISTENERS.iter().filter(|it| (it.0, it.1) == (kind, &*type_name));
+            let listeners = LISTENERS.iter().filter(|row| (row.0, row.1) == (kind, &*type_name));
             for (_, _, path, transport, default) in listeners.filter(|_| outline.is_used(kind, &id.text)) {
                 let Some((address_key, parents)) = path.split_last() else { continue };
                 let Some(map) = settings.at(parents).filter(|map| is_listener(map)) else { continue };
@@ -71,7 +71,7 @@ pub(super) fn check(root: &YamlNode, outline: &Outline<'_>, findings: &mut Findi
                     None => (Some(("localhost", *default)), key.location),
                 };
                 let path = [&[kind.section(), id.shown()], parents].concat();
-                if let Some(written) = map.get(address_key).filter(|it| !it.is_null()) {
+                if let Some(written) = map.get(address_key).filter(|address| !address.is_null()) {
                     check_form(written, transport, &[&path[..], &[address_key]].concat(), ports.findings);
                 }
                 address.into_iter().for_each(|address| ports.add(transport, address, at, &path));
@@ -92,7 +92,7 @@ fn check_form(address: &YamlNode, transport: &str, path: &[&str], findings: &mut
     let start = text.split('$').next().unwrap_or(text);
     let end = text.rsplit('}').next().unwrap_or(text);
     let is_literal = !text.contains('$');
-    let is_name = |port: &str| port.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it));
+    let is_name = |port: &str| port.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
     let (is_certain, requirement) = match end.rsplit_once(':').filter(|(_, port)| !port.contains(['$', ']'])) {
         _ if start.contains("://") => (true, "be HOST:PORT, without a scheme"),
         // Another part may make this the path of a socket.

@@ -57,7 +57,9 @@ pub(super) fn connects(connector: &Id, from: &str, to: &str) -> Option<bool> {
 
 fn supported_signals(kind: ComponentKind, component: &Id) -> Option<&'static [&'static str]> {
     let name = normalize_type(component.type_name());
-    let row = SUPPORTED.iter().find(|(row_kind, _, types)| *row_kind == kind && types.split(' ').any(|it| it == name));
+    let row = SUPPORTED
+        .iter()
+        .find(|(row_kind, _, types)| *row_kind == kind && types.split(' ').any(|type_name| type_name == name));
     row.map(|(_, signals, _)| *signals)
 }
 

@@ -129,7 +129,7 @@ fn add_collector(root: &YamlNode, routes: &mut Routes) -> Option<()> {
             for id in items.iter().filter_map(YamlNode::text).flat_map(|text| text.split(',')) {
                 let id: String = id.split_whitespace().collect();
                 let sections = || [section, "connectors"].into_iter().filter_map(|name| defined.get(name));
-                let mut wholes: Vec<_> = sections().filter_map(|it| it.get(&id)).flatten().cloned().collect();
+                let mut wholes: Vec<_> = sections().filter_map(|section| section.get(&id)).flatten().cloned().collect();
                 if wholes.is_empty() {
                     // The host may define the component, and a reference can stand for any of them.
                     let all = sections().flat_map(BTreeMap::values).flatten().filter(|_| id.contains('$'));

@@ -80,7 +80,7 @@ pub(crate) fn of(kind: ComponentKind, type_name: &str, settings: &YamlNode, sign
             return;
         }
         let is_hidden_map = node.text().is_some_and(|text| text.contains("${"))
-            && CONNECTION_MAPS.split_whitespace().any(|it| it == key);
+            && CONNECTION_MAPS.split_whitespace().any(|map_key| map_key == key);
         let is_discovery = is_exporter && key != "k8s" && settings::is_discovery(key);
         hiding = hiding.or((is_hidden_map || is_discovery).then_some(node));
         match Role::of(&lower) {
@@ -93,7 +93,8 @@ pub(crate) fn of(kind: ComponentKind, type_name: &str, settings: &YamlNode, sign
             }
         }
     });
-    let mut found: Vec<_> = addresses.iter().map(|it| reader.endpoint(it, it.1.text().unwrap_or_default())).collect();
+    let mut found: Vec<_> =
+        addresses.iter().map(|setting| reader.endpoint(setting, setting.1.text().unwrap_or_default())).collect();
     let stated = signals.iter().filter(|_| is_exporter).map(|signal| settings::addresses(type_name, settings, signal));
     match stated.min_by_key(Vec::len).as_deref() {
         Some([]) => hiding = hiding.or(Some(settings)),
@@ -101,10 +102,12 @@ pub(crate) fn of(kind: ComponentKind, type_name: &str, settings: &YamlNode, sign
         Some(_) | None => {}
     }
     // A proxy passes TLS through, so it sees no more than the weakest connection shows.
-    let security = found.iter().map(|it| it.security).min().unwrap_or(Security::Unknown);
-    let resolvers = addresses.iter().filter_map(|it| Some((it, resolver(it.1.text()?)?)));
-    let proxies = proxies.iter().filter_map(|it| Some((it, it.1.text()?.to_owned())));
-    found.extend(proxies.chain(resolvers).map(|(it, address)| Endpoint { security, ..reader.endpoint(it, &address) }));
+    let security = found.iter().map(|endpoint| endpoint.security).min().unwrap_or(Security::Unknown);
+    let resolvers = addresses.iter().filter_map(|setting| Some((setting, resolver(setting.1.text()?)?)));
+    let proxies = proxies.iter().filter_map(|setting| Some((setting, setting.1.text()?.to_owned())));
+    found.extend(
+        proxies.chain(resolvers).map(|(setting, address)| Endpoint { security, ..reader.endpoint(setting, &address) }),
+    );
     found.extend(hiding.map(|node| Endpoint::unknown(&(Vec::new(), node))));
     found
 }
@@ -116,7 +119,7 @@ pub(crate) fn of_own_telemetry(settings: &YamlNode) -> Vec<Endpoint> {
     let mut found = Vec::new();
     walk(settings, &mut Vec::new(), &mut |path, node| {
         let hides_exporter =
-            node.text().is_some_and(|text| text.contains("${")) && path.iter().all(|it| WAY.contains(it));
+            node.text().is_some_and(|text| text.contains("${")) && path.iter().all(|key| WAY.contains(key));
         if hides_exporter || matches!(path, [.., "exporter", key] if !["console", "prometheus"].contains(key)) {
             found.extend(of(ComponentKind::Exporter, "otlphttp", node, &["logs"]));
         }
@@ -168,7 +171,7 @@ impl Reader<'_> {
         let mut blocks = enclosing.flat_map(|map| [map.get("tls"), map.at(&["auth", "tls"])]).flatten();
         let is_grpc = settings::has_tls_by_default(self.kind.section(), self.type_name);
         let unswitched = match scheme {
-            _ if self.settings.get("network").is_some_and(|it| it.text() != Some("tcp")) => Security::Clear,
+            _ if self.settings.get("network").is_some_and(|network| network.text() != Some("tcp")) => Security::Clear,
             _ if is_tls_scheme => Security::Verified,
             Some("http" | "ws") => Security::Clear,
             _ if is_grpc => Security::Verified,
@@ -184,7 +187,7 @@ impl Reader<'_> {
             // The value of a reference may be empty.
             let mut authorities = ["ca_file", "ca_pem"]
                 .into_iter()
-                .filter_map(|key| siblings?.get(key).filter(|it| !it.is_null())?.text());
+                .filter_map(|key| siblings?.get(key).filter(|node| !node.is_null())?.text());
             let has_authority = authorities.any(|text| !text.is_empty() && !text.starts_with('$'));
             match path.last() {
                 // The scheme `https` and a certificate authority both override `insecure`.
@@ -194,7 +197,8 @@ impl Reader<'_> {
                 Some(_) | None => Security::Unverified,
             }
         };
-        let weakest = self.switches.iter().map(|it| (effect(it), Some(it))).min_by_key(|(security, _)| *security);
+        let weakest =
+            self.switches.iter().map(|switch| (effect(switch), Some(switch))).min_by_key(|(security, _)| *security);
         weakest.filter(|(security, _)| *security <= unswitched).unwrap_or((unswitched, None))
     }
 }

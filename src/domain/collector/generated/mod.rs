@@ -57,7 +57,8 @@ impl Prefix {
         let sections = ComponentKind::ALL.into_iter().filter_map(|kind| root.get(kind.section()));
         let keys = sections.chain(root.at(&["service", "pipelines"])).flat_map(YamlNode::entries);
         let mut ids: Vec<_> = keys.filter_map(|(key, _)| key.text()).collect();
-        let lists = pipelines.iter().flat_map(|it| [&it.receivers, &it.processors, &it.exporters]);
+        let lists =
+            pipelines.iter().flat_map(|pipeline| [&pipeline.receivers, &pipeline.processors, &pipeline.exporters]);
         ids.extend(lists.flatten().map(String::as_str));
         let mut prefixes = (1..=9).map(|n| if n == 1 { "ampora-".to_owned() } else { format!("ampora{n}-") });
         Self(prefixes.find(|prefix| ids.iter().all(|id| !id.contains(prefix))))
@@ -84,12 +85,12 @@ pub fn required_for_volume() -> [Component; 4] {
 pub fn tap_shape(reported: &Value, signal: Option<Signal>) -> Option<TapShape> {
     let has = |kind: ComponentKind, name: &str| {
         let types = reported[kind.section()]["components"].as_object();
-        types.is_some_and(|types| types.keys().any(|it| pipelines::type_of(it) == name))
+        types.is_some_and(|types| types.keys().any(|id| pipelines::type_of(id) == name))
     };
     let module = &reported["connectors"]["components"]["failover"]["metadata"]["code.namespace"];
     let has_forward = has(ComponentKind::Connector, "forward");
     let can_stand =
-        has_forward && has(ComponentKind::Exporter, "nop") && TESTED_FAILOVERS.iter().any(|it| module == it);
+        has_forward && has(ComponentKind::Exporter, "nop") && TESTED_FAILOVERS.iter().any(|tested| module == tested);
     let shape =
         signal.map(|signal| TapShape::Temporary { signal, has_forward }).or(can_stand.then_some(TapShape::Standing));
     shape.filter(|_| has(ComponentKind::Processor, "batch") && has(ComponentKind::Exporter, "otlphttp"))
@@ -144,7 +145,7 @@ fn entrances<'a>(root: &YamlNode, pipelines: &'a [Pipeline], may_cut: bool) -> V
         passed: shared(passed),
     };
     for pipeline @ Pipeline { signal, receivers, .. } in
-        pipelines.iter().filter(|it| may_cut && it.host_bound_lead() > 0)
+        pipelines.iter().filter(|pipeline| may_cut && pipeline.host_bound_lead() > 0)
     {
         let is_free = |id: &String| !pipelines::is_connector(root, id) && !covered.contains(&(*signal, id.clone()));
         if !receivers.is_empty() && receivers.iter().all(is_free) {
@@ -169,8 +170,9 @@ fn exits<'a>(root: &YamlNode, pipelines: &'a [Pipeline]) -> Vec<(TapPoint, &'a P
         let ids = ids.filter(|id| !pipelines::is_connector(root, id) && pipelines::type_of(id) != "nop");
         let components: Vec<Arc<str>> = ids.map(|id| id.as_str().into()).collect();
         // The collector would fill in a reference, whose value may be a secret.
-        let address =
-            |id: &str| destinations::first_address(root, id, pipeline.signal.name()).filter(|it| !it.contains('$'));
+        let address = |id: &str| {
+            destinations::first_address(root, id, pipeline.signal.name()).filter(|address| !address.contains('$'))
+        };
         let destinations = components.iter().map(|id| address(id).unwrap_or_else(|| Arc::clone(id))).collect();
         (TapPoint { signal: pipeline.signal, components, destinations, passed: Vec::new() }, pipeline)
     });

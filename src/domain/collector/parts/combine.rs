@@ -171,7 +171,7 @@ fn joined_list(path: &[String]) -> Option<&'static str> {
     match path.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["service", "extensions"] => Some("extensions"),
         ["service", "pipelines", _, list] => {
-            ["receivers", "processors", "exporters"].into_iter().find(|it| *it == list)
+            ["receivers", "processors", "exporters"].into_iter().find(|name| *name == list)
         }
         _ => None,
     }

@@ -67,7 +67,7 @@ impl Merged {
             Located { is_of_merge: false, ..Located::new(origin, severity, &rule, message, path) }
         });
         let mut all: Vec<_> = remarks.chain(checked).collect();
-        all.sort_by_key(|it| it.finding.severity.clone());
+        all.sort_by_key(|remark| remark.finding.severity.clone());
         all
     }
 }

@@ -91,7 +91,8 @@ impl Connections {
         self.add_labels(address, &place);
         let address = address.to_ascii_lowercase();
         // Without a scheme, gRPC may take the text before a slash for the name of a resolver.
-        let parts = ADDRESS.captures(&address).filter(|it| it.name("scheme").is_some() || it.name("path").is_none());
+        let parts =
+            ADDRESS.captures(&address).filter(|parts| parts.name("scheme").is_some() || parts.name("path").is_none());
         let Some(parts) = parts else { return Some(HostProblem::NotWrittenOut) };
         self.hosts.push((parts["host"].to_owned(), parts["address"].to_owned(), place));
         let is_verified = parts.name("scheme").map_or(has_tls?, |scheme| TLS_SCHEMES.contains(&scheme.as_str()));
@@ -106,13 +107,13 @@ impl Connections {
     }
 
     fn add_labels(&mut self, text: &str, place: &Place) {
-        let labels = references::scan(text).filter(|it| it.kind == ValueKind::Label);
-        self.labels.extend(labels.map(|it| (it.name.to_owned(), place.clone())));
+        let labels = references::scan(text).filter(|reference| reference.kind == ValueKind::Label);
+        self.labels.extend(labels.map(|label| (label.name.to_owned(), place.clone())));
     }
 
     /// Returns the first reason why the component may not hold a secret that has these hosts.
     pub(super) fn problem(&self, allowed: &[impl AsRef<str>]) -> Option<(Place, HostProblem)> {
-        let is_allowed = |text: &str| allowed.iter().any(|it| it.as_ref().eq_ignore_ascii_case(text));
+        let is_allowed = |text: &str| allowed.iter().any(|host| host.as_ref().eq_ignore_ascii_case(text));
         let other = self.hosts.iter().find(|(host, address, _)| !is_allowed(host) && !is_allowed(address));
         let other = other.map(|(_, address, place)| (place.clone(), HostProblem::OtherHost(address.clone())));
         other.or_else(|| self.flaw.clone())

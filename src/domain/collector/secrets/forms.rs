@@ -50,7 +50,7 @@ impl Form {
         match self {
             _ if value.starts_with('\u{feff}') => Some("begins with a byte order mark"),
             Self::Header | Self::Line if value.contains(['\n', '\r']) => Some("has a line break"),
-            Self::Header | Self::Line if value.contains(|it: char| it.is_control() && it != '\t') => {
+            Self::Header | Self::Line if value.contains(|letter: char| letter.is_control() && letter != '\t') => {
                 Some("has a control character")
             }
             Self::Header if !value.is_ascii() => Some("has a character outside ASCII"),

@@ -92,7 +92,7 @@ impl SecretUse {
 /// # Errors
 /// Fails if the files use secrets but a file cannot be read as YAML, if a setting is written in two ways, or if there are too many uses.
 pub fn uses(files: &Files) -> Result<Vec<SecretUse>, Untraceable> {
-    if !crate::template::references(files).iter().any(|it| it.kind == ValueKind::Secret) {
+    if !crate::template::references(files).iter().any(|reference| reference.kind == ValueKind::Secret) {
         return Ok(Vec::new());
     }
     let names: Vec<_> = files.iter().map(|file| &file.name).collect();
@@ -117,8 +117,8 @@ pub fn uses(files: &Files) -> Result<Vec<SecretUse>, Untraceable> {
         let mut components = components(root);
         if bridge::is_resource(root) {
             // The other fields of a resource are not components: the operator decides what becomes of them.
-            components.retain(|it| (it.section, &*it.id) != ("spec", "config"));
-            components.iter_mut().for_each(|it| it.section = "resource");
+            components.retain(|component| (component.section, &*component.id) != ("spec", "config"));
+            components.iter_mut().for_each(|component| component.section = "resource");
             components.extend(root.at(&["spec", "config"]).into_iter().flat_map(self::components));
         }
         follow(&components, &place, &mut uses).map_err(|at| untraceable(at, Obscurity::TooManyUses))?;
@@ -216,7 +216,7 @@ fn secrets(settings: &YamlNode, is_wanted: impl Fn(&[&str]) -> bool) -> BTreeMap
     let mut found = BTreeMap::new();
     walk(settings, &mut Vec::new(), &mut |path, node| {
         let references = references::scan(node.text().unwrap_or_default());
-        for secret in references.filter(|it| it.kind == ValueKind::Secret && is_wanted(path)) {
+        for secret in references.filter(|reference| reference.kind == ValueKind::Secret && is_wanted(path)) {
             found.entry(secret.name).or_insert(node.location);
         }
     });
@@ -229,7 +229,7 @@ fn forms(settings: &YamlNode) -> BTreeMap<&str, BTreeMap<Form, SourceRange>> {
     walk(settings, &mut Vec::new(), &mut |path, node| {
         let text = node.text().unwrap_or_default();
         let mut form = None;
-        for secret in references::scan(text).filter(|it| it.kind == ValueKind::Secret) {
+        for secret in references::scan(text).filter(|reference| reference.kind == ValueKind::Secret) {
             let is_whole = || text.trim().rfind("${") == Some(0) && text.trim().ends_with('}');
             let form = *form.get_or_insert_with(|| Form::at(path, is_whole()));
             found.entry(secret.name).or_default().entry(form).or_insert(node.location);
@@ -269,5 +269,5 @@ fn authenticators(component: &Component<'_>) -> BTreeSet<Option<String>> {
 
 /// Returns whether a scalar, or a key of a map, is written in Base64.
 pub(crate) fn is_encoded(node: &YamlNode) -> bool {
-    node.entries().iter().map(|(key, _)| key).chain([node]).any(|it| it.tag == Some("binary"))
+    node.entries().iter().map(|(key, _)| key).chain([node]).any(|node| node.tag == Some("binary"))
 }

@@ -109,7 +109,7 @@ pub fn combine(choice: &StarterChoice) -> Result<StarterFile, StarterError> {
         secrets.extend(values.secret);
     }
     texts.push(chosen.pipelines());
-    let names = |entries: &[&Entry]| entries.iter().map(|it| &*it.starter.name).collect::<Vec<_>>().join(", ");
+    let names = |entries: &[&Entry]| entries.iter().map(|entry| &*entry.starter.name).collect::<Vec<_>>().join(", ");
     let sources = names(&chosen.sources);
     let destinations = names(&chosen.destinations);
     let title = format!("# Sources: {sources}\n# Destinations: {destinations}\n");
@@ -143,13 +143,15 @@ impl Chosen {
 
     /// Returns a part with one pipeline for each signal of a source that a destination takes.
     fn pipelines(&self) -> String {
-        let shared = self.sources.iter().filter(|it| it.starter.signals.is_empty()).map(|it| &it.component);
+        let shared =
+            self.sources.iter().filter(|source| source.starter.signals.is_empty()).map(|source| &source.component);
         let mut text = "service:\n  pipelines:\n".to_owned();
         for Entry { starter, component, processors, .. } in &self.sources {
             let processors: String = processors.iter().chain(shared.clone()).map(|id| format!(", {id}")).collect();
             for signal in &starter.signals {
-                let takers = self.destinations.iter().filter(|it| it.starter.signals.contains(signal));
-                let exporters = takers.map(|it| &*it.component).collect::<Vec<_>>().join(", ");
+                let takers =
+                    self.destinations.iter().filter(|destination| destination.starter.signals.contains(signal));
+                let exporters = takers.map(|destination| &*destination.component).collect::<Vec<_>>().join(", ");
                 if !exporters.is_empty() {
                     let lists = format!("receivers: [{component}], processors: [memory_limiter{processors}]");
                     text += &format!("    {signal}/{}: {{{lists}, exporters: [{exporters}]}}\n", starter.name);
@@ -171,7 +173,8 @@ fn find(role: &'static str, entries: &'static [Entry], names: &[String]) -> Resu
 /// Returns the name and a signal of the first entry that has signals, and shares none with the others.
 fn unconnected(entries: &[&Entry], others: &[&Entry]) -> Option<(String, Signal)> {
     let is_shared = |signal| others.iter().any(|other| other.starter.signals.contains(signal));
-    let mut starters = entries.iter().map(|entry| &entry.starter).filter(|it| !it.signals.iter().any(is_shared));
+    let mut starters =
+        entries.iter().map(|entry| &entry.starter).filter(|starter| !starter.signals.iter().any(is_shared));
     starters.find_map(|starter| Some((starter.name.clone(), *starter.signals.first()?)))
 }
 
@@ -185,7 +188,11 @@ fn merge_with_comments(texts: &[String]) -> Result<String, parts::MergeError> {
     let all = texts.iter().map(|text| Ok((&**text, files(text)?))).collect::<Result<Vec<_>, parts::MergeError>>()?;
     let Some(((base, base_files), rest)) = all.split_first() else { return Ok(String::new()) };
     let part = |(name, files)| Part { name, files, overrides: false };
-    let merged = parts::merge(base, base_files, &rest.iter().map(|it| part((it.0, &it.1))).collect::<Vec<_>>())?;
+    let merged = parts::merge(
+        base,
+        base_files,
+        &rest.iter().map(|named_files| part((named_files.0, &named_files.1))).collect::<Vec<_>>(),
+    )?;
     let plain: String = merged.files.iter().map(|file| String::from_utf8_lossy(&file.body)).collect();
     let mut text = String::new();
     let mut seen = BTreeSet::new();

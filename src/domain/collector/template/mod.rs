@@ -177,10 +177,10 @@ impl Template {
     /// Fails if a variable is missing or refers to itself, if it puts a label or secret where none may stand, or if the
     /// files become too large.
     pub fn with_variables(&self, values: &Variables) -> Result<Self, ValueError> {
-        if !self.references.iter().any(|it| it.kind == ValueKind::Variable) {
+        if !self.references.iter().any(|reference| reference.kind == ValueKind::Variable) {
             return Ok(self.clone());
         }
-        self.refuse_variables(|it| !it.has_default && !values.contains_key(&*it.name))?;
+        self.refuse_variables(|reference| !reference.has_default && !values.contains_key(&*reference.name))?;
         let mut resolver = Resolver::new(values);
         let files = self.rewrite(|file, _| {
             Source::read(file, self.rules)?.map(|source| substitute::substitute(&source, &mut resolver)).transpose()
@@ -209,7 +209,9 @@ impl Template {
         &self,
         mut new_text: impl FnMut(&File, &Pieces) -> Result<Option<String>, ValueError>,
     ) -> Result<Files, ValueError> {
-        let too_large = || Problem::TooLarge.at(self.references.first().map(|it| it.place.clone()).unwrap_or_default());
+        let too_large = || {
+            Problem::TooLarge.at(self.references.first().map(|reference| reference.place.clone()).unwrap_or_default())
+        };
         let mut files = Vec::with_capacity(self.pieces.len());
         let mut bytes = 0;
         for (file, pieces) in self.files.iter().zip(&self.pieces) {
@@ -225,10 +227,13 @@ impl Template {
     }
 
     fn refuse_variables(&self, is_missing: impl Fn(&Reference) -> bool) -> Result<(), ValueError> {
-        let mut missing =
-            self.references.iter().filter(|it| it.kind == ValueKind::Variable && is_missing(it)).peekable();
+        let mut missing = self
+            .references
+            .iter()
+            .filter(|reference| reference.kind == ValueKind::Variable && is_missing(reference))
+            .peekable();
         let Some(place) = missing.peek().map(|first| first.place.clone()) else { return Ok(()) };
-        let names: BTreeSet<_> = missing.map(|it| &it.name).collect();
+        let names: BTreeSet<_> = missing.map(|reference| &reference.name).collect();
         Err(Problem::MissingVariables(names.into_iter().take(VARIABLES_MAX).cloned().collect()).at(place))
     }
 }

@@ -50,7 +50,10 @@ pub(super) fn of_file(file: &File) -> BTreeMap<(usize, usize), Option<Need>> {
         if node.text().is_some_and(|text| text.contains(references::PREFIX))
             && let Some(need) = of_setting(path)
         {
-            needs.entry((node.location.line, node.location.column)).or_insert(Some(need)).take_if(|it| *it != need);
+            needs
+                .entry((node.location.line, node.location.column))
+                .or_insert(Some(need))
+                .take_if(|known| *known != need);
         }
     });
     needs

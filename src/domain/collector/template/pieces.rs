@@ -71,10 +71,13 @@ impl Pieces {
 
     fn push_scalar(&mut self, source: &Source<'_>, scalar: &Scalar) -> Result<(), ValueError> {
         let (references, rest) = references::split(&scalar.value);
-        let is_expanded = references.iter().map(|(before, _)| *before).chain([rest]).any(|it| nesting(it, 0).1);
+        let is_expanded =
+            references.iter().map(|(before, _)| *before).chain([rest]).any(|literal| nesting(literal, 0).1);
         let is_bare = scalar.is_bare_reference();
         let mut requoted = (!is_bare).then(|| scalar.requote(&source.text, &mut self.text));
-        if self.text.len().saturating_add(requoted.as_ref().map_or(0, |it| it.padding())) > 2 * BODY_BYTES_MAX {
+        if self.text.len().saturating_add(requoted.as_ref().map_or(0, |requoted| requoted.padding()))
+            > 2 * BODY_BYTES_MAX
+        {
             return Err(Problem::TooLarge.at(source.place(scalar.range.start)));
         }
         let mut depth = 0;
@@ -85,7 +88,9 @@ impl Pieces {
                 (scalar.is_converted, "in a value with a tag"),
                 (depth > 0, "inside another reference"),
             ];
-            if let Some(&(_, place)) = obstacles.iter().find(|(it, _)| *it && written.kind != ValueKind::Variable) {
+            if let Some(&(_, place)) =
+                obstacles.iter().find(|(applies, _)| *applies && written.kind != ValueKind::Variable)
+            {
                 return Err(Problem::Misplaced(written.kind, place).at(source.place(offset)));
             }
             let position = requoted.as_mut().map_or(Position::Bare(scalar.need), |requoted| {
@@ -133,7 +138,8 @@ impl Pieces {
         for slot in &self.slots {
             out.push_str(&self.text[copied_to..slot.offset]);
             copied_to = slot.offset;
-            slot.write(&mut out, lookup).map_err(|it| it.at(Place { file: file.to_owned(), line: slot.line }))?;
+            slot.write(&mut out, lookup)
+                .map_err(|problem| problem.at(Place { file: file.to_owned(), line: slot.line }))?;
         }
         Ok(out + &self.text[copied_to..])
     }
@@ -197,5 +203,5 @@ fn nesting(text: &str, mut depth: usize) -> (usize, bool) {
 fn embeds_yaml(source: &Source<'_>) -> bool {
     let root = source.text.contains("spec").then(|| synopsis::parse(&source.file.body)).flatten();
     root.filter(bridge::is_resource)
-        .is_some_and(|root| root.at(&["spec", "config"]).is_some_and(|it| it.text().is_some()))
+        .is_some_and(|root| root.at(&["spec", "config"]).is_some_and(|config| config.text().is_some()))
 }

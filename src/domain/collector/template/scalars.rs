@@ -122,7 +122,10 @@ impl Scalar {
     pub(super) fn written<'a>(&self, text: &'a str) -> impl Iterator<Item = Written<'a>> + use<'a> {
         let start = self.content_start;
         let written = references::scan(&text[start..self.range.end]);
-        written.map(move |it| Written { range: start + it.range.start..start + it.range.end, ..it })
+        written.map(move |reference| Written {
+            range: start + reference.range.start..start + reference.range.end,
+            ..reference
+        })
     }
 
     /// Returns whether the scalar is a value on one line of the file `text`, so that its quotes decide its type.
@@ -134,7 +137,7 @@ impl Scalar {
     /// setting needs such a value.
     pub(super) fn is_bare_reference(&self) -> bool {
         (self.style == ScalarStyle::Plain || self.need == Some(Need::NumberOrBoolean))
-            && references::scan(&self.value).next().is_some_and(|it| it.range.len() == self.value.len())
+            && references::scan(&self.value).next().is_some_and(|reference| reference.range.len() == self.value.len())
     }
 
     /// Starts to write this scalar of the file `text` again in double quotes.

@@ -46,7 +46,7 @@ impl<'a> Source<'a> {
 
     /// Returns the references in the value of a scalar, each with its offset in the file.
     pub(super) fn located<'s>(&'s self, scalar: &'s Scalar) -> impl Iterator<Item = (Written<'s>, usize)> {
-        let offsets = scalar.written(&self.text).map(|it| it.range.start);
+        let offsets = scalar.written(&self.text).map(|reference| reference.range.start);
         references::scan(&scalar.value).zip(offsets.chain(std::iter::repeat(scalar.content_start)))
     }
 
@@ -54,7 +54,7 @@ impl<'a> Source<'a> {
     pub(super) fn all(&self) -> Vec<(Written<'_>, usize)> {
         match &self.scalars {
             Some(scalars) => scalars.iter().flat_map(|scalar| self.located(scalar)).collect(),
-            None => references::scan(&self.text).map(|it| (it.clone(), it.range.start)).collect(),
+            None => references::scan(&self.text).map(|reference| (reference.clone(), reference.range.start)).collect(),
         }
     }
 

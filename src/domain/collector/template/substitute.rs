@@ -75,18 +75,22 @@ fn values<'a>(
 fn splice(text: &str, values: &[Option<String>]) -> String {
     let (references, rest) = references::split(text);
     let pieces = references.into_iter().zip(values);
-    let pieces = pieces.flat_map(|((before, it), value)| [before, value.as_deref().unwrap_or(&text[it.range])]);
+    let pieces =
+        pieces.flat_map(|((before, reference), value)| [before, value.as_deref().unwrap_or(&text[reference.range])]);
     pieces.chain([rest]).collect()
 }
 
 /// Returns whether a scalar has the text `value` if `values` are written into the file without any escape.
 fn keeps_style(text: &str, scalar: &Scalar, values: &[Option<String>], value: &str) -> bool {
-    let in_value = references::scan(&scalar.value).map(|it| &scalar.value[it.range]);
+    let in_value = references::scan(&scalar.value).map(|reference| &scalar.value[reference.range]);
     let lacks = |special: &[char]| {
         let is_ordinary = |character| is_printable(character) && !special.contains(&character);
-        values.iter().flatten().all(|it| !it.is_empty() && it.trim() == it && it.chars().all(is_ordinary))
+        values
+            .iter()
+            .flatten()
+            .all(|value| !value.is_empty() && value.trim() == value && value.chars().all(is_ordinary))
     };
-    scalar.written(text).map(|it| &text[it.range]).eq(in_value)
+    scalar.written(text).map(|reference| &text[reference.range]).eq(in_value)
         && match scalar.style {
             ScalarStyle::Plain if scalar.is_bare_reference() && is_number_or_boolean(value) => scalar.need.is_none(),
             ScalarStyle::Plain => lacks(&[]) && fits_plain(value, scalar.is_in_flow) && !is_typed(value),

@@ -137,7 +137,7 @@ impl Topology {
     pub fn added_reducers<'a>(&'a self, new: &'a Self, signal: Signal) -> impl Iterator<Item = &'a Arc<str>> {
         let both = self.reducers[signal].as_ref().zip(new.reducers[signal].as_ref());
         let [before, after] =
-            [self, new].map(|it| it.wiring.copies[signal].values().map(|n| u64::from(*n)).sum::<u64>());
+            [self, new].map(|topology| topology.wiring.copies[signal].values().map(|n| u64::from(*n)).sum::<u64>());
         let added = both.into_iter().flat_map(|(before, after)| after.difference(before));
         added.filter(move |id| after <= before || table::type_of(id) != "filter")
     }
@@ -186,7 +186,7 @@ impl Fingerprint {
         let mut digest = Sha256::new().chain_update(hash(settings, &mut texts));
         let extensions = root.get("extensions").map_or(&[][..], YamlNode::entries);
         let used: BTreeMap<_, _> =
-            extensions.iter().filter_map(|(id, it)| Some((*texts.get(id.text()?)?, it))).collect();
+            extensions.iter().filter_map(|(id, extension)| Some((*texts.get(id.text()?)?, extension))).collect();
         used.values().for_each(|extension| digest.update(hash(extension, &mut texts)));
         secret_references.extend(texts.into_iter().filter(|text| text.contains(SECRET_PREFIX)).map(str::to_owned));
         Self { digest: digest.finalize().into(), secret_references }

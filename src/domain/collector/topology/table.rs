@@ -42,7 +42,7 @@ const COUNTED: [&str; 16] = [
 
 /// Returns the type in an ID, without underscores.
 pub(super) fn type_of(id: &str) -> String {
-    Component::from_id(ComponentKind::Receiver, id).map(|it| it.name.replace('_', "")).unwrap_or_default()
+    Component::from_id(ComponentKind::Receiver, id).map(|component| component.name.replace('_', "")).unwrap_or_default()
 }
 
 /// Returns `true` for a processor that drops items on purpose.

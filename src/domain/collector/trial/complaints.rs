@@ -134,7 +134,9 @@ impl Located<'_> {
     fn child(&self, name: &str) -> Option<Self> {
         let is_list = !self.node.items().is_empty();
         let mut children = self.children();
-        children.find(|(key, child)| if is_list { child.node.text() == Some(name) } else { key == name }).map(|it| it.1)
+        children
+            .find(|(key, child)| if is_list { child.node.text() == Some(name) } else { key == name })
+            .map(|found| found.1)
     }
 
     /// Like [`Self::child`], at the least depth below this place.

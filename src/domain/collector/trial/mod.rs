@@ -76,7 +76,9 @@ impl<'a> Trial<'a> {
         let resources: Vec<_> = roots.filter(bridge::is_resource).collect();
         if !resources.is_empty() {
             let configs = resources.iter().map(|resource| resource.at(&["spec", "config"]));
-            return configs.map(|config| config.filter(|it| !it.entries().is_empty()).cloned().map(trial)).collect();
+            return configs
+                .map(|config| config.filter(|config| !config.entries().is_empty()).cloned().map(trial))
+                .collect();
         }
         let mut sources: Vec<_> = files.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
         if check::merged(&sources).is_none() {
@@ -111,8 +113,9 @@ impl<'a> Trial<'a> {
     #[must_use]
     pub fn finish(mut self) -> Outcome {
         let findings = &mut self.outcome.findings;
-        findings
-            .sort_by_cached_key(|it| (it.severity.clone(), it.file.clone(), it.line, it.column, it.message.clone()));
+        findings.sort_by_cached_key(|finding| {
+            (finding.severity.clone(), finding.file.clone(), finding.line, finding.column, finding.message.clone())
+        });
         findings.dedup_by(|a, b| (&a.file, a.line, a.column, &a.message) == (&b.file, b.line, b.column, &b.message));
         findings.truncate(FINDINGS_MAX);
         self.outcome
@@ -148,7 +151,9 @@ impl<'a> Trial<'a> {
         for text in self.files.iter().filter_map(|file| yaml::decode_text(&file.body).ok()) {
             let secrets =
                 ampora_redact::secrets(&text, Certainty::Possible).into_iter().filter_map(|range| text.get(range));
-            for secret in secrets.map(|it| it.trim_matches(['"', '\''])).filter(|it| it.len() >= SECRET_BYTES_MIN) {
+            for secret in
+                secrets.map(|secret| secret.trim_matches(['"', '\''])).filter(|secret| secret.len() >= SECRET_BYTES_MIN)
+            {
                 message = message.replace(secret, ampora_redact::REPLACEMENT);
             }
         }

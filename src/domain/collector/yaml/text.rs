@@ -116,7 +116,8 @@ pub(crate) fn translate(text: &str) -> String {
     let mut previous = ' ';
     let mut is_escaped = false;
     let mut characters = text.char_indices().peekable();
-    let mut references = references::scan(text).filter(|it| it.is_valid()).map(|it| it.range).peekable();
+    let mut references =
+        references::scan(text).filter(|reference| reference.is_valid()).map(|reference| reference.range).peekable();
     while let Some((offset, character)) = characters.next() {
         let next = characters.peek().map(|(_, next)| *next);
         references.next_if(|range| range.end <= offset);

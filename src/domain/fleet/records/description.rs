@@ -85,7 +85,8 @@ impl DescriptionFields<'_> {
     /// Returns the description. Equal fields give equal strings, so descriptions are compared without unpacking them.
     pub fn pack(&self) -> Description {
         let keys = self.labels.iter().map(|label| (&*label.key, label.scalar));
-        let values = self.labels.iter().map(|it| if it.value == self.name { ("", true) } else { (&*it.value, false) });
+        let values =
+            self.labels.iter().map(|label| if label.value == self.name { ("", true) } else { (&*label.value, false) });
         Description {
             shape: join([(&*self.agent_type, self.truncated), (&*self.agent_version, false)].into_iter().chain(keys))
                 .into(),
@@ -151,8 +152,11 @@ impl Description {
 
     /// Returns the fields, from which a changed description can be packed.
     pub fn unpack(&self) -> DescriptionFields<'_> {
-        let labels =
-            self.labels().map(|it| LabelFields { key: it.key.into(), value: it.value.into(), scalar: it.scalar });
+        let labels = self.labels().map(|label| LabelFields {
+            key: label.key.into(),
+            value: label.value.into(),
+            scalar: label.scalar,
+        });
         DescriptionFields {
             name: self.name().into(),
             agent_type: self.agent_type().into(),

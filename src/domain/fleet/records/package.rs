@@ -125,7 +125,7 @@ impl PackageAggregate {
 
     pub(crate) fn is_within_limits(&self) -> bool {
         let errors =
-            self.states.iter().map(|(_, it)| if let PackageState::Failed(error) = it { error.len() } else { 0 });
+            self.states.iter().map(|(_, state)| if let PackageState::Failed(error) = state { error.len() } else { 0 });
         self.states.len() <= Self::STATES_MAX && errors.sum::<usize>() <= Self::ERROR_BYTES_MAX
     }
 }
@@ -150,7 +150,8 @@ impl ReleaseRef {
     /// Returns `true` if this release may fail as another one has. Files that a group was running are not to blame for
     /// the failure of a new collector.
     pub fn may_fail_like(&self, failed: &Self, running: Option<&Self>) -> bool {
-        let was_collector = running.is_some_and(|it| it.has_files_of(failed) && it.collector() != failed.collector());
+        let was_collector =
+            running.is_some_and(|release| release.has_files_of(failed) && release.collector() != failed.collector());
         self.has_files_of(failed) && (!was_collector || self.collector() == failed.collector())
     }
 

@@ -183,7 +183,7 @@ impl Overlay {
 
     /// Returns `true` if the files that the agent was sent last have a part that no longer applies to it.
     pub fn has_ended_part(&self) -> bool {
-        self.sent.iter().any(|sent| self.active().iter().all(|it| it.part.source.hash != *sent))
+        self.sent.iter().any(|sent| self.active().iter().all(|temporary| temporary.part.source.hash != *sent))
     }
 }
 
@@ -237,7 +237,8 @@ impl AgentRecord {
         }
         let has_secrets = has_values && self.secrets_of(release).next().is_some();
         let mut digest = Sha256::new().chain_update(key.0).chain_update("offer");
-        for (source, overrides) in [(&*base, false)].into_iter().chain(parts.map(|it| (&it.source, it.overrides))) {
+        for (source, overrides) in [(&*base, false)].into_iter().chain(parts.map(|part| (&part.source, part.overrides)))
+        {
             source.add_to(&mut digest);
             digest.update([u8::from(overrides)]);
             for label in source.labels.iter().filter(|_| has_values) {
@@ -291,7 +292,8 @@ impl AgentRecord {
 
     /// Returns the key of a label that these files need. A default does not stand in for a label that may have been cut.
     pub fn lacks_for<'a>(&self, source: &'a Source) -> Option<&'a Arc<str>> {
-        let is_missing = |it: &&LabelUse| self.label(&it.key).is_none_or(|value| value.is_none() && !it.has_default);
+        let is_missing =
+            |used: &&LabelUse| self.label(&used.key).is_none_or(|value| value.is_none() && !used.has_default);
         source.labels.iter().find(is_missing).map(|label| &label.key)
     }
 
@@ -299,7 +301,7 @@ impl AgentRecord {
     pub fn render_error(&self, release: &ReleaseRef) -> Option<&Arc<str>> {
         let known = Some(&self.rollout_history.unrenderable).filter(|known| !known.is_empty())?;
         let hash = self.hash_of(release);
-        known.iter().find(|it| it.hash == hash).map(|it| &it.reason)
+        known.iter().find(|failure| failure.hash == hash).map(|failure| &failure.reason)
     }
 
     /// Returns `true` unless the files of a release are known to be impossible to make for the agent.

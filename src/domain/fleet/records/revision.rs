@@ -75,9 +75,9 @@ impl fmt::Display for Revision {
 impl Release {
     /// Says in a few words how this release differs from an earlier one.
     pub fn summary(&self, earlier: Option<&Self>) -> String {
-        let old = earlier.map(|it| &it.reference);
+        let old = earlier.map(|release| &release.reference);
         let new = &self.reference;
-        let name = |it: &ReleaseRef| format!("{}@{}", it.configuration, it.version);
+        let name = |release: &ReleaseRef| format!("{}@{}", release.configuration, release.version);
         let mut found = Vec::from_iter(match old {
             None => Some(name(new)),
             Some(old) => (old.template != new.template).then(|| format!("{} → {}", name(old), name(new))),

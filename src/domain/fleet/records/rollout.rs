@@ -117,12 +117,12 @@ impl StoppedTeam {
 impl Rollout {
     /// Returns the teams that do not get the new release.
     pub fn teams_left_out(&self) -> impl Iterator<Item = &StoppedTeam> {
-        self.stopped_teams.iter().filter(|it| it.release == self.to.id)
+        self.stopped_teams.iter().filter(|stop| stop.release == self.to.id)
     }
 
     /// Returns the record that keeps a release from a team, if there is one.
     pub fn stop_of(&self, team: Option<&Arc<str>>, release: ReleaseId) -> Option<&StoppedTeam> {
-        self.stopped_teams.iter().find(|it| it.release == release && it.team.as_ref() == team)
+        self.stopped_teams.iter().find(|stop| stop.release == release && stop.team.as_ref() == team)
     }
 
     /// Returns the secrets that both releases use, with different values.

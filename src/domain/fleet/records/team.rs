@@ -97,7 +97,7 @@ impl Membership {
 }
 
 fn admits(owner: Option<&Arc<str>>, guests: &[Arc<str>], team: Option<&Arc<str>>) -> bool {
-    team == owner || team.is_some_and(|team| guests.iter().any(|it| it == team || **it == *ALL_TEAMS))
+    team == owner || team.is_some_and(|team| guests.iter().any(|guest| guest == team || **guest == *ALL_TEAMS))
 }
 
 impl Group {

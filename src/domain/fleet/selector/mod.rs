@@ -42,7 +42,7 @@ impl Selector {
     /// Returns each set of these selectors that one agent may match while it matches no other; `None` if there are more
     /// than [`Self::SETS_MAX`].
     pub fn possible_sets<'a>(selectors: impl IntoIterator<Item = &'a Self>) -> Option<Vec<Vec<&'a Self>>> {
-        let selectors: BTreeMap<_, _> = selectors.into_iter().map(|it| (&it.source, it)).collect();
+        let selectors: BTreeMap<_, _> = selectors.into_iter().map(|selector| (&selector.source, selector)).collect();
         let mut sets = vec![Vec::new()];
         for selector in selectors.into_values() {
             let possible = sets.iter().filter(|set| set.iter().all(|other: &&Self| other.may_overlap(selector)));

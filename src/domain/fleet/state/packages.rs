@@ -129,10 +129,10 @@ impl Fleet {
     pub fn groups_with_package<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a Arc<Group>> {
         self.groups.values().filter(move |group| {
             let open = self.open_rollout(&group.name).into_iter();
-            let targets = open.clone().flat_map(|open| &open.rollback_targets).filter_map(|it| self.releases.get(it));
+            let targets = open.clone().flat_map(|open| &open.rollback_targets).filter_map(|id| self.releases.get(id));
             let of_rollout = open.flat_map(|open| open.from.iter().chain([&open.to]));
             let of_group = self.running_releases(group).chain(&group.previous);
-            let releases = of_group.chain(of_rollout).chain(targets.map(|it| &it.reference));
+            let releases = of_group.chain(of_rollout).chain(targets.map(|target| &target.reference));
             releases.filter_map(ReleaseRef::collector).any(|collector| collector.package.to_string() == id)
         })
     }
@@ -179,7 +179,7 @@ impl Fleet {
         let coming = desired.coming.and_then(|id| self.rollout(id)).map(|open| {
             (if open.state == RolloutState::Running { PackageNeed::Soon } else { PackageNeed::Perhaps }, &open.to)
         });
-        let own = agent.own_releases().filter_map(|id| self.releases.get(&id)).map(|it| &it.reference);
+        let own = agent.own_releases().filter_map(|id| self.releases.get(&id)).map(|release| &release.reference);
         let earlier = own.chain(desired.group.iter().flat_map(|group| &group.previous));
         let all = desired.version.iter().map(|release| (PackageNeed::Now, release)).chain(coming);
         let mut needed: Vec<(_, &ReleaseRef)> = Vec::new();

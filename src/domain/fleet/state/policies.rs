@@ -35,7 +35,10 @@ impl Command for PutPolicy {
         let Policy { name, team, expression, message, groups, .. } = &self.policy;
         check_length(name, KEY_BYTES_MAX, "name of a policy")?;
         check_length(message, DETAIL_BYTES_MAX, "message")?;
-        groups.iter().chain([expression]).try_for_each(|it| check_length(it, EXPRESSION_BYTES_MAX, "expression"))?;
+        groups
+            .iter()
+            .chain([expression])
+            .try_for_each(|text| check_length(text, EXPRESSION_BYTES_MAX, "expression"))?;
         let stored = fleet.policy(name).cloned();
         if let Some(stored) = &stored {
             check_same_team(cx, name, stored.team.as_ref(), team.as_ref())?;
@@ -46,7 +49,7 @@ impl Command for PutPolicy {
         } else {
             ("policies", POLICIES_MAX)
         };
-        if stored.is_none() && fleet.policies(None).filter(|it| it.team == policy.team).count() >= max {
+        if stored.is_none() && fleet.policies(None).filter(|other| other.team == policy.team).count() >= max {
             return Err(limit_reached(what, max));
         }
         if stored.as_deref() != Some(&policy) {

@@ -92,20 +92,20 @@ impl Command for TakeSample {
             return Err(Rejection::TooLarge("sample".into()));
         }
         let team = fleet.existing_group(&group)?.team.clone();
-        if !fleet.group(&group).is_some_and(|it| it.samples) || fleet.samples.get(&id).is_some() {
+        if !fleet.group(&group).is_some_and(|stored| stored.samples) || fleet.samples.get(&id).is_some() {
             return Err(Rejection::ChangeOutdated);
         }
-        let own: Vec<_> = fleet.samples().filter(|it| it.group == group).collect();
+        let own: Vec<_> = fleet.samples().filter(|sample| sample.group == group).collect();
         let is_temporary = |taps: &[Tap]| taps.iter().any(|tap| tap.shape != TapShape::Standing);
-        let oldest = own.iter().filter(|it| !it.is_open).min_by_key(|it| it.opened_at);
-        let replaced = oldest.filter(|_| own.len() >= GROUP_SAMPLES_MAX).map(|it| Arc::clone(&it.id));
-        if is_temporary(&taps) && own.iter().any(|it| it.is_open && is_temporary(&it.taps)) {
+        let oldest = own.iter().filter(|sample| !sample.is_open).min_by_key(|sample| sample.opened_at);
+        let replaced = oldest.filter(|_| own.len() >= GROUP_SAMPLES_MAX).map(|sample| Arc::clone(&sample.id));
+        if is_temporary(&taps) && own.iter().any(|sample| sample.is_open && is_temporary(&sample.taps)) {
             return Err(limit_reached("open samples with temporary taps in one group", 1));
         } else if let Some(replaced) = replaced {
             fleet.samples.remove(cx, &replaced);
         } else if own.len() >= GROUP_SAMPLES_MAX {
             return Err(limit_reached("open samples of one group", GROUP_SAMPLES_MAX));
-        } else if team.is_some() && fleet.samples().filter(|it| it.team == team).count() >= TEAM_SAMPLES_MAX {
+        } else if team.is_some() && fleet.samples().filter(|sample| sample.team == team).count() >= TEAM_SAMPLES_MAX {
             return Err(limit_reached("samples of one team", TEAM_SAMPLES_MAX));
         } else if fleet.samples.len() >= SAMPLES_MAX {
             return Err(limit_reached("samples", SAMPLES_MAX));
@@ -170,8 +170,8 @@ impl Command for MoveSamples {
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let is_too_large = |step: &SampleStep| {
-            matches!(step, SampleStep::SetTaps(it) if it.taps.len() > TAPS_MAX
-                || it.failure.as_ref().is_some_and(|(_, text)| text.len() > DETAIL_BYTES_MAX))
+            matches!(step, SampleStep::SetTaps(set) if set.taps.len() > TAPS_MAX
+                || set.failure.as_ref().is_some_and(|(_, text)| text.len() > DETAIL_BYTES_MAX))
         };
         if self.steps.len() > SAMPLE_STEPS_MAX || self.steps.iter().any(is_too_large) {
             return Err(Rejection::TooLarge("steps of samples".into()));
@@ -214,8 +214,11 @@ impl Fleet {
 
     /// Iterates over the taps that members of a group should have: those of open samples, then the standing ones.
     pub fn taps_of<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = &'a Tap> {
-        let open = self.samples().filter(|it| it.is_open && it.group == group.name).flat_map(|it| &it.taps);
-        let standing = self.group_taps(&group.name).into_iter().flat_map(|it| &it.taps);
+        let open = self
+            .samples()
+            .filter(|sample| sample.is_open && sample.group == group.name)
+            .flat_map(|sample| &sample.taps);
+        let standing = self.group_taps(&group.name).into_iter().flat_map(|standing| &standing.taps);
         open.filter(|tap| tap.shape != TapShape::Standing).chain(standing)
     }
 
@@ -230,8 +233,9 @@ impl Fleet {
     /// Returns the open samples that take the records of an agent's tap.
     pub fn samples_from(&self, uid: InstanceUid) -> impl Iterator<Item = &Arc<Sample>> {
         let group = self.agent(uid).filter(|agent| agent.tap().is_some()).and_then(|agent| self.group_of(agent));
-        let is_own = move |it: &&Arc<Sample>| it.is_open && group.is_some_and(|group| group.name == it.group);
-        self.samples().filter(is_own).filter(move |it| it.taps.iter().any(|tap| tap.agent == uid))
+        let is_own =
+            move |sample: &&Arc<Sample>| sample.is_open && group.is_some_and(|group| group.name == sample.group);
+        self.samples().filter(is_own).filter(move |sample| sample.taps.iter().any(|tap| tap.agent == uid))
     }
 
     /// Returns the groups that have samples switched on, and did not in `before`.
@@ -243,7 +247,12 @@ impl Fleet {
     /// Removes the taps and samples of a group that is deleted, or has samples switched off.
     pub(super) fn end_samples(&mut self, cx: &mut Context<'_>, group: &Arc<str>) {
         self.taps.remove(cx, group);
-        for id in self.samples().filter(|it| it.group == *group).map(|it| Arc::clone(&it.id)).collect::<Vec<_>>() {
+        for id in self
+            .samples()
+            .filter(|sample| sample.group == *group)
+            .map(|sample| Arc::clone(&sample.id))
+            .collect::<Vec<_>>()
+        {
             self.samples.remove(cx, &id);
         }
     }

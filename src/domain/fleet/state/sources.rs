@@ -66,7 +66,7 @@ impl Command for DeleteSource {
 impl Change {
     /// Returns the name of the source from which the change comes.
     pub fn source(&self) -> Option<&Arc<str>> {
-        self.edits.iter().find_map(|edit| if let Edit::Declare(it) = edit { Some(&it.source) } else { None })
+        self.edits.iter().find_map(|edit| if let Edit::Declare(declare) = edit { Some(&declare.source) } else { None })
     }
 }
 
@@ -134,16 +134,18 @@ impl Fleet {
         let key = ApplySource::key(team.as_ref(), name);
         let stored = self.source(team.as_ref(), name).cloned();
         let (mut objects, mut teams) =
-            stored.as_ref().map(|it| (it.objects.clone(), it.teams.clone())).unwrap_or_default();
+            stored.as_ref().map(|stored| (stored.objects.clone(), stored.teams.clone())).unwrap_or_default();
         for (object, claim) in claims {
             let is_claimed =
-                *claim != Claim::Unlisted || stored.as_ref().is_some_and(|it| self.is_owned_by(it, object));
+                *claim != Claim::Unlisted || stored.as_ref().is_some_and(|stored| self.is_owned_by(stored, object));
             let digest = self.declared_digest(team.as_ref(), object).filter(|_| is_claimed);
             teams.remove(object);
             teams.extend(digest.and_then(|_| Some((object.clone(), Arc::clone(self.declared(object)?.1?)))));
             match (claim, digest) {
                 (_, None) => drop(objects.remove(object)),
-                (Claim::Unlisted, _) => drop(objects.entry(object.clone()).and_modify(|it| *it = Listing::Unlisted)),
+                (Claim::Unlisted, _) => {
+                    drop(objects.entry(object.clone()).and_modify(|listing| *listing = Listing::Unlisted))
+                }
                 (Claim::Differs, _) if matches!(objects.get(object), Some(Listing::Listed(_))) => {}
                 (Claim::Differs, _) => drop(objects.insert(object.clone(), Listing::Listed([0; 16]))),
                 (Claim::Matches, Some(digest)) => drop(objects.insert(object.clone(), Listing::Listed(digest))),
@@ -151,7 +153,7 @@ impl Fleet {
         }
         if stored.as_ref().map_or(objects.is_empty(), |stored| stored.objects == objects && stored.teams == teams) {
             return Ok(());
-        } else if stored.is_none() && self.sources(None).filter(|it| it.team == team).count() >= SOURCES_MAX {
+        } else if stored.is_none() && self.sources(None).filter(|source| source.team == team).count() >= SOURCES_MAX {
             return Err(limit_reached("sources", SOURCES_MAX));
         }
         self.take_from_other_sources(cx, &key, &objects)?;
@@ -203,9 +205,12 @@ fn add_group(digest: &mut Digester, group: &Group) {
     digest.add(&(&selector.source, teams, priority, pace, plan, approval, variables, telemetry, addresses));
     digest.add(&(group.silence_seconds(), group.volume, group.samples));
     for release in group.assigned.iter() {
-        release.collector().into_iter().for_each(|it| digest.add(&it.package.to_string()));
+        release.collector().into_iter().for_each(|collector| digest.add(&collector.package.to_string()));
         release.versions().for_each(|(name, _, files)| digest.add(&(name, files)));
-        release.parts().iter().for_each(|it| digest.add(&(it.selector.as_ref().map(|it| &it.source), it.overrides)));
+        release
+            .parts()
+            .iter()
+            .for_each(|part| digest.add(&(part.selector.as_ref().map(|selector| &selector.source), part.overrides)));
     }
 }
 

@@ -34,7 +34,7 @@ pub fn decode_counts(body: Bytes) -> Result<Vec<ServiceCount>, DecodeError> {
                 let point = str::from_utf8(&name).ok().and_then(|name| name.parse().ok());
                 let Some((point, sum)) = point.zip(sum) else { continue };
                 for value in Points::decode(sum)?.data_points {
-                    let records = NumberDataPoint::decode(value)?.as_int.and_then(|it| u32::try_from(it).ok());
+                    let records = NumberDataPoint::decode(value)?.as_int.and_then(|count| u32::try_from(count).ok());
                     counts.extend(records.map(|records| ServiceCount { point, service: service.clone(), records }));
                 }
             }

@@ -176,11 +176,12 @@ impl Builder {
         let decided: f64 = self.traces_decided.iter().map(|traces| *traces as f64).sum();
         if decided > 0.0 && readings.len() < MAX_COMPONENTS {
             // Tail samplers count traces, so their shares are applied to the spans that no other processor has dropped.
-            let spans = readings.iter().filter(|it| it.signal == Signal::Traces).map(|it| match it.kind {
-                Kind::Receiver => it.passed as f64,
-                Kind::Processor => -(it.dropped as f64),
-                Kind::Exporter => 0.0,
-            });
+            let spans =
+                readings.iter().filter(|reading| reading.signal == Signal::Traces).map(|reading| match reading.kind {
+                    Kind::Receiver => reading.passed as f64,
+                    Kind::Processor => -(reading.dropped as f64),
+                    Kind::Exporter => 0.0,
+                });
             let per_trace = spans.sum::<f64>() / decided;
             let [dropped, passed] = self.traces_decided.map(|traces| whole(traces as f64 * per_trace));
             readings.push(Reading { passed, dropped, ..Reading::new(Kind::Processor, Signal::Traces, TAIL_SAMPLER) });

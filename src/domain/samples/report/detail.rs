@@ -30,7 +30,8 @@ pub(super) fn of(
     let at_steps = steps
         .iter()
         .map(|((lane, position), pairs)| (&lanes[*lane].steps[*position].id, Some(&lanes[*lane].id), pairs, &none));
-    let mut at_exits: Vec<_> = deliveries.iter().map(|it| (&it.exit.0, None, &it.pairs, &comparison.varying)).collect();
+    let mut at_exits: Vec<_> =
+        deliveries.iter().map(|delivery| (&delivery.exit.0, None, &delivery.pairs, &comparison.varying)).collect();
     at_exits.sort_by_cached_key(|(_, _, pairs, _)| Reverse(pairs.len() as u64 - matching::count(*pairs).kept));
     let places: Vec<_> = at_exits.into_iter().chain(at_steps).collect();
     let found = places.iter().find(|(id, pipeline, ..)| {
@@ -50,7 +51,11 @@ pub(super) fn of(
     let mut selected: Vec<_> = (pairs.iter())
         .filter(|pair| focus.outcomes.is_empty() || focus.outcomes.contains(&pair.outcome))
         .filter(|pair| !focus.sensitive || is_sensitive(pair))
-        .filter(|it| wanted.as_ref().is_none_or(|text| it.before.iter().chain(&it.after).any(|it| has_text(it, text))))
+        .filter(|pair| {
+            wanted
+                .as_ref()
+                .is_none_or(|text| pair.before.iter().chain(&pair.after).any(|record| has_text(record, text)))
+        })
         .collect();
     selected.sort_by_key(|pair| !pair.dropped().is_some_and(Record::is_error));
     let droppers = droppers(comparison, steps);
@@ -61,7 +66,7 @@ pub(super) fn of(
         changed_fields: pair.differences(ignored).keys().map(|name| sensitive::masked("", name)).collect(),
         dropped_by: pair
             .dropped()
-            .and_then(|it| pipeline.map(|_| component).or(droppers.get(&it.number).copied()))
+            .and_then(|record| pipeline.map(|_| component).or(droppers.get(&record.number).copied()))
             .cloned(),
     };
     Ok(Some(ReplayDetail {
@@ -94,7 +99,7 @@ fn services(pairs: &[Pair<'_>]) -> Vec<ServiceOutcome> {
     let outcome =
         |(service, pairs)| ServiceOutcome { service: sensitive::masked("", service), counts: matching::count(pairs) };
     let mut services: Vec<_> = by_service.into_iter().map(outcome).collect();
-    services.sort_by_key(|it| Reverse((it.counts.dropped, it.counts.bytes_before)));
+    services.sort_by_key(|service| Reverse((service.counts.dropped, service.counts.bytes_before)));
     services.truncate(LISTED_MAX);
     services
 }
@@ -108,7 +113,7 @@ pub(super) fn field_effects(pairs: &[Pair<'_>], ignored: &BTreeSet<String>) -> V
             let moved = differences.iter().find(|(_, values)| new.is_none() && **values == [None, old.clone()]);
             let to = moved.map(|(name, _)| name.clone()).filter(|name| differences.remove(name).is_some());
             let size = |name: &str, value: Option<&serde_json::Value>| {
-                value.map_or(0, |it| name.len() + text(it).len()) as i64
+                value.map_or(0, |value| name.len() + text(value).len()) as i64
             };
             let (change, growth) = match (&old, &new, &to) {
                 (_, _, Some(to)) => (FieldChange::Renamed, to.len() as i64 - field.len() as i64),

@@ -48,7 +48,9 @@ pub(super) fn of(comparison: &Comparison, steps: &StepPairs<'_>, deliveries: &[D
         }
     }
     let order = [Kind::NoTraceId, Kind::DropsAll, Kind::DropsErrors, Kind::Failure, Kind::Sensitive, Kind::NoMatch];
-    findings.sort_by_key(|it| (it.known, order.iter().position(|kind| *kind == it.kind).unwrap_or(order.len())));
+    findings.sort_by_key(|finding| {
+        (finding.known, order.iter().position(|kind| *kind == finding.kind).unwrap_or(order.len()))
+    });
     findings.truncate(FINDINGS_MAX);
     findings
 }
@@ -126,11 +128,13 @@ fn drops(step: &Step, pairs: &[Pair<'_>]) -> Option<ReplayFinding> {
 /// Returns the patterns of a step's replacements that match no name and no value before or after it. Go and Rust have
 /// nearly the same syntax, and a pattern that cannot be compiled here is not judged.
 fn unmatched_patterns<'a>(step: &'a Step, pairs: &[Pair<'_>]) -> Vec<&'a str> {
-    let written = step.texts.iter().flat_map(|text| REPLACEMENT.captures_iter(text)).filter_map(|it| it.get(1));
-    let compiled = written.take(PATTERNS_MAX).filter(|it| !it.as_str().contains("${")).filter_map(|written| {
-        let pattern = serde_json::from_str::<String>(written.as_str()).ok()?.replace("$$", "$");
-        Some((written.as_str(), RegexBuilder::new(&pattern).size_limit(1 << 20).build().ok()?))
-    });
+    let written =
+        step.texts.iter().flat_map(|text| REPLACEMENT.captures_iter(text)).filter_map(|captures| captures.get(1));
+    let compiled =
+        written.take(PATTERNS_MAX).filter(|pattern| !pattern.as_str().contains("${")).filter_map(|written| {
+            let pattern = serde_json::from_str::<String>(written.as_str()).ok()?.replace("$$", "$");
+            Some((written.as_str(), RegexBuilder::new(&pattern).size_limit(1 << 20).build().ok()?))
+        });
     let mut unmatched: Vec<_> = compiled.collect();
     for record in pairs.iter().flat_map(|pair| pair.before.into_iter().chain(pair.after)) {
         if unmatched.is_empty() {
@@ -159,7 +163,8 @@ fn sensitive_findings(Delivery { exit: (id, _), address, pairs }: &Delivery<'_>,
         let noun = sensitive::noun(kind);
         let text =
             format!("{count} of {all} {} {place} with {article} {noun}", pluralize(with_it.len(), "reaches", "reach"));
-        let known = has_old && with_it.iter().all(|(before, _)| before.is_some_and(|it| it.sensitive().contains(kind)));
+        let known =
+            has_old && with_it.iter().all(|(before, _)| before.is_some_and(|record| record.sensitive().contains(kind)));
         ReplayFinding { known, ..finding(Kind::Sensitive, id, text, &format!("It is in {fields}{origin}.")) }
     };
     delivered().flat_map(|(_, after)| after.sensitive()).collect::<BTreeSet<_>>().into_iter().map(describe).collect()

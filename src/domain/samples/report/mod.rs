@@ -55,7 +55,7 @@ type StepPairs<'a> = BTreeMap<(usize, usize), Vec<Pair<'a>>>;
 impl Comparison {
     /// Returns `true` if a record that both sides deliver differs, so that the cause might be a varying field.
     pub fn has_changed_records(&self) -> bool {
-        self.deliveries().iter().flat_map(|it| &it.pairs).any(|pair| pair.outcome == Outcome::Changed)
+        self.deliveries().iter().flat_map(|delivery| &delivery.pairs).any(|pair| pair.outcome == Outcome::Changed)
     }
 
     /// Returns the report. With a focus, it includes masked records.
@@ -130,7 +130,7 @@ impl Comparison {
         let before = Vec::from_iter(self.new.input.records());
         let mut numbers = BTreeSet::new();
         let delivered = self.new.exits().into_values().flat_map(|(_, records)| records);
-        let after: Vec<_> = delivered.filter(|it| it.number == 0 || numbers.insert(it.number)).collect();
+        let after: Vec<_> = delivered.filter(|record| record.number == 0 || numbers.insert(record.number)).collect();
         Delivery {
             exit: (String::new(), Signal::Logs),
             address: None,
@@ -151,7 +151,13 @@ impl Comparison {
                     Treatment::Transparent | Treatment::Skipped(_) => StepFidelity::NotReplayed,
                 },
                 counts: matching::count(&steps[&(index, position)]),
-                failures: self.new.failures.iter().filter(|it| it.component == *id).map(|it| it.count).sum(),
+                failures: self
+                    .new
+                    .failures
+                    .iter()
+                    .filter(|failure| failure.component == *id)
+                    .map(|failure| failure.count)
+                    .sum(),
                 against: self.old.as_ref().map(|old| earlier_step(old, lane, position)),
             }
         };
@@ -168,7 +174,8 @@ impl Comparison {
     }
 
     fn notes(&self) -> Vec<String> {
-        let unrouted = self.new.input.batches().filter(|it| self.new.plan.route(it.signal(), &it.receivers).is_empty());
+        let unrouted =
+            self.new.input.batches().filter(|batch| self.new.plan.route(batch.signal(), &batch.receivers).is_empty());
         let mut notes = BTreeSet::from_iter(unrouted.map(|batch| {
             let receiver = batch.receivers.first().map(|id| format!(" from {id}")).unwrap_or_default();
             let is_part = self.new.plan.lanes.iter().all(|lane| lane.receivers.is_empty());
@@ -233,7 +240,7 @@ fn remarks(run: &Run) -> [Vec<StepRemark>; 2] {
     for lane in run.used_lanes().into_iter().map(|index| &run.plan.lanes[index]) {
         let steps = lane.steps.iter().zip(0..).map(|(step, position)| (&step.id, treatment(run, lane, position)));
         let connectors = lane.exporters.iter().filter_map(|(id, _)| run.plan.connectors.get(id));
-        for (id, treatment) in steps.chain(connectors.map(|it| (&it.id, it.treatment.clone()))) {
+        for (id, treatment) in steps.chain(connectors.map(|connector| (&connector.id, connector.treatment.clone()))) {
             let (list, reason): (&mut Vec<StepRemark>, _) = match treatment {
                 Treatment::Skipped(reason) => (&mut lists[0], reason),
                 Treatment::Approximate(reason) => (&mut lists[1], reason),
@@ -254,9 +261,9 @@ fn earlier_step(old: &Run, lane: &Lane, position: usize) -> EarlierStep {
     };
     let steps = &old.plan.lanes[index].steps;
     let step = &lane.steps[position];
-    let shared = lane.steps[..=position].iter().rev().find_map(|own| steps.iter().position(|it| it.id == own.id));
+    let shared = lane.steps[..=position].iter().rev().find_map(|own| steps.iter().position(|other| other.id == own.id));
     let records = old.after(index, shared.map_or(0, |at| at + 1));
-    let same = steps.iter().find(|it| it.id == step.id);
+    let same = steps.iter().find(|other| other.id == step.id);
     EarlierStep {
         new: same.is_none(),
         edited: same.is_some_and(|same| same.settings != step.settings),
@@ -267,8 +274,12 @@ fn earlier_step(old: &Run, lane: &Lane, position: usize) -> EarlierStep {
 
 fn expected_drop(exporters: &[ExporterOutcome]) -> Option<ExpectedDrop> {
     let [traces, metrics, logs] = Signal::ALL.map(|signal| {
-        let counts =
-            matching::sum(exporters.iter().filter(|it| it.signal == signal_name(signal).into()).map(|it| it.counts));
+        let counts = matching::sum(
+            exporters
+                .iter()
+                .filter(|exporter| exporter.signal == signal_name(signal).into())
+                .map(|exporter| exporter.counts),
+        );
         let lost = counts.before().checked_sub(counts.after()).filter(|lost| *lost > 0)?;
         u32::try_from((100 * lost).div_ceil(counts.before())).ok()
     });

@@ -8,14 +8,16 @@ use crate::matching;
 
 /// The counts come from `outcomes`.
 pub(super) fn summary(replay: &Replay, outcomes: &[ExporterOutcome]) -> String {
-    let counts = matching::sum(outcomes.iter().map(|it| it.counts));
+    let counts = matching::sum(outcomes.iter().map(|outcome| outcome.counts));
     let name = &replay.config;
     let all = match &replay.against {
         Some(old) => format!("the {} that {old} delivers", records(counts.before())),
         None => format!("the {}", records(counts.before())),
     };
     let mut deeds = Vec::new();
-    for (verb, count) in [("drops", counts.dropped), ("changes", counts.changed)].into_iter().filter(|it| it.1 > 0) {
+    for (verb, count) in
+        [("drops", counts.dropped), ("changes", counts.changed)].into_iter().filter(|counted| counted.1 > 0)
+    {
         let of_all = if deeds.is_empty() { format!(" of {all}") } else { String::new() };
         let errors = if verb == "drops" { errors(outcomes) } else { String::new() };
         deeds.push(format!("{verb} {}{of_all}{errors}", figure(count)));
@@ -37,7 +39,7 @@ pub(super) fn summary(replay: &Replay, outcomes: &[ExporterOutcome]) -> String {
 
 fn errors(outcomes: &[ExporterOutcome]) -> String {
     let sum = |of: fn(&ExporterOutcome) -> u64| outcomes.iter().map(of).sum::<u64>();
-    match (sum(|it| it.errors_dropped), sum(|it| it.errors)) {
+    match (sum(|outcome| outcome.errors_dropped), sum(|outcome| outcome.errors)) {
         (_, 0) => String::new(),
         (0, 1) => " (not the one error)".to_owned(),
         (0, all) => format!(" (none of the {} errors)", figure(all)),
@@ -47,15 +49,24 @@ fn errors(outcomes: &[ExporterOutcome]) -> String {
 
 fn warnings(replay: &Replay) -> impl Iterator<Item = String> {
     let with = |kind: ReplayFindingKind, what: &str| {
-        let mut ids: Vec<_> =
-            replay.findings.iter().filter(|it| it.kind == kind && !it.known).map(|it| &it.component).collect();
+        let mut ids: Vec<_> = replay
+            .findings
+            .iter()
+            .filter(|finding| finding.kind == kind && !finding.known)
+            .map(|finding| &finding.component)
+            .collect();
         ids.dedup();
         (!ids.is_empty()).then(|| format!("{what} {}", enumerated(&ids)))
     };
     let [skipped, approximate] =
         [&replay.skipped, &replay.approximate].map(|steps| Vec::from_iter(steps.iter().map(|step| &step.id)));
-    let reached: Vec<_> = replay.exporters.iter().filter(|it| !it.sensitive.is_empty()).map(|it| &it.id).collect();
-    let is_new = replay.against.is_none() || replay.exporters.iter().any(|it| it.newly_sensitive > 0);
+    let reached: Vec<_> = replay
+        .exporters
+        .iter()
+        .filter(|exporter| !exporter.sensitive.is_empty())
+        .map(|exporter| &exporter.id)
+        .collect();
+    let is_new = replay.against.is_none() || replay.exporters.iter().any(|exporter| exporter.newly_sensitive > 0);
     let still = if is_new { "" } else { "still " };
     let all = [
         with(ReplayFindingKind::Failure, "a statement fails in"),

@@ -39,7 +39,7 @@ pub async fn write_audit(
     let exported_seq = cursor::read(&tx, &key).await?;
     drop(tx);
     let first = records.partition_point(|record| record.seq <= exported_seq);
-    let rows: Vec<_> = records[first..].iter().map(|it| (lineage, Arc::clone(it))).collect();
+    let rows: Vec<_> = records[first..].iter().map(|record| (lineage, Arc::clone(record))).collect();
     if exported_seq >= cursor_move.upto {
         return Ok(exported_seq);
     }
@@ -196,7 +196,7 @@ pub async fn hash_of(connection: &mut PooledConnection, lineage: u128, seq: u64)
 fn record_from_row(row: &Row) -> Result<(u128, AuditRecord), Error> {
     let number = |at: usize| get::<i64>(row, at).map(i64::cast_unsigned);
     let text = |at: usize| get::<&str>(row, at).map(Into::into);
-    let json = |at: usize| get::<Jsonb<String>>(row, at).map(|it| canonical_json(it.0));
+    let json = |at: usize| get::<Jsonb<String>>(row, at).map(|stored| canonical_json(stored.0));
     let hash = |at: usize| -> Result<[u8; 32], Error> {
         let bytes: &[u8] = get(row, at)?;
         Ok(bytes.try_into().unwrap_or_default())

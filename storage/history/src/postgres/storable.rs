@@ -114,7 +114,7 @@ fn has_key(body: &str, key: &str) -> bool {
     // the cheap search avoids parsing most bodies
     has_quoted_key(body)
         && serde_json::from_str::<serde_json::Value>(body)
-            .is_ok_and(|value| value.as_object().is_some_and(|it| it.contains_key(key)))
+            .is_ok_and(|value| value.as_object().is_some_and(|object| object.contains_key(key)))
 }
 
 /// Returns whether JSONB can store the text, as far as a scan of its bytes shows. The server checks the syntax.
@@ -182,7 +182,7 @@ fn number_end(bytes: &[u8], at: usize) -> Option<usize> {
     let is_part = |byte: &u8| matches!(byte, b'0'..=b'9' | b'+' | b'-' | b'.' | b'e' | b'E');
     let length = bytes[at..].iter().take_while(|byte| is_part(byte)).count();
     let number = std::str::from_utf8(&bytes[at..at + length]).ok()?;
-    let exponent = number.split_once(['e', 'E']).map_or("0", |(_, it)| it);
+    let exponent = number.split_once(['e', 'E']).map_or("0", |(_, exponent)| exponent);
     let exponent: usize = exponent.trim_start_matches(['+', '-']).parse().ok()?;
     (length <= NUMBER_CHARS_MAX && exponent <= EXPONENT_MAX).then_some(at + length)
 }

@@ -100,7 +100,7 @@ impl Search {
     fn compare(&mut self, found: Found) {
         let key = |(entry, ..): &Found| (entry.agent, entry.kind);
         let rank = |(entry, source, _): &Found| (entry.fence, entry.at, *source, entry.seq);
-        let Some(mut older) = self.latest.replace(found).filter(|it| key(it) == key(&found)) else {
+        let Some(mut older) = self.latest.replace(found).filter(|older| key(older) == key(&found)) else {
             return;
         };
         if rank(&older) > rank(&found) {

@@ -223,7 +223,7 @@ impl Spool {
     /// Returns up to `limit` streams, oldest first. Only the last one may be empty.
     pub fn streams(&self, limit: usize) -> Vec<Stream> {
         let segments = self.segments.read();
-        let mut streams: Vec<Stream> = segments.iter().map(|it| it.name.stream).collect();
+        let mut streams: Vec<Stream> = segments.iter().map(|segment| segment.name.stream).collect();
         streams.push(self.current);
         streams.dedup();
         streams.truncate(limit);
@@ -327,7 +327,7 @@ impl Spool {
         writer.sent.retain(|(id, _)| exists(*id));
         let hidden = (self.segments.read().iter())
             .filter(|segment| segment.hidden != Hidden::default())
-            .map(|it| (it.name.stream.id, it.name.first_seq, it.hidden))
+            .map(|segment| (segment.name.stream.id, segment.name.first_seq, segment.hidden))
             .collect();
         writer.mark_files.write(writer.sent.clone(), hidden)?;
         if sync {
@@ -338,7 +338,7 @@ impl Spool {
 }
 
 pub(super) fn position(segments: &[Segment], name: Name) -> Option<usize> {
-    segments.binary_search_by_key(&name, |it| it.name).ok()
+    segments.binary_search_by_key(&name, |segment| segment.name).ok()
 }
 
 /// Reads the summary of a segment. If it has none, keeps its intact records and seals it.

@@ -32,7 +32,7 @@ struct PageReader {
 impl PageReader {
     /// Adds the events of a segment after the number `after` and up to `upto`. Returns whether any are damaged.
     fn add(&mut self, reader: &Reader, after: u64, upto: u64) -> io::Result<bool> {
-        let (entries, mut damaged) = reader.select(&mut |_, it| it.seq > after && it.seq <= upto)?;
+        let (entries, mut damaged) = reader.select(&mut |_, entry| entry.seq > after && entry.seq <= upto)?;
         for entry in entries {
             let Some(event) = reader.event(&entry)? else {
                 damaged += 1;
@@ -42,7 +42,7 @@ impl PageReader {
                 (Some(hashes), Some(hash)) if !hashes.contains(&hash) => reader.document(hash)?,
                 _ => None,
             };
-            let bytes = entry.span.bytes as usize + document.as_ref().map_or(0, |it| it.body.len());
+            let bytes = entry.span.bytes as usize + document.as_ref().map_or(0, |document| document.body.len());
             if bytes > self.bytes_left && !self.page.events.is_empty() {
                 self.is_full = true;
                 break;
@@ -111,7 +111,7 @@ impl Spool {
             is_full: events_max == 0,
         };
         let upto = self.last_readable_seq(stream);
-        for name in self.names(&|it| it.name.stream.id == stream && it.summary.last_seq > after) {
+        for name in self.names(&|segment| segment.name.stream.id == stream && segment.summary.last_seq > after) {
             if page.is_full {
                 break;
             }
@@ -142,7 +142,7 @@ impl Spool {
     /// # Errors
     /// Fails if a segment cannot be opened. A segment that cannot be read is skipped.
     pub fn document(&self, hash: BodyHash) -> io::Result<Option<Document>> {
-        for name in self.names(&|it| it.summary.documents > 0).into_iter().rev() {
+        for name in self.names(&|segment| segment.summary.documents > 0).into_iter().rev() {
             match self.reader(name)?.map(|reader| reader.document(hash)) {
                 Some(Ok(Some(document))) => return Ok(Some(document)),
                 Some(Err(error)) => log_unreadable(name, &error),

@@ -47,8 +47,9 @@ impl Spool {
     /// Fails if the disk fails.
     pub fn trim(&self, stream: StreamId, upto: u64) -> io::Result<RemovalResult> {
         let upto = upto.min(self.last_readable_seq(stream));
-        let names =
-            self.names(&|it| it.name.stream.id == stream && it.name.first_seq <= upto && it.hidden.upto_seq < upto);
+        let names = self.names(&|segment| {
+            segment.name.stream.id == stream && segment.name.first_seq <= upto && segment.hidden.upto_seq < upto
+        });
         let mut removed = RemovalResult::default();
         if names.is_empty() {
             return Ok(removed);
@@ -56,12 +57,12 @@ impl Spool {
         let mut writer = self.writer.lock();
         for &name in names.iter().take(TRIM_SEGMENTS_MAX) {
             let mut before = 0;
-            self.update(name, |it| {
-                before = it.hidden.upto_seq;
-                it.hidden.upto_seq = before.max(upto);
+            self.update(name, |segment| {
+                before = segment.hidden.upto_seq;
+                segment.hidden.upto_seq = before.max(upto);
             });
             // after an error, the next call must select the segment again
-            let undo = |_: &io::Error| self.update(name, |it| it.hidden.upto_seq = before);
+            let undo = |_: &io::Error| self.update(name, |segment| segment.hidden.upto_seq = before);
             removed.events += self.recount(&mut writer, name).inspect_err(undo)?;
         }
         removed.more = names.len() > TRIM_SEGMENTS_MAX;
@@ -90,7 +91,7 @@ impl Spool {
                 segment.hidden.before = segment.hidden.before.max(before);
             }
         }
-        let uncounted = self.names(&|it| it.live_oldest_at < it.hidden.before);
+        let uncounted = self.names(&|segment| segment.live_oldest_at < segment.hidden.before);
         if let Some(&name) = uncounted.first() {
             let events = self.recount(&mut writer, name)?;
             self.save_marks(&mut writer, false)?;
@@ -98,7 +99,7 @@ impl Spool {
         }
         sealed?;
         let due_at = before - self.limits.expired_ms_max;
-        let due = self.names(&|it| it.summary.oldest_at < due_at.min(it.hidden.before));
+        let due = self.names(&|segment| segment.summary.oldest_at < due_at.min(segment.hidden.before));
         let more = match due.first() {
             Some(&name) => self.rewrite(&mut writer, name, &|_, _| true)?.is_some(),
             None => false,
@@ -215,7 +216,7 @@ impl Spool {
             }
             // A document is written at once with the last event, so that only one is in memory.
             if document.is_some() || events.len() == EVENTS_PER_COPY || at + 1 == entries.len() {
-                let mut numbered: Vec<Numbered<'_>> = events.iter().map(|(seq, it)| (*seq, it, None)).collect();
+                let mut numbered: Vec<Numbered<'_>> = events.iter().map(|(seq, event)| (*seq, event, None)).collect();
                 if let Some(last) = numbered.last_mut() {
                     last.2 = document.as_ref();
                 }

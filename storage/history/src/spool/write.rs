@@ -53,7 +53,7 @@ impl Spool {
     /// Returns the draft of the current stream, if it has one.
     pub(super) fn current_draft(&self) -> Option<(Name, Arc<Draft>)> {
         let segments = self.segments.read();
-        let last = segments.iter().rfind(|it| it.name.stream == self.current)?;
+        let last = segments.iter().rfind(|segment| segment.name.stream == self.current)?;
         Some((last.name, last.draft.clone()?))
     }
 

@@ -61,7 +61,7 @@ pub(super) fn check(
         for (key, settings) in root.get(section).map(YamlNode::entries).unwrap_or_default() {
             let id = Id::of(key);
             checker.path = vec![section, shorten(key.text().unwrap_or_default())];
-            if let Some((.., successor)) = REMOVED.iter().find(|it| (it.0, it.1) == (kind, id.type_name())) {
+            if let Some((.., successor)) = REMOVED.iter().find(|row| (row.0, row.1) == (kind, id.type_name())) {
                 let message = format!("{} no longer exists: use {successor}", checker.place());
                 checker.findings.warning(REMOVED_COMPONENT, key.location, &checker.path, message);
             }

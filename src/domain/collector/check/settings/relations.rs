@@ -85,7 +85,9 @@ impl Checker<'_> {
         // A component that embeds an exporter, as `load_balancing` does, gives it its endpoints.
         let is_embedded = type_name == "otlpexporter.Config" && self.path.len() > 2;
         let relations = RELATIONS.iter().filter(|(name, _)| *name == type_name && !is_embedded);
-        for (name, requirement) in relations.flat_map(|(_, all)| *all).filter_map(|it| it.violation(settings)) {
+        for (name, requirement) in
+            relations.flat_map(|(_, all)| *all).filter_map(|relation| relation.violation(settings))
+        {
             let at = value(settings, name).unwrap_or(settings).location;
             let message = format!("{}::{name} must {requirement}", self.place());
             self.findings.warning(INVALID_SETTING, at, &[&self.path[..], &[name]].concat(), message);
@@ -127,7 +129,7 @@ impl Checker<'_> {
 
     /// Reports a URL without a scheme. A collector refuses some of these, and starts with others but cannot send.
     fn check_url(&mut self, settings: &YamlNode, name: &str) {
-        if let Some(url) = value(settings, name).filter(|url| url.text().is_some_and(|it| !it.contains("://"))) {
+        if let Some(url) = value(settings, name).filter(|url| url.text().is_some_and(|text| !text.contains("://"))) {
             let path = [&self.path[..], &[name]].concat();
             let message = format!("{} must start with http:// or https://", path.join("::"));
             self.findings.warning(INVALID_ADDRESS, url.location, &path, message);
@@ -146,7 +148,7 @@ impl Relation {
             Below(name, of) => (number(name)? >= limit(of)?).then(|| (name, format!("be less than {of}"))),
             AtMost(name, of) => (number(name)? > limit(of)?).then(|| (name, format!("not exceed {of}"))),
             HasPort(name) => {
-                let target = value(settings, name)?.text().filter(|it| !it.is_empty())?.trim();
+                let target = value(settings, name)?.text().filter(|text| !text.is_empty())?.trim();
                 let has_port = target.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
                 let is_socket =
                     ["unix", "npipe"].iter().any(|scheme| target.contains(':') && target.starts_with(scheme));
@@ -158,8 +160,9 @@ impl Relation {
 
 /// Returns a setting if it can be judged, and no map above it may be switched off.
 fn value<'a>(settings: &'a YamlNode, name: &str) -> Option<&'a YamlNode> {
-    let is_on = |map: &YamlNode| map.get("enabled").is_none_or(|it| it.text().is_some_and(|it| it == "true"));
-    name.split("::").try_fold(settings, |map, key| map.get(key).filter(|_| is_on(map))).filter(|it| is_known(it))
+    let is_on =
+        |map: &YamlNode| map.get("enabled").is_none_or(|enabled| enabled.text().is_some_and(|text| text == "true"));
+    name.split("::").try_fold(settings, |map, key| map.get(key).filter(|_| is_on(map))).filter(|node| is_known(node))
 }
 
 fn number(settings: &YamlNode, name: &str) -> Option<f64> {

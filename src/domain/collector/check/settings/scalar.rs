@@ -56,8 +56,8 @@ pub(super) fn quantity(node: &YamlNode) -> Option<f64> {
         return text.replace('_', "").parse().ok().filter(|_| !is_octal);
     }
     let is_digit = |letter: char| letter.is_ascii_digit() || letter == '.';
-    let amounts = text.split(|letter| !is_digit(letter)).filter(|it| !it.is_empty());
-    let units = text.trim_start_matches('+').split(is_digit).filter(|it| !it.is_empty());
+    let amounts = text.split(|letter| !is_digit(letter)).filter(|amount| !amount.is_empty());
+    let units = text.trim_start_matches('+').split(is_digit).filter(|unit| !unit.is_empty());
     let parts = amounts.zip(units).map(|(amount, unit)| {
         let factor = match unit {
             "h" => 3600e9,

@@ -31,12 +31,13 @@ impl Fleet {
         if before.has_labels_of(agent) {
             return;
         }
-        let name = |record: &AgentRecord| self.group_of(record).filter(|_| record.is_described()).map(|it| &it.name);
+        let name =
+            |record: &AgentRecord| self.group_of(record).filter(|_| record.is_described()).map(|group| &group.name);
         if let Some(entered) =
             name(agent).filter(|entered| Some(*entered) != name(before) || before.team() != agent.team())
         {
             let settled = self.groups.get(entered).and_then(|group| group.settled.as_ref());
-            let meets_first_release = self.open_rollout(entered).is_some_and(|it| it.is_active());
+            let meets_first_release = self.open_rollout(entered).is_some_and(|rollout| rollout.is_active());
             let rollout_history = Arc::make_mut(&mut agent.rollout_history);
             rollout_history.is_native =
                 settled.map_or(meets_first_release, |settled| rollout_history.release != Some(settled.id));
@@ -54,7 +55,8 @@ impl Fleet {
     ) {
         self.note_own_move(before, agent);
         if before.description != agent.description && self.is_protected(before) {
-            let [left, entered] = [before, &*agent].map(|it| self.group_of(it).map(|group| Arc::clone(&group.name)));
+            let [left, entered] =
+                [before, &*agent].map(|record| self.group_of(record).map(|group| Arc::clone(&group.name)));
             let rollout_history = Arc::make_mut(&mut agent.rollout_history);
             // The group of a forgotten agent is unknown.
             rollout_history.has_strayed |=
@@ -150,8 +152,9 @@ impl Fleet {
             rollout_history.is_native &= settled.is_some();
         }
         let latest = group.and_then(|group| self.rollout(group.rollout?));
-        let reached_by = latest
-            .filter(|it| settled.is_none() && it.settled_at.is_none() && Some(agent.hash_of(&it.to)) == unexpected);
+        let reached_by = latest.filter(|rollout| {
+            settled.is_none() && rollout.settled_at.is_none() && Some(agent.hash_of(&rollout.to)) == unexpected
+        });
         if let Some(rollout) = reached_by {
             let rollback_target = self.rollback_target_of(before).or(rollout.from.as_ref().map(|from| from.id));
             Arc::make_mut(&mut agent.rollout_history).release = rollback_target;
@@ -187,7 +190,9 @@ impl Fleet {
         }
         // The agent may have left the group that made the offer, and that group may have been deleted.
         let groups = [desired.group.as_ref().map(|group| &group.name), before.rollout_history.group.as_ref()];
-        let recent = || self.rollouts(None).take(GROUPS_MAX).filter(|it| it.to.may_reach(agent) && is_meant(&it.to));
+        let recent = || {
+            self.rollouts(None).take(GROUPS_MAX).filter(|rollout| rollout.to.may_reach(agent) && is_meant(&rollout.to))
+        };
         // If several groups have the release, the offer belongs to the rollout that can take it back.
         let can_take_back = |rollout: &Rollout| match &desired.group {
             Some(group) => group.rollout == Some(rollout.id) && rollout.settled_at.is_none(),
@@ -213,10 +218,11 @@ impl Fleet {
         let has_it = agent.rollout_history.release == Some(release);
         let attempt = agent.attempt();
         let is_made_by =
-            |id: RolloutId| self.rollout(id).zip(attempt).is_some_and(|(it, attempt)| it.has_made(attempt));
-        let is_return = attempt
-            .is_some_and(|it| it.rollback_target == Some(release) && self.is_given_up(agent, it) && rollout.is_none());
-        let is_retry = attempt.is_some_and(|it| it.release == release && self.is_given_up(agent, it));
+            |id: RolloutId| self.rollout(id).zip(attempt).is_some_and(|(rollout, attempt)| rollout.has_made(attempt));
+        let is_return = attempt.is_some_and(|attempt| {
+            attempt.rollback_target == Some(release) && self.is_given_up(agent, attempt) && rollout.is_none()
+        });
+        let is_retry = attempt.is_some_and(|attempt| attempt.release == release && self.is_given_up(agent, attempt));
         let is_new = match basis {
             Basis::Kept => false,
             Basis::Settled => !has_it && !is_return,
@@ -225,7 +231,7 @@ impl Fleet {
         // The agent was not offered the releases that changed nothing for it, but it has run them.
         let from = rollout.and_then(|id| self.rollout(id)?.from.as_ref());
         // One of them may have been withdrawn from it, and settled since.
-        let works = attempt.is_some_and(|it| it.failure.is_none());
+        let works = attempt.is_some_and(|attempt| attempt.failure.is_none());
         let skipped = from
             .filter(|from| agent.rollout_history.release.is_some_and(|id| id != from.id || works) && agent.runs(from));
         let rollback_target = skipped.filter(|from| from.id != release).map(|from| from.id);
@@ -268,7 +274,7 @@ impl Fleet {
         let is_unproven = |attempt: &Attempt| {
             let rollout = self.rollout_of(attempt);
             // The confirmation may arrive in one update with the next offer.
-            let runs_it = || self.release(attempt.release).is_some_and(|it| agent.runs(&it.reference));
+            let runs_it = || self.release(attempt.release).is_some_and(|release| agent.runs(&release.reference));
             let is_confirmed = attempt.confirmed_at.is_some() || agent.reports_status() && runs_it();
             !is_confirmed || self.is_given_up(agent, attempt) || rollout.is_some_and(|rollout| rollout.is_under_way())
         };
@@ -359,7 +365,7 @@ impl Fleet {
             let rollback_target = agent.attempt().and_then(|attempt| attempt.rollback_target);
             let known = self.rollouts.get(&id).map_or(&[][..], |rollout| &rollout.rollback_targets);
             let rollback_target =
-                rollback_target.filter(|it| !known.contains(it) && known.len() < ROLLBACK_TARGETS_MAX);
+                rollback_target.filter(|target| !known.contains(target) && known.len() < ROLLBACK_TARGETS_MAX);
             if (is_new_failure || rollback_target.is_some())
                 && (cx.rows_left() > 1 || cx.is_dirty(&RowKey::Rollout(id)))
                 && let Some(rollout) = self.rollouts.get_mut(cx, &id)

@@ -91,46 +91,46 @@ impl Fleet {
     /// Updates the bad health of an attempt with a report.
     pub(super) fn follow_health(
         &self,
-        it: &mut BadHealth,
+        bad_health: &mut BadHealth,
         now: FleetTime,
         update: &AgentUpdate,
         [before, agent]: [&AgentRecord; 2],
         is_confirmed: bool,
     ) {
-        let was = self.counted_condition(before, it);
-        let is = self.counted_condition(agent, it);
+        let was = self.counted_condition(before, bad_health);
+        let is = self.counted_condition(agent, bad_health);
         // The first message of a process has its description.
-        let is_first_health = update.health.is_some() && std::mem::take(&mut it.was_lost);
+        let is_first_health = update.health.is_some() && std::mem::take(&mut bad_health.was_lost);
         let was_killed = is_first_health && update.description.is_some() && is == Some(Condition::Starting);
         let begins_episode = match (was, is) {
-            _ if was == is || it.expects_restart => false,
-            (_, Some(Condition::Starting)) => it.episodes == 0 && !it.has_worked,
-            (Some(Condition::Starting), Some(Condition::Ill)) => it.has_worked,
+            _ if was == is || bad_health.expects_restart => false,
+            (_, Some(Condition::Starting)) => bad_health.episodes == 0 && !bad_health.has_worked,
+            (Some(Condition::Starting), Some(Condition::Ill)) => bad_health.has_worked,
             (_, is) => is == Some(Condition::Ill),
         };
-        it.episodes = it.episodes.saturating_add((begins_episode || was_killed).into());
+        bad_health.episodes = bad_health.episodes.saturating_add((begins_episode || was_killed).into());
         let is_bridge = agent.description.is_bridge();
         if was != is {
-            self.stop_clock(it, now, was);
-            it.since = is.filter(|is| *is != Condition::Healthy || is_bridge).map(|_| now);
+            self.stop_clock(bad_health, now, was);
+            bad_health.since = is.filter(|is| *is != Condition::Healthy || is_bridge).map(|_| now);
         }
         if is == HEALTHY {
-            it.expects_restart &= was == HEALTHY;
-            it.past_ms = if it.has_worked || is_bridge { it.past_ms } else { 0 };
-            it.illness_before.take_if(|illness| !illness.names_components());
-            (it.precedes_offer, it.has_worked) = (false, it.has_worked || is_confirmed);
+            bad_health.expects_restart &= was == HEALTHY;
+            bad_health.past_ms = if bad_health.has_worked || is_bridge { bad_health.past_ms } else { 0 };
+            bad_health.illness_before.take_if(|illness| !illness.names_components());
+            (bad_health.precedes_offer, bad_health.has_worked) = (false, bad_health.has_worked || is_confirmed);
         }
     }
 
     /// Accounts for the time that the agent has spent in a condition.
-    fn stop_clock(&self, it: &mut BadHealth, now: FleetTime, condition: Option<Condition>) {
-        let passed_ms = it.since.take().map_or(0, |since| now.ms_since(since));
+    fn stop_clock(&self, bad_health: &mut BadHealth, now: FleetTime, condition: Option<Condition>) {
+        let passed_ms = bad_health.since.take().map_or(0, |since| now.ms_since(since));
         match condition {
-            Some(Condition::Ill | Condition::Updating) if !it.expects_restart => {
-                it.past_ms = it.past_ms.saturating_add(passed_ms);
+            Some(Condition::Ill | Condition::Updating) if !bad_health.expects_restart => {
+                bad_health.past_ms = bad_health.past_ms.saturating_add(passed_ms);
             }
             // The update of a bridge was complete, so the next one has its own time.
-            Some(Condition::Healthy) if passed_ms >= self.rollout_rules().ready_ms() => it.past_ms = 0,
+            Some(Condition::Healthy) if passed_ms >= self.rollout_rules().ready_ms() => bad_health.past_ms = 0,
             Some(_) | None => {}
         }
     }
@@ -138,7 +138,9 @@ impl Fleet {
     /// Starts or stops the clock of an agent's bad health, because its session begins or ends. Time without a session
     /// does not count, and neither does a session that ended with its node at an unknown time.
     pub(in crate::state) fn time_health(&self, now: FleetTime, agent: &mut AgentRecord, is_connecting: bool) {
-        let Some(stored) = agent.attempt().filter(|it| it.failure.is_none()).map(|attempt| attempt.bad_health) else {
+        let Some(stored) =
+            agent.attempt().filter(|attempt| attempt.failure.is_none()).map(|attempt| attempt.bad_health)
+        else {
             return;
         };
         let condition = self.counted_condition(agent, &stored);
@@ -146,9 +148,10 @@ impl Fleet {
         self.stop_clock(&mut timed, now, condition);
         if is_connecting && self.watching_rollout(agent).is_some() {
             let is_bridge = agent.description.is_bridge();
-            timed.since = condition.filter(|it| *it != Condition::Healthy || is_bridge).map(|_| now);
+            timed.since = condition.filter(|condition| *condition != Condition::Healthy || is_bridge).map(|_| now);
             // A new connection can also replace a session whose end the node has not noticed.
-            timed.was_lost = agent.released().map_or(self.session_valid(agent), |it| it.reason == ReleaseReason::Lost);
+            timed.was_lost =
+                agent.released().map_or(self.session_valid(agent), |released| released.reason == ReleaseReason::Lost);
         }
         if timed != stored
             && let Some(attempt) = &mut Arc::make_mut(&mut agent.rollout_history).attempt

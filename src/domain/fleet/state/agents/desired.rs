@@ -156,7 +156,7 @@ impl Fleet {
             && self.has_failed_with(agent, release, basis)
         {
             let settled = || self.admitted_release(group, agent).ok();
-            return match self.kept_release(agent).or_else(settled).filter(|it| it.id != release.id) {
+            return match self.kept_release(agent).or_else(settled).filter(|kept| kept.id != release.id) {
                 Some(rollback_target) => keep(Some(rollback_target), Reason::Failed, coming),
                 None => Desired { basis, ..keep(Some(release), Reason::Failed, coming) },
             };
@@ -222,8 +222,9 @@ impl Fleet {
 
     /// Returns the release for a member whose team does not get the settled one. A new member gets the team's last one.
     fn release_for_stopped_team<'a>(&'a self, group: &'a Group, agent: &AgentRecord) -> Option<&'a ReleaseRef> {
-        let is_allowed =
-            |it: &&ReleaseRef| self.stop_for(group, agent, it.id).is_none() && self.check_may_give(agent, it).is_ok();
+        let is_allowed = |candidate: &&ReleaseRef| {
+            self.stop_for(group, agent, candidate.id).is_none() && self.check_may_give(agent, candidate).is_ok()
+        };
         let of_team = || self.release_kept_by(self.stop_for(group, agent, group.settled.as_ref()?.id)?);
         self.kept_release(agent).or_else(|| of_team().into_iter().chain(&group.previous).find(is_allowed))
     }
@@ -254,7 +255,7 @@ impl Fleet {
         let rollout_history = &agent.rollout_history;
         // An agent that got its first release from a rollout has no other rollback target than that of the group.
         let is_rollback_target = |attempt: &Attempt| {
-            let from = || self.rollout_of(attempt).filter(|it| it.group == group.name)?.from.as_ref();
+            let from = || self.rollout_of(attempt).filter(|rollout| rollout.group == group.name)?.from.as_ref();
             let is_stranded =
                 attempt.rollback_target.is_none() && attempt.release != settled.id && self.is_given_up(agent, attempt);
             is_stranded && from().is_some_and(|from| from.id == settled.id)
@@ -278,7 +279,8 @@ impl Fleet {
         agent.attempt().is_some_and(|attempt| {
             let is_retried = matches!(basis, Basis::Rollout(id) if attempt.rollout != Some(id));
             let has_failed = if attempt.release == release.id {
-                let has_other_files = |it: &Failure| release.recipe.is_some() && it.hash != agent.hash_of(release);
+                let has_other_files =
+                    |failure: &Failure| release.recipe.is_some() && failure.hash != agent.hash_of(release);
                 attempt.failure.as_deref().is_some_and(|failure| basis != Basis::Settled || !has_other_files(failure))
             } else {
                 // The agent skipped the release before this attempt, and must not get it in a rollback.
@@ -291,19 +293,22 @@ impl Fleet {
 
     /// Returns the release that the agent has, or its rollback target if it must give that release up.
     pub(in crate::state) fn kept_release(&self, agent: &AgentRecord) -> Option<&ReleaseRef> {
-        let given_up = agent
-            .attempt()
-            .filter(|it| agent.rollout_history.release == Some(it.release) && self.is_given_up(agent, it));
+        let given_up = agent.attempt().filter(|attempt| {
+            agent.rollout_history.release == Some(attempt.release) && self.is_given_up(agent, attempt)
+        });
         let release =
             self.release(given_up.map_or(agent.rollout_history.release, |attempt| attempt.rollback_target)?)?;
-        let may_give = |it: &&ReleaseRef| self.check_may_give(agent, it).is_ok() && self.is_vouched_for(agent, it);
+        let may_give = |candidate: &&ReleaseRef| {
+            self.check_may_give(agent, candidate).is_ok() && self.is_vouched_for(agent, candidate)
+        };
         Some(&release.reference).filter(may_give)
     }
 
     /// Returns `false` for a release that a stand-in may have fetched elsewhere, so that a protected agent goes back to it.
     fn is_vouched_for(&self, agent: &AgentRecord, release: &ReleaseRef) -> bool {
-        let is_foreign =
-            |it: &Arc<Group>| it.approval != Approval::None && self.revision_of(&it.name, release.id).is_none();
+        let is_foreign = |owner: &Arc<Group>| {
+            owner.approval != Approval::None && self.revision_of(&owner.name, release.id).is_none()
+        };
         !(agent.rollout_history.has_strayed && self.group_of(agent).is_some_and(is_foreign))
     }
 
@@ -320,15 +325,18 @@ impl Fleet {
         let current = &self.release(agent.rollout_history.release?)?.reference;
         let goes_back = group.previous.as_ref().is_some_and(|previous| previous.id == open.to.id);
         let has_it = current.id == open.to.id || agent.offer_of(current) == agent.offer_of(&open.to);
-        let is_given_up = agent.attempt().is_some_and(|it| it.release == current.id && self.is_given_up(agent, it));
+        let is_given_up =
+            agent.attempt().is_some_and(|attempt| attempt.release == current.id && self.is_given_up(agent, attempt));
         let may_keep = !is_given_up && !self.is_revoked(current) && current.may_reach(agent);
         (may_keep && !goes_back && !has_it).then_some(open)
     }
 
     /// Returns `true` if an agent's attempt has failed, or its rollout was withdrawn from the agent's team.
     pub fn is_given_up(&self, agent: &AgentRecord, attempt: &Attempt) -> bool {
-        let is_returned = |it: &Rollout| it.stop_of(agent.team(), attempt.release).is_some_and(|stop| stop.is_returned);
-        attempt.failure.is_some() || self.rollout_of(attempt).is_some_and(|it| it.is_withdrawn() || is_returned(it))
+        let is_returned =
+            |rollout: &Rollout| rollout.stop_of(agent.team(), attempt.release).is_some_and(|stop| stop.is_returned);
+        attempt.failure.is_some()
+            || self.rollout_of(attempt).is_some_and(|rollout| rollout.is_withdrawn() || is_returned(rollout))
     }
 }
 

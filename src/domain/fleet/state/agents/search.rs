@@ -157,9 +157,9 @@ impl<'a> Search<'a> {
     #[must_use]
     pub fn enrolled_with(self, token: &Arc<str>) -> Self {
         let slots: Box<dyn Iterator<Item = Slot>> = match &self.candidates {
-            Candidates::Bitmap(bitmap) => {
-                Box::new((0..).zip(bitmap.iter().copied()).filter(|it| it.1 != 0).flat_map(slots_in))
-            }
+            Candidates::Bitmap(bitmap) => Box::new(
+                (0..).zip(bitmap.iter().copied()).filter(|indexed_word| indexed_word.1 != 0).flat_map(slots_in),
+            ),
             others @ (Candidates::All | Candidates::Sorted(_)) => {
                 Box::new(others.clone().after(&self.fleet.agents, None).map(|(_, slot)| slot))
             }

@@ -44,12 +44,13 @@ impl Command for StreamLogs {
             return Err(Rejection::TooLarge("duration of a log stream".into()));
         } else if seconds > 0 && !agent.reports_own_logs() {
             return Err(Rejection::LacksCapability);
-        } else if !is_open && fleet.log_streams().filter(|it| now < it.until).count() >= LOG_STREAMS_MAX {
+        } else if !is_open && fleet.log_streams().filter(|stream| now < stream.until).count() >= LOG_STREAMS_MAX {
             return Err(limit_reached("log streams", LOG_STREAMS_MAX));
         } else if !is_open && team.is_some() {
             fleet.check_stream_share(uid, now)?;
         }
-        let ended: Vec<_> = fleet.log_streams().filter(|it| it.until <= now).map(|it| it.agent).collect();
+        let ended: Vec<_> =
+            fleet.log_streams().filter(|stream| stream.until <= now).map(|stream| stream.agent).collect();
         for agent in ended {
             fleet.log_streams.remove(cx, &agent);
             cx.effect(Effect::AgentChanged { uid: agent, may_change_desired: true });
@@ -75,7 +76,7 @@ impl Fleet {
     fn check_stream_share(&self, agent: InstanceUid, now: FleetTime) -> Result<(), Rejection> {
         let mut shares = Shares::new(LOG_STREAMS_MAX, SHARE_PERCENT);
         let quota_key = self.quota_key(Some(agent), None, None);
-        for stream in self.log_streams().filter(|it| now < it.until) {
+        for stream in self.log_streams().filter(|stream| now < stream.until) {
             shares.hold(&self.quota_key(Some(stream.agent), None, None), 1);
         }
         let refusal = || limit_reached("log streams of one team or token", shares.held_by(quota_key.team()));

@@ -114,7 +114,8 @@ impl Fleet {
         let mut acting = cx.on_behalf_of(&request.requester.actor, team);
         let (after, _) = self.try_change(&mut acting, change)?;
         // A group that demands approval since, or that an agent has entered since, was not shown to the approver.
-        if let Some(unseen) = after.objections(self, change).into_iter().find(|it| !request.groups.contains(&it.group))
+        if let Some(unseen) =
+            after.objections(self, change).into_iter().find(|objection| !request.groups.contains(&objection.group))
         {
             return Err(ApprovalRejection::Needed(unseen.group).into());
         }

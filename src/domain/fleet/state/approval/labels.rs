@@ -25,8 +25,8 @@ impl Relabeling<'_> {
 
     fn alters_part(self, part: &Part) -> bool {
         let selector = part.selector.as_ref();
-        let may_apply = selector.is_none_or(|it| it.may_match(self.0[1]));
-        selector.is_some_and(|it| it.may_become(true, self.0) || it.may_become(false, self.0))
+        let may_apply = selector.is_none_or(|selector| selector.may_match(self.0[1]));
+        selector.is_some_and(|selector| selector.may_become(true, self.0) || selector.may_become(false, self.0))
             || may_apply && self.alters_source(&part.source)
     }
 
@@ -44,13 +44,14 @@ impl Relabeling<'_> {
             return false;
         };
         if let Assign::Revision(number) = assign
-            && fleet.revision(name, *number).is_some_and(|it| self.alters_release(&it.release.reference))
+            && fleet.revision(name, *number).is_some_and(|revision| self.alters_release(&revision.release.reference))
         {
             return true;
         }
         let rendered = if let Assign::Version { rendered, .. } = assign { rendered.as_deref() } else { None };
-        let mut parts = rendered.iter().flat_map(|it| &it.parts).chain(temporary.iter().map(|it| &it.part));
-        rendered.is_some_and(|it| self.alters_source(&it.base)) || parts.any(|part| self.alters_part(part))
+        let mut parts =
+            rendered.iter().flat_map(|recipe| &recipe.parts).chain(temporary.iter().map(|temporary| &temporary.part));
+        rendered.is_some_and(|recipe| self.alters_source(&recipe.base)) || parts.any(|part| self.alters_part(part))
     }
 }
 
@@ -83,9 +84,9 @@ impl Fleet {
             }
         }
         // Each group names one cause. The loss of a member weighs most, because it ends all protection.
-        found.sort_by_key(|it| it.cause != ObjectionCause::Members);
+        found.sort_by_key(|objection| objection.cause != ObjectionCause::Members);
         let mut groups = BTreeSet::new();
-        found.retain(|it| groups.insert(Arc::clone(&it.group)));
+        found.retain(|objection| groups.insert(Arc::clone(&objection.group)));
         found
     }
 
@@ -93,7 +94,8 @@ impl Fleet {
     pub(super) fn objection_to_any_label(&self, old: &AgentRecord, new: &AgentRecord) -> Option<Objection> {
         let group = self.group_of(old).filter(|_| old.profile.server_labels != new.profile.server_labels)?;
         let mut undecided = self.change_requests.values().filter(|request| request.decision.is_none());
-        let is_awaited = undecided.any(|it| it.premises.alters_membership && it.groups.contains(&group.name));
+        let is_awaited =
+            undecided.any(|request| request.premises.alters_membership && request.groups.contains(&group.name));
         objection(group, ObjectionCause::Members).filter(|_| is_awaited)
     }
 
@@ -104,17 +106,21 @@ impl Fleet {
         let labels = Relabeling([old, new]);
         let team = team_in(old);
         let admitting: Vec<_> = self.groups.values().filter(|group| group.admits(team)).collect();
-        let certain: Vec<_> = admitting.iter().filter(|it| it.selector.matches_by_server_labels(old)).collect();
-        let attracting: Vec<_> = admitting.iter().filter(|it| it.selector.may_become(true, labels.0)).collect();
+        let certain: Vec<_> =
+            admitting.iter().filter(|candidate| candidate.selector.matches_by_server_labels(old)).collect();
+        let attracting: Vec<_> =
+            admitting.iter().filter(|candidate| candidate.selector.may_become(true, labels.0)).collect();
         let cause = |group: &Group| {
             let may_leave = team != team_in(new)
                 || group.selector.may_become(false, labels.0)
                 || attracting.iter().any(|rival| rival.may_take_from(group));
             let alters_files = self.releases_open_to(group, agent).any(|release| labels.alters_release(release))
-                || group.temporary.iter().any(|it| labels.alters_part(&it.part));
+                || group.temporary.iter().any(|temporary| labels.alters_part(&temporary.part));
             may_leave.then_some(ObjectionCause::Members).or(alters_files.then_some(ObjectionCause::Labels))
         };
-        let protected = admitting.iter().filter(|it| it.approval != Approval::None && it.selector.may_match(old));
+        let protected = admitting
+            .iter()
+            .filter(|candidate| candidate.approval != Approval::None && candidate.selector.may_match(old));
         let possible = protected.filter(|group| certain.iter().all(|other| !other.precedes(group)));
         possible.filter_map(|group| objection(group, cause(group)?)).collect()
     }
@@ -127,7 +133,7 @@ impl Fleet {
         let own = own.into_iter().flatten().filter_map(|id| Some(&self.release(id)?.reference));
         // A release from elsewhere reaches no agent that has strayed.
         let has_strayed = agent.rollout_history.has_strayed;
-        let own = own.filter(move |it| !has_strayed || self.revision_of(&group.name, it.id).is_some());
+        let own = own.filter(move |release| !has_strayed || self.revision_of(&group.name, release.id).is_some());
         self.running_releases(group).chain(&group.previous).chain(replaced).chain(own)
     }
 
@@ -141,13 +147,20 @@ impl Fleet {
         let change = request.change.as_ref()?;
         let premises = &request.premises;
         let labels = Relabeling([&old.profile.server_labels, &new.profile.server_labels]);
-        let selects = |it: &Membership, agent: &AgentRecord| {
-            let may_match = agent.rollout_history.was_protected && it.selector.may_match(&agent.profile.server_labels);
-            it.admits(agent.team()) && (may_match || it.selector.matches(agent))
+        let selects = |membership: &Membership, agent: &AgentRecord| {
+            let may_match =
+                agent.rollout_history.was_protected && membership.selector.may_match(&agent.profile.server_labels);
+            membership.admits(agent.team()) && (may_match || membership.selector.matches(agent))
         };
-        let mut selecting = premises.memberships.iter().filter(|it| selects(it, old) || selects(it, new)).peekable();
+        let mut selecting = premises
+            .memberships
+            .iter()
+            .filter(|membership| selects(membership, old) || selects(membership, new))
+            .peekable();
         let is_selected = selecting.peek().is_some();
-        if selecting.any(|it| it.selector.may_become(true, labels.0) || it.selector.may_become(false, labels.0)) {
+        if selecting.any(|membership| {
+            membership.selector.may_become(true, labels.0) || membership.selector.may_become(false, labels.0)
+        }) {
             return Some(ObjectionCause::Members);
         }
         let groups = || premises.groups.iter().filter_map(|name| self.group(name));
@@ -157,7 +170,7 @@ impl Fleet {
         };
         // An agent that the request moves may get the present files of another group.
         let alters_files = change.edits.iter().any(|edit| labels.alters_edit(self, edit))
-            || is_selected && groups().flat_map(|group| group.releases()).any(|it| labels.alters_release(it));
+            || is_selected && groups().flat_map(|group| group.releases()).any(|release| labels.alters_release(release));
         (alters_files && (is_selected || groups().any(may_get))).then_some(ObjectionCause::Labels)
     }
 
@@ -166,9 +179,9 @@ impl Fleet {
         let groups = [old, new].map(|agent| self.group_of(agent));
         match groups {
             [Some(group), Some(same)] if group.name == same.name => {
-                let alters_part = |it: &Arc<TemporaryPart>| {
-                    it.part.applies_to(old) != it.part.applies_to(new)
-                        || it.part.source.labels.iter().any(|used| old.label(&used.key) != new.label(&used.key))
+                let alters_part = |temporary: &Arc<TemporaryPart>| {
+                    temporary.part.applies_to(old) != temporary.part.applies_to(new)
+                        || temporary.part.source.labels.iter().any(|used| old.label(&used.key) != new.label(&used.key))
                 };
                 let mut releases = self.releases_open_to(group, old);
                 let alters_files = releases.any(|release| old.hash_of(release) != new.hash_of(release))

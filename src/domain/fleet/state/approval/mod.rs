@@ -73,10 +73,10 @@ impl Fleet {
         team: Option<&Arc<str>>,
         now: DeadlineTime,
     ) -> Option<&Arc<ChangeRequest>> {
-        self.change_requests(None).find(|it| {
-            (it.account.fingerprint, it.requester.team.as_ref()) == (fingerprint, team)
-                && matches!(it.ending(now), None | Some(Ending::Rejected))
-                && self.lapse_of(it, now).is_none()
+        self.change_requests(None).find(|request| {
+            (request.account.fingerprint, request.requester.team.as_ref()) == (fingerprint, team)
+                && matches!(request.ending(now), None | Some(Ending::Rejected))
+                && self.lapse_of(request, now).is_none()
         })
     }
 
@@ -113,7 +113,7 @@ impl Fleet {
         check_length(reason, DETAIL_BYTES_MAX, "reason")?;
         // A team's administrator overrides only the groups of that team.
         if cx.team.is_some()
-            && groups.iter().any(|name| before.group(name).is_none_or(|it| it.team.as_ref() != cx.team))
+            && groups.iter().any(|name| before.group(name).is_none_or(|group| group.team.as_ref() != cx.team))
         {
             return Err(Rejection::OutsideTeam);
         }
@@ -125,7 +125,7 @@ impl Fleet {
     /// Returns the hashes of the uploaded files of which open requests would make versions.
     pub(super) fn requested_bodies(&self) -> BTreeSet<ConfigHash> {
         let edits = self.change_requests.values().flat_map(|request| &request.change).flat_map(|change| &change.edits);
-        edits.filter_map(|edit| if let Edit::CreateVersion(it) = edit { Some(it.hash) } else { None }).collect()
+        edits.filter_map(|edit| if let Edit::CreateVersion(create) = edit { Some(create.hash) } else { None }).collect()
     }
 
     /// Ends the requests that have expired or are outdated, as far as the entry has room. Returns their number.
@@ -155,7 +155,11 @@ impl Fleet {
     }
 
     fn old_request(&self, now: DeadlineTime) -> Option<ChangeRequestId> {
-        self.change_requests.values().next().filter(|it| it.expires_at + REQUEST_KEPT_MS <= now).map(|it| it.id)
+        self.change_requests
+            .values()
+            .next()
+            .filter(|request| request.expires_at + REQUEST_KEPT_MS <= now)
+            .map(|request| request.id)
     }
 
     fn lapsed_requests(&self, now: DeadlineTime) -> impl Iterator<Item = (Arc<ChangeRequest>, Ending)> {

@@ -31,7 +31,9 @@ impl Fleet {
                 | Edit::Lift { name, .. }
                 | Edit::RenewSecret { group: name, .. } => drop(edited.insert(name)),
                 Edit::Arrive(arrival) => {
-                    found.extend(before.group(&arrival.group).and_then(|it| objection(it, ObjectionCause::Members)));
+                    found.extend(
+                        before.group(&arrival.group).and_then(|group| objection(group, ObjectionCause::Members)),
+                    );
                 }
                 Edit::SetLabels(labels) => {
                     if let Some((old, new)) = before.agent(labels.agent).zip(after.agent(labels.agent)) {
@@ -42,7 +44,7 @@ impl Fleet {
                 Edit::PutSecret(put) => {
                     let widened = after.widened_value(&before, &put.name).map(|value| value.id);
                     let users = protected.iter().filter(|group| widened.is_some_and(|id| group.may_give_value(id)));
-                    found.extend(users.filter_map(|it| objection(it, ObjectionCause::Secret)));
+                    found.extend(users.filter_map(|group| objection(group, ObjectionCause::Secret)));
                 }
                 // A version reaches a group only by an edit of that group. Steering adds no release.
                 Edit::CreateVersion(_) | Edit::DeleteSecret { .. } | Edit::Steer { .. } | Edit::PauseAll => {}
@@ -60,9 +62,10 @@ impl Fleet {
             }
             if let Some(new) = new.filter(|new| old.is_none_or(|old| old.membership() != new.membership())) {
                 let same = old.filter(|old| (&old.selector, &old.teams) == (&new.selector, &new.teams));
-                let is_robbed = |it: &Group| new.may_take_from(it) && same.is_none_or(|old| !old.may_take_from(it));
-                let robbed = protected.iter().filter(|it| it.name != *name && is_robbed(it));
-                found.extend(robbed.filter_map(|it| objection(it, ObjectionCause::Members)));
+                let is_robbed =
+                    |group: &Group| new.may_take_from(group) && same.is_none_or(|old| !old.may_take_from(group));
+                let robbed = protected.iter().filter(|group| group.name != *name && is_robbed(group));
+                found.extend(robbed.filter_map(|group| objection(group, ObjectionCause::Members)));
             }
         }
         found.into_iter().collect()
@@ -72,7 +75,7 @@ impl Fleet {
     fn causes(&self, old: &Group, new: &Group, change: &Change, is_lifted: bool) -> Vec<ObjectionCause> {
         let may_lose_members =
             (&old.selector, &old.teams) != (&new.selector, &new.teams) || new.priority < old.priority;
-        let had = |secret: (&Arc<str>, _)| old.assigned.iter().flat_map(ReleaseRef::secrets).any(|it| it == secret);
+        let had = |secret: (&Arc<str>, _)| old.assigned.iter().flat_map(ReleaseRef::secrets).any(|used| used == secret);
         let has_new_secret = new.assigned.iter().flat_map(ReleaseRef::secrets).any(|secret| !had(secret));
         let may_reroute = self.has_other_files(old, new) && !change.keeps_destinations.contains(&new.name);
         let gets_taps = new.samples && !old.samples;
@@ -96,7 +99,7 @@ impl Fleet {
     /// Returns `true` if the group `new` is assigned files that `old` was not, or a temporary part for longer.
     pub fn has_other_files(&self, old: &Group, new: &Group) -> bool {
         new.assigned.as_ref().is_some_and(|new| old.assigned.as_ref().is_none_or(|old| old.hash != new.hash))
-            || !new.temporary.iter().all(|it| old.has_granted(it))
+            || !new.temporary.iter().all(|temporary| old.has_granted(temporary))
     }
 
     /// Returns the value of the secret `name` that may go to hosts to which it could not go in `before`.
@@ -125,7 +128,7 @@ fn at_most_ends_parts(old: &Group, new: &Group) -> bool {
     let Group { revision, changed_at, .. } = *new;
     let temporary = new.temporary.clone();
     let changed_by = Arc::clone(&new.changed_by);
-    new.temporary.iter().all(|it| old.has_granted(it))
+    new.temporary.iter().all(|temporary| old.has_granted(temporary))
         && *new
             == Group { temporary, revision, changed_at, changed_by, samples: old.samples && new.samples, ..old.clone() }
 }
@@ -140,7 +143,7 @@ impl TemporaryPart {
 impl Group {
     /// Returns `true` if the group gives out this value of a secret, or can return to it without approval.
     fn may_give_value(&self, id: ValueId) -> bool {
-        let mut temporary = self.temporary.iter().flat_map(|it| it.part.source.secrets.values());
+        let mut temporary = self.temporary.iter().flat_map(|temporary| temporary.part.source.secrets.values());
         self.releases().any(|release| release.secret_values().any(|used| used == id))
             || temporary.any(|used| *used == Some(id))
     }

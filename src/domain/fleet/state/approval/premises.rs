@@ -20,10 +20,10 @@ impl Change {
             match edit {
                 // Agents come and go, and a comment may name the commit from which `apply` runs.
                 Edit::Arrive(_) | Edit::Explain(_) | Edit::NoteViolations(_) => {}
-                Edit::Declare(it) => digest.add(&it.source),
-                Edit::CreateVersion(it) => digest.add(&CreateVersion { comment: "".into(), ..it.clone() }),
-                Edit::PutSecret(it) => digest.add(&PutSecret { value: None, ..it.clone() }),
-                Edit::PutGroup(it) => digest.add(&PutGroup { revision: None, ..it.clone() }),
+                Edit::Declare(declare) => digest.add(&declare.source),
+                Edit::CreateVersion(create) => digest.add(&CreateVersion { comment: "".into(), ..create.clone() }),
+                Edit::PutSecret(put) => digest.add(&PutSecret { value: None, ..put.clone() }),
+                Edit::PutGroup(put) => digest.add(&PutGroup { revision: None, ..put.clone() }),
                 Edit::DeleteGroup { .. }
                 | Edit::Revert { .. }
                 | Edit::Lift { .. }
@@ -47,7 +47,9 @@ impl Fleet {
         for uid in self.changed_agents(before) {
             let homes = [before, self].map(|fleet| fleet.group_of(fleet.agent(uid)?));
             groups.extend(homes.into_iter().flatten().map(|group| Arc::clone(&group.name)));
-            agents.extend(self.agent(uid).map(|it| SetLabels { agent: uid, labels: it.profile.server_labels.clone() }));
+            agents.extend(
+                self.agent(uid).map(|agent| SetLabels { agent: uid, labels: agent.profile.server_labels.clone() }),
+            );
         }
         for edit in &change.edits {
             if let Edit::PutGroup(PutGroup { name, .. }) = edit {
@@ -66,7 +68,7 @@ impl Fleet {
         let mut memberships = Vec::new();
         for name in self.changed_groups(before) {
             let forms = [before, self].map(|fleet| fleet.group(&name));
-            if forms[0].map(|it| it.membership()) != forms[1].map(|it| it.membership()) {
+            if forms[0].map(|group| group.membership()) != forms[1].map(|group| group.membership()) {
                 memberships.extend(forms.into_iter().flatten().map(|group| Membership::of(group)));
             }
         }
@@ -98,10 +100,15 @@ impl Fleet {
         let agents = self.changed_agents(before);
         let secrets = self.secrets.changed_since(&before.secrets);
         for fleet in [before, self] {
-            owners.extend(groups.iter().filter_map(|name| fleet.group(name)).map(|it| it.team.as_ref()));
-            owners.extend(configurations.iter().filter_map(|it| fleet.configuration(it)).map(|it| it.team.as_ref()));
-            owners.extend(secrets.iter().filter_map(|key| fleet.secrets.get(key)).map(|it| it.team.as_ref()));
-            owners.extend(agents.iter().filter_map(|uid| fleet.agent(*uid)).map(|it| it.team()));
+            owners.extend(groups.iter().filter_map(|name| fleet.group(name)).map(|group| group.team.as_ref()));
+            owners.extend(
+                configurations
+                    .iter()
+                    .filter_map(|name| fleet.configuration(name))
+                    .map(|configuration| configuration.team.as_ref()),
+            );
+            owners.extend(secrets.iter().filter_map(|key| fleet.secrets.get(key)).map(|secret| secret.team.as_ref()));
+            owners.extend(agents.iter().filter_map(|uid| fleet.agent(*uid)).map(|agent| agent.team()));
         }
         owners.pop_first().flatten().filter(|_| owners.is_empty()).cloned()
     }
@@ -113,29 +120,31 @@ impl Fleet {
         for name in &premises.groups {
             // A new rollout takes over the plan of one that is under way.
             let planned = self.open_rollout(name).filter(|open| open.is_under_way() && open.staged_plan().is_some());
-            let quarantined: Vec<_> = self.quarantines(name).iter().map(|it| it.release.id).collect();
-            digest.add(&(self.group(name).map(|it| it.revision), planned.map(|it| it.id), quarantined));
+            let quarantined: Vec<_> = self.quarantines(name).iter().map(|quarantine| quarantine.release.id).collect();
+            digest.add(&(self.group(name).map(|group| group.revision), planned.map(|rollout| rollout.id), quarantined));
         }
         for name in &premises.configurations {
-            digest.add(&self.configuration(name).map(|it| (&it.team, it.newest, it.versions.last().map(|it| it.hash))));
+            digest.add(&self.configuration(name).map(|configuration| {
+                (&configuration.team, configuration.newest, configuration.versions.last().map(|version| version.hash))
+            }));
         }
         for (team, name) in &premises.secrets {
             let value = self.secret(team.as_ref(), name).and_then(|secret| self.secret_value(secret.value));
-            digest.add(&(value.map(|it| (it.id, &it.hosts)), self.keyring.newest_data_key()));
+            digest.add(&(value.map(|value| (value.id, &value.hosts)), self.keyring.newest_data_key()));
         }
         for SetLabels { agent, labels } in &premises.agents {
             digest.add(&self.agent(*agent).map(|old| {
                 let new = old.with_server_labels(labels.clone());
-                (&old.profile.server_labels, [&**old, &new].map(|it| self.group_of(it).map(|group| &group.name)))
+                (&old.profile.server_labels, [&**old, &new].map(|agent| self.group_of(agent).map(|group| &group.name)))
             }));
         }
         if premises.alters_membership {
             let is_rival = |group: &&Arc<Group>| match &premises.memberships[..] {
                 [] => team.is_none() || group.admits(team),
-                memberships => memberships.iter().any(|it| group.may_overlap(it)),
+                memberships => memberships.iter().any(|membership| group.may_overlap(membership)),
             };
-            for it in self.groups.values().filter(is_rival) {
-                digest.add(&(&it.name, &it.selector.source, it.priority, &it.teams));
+            for rival in self.groups.values().filter(is_rival) {
+                digest.add(&(&rival.name, &rival.selector.source, rival.priority, &rival.teams));
             }
         }
         digest.finish()

@@ -76,14 +76,14 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         kind: NoticeKind,
-        it: &ChangeRequest,
+        request: &ChangeRequest,
         actor: Option<&Arc<str>>,
         comment: &Arc<str>,
     ) {
-        for share in Share::of_request(it) {
+        for share in Share::of_request(request) {
             let (groups, omitted) = self.groups_to_name(share.groups);
             let subject = Subject::Approval {
-                request: Some((it.id, share.text(&it.account.title))),
+                request: Some((request.id, share.text(&request.account.title))),
                 groups,
                 omitted,
                 actor: actor.cloned(),
@@ -99,21 +99,21 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         action: AuditAction,
-        it: &ChangeRequest,
+        request: &ChangeRequest,
         comment: &Arc<str>,
     ) {
-        for share in Share::of_request(it) {
+        for share in Share::of_request(request) {
             for run in runs_of_groups(share.groups) {
                 let after = Json::object([
                     ("comment", Json::from(&share.text(comment))),
                     ("groups", Json::text(run.join(", "))),
-                    ("requested_by", Json::from(&it.requester.actor)),
-                    ("title", Json::from(&share.text(&it.account.title))),
+                    ("requested_by", Json::from(&request.requester.actor)),
+                    ("title", Json::from(&share.text(&request.account.title))),
                 ]);
-                cx.audit_in(share.team, action, &it.id, Json::Null, after);
+                cx.audit_in(share.team, action, &request.id, Json::Null, after);
                 cx.audit_subject(AuditSubject {
                     groups: run.to_vec(),
-                    change_request: Some(it.id),
+                    change_request: Some(request.id),
                     ..AuditSubject::default()
                 });
                 self.append_audit_record(cx);
@@ -124,8 +124,9 @@ impl Fleet {
     /// Returns the groups that a notice names, and the number of the others.
     fn groups_to_name(&self, groups: &[Arc<str>]) -> (Vec<Arc<str>>, u32) {
         let (first, further) = groups.split_at(groups.len().min(NOTICE_GROUPS_MAX));
-        let is_asked_for =
-            |group: &&Arc<str>| self.notifications.values().any(|it| it.settings.group.as_ref() == Some(group));
+        let is_asked_for = |group: &&Arc<str>| {
+            self.notifications.values().any(|notification| notification.settings.group.as_ref() == Some(group))
+        };
         let named: Vec<_> = first.iter().chain(further.iter().filter(is_asked_for)).cloned().collect();
         let omitted = u32::try_from(groups.len() - named.len()).unwrap_or(u32::MAX);
         (named, omitted)

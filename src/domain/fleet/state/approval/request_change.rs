@@ -41,8 +41,9 @@ impl Command for RequestChange {
         let request = self.to_record(fleet, cx)?;
         let id = request.id;
         let is_full = fleet.change_requests.len() >= REQUESTS_MAX;
-        let oldest = fleet.change_requests.values().find(|it| is_full && it.ending(cx.deadline_time).is_some());
-        if let Some(oldest) = oldest.map(|it| it.id) {
+        let oldest =
+            fleet.change_requests.values().find(|request| is_full && request.ending(cx.deadline_time).is_some());
+        if let Some(oldest) = oldest.map(|request| request.id) {
             fleet.change_requests.remove(cx, &oldest);
         }
         let (staged_id, parts) = self.change.staged.unwrap_or_default();
@@ -78,7 +79,8 @@ impl RequestChange {
         check_length(&self.token, TEXT_BYTES_MAX, "id of a token")?;
         let edits = fleet.staged_edits_of(&self.change)?.into_iter().chain(&self.change.edits).cloned().collect();
         let change = Change { basis: None, staged: None, edits, emergency: None, ..self.change.clone() };
-        let is_of_team = |it: &&Arc<ChangeRequest>| cx.team.is_some() && it.requester.team.as_ref() == cx.team;
+        let is_of_team =
+            |request: &&Arc<ChangeRequest>| cx.team.is_some() && request.requester.team.as_ref() == cx.team;
         if encoded_bytes(&change) > REQUEST_EDITS_BYTES_MAX {
             return Err(limit_reached("bytes of edits in a change request", REQUEST_EDITS_BYTES_MAX));
         } else if fleet.open_requests(cx.deadline_time).count() >= OPEN_REQUESTS_MAX {
@@ -96,7 +98,8 @@ impl RequestChange {
         let team = cx.team.cloned().or_else(|| after.sole_owner(fleet, &groups));
         let mut premises = after.premises(fleet, &change, &groups);
         premises.digest = fleet.digest_of(&premises, team.as_ref());
-        let changes_team = |uid| fleet.agent(uid).map(|it| it.team()) != after.agent(uid).map(|it| it.team());
+        let changes_team =
+            |uid| fleet.agent(uid).map(|agent| agent.team()) != after.agent(uid).map(|agent| agent.team());
         let newest = fleet.change_requests(None).next().map_or(0, |newest| newest.id.0);
         Ok(ChangeRequest {
             id: ChangeRequestId(cx.index.max(newest.saturating_add(1))),

@@ -80,19 +80,22 @@ impl Fleet {
         intent.has_new_plan = stored.as_ref().is_some_and(|old| (old.pace, &old.plan) != (group.pace, &group.plan));
         let switches = (group.telemetry, group.volume);
         let collector = put.collector.clone();
-        let differs = |it: &ReleaseRef| {
-            switches_of(it) != switches || collector.as_ref().is_some_and(|new| new.as_ref() != it.collector())
+        let differs = |release: &ReleaseRef| {
+            switches_of(release) != switches
+                || collector.as_ref().is_some_and(|new| new.as_ref() != release.collector())
         };
         if put.assign != Assign::Keep || group.assigned.as_ref().is_some_and(differs) {
             let release = self.store_release(cx, &group, &put.assign, switches, collector)?;
-            if group.assigned.as_ref().map(|it| it.id) != release.as_ref().map(|it| it.id) {
+            if group.assigned.as_ref().map(|release| release.id) != release.as_ref().map(|release| release.id) {
                 intent.cause = Cause::Assigned;
                 group.withdrawn = None;
             }
             assign(&mut group, release);
         }
         if let Some(temporary) = &put.temporary {
-            temporary.iter().try_for_each(|it| self.check_usable(group.team.as_ref(), &it.part.configuration))?;
+            temporary
+                .iter()
+                .try_for_each(|temporary| self.check_usable(group.team.as_ref(), &temporary.part.configuration))?;
             self.check_temporary(temporary, group.assigned.as_ref())?;
             group.temporary.clone_from(temporary);
         }
@@ -185,12 +188,13 @@ impl Fleet {
         let mut group = self.group_at_revision(name, revision)?;
         let named = to.map(|to| {
             let earlier = self.earlier_release(&group, to);
-            let (switches, collector) = earlier.map(|it| (switches_of(it), it.collector().cloned())).unzip();
+            let (switches, collector) =
+                earlier.map(|release| (switches_of(release), release.collector().cloned())).unzip();
             self.store_release(cx, &group, to, switches.unwrap_or((group.telemetry, group.volume)), collector)
         });
         let named = named.map(|stored| stored?.ok_or_else(nothing_to_revert)).transpose()?;
         let leads_to =
-            |release: Option<&ReleaseRef>| named.as_ref().is_none_or(|it| release.is_some_and(|r| r.id == it.id));
+            |release: Option<&ReleaseRef>| named.as_ref().is_none_or(|named| release.is_some_and(|r| r.id == named.id));
         let open = self.open_rollout(name).filter(|open| open.is_active() && !open.is_revert).cloned();
         if let Some(open) = open.filter(|open| leads_to(open.from.as_ref())) {
             self.check_not_revoked(name, open.from.as_ref())?;
@@ -203,7 +207,8 @@ impl Fleet {
             group.settled.clone()
         } else {
             let target = named.or_else(|| group.previous.clone().filter(|previous| self.has_versions_of(previous)));
-            let target = target.filter(|target| group.assigned.as_ref().is_none_or(|it| it.id != target.id));
+            let target =
+                target.filter(|target| group.assigned.as_ref().is_none_or(|assigned| assigned.id != target.id));
             let target = target.ok_or_else(nothing_to_revert)?;
             if self.quarantine(name, target.id).is_some() {
                 return Err(Rejection::VersionQuarantined(Arc::clone(name)));
@@ -220,18 +225,18 @@ impl Fleet {
     /// Returns the revision `to`, or the release in which a group ran the version `to` before its latest change.
     fn earlier_release<'a>(&'a self, group: &'a Group, to: &Assign) -> Option<&'a ReleaseRef> {
         if let Assign::Revision(number) = to {
-            return self.revision(&group.name, *number).map(|it| &it.release.reference);
+            return self.revision(&group.name, *number).map(|revision| &revision.release.reference);
         }
         let Assign::Version { configuration, version, .. } = to else { return None };
         let from = self.open_rollout(&group.name).and_then(|open| open.from.as_ref());
         let mut earlier = from.into_iter().chain(&group.previous);
-        earlier.find(|it| *configuration == it.configuration && *version == Some(it.version))
+        earlier.find(|release| *configuration == release.configuration && *version == Some(release.version))
     }
 
     /// Replaces the assigned release by an earlier one. Variables in which the two differ get their earlier values,
     /// unless they were changed since. Otherwise the next edit would roll out the values that were just withdrawn.
     pub(super) fn withdraw(&self, group: &mut Group, target: Option<ReleaseRef>) {
-        let [withdrawn, restored] = [&group.assigned, &target].map(|it| self.releases.get(&it.as_ref()?.id));
+        let [withdrawn, restored] = [&group.assigned, &target].map(|release| self.releases.get(&release.as_ref()?.id));
         if let Some((withdrawn, restored)) = withdrawn.zip(restored) {
             let mut variables = group.variables.clone();
             let undone = restored.variables.iter();
@@ -369,7 +374,10 @@ fn check_limits(put: &PutGroup) -> Result<(), Rejection> {
         let detail = "a group's plan has no start time".into();
         return Err(Rejection::InvalidPlan { pointer: "/start_at".into(), detail });
     }
-    standing.into_iter().chain(put.start.as_ref().and_then(|it| it.plan.as_deref())).try_for_each(StagedPlan::check)
+    standing
+        .into_iter()
+        .chain(put.start.as_ref().and_then(|start| start.plan.as_deref()))
+        .try_for_each(StagedPlan::check)
 }
 
 /// Rejects the change if the group's revision differs from the expected one. An expected revision of 0 means that the

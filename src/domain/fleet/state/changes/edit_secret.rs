@@ -46,8 +46,11 @@ impl Fleet {
                     return Err(Rejection::ChangeOutdated);
                 }
                 self.revise_keyring(cx, Keyring::clone(&self.keyring));
-                let last =
-                    self.secret_values().filter(|it| it.is_of(team.as_ref(), &put.name)).map(|it| it.version).max();
+                let last = self
+                    .secret_values()
+                    .filter(|value| value.is_of(team.as_ref(), &put.name))
+                    .map(|value| value.version)
+                    .max();
                 let secret = Arc::clone(&put.name);
                 let version = last.unwrap_or(0).saturating_add(1);
                 SecretValue { id, secret, team: team.clone(), version, sealed, has_brace, hosts, is_revoked: false }
@@ -85,7 +88,7 @@ impl Fleet {
         let team = owner.as_ref();
         let secret = self.secret(team, name).ok_or_else(|| Rejection::UnknownSecret(Arc::clone(name)))?;
         if let Some((group, _)) =
-            self.releases_in_use().find(|(_, it)| it.team.as_ref() == team && it.uses_secret(name))
+            self.releases_in_use().find(|(_, release)| release.team.as_ref() == team && release.uses_secret(name))
         {
             return Err(Rejection::SecretInUse { secret: Arc::clone(name), group: Arc::clone(group) });
         }
@@ -104,7 +107,8 @@ impl Fleet {
         name: &str,
         kept: Option<ValueId>,
     ) -> usize {
-        let old = self.secret_values().filter(|it| it.is_of(team, name) && Some(it.id) != kept && !it.is_revoked);
+        let old =
+            self.secret_values().filter(|value| value.is_of(team, name) && Some(value.id) != kept && !value.is_revoked);
         let old: Vec<_> = old.map(|value| value.id).collect();
         for id in &old {
             if let Some(value) = self.secret_values.get_mut(cx, id) {

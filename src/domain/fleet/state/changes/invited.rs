@@ -20,7 +20,7 @@ impl Fleet {
             return Ok(());
         };
         let not_granted = || RegionRejection::UnknownInvitation(Arc::clone(name));
-        let invitation = self.regions.invitations.get(name).filter(|it| it.grant == Grant::Rollouts);
+        let invitation = self.regions.invitations.get(name).filter(|invitation| invitation.grant == Grant::Rollouts);
         let invitation =
             invitation.filter(|_| change.now.is_none() && change.emergency.is_none()).ok_or_else(not_granted)?;
         let mut touched = change.replaces.clone();
@@ -78,7 +78,9 @@ impl Fleet {
     /// Cancels each rollout of a removed invitation, unless the rollout has already made an offer.
     pub(in crate::state) fn cancel_invited_rollouts(&mut self, cx: &mut Context<'_>, invitation: &Invitation) {
         for id in &invitation.rollouts {
-            if let Some(rollout) = self.rollout(*id).filter(|it| it.is_active() && !it.may_have_offered()).cloned() {
+            if let Some(rollout) =
+                self.rollout(*id).filter(|rollout| rollout.is_active() && !rollout.may_have_offered()).cloned()
+            {
                 self.cancel(cx, Arc::unwrap_or_clone(rollout));
             }
         }

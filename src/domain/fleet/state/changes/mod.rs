@@ -112,7 +112,9 @@ impl Fleet {
         // A team must not start or restart a rollout of another owner. Its agents enter a group without a team as if
         // their labels had changed.
         let is_foreign = |group: &Arc<Group>| cx.team.is_some() && group.team.as_ref() != cx.team;
-        edits.retain(|edit| !matches!(edit, Edit::Arrive(it) if before.group(&it.group).is_some_and(is_foreign)));
+        edits.retain(
+            |edit| !matches!(edit, Edit::Arrive(arrival) if before.group(&arrival.group).is_some_and(is_foreign)),
+        );
         if edits.len() > EDITS_MAX {
             return Err(limit_reached("edits in one change", EDITS_MAX));
         }

@@ -30,8 +30,8 @@ impl Fleet {
         assigned: Option<&ReleaseRef>,
     ) -> Result<(), Rejection> {
         check_count(parts.len() + assigned.map_or(0, |release| release.parts().len()))?;
-        let is_first = |(index, it): &(usize, &Arc<TemporaryPart>)| {
-            parts.iter().take(*index).all(|earlier| !earlier.part.adds_same_as(&it.part))
+        let is_first = |(index, temporary): &(usize, &Arc<TemporaryPart>)| {
+            parts.iter().take(*index).all(|earlier| !earlier.part.adds_same_as(&temporary.part))
         };
         if parts.iter().enumerate().filter(is_first).count() > OVERLAY_PARTS_MAX {
             Err(limit_reached("different temporary parts of a group", OVERLAY_PARTS_MAX))

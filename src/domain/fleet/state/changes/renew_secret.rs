@@ -68,7 +68,9 @@ impl Fleet {
             // The current value has failed here, so the group would be left without one.
             return Err(Rejection::VersionQuarantined(Arc::clone(name)));
         }
-        if renewed.reference.id == kept.id || group.assigned.as_ref().is_some_and(|it| it.id == renewed.reference.id) {
+        if renewed.reference.id == kept.id
+            || group.assigned.as_ref().is_some_and(|assigned| assigned.id == renewed.reference.id)
+        {
             return self.rely_on_open_rollout(session, &group, secrets, renew);
         }
         if let Some(open) = self.unrelated_rollout(session, &group, renew)
@@ -79,19 +81,19 @@ impl Fleet {
 
         // A release that was stopped while it had the working value is at fault itself. `apply` must not bring it back
         // with the new one. If it only had another value of a further secret, the two values may belong together.
-        let is_at_fault = |it: &ReleaseRef| {
-            let mut used = secrets.iter().filter(|secret| it.uses_secret(secret));
-            let differs = !it.has_inputs_of(&kept) || it.collector() != kept.collector();
-            used.all(|secret| it.secret(secret) == kept.secret(secret)) && uses_any(&it) && differs
+        let is_at_fault = |release: &ReleaseRef| {
+            let mut used = secrets.iter().filter(|secret| release.uses_secret(secret));
+            let differs = !release.has_inputs_of(&kept) || release.collector() != kept.collector();
+            used.all(|secret| release.secret(secret) == kept.secret(secret)) && uses_any(&release) && differs
         };
-        let quarantines = self.quarantines(name).iter().filter(|it| is_at_fault(&it.release)).cloned();
+        let quarantines = self.quarantines(name).iter().filter(|quarantine| is_at_fault(&quarantine.release)).cloned();
         for quarantine in quarantines.collect::<Vec<_>>() {
             let release = renew(&quarantine.release);
             let twin = quarantine.twin.map(|_| release.twin());
             self.add_quarantine(cx, name, Quarantined { release, twin, ..quarantine });
         }
         let withdrawn = group.withdrawn.take().and_then(|id| self.releases.get(&id));
-        if let Some(withdrawn) = withdrawn.filter(|it| is_at_fault(&it.reference)) {
+        if let Some(withdrawn) = withdrawn.filter(|release| is_at_fault(&release.reference)) {
             let withdrawn = Release { reference: renew(&withdrawn.reference), variables: withdrawn.variables.clone() };
             group.withdrawn = Some(withdrawn.reference.id);
             self.put_release(cx, withdrawn)?;
@@ -115,8 +117,8 @@ impl Fleet {
         secrets: &[&Arc<str>],
         renew: impl Fn(&ReleaseRef) -> ReleaseRef,
     ) -> Result<(), Rejection> {
-        let is_revoked = |it: &&ReleaseRef| {
-            secrets.iter().filter_map(|secret| it.secret(secret)).any(|id| !self.may_offer_value(id))
+        let is_revoked = |release: &&ReleaseRef| {
+            secrets.iter().filter_map(|secret| release.secret(secret)).any(|id| !self.may_offer_value(id))
         };
         let open = self.open_rollout(&group.name).filter(|open| open.is_under_way());
         let Some(settled) = group.settled.as_ref().filter(is_revoked).filter(|_| open.is_some()) else {

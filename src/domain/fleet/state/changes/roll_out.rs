@@ -60,7 +60,7 @@ impl Situation<'_> {
     /// Returns `true` if agents arrive, other than by a rename, that have something else than this release.
     fn brings_other_than(&self, release: Option<&ReleaseRef>) -> bool {
         let mut brought = self.arrival.iter().flat_map(|arrival| &arrival.releases);
-        self.intent.renames.is_none() && brought.any(|id| id.is_none() || *id != release.map(|it| it.id))
+        self.intent.renames.is_none() && brought.any(|id| id.is_none() || *id != release.map(|release| release.id))
     }
 
     /// Returns `true` if the operator has asked to leave the plan of `open`.
@@ -88,64 +88,74 @@ impl Fleet {
         Ok(())
     }
 
-    fn roll_out_to(&mut self, cx: &mut Context<'_>, it: &Situation<'_>, mut group: Group) -> Result<(), Rejection> {
-        for source in it.arrival.iter().flat_map(|arrival| &arrival.sources) {
+    fn roll_out_to(
+        &mut self,
+        cx: &mut Context<'_>,
+        situation: &Situation<'_>,
+        mut group: Group,
+    ) -> Result<(), Rejection> {
+        for source in situation.arrival.iter().flat_map(|arrival| &arrival.sources) {
             self.inherit_quarantines(cx, &group.name, source);
         }
         // A rename does not give the teams a release that was stopped for them.
-        let renamed = it.intent.renames.as_ref().filter(|old| !self.stopped_teams(old).is_empty());
-        if let Some(old) = renamed.filter(|_| group.rollout.is_none() && it.under_way().is_none()) {
+        let renamed = situation.intent.renames.as_ref().filter(|old| !self.stopped_teams(old).is_empty());
+        if let Some(old) = renamed.filter(|_| group.rollout.is_none() && situation.under_way().is_none()) {
             group.rollout = old.rollout;
             self.put_group_record(cx, group.clone());
         }
         let is_quarantined = |release: &ReleaseRef| self.quarantine(&group.name, release.id).is_some();
         let target = self.target_release(&group).filter(|target| !is_quarantined(target)).cloned();
-        if it.intent.cause == Cause::None && it.open.as_ref().is_some_and(|it| it.is_active() && is_quarantined(&it.to))
+        if situation.intent.cause == Cause::None
+            && situation.open.as_ref().is_some_and(|open| open.is_active() && is_quarantined(&open.to))
         {
             // Agents arrive for which the release of the open rollout is quarantined.
             return Err(Rejection::VersionQuarantined(group.name));
         }
         // The teams that get another chance follow the plan, as newcomers do.
-        let retries_teams = it.intent.cause == Cause::Lifted && self.teams_left_out(&group).next().is_some();
-        let has_newcomers = it.brings_other_than(target.as_ref()) || retries_teams && group.next().is_none();
+        let retries_teams = situation.intent.cause == Cause::Lifted && self.teams_left_out(&group).next().is_some();
+        let has_newcomers = situation.brings_other_than(target.as_ref()) || retries_teams && group.next().is_none();
         // An agent that brings the new release along must not be sent the settled one first.
-        let restricts = has_newcomers || group.settled.is_some() && it.brings_other_than(group.settled.as_ref());
+        let restricts = has_newcomers || group.settled.is_some() && situation.brings_other_than(group.settled.as_ref());
         if restricts && group.admission == Admission::All && !mutants::is_active(Mutant::NewcomersAdmitted) {
             group.admission = Admission::Natives;
             self.put_group_record(cx, group.clone());
         }
-        if matches!(it.intent.cause, Cause::Started(_)) {
-            self.check_can_start(cx, it, &group)?;
+        if matches!(situation.intent.cause, Cause::Started(_)) {
+            self.check_can_start(cx, situation, &group)?;
         }
         let Some(target) = target else {
-            return self.abandon(cx, it, "the group has no revision to roll out any more");
+            return self.abandon(cx, situation, "the group has no revision to roll out any more");
         };
-        let is_open = it.open.as_ref().is_some_and(|open| open.is_active() && open.to.id == target.id);
+        let is_open = situation.open.as_ref().is_some_and(|open| open.is_active() && open.to.id == target.id);
         let is_settled = group.settled.as_ref().is_some_and(|settled| settled.id == target.id);
         let has_work = !is_settled || group.admission != Admission::All;
-        let starts = match it.intent.cause {
+        let starts = match situation.intent.cause {
             Cause::Started(_) => true,
             _ if has_newcomers || retries_teams => true,
-            _ if is_open => it.under_way().map_or(!is_settled, |open| restarts(it, open, &group)),
+            _ if is_open => situation.under_way().map_or(!is_settled, |open| restarts(situation, open, &group)),
             Cause::Assigned | Cause::Reverted if is_settled => group.admission == Admission::Natives,
             Cause::Assigned | Cause::Reverted | Cause::Lifted => has_work,
             Cause::None => false,
         };
         if starts {
-            self.start_rollout(cx, it, group, target)
+            self.start_rollout(cx, situation, group, target)
         } else if is_open {
             Ok(())
         } else {
-            self.abandon(cx, it, &format!("{} assigned the previous revision again", cx.actor))
+            self.abandon(cx, situation, &format!("{} assigned the previous revision again", cx.actor))
         }
     }
 
     /// Checks an operator's request for a rollout.
-    fn check_can_start(&self, cx: &Context<'_>, it: &Situation<'_>, group: &Group) -> Result<(), Rejection> {
+    fn check_can_start(&self, cx: &Context<'_>, situation: &Situation<'_>, group: &Group) -> Result<(), Rejection> {
         let is_current = group.assigned.is_none() || group.next().is_none() && group.admission == Admission::All;
-        let blocking = it.open.as_ref().filter(|open| {
+        let blocking = situation.open.as_ref().filter(|open| {
             // Returning to the settled release is a rollback of the open rollout, not a new one.
-            if is_current { open.is_under_way() } else { !it.leaves_plan_of(open) && !self.has_done_its_work(cx, open) }
+            if is_current {
+                open.is_under_way()
+            } else {
+                !situation.leaves_plan_of(open) && !self.has_done_its_work(cx, open)
+            }
         });
         if let Some(open) = blocking {
             Err(Rejection::RolloutOpen { rollout: open.id, started_by: Arc::clone(&open.started_by) })
@@ -165,12 +175,12 @@ impl Fleet {
     }
 
     /// Ends the active rollout of a group that no longer wants its release.
-    fn abandon(&mut self, cx: &mut Context<'_>, it: &Situation<'_>, reason: &str) -> Result<(), Rejection> {
-        let open = it.open.as_ref().and_then(|open| self.rollout(open.id));
+    fn abandon(&mut self, cx: &mut Context<'_>, situation: &Situation<'_>, reason: &str) -> Result<(), Rejection> {
+        let open = situation.open.as_ref().and_then(|open| self.rollout(open.id));
         let Some(open) = open.filter(|open| open.is_active()).cloned() else {
             return Ok(());
         };
-        self.check_may_end(cx, it, &open)?;
+        self.check_may_end(cx, situation, &open)?;
         let state = match open.settled_at {
             Some(_) if is_confirmed_by_all(&open) => RolloutState::Succeeded,
             None if open.may_have_offered() => RolloutState::RollingBack,
@@ -182,9 +192,9 @@ impl Fleet {
     }
 
     /// Rejects the end of a rollout that another cluster has started, unless the operator has named it.
-    fn check_may_end(&self, cx: &Context<'_>, it: &Situation<'_>, open: &Rollout) -> Result<(), Rejection> {
-        let is_named = it.change.replaces.contains(&open.id) || it.intent.cause == Cause::Reverted;
-        let is_foreign = open.cluster.is_some() && open.cluster != it.change.cluster;
+    fn check_may_end(&self, cx: &Context<'_>, situation: &Situation<'_>, open: &Rollout) -> Result<(), Rejection> {
+        let is_named = situation.change.replaces.contains(&open.id) || situation.intent.cause == Cause::Reverted;
+        let is_foreign = open.cluster.is_some() && open.cluster != situation.change.cluster;
         if is_foreign && open.is_active() && !is_named && !self.has_done_its_work(cx, open) {
             return Err(Rejection::RolloutOpen { rollout: open.id, started_by: Arc::clone(&open.started_by) });
         }
@@ -192,22 +202,28 @@ impl Fleet {
     }
 
     /// Returns the plan of a new rollout, and the rollout from which it is taken over.
-    fn choose_plan(&self, it: &Situation<'_>, group: &Group, to: &ReleaseRef) -> (RolloutPlan, Option<RolloutId>) {
-        let inherited = it.under_way().filter(|open| open.staged_plan().is_some() && !it.leaves_plan_of(open));
-        let plan = match (&it.intent.cause, inherited) {
+    fn choose_plan(
+        &self,
+        situation: &Situation<'_>,
+        group: &Group,
+        to: &ReleaseRef,
+    ) -> (RolloutPlan, Option<RolloutId>) {
+        let inherited =
+            situation.under_way().filter(|open| open.staged_plan().is_some() && !situation.leaves_plan_of(open));
+        let plan = match (&situation.intent.cause, inherited) {
             _ if mutants::is_active(Mutant::NoSlowStart) => RolloutPlan::AllAtOnce,
             (Cause::Reverted, _) => RolloutPlan::AllAtOnce,
-            _ if it.change.now.is_some() => RolloutPlan::SlowStart,
+            _ if situation.change.now.is_some() => RolloutPlan::SlowStart,
             (Cause::Started(Some(plan)), _) => RolloutPlan::Staged(Arc::clone(plan)),
             (_, Some(open)) => return (open.plan.clone(), Some(open.id)),
             (cause, None) => {
                 // Files that have failed before are never offered to all agents at once, even with other values.
                 let mut quarantines = self.quarantines(&group.name).iter();
                 let has_failed = *cause == Cause::Lifted
-                    || quarantines.any(|it| to.may_fail_like(&it.release, group.settled.as_ref()));
+                    || quarantines.any(|quarantine| to.may_fail_like(&quarantine.release, group.settled.as_ref()));
                 // Neither a rename nor arriving agents end a slow start.
-                let is_slow = it.under_way().is_some_and(|open| !it.leaves_plan_of(open));
-                let stays_slow = is_slow && *cause == Cause::None && !it.intent.has_new_plan;
+                let is_slow = situation.under_way().is_some_and(|open| !situation.leaves_plan_of(open));
+                let stays_slow = is_slow && *cause == Cause::None && !situation.intent.has_new_plan;
                 let plan = standing_plan(group);
                 if plan == RolloutPlan::AllAtOnce && (has_failed || stays_slow) { RolloutPlan::SlowStart } else { plan }
             }
@@ -218,30 +234,32 @@ impl Fleet {
     fn start_rollout(
         &mut self,
         cx: &mut Context<'_>,
-        it: &Situation<'_>,
+        situation: &Situation<'_>,
         mut group: Group,
         to: ReleaseRef,
     ) -> Result<(), Rejection> {
-        let (plan, plan_of) = self.choose_plan(it, &group, &to);
+        let (plan, plan_of) = self.choose_plan(situation, &group, &to);
         let newest = self.rollouts(None).next().map_or(0, |newest| newest.id.0);
         let id = RolloutId(cx.index.max(newest.saturating_add(1)));
-        let latest = it.open.as_ref().or_else(|| self.rollout(group.rollout?)).filter(|latest| latest.to.id == to.id);
-        let expected_drop = it.change.expected_drop.or(latest.map(|latest| latest.expected_drop)).unwrap_or_default();
-        let stopped_teams = (it.open.as_ref().or_else(|| self.rollout(group.rollout?)))
-            .map(|latest| inherited_stops(latest, &group, to.id, it.intent.cause == Cause::Lifted))
+        let latest =
+            situation.open.as_ref().or_else(|| self.rollout(group.rollout?)).filter(|latest| latest.to.id == to.id);
+        let expected_drop =
+            situation.change.expected_drop.or(latest.map(|latest| latest.expected_drop)).unwrap_or_default();
+        let stopped_teams = (situation.open.as_ref().or_else(|| self.rollout(group.rollout?)))
+            .map(|latest| inherited_stops(latest, &group, to.id, situation.intent.cause == Cause::Lifted))
             .unwrap_or_default();
         let mut rollout =
-            Rollout { plan_of, expected_drop, stopped_teams, ..new_rollout(cx, it, id, &group, to, plan) };
-        if let Some(open) = &it.open {
-            self.check_may_end(cx, it, open)?;
-            if blinds_data_gate(it, open, &rollout) {
+            Rollout { plan_of, expected_drop, stopped_teams, ..new_rollout(cx, situation, id, &group, to, plan) };
+        if let Some(open) = &situation.open {
+            self.check_may_end(cx, situation, open)?;
+            if blinds_data_gate(situation, open, &rollout) {
                 return Err(Rejection::BlindsDataGate(open.id));
             }
             if open.is_under_way() && open.to.id == rollout.to.id {
-                take_over_from(it, open, &mut rollout);
+                take_over_from(situation, open, &mut rollout);
             }
             // A revision from which an operator goes back has not proved itself.
-            let is_rejected = it.intent.cause == Cause::Reverted;
+            let is_rejected = situation.intent.cause == Cause::Reverted;
             let state = if is_confirmed_by_all(open) && !is_rejected {
                 RolloutState::Succeeded
             } else {
@@ -252,10 +270,10 @@ impl Fleet {
                 first.continued_by = Some(id);
             }
         }
-        if it.change.now.is_some() {
+        if situation.change.now.is_some() {
             rollout.loss_accepted_at.get_or_insert(FleetTime::ZERO);
         }
-        if let Some(cluster) = &it.change.cluster {
+        if let Some(cluster) = &situation.change.cluster {
             self.give_control(cx, cluster, id)?;
         }
         group.rollout = Some(id);
@@ -269,14 +287,14 @@ impl Fleet {
 }
 
 /// Returns `true` if a new rollout would deliver the files that the data gate has stopped, only without telemetry.
-fn blinds_data_gate(it: &Situation<'_>, open: &Rollout, new: &Rollout) -> bool {
+fn blinds_data_gate(situation: &Situation<'_>, open: &Rollout, new: &Rollout) -> bool {
     let has_new_files = new.from.as_ref().is_none_or(|from| from.hash != new.to.hash);
-    let is_stopped = open.is_under_way() && open.gate == Some(Gate::Data) && !it.leaves_plan_of(open);
+    let is_stopped = open.is_under_way() && open.gate == Some(Gate::Data) && !situation.leaves_plan_of(open);
     is_stopped && has_new_files && !new.to.telemetry && open.to.twin() == new.to.id
 }
 
 /// Lets a new rollout continue the open one, which has the same release.
-fn take_over_from(it: &Situation<'_>, open: &Rollout, new: &mut Rollout) {
+fn take_over_from(situation: &Situation<'_>, open: &Rollout, new: &mut Rollout) {
     new.continues = if open.may_have_offered() { open.continues } else { new.id };
     // Another declared drop voids the verdict of the data gate, and the pause that it has caused.
     let keeps_verdict = new.expected_drop == open.expected_drop;
@@ -285,7 +303,8 @@ fn take_over_from(it: &Situation<'_>, open: &Rollout, new: &mut Rollout) {
         new.progress.data = open.progress.data.clone();
     }
     // Neither a rename nor arriving agents end a pause.
-    let keeps_state = it.intent.cause == Cause::None && !it.leaves_plan_of(open) && new.plan != RolloutPlan::AllAtOnce;
+    let keeps_state =
+        situation.intent.cause == Cause::None && !situation.leaves_plan_of(open) && new.plan != RolloutPlan::AllAtOnce;
     if keeps_state && (keeps_verdict || open.gate != Some(Gate::Data)) {
         new.state = open.state;
         new.reason = Arc::clone(&open.reason);
@@ -299,12 +318,13 @@ fn take_over_from(it: &Situation<'_>, open: &Rollout, new: &mut Rollout) {
 
 /// Returns `true` if a rollout must start again although its release stays: its group is a new one, the operator
 /// leaves its plan or declares another drop of data, or it follows a pace that the group no longer has.
-fn restarts(it: &Situation<'_>, open: &Rollout, group: &Group) -> bool {
-    let is_hurried = it.change.now.is_some() && open.plan != RolloutPlan::SlowStart;
-    let has_new_plan = it.intent.has_new_plan && open.staged_plan().is_none() && open.plan != standing_plan(group);
-    let has_new_drop = it.change.expected_drop.is_some_and(|drop| drop != open.expected_drop);
+fn restarts(situation: &Situation<'_>, open: &Rollout, group: &Group) -> bool {
+    let is_hurried = situation.change.now.is_some() && open.plan != RolloutPlan::SlowStart;
+    let has_new_plan =
+        situation.intent.has_new_plan && open.staged_plan().is_none() && open.plan != standing_plan(group);
+    let has_new_drop = situation.change.expected_drop.is_some_and(|drop| drop != open.expected_drop);
     group.rollout != Some(open.id)
-        || it.change.replaces.contains(&open.id)
+        || situation.change.replaces.contains(&open.id)
         || is_hurried
         || has_new_plan
         || has_new_drop
@@ -322,21 +342,21 @@ fn standing_plan(group: &Group) -> RolloutPlan {
 fn is_confirmed_by_all(open: &Rollout) -> bool {
     let counts = open.progress.counts;
     let is_unopposed =
-        open.state == RolloutState::Running && open.progress.data.as_ref().is_none_or(|it| !it.is_objection());
+        open.state == RolloutState::Running && open.progress.data.as_ref().is_none_or(|data| !data.is_objection());
     is_unopposed && open.settled_at.is_some() && counts.confirmed >= counts.agents.max(1)
 }
 
 fn new_rollout(
     cx: &Context<'_>,
-    it: &Situation<'_>,
+    situation: &Situation<'_>,
     id: RolloutId,
     group: &Group,
     to: ReleaseRef,
     plan: RolloutPlan,
 ) -> Rollout {
-    let unfinished = it.open.iter().filter(|open| !is_confirmed_by_all(open));
+    let unfinished = situation.open.iter().filter(|open| !is_confirmed_by_all(open));
     let mut rollback_targets: Vec<_> = unfinished.flat_map(|open| open.rollback_targets.iter().copied()).collect();
-    rollback_targets.extend(it.arrival.iter().flat_map(|arrival| arrival.releases.iter().flatten()));
+    rollback_targets.extend(situation.arrival.iter().flat_map(|arrival| arrival.releases.iter().flatten()));
     rollback_targets.sort_unstable();
     rollback_targets.dedup();
     rollback_targets.retain(|release| *release != to.id);
@@ -355,11 +375,11 @@ fn new_rollout(
         plan,
         plan_of: None,
         expected_drop: ExpectedDrop::default(),
-        is_revert: it.intent.cause == Cause::Reverted,
+        is_revert: situation.intent.cause == Cause::Reverted,
         admission: group.admission,
         rollback_targets,
         started_by: Arc::clone(cx.actor),
-        cluster: it.change.cluster.clone(),
+        cluster: situation.change.cluster.clone(),
         started_at: cx.wall_time,
         state: RolloutState::Running,
         reason: "".into(),

@@ -56,14 +56,17 @@ impl Fleet {
             (Do::Resume, _) => {
                 audit_rollout(self, cx, AuditAction::RolloutResume, &rollout);
                 let offering_since = cx.fleet_time;
-                let is_losing = rollout.progress.data.as_ref().is_some_and(|it| it.judgment.verdict == Verdict::Losing);
+                let is_losing =
+                    rollout.progress.data.as_ref().is_some_and(|data| data.judgment.verdict == Verdict::Losing);
                 let accepts_loss = is_losing && rollout.gate == Some(Gate::Data);
                 let loss_accepted_at = accepts_loss.then_some(cx.fleet_time).or(rollout.loss_accepted_at);
                 // Another cluster must not get around the gates by a pause of its own.
                 let keeps_evidence = change.cluster.is_some() && rollout.gate.is_none();
                 let counted_since = if keeps_evidence { rollout.counted_since } else { cx.fleet_time };
                 let mut resumed = Rollout { gate: None, counted_since, loss_accepted_at, offering_since, ..rollout };
-                resumed.stopped_teams.retain(|it| keeps_evidence || it.is_returned || it.release != resumed.to.id);
+                resumed
+                    .stopped_teams
+                    .retain(|stop| keeps_evidence || stop.is_returned || stop.release != resumed.to.id);
                 self.set_rollout_state(cx, resumed, Is::Running, "");
             }
             (Do::RollBack, _) => {
@@ -97,7 +100,7 @@ impl Fleet {
 
     /// Refuses to return a group to a release with a revoked secret.
     pub(super) fn check_not_revoked(&self, group: &Arc<str>, target: Option<&ReleaseRef>) -> Result<(), Rejection> {
-        if target.is_some_and(|it| self.is_revoked(it)) {
+        if target.is_some_and(|target| self.is_revoked(target)) {
             Err(Rejection::SecretRevoked(Arc::clone(group)))
         } else {
             Ok(())
@@ -157,7 +160,8 @@ impl Fleet {
 }
 
 fn audit_rollout(fleet: &Fleet, cx: &mut Context<'_>, action: AuditAction, rollout: &Rollout) {
-    let revision = fleet.revision_of(&rollout.group, rollout.to.id).map(|it| ("revision_name", Json::text(it)));
+    let revision =
+        fleet.revision_of(&rollout.group, rollout.to.id).map(|revision| ("revision_name", Json::text(revision)));
     let fields = [("rollout", Json::text(rollout.id)), ("version", Json::from(&rollout.to))];
     let after = Json::Object(fields.into_iter().chain(revision).collect());
     cx.audit_in(rollout.to.team.as_ref(), action, &rollout.group, Json::Null, after);

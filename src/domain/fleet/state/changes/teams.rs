@@ -20,7 +20,7 @@ impl Fleet {
         if self.open_rollout(name).is_some_and(|open| open.to.team.as_ref() != team) {
             return Err(Rejection::NameTaken(Arc::clone(name)));
         }
-        if self.quarantines(name).iter().any(|it| it.release.team.as_ref() != team) {
+        if self.quarantines(name).iter().any(|quarantine| quarantine.release.team.as_ref() != team) {
             self.quarantines.remove(cx, name);
         }
         Ok(())
@@ -51,8 +51,8 @@ impl Fleet {
         };
         parts.iter().try_for_each(|part| self.check_usable(team, &part.configuration))?;
         let mut secrets = parts.iter().map(|part| &part.source).chain([base]).flat_map(|source| &source.secrets);
-        let foreign =
-            secrets.find(|(_, id)| id.and_then(|id| self.secret_value(id)).is_some_and(|it| it.team != group.team));
+        let foreign = secrets
+            .find(|(_, id)| id.and_then(|id| self.secret_value(id)).is_some_and(|value| value.team != group.team));
         foreign.map_or(Ok(()), |(name, _)| Err(Rejection::UnknownSecret(Arc::clone(name))))
     }
 }

@@ -30,7 +30,7 @@ impl Command for DeleteConfiguration {
         let stored = fleet.configurations.get(name).cloned();
         let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
         if let Some(group) =
-            stored.versions.iter().find_map(|it| fleet.group_needing(&stored.reference_to(it))).cloned()
+            stored.versions.iter().find_map(|version| fleet.group_needing(&stored.reference_to(version))).cloned()
         {
             return Err(Rejection::ConfigurationInUse { configuration: Arc::clone(name), group });
         }

@@ -47,9 +47,13 @@ impl Fleet {
     /// Iterates over the tokens, the rules, and the revoked tokens whose credentials are in use. The last part visits
     /// the credentials.
     pub fn accounts(&self) -> impl Iterator<Item = Account<'_>> {
-        let tokens =
-            self.enrollment_tokens(None).map(|it| Account { name: &it.name, is_rule: false, labels: &it.labels });
-        let rules = self.enrollment_rules(None).map(|it| Account { name: &it.name, is_rule: true, labels: &it.labels });
+        let tokens = self.enrollment_tokens(None).map(|token| Account {
+            name: &token.name,
+            is_rule: false,
+            labels: &token.labels,
+        });
+        let rules =
+            self.enrollment_rules(None).map(|rule| Account { name: &rule.name, is_rule: true, labels: &rule.labels });
         let in_use = (&self.derived.credentialed_count).into_iter().map(|(id, _)| id);
         let mut missing: BTreeSet<_> = in_use.filter(|id| self.enrollment_tokens.follow(*id).is_none()).collect();
         let count = missing.len();

@@ -70,7 +70,7 @@ impl Fleet {
         let has_source = match &credential.source {
             CredentialSource::Token(_) => true,
             CredentialSource::Rule(name) => {
-                self.enrollment_rules.follow(name).is_some_and(|it| it.created <= credential.granted)
+                self.enrollment_rules.follow(name).is_some_and(|rule| rule.created <= credential.granted)
             }
         };
         let has_team = |name| self.teams.get(name).is_some_and(|team| team.created <= credential.granted);
@@ -138,8 +138,8 @@ impl Fleet {
         let is_first_use = credential.previous.is_some() && credential.proof == *proof;
         // A record lacks the labels if it was created while `opamp.auth` was `open`.
         let record = self.agent_record(credential.agent);
-        let has_labels =
-            record.is_some_and(|it| credential.labels.iter().all(|label| it.profile.server_labels.contains(label)));
+        let has_labels = record
+            .is_some_and(|record| credential.labels.iter().all(|label| record.profile.server_labels.contains(label)));
         Ok(if has_labels && !is_first_use { Standing::Recorded } else { Standing::Unrecorded })
     }
 }

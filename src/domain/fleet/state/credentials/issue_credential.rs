@@ -105,8 +105,9 @@ impl IssueCredential {
 
     /// Returns the certificate if it lasts longer than all others of its authority.
     fn outlasts_authority(&self, fleet: &Fleet) -> Option<(u64, WallTime)> {
-        self.certificate
-            .filter(|(number, until)| fleet.authorities.get(number).is_none_or(|it| it.needed_until < *until))
+        self.certificate.filter(|(number, until)| {
+            fleet.authorities.get(number).is_none_or(|authority| authority.needed_until < *until)
+        })
     }
 
     fn plan(&self, fleet: &Fleet, now: Moment) -> Result<Plan, EnrollmentRefusal> {
@@ -155,7 +156,9 @@ impl IssueCredential {
             }
             (_, Some(_)) => match (stored, fleet.live_enrollment(agent)) {
                 (Some(stored), _) => (stored.source.clone(), stored.labels.clone()),
-                (None, Some(it)) => (CredentialSource::Token(Arc::clone(&it.token)), it.labels.clone()),
+                (None, Some(enrollment)) => {
+                    (CredentialSource::Token(Arc::clone(&enrollment.token)), enrollment.labels.clone())
+                }
                 (None, None) => return Err(EnrollmentRefusal::Ended),
             },
             (_, None) => return Err(EnrollmentRefusal::Ended),

@@ -69,7 +69,8 @@ impl Fleet {
         let token = self.enrollments.get(&agent).and_then(|enrollment| self.enrollment_tokens.get(&enrollment.token));
         if token.is_some_and(|token| token.uses.is_none() && token.expires_at.is_none()) {
             self.take_enrollment(cx, agent);
-        } else if let Some(credential) = self.credentials.get(&agent).filter(|it| it.revoked_at.is_none())
+        } else if let Some(credential) =
+            self.credentials.get(&agent).filter(|credential| credential.revoked_at.is_none())
             && let CredentialSource::Rule(name) = &credential.source
             && self.enrollment_rules.get(name).is_none_or(|rule| rule.is_for_pods())
         {

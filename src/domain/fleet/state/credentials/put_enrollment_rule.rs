@@ -42,8 +42,11 @@ impl Command for PutEnrollmentRule {
             }
             Some(_) | None => {}
         }
-        let rule =
-            EnrollmentRule { created: stored.map_or(cx.index, |it| it.created), revision: cx.index, ..new.clone() };
+        let rule = EnrollmentRule {
+            created: stored.map_or(cx.index, |stored| stored.created),
+            revision: cx.index,
+            ..new.clone()
+        };
         cx.audit_in(rule.team(), AuditAction::EnrollmentRulePut, &rule.name, Json::or_null(stored), Json::from(&rule));
         cx.effect(Effect::TokensChanged);
         fleet.enrollment_rules.put(cx, Arc::clone(&rule.name), rule);

@@ -27,12 +27,22 @@ impl Command for ResetCredential {
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let agent = self.agent;
         let record = fleet.agent_record(agent).cloned();
-        let (source, labels, since, is_revoked) = if let Some(it) = fleet.take_credential(cx, agent) {
-            (it.source.clone(), it.labels.clone(), it.issued_at, it.revoked_at.is_some())
+        let (source, labels, since, is_revoked) = if let Some(credential) = fleet.take_credential(cx, agent) {
+            (
+                credential.source.clone(),
+                credential.labels.clone(),
+                credential.issued_at,
+                credential.revoked_at.is_some(),
+            )
         } else if fleet.live_enrollment(agent).is_some()
-            && let Some(it) = fleet.leave_enrollment(cx, agent)
+            && let Some(enrollment) = fleet.leave_enrollment(cx, agent)
         {
-            (CredentialSource::Token(Arc::clone(&it.token)), it.labels.clone(), it.enrolled_at, false)
+            (
+                CredentialSource::Token(Arc::clone(&enrollment.token)),
+                enrollment.labels.clone(),
+                enrollment.enrolled_at,
+                false,
+            )
         } else {
             return record.map(drop).ok_or(Rejection::UnknownAgent(agent));
         };

@@ -166,7 +166,8 @@ impl Fleet {
             if added == available {
                 return Ok(changed_deliveries(added, true));
             }
-            let may_reach = |agent: &&Arc<AgentRecord>| self.dispatch(id).is_some_and(|it| it.may_reach(agent));
+            let may_reach =
+                |agent: &&Arc<AgentRecord>| self.dispatch(id).is_some_and(|dispatch| dispatch.may_reach(agent));
             let state = match self.agent(*uid).filter(may_reach) {
                 Some(_) => DeliveryState::Held,
                 None => DeliveryState::Failed(DeliveryError::AgentForgotten),

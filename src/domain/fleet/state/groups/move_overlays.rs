@@ -41,7 +41,7 @@ impl Command for MoveOverlays {
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
-        let is_too_long = |it: &EndedPart| it.failure.as_ref().is_some_and(|text| text.len() > DETAIL_BYTES_MAX);
+        let is_too_long = |ended: &EndedPart| ended.failure.as_ref().is_some_and(|text| text.len() > DETAIL_BYTES_MAX);
         if self.ended.len() > PARTS_MAX || self.agents.len() > AGENTS_STEP || self.ended.iter().any(is_too_long) {
             return Err(Rejection::TooLarge("moves of overlays".into()));
         }
@@ -63,11 +63,14 @@ impl Fleet {
     /// Returns the temporary parts that an agent should have: those of its group that apply to it, each once.
     pub fn due_parts<'a>(&'a self, agent: &AgentRecord) -> Vec<&'a Arc<TemporaryPart>> {
         let mut due: Vec<&Arc<TemporaryPart>> = Vec::new();
-        let group = self.group_of(agent).filter(|it| it.assigned.as_ref().is_some_and(|it| agent.has_kind_for(it)));
-        for it in group.filter(|_| agent.accepts_config()).into_iter().flat_map(|group| &group.temporary) {
-            let is_new = due.len() < OVERLAY_PARTS_MAX && due.iter().all(|other| !other.part.adds_same_as(&it.part));
-            if is_new && it.part.applies_to(agent) && agent.lacks_for(&it.part.source).is_none() {
-                due.push(it);
+        let group = self
+            .group_of(agent)
+            .filter(|group| group.assigned.as_ref().is_some_and(|assigned| agent.has_kind_for(assigned)));
+        for temporary in group.filter(|_| agent.accepts_config()).into_iter().flat_map(|group| &group.temporary) {
+            let is_new =
+                due.len() < OVERLAY_PARTS_MAX && due.iter().all(|other| !other.part.adds_same_as(&temporary.part));
+            if is_new && temporary.part.applies_to(agent) && agent.lacks_for(&temporary.part.source).is_none() {
+                due.push(temporary);
             }
         }
         due
@@ -75,9 +78,9 @@ impl Fleet {
 
     /// Returns `true` if the overlay of an agent has just the parts that are [due](Self::due_parts), and its due tap.
     pub fn has_due_parts(&self, agent: &AgentRecord) -> bool {
-        let held = agent.rollout_history.overlay.as_ref().map_or(&[][..], |it| &it.parts);
+        let held = agent.rollout_history.overlay.as_ref().map_or(&[][..], |overlay| &overlay.parts);
         let due = self.due_parts(agent);
-        let tap = agent.rollout_history.overlay.as_ref().and_then(|it| it.tap);
+        let tap = agent.rollout_history.overlay.as_ref().and_then(|overlay| overlay.tap);
         tap == self.due_tap(agent)
             && held.len() == due.len()
             && held.iter().zip(due).all(|(held, due)| held.part.adds_same_as(&due.part))
@@ -100,7 +103,7 @@ impl Fleet {
         };
         // The revision changes, so that a request which was based on the old list does not bring the part back.
         let mut remaining = Group { revision: cx.index, ..Group::clone(stored) };
-        remaining.temporary.retain(|it| it != part);
+        remaining.temporary.retain(|temporary| temporary != part);
         let team = remaining.team.clone();
         self.put_group_record(cx, remaining);
         let action = if failure.is_some() { AuditAction::PartFailed } else { AuditAction::PartExpired };
@@ -161,7 +164,7 @@ impl Fleet {
         };
         let is_confirmed = agent.stays_on(&release);
         if is_confirmed || agent.config.sent_hash == Some(agent.hash_of(&release)) {
-            let sent = overlay.active().iter().map(|it| it.part.source.hash).collect();
+            let sent = overlay.active().iter().map(|temporary| temporary.part.source.hash).collect();
             let followed = Overlay { was_failing: overlay.was_failing && !is_confirmed, sent, ..(*overlay).clone() };
             Arc::make_mut(&mut agent.rollout_history).overlay = Some(Arc::new(followed));
         }

@@ -19,7 +19,9 @@ impl Fleet {
 
     /// Returns the quarantine of a release in a group. It may be that of the same files with the other telemetry.
     pub fn quarantine(&self, group: &str, release: ReleaseId) -> Option<&Quarantined> {
-        self.quarantines(group).iter().find(|it| it.release.id == release || it.twin == Some(release))
+        self.quarantines(group)
+            .iter()
+            .find(|quarantine| quarantine.release.id == release || quarantine.twin == Some(release))
     }
 
     /// Returns the quarantine of the release that is assigned to a group.
@@ -66,7 +68,7 @@ impl Fleet {
         }
         let inherited = self.quarantines(source).to_vec();
         let team = self.groups.get(group).and_then(|group| group.team.clone());
-        for quarantine in inherited.into_iter().filter(|it| it.release.team == team) {
+        for quarantine in inherited.into_iter().filter(|quarantine| quarantine.release.team == team) {
             self.add_quarantine(cx, group, quarantine);
         }
     }

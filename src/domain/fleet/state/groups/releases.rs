@@ -43,7 +43,9 @@ impl Fleet {
     /// Returns a release in which the stored files `template` are rendered to the files `hash`. Visits every release.
     pub fn rendering(&self, template: ConfigHash, hash: ConfigHash) -> Option<&Arc<Release>> {
         let mut releases = self.releases.values();
-        releases.find(|it| (it.reference.template, it.reference.hash) == (template, hash) && self.has_files(it))
+        releases.find(|release| {
+            (release.reference.template, release.reference.hash) == (template, hash) && self.has_files(release)
+        })
     }
 
     fn has_files(&self, release: &Release) -> bool {
@@ -54,9 +56,14 @@ impl Fleet {
     /// is not offered a release that changes nothing for it, so the one that it was given can be much older.
     pub fn release_of(&self, agent: &AgentRecord) -> Option<ReleaseId> {
         let given = agent.rollout_history.release?;
-        let group = self.group_of(agent).filter(|group| group.assigned.as_ref().is_none_or(|it| it.id != given));
+        let group =
+            self.group_of(agent).filter(|group| group.assigned.as_ref().is_none_or(|assigned| assigned.id != given));
         let settled = group.and_then(|group| group.settled.as_ref());
-        Some(settled.filter(|settled| settled.id != given && agent.stays_on(settled)).map_or(given, |it| it.id))
+        Some(
+            settled
+                .filter(|settled| settled.id != given && agent.stays_on(settled))
+                .map_or(given, |settled| settled.id),
+        )
     }
 
     /// Returns `true` if every version of a release is still stored under its name and number.
@@ -86,20 +93,20 @@ impl Fleet {
     /// Returns a group that needs the version `release`: it runs the version or is rolling it out, perhaps as a part, or
     /// the version is the rollback target of agents in its open rollout.
     pub fn group_needing(&self, version: &ReleaseRef) -> Option<&Arc<str>> {
-        let is_version = |it: &ReleaseRef| it.uses(&version.configuration, version.version);
+        let is_version = |release: &ReleaseRef| release.uses(&version.configuration, version.version);
         let is_temporary = |group: &Group| {
             let mut parts = group.temporary.iter().map(|temporary| &temporary.part);
             parts.any(|part| part.configuration == version.configuration && part.version == version.version)
         };
         let mut groups = self.groups.values();
-        let running = groups.find(|it| self.running_releases(it).any(is_version) || is_temporary(it));
+        let running = groups.find(|group| self.running_releases(group).any(is_version) || is_temporary(group));
         running.map(|group| &group.name).or_else(|| {
             // Another team may have equal files under its own name.
             let owner = self.configuration(&version.configuration).and_then(|stored| stored.team.as_ref());
             let mut candidates = self.open_rollouts().filter(|open| owner.is_none() || open.to.team.as_ref() == owner);
             let open = candidates.find(|open| {
                 let rollback_targets = open.rollback_targets.iter().filter_map(|id| self.releases.get(id));
-                let mut files = rollback_targets.flat_map(|it| it.reference.versions());
+                let mut files = rollback_targets.flat_map(|target| target.reference.versions());
                 open.from.iter().any(is_version) || files.any(|(.., template)| template == version.template)
             });
             open.map(|open| &open.group)
@@ -119,7 +126,7 @@ impl Fleet {
     /// Removes some of the releases that are no longer needed. They may contain secrets. The number is limited, but
     /// exceeds that of the releases which the entry has `added`.
     pub(in crate::state) fn drop_unused_releases(&mut self, cx: &mut Context<'_>, added: usize) {
-        let of_groups = self.groups.values().flat_map(|it| self.running_releases(it).chain(&it.previous));
+        let of_groups = self.groups.values().flat_map(|group| self.running_releases(group).chain(&group.previous));
         let of_rollouts = self.open_rollouts().flat_map(|open| open.from.iter().chain([&open.to]));
         let rollback_targets = self.open_rollouts().flat_map(|open| open.rollback_targets.iter().copied());
         let used: BTreeSet<_> =
@@ -145,7 +152,8 @@ impl Derived {
     /// Counts the agents that have each release, or have it as their rollback target, and lists those with temporary
     /// parts.
     pub(in crate::state) fn index_rollout_history(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
-        let has_parts = |agent: &&AgentRecord| agent.rollout_history.overlay.as_ref().is_some_and(|it| !it.is_empty());
+        let has_parts =
+            |agent: &&AgentRecord| agent.rollout_history.overlay.as_ref().is_some_and(|overlay| !overlay.is_empty());
         if let Some(old) = old.filter(has_parts) {
             self.with_overlay.remove_cow(&old.uid);
         }

@@ -76,7 +76,11 @@ impl Fleet {
         let kept = if group.is_some() { REVISIONS_KEPT } else { 0 };
         let old = self.revisions(name).take(self.revisions(name).count().saturating_sub(kept));
         let is_used = |id| group.iter().flat_map(|group| group.releases()).any(|release| release.id == id);
-        for number in old.filter(|it| !is_used(it.release.reference.id)).map(|it| it.number).collect::<Vec<_>>() {
+        for number in old
+            .filter(|revision| !is_used(revision.release.reference.id))
+            .map(|revision| revision.number)
+            .collect::<Vec<_>>()
+        {
             self.revisions.remove(cx, &Revision::key(name, number));
         }
     }
@@ -100,7 +104,9 @@ impl Fleet {
             group: Arc::clone(group),
             number: self.revisions(group).last().map_or(1, |newest| newest.number.saturating_add(1)),
             summary: release.summary(earlier).into(),
-            parent: earlier.and_then(|it| self.revision_of(group, it.reference.id)).map(|it| it.number),
+            parent: earlier
+                .and_then(|earlier| self.revision_of(group, earlier.reference.id))
+                .map(|revision| revision.number),
             release,
             created_at: cx.wall_time,
             by: Arc::clone(cx.actor),

@@ -117,7 +117,7 @@ impl Fleet {
             return;
         };
         let mut outbox = Outbox::clone(&self.outbox);
-        for notification in self.notifications.values().filter(|it| it.waits_for(&notice)) {
+        for notification in self.notifications.values().filter(|notification| notification.waits_for(&notice)) {
             let dropped = outbox.dropped.entry(Arc::clone(&notification.name)).or_default();
             *dropped = dropped.saturating_add(1);
         }

@@ -41,10 +41,10 @@ impl Command for PutNotification {
         let team = fleet.owner_of_new(cx, settings.team.as_ref())?;
         let settings = &NotificationSettings { team, ..settings.clone() };
         let is_usable = |group: &Arc<Group>| settings.team.is_none() || settings.team == group.team;
-        let new_group = settings.group.as_ref().filter(|_| before.is_none_or(|it| it.group != settings.group));
+        let new_group = settings.group.as_ref().filter(|_| before.is_none_or(|before| before.group != settings.group));
         if encoded_bytes(settings) > NOTIFICATION_BYTES_MAX {
             return Err(Rejection::TooLarge("notification".into()));
-        } else if stored.as_ref().map(|it| it.revision) != *replaces
+        } else if stored.as_ref().map(|stored| stored.revision) != *replaces
             || settings.sealed().any(|sealed| fleet.keyring.has_lost(sealed))
         {
             return Err(Rejection::ChangeOutdated);

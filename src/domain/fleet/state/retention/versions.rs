@@ -62,7 +62,7 @@ impl Fleet {
         for version in versions.iter().take(excess) {
             let release = configuration.reference_to(version);
             let mut previous = self.groups(None).filter_map(|group| group.previous.as_ref());
-            let is_previous = previous.any(|it| it.uses(&configuration.name, version.number));
+            let is_previous = previous.any(|release| release.uses(&configuration.name, version.number));
             if is_previous || self.group_needing(&release).is_some() {
                 removable.remove(&version.number);
             }

@@ -93,11 +93,17 @@ impl Fleet {
     }
 
     /// Stores a rollout with a new state.
-    pub(super) fn set_rollout_state(&mut self, cx: &mut Context<'_>, it: Rollout, state: RolloutState, reason: &str) {
+    pub(super) fn set_rollout_state(
+        &mut self,
+        cx: &mut Context<'_>,
+        rollout: Rollout,
+        state: RolloutState,
+        reason: &str,
+    ) {
         let reason = truncate_bytes(reason, DETAIL_BYTES_MAX).into();
         self.put_rollout(
             cx,
-            Rollout { state, reason, changed_at: cx.wall_time, changed_at_fleet: cx.fleet_time, ..it },
+            Rollout { state, reason, changed_at: cx.wall_time, changed_at_fleet: cx.fleet_time, ..rollout },
         );
     }
 
@@ -114,7 +120,8 @@ impl Fleet {
     /// Removes rollouts at the end of their retention, and the oldest ended ones if there are too many.
     pub(super) fn drop_old_rollouts(&mut self, cx: &mut Context<'_>, started: usize) {
         for _ in 0..REMOVALS_MAX + started {
-            let Some(oldest) = self.rollouts.values().find(|it| !it.is_open() && !self.keeps_teams_out(it)).cloned()
+            let Some(oldest) =
+                self.rollouts.values().find(|rollout| !rollout.is_open() && !self.keeps_teams_out(rollout)).cloned()
             else {
                 return;
             };
@@ -147,7 +154,8 @@ impl Fleet {
         detail: (&'static str, Json),
     ) {
         let target = format!("{} to {}", subject(rollout), rollout.group);
-        let revision = self.revision_of(&rollout.group, rollout.to.id).map(|it| ("revision_name", Json::text(it)));
+        let revision =
+            self.revision_of(&rollout.group, rollout.to.id).map(|revision| ("revision_name", Json::text(revision)));
         let after = Json::Object([detail, ("rollout", Json::text(rollout.id))].into_iter().chain(revision).collect());
         let event = AuditedChange {
             team: rollout.to.team.clone(),

@@ -121,26 +121,30 @@ impl Command for MoveRollouts {
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
-        let is_too_large = |it: &RolloutMove| {
-            let limit = if matches!(it.step, Some(Step::MarkFailed(_))) { FAILED_STEP } else { STAGE_NAMED_MAX };
-            encoded_bytes(&it.progress) > PROGRESS_BYTES_MAX || it.step.iter().any(|step| step.agents().len() > limit)
+        let is_too_large = |rollout_move: &RolloutMove| {
+            let limit =
+                if matches!(rollout_move.step, Some(Step::MarkFailed(_))) { FAILED_STEP } else { STAGE_NAMED_MAX };
+            encoded_bytes(&rollout_move.progress) > PROGRESS_BYTES_MAX
+                || rollout_move.step.iter().any(|step| step.agents().len() > limit)
         };
         if self.moves.len() > ROLLOUT_MOVES_MAX || self.moves.iter().any(is_too_large) {
             return Err(Rejection::TooLarge("moves of rollouts".into()));
         }
-        for it in &self.moves {
-            let stored = fleet.rollout(it.rollout).filter(|stored| stored.is_open() && stored.revision == it.revision);
-            let agent_rows = if let Some(Step::MarkFailed(agents)) = &it.step { agents.len() } else { 0 };
+        for rollout_move in &self.moves {
+            let stored = fleet
+                .rollout(rollout_move.rollout)
+                .filter(|stored| stored.is_open() && stored.revision == rollout_move.revision);
+            let agent_rows = if let Some(Step::MarkFailed(agents)) = &rollout_move.step { agents.len() } else { 0 };
             let Some(stored) = stored.filter(|_| cx.rows_left() >= ROWS_PER_STEP + agent_rows).cloned() else {
                 continue;
             };
-            let rollout = Rollout { progress: it.progress.clone(), ..(*stored).clone() };
+            let rollout = Rollout { progress: rollout_move.progress.clone(), ..(*stored).clone() };
             if rollout != *stored {
                 cx.effect(Effect::RolloutChanged { rollout: rollout.id });
                 fleet.rollouts.put(cx, rollout.id, rollout.clone());
             }
-            if let Some(step) = &it.step
-                && (it.failures_seen == stored.failures_seen || !step.relies_on_evidence())
+            if let Some(step) = &rollout_move.step
+                && (rollout_move.failures_seen == stored.failures_seen || !step.relies_on_evidence())
             {
                 fleet.take_step(cx, rollout, step);
             }
@@ -249,7 +253,8 @@ impl Fleet {
             return self.pause_for(cx, rollout, &reason);
         }
         let before = Json::or_null(self.groups.get(&rollout.group).map(|group| &**group));
-        let revision = self.revision_of(&rollout.group, rollout.to.id).map(|it| ("revision_name", Json::text(it)));
+        let revision =
+            self.revision_of(&rollout.group, rollout.to.id).map(|revision| ("revision_name", Json::text(revision)));
         let subject = self.rollout_subject(&rollout);
         let Some(group) = self.roll_back(cx, rollout, &reason) else {
             return;

@@ -20,7 +20,7 @@ impl Fleet {
     /// Returns the teams that do not get the release which is assigned to a group.
     pub fn teams_left_out(&self, group: &Group) -> impl Iterator<Item = &StoppedTeam> + use<'_> {
         let assigned = group.assigned.as_ref().map(|assigned| assigned.id);
-        self.stopped_teams(group).iter().filter(move |it| Some(it.release) == assigned)
+        self.stopped_teams(group).iter().filter(move |stop| Some(stop.release) == assigned)
     }
 
     /// Returns the release that a stopped team runs instead.
@@ -49,14 +49,17 @@ impl Fleet {
     /// Ends the offers to a team. A team whose offers have ended can still be returned.
     pub(super) fn stop_team(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, stop: &StoppedTeam) {
         let release = rollout.to.id;
-        rollout.stopped_teams.retain(|it| it.is_returned || it.release != release || it.team != stop.team);
+        rollout
+            .stopped_teams
+            .retain(|earlier| earlier.is_returned || earlier.release != release || earlier.team != stop.team);
         let is_full = rollout.teams_left_out().count() >= STOPPED_TEAMS_MAX;
         if is_full || rollout.stop_of(stop.team.as_ref(), release).is_some() {
             return;
         }
         let reason = truncate_bytes(&stop.reason, STOP_REASON_BYTES_MAX).into();
         let from = rollout.from.as_ref().map(|from| from.id).filter(|from| *from != release);
-        let kept = from.and_then(|from| rollout.stop_of(stop.team.as_ref(), from).map_or(Some(from), |it| it.kept));
+        let kept =
+            from.and_then(|from| rollout.stop_of(stop.team.as_ref(), from).map_or(Some(from), |earlier| earlier.kept));
         let stop = StoppedTeam { release, reason, kept, ..stop.clone() };
         let detail = ("reason", Json::Text(stop.sentence()));
         self.record_rollout_event(cx, AuditAction::RolloutTeamStopped, &rollout, detail);
@@ -75,14 +78,15 @@ pub(in crate::state) fn inherited_stops(
     to: ReleaseId,
     is_lifted: bool,
 ) -> Vec<StoppedTeam> {
-    let [settled, previous] = [&group.settled, &group.previous].map(|it| it.as_ref().map(|release| release.id));
+    let [settled, previous] =
+        [&group.settled, &group.previous].map(|reference| reference.as_ref().map(|release| release.id));
     let keeps_release = settled == Some(to) || latest.is_active() && latest.to.id == to;
-    let inherit = |it: &StoppedTeam| {
-        if it.release == to {
-            (keeps_release && !is_lifted).then(|| it.clone())
+    let inherit = |stop: &StoppedTeam| {
+        if stop.release == to {
+            (keeps_release && !is_lifted).then(|| stop.clone())
         } else {
-            let is_kept = [settled, previous].contains(&Some(it.release));
-            is_kept.then(|| StoppedTeam { reason: Arc::default(), ..it.clone() })
+            let is_kept = [settled, previous].contains(&Some(stop.release));
+            is_kept.then(|| StoppedTeam { reason: Arc::default(), ..stop.clone() })
         }
     };
     latest.stopped_teams.iter().filter_map(inherit).collect()

@@ -87,11 +87,13 @@ impl Fleet {
         let offers = |group: &Arc<Group>| {
             // An agent that was forgotten may return with any earlier value of the group's secrets.
             let mut releases = group.assigned.iter().chain(&group.settled).chain(&group.previous);
-            group.team.is_none() && group.admits(Some(team)) && releases.any(|it| it.uses_secret(&value.secret))
+            group.team.is_none()
+                && group.admits(Some(team))
+                && releases.any(|release| release.uses_secret(&value.secret))
         };
         value.team.as_ref() == Some(team)
-            || agent.is_some_and(|it| {
-                it.rollout_history.has_foreign_files || self.values_given_to(it).any(|id| id == value.id)
+            || agent.is_some_and(|agent| {
+                agent.rollout_history.has_foreign_files || self.values_given_to(agent).any(|id| id == value.id)
             })
             || value.team.is_none() && self.groups.values().any(offers)
     }
@@ -105,13 +107,14 @@ impl Fleet {
         self.groups
             .values()
             .filter(move |group| group.team.as_ref() == team)
-            .filter(|group| group.assigned.iter().chain(&group.settled).any(|it| it.uses_secret(secret)))
+            .filter(|group| group.assigned.iter().chain(&group.settled).any(|release| release.uses_secret(secret)))
     }
 
     /// Returns `true` if a value may be offered, and allows no host that its secret has lost since.
     pub fn may_keep_value(&self, id: ValueId) -> bool {
         let is_within = |kept: &Arc<SecretValue>| {
-            let current = self.secret(kept.team.as_ref(), &kept.secret).and_then(|it| self.secret_value(it.value));
+            let current =
+                self.secret(kept.team.as_ref(), &kept.secret).and_then(|secret| self.secret_value(secret.value));
             current.is_some_and(|current| !current.is_narrower_than(&kept.hosts))
         };
         self.may_offer_value(id) && self.secret_value(id).is_some_and(is_within)
@@ -126,7 +129,7 @@ impl Fleet {
             .flat_map(move |group| self.running_releases(group).map(move |release| (&group.name, release)));
         let of_rollouts = self.open_rollouts().flat_map(move |open| {
             let rollback_targets =
-                open.rollback_targets.iter().filter_map(|id| self.releases.get(id)).map(|it| &it.reference);
+                open.rollback_targets.iter().filter_map(|id| self.releases.get(id)).map(|target| &target.reference);
             rollback_targets.chain(&open.from).map(|release| (&open.group, release))
         });
         of_groups.chain(of_rollouts)

@@ -51,7 +51,9 @@ impl Command for PutKeyring {
         }
         let keyring = Keyring { key: Some(self.key), data_keys, since: cx.wall_time, ..Keyring::default() };
         fleet.revise_keyring(cx, keyring);
-        for group in fleet.groups.values().filter(|it| it.assigned.iter().any(|it| fleet.is_revoked(it))) {
+        for group in
+            fleet.groups.values().filter(|group| group.assigned.iter().any(|release| fleet.is_revoked(release)))
+        {
             cx.effect(Effect::GroupChanged { name: Arc::clone(&group.name) });
         }
         let lost = fleet.secrets(None).filter(|secret| fleet.is_lost(secret)).count();

@@ -147,7 +147,9 @@ impl Agents {
     /// Returns the key of a row whose record names a different uid.
     pub(super) fn misfiled(&self) -> Option<RowKey> {
         let mut slots = self.slots_after(None);
-        slots.find(|(uid, slot)| self.at(*slot).is_some_and(|it| it.uid != *uid)).map(|(uid, _)| RowKey::Agent(uid))
+        slots
+            .find(|(uid, slot)| self.at(*slot).is_some_and(|agent| agent.uid != *uid))
+            .map(|(uid, _)| RowKey::Agent(uid))
     }
 }
 
@@ -176,8 +178,8 @@ impl Container<AgentRecord> for Agents {
 /// Containers are equal if they have the same records and postings, in whichever slots.
 impl PartialEq for Agents {
     fn eq(&self, other: &Self) -> bool {
-        let postings = |it: &Self| -> BTreeSet<_> {
-            it.postings.iter().map(|(term, slot)| (term, it.records.get(slot).map(|record| record.uid))).collect()
+        let postings = |table: &Self| -> BTreeSet<_> {
+            table.postings.iter().map(|(term, slot)| (term, table.records.get(slot).map(|record| record.uid))).collect()
         };
         self.filter == other.filter && self.after(None).eq(other.after(None)) && postings(self) == postings(other)
     }

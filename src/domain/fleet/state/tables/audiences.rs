@@ -35,10 +35,10 @@ pub(in crate::state) trait HasAudience {
 }
 
 macro_rules! audiences {
-    ($($record:ty: $it:pat => $audience:expr,)+) => {
+    ($($record:ty: $name:pat => $audience:expr,)+) => {
         $(impl HasAudience for $record {
             fn audience(&self) -> Audience<'_> {
-                let $it = self;
+                let $name = self;
                 $audience
             }
         })+
@@ -46,33 +46,33 @@ macro_rules! audiences {
 }
 
 audiences! {
-    Team: it => Audience::Team(&it.name),
-    AgentRecord: it => Audience::private(it.team()),
-    ApplySource: it => Audience::private(it.team.as_ref()),
-    ChangeRequest: it => Audience::private(it.team.as_ref()),
-    Credential: it => Audience::private(team_in(&it.labels)),
-    Dispatch: it => Audience::private(it.team.as_ref()),
-    Enrollment: it => Audience::private(team_in(&it.labels)),
-    EnrollmentRule: it => Audience::private(it.team()),
-    EnrollmentToken: it => Audience::private(it.team()),
-    ForgottenAgent: it => Audience::private(team_in(&it.labels)),
-    Group: it => Audience::private(it.team.as_ref()),
-    Notice: it => Audience::private(it.team.as_ref()),
-    Notification: it => Audience::private(it.settings.team.as_ref()),
-    Revision: it => Audience::private(it.release.reference.team.as_ref()),
-    RoleBinding: it => Audience::private(it.team.as_ref()),
-    Rollout: it => Audience::private(it.to.team.as_ref()),
-    Sample: it => Audience::private(it.team.as_ref()),
-    Secret: it => Audience::private(it.team.as_ref()),
-    Token: it => Audience::private(it.team.as_ref()),
+    Team: team => Audience::Team(&team.name),
+    AgentRecord: agent => Audience::private(agent.team()),
+    ApplySource: source => Audience::private(source.team.as_ref()),
+    ChangeRequest: request => Audience::private(request.team.as_ref()),
+    Credential: credential => Audience::private(team_in(&credential.labels)),
+    Dispatch: dispatch => Audience::private(dispatch.team.as_ref()),
+    Enrollment: enrollment => Audience::private(team_in(&enrollment.labels)),
+    EnrollmentRule: rule => Audience::private(rule.team()),
+    EnrollmentToken: token => Audience::private(token.team()),
+    ForgottenAgent: agent => Audience::private(team_in(&agent.labels)),
+    Group: group => Audience::private(group.team.as_ref()),
+    Notice: notice => Audience::private(notice.team.as_ref()),
+    Notification: notification => Audience::private(notification.settings.team.as_ref()),
+    Revision: revision => Audience::private(revision.release.reference.team.as_ref()),
+    RoleBinding: binding => Audience::private(binding.team.as_ref()),
+    Rollout: rollout => Audience::private(rollout.to.team.as_ref()),
+    Sample: sample => Audience::private(sample.team.as_ref()),
+    Secret: secret => Audience::private(secret.team.as_ref()),
+    Token: token => Audience::private(token.team.as_ref()),
 
     // A team uses configurations and obeys policies without a team, and its agents may be members of a group without one.
-    Configuration: it => Audience::shared(it.team.as_ref()),
-    Policy: it => Audience::shared(it.team.as_ref()),
-    Quarantines: it => Audience::shared(it.team()),
-    Release: it => Audience::shared(it.reference.team.as_ref()),
+    Configuration: configuration => Audience::shared(configuration.team.as_ref()),
+    Policy: policy => Audience::shared(policy.team.as_ref()),
+    Quarantines: quarantines => Audience::shared(quarantines.team()),
+    Release: release => Audience::shared(release.reference.team.as_ref()),
 
-    Incident: it => match &it.alert {
+    Incident: incident => match &incident.alert {
         Alert { is_for_all_teams: true, .. } => Audience::AllTeams,
         Alert { team, .. } => Audience::private(team.as_ref()),
     },

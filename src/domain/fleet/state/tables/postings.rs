@@ -56,7 +56,7 @@ impl Postings {
         if old.zip(new).is_some_and(|(old, new)| old.has_labels_of(new)) {
             return;
         }
-        let [before, after] = [old, new].map(|it| it.map(terms_of).unwrap_or_default());
+        let [before, after] = [old, new].map(|record| record.map(terms_of).unwrap_or_default());
         let (position, bit) = word_of(slot);
         let removed = before.iter().filter(|term| after.binary_search(term).is_err());
         for term in removed.chain(after.iter().filter(|term| before.binary_search(term).is_err())) {

@@ -34,8 +34,8 @@ impl Command for DeleteTeam {
         for group in quarantines.map(|row| Arc::clone(&row.group)).take(cx.rows_left()).collect::<Vec<_>>() {
             fleet.quarantines.remove(cx, &group);
         }
-        let incidents = fleet.incidents().filter(|it| it.alert.team.as_ref() == Some(name));
-        for id in incidents.map(|it| it.id).collect::<Vec<_>>() {
+        let incidents = fleet.incidents().filter(|incident| incident.alert.team.as_ref() == Some(name));
+        for id in incidents.map(|incident| incident.id).collect::<Vec<_>>() {
             // The notices of an end take rows too.
             if cx.rows_left() > 8 {
                 fleet.remove_incident(cx, id);
@@ -51,14 +51,14 @@ fn first_possession(fleet: &Fleet, team: &Arc<str>) -> Option<&'static str> {
     let kinds = [
         ("agents", fleet.has_agents_in(team)),
         ("groups", own.groups(None).next().is_some()),
-        ("configurations", own.configurations(None).any(|it| it.team.is_some())),
+        ("configurations", own.configurations(None).any(|configuration| configuration.team.is_some())),
         ("secrets", own.secrets(None).next().is_some()),
         ("API tokens", own.tokens().next().is_some()),
         ("enrollment tokens", own.enrollment_tokens(None).next().is_some()),
         ("role bindings", own.role_bindings(None).next().is_some()),
         ("notifications", own.notifications(None).next().is_some()),
         ("enrollment rules", own.enrollment_rules(None).next().is_some()),
-        ("policies", own.policies(None).any(|it| it.team.is_some())),
+        ("policies", own.policies(None).any(|policy| policy.team.is_some())),
         ("sources", own.sources(None).next().is_some()),
         ("a place in the `teams` of a group", fleet.groups(None).any(|group| group.teams.contains(team))),
     ];

@@ -86,8 +86,9 @@ impl Fleet {
         cx: &mut Context<'_>,
         agent: &AgentRecord,
     ) -> Result<(), Rejection> {
-        let queued =
-            self.queued_dispatches(agent.uid).filter(|id| self.dispatch(*id).is_some_and(|it| !it.may_reach(agent)));
+        let queued = self
+            .queued_dispatches(agent.uid)
+            .filter(|id| self.dispatch(*id).is_some_and(|dispatch| !dispatch.may_reach(agent)));
         let foreign: Vec<_> = queued.filter_map(|id| self.delivery(id, agent.uid)).cloned().collect();
         // Each changes its own row and that of its dispatch, and the agent needs one too.
         let max = cx.rows_left().saturating_sub(1) / 2;

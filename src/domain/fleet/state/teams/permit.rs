@@ -39,49 +39,49 @@ impl Permit<'_> {
             | Proposal::CreateToken(_)
             | Proposal::CreateEnrollmentToken(_) => Ok(()),
             Proposal::Change(change) => self.change(change),
-            Proposal::RequestChange(it) => self.change(&it.change),
-            Proposal::DecideRequest(it) => {
-                require(own.change_request(it.id).is_some(), || ApprovalRejection::UnknownRequest(it.id).into())
+            Proposal::RequestChange(request) => self.change(&request.change),
+            Proposal::DecideRequest(decision) => require(own.change_request(decision.id).is_some(), || {
+                ApprovalRejection::UnknownRequest(decision.id).into()
+            }),
+            Proposal::CreateVersion(create) => self.writable_configuration(&create.configuration),
+            Proposal::DeleteConfiguration(delete) => {
+                self.configuration(&delete.name).and_then(|()| self.writable_configuration(&delete.name))
             }
-            Proposal::CreateVersion(it) => self.writable_configuration(&it.configuration),
-            Proposal::DeleteConfiguration(it) => {
-                self.configuration(&it.name).and_then(|()| self.writable_configuration(&it.name))
+            Proposal::NoteVersionRead(note) => self.configuration(&note.configuration),
+            Proposal::NoteRead(note) => self.agent(note.agent),
+            Proposal::ForgetAgent(forget) => self.agent(forget.agent),
+            Proposal::RevokeAgents(revoke) => revoke.agents.iter().try_for_each(|uid| self.agent_or_credential(*uid)),
+            Proposal::ResetCredential(reset) => self.agent_or_credential(reset.agent),
+            Proposal::StreamLogs(stream) => self.agent(stream.agent),
+            Proposal::TakeSample(take) => self.group(&take.group),
+            Proposal::UseSample(usage) => {
+                require(own.sample(&usage.id).is_some(), || Rejection::UnknownSample(Arc::clone(&usage.id)))
             }
-            Proposal::NoteVersionRead(it) => self.configuration(&it.configuration),
-            Proposal::NoteRead(it) => self.agent(it.agent),
-            Proposal::ForgetAgent(it) => self.agent(it.agent),
-            Proposal::RevokeAgents(it) => it.agents.iter().try_for_each(|uid| self.agent_or_credential(*uid)),
-            Proposal::ResetCredential(it) => self.agent_or_credential(it.agent),
-            Proposal::StreamLogs(it) => self.agent(it.agent),
-            Proposal::TakeSample(it) => self.group(&it.group),
-            Proposal::UseSample(it) => {
-                require(own.sample(&it.id).is_some(), || Rejection::UnknownSample(Arc::clone(&it.id)))
-            }
-            Proposal::CreateDispatch(it) => match it.target {
+            Proposal::CreateDispatch(create) => match create.target {
                 Target::Agent(uid) => self.agent(uid),
                 Target::Selector(_) | Target::Bulk(_) => Ok(()),
             },
-            Proposal::ExpandDispatch(it) => self.dispatch(it.dispatch),
-            Proposal::MoveDispatch(it) => self.dispatch(it.dispatch),
-            Proposal::CancelDispatch(it) => self.dispatch(it.dispatch),
-            Proposal::DeleteToken(it) => token(own.tokens.get(&it.id).is_some(), &it.id),
-            Proposal::ChangeBrowserSessions(it) => {
-                let binding = self.whole.person(&it.holder).and_then(|person| own.binding_of(person));
-                token(own.tokens.get(&it.holder).is_some() || binding.is_some(), &it.holder)
+            Proposal::ExpandDispatch(expand) => self.dispatch(expand.dispatch),
+            Proposal::MoveDispatch(advance) => self.dispatch(advance.dispatch),
+            Proposal::CancelDispatch(cancel) => self.dispatch(cancel.dispatch),
+            Proposal::DeleteToken(delete) => token(own.tokens.get(&delete.id).is_some(), &delete.id),
+            Proposal::ChangeBrowserSessions(change) => {
+                let binding = self.whole.person(&change.holder).and_then(|person| own.binding_of(person));
+                token(own.tokens.get(&change.holder).is_some() || binding.is_some(), &change.holder)
             }
-            Proposal::PutNotification(it) => {
-                let is_usable = own.notification(&it.name).is_some() || self.whole.notification(&it.name).is_none();
-                require(is_usable, || Rejection::NameTaken(Arc::clone(&it.name)))
+            Proposal::PutNotification(put) => {
+                let is_usable = own.notification(&put.name).is_some() || self.whole.notification(&put.name).is_none();
+                require(is_usable, || Rejection::NameTaken(Arc::clone(&put.name)))
             }
-            Proposal::DeleteNotification(it) => {
-                require(own.notification(&it.name).is_some(), || Rejection::UnknownNotification(Arc::clone(&it.name)))
+            Proposal::DeleteNotification(delete) => require(own.notification(&delete.name).is_some(), || {
+                Rejection::UnknownNotification(Arc::clone(&delete.name))
+            }),
+            Proposal::PutPolicy(put) => self.writable_policy(&put.policy.name),
+            Proposal::DeletePolicy(delete) => {
+                require(own.policy(&delete.name).is_some(), || Rejection::UnknownPolicy(Arc::clone(&delete.name)))?;
+                self.writable_policy(&delete.name)
             }
-            Proposal::PutPolicy(it) => self.writable_policy(&it.policy.name),
-            Proposal::DeletePolicy(it) => {
-                require(own.policy(&it.name).is_some(), || Rejection::UnknownPolicy(Arc::clone(&it.name)))?;
-                self.writable_policy(&it.name)
-            }
-            Proposal::DeleteEnrollmentToken(it) => token(own.enrollment_token(&it.id).is_some(), &it.id),
+            Proposal::DeleteEnrollmentToken(delete) => token(own.enrollment_token(&delete.id).is_some(), &delete.id),
             // The first secret or notification of the cluster creates the key.
             Proposal::PutKeyring(_) if own.keyring().key.is_none() => Ok(()),
             _ => Err(Rejection::OutsideTeam),
@@ -95,7 +95,7 @@ impl Permit<'_> {
 
     fn edit(&self, edit: &Edit) -> Result<(), Rejection> {
         match edit {
-            Edit::CreateVersion(it) => self.writable_configuration(&it.configuration),
+            Edit::CreateVersion(create) => self.writable_configuration(&create.configuration),
             Edit::PutGroup(put) if put.start.is_some() => self.group(&put.name),
             Edit::PutGroup(put) => {
                 let is_usable = self.own.group(&put.name).is_some() || self.whole.group(&put.name).is_none();
@@ -105,7 +105,7 @@ impl Permit<'_> {
             | Edit::Revert { name, .. }
             | Edit::Lift { name, .. }
             | Edit::RenewSecret { group: name, .. } => self.group(name),
-            Edit::SetLabels(it) => self.agent(it.agent),
+            Edit::SetLabels(set_labels) => self.agent(set_labels.agent),
             Edit::Steer { rollout, .. } => self.rollout(*rollout),
             // These edits look only inside the proposer's team.
             Edit::PutSecret(_) | Edit::DeleteSecret { .. } | Edit::PauseAll | Edit::Arrive(_) => Ok(()),

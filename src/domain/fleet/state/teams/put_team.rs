@@ -58,5 +58,5 @@ fn has_remains(fleet: &Fleet, name: &Arc<str>) -> bool {
         || own.change_requests(None).next().is_some()
         || own.dispatches.values().next().is_some()
         || own.quarantines.values().any(|row| row.team().is_some())
-        || own.incidents().any(|it| it.alert.team.is_some())
+        || own.incidents().any(|incident| incident.alert.team.is_some())
 }

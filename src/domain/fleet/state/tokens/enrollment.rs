@@ -121,7 +121,7 @@ impl Fleet {
             return alters(agent.team(), granted);
         }
         // The history of a forgotten agent remains.
-        let has_credential = self.credentials.get(&uid).is_some_and(|it| self.is_backed(it));
+        let has_credential = self.credentials.get(&uid).is_some_and(|credential| self.is_backed(credential));
         (has_credential || self.live_enrollment(uid).is_some()) && team != granted
             || self.recall(uid).is_some_and(|(agent, granted)| alters(agent.team(), team_in(granted)))
     }

@@ -42,7 +42,9 @@ impl Fleet {
         }
         let credential = self.credential_in_use(cx, agent, principal);
         let token = principal.token().and_then(|id| self.enrollment_token(id)).cloned();
-        let Some(labels) = credential.as_ref().map(|it| &it.labels).or(token.as_ref().map(|it| &it.labels)) else {
+        let Some(labels) =
+            credential.as_ref().map(|credential| &credential.labels).or(token.as_ref().map(|token| &token.labels))
+        else {
             return OpOutcome::NotEnrolled(EnrollmentRefusal::Revoked);
         };
         let stored = self.agent_record(agent).cloned();
