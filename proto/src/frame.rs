@@ -127,7 +127,7 @@ pub fn decode_http(body: Bytes) -> Result<Incoming, Box<Malformed>> {
     match Uuid::from_slice(&message.instance_uid) {
         Ok(uid) if !uid.is_nil() => Ok(Incoming { uid, digest: digest(&body), message }),
         Ok(_) | Err(_) => {
-            let custom_message = message.custom_message.filter(|_| message.instance_uid.is_empty());
+            let custom_message = if message.instance_uid.is_empty() { message.custom_message } else { None };
             Err(Box::new(Malformed { custom_message, ..*malformed(MalformedReason::Uid, None, message.instance_uid) }))
         }
     }

@@ -282,7 +282,7 @@ impl Shared {
         if !ops.is_empty() {
             self.kv.batch(ops)?;
         }
-        let fleet = segment.fleet.as_ref().filter(|_| journal.is_checkpoint_due());
+        let fleet = if journal.is_checkpoint_due() { segment.fleet.as_ref() } else { None };
         journal.append(&*self.kv, &segment.state, segment.dirty.iter(), fleet)
     }
 

@@ -241,7 +241,7 @@ impl Holder {
 
     /// Makes the sender the holder. A sender without a description inherits the fingerprint if the sequence continues.
     fn set_holder(&mut self, sender: Sender) {
-        let inherited = self.fingerprint.filter(|_| !sender.breaks_sequence());
+        let inherited = if sender.breaks_sequence() { None } else { self.fingerprint };
         self.connection = Some(sender.connection);
         self.fingerprint = sender.fingerprint.or(inherited);
         self.sequence = sender.sequence;
@@ -342,9 +342,8 @@ impl Holder {
     /// gateway has brought it back. It then no longer counts as displaced.
     fn may_be_late(&mut self, sender: Sender) -> bool {
         let position = self.find(|agent| agent.connection == sender.connection && agent.connection != POLLS);
-        let (Some(position), Some(contest)) = (position, &mut self.contest) else {
-            return false;
-        };
+        let Some(position) = position else { return false };
+        let Some(contest) = &mut self.contest else { return false };
         let agent = &mut contest.displaced[position];
         let last_sequence = std::mem::replace(&mut agent.last_sequence, sender.sequence);
         if matches!(sender.sequence.checked_sub(last_sequence), Some(0 | 1)) {

@@ -337,7 +337,7 @@ impl Session {
 
     /// The connection of the newest message, if it is open and the agent has not sent a disconnect message on it.
     pub fn connection(&self) -> Option<ConnectionKey> {
-        self.connection.filter(|_| self.is_attached)
+        if self.is_attached { self.connection } else { None }
     }
 
     /// Returns `true` if no instruction is queued or awaits its result.

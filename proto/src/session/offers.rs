@@ -219,7 +219,9 @@ impl OfferState {
         self.reported_applying = state == wire::RemoteConfigStatuses::Applying;
         self.was_interrupted =
             std::mem::take(&mut self.has_restarted) && self.reported_applying && applying_hash.is_some();
-        self.offered.take_if(|_| self.was_interrupted);
+        if self.was_interrupted {
+            self.offered = None;
+        }
         self.set_reported(&status.last_remote_config_hash);
         self.reported_failed = state == wire::RemoteConfigStatuses::Failed;
         let applied = state == wire::RemoteConfigStatuses::Applied;
@@ -307,7 +309,9 @@ impl OfferState {
     /// configuration.
     pub(super) fn process_restarted(&mut self, recipient: Recipient) {
         self.has_restarted = true;
-        self.offered.take_if(|_| !recipient.reports_status());
+        if !recipient.reports_status() {
+            self.offered = None;
+        }
         if let Some(offered) = &mut self.offered {
             offered.restarted = true;
         }

@@ -51,7 +51,10 @@ impl Session {
 
     /// Returns the offer that is due, without its packages, and records it.
     pub(super) fn take_packages(&mut self) -> Option<Box<wire::PackagesAvailable>> {
-        let packages = self.packages.as_mut().filter(|_| self.capabilities & ACCEPTS_PACKAGES != 0)?;
+        let packages = self.packages.as_mut()?;
+        if self.capabilities & ACCEPTS_PACKAGES == 0 {
+            return None;
+        }
         let hash = packages.desired.filter(|hash| packages.offered.or(packages.reported) != Some(*hash))?;
         packages.offered = Some(hash);
         Some(Box::new(wire::PackagesAvailable { all_packages_hash: hash.to_vec().into(), ..Default::default() }))

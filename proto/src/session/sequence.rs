@@ -49,7 +49,7 @@ impl Session {
     ///
     /// A session that continues from this number does not need to request the full state.
     pub fn resumable_sequence(&self) -> Option<u64> {
-        self.sequence.last().filter(|_| !self.sequence.needs_full_state())
+        if self.sequence.needs_full_state() { None } else { self.sequence.last() }
     }
 }
 
@@ -73,7 +73,7 @@ pub(super) struct SequenceTracker {
 impl SequenceTracker {
     pub(super) fn new(stored: &StoredState) -> Self {
         Self {
-            last: stored.last_sequence.filter(|_| stored.known),
+            last: if stored.known { stored.last_sequence } else { None },
             digest: 0,
             needs_full_state: stored.known && !stored.has_description,
             requested_at: BootTime::ZERO,

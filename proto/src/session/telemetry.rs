@@ -124,6 +124,7 @@ impl Session {
         let is_switch = to.is_some() != state.has_written_offer || to.is_some() != state.offered.is_some();
         state.offered = to;
         state.progress = Progress::Taken;
-        Some(TelemetryChange { to, kept_hash: self.offers.delivered().filter(|_| is_switch && !has_offer) })
+        let kept_hash = if is_switch && !has_offer { self.offers.delivered() } else { None };
+        Some(TelemetryChange { to, kept_hash })
     }
 }

@@ -35,8 +35,8 @@ pub fn is_resource_name(name: &str) -> bool {
         !label.is_empty() && label.bytes().all(is_allowed)
     };
     let has_extension = name.rsplit_once('.').is_some_and(|(_, last)| matches!(last, "yaml" | "yml" | "json"));
-    let parts = name.split_once('/').filter(|_| !has_extension);
-    parts.is_some_and(|(namespace, name)| is_label(namespace) && name.split('.').all(is_label))
+    let parts = name.split_once('/');
+    !has_extension && parts.is_some_and(|(namespace, name)| is_label(namespace) && name.split('.').all(is_label))
 }
 
 /// Returns whether a file is a resource that the bridge may change and delete.
@@ -83,14 +83,12 @@ pub(crate) fn check(files: &Files) -> Option<CheckReport> {
 fn check_resource(file: &File, root: Option<&YamlNode>) -> Vec<Finding> {
     let error = |path: &[&str], message: &str| {
         let start = SourceRange::point(0, 1, 1);
+        let node = if path.is_empty() { None } else { root.and_then(|root| root.at(path)) };
         Finding {
             severity: Severity::Error,
             rule: "invalid_resource",
             message: message.to_owned(),
-            location: root
-                .filter(|_| !path.is_empty())
-                .and_then(|root| root.at(path))
-                .map_or(start, |node| node.location),
+            location: node.map_or(start, |node| node.location),
             path: path.join("::"),
         }
     };

@@ -187,7 +187,10 @@ fn read_merged(files: &[SourceFile<'_>], findings: &mut Findings) -> Option<Yaml
             (Some(root), None) => merged = Some(root),
         }
     }
-    merged.or_else(|| (!has_foreign_file).then(empty_root)).filter(|_| !has_unread_file)
+    if has_unread_file {
+        return None;
+    }
+    merged.or_else(|| (!has_foreign_file).then(empty_root))
 }
 
 /// Parses a file, and reports problems of its syntax and its secrets.
@@ -200,7 +203,9 @@ fn read_file(body: &[u8], file: usize, findings: &mut Findings) -> Option<YamlNo
         }
     };
     let text = yaml::decode_text(body).ok()?;
-    if let Some(line) = ignored_line(&text).filter(|_| summary.has_more_documents) {
+    if summary.has_more_documents
+        && let Some(line) = ignored_line(&text)
+    {
         let message = "collectors read the first document only and ignore the rest";
         findings.warning("ignored_document", SourceRange::point(file, line, 1), &[], message);
     }

@@ -47,7 +47,10 @@ pub(crate) fn read(root: &YamlNode) -> Option<Vec<Pipeline>> {
     }
     let mut found = Vec::new();
     for (name, pipeline) in pipelines.entries() {
-        let id = literal_id(name).filter(|_| is_written_out(pipeline))?;
+        let id = literal_id(name)?;
+        if !is_written_out(pipeline) {
+            return None;
+        }
         let list = |key| match pipeline.get(key).filter(|list| !list.is_null()).map(|list| &list.value) {
             None => Some(Vec::new()),
             Some(YamlValue::List(items)) if items.len() <= LIST_LEN_MAX => items.iter().map(literal_id).collect(),

@@ -137,7 +137,8 @@ impl SourceWatch {
             if is_forgiven {
                 self.gap_ms = self.gap_ms.max(elapsed_ms);
             } else if elapsed_ms >= span_ms {
-                (self.active_from, self.is_trusted) = (at, self.is_silent && elapsed_ms < STEADY_SPANS * span_ms);
+                self.active_from = at;
+                self.is_trusted = self.is_silent && elapsed_ms < STEADY_SPANS * span_ms;
             }
         }
         let weight = (seconds(elapsed_ms) / seconds(span_ms.max(1))).min(1.0);

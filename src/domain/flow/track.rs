@@ -181,7 +181,7 @@ impl Track {
     }
 
     fn fresh(&self, now: WallTime) -> Option<Window<'_>> {
-        Window::current(&self.process, &self.wiring).filter(|_| self.stale_at().is_some_and(|stale_at| now < stale_at))
+        if now < self.stale_at()? { Window::current(&self.process, &self.wiring) } else { None }
     }
 
     /// Returns the current rates of the receivers; `None` if no rate is known yet, or the track is stale.
@@ -244,7 +244,7 @@ impl Track {
             let earlier = self.earlier.as_ref().filter(|earlier| earlier.began < offered);
             earlier.filter(|earlier| was_reporting(earlier.ended)).map(|earlier| earlier.past.clone())
         } else {
-            let proven = self.earlier.as_ref().filter(|_| !self.is_proven).map(|earlier| earlier.past.clone());
+            let proven = if self.is_proven { None } else { self.earlier.as_ref().map(|earlier| earlier.past.clone()) };
             was_reporting(latest.arrived).then(|| proven.unwrap_or_else(|| self.mark(now)))
         };
         Evidence {

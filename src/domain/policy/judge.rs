@@ -197,7 +197,8 @@ impl<'a> Case<'a> {
     pub fn judge(&mut self, files: &Files, had: impl FnOnce() -> Files, is_in_use: bool) {
         // Incomplete files may have been excused, so completing them must not make their violations old ones.
         let baseline = || Some(had()).filter(|had| !had.are_incomplete() || files.are_incomplete());
-        let (new, old) = (LazyCell::new(|| files.read()), LazyCell::new(|| baseline().unwrap_or(Files::None).read()));
+        let new = LazyCell::new(|| files.read());
+        let old = LazyCell::new(|| baseline().unwrap_or(Files::None).read());
         let is_excused = LazyCell::new(|| !is_in_use && files.are_incomplete());
         let scopes = LazyCell::new(|| {
             Vec::from_iter(new.iter().flatten().map(|inventory| Scope::whole(&self.setting, inventory)))
@@ -206,7 +207,7 @@ impl<'a> Case<'a> {
         for &(number, policy, expression, applied) in &self.applying {
             // A violation is worth its line only if it is the first, or the first new one.
             let mut known = self.found.get(&number).map(|(is_new, _)| *is_new);
-            let earlier = self.earlier.as_ref().filter(|_| applied);
+            let earlier = if applied { self.earlier.as_ref() } else { None };
             for (index, clause) in
                 expression.clauses.iter().enumerate().filter(|(_, clause)| !self.setting.lacks_input_of(clause))
             {
@@ -299,13 +300,19 @@ fn blame(test: Test<'_>, scope: &Scope<'_>, suspects: &[&Entry]) -> Option<Place
     let mends = |(_, without): &(Place, Entry)| discriminant(&scope.only(vec![without]).evaluate(test)) != with_all;
     let setting = entry.without_each_setting().take(SUSPECTS_MAX).find(mends).map(|(place, _)| place);
     let endpoint = || {
-        let component = entry.component().filter(|_| !test.clause.reads("config"))?;
+        if test.clause.reads("config") {
+            return None;
+        }
+        let component = entry.component()?;
         let holds_with = |endpoints: Value| {
             let mut component = component.clone();
             component["endpoints"] = endpoints;
             scope.setting.evaluate_with(test.expression, test.clause, component) == Verdict::Holds
         };
-        let endpoints = component["endpoints"].as_array().filter(|_| holds_with(json!([])))?;
+        let endpoints = component["endpoints"].as_array()?;
+        if !holds_with(json!([])) {
+            return None;
+        }
         let mut placed = endpoints.iter().zip(entry.endpoint_places()).take(SUSPECTS_MAX);
         placed.find(|(endpoint, _)| !holds_with(json!([endpoint]))).map(|(_, place)| place)
     };

@@ -59,10 +59,13 @@ pub fn mode_name(mode: PolicyMode) -> rest::PolicyMode {
 pub fn finding(violation: &Violation, files: &ampora_proto::config::Files, can_deny: bool) -> Finding {
     let is_own = violation.source.as_deref() == Some("");
     let file = files.iter().find(|file| !is_own || violation.file.as_deref() == Some(&file.name));
-    let line = violation.line.filter(|_| is_own).unwrap_or(1);
+    let line = if is_own { violation.line.unwrap_or(1) } else { 1 };
     let body = file.map(|file| String::from_utf8_lossy(&file.body)).unwrap_or_default();
     let text = body.lines().nth(line.saturating_sub(1)).unwrap_or_default().trim_end();
-    let place = violation.place().filter(|_| !is_own).map(|place| format!(" on {place}")).unwrap_or_default();
+    let place = match violation.place() {
+        Some(place) if !is_own => format!(" on {place}"),
+        Some(_) | None => String::new(),
+    };
     let severity = match violation.mode {
         rest::PolicyMode::Deny if violation.denies && can_deny => Severity::Error,
         rest::PolicyMode::Deny | rest::PolicyMode::Warn => Severity::Warning,

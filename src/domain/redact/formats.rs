@@ -120,9 +120,8 @@ fn find_webhook_path(text: &str, word: &Span, out: &mut Vec<Candidate>) {
 /// Finds the password in a Go data source name such as `user:password@tcp(host)`.
 fn find_dsn_password(text: &str, word: &Span, out: &mut Vec<Candidate>) {
     let whole = &text[word.clone()];
-    let (Some(colon), Some(at)) = (whole.find(':'), whole.rfind('@')) else {
-        return;
-    };
+    let Some(colon) = whole.find(':') else { return };
+    let Some(at) = whole.rfind('@') else { return };
     let host = &whole[at + 1..];
     let is_host = host.starts_with(|letter: char| letter.is_alphanumeric() || letter == '[');
     // An image digest is not a host.

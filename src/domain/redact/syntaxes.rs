@@ -81,7 +81,7 @@ pub(super) fn find(text: &str, range: &Span, present: &ByteSet, out: &mut Vec<Ca
                 .is_some_and(|secret| !classify::is_harmless(secret) && !starts_with_regex(secret))
                 && group("name").is_none_or(|name| classify::sensitivity(name) != Sensitivity::None)
                 && group("revision").is_none();
-            if let Some(secret) = found.name("secret").filter(|_| is_secret) {
+            if is_secret && let Some(secret) = found.name("secret") {
                 let evidence = if group("name").is_none_or(classify::names_credential) { evidence } else { Weak };
                 out.push(Candidate { span: range.start + secret.start()..range.start + secret.end(), evidence });
             }

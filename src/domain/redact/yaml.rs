@@ -330,8 +330,10 @@ impl SecretScanner {
         if let Some(evidence) = closed.secret_name {
             self.deferred.extend(closed.values.into_iter().map(|leaves| (evidence, leaves)));
         }
-        for (leaf, certainty) in closed.keys.iter().filter(|_| !closed.key_is_attribute_name) {
-            self.redact_place(leaf, *certainty);
+        if !closed.key_is_attribute_name {
+            for (leaf, certainty) in &closed.keys {
+                self.redact_place(leaf, *certainty);
+            }
         }
         self.finish_node();
     }

@@ -31,12 +31,12 @@ impl<'a> Pair<'a> {
 
     /// Returns the record if it is dropped.
     pub(crate) fn dropped(&self) -> Option<&'a Record> {
-        self.before.filter(|_| self.outcome == Outcome::Dropped)
+        if self.outcome == Outcome::Dropped { self.before } else { None }
     }
 
     /// Returns the fields in which a changed record differs.
     pub(crate) fn differences(&self, ignored: &BTreeSet<String>) -> BTreeMap<String, [Option<Value>; 2]> {
-        let both = self.before.zip(self.after).filter(|_| self.outcome == Outcome::Changed);
+        let both = if self.outcome == Outcome::Changed { self.before.zip(self.after) } else { None };
         both.map(|(before, after)| before.differences(after, ignored)).unwrap_or_default()
     }
 }

@@ -104,7 +104,7 @@ fn targets(record: &Record, fields: &Fields) -> Vec<(Target, u64)> {
         .map(|body| body.chars().take_while(|letter| !letter.is_ascii_digit()).take(*MESSAGE_CHARS.end()));
     let beginning = beginning.map(String::from_iter).filter(|text| MESSAGE_CHARS.contains(&text.chars().count()));
     let message = beginning.or_else(|| text_of("name").map(str::to_owned)).map(|text| Target::Message(service, text));
-    let route = route.filter(|_| record.signal() != Signal::Metrics);
+    let route = if record.signal() == Signal::Metrics { None } else { route };
     found.extend([level, route, message].into_iter().flatten().map(|target| (target, record.bytes)));
     found
 }

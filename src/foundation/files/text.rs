@@ -33,8 +33,11 @@ pub fn read_unmarked(source: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
 
 fn from_utf16(bytes: &[u8], to_unit: fn([u8; 2]) -> u16) -> io::Result<Vec<u8>> {
     let (pairs, rest) = bytes.as_chunks();
+    if !rest.is_empty() {
+        return Err(not_text());
+    }
     let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(to_unit)).collect();
-    text.ok().filter(|_| rest.is_empty()).map(String::into_bytes).ok_or_else(not_text)
+    text.map(String::into_bytes).map_err(|_| not_text())
 }
 
 fn not_text() -> io::Error {

@@ -134,7 +134,7 @@ impl Shares {
 
     /// Returns the most that a team may hold even if the others hold nothing.
     pub fn part_of(&self, team: Option<&Arc<str>>) -> usize {
-        let division = self.division.as_ref().filter(|_| team.is_some());
+        let division = if team.is_some() { self.division.as_ref() } else { None };
         division.map_or(self.capacity, |(teams, part_min)| (self.capacity / teams.count()).max(*part_min))
     }
 

@@ -122,7 +122,10 @@ fn read_head(input: impl Read) -> io::Result<Vec<u8>> {
 
 /// Reads `e_machine`, whose byte order the table includes.
 fn platform_of(head: &[u8]) -> Option<Platform> {
-    let architecture = match head.get(18..20).filter(|_| head.starts_with(ELF))? {
+    if !head.starts_with(ELF) {
+        return None;
+    }
+    let architecture = match head.get(18..20)? {
         [62, 0] => "amd64",
         [183, 0] => "arm64",
         [3, 0] => "386",

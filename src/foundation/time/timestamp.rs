@@ -29,7 +29,10 @@ pub fn parse_rfc3339(text: &str) -> Option<WallTime> {
     // jiff also reads the other forms of ISO 8601, which omit separators, seconds, or the minutes of the offset.
     let has_seconds = text.get(16..17) == Some(":");
     let ends_with_offset = matches!(text.as_bytes(), [.., b'Z' | b'z'] | [.., b'+' | b'-', _, _, b':', _, _]);
-    let pieces = Pieces::parse(text).ok().filter(|_| has_seconds && ends_with_offset)?;
+    if !has_seconds || !ends_with_offset {
+        return None;
+    }
+    let pieces = Pieces::parse(text).ok()?;
     let local = pieces.date().to_datetime(pieces.time()?);
     let since_epoch = local.duration_since(EPOCH) - pieces.to_numeric_offset()?.duration_since(Offset::UTC);
     u64::try_from(since_epoch.as_millis().max(0)).ok().map(WallTime::from_ms)

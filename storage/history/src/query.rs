@@ -104,7 +104,7 @@ impl PartialPage {
         let count = fitting.count().max(1);
         let has_more = items.len() > count;
         items.truncate(count);
-        let last = items.last().filter(|_| has_more);
+        let last = if has_more { items.last() } else { None };
         Self { next: last.map(|item| item.position), items }
     }
 

@@ -200,7 +200,7 @@ impl PackWriter {
 pub(super) fn number_of(path: &Path) -> Option<PackNumber> {
     let extension = path.extension()?;
     let is_pack = extension == "pack" || extension == "index";
-    path.file_stem().filter(|_| is_pack)?.to_str()?.parse().ok()
+    if is_pack { path.file_stem()?.to_str()?.parse().ok() } else { None }
 }
 
 /// Returns the complete entries of a pack's index. A missing index has none.

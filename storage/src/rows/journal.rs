@@ -179,10 +179,12 @@ impl Journal {
             self.has_obsolete_pages = remove_some(kv, &from, &to)?;
             return Ok(true);
         }
-        let checkpoint = self.checkpoint.as_mut().filter(|_| has_space());
-        let Some(Checkpoint { position, pages, unwritten, replaced_bytes }) = checkpoint else {
+        let Some(Checkpoint { position, pages, unwritten, replaced_bytes }) = &mut self.checkpoint else {
             return Ok(false);
         };
+        if !has_space() {
+            return Ok(false);
+        }
         let mut ops = Vec::new();
         let end_of_step = pages.bytes + STEP_BYTES;
         for (key, row) in unwritten {

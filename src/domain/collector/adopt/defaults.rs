@@ -39,7 +39,7 @@ pub(super) fn undo_report_changes(root: &mut SettingValue, labels: &RedactedLabe
                 Component::from_id(kind, id).map_or_else(String::new, |component| normalize_type(&component.name));
             let component = format!("{} {id}", kind.name());
             // Another release may not have these settings at all.
-            if let Some(zeros) = DEFAULTS.get(&["omitted", kind.section(), &type_name]).filter(|_| is_known_release) {
+            if is_known_release && let Some(zeros) = DEFAULTS.get(&["omitted", kind.section(), &type_name]) {
                 restore_omitted(settings, zeros);
             }
             remove_unused_secret(&type_name, settings);

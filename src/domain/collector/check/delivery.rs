@@ -16,7 +16,9 @@ pub(super) fn check(outline: &Outline<'_>, findings: &mut Findings) {
                 let add = if cost.is_avoidable { Findings::warning } else { Findings::info };
                 add(findings, "restart_cost", at, &path, message);
             }
-            if let Some(reason) = table::unconfirmed(id, settings).filter(|_| kind == ComponentKind::Exporter) {
+            if kind == ComponentKind::Exporter
+                && let Some(reason) = table::unconfirmed(id, settings)
+            {
                 let message = format!("flow and the data gate cannot judge {}, which {reason}", shorten(id));
                 findings.info("unconfirmed_delivery", at, &path, message);
             }

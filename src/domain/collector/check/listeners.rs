@@ -60,9 +60,12 @@ pub(super) fn check(root: &YamlNode, outline: &Outline<'_>, findings: &mut Findi
     for kind in [Extension, Receiver, Exporter] {
         for (key, settings) in root.get(kind.section()).map(YamlNode::entries).unwrap_or_default() {
             let id = Id::of(key);
+            if !outline.is_used(kind, &id.text) {
+                continue;
+            }
             let type_name = id.type_name().replace('_', "");
             let listeners = LISTENERS.iter().filter(|row| (row.0, row.1) == (kind, &*type_name));
-            for (_, _, path, transport, default) in listeners.filter(|_| outline.is_used(kind, &id.text)) {
+            for (_, _, path, transport, default) in listeners {
                 let Some((address_key, parents)) = path.split_last() else { continue };
                 let Some(map) = settings.at(parents).filter(|map| is_listener(map)) else { continue };
                 let transport = map.get("transport").and_then(YamlNode::text).unwrap_or(transport);

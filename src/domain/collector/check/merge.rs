@@ -59,9 +59,8 @@ pub(crate) fn expand_paths(mut root: YamlNode) -> YamlNode {
 }
 
 fn expand_below(node: &mut YamlNode, depth_left: usize) {
-    let (YamlValue::Map(entries), Some(depth_left)) = (&mut node.value, depth_left.checked_sub(1)) else {
-        return;
-    };
+    let YamlValue::Map(entries) = &mut node.value else { return };
+    let Some(depth_left) = depth_left.checked_sub(1) else { return };
     let mut written = std::mem::take(entries);
     // A path overrides the plain key that it starts with.
     written.sort_by_key(|(key, _)| key.text().is_some_and(|key| key.contains("::")));

@@ -34,9 +34,7 @@ pub(super) fn check(root: &YamlNode, findings: &mut Findings, unchecked: &mut BT
         if has_reference(node) || node.entries().iter().any(|(key, _)| has_reference(key)) {
             unchecked.insert(Unchecked::References);
         }
-        if let Some(problem) =
-            node.text().filter(|_| !has_own_syntax).and_then(|text| references(text).find_map(problem))
-        {
+        if !has_own_syntax && let Some(problem) = node.text().and_then(|text| references(text).find_map(problem)) {
             findings.error("invalid_reference", node.location, path, problem);
         }
     });

@@ -83,7 +83,9 @@ pub(super) fn check(outline: &Outline<'_>, findings: &mut Findings, unchecked: &
         for (role, ids) in pipeline.lists() {
             for id in &ids.ids {
                 let is_connector = Connector.can_act_as(role) && outline.defined(Connector).contains(&id.text);
-                match supported_signals(role, id).filter(|_| outline.defined(role).contains(&id.text)) {
+                let is_defined = outline.defined(role).contains(&id.text);
+                let supported = if is_defined { supported_signals(role, id) } else { None };
+                match supported {
                     Some(signals) if signals.contains(&signal) => {}
                     Some(signals) => {
                         let kind = role.name();

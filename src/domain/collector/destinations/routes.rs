@@ -132,8 +132,10 @@ fn add_collector(root: &YamlNode, routes: &mut Routes) -> Option<()> {
                 let mut wholes: Vec<_> = sections().filter_map(|section| section.get(&id)).flatten().cloned().collect();
                 if wholes.is_empty() {
                     // The host may define the component, and a reference can stand for any of them.
-                    let all = sections().flat_map(BTreeMap::values).flatten().filter(|_| id.contains('$'));
-                    wholes = all.cloned().chain([Some((digest([&id]), None))]).collect();
+                    if id.contains('$') {
+                        wholes.extend(sections().flat_map(BTreeMap::values).flatten().cloned());
+                    }
+                    wholes.push(Some((digest([&id]), None)));
                 }
                 for (whole, address) in wholes.into_iter().flatten() {
                     let route = Route::new(&["service", "pipelines", signal, section], address.as_deref());

@@ -74,8 +74,11 @@ pub(crate) fn of(kind: ComponentKind, type_name: &str, settings: &YamlNode, sign
     let mut proxies = Vec::new();
     let mut hiding = None;
     walk(settings, &mut Vec::new(), &mut |path, node| {
+        if node.is_null() {
+            return;
+        }
         let lower: Vec<_> = path.iter().map(|key| key.to_ascii_lowercase()).collect();
-        let Some((key, parents)) = lower.split_last().filter(|_| !node.is_null()) else { return };
+        let Some((key, parents)) = lower.split_last() else { return };
         if parents.iter().any(|key| key == "headers" || DATA_MAPS.iter().any(|ending| key.ends_with(ending))) {
             return;
         }
@@ -95,11 +98,13 @@ pub(crate) fn of(kind: ComponentKind, type_name: &str, settings: &YamlNode, sign
     });
     let mut found: Vec<_> =
         addresses.iter().map(|setting| reader.endpoint(setting, setting.1.text().unwrap_or_default())).collect();
-    let stated = signals.iter().filter(|_| is_exporter).map(|signal| settings::addresses(type_name, settings, signal));
-    match stated.min_by_key(Vec::len).as_deref() {
-        Some([]) => hiding = hiding.or(Some(settings)),
-        Some([Some(default)]) if found.is_empty() => found.push(reader.endpoint(&(Vec::new(), settings), default)),
-        Some(_) | None => {}
+    if is_exporter {
+        let stated = signals.iter().map(|signal| settings::addresses(type_name, settings, signal));
+        match stated.min_by_key(Vec::len).as_deref() {
+            Some([]) => hiding = hiding.or(Some(settings)),
+            Some([Some(default)]) if found.is_empty() => found.push(reader.endpoint(&(Vec::new(), settings), default)),
+            Some(_) | None => {}
+        }
     }
     // A proxy passes TLS through, so it sees no more than the weakest connection shows.
     let security = found.iter().map(|endpoint| endpoint.security).min().unwrap_or(Security::Unknown);
@@ -146,7 +151,7 @@ impl Reader<'_> {
         if text.starts_with("unix:/") {
             return Endpoint { host: "localhost".to_owned(), is_loopback: true, security: Security::Clear, ..unknown };
         }
-        let port = settings::default_port(self.type_name, self.settings, &setting.0).filter(|_| is_exporter);
+        let port = if is_exporter { settings::default_port(self.type_name, self.settings, &setting.0) } else { None };
         let everywhere = text.starts_with(':').then(|| format!("0.0.0.0{text}"));
         let Some(address) = Address::parse(everywhere.as_deref().unwrap_or(text), port) else { return unknown };
         let (security, switch) = self.security(&setting.0, &address);

@@ -108,7 +108,8 @@ pub(crate) fn addresses(kind: &str, settings: &YamlNode, signal: &str) -> Vec<Op
     let of_signal = setting(&[&format!("{signal}_endpoint")]).or_else(|| setting(&[signal, "endpoint"]));
     let mut found = Vec::new();
     for (path, _) in ADDRESS_SETTINGS {
-        let Some(node) = of_signal.filter(|_| path == ["endpoint"]).or_else(|| setting(path)) else { continue };
+        let preferred = if path == ["endpoint"] { of_signal } else { None };
+        let Some(node) = preferred.or_else(|| setting(path)) else { continue };
         let items = if let YamlValue::List(items) = &node.value { items } else { std::slice::from_ref(node) };
         found.extend(items.iter().map(|item| host_and_port(item.text()?, default_port(kind, settings, path))));
     }

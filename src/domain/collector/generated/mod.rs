@@ -87,13 +87,14 @@ pub fn tap_shape(reported: &Value, signal: Option<Signal>) -> Option<TapShape> {
         let types = reported[kind.section()]["components"].as_object();
         types.is_some_and(|types| types.keys().any(|id| pipelines::type_of(id) == name))
     };
+    if !has(ComponentKind::Processor, "batch") || !has(ComponentKind::Exporter, "otlphttp") {
+        return None;
+    }
     let module = &reported["connectors"]["components"]["failover"]["metadata"]["code.namespace"];
     let has_forward = has(ComponentKind::Connector, "forward");
     let can_stand =
         has_forward && has(ComponentKind::Exporter, "nop") && TESTED_FAILOVERS.iter().any(|tested| module == tested);
-    let shape =
-        signal.map(|signal| TapShape::Temporary { signal, has_forward }).or(can_stand.then_some(TapShape::Standing));
-    shape.filter(|_| has(ComponentKind::Processor, "batch") && has(ComponentKind::Exporter, "otlphttp"))
+    signal.map(|signal| TapShape::Temporary { signal, has_forward }).or(can_stand.then_some(TapShape::Standing))
 }
 
 /// Returns the signals whose entrances can be tapped in merged files.
@@ -122,9 +123,11 @@ pub(crate) fn part(files: &Files, generated: Generated) -> Option<Files> {
             TapShape::Standing => (None, true),
             TapShape::Temporary { signal, has_forward } => (Some(signal), has_forward),
         };
-        let entrances = entrances(&root, &pipelines, has_forward).into_iter();
-        let exits = exits.into_iter().filter(|_| has_forward).map(|(point, pipeline)| (point, Some(pipeline)));
-        let points = entrances.chain(exits).filter(|(point, _)| only.is_none_or(|signal| signal == point.signal));
+        let mut points = entrances(&root, &pipelines, has_forward);
+        if has_forward {
+            points.extend(exits.into_iter().map(|(point, pipeline)| (point, Some(pipeline))));
+        }
+        let points = points.into_iter().filter(|(point, _)| only.is_none_or(|signal| signal == point.signal));
         points.enumerate().for_each(|(index, (point, pipeline))| part.add_tap(index, &point, pipeline, only.is_none()));
     }
     let text = part.document.is_object().then(|| part.document.to_string())?;

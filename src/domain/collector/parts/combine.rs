@@ -44,7 +44,10 @@ pub(super) fn combine(
     if let (YamlValue::Map(entries), YamlValue::Map(added)) = (&mut earlier.value, later.value) {
         combiner.maps(entries, added)?;
     }
-    if let Some(start) = start.filter(|_| !combiner.has_effect && combiner.remarks.is_empty()) {
+    if !combiner.has_effect
+        && combiner.remarks.is_empty()
+        && let Some(start) = start
+    {
         combiner.remark(RemarkKind::NothingNew, start);
     }
     Ok(combiner.remarks)
@@ -80,7 +83,7 @@ impl Combiner {
         (key, later): (YamlNode, YamlNode),
     ) -> Result<(), Conflict> {
         let replaces = later.tag == Some(OVERRIDE_TAG);
-        let list = joined_list(&self.path).filter(|_| !replaces);
+        let list = if replaces { None } else { joined_list(&self.path) };
         let was_null = earlier.1.is_null();
         let is_null = later.is_null();
         let places = [position(&earlier.0, &earlier.1), position(&key, &later)];

@@ -32,7 +32,10 @@ pub(super) fn remove(combiner: &mut Combiner, earlier: &mut YamlNode, part: &mut
 impl Remover<'_> {
     /// The recursion is bounded, because `yaml::read` has checked the depth.
     fn walk(&mut self, mut earlier: Option<&mut YamlNode>, part: &mut YamlNode) {
-        let (YamlValue::Map(entries), false) = (&mut part.value, part.tag == Some(OVERRIDE_TAG)) else { return };
+        if part.tag == Some(OVERRIDE_TAG) {
+            return;
+        }
+        let YamlValue::Map(entries) = &mut part.value else { return };
         let known = earlier.as_deref_mut().map(entries_mut).unwrap_or_default();
         let mut known: BTreeMap<_, _> = known.iter_mut().map(|(key, value)| (name(key, &self.path), value)).collect();
         let mut gone = BTreeSet::new();

@@ -73,7 +73,10 @@ impl SecretUse {
     /// # Errors
     /// Returns the first setting that could take the secret elsewhere.
     pub fn check_hosts(&self, hosts: &[impl AsRef<str>]) -> Result<(), HostError> {
-        let Some((place, problem)) = self.connections.problem(hosts).filter(|_| !hosts.is_empty()) else {
+        if hosts.is_empty() {
+            return Ok(());
+        }
+        let Some((place, problem)) = self.connections.problem(hosts) else {
             return Ok(());
         };
         Err(HostError { secret: self.secret.clone(), component: self.component.clone(), place, problem })

@@ -45,7 +45,7 @@ impl Need {
 pub(super) fn of_file(file: &File) -> BTreeMap<(usize, usize), Option<Need>> {
     let mut needs = BTreeMap::new();
     let Ok(root) = files::tree(file, 0) else { return needs };
-    let config = root.at(&["spec", "config"]).filter(|_| bridge::is_resource(&root)).unwrap_or(&root);
+    let config = if bridge::is_resource(&root) { root.at(&["spec", "config"]).unwrap_or(&root) } else { &root };
     check::walk(config, &mut Vec::new(), &mut |path, node| {
         if node.text().is_some_and(|text| text.contains(references::PREFIX))
             && let Some(need) = of_setting(path)

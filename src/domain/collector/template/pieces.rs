@@ -190,7 +190,10 @@ fn nesting(text: &str, mut depth: usize) -> (usize, bool) {
     let mut opens = false;
     for character in text.chars() {
         match character {
-            '{' if follows_dollar || depth > 0 => (depth, opens) = (depth + 1, true),
+            '{' if follows_dollar || depth > 0 => {
+                depth += 1;
+                opens = true;
+            }
             '}' => depth = depth.saturating_sub(1),
             _ => {}
         }

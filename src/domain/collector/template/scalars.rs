@@ -57,7 +57,9 @@ pub(super) fn find(text: &str) -> Result<Vec<Scalar>, usize> {
         let range = offset(span.start.index())..offset(span.end.index());
         let is_in_flow = open.last().is_some_and(|parent| parent.is_flow);
         let is_key = open.last().is_some_and(|parent| parent.is_map && parent.children % 2 == 0);
-        if let Some(parent) = open.last_mut().filter(|_| event.is_node()) {
+        if event.is_node()
+            && let Some(parent) = open.last_mut()
+        {
             parent.children += 1;
         }
         if let Some((value, style)) = event.scalar() {

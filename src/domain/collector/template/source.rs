@@ -29,7 +29,9 @@ impl<'a> Source<'a> {
         let unreadable = |line| Problem::Unreadable.at(Place { file: file.name.clone(), line });
         let scalars = files::is_checked_as_yaml(file).then(|| scalars::find(&text));
         let mut scalars = scalars.transpose().map_err(unreadable)?;
-        if let Some(scalars) = scalars.as_mut().filter(|_| rules != FileRules::First) {
+        if rules != FileRules::First
+            && let Some(scalars) = &mut scalars
+        {
             let needs = needs::of_file(file);
             for scalar in scalars.iter_mut().filter(|scalar| scalar.can_change_type(&text)) {
                 scalar.need = needs.get(&scalar.start).copied().flatten();

@@ -155,7 +155,10 @@ impl Located<'_> {
     fn follow(&self, path: &str) -> Option<Self> {
         const SEPARATORS: [char; 4] = ['.', ':', '[', ']'];
         let matching = self.children().filter_map(|(key, child)| {
-            let rest = path.strip_prefix(key.as_str()).filter(|_| !key.is_empty())?;
+            if key.is_empty() {
+                return None;
+            }
+            let rest = path.strip_prefix(key.as_str())?;
             (rest.is_empty() || rest.starts_with(SEPARATORS)).then_some((rest, child))
         });
         // A key may contain dots, so the longest one wins.

@@ -163,7 +163,8 @@ impl<'a> Trial<'a> {
 
 /// Removes the setting at a path of keys. Returns whether it existed.
 fn remove(node: &mut YamlNode, path: &[String]) -> bool {
-    let (YamlValue::Map(entries), [key, rest @ ..]) = (&mut node.value, path) else { return false };
+    let YamlValue::Map(entries) = &mut node.value else { return false };
+    let [key, rest @ ..] = path else { return false };
     let Some(index) = entries.iter().position(|(name, _)| name.text() == Some(key)) else { return false };
     if rest.is_empty() {
         entries.remove(index);

@@ -28,9 +28,11 @@ const SUBSTITUTES: [(char, char); 6] = [
 pub fn decode(file: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
     let decode_utf16 = |bytes: &[u8], to_unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes.as_chunks::<2>();
+        if !rest.is_empty() {
+            return None;
+        }
         let units: Vec<u16> = pairs.iter().copied().map(to_unit).collect();
-        let text = String::from_utf16(&units).ok();
-        text.filter(|_| rest.is_empty()).map(Cow::Owned)
+        String::from_utf16(&units).ok().map(Cow::Owned)
     };
     let text = match file {
         [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),

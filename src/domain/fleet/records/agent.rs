@@ -97,7 +97,7 @@ impl AgentRecord {
 
     /// Returns the health to show. An agent that has left has none, because its last report only says that it stops.
     pub fn shown_health(&self) -> Option<&Health> {
-        self.health.as_ref().filter(|_| !self.has_left())
+        if self.has_left() { None } else { self.health.as_ref() }
     }
 
     /// Returns the latest attempt to move the agent to another release.

@@ -241,7 +241,10 @@ impl AgentRecord {
         {
             source.add_to(&mut digest);
             digest.update([u8::from(overrides)]);
-            for label in source.labels.iter().filter(|_| has_values) {
+            if !has_values {
+                continue;
+            }
+            for label in &source.labels {
                 add_text(&mut digest, self.label(&label.key).flatten());
                 // Only a label that the agent cannot choose may decide where a secret goes.
                 digest.update([u8::from(has_secrets && self.has_server_label(&label.key))]);
@@ -286,7 +289,10 @@ impl AgentRecord {
     /// Returns the key of a label that the agent lacks, and that its files of a release need.
     pub fn missing_label<'a>(&self, release: &'a ReleaseRef) -> Option<&'a Arc<str>> {
         let recipe = release.recipe.as_deref()?;
-        let of_part = |part: &'a Part| self.lacks_for(&part.source).filter(|_| part.applies_to(self));
+        let of_part = |part: &'a Part| {
+            let key = self.lacks_for(&part.source)?;
+            part.applies_to(self).then_some(key)
+        };
         self.lacks_for(&recipe.base).or_else(|| recipe.parts.iter().find_map(of_part))
     }
 

@@ -98,7 +98,7 @@ impl Command for TakeSample {
         let own: Vec<_> = fleet.samples().filter(|sample| sample.group == group).collect();
         let is_temporary = |taps: &[Tap]| taps.iter().any(|tap| tap.shape != TapShape::Standing);
         let oldest = own.iter().filter(|sample| !sample.is_open).min_by_key(|sample| sample.opened_at);
-        let replaced = oldest.filter(|_| own.len() >= GROUP_SAMPLES_MAX).map(|sample| Arc::clone(&sample.id));
+        let replaced = if own.len() >= GROUP_SAMPLES_MAX { oldest.map(|sample| Arc::clone(&sample.id)) } else { None };
         if is_temporary(&taps) && own.iter().any(|sample| sample.is_open && is_temporary(&sample.taps)) {
             return Err(limit_reached("open samples with temporary taps in one group", 1));
         } else if let Some(replaced) = replaced {

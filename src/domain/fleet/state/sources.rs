@@ -138,7 +138,7 @@ impl Fleet {
         for (object, claim) in claims {
             let is_claimed =
                 *claim != Claim::Unlisted || stored.as_ref().is_some_and(|stored| self.is_owned_by(stored, object));
-            let digest = self.declared_digest(team.as_ref(), object).filter(|_| is_claimed);
+            let digest = if is_claimed { self.declared_digest(team.as_ref(), object) } else { None };
             teams.remove(object);
             teams.extend(digest.and_then(|_| Some((object.clone(), Arc::clone(self.declared(object)?.1?)))));
             match (claim, digest) {

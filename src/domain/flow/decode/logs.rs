@@ -92,7 +92,9 @@ fn component_prefix(scope: &Bytes) -> Result<String, DecodeError> {
     if scope.len() <= MAX_SCOPE_BYTES {
         for attribute in InstrumentationScope::decode(scope.clone())?.attributes {
             let KeyValue { key, value } = KeyValue::decode(attribute)?;
-            if let Some(id) = value.filter(|_| key == COMPONENT) {
+            if key == COMPONENT
+                && let Some(id) = value
+            {
                 return Ok(format!("[{}] ", String::from_utf8_lossy(&id.string_value)));
             }
         }

@@ -30,9 +30,8 @@ use crate::{
 pub fn decode_metrics(body: Bytes) -> Result<Option<Export>, DecodeError> {
     let mut builder = Builder::default();
     otlp::for_each(body, |metric: Metric, _| {
-        let (Some(meaning), Some(points)) = (meaning(&metric.name), metric.sum.or(metric.gauge)) else {
-            return Ok(());
-        };
+        let Some(meaning) = meaning(&metric.name) else { return Ok(()) };
+        let Some(points) = metric.sum.or(metric.gauge) else { return Ok(()) };
         let points = Points::decode(points)?;
         if points.aggregation_temporality != AGGREGATION_TEMPORALITY_DELTA {
             for point in points.data_points {
@@ -186,7 +185,10 @@ impl Builder {
             let [dropped, passed] = self.traces_decided.map(|traces| whole(traces as f64 * per_trace));
             readings.push(Reading { passed, dropped, ..Reading::new(Kind::Processor, Signal::Traces, TAIL_SAMPLER) });
         }
-        Some(Export { start: self.start.filter(|_| !self.has_invalid_count)?, readings, ..self.export })
+        if self.has_invalid_count {
+            return None;
+        }
+        Some(Export { start: self.start?, readings, ..self.export })
     }
 }
 
@@ -197,7 +199,8 @@ impl Partial {
             reading.dropped = self.incoming.saturating_sub(reading.passed + self.refused);
         } else if self.has_failed_translations {
             let discarded = reading.passed.saturating_sub(self.translated_series);
-            (reading.passed, reading.dropped) = (reading.passed - discarded, reading.dropped + discarded);
+            reading.passed -= discarded;
+            reading.dropped += discarded;
         }
         reading
     }

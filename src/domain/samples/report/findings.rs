@@ -32,7 +32,9 @@ static REPLACEMENT: LazyLock<Regex> = LazyLock::new(|| {
 
 pub(super) fn of(comparison: &Comparison, steps: &StepPairs<'_>, deliveries: &[Delivery<'_>]) -> Vec<ReplayFinding> {
     let mut findings = of_steps(&comparison.new, steps);
-    if let Some(old) = comparison.old.as_ref().filter(|_| !findings.is_empty()) {
+    if let Some(old) = &comparison.old
+        && !findings.is_empty()
+    {
         let earlier = of_steps(old, &step_pairs(old));
         findings.iter_mut().for_each(|new| new.known = earlier.iter().any(|old| old.text == new.text));
         // The failures come first. Their counts change with every step before them, but their statements do not.

@@ -74,7 +74,7 @@ impl Comparison {
             against: self.old.as_ref().map(|old| old.name.clone()),
             collector: self.collector.clone(),
             measure: MEASURE.to_owned(),
-            expected_drop: expected_drop(&exporters).filter(|_| self.old.is_some()),
+            expected_drop: if self.old.is_some() { expected_drop(&exporters) } else { None },
             exporters,
             pipelines: self.new.used_lanes().into_iter().map(|index| self.pipeline(index, &steps)).collect(),
             skipped,
@@ -89,7 +89,8 @@ impl Comparison {
     }
 
     fn deliveries(&self) -> Vec<Delivery<'_>> {
-        let (new, mut deliveries) = (self.new.exits(), Vec::new());
+        let new = self.new.exits();
+        let mut deliveries = Vec::new();
         let mut add = |exit, address, before: &[_], after: &[_]| {
             deliveries.push(Delivery { exit, address, pairs: matching::pairs(before, after, &self.varying) });
         };
@@ -111,7 +112,10 @@ impl Comparison {
                     && (is_connected || address.is_some() && *theirs == address)
             };
             let former = old.iter().map(|(other, (theirs, _))| (other, theirs)).find(is_former);
-            let key = former.filter(|_| !old.contains_key(exit)).map_or(exit, |(key, _)| key).clone();
+            let key = match former {
+                Some((key, _)) if !old.contains_key(exit) => key.clone(),
+                Some(_) | None => exit.clone(),
+            };
             let before = old.remove(&key);
             if before.is_some() || !self.new.plan.connectors.contains_key(id) {
                 add(exit.clone(), address.clone(), &before.unwrap_or_default().1, after);

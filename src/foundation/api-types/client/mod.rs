@@ -302,7 +302,8 @@ impl Client {
             Ok(body) => body,
             Err(error) => return error,
         };
-        match serde_json::from_slice::<ProblemBody>(&body).ok().filter(|_| is_json) {
+        let problem = if is_json { serde_json::from_slice::<ProblemBody>(&body).ok() } else { None };
+        match problem {
             None => self.unexpected(request, status, "it is not a JSON problem document"),
             Some(problem) if problem.code.is_empty() => self.unexpected(request, status, "it has no error code"),
             Some(problem) => CallError::Refused(Box::new(problem)),

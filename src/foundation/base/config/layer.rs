@@ -60,7 +60,9 @@ impl Layer {
             let unprefixed = name.strip_prefix("AMPORA_");
             // A double underscore separates the section from the key. A name without one sets no key.
             let Some(path) = unprefixed.or(Some(name)).filter(|path| path.contains("__")) else {
-                if let Some(suggestion) = spelling::suggest_variable(name).filter(|_| !value.is_empty()) {
+                if !value.is_empty()
+                    && let Some(suggestion) = spelling::suggest_variable(name)
+                {
                     layer.warnings.push(format!("environment variable {name} is ignored: did you mean {suggestion}?"));
                 }
                 continue;

@@ -137,7 +137,8 @@ pub(super) fn suggest_variable(name: &str) -> Option<String> {
         |key: &str| normalize(key.split_once('.').map_or(key, |(_, rest)| rest)) == normalized;
     let unique_match_without_section = || {
         let mut keys = key_names().filter(|key| matches_without_section(key));
-        keys.next().filter(|_| keys.next().is_none())
+        let first = keys.next()?;
+        if keys.next().is_none() { Some(first) } else { None }
     };
     let nearest_match = || {
         let candidates = (normalized.chars().count() >= VARIABLE_CHARS_MIN).then(key_names)?;

@@ -48,7 +48,8 @@ pub fn locate_admin(config: &Config, url: Option<&str>) -> TargetNode {
     let token_file = loopback_port.map(|_| admin_token_path(&config.node.data_dir));
     let is_local_node = url == format!("https://{}", connect_address(listener.address))
         || loopback_port == Some(listener.address.port());
-    TargetNode { url, token_file, certificate_file: listener.certificate_file.filter(|_| is_local_node) }
+    let certificate_file = if is_local_node { listener.certificate_file } else { None };
+    TargetNode { url, token_file, certificate_file }
 }
 
 /// The admin listener of the local node.

@@ -117,7 +117,8 @@ pub async fn extent(connection: &mut PooledConnection) -> Result<Option<(WallTim
     let Some(row) = rows.first() else {
         return Ok(None);
     };
-    let (oldest, newest): (Option<SystemTime>, Option<SystemTime>) = (get(row, 0)?, get(row, 1)?);
+    let oldest: Option<SystemTime> = get(row, 0)?;
+    let newest: Option<SystemTime> = get(row, 1)?;
     Ok(oldest.zip(newest).map(|(oldest, newest)| (days::to_wall_time(oldest), days::to_wall_time(newest))))
 }
 
@@ -178,5 +179,5 @@ pub async fn fleet_at(
         let items = items.into_iter().map(|(_, item)| item).collect();
         AgentSnapshot { agent, items }
     });
-    Ok((snapshots.collect(), last_agent.filter(|_| !is_last_page)))
+    Ok((snapshots.collect(), if is_last_page { None } else { last_agent }))
 }

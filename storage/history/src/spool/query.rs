@@ -22,7 +22,7 @@ impl Newest {
     /// Returns the position below which no item is needed, once there are more items than fit into a page.
     fn end(&self) -> Option<Position> {
         let is_full = self.items.len() > self.limit || self.bytes > PAGE_BYTES_MAX;
-        Some(self.items.last().filter(|_| is_full)?.position)
+        if is_full { self.items.last().map(|item| item.position) } else { None }
     }
 
     fn insert(&mut self, item: Item) {

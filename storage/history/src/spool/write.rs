@@ -34,9 +34,8 @@ impl Spool {
         let mut writer = self.writer.lock();
         let events: Vec<Numbered<'_>> =
             (writer.last_appended_seq + 1..).zip(events).map(|(seq, event)| (seq, event, document(event))).collect();
-        let (Some(first), Some(last)) = (events.first(), events.last()) else {
-            return Ok(());
-        };
+        let Some(first) = events.first() else { return Ok(()) };
+        let Some(last) = events.last() else { return Ok(()) };
         let (name, draft) = self.draft_with_room(&mut writer, first.0)?;
         draft.append(&events).inspect_err(|_| self.discard_unflushed(&mut writer))?;
         writer.last_appended_seq = last.0;

@@ -108,7 +108,10 @@ impl<'a> Checker<'a> {
     /// Checks a value and all values in it. The recursion is bounded, because no type of the table contains itself.
     fn check(&mut self, node: &'a YamlNode, type_name: &str) {
         let expected = TABLE.types.get(type_name).or_else(|| BY_HAND.get(type_name));
-        let Some(expected) = expected.filter(|_| is_known(node)) else { return };
+        let Some(expected) = expected else { return };
+        if !is_known(node) {
+            return;
+        }
         let inner = expected.of.as_deref().unwrap_or_default();
         match (&expected.kind, &node.value) {
             (SettingKind::List, YamlValue::List(items)) => items.iter().for_each(|item| self.check(item, inner)),

@@ -104,11 +104,14 @@ impl Checker<'_> {
     ) {
         let is_used = outline.is_used(kind, &id.text);
         let lacks = |name: &&str| is_absent(settings, name);
-        let required = REQUIRED.iter().chain(REQUIRED_IN_USE.iter().filter(|_| is_used));
+        let required_in_use = if is_used { REQUIRED_IN_USE.as_slice() } else { &[] };
+        let required = REQUIRED.iter().chain(required_in_use);
         let missing = required.filter(|(of, names)| *of == type_name && names.iter().all(lacks));
         let mut needs: Vec<_> = missing.map(|(_, names)| names.join(" or ")).collect();
-        let max_size = number(settings, "send_batch_max_size").filter(|_| type_name == "batchprocessor.Config");
-        if max_size.is_some_and(|max| max > 0.0 && max < BATCH_SIZE) && lacks(&"send_batch_size") {
+        if type_name == "batchprocessor.Config"
+            && number(settings, "send_batch_max_size").is_some_and(|max| max > 0.0 && max < BATCH_SIZE)
+            && lacks(&"send_batch_size")
+        {
             needs.push(format!("send_batch_size, whose default of {BATCH_SIZE} exceeds send_batch_max_size"));
         }
         if type_name == OTLP_HTTP && needs.is_empty() {
@@ -162,7 +165,9 @@ impl Relation {
 fn value<'a>(settings: &'a YamlNode, name: &str) -> Option<&'a YamlNode> {
     let is_on =
         |map: &YamlNode| map.get("enabled").is_none_or(|enabled| enabled.text().is_some_and(|text| text == "true"));
-    name.split("::").try_fold(settings, |map, key| map.get(key).filter(|_| is_on(map))).filter(|node| is_known(node))
+    name.split("::")
+        .try_fold(settings, |map, key| if is_on(map) { map.get(key) } else { None })
+        .filter(|node| is_known(node))
 }
 
 fn number(settings: &YamlNode, name: &str) -> Option<f64> {

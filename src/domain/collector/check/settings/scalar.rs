@@ -53,7 +53,10 @@ pub(super) fn quantity(node: &YamlNode) -> Option<f64> {
     let text = node.text()?;
     if Scalar::of(node) == Some(Scalar::Number) {
         let is_octal = text.len() > 1 && text.starts_with('0') && !text.contains('.');
-        return text.replace('_', "").parse().ok().filter(|_| !is_octal);
+        return if is_octal { None } else { text.replace('_', "").parse().ok() };
+    }
+    if !is_duration(text) || text.starts_with('-') {
+        return None;
     }
     let is_digit = |letter: char| letter.is_ascii_digit() || letter == '.';
     let amounts = text.split(|letter| !is_digit(letter)).filter(|amount| !amount.is_empty());
@@ -69,5 +72,5 @@ pub(super) fn quantity(node: &YamlNode) -> Option<f64> {
         };
         Some(amount.parse::<f64>().ok()? * factor)
     });
-    parts.sum::<Option<f64>>().filter(|_| is_duration(text) && !text.starts_with('-'))
+    parts.sum::<Option<f64>>()
 }

@@ -31,8 +31,9 @@ impl Fleet {
         if before.has_labels_of(agent) {
             return;
         }
-        let name =
-            |record: &AgentRecord| self.group_of(record).filter(|_| record.is_described()).map(|group| &group.name);
+        let name = |record: &AgentRecord| {
+            if record.is_described() { self.group_of(record).map(|group| &group.name) } else { None }
+        };
         if let Some(entered) =
             name(agent).filter(|entered| Some(*entered) != name(before) || before.team() != agent.team())
         {
@@ -68,7 +69,7 @@ impl Fleet {
         }
         self.follow_unknown_files(before, update, agent);
         // A node may die before it records an offer. The agent's answer then stands for the offer.
-        let answered = agent.config.reported().filter(|_| update.config.is_some());
+        let answered = if update.config.is_some() { agent.config.reported() } else { None };
         let offer = match update.sent_hash {
             Some(hash) => self.find_offer(before, agent, hash, true),
             None => answered.and_then(|hash| self.find_offer(before, agent, hash, false)),
@@ -129,7 +130,7 @@ impl Fleet {
     /// Compares the first report after a restore with the backup. An agent that has moved on since is held, unless the
     /// backup knows its release as that of the group or of the group's unfinished rollout.
     fn verify_after_restore(&self, now: FleetTime, before: &AgentRecord, agent: &mut AgentRecord) {
-        let entered = || self.group_of(agent).filter(|_| !before.is_described());
+        let entered = || if before.is_described() { None } else { self.group_of(agent) };
         if !agent.rollout_history.is_unverified && entered().is_none_or(|group| group.admission != Admission::Restored)
         {
             return;
@@ -238,9 +239,9 @@ impl Fleet {
         let rollback_target = rollback_target
             .or_else(|| self.rollback_target_of(agent))
             .filter(|rollback_target| *rollback_target != release);
-        let rollback_target =
-            rollback_target.or(attempt.and_then(|attempt| attempt.rollback_target).filter(|_| has_it));
-        let group = self.group_of(agent).filter(|_| basis != Basis::Kept).map(|group| Arc::clone(&group.name));
+        let earlier_target = if has_it { attempt.and_then(|attempt| attempt.rollback_target) } else { None };
+        let rollback_target = rollback_target.or(earlier_target);
+        let group = if basis == Basis::Kept { None } else { self.group_of(agent).map(|group| Arc::clone(&group.name)) };
         let rollout_history = Arc::make_mut(&mut agent.rollout_history);
         rollout_history.release = Some(release);
         if group.is_some() {
@@ -334,7 +335,7 @@ impl Fleet {
         let has_failed = update.config.is_some() && config.failed_hash == Some(hash);
         let may_recover = config.error.contains(APPLY_TIMEOUT) || *config.error == *STILL_UNHEALTHY;
         if has_failed && config.reported() == Some(hash) && may_recover {
-            attempt.timed_out_at = attempt.timed_out_at.or(Some(now)).filter(|_| is_unhealthy);
+            attempt.timed_out_at = if is_unhealthy { attempt.timed_out_at.or(Some(now)) } else { None };
         } else if has_failed {
             Self::fail(&mut attempt, agent, hash, Gate::Failed, now);
         } else if is_watched && Self::keeps_exiting(&attempt, agent) {
@@ -357,8 +358,10 @@ impl Fleet {
     ) {
         let has_failed = |agent: &AgentRecord| agent.attempt().is_some_and(|attempt| attempt.failure.is_some());
         let is_new_failure = has_failed(&agent) && !has_failed(before);
-        let watching =
-            || self.watching_rollout(&agent).or_else(|| self.watching_rollout(before).filter(|_| is_new_failure));
+        let watching = || match self.watching_rollout(&agent) {
+            None if is_new_failure => self.watching_rollout(before),
+            id => id,
+        };
         if before.rollout_history != agent.rollout_history
             && let Some(id) = watching()
         {

@@ -118,7 +118,8 @@ impl Fleet {
             bad_health.expects_restart &= was == HEALTHY;
             bad_health.past_ms = if bad_health.has_worked || is_bridge { bad_health.past_ms } else { 0 };
             bad_health.illness_before.take_if(|illness| !illness.names_components());
-            (bad_health.precedes_offer, bad_health.has_worked) = (false, bad_health.has_worked || is_confirmed);
+            bad_health.precedes_offer = false;
+            bad_health.has_worked |= is_confirmed;
         }
     }
 
@@ -144,7 +145,10 @@ impl Fleet {
             return;
         };
         let condition = self.counted_condition(agent, &stored);
-        let mut timed = BadHealth { since: stored.since.filter(|_| self.session_valid(agent)), ..stored };
+        let mut timed = stored;
+        if timed.since.is_some() && !self.session_valid(agent) {
+            timed.since = None;
+        }
         self.stop_clock(&mut timed, now, condition);
         if is_connecting && self.watching_rollout(agent).is_some() {
             let is_bridge = agent.description.is_bridge();
@@ -193,7 +197,7 @@ impl Fleet {
 
     /// Records a failure with the most specific reason that is known, unless the attempt has one already.
     pub(super) fn fail(attempt: &mut Attempt, agent: &AgentRecord, hash: ConfigHash, gate: Gate, now: FleetTime) {
-        let reported = Some(&agent.config.error).filter(|_| gate == Gate::Failed);
+        let reported = if gate == Gate::Failed { Some(&agent.config.error) } else { None };
         let health = agent.health.iter().filter(|health| !health.healthy);
         let mut texts = reported.into_iter().chain(health.flat_map(|health| [&health.last_error, &health.status]));
         let explained = if gate == Gate::Unhealthy { agent.health.as_ref() } else { None };

@@ -135,7 +135,7 @@ impl Fleet {
         let under_way = open.filter(|open| open.is_under_way());
         let of_rollout = under_way.map(|open| self.release_of_rollout(group, open, agent));
         let is_coming = matches!(of_rollout, Some(Err(Reason::Waiting | Reason::Held)));
-        let coming = under_way.filter(|_| is_coming).map(|open| open.id);
+        let coming = if is_coming { under_way.map(|open| open.id) } else { None };
         let given = match of_rollout {
             Some(Ok(given)) => Ok(given),
             // 4. A restarted bridge waits for it. The settled release would delete the collectors that it has added.
@@ -145,7 +145,8 @@ impl Fleet {
         };
 
         // A gate has paused the settled release, so members that do not have it yet get the last finished one.
-        let during_pause = open.filter(|_| given.is_ok()).and_then(|open| self.release_during_pause(open, agent));
+        let during_pause =
+            if given.is_ok() { open.and_then(|open| self.release_during_pause(open, agent)) } else { None };
         if let Some(from) = during_pause.filter(|from| self.stop_for(group, agent, from.id).is_none()) {
             let reason = self.assigned_quarantine(group).map_or(Reason::Waiting, |_| Reason::Quarantined);
             return keep(Some(from), reason, open.map(|open| open.id));
@@ -213,7 +214,10 @@ impl Fleet {
 
     /// Returns the release that a rollout replaces, if a gate has paused its watch and the agent is new or still runs it.
     fn release_during_pause<'a>(&self, open: &'a Rollout, agent: &AgentRecord) -> Option<&'a ReleaseRef> {
-        let from = open.from.as_ref().filter(|_| open.settled_at.is_some() && open.gate.is_some())?;
+        let from = open.from.as_ref()?;
+        if open.settled_at.is_none() || open.gate.is_none() {
+            return None;
+        }
         let lacks_it = agent.rollout_history.release.map_or_else(|| !agent.runs(&open.to), |id| id == from.id);
         let has_tried = agent.attempt().is_some_and(|attempt| open.has_made(attempt));
         let is_due = from.id != open.to.id && lacks_it && !has_tried;

@@ -78,7 +78,10 @@ impl Fleet {
 
     /// Returns a record without a description that stands for a forgotten agent, and the labels in it that are granted.
     pub(in crate::state) fn recall(&self, uid: InstanceUid) -> Option<(AgentRecord, &Labels)> {
-        let row = self.forgotten_agent(uid).filter(|_| self.agent(uid).is_none())?;
+        let row = self.forgotten_agent(uid)?;
+        if self.agent(uid).is_some() {
+            return None;
+        }
         let granted = if self.account_of(uid).is_some() { self.granted_labels(uid) } else { &row.granted };
         let mut record = self.new_record(uid, NodeId(0), WallTime::ZERO);
         let labels = &mut Arc::make_mut(&mut record.profile).server_labels;

@@ -92,11 +92,14 @@ impl Fleet {
 
     /// Returns the objection to any other label of an agent, if new selectors wait for the approval of its group.
     pub(super) fn objection_to_any_label(&self, old: &AgentRecord, new: &AgentRecord) -> Option<Objection> {
-        let group = self.group_of(old).filter(|_| old.profile.server_labels != new.profile.server_labels)?;
+        let group = self.group_of(old)?;
+        if old.profile.server_labels == new.profile.server_labels {
+            return None;
+        }
         let mut undecided = self.change_requests.values().filter(|request| request.decision.is_none());
         let is_awaited =
             undecided.any(|request| request.premises.alters_membership && request.groups.contains(&group.name));
-        objection(group, ObjectionCause::Members).filter(|_| is_awaited)
+        if is_awaited { objection(group, ObjectionCause::Members) } else { None }
     }
 
     /// Returns the objections of the groups from which the labels could take an agent, or in which they could alter its
@@ -186,7 +189,7 @@ impl Fleet {
                 let mut releases = self.releases_open_to(group, old);
                 let alters_files = releases.any(|release| old.hash_of(release) != new.hash_of(release))
                     || group.temporary.iter().any(alters_part);
-                Vec::from_iter(objection(group, ObjectionCause::Labels).filter(|_| alters_files))
+                if alters_files { Vec::from_iter(objection(group, ObjectionCause::Labels)) } else { Vec::new() }
             }
             _ => groups.into_iter().flatten().filter_map(|group| objection(group, ObjectionCause::Members)).collect(),
         }

@@ -147,7 +147,9 @@ impl Fleet {
     pub(super) fn sweep_requests(&mut self, cx: &mut Context<'_>) -> Removal {
         let mut count = self.close_lapsed_requests(cx);
         // A row can be large, and the store removes the rows of an entry in one batch.
-        if let Some(old) = self.old_request(cx.deadline_time).filter(|_| cx.rows_left() > 0) {
+        if let Some(old) = self.old_request(cx.deadline_time)
+            && cx.rows_left() > 0
+        {
             self.change_requests.remove(cx, &old);
             count += 1;
         }

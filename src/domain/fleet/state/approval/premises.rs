@@ -110,7 +110,7 @@ impl Fleet {
             owners.extend(secrets.iter().filter_map(|key| fleet.secrets.get(key)).map(|secret| secret.team.as_ref()));
             owners.extend(agents.iter().filter_map(|uid| fleet.agent(*uid)).map(|agent| agent.team()));
         }
-        owners.pop_first().flatten().filter(|_| owners.is_empty()).cloned()
+        if owners.len() == 1 { owners.pop_first().flatten().cloned() } else { None }
     }
 
     /// Returns the digest of the objects that `premises` name, for a request of `team`. The fleet must not be narrowed.

@@ -110,12 +110,15 @@ impl Fleet {
         let old =
             self.secret_values().filter(|value| value.is_of(team, name) && Some(value.id) != kept && !value.is_revoked);
         let old: Vec<_> = old.map(|value| value.id).collect();
+        if old.is_empty() {
+            return 0;
+        }
         for id in &old {
             if let Some(value) = self.secret_values.get_mut(cx, id) {
                 value.is_revoked = true;
             }
         }
-        for group in self.groups_using(team, name).filter(|_| !old.is_empty()) {
+        for group in self.groups_using(team, name) {
             cx.effect(Effect::GroupChanged { name: Arc::clone(&group.name) });
         }
         old.len()

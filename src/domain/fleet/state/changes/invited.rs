@@ -21,8 +21,10 @@ impl Fleet {
         };
         let not_granted = || RegionRejection::UnknownInvitation(Arc::clone(name));
         let invitation = self.regions.invitations.get(name).filter(|invitation| invitation.grant == Grant::Rollouts);
-        let invitation =
-            invitation.filter(|_| change.now.is_none() && change.emergency.is_none()).ok_or_else(not_granted)?;
+        let invitation = invitation.ok_or_else(not_granted)?;
+        if change.now.is_some() || change.emergency.is_some() {
+            return Err(not_granted().into());
+        }
         let mut touched = change.replaces.clone();
         for edit in edits {
             if let Edit::Steer { rollout, command } = edit {

@@ -120,8 +120,11 @@ impl Fleet {
         let is_revoked = |release: &&ReleaseRef| {
             secrets.iter().filter_map(|secret| release.secret(secret)).any(|id| !self.may_offer_value(id))
         };
-        let open = self.open_rollout(&group.name).filter(|open| open.is_under_way());
-        let Some(settled) = group.settled.as_ref().filter(is_revoked).filter(|_| open.is_some()) else {
+        let is_under_way = self.open_rollout(&group.name).is_some_and(|open| open.is_under_way());
+        if !is_under_way {
+            return Ok(());
+        }
+        let Some(settled) = group.settled.as_ref().filter(is_revoked) else {
             return Ok(());
         };
         if let Some(open) = self.unrelated_rollout(session, group, renew)

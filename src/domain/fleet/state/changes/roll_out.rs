@@ -99,7 +99,10 @@ impl Fleet {
         }
         // A rename does not give the teams a release that was stopped for them.
         let renamed = situation.intent.renames.as_ref().filter(|old| !self.stopped_teams(old).is_empty());
-        if let Some(old) = renamed.filter(|_| group.rollout.is_none() && situation.under_way().is_none()) {
+        if let Some(old) = renamed
+            && group.rollout.is_none()
+            && situation.under_way().is_none()
+        {
             group.rollout = old.rollout;
             self.put_group_record(cx, group.clone());
         }

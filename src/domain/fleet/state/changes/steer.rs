@@ -149,7 +149,9 @@ impl Fleet {
             (Some(stage), _) if is_in_stage => stage.state = StageState::Closed { closed_at: cx.wall_time },
             (None, RolloutPlan::Staged(plan)) if plan.start_at.is_some() => {
                 Arc::make_mut(plan).start_at = None;
-                rollout.held_until.take_if(|_| plan.window.is_none());
+                if plan.window.is_none() {
+                    rollout.held_until = None;
+                }
             }
             _ => return Ok(()),
         }

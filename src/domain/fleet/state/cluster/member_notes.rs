@@ -35,9 +35,9 @@ impl Fleet {
 
     /// Records the removal of a node.
     pub(in crate::state) fn record_node_removal(&mut self, cx: &mut Context<'_>, node: NodeId) {
-        let key = self.peer(node).map(|peer| peer.key);
         let is_listed = self.cluster_head.removed.binary_search(&node).is_ok();
-        let Some(key) = key.filter(|_| is_listed) else {
+        let key = if is_listed { self.peer(node).map(|peer| peer.key) } else { None };
+        let Some(key) = key else {
             self.member_notes.remove(cx, &node);
             return;
         };

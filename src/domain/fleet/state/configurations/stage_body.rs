@@ -56,10 +56,10 @@ impl Command for StageBody {
             return Ok(());
         }
         let size = body.size as usize + self.bytes.len();
-        body.size = u32::try_from(size)
-            .ok()
-            .filter(|_| size <= BODY_BYTES_MAX)
-            .ok_or_else(|| Rejection::TooLarge("body".into()))?;
+        body.size = match u32::try_from(size) {
+            Ok(stored_size) if size <= BODY_BYTES_MAX => stored_size,
+            Ok(_) | Err(_) => return Err(Rejection::TooLarge("body".into())),
+        };
         body.present |= part_bit;
         fleet.put_body(cx, self.hash, body);
         fleet.body_parts.put(cx, (self.hash, self.part), self.bytes.clone());

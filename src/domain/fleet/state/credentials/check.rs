@@ -119,7 +119,10 @@ impl Fleet {
         grant: &'a RuleGrant,
     ) -> &'a [(Arc<str>, Arc<str>)] {
         let stored = self.credentials.get(&agent).filter(|stored| self.is_backed(stored));
-        stored.filter(|_| self.would_need_approval(agent, &grant.labels)).map_or(&grant.labels, |stored| &stored.labels)
+        match stored {
+            Some(stored) if self.would_need_approval(agent, &grant.labels) => &stored.labels,
+            Some(_) | None => &grant.labels,
+        }
     }
 
     fn check_proof(&self, credential: &Credential, proof: &Proof) -> Result<Standing, EnrollmentRefusal> {

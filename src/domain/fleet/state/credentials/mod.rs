@@ -144,7 +144,9 @@ impl Derived {
     }
 
     fn count_credential(&mut self, credential: &Credential, change: i32) {
-        if let Some(token) = credential.source.token().filter(|_| credential.revoked_at.is_none()) {
+        if let Some(token) = credential.source.token()
+            && credential.revoked_at.is_none()
+        {
             add_to(&mut self.credentialed_count, token, change);
         }
     }

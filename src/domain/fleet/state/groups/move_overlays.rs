@@ -62,11 +62,14 @@ impl Command for MoveOverlays {
 impl Fleet {
     /// Returns the temporary parts that an agent should have: those of its group that apply to it, each once.
     pub fn due_parts<'a>(&'a self, agent: &AgentRecord) -> Vec<&'a Arc<TemporaryPart>> {
+        if !agent.accepts_config() {
+            return Vec::new();
+        }
         let mut due: Vec<&Arc<TemporaryPart>> = Vec::new();
         let group = self
             .group_of(agent)
             .filter(|group| group.assigned.as_ref().is_some_and(|assigned| agent.has_kind_for(assigned)));
-        for temporary in group.filter(|_| agent.accepts_config()).into_iter().flat_map(|group| &group.temporary) {
+        for temporary in group.into_iter().flat_map(|group| &group.temporary) {
             let is_new =
                 due.len() < OVERLAY_PARTS_MAX && due.iter().all(|other| !other.part.adds_same_as(&temporary.part));
             if is_new && temporary.part.applies_to(agent) && agent.lacks_for(&temporary.part.source).is_none() {

@@ -99,7 +99,10 @@ impl Fleet {
         earlier: Option<&Release>,
     ) -> Option<Revision> {
         let is_new = self.revision_of(group, reference.id).is_none() || mutants::is_active(Mutant::ReleaseRenumbered);
-        let release = self.release_under_own_name(reference).filter(|_| is_new)?;
+        if !is_new {
+            return None;
+        }
+        let release = self.release_under_own_name(reference)?;
         Some(Revision {
             group: Arc::clone(group),
             number: self.revisions(group).last().map_or(1, |newest| newest.number.saturating_add(1)),

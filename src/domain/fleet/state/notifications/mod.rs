@@ -106,7 +106,9 @@ impl Fleet {
         self.outbox.set(cx, Outbox { last: seq, ..Outbox::clone(&self.outbox) });
         self.notices.put(cx, seq, notice);
         let oldest = self.notices.values().next().map(|oldest| oldest.seq);
-        if let Some(oldest) = oldest.filter(|_| self.notices.len() > NOTICES_MAX) {
+        if let Some(oldest) = oldest
+            && self.notices.len() > NOTICES_MAX
+        {
             self.drop_notice(cx, oldest);
         }
     }

@@ -41,7 +41,8 @@ impl Command for PutNotification {
         let team = fleet.owner_of_new(cx, settings.team.as_ref())?;
         let settings = &NotificationSettings { team, ..settings.clone() };
         let is_usable = |group: &Arc<Group>| settings.team.is_none() || settings.team == group.team;
-        let new_group = settings.group.as_ref().filter(|_| before.is_none_or(|before| before.group != settings.group));
+        let keeps_group = before.is_some_and(|before| before.group == settings.group);
+        let new_group = if keeps_group { None } else { settings.group.as_ref() };
         if encoded_bytes(settings) > NOTIFICATION_BYTES_MAX {
             return Err(Rejection::TooLarge("notification".into()));
         } else if stored.as_ref().map(|stored| stored.revision) != *replaces

@@ -35,7 +35,8 @@ impl Command for PutRoleBinding {
             return Err(limit_reached("role bindings", ROLE_BINDINGS_MAX));
         }
         // The record of a move shows the binding in both teams, so neither may see it.
-        let team = binding.team.as_ref().filter(|_| stored.is_none_or(|stored| stored.team == binding.team));
+        let is_move = stored.is_some_and(|stored| stored.team != binding.team);
+        let team = if is_move { None } else { binding.team.as_ref() };
         cx.audit_in(team, AuditAction::RoleBindingPut, &binding.name, Json::or_null(stored), Json::from(binding));
         fleet.role_bindings.put(cx, Arc::clone(&binding.name), binding.clone());
         Ok(())

@@ -110,7 +110,9 @@ impl Fleet {
         for invitation in std::mem::take(&mut regions.invitations).values() {
             self.cancel_invited_rollouts(cx, invitation);
         }
-        regions.name.take_if(|_| regions.added.is_empty());
+        if regions.added.is_empty() {
+            regions.name = None;
+        }
         self.regions.set(cx, regions);
     }
 }

@@ -16,7 +16,7 @@ impl Fleet {
     /// Returns how long a disconnected agent is kept: as long as its token or rule says, or else `bare_after_ms` if it
     /// has neither labels nor a configuration, or else `after_ms`.
     pub fn retention_ms(&self, agent: &AgentRecord, after_ms: u64, bare_after_ms: u64) -> u64 {
-        let own_ms = self.own_retention_ms(agent).filter(|_| after_ms != Retention::MAKE_ROOM);
+        let own_ms = if after_ms == Retention::MAKE_ROOM { None } else { self.own_retention_ms(agent) };
         let Some(own_ms) = own_ms else { return if is_bare(agent) { bare_after_ms } else { after_ms } };
         // A gate compares with the past that was known at the start of its rollout, so that past must not shrink.
         if self.rollout_counting(agent, own_ms).is_some() { own_ms.max(after_ms) } else { own_ms }
@@ -56,7 +56,8 @@ impl Fleet {
             if cx.rows_left() == 0 {
                 return Ok(Removal { count, more: true });
             }
-            let Some(released) = agent.released().filter(|_| agent.session.is_none()) else {
+            let released = if agent.session.is_none() { agent.released() } else { None };
+            let Some(released) = released else {
                 // The owner died without releasing the session. The retention period starts now.
                 self.mark_disconnected(cx, &agent);
                 continue;

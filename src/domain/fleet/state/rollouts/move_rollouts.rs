@@ -135,9 +135,10 @@ impl Command for MoveRollouts {
                 .rollout(rollout_move.rollout)
                 .filter(|stored| stored.is_open() && stored.revision == rollout_move.revision);
             let agent_rows = if let Some(Step::MarkFailed(agents)) = &rollout_move.step { agents.len() } else { 0 };
-            let Some(stored) = stored.filter(|_| cx.rows_left() >= ROWS_PER_STEP + agent_rows).cloned() else {
+            let Some(stored) = stored.cloned() else { continue };
+            if cx.rows_left() < ROWS_PER_STEP + agent_rows {
                 continue;
-            };
+            }
             let rollout = Rollout { progress: rollout_move.progress.clone(), ..(*stored).clone() };
             if rollout != *stored {
                 cx.effect(Effect::RolloutChanged { rollout: rollout.id });
@@ -223,8 +224,11 @@ impl Fleet {
         let detail = if counts.stranded > 0 { ("stranded", counts.stranded) } else { ("confirmed", counts.confirmed) };
         self.record_rollout_event(cx, action, &rollout, (detail.0, Json::from(detail.1)));
         // The notice of a success must not hide the teams that were left out.
-        let left_out = rollout.teams_left_out().filter(|_| state == RolloutState::Succeeded);
-        let reason = left_out.map(StoppedTeam::sentence).reduce(|all, next| format!("{all}; {next}"));
+        let reason = if state == RolloutState::Succeeded {
+            rollout.teams_left_out().map(StoppedTeam::sentence).reduce(|all, next| format!("{all}; {next}"))
+        } else {
+            None
+        };
         let reason = reason.unwrap_or_else(|| rollout.reason.to_string());
         self.set_rollout_state(cx, rollout, state, &reason);
     }
@@ -311,7 +315,8 @@ fn open_stage(cx: &Context<'_>, rollout: &mut Rollout, stage: OpenedStage) {
         && let [first, second] = &mut rollout.stages[..]
     {
         first.named = sorted(first.named.iter().chain(&second.named).take(STAGE_NAMED_MAX));
-        (first.threshold, first.size) = (second.threshold, first.size.saturating_add(second.size));
+        first.threshold = second.threshold;
+        first.size = first.size.saturating_add(second.size);
         rollout.stages.pop();
     }
     let threshold = rollout.stages.last().map_or(0, |last| last.threshold).max(stage.threshold);

@@ -263,9 +263,8 @@ impl Fleet {
 
     /// Returns `true` if the agent never had a configuration, and all its server labels come from its enrollment token.
     fn is_unmanaged(&self, agent: InstanceUid) -> bool {
-        let (Some(record), Some(binding)) = (self.agent_record(agent), self.enrollments.get(&agent)) else {
-            return false;
-        };
+        let Some(record) = self.agent_record(agent) else { return false };
+        let Some(binding) = self.enrollments.get(&agent) else { return false };
         let mut labels = record.profile.server_labels.iter();
         labels.all(|label| binding.labels.contains(label)) && never_configured(record)
     }
@@ -274,7 +273,7 @@ impl Fleet {
     fn evict_agent(&mut self, cx: &mut Context<'_>, uid: InstanceUid) -> bool {
         let session = self.agent_record(uid).and_then(|agent| self.valid_session(agent));
         let is_removed = self.forget(cx, uid);
-        if let Some(session) = session.filter(|_| is_removed) {
+        if is_removed && let Some(session) = session {
             cx.effect(Effect::SessionMoved { uid, from: session.node, fence: session.fence });
         }
         is_removed

@@ -29,9 +29,10 @@ impl Command for SweepTokens {
         for _ in 0..limit {
             let due = first(&fleet.derived.token_expiry).filter(|(at, _)| *at <= cx.deadline_time);
             let token = due.and_then(|(_, id)| fleet.tokens.get(&id).cloned());
-            let Some(token) = token.filter(|_| cx.rows_left() >= TOKEN_ROWS) else {
+            let Some(token) = token else { break };
+            if cx.rows_left() < TOKEN_ROWS {
                 break;
-            };
+            }
             fleet.remove_token(cx, &token);
         }
         fleet.sweep_orphans(cx, limit);

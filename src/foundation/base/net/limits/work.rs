@@ -55,7 +55,10 @@ impl SharedWork {
 
     /// Returns the microseconds by which the team exceeds its burst. An excess above the longest pause is forgiven.
     fn add(&self, quota_key: &QuotaKey, bytes: usize, now: BootTime, can_wait: bool) -> u64 {
-        let Some(team) = quota_key.team().filter(|_| self.is_contested()) else { return 0 };
+        let Some(team) = quota_key.team() else { return 0 };
+        if !self.is_contested() {
+            return 0;
+        }
         let cost = (bytes * self.teams.count().min(PARTS_MAX)).div_ceil(BYTES_PER_MICROSECOND * self.processors);
         let now = now.as_ms().saturating_mul(1000);
         let mut busy_until = self.busy_until.lock();

@@ -55,7 +55,7 @@ impl Fleet {
         self.note_return(cx.fleet_time, &mut agent);
         agent.session = Some(SessionRecord { node: owner.node, epoch: owner.epoch, fence, transport });
         agent.released = None;
-        let first_report = first_report.filter(|_| !agent.is_described());
+        let first_report = if agent.is_described() { None } else { first_report };
         let updated = first_report.and_then(|report| Some((report, with_report(&agent, owner, report, cx.wall_time)?)));
         if let Some((report, mut updated)) = updated {
             self.update_rollout_state(cx.fleet_time, &agent, report, &mut updated);

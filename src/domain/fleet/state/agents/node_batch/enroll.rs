@@ -59,7 +59,8 @@ impl Fleet {
                 self.put_credential(cx, credential);
             }
             (None, Some(token)) => {
-                let (token, labels) = (Arc::clone(&token.id), token.labels.clone());
+                let labels = token.labels.clone();
+                let token = Arc::clone(&token.id);
                 self.put_enrollment(cx, Enrollment { agent, token, labels, enrolled_at: cx.wall_time });
             }
             (Some(_), _) | (None, None) => {}
