@@ -337,7 +337,7 @@ impl Session {
 
     /// The connection of the newest message, if it is open and the agent has not sent a disconnect message on it.
     pub fn connection(&self) -> Option<ConnectionKey> {
-        self.connection.filter(|_| self.is_attached)
+        if self.is_attached { self.connection } else { None }
     }
 
     /// Returns `true` if no instruction is queued or awaits its result.
@@ -435,7 +435,7 @@ impl Session {
     /// Returns `true` while offers wait for a restart that is queued or under way.
     fn awaits_restart(&self, now: BootTime) -> bool {
         let queue = self.instructions.as_ref();
-        queue.is_some_and(|it| it.has_restarts() || it.restarting_until().is_some_and(|until| now < until))
+        queue.is_some_and(|queue| queue.has_restarts() || queue.restarting_until().is_some_and(|until| now < until))
     }
 
     fn next_restart(&mut self, uid: &Bytes, now: BootTime) -> Option<Outgoing> {

@@ -169,7 +169,7 @@ impl OfferState {
     }
 
     fn set_reported(&mut self, bytes: &[u8]) {
-        let known = [self.desired.as_ref(), self.offered.as_ref().map(|it| &it.hash), self.reported.as_ref()];
+        let known = [self.desired.as_ref(), self.offered.as_ref().map(|offer| &offer.hash), self.reported.as_ref()];
         let equal = known.into_iter().flatten().find(|hash| hash[..] == *bytes).cloned();
         self.reported = equal.or_else(|| bytes.try_into().ok().map(Arc::new));
         self.reported_foreign = self.reported.is_none() && !bytes.is_empty();
@@ -219,7 +219,9 @@ impl OfferState {
         self.reported_applying = state == wire::RemoteConfigStatuses::Applying;
         self.was_interrupted =
             std::mem::take(&mut self.has_restarted) && self.reported_applying && applying_hash.is_some();
-        self.offered.take_if(|_| self.was_interrupted);
+        if self.was_interrupted {
+            self.offered = None;
+        }
         self.set_reported(&status.last_remote_config_hash);
         self.reported_failed = state == wire::RemoteConfigStatuses::Failed;
         let applied = state == wire::RemoteConfigStatuses::Applied;
@@ -307,7 +309,9 @@ impl OfferState {
     /// configuration.
     pub(super) fn process_restarted(&mut self, recipient: Recipient) {
         self.has_restarted = true;
-        self.offered.take_if(|_| !recipient.reports_status());
+        if !recipient.reports_status() {
+            self.offered = None;
+        }
         if let Some(offered) = &mut self.offered {
             offered.restarted = true;
         }

@@ -117,13 +117,14 @@ impl Session {
             state.agent_forgot();
         }
         let reports_logs = self.capabilities & agent::REPORTS_OWN_LOGS != 0;
-        let to = state.desired.map(|it| OwnTelemetry { has_logs: it.has_logs && reports_logs, ..it });
+        let to = state.desired.map(|desired| OwnTelemetry { has_logs: desired.has_logs && reports_logs, ..desired });
         if to == state.offered && state.progress != Progress::InDoubt {
             return None;
         }
         let is_switch = to.is_some() != state.has_written_offer || to.is_some() != state.offered.is_some();
         state.offered = to;
         state.progress = Progress::Taken;
-        Some(TelemetryChange { to, kept_hash: self.offers.delivered().filter(|_| is_switch && !has_offer) })
+        let kept_hash = if is_switch && !has_offer { self.offers.delivered() } else { None };
+        Some(TelemetryChange { to, kept_hash })
     }
 }

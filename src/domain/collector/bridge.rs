@@ -35,8 +35,8 @@ pub fn is_resource_name(name: &str) -> bool {
         !label.is_empty() && label.bytes().all(is_allowed)
     };
     let has_extension = name.rsplit_once('.').is_some_and(|(_, last)| matches!(last, "yaml" | "yml" | "json"));
-    let parts = name.split_once('/').filter(|_| !has_extension);
-    parts.is_some_and(|(namespace, name)| is_label(namespace) && name.split('.').all(is_label))
+    let parts = name.split_once('/');
+    !has_extension && parts.is_some_and(|(namespace, name)| is_label(namespace) && name.split('.').all(is_label))
 }
 
 /// Returns whether a file is a resource that the bridge may change and delete.
@@ -48,7 +48,7 @@ pub fn is_managed(body: &[u8]) -> bool {
 fn has_managed_labels(root: &YamlNode) -> bool {
     let label = |key| root.at(&["metadata", "labels", key]);
     let is_reporting =
-        label(REPORTING_LABEL).and_then(YamlNode::text).is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        label(REPORTING_LABEL).and_then(YamlNode::text).is_some_and(|text| text.eq_ignore_ascii_case("true"));
     label(MANAGED_LABEL).is_some() && !is_reporting
 }
 
@@ -83,11 +83,12 @@ pub(crate) fn check(files: &Files) -> Option<CheckReport> {
 fn check_resource(file: &File, root: Option<&YamlNode>) -> Vec<Finding> {
     let error = |path: &[&str], message: &str| {
         let start = SourceRange::point(0, 1, 1);
+        let node = if path.is_empty() { None } else { root.and_then(|root| root.at(path)) };
         Finding {
             severity: Severity::Error,
             rule: "invalid_resource",
             message: message.to_owned(),
-            location: root.filter(|_| !path.is_empty()).and_then(|root| root.at(path)).map_or(start, |it| it.location),
+            location: node.map_or(start, |node| node.location),
             path: path.join("::"),
         }
     };

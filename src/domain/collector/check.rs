@@ -187,7 +187,10 @@ fn read_merged(files: &[SourceFile<'_>], findings: &mut Findings) -> Option<Yaml
             (Some(root), None) => merged = Some(root),
         }
     }
-    merged.or_else(|| (!has_foreign_file).then(empty_root)).filter(|_| !has_unread_file)
+    if has_unread_file {
+        return None;
+    }
+    merged.or_else(|| (!has_foreign_file).then(empty_root))
 }
 
 /// Parses a file, and reports problems of its syntax and its secrets.
@@ -200,7 +203,9 @@ fn read_file(body: &[u8], file: usize, findings: &mut Findings) -> Option<YamlNo
         }
     };
     let text = yaml::decode_text(body).ok()?;
-    if let Some(line) = ignored_line(&text).filter(|_| summary.has_more_documents) {
+    if summary.has_more_documents
+        && let Some(line) = ignored_line(&text)
+    {
         let message = "collectors read the first document only and ignore the rest";
         findings.warning("ignored_document", SourceRange::point(file, line, 1), &[], message);
     }
@@ -262,7 +267,7 @@ fn check_merged(root: &YamlNode, findings: &mut Findings) -> CheckReport {
 /// Finds the first `${ampora:…}` that no value can fill. A syntax error is left to the other rules.
 pub(crate) fn unfillable_reference(files: &Files) -> Option<Finding> {
     let error = Template::new(files, FileRules::First).err();
-    let ValueError { place, problem } = error.filter(|it| it.problem != Problem::Unreadable)?;
+    let ValueError { place, problem } = error.filter(|error| error.problem != Problem::Unreadable)?;
     Some(Finding {
         severity: Severity::Error,
         rule: "invalid_reference",
@@ -297,8 +302,10 @@ fn undefined(
     rule: &'static str,
     complain: impl Fn(&str) -> Option<String>,
 ) -> impl Iterator<Item = Finding> {
-    template::references(files).into_iter().filter(move |it| it.kind == kind && !it.has_default).filter_map(
-        move |Reference { name, place, columns, .. }| {
+    template::references(files)
+        .into_iter()
+        .filter(move |reference| reference.kind == kind && !reference.has_default)
+        .filter_map(move |Reference { name, place, columns, .. }| {
             let file = files.iter().position(|file| file.name == place.file).unwrap_or_default();
             Some(Finding {
                 severity: Severity::Warning,
@@ -310,8 +317,7 @@ fn undefined(
                 },
                 path: String::new(),
             })
-        },
-    )
+        })
 }
 
 /// Returns the types of all defined components. Collectors reject an unknown type even if no pipeline uses the

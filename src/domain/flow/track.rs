@@ -181,7 +181,7 @@ impl Track {
     }
 
     fn fresh(&self, now: WallTime) -> Option<Window<'_>> {
-        Window::current(&self.process, &self.wiring).filter(|_| self.stale_at().is_some_and(|stale_at| now < stale_at))
+        if now < self.stale_at()? { Window::current(&self.process, &self.wiring) } else { None }
     }
 
     /// Returns the current rates of the receivers; `None` if no rate is known yet, or the track is stale.
@@ -244,7 +244,7 @@ impl Track {
             let earlier = self.earlier.as_ref().filter(|earlier| earlier.began < offered);
             earlier.filter(|earlier| was_reporting(earlier.ended)).map(|earlier| earlier.past.clone())
         } else {
-            let proven = self.earlier.as_ref().filter(|_| !self.is_proven).map(|earlier| earlier.past.clone());
+            let proven = if self.is_proven { None } else { self.earlier.as_ref().map(|earlier| earlier.past.clone()) };
             was_reporting(latest.arrived).then(|| proven.unwrap_or_else(|| self.mark(now)))
         };
         Evidence {
@@ -261,8 +261,8 @@ impl Track {
 
     /// Returns the past of the current process. It stays the same while the gate keeps asking, once it is known well.
     fn mark(&mut self, now: WallTime) -> Past {
-        let kept = self.marked.take().filter(|it| !it.0.is_brief && now.ms_since(it.1) < MARK_MS);
-        let past = kept.map_or_else(|| Past::of(&self.process), |it| it.0);
+        let kept = self.marked.take().filter(|mark| !mark.0.is_brief && now.ms_since(mark.1) < MARK_MS);
+        let past = kept.map_or_else(|| Past::of(&self.process), |mark| mark.0);
         self.marked = Some(Box::new((past.clone(), now)));
         past
     }

@@ -60,9 +60,12 @@ pub(super) fn check(root: &YamlNode, outline: &Outline<'_>, findings: &mut Findi
     for kind in [Extension, Receiver, Exporter] {
         for (key, settings) in root.get(kind.section()).map(YamlNode::entries).unwrap_or_default() {
             let id = Id::of(key);
+            if !outline.is_used(kind, &id.text) {
+                continue;
+            }
             let type_name = id.type_name().replace('_', "");
-            let listeners = LISTENERS.iter().filter(|it| (it.0, it.1) == (kind, &*type_name));
-            for (_, _, path, transport, default) in listeners.filter(|_| outline.is_used(kind, &id.text)) {
+            let listeners = LISTENERS.iter().filter(|row| (row.0, row.1) == (kind, &*type_name));
+            for (_, _, path, transport, default) in listeners {
                 let Some((address_key, parents)) = path.split_last() else { continue };
                 let Some(map) = settings.at(parents).filter(|map| is_listener(map)) else { continue };
                 let transport = map.get("transport").and_then(YamlNode::text).unwrap_or(transport);
@@ -71,7 +74,7 @@ pub(super) fn check(root: &YamlNode, outline: &Outline<'_>, findings: &mut Findi
                     None => (Some(("localhost", *default)), key.location),
                 };
                 let path = [&[kind.section(), id.shown()], parents].concat();
-                if let Some(written) = map.get(address_key).filter(|it| !it.is_null()) {
+                if let Some(written) = map.get(address_key).filter(|address| !address.is_null()) {
                     check_form(written, transport, &[&path[..], &[address_key]].concat(), ports.findings);
                 }
                 address.into_iter().for_each(|address| ports.add(transport, address, at, &path));
@@ -92,7 +95,7 @@ fn check_form(address: &YamlNode, transport: &str, path: &[&str], findings: &mut
     let start = text.split('$').next().unwrap_or(text);
     let end = text.rsplit('}').next().unwrap_or(text);
     let is_literal = !text.contains('$');
-    let is_name = |port: &str| port.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it));
+    let is_name = |port: &str| port.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
     let (is_certain, requirement) = match end.rsplit_once(':').filter(|(_, port)| !port.contains(['$', ']'])) {
         _ if start.contains("://") => (true, "be HOST:PORT, without a scheme"),
         // Another part may make this the path of a socket.

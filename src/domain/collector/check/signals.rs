@@ -57,7 +57,9 @@ pub(super) fn connects(connector: &Id, from: &str, to: &str) -> Option<bool> {
 
 fn supported_signals(kind: ComponentKind, component: &Id) -> Option<&'static [&'static str]> {
     let name = normalize_type(component.type_name());
-    let row = SUPPORTED.iter().find(|(row_kind, _, types)| *row_kind == kind && types.split(' ').any(|it| it == name));
+    let row = SUPPORTED
+        .iter()
+        .find(|(row_kind, _, types)| *row_kind == kind && types.split(' ').any(|type_name| type_name == name));
     row.map(|(_, signals, _)| *signals)
 }
 
@@ -81,7 +83,9 @@ pub(super) fn check(outline: &Outline<'_>, findings: &mut Findings, unchecked: &
         for (role, ids) in pipeline.lists() {
             for id in &ids.ids {
                 let is_connector = Connector.can_act_as(role) && outline.defined(Connector).contains(&id.text);
-                match supported_signals(role, id).filter(|_| outline.defined(role).contains(&id.text)) {
+                let is_defined = outline.defined(role).contains(&id.text);
+                let supported = if is_defined { supported_signals(role, id) } else { None };
+                match supported {
                     Some(signals) if signals.contains(&signal) => {}
                     Some(signals) => {
                         let kind = role.name();

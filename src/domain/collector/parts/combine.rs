@@ -44,7 +44,10 @@ pub(super) fn combine(
     if let (YamlValue::Map(entries), YamlValue::Map(added)) = (&mut earlier.value, later.value) {
         combiner.maps(entries, added)?;
     }
-    if let Some(start) = start.filter(|_| !combiner.has_effect && combiner.remarks.is_empty()) {
+    if !combiner.has_effect
+        && combiner.remarks.is_empty()
+        && let Some(start) = start
+    {
         combiner.remark(RemarkKind::NothingNew, start);
     }
     Ok(combiner.remarks)
@@ -80,7 +83,7 @@ impl Combiner {
         (key, later): (YamlNode, YamlNode),
     ) -> Result<(), Conflict> {
         let replaces = later.tag == Some(OVERRIDE_TAG);
-        let list = joined_list(&self.path).filter(|_| !replaces);
+        let list = if replaces { None } else { joined_list(&self.path) };
         let was_null = earlier.1.is_null();
         let is_null = later.is_null();
         let places = [position(&earlier.0, &earlier.1), position(&key, &later)];
@@ -171,7 +174,7 @@ fn joined_list(path: &[String]) -> Option<&'static str> {
     match path.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["service", "extensions"] => Some("extensions"),
         ["service", "pipelines", _, list] => {
-            ["receivers", "processors", "exporters"].into_iter().find(|it| *it == list)
+            ["receivers", "processors", "exporters"].into_iter().find(|name| *name == list)
         }
         _ => None,
     }

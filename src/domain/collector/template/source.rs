@@ -29,7 +29,9 @@ impl<'a> Source<'a> {
         let unreadable = |line| Problem::Unreadable.at(Place { file: file.name.clone(), line });
         let scalars = files::is_checked_as_yaml(file).then(|| scalars::find(&text));
         let mut scalars = scalars.transpose().map_err(unreadable)?;
-        if let Some(scalars) = scalars.as_mut().filter(|_| rules != FileRules::First) {
+        if rules != FileRules::First
+            && let Some(scalars) = &mut scalars
+        {
             let needs = needs::of_file(file);
             for scalar in scalars.iter_mut().filter(|scalar| scalar.can_change_type(&text)) {
                 scalar.need = needs.get(&scalar.start).copied().flatten();
@@ -46,7 +48,7 @@ impl<'a> Source<'a> {
 
     /// Returns the references in the value of a scalar, each with its offset in the file.
     pub(super) fn located<'s>(&'s self, scalar: &'s Scalar) -> impl Iterator<Item = (Written<'s>, usize)> {
-        let offsets = scalar.written(&self.text).map(|it| it.range.start);
+        let offsets = scalar.written(&self.text).map(|reference| reference.range.start);
         references::scan(&scalar.value).zip(offsets.chain(std::iter::repeat(scalar.content_start)))
     }
 
@@ -54,7 +56,7 @@ impl<'a> Source<'a> {
     pub(super) fn all(&self) -> Vec<(Written<'_>, usize)> {
         match &self.scalars {
             Some(scalars) => scalars.iter().flat_map(|scalar| self.located(scalar)).collect(),
-            None => references::scan(&self.text).map(|it| (it.clone(), it.range.start)).collect(),
+            None => references::scan(&self.text).map(|reference| (reference.clone(), reference.range.start)).collect(),
         }
     }
 

@@ -32,7 +32,9 @@ static REPLACEMENT: LazyLock<Regex> = LazyLock::new(|| {
 
 pub(super) fn of(comparison: &Comparison, steps: &StepPairs<'_>, deliveries: &[Delivery<'_>]) -> Vec<ReplayFinding> {
     let mut findings = of_steps(&comparison.new, steps);
-    if let Some(old) = comparison.old.as_ref().filter(|_| !findings.is_empty()) {
+    if let Some(old) = &comparison.old
+        && !findings.is_empty()
+    {
         let earlier = of_steps(old, &step_pairs(old));
         findings.iter_mut().for_each(|new| new.known = earlier.iter().any(|old| old.text == new.text));
         // The failures come first. Their counts change with every step before them, but their statements do not.
@@ -48,7 +50,9 @@ pub(super) fn of(comparison: &Comparison, steps: &StepPairs<'_>, deliveries: &[D
         }
     }
     let order = [Kind::NoTraceId, Kind::DropsAll, Kind::DropsErrors, Kind::Failure, Kind::Sensitive, Kind::NoMatch];
-    findings.sort_by_key(|it| (it.known, order.iter().position(|kind| *kind == it.kind).unwrap_or(order.len())));
+    findings.sort_by_key(|finding| {
+        (finding.known, order.iter().position(|kind| *kind == finding.kind).unwrap_or(order.len()))
+    });
     findings.truncate(FINDINGS_MAX);
     findings
 }
@@ -126,11 +130,13 @@ fn drops(step: &Step, pairs: &[Pair<'_>]) -> Option<ReplayFinding> {
 /// Returns the patterns of a step's replacements that match no name and no value before or after it. Go and Rust have
 /// nearly the same syntax, and a pattern that cannot be compiled here is not judged.
 fn unmatched_patterns<'a>(step: &'a Step, pairs: &[Pair<'_>]) -> Vec<&'a str> {
-    let written = step.texts.iter().flat_map(|text| REPLACEMENT.captures_iter(text)).filter_map(|it| it.get(1));
-    let compiled = written.take(PATTERNS_MAX).filter(|it| !it.as_str().contains("${")).filter_map(|written| {
-        let pattern = serde_json::from_str::<String>(written.as_str()).ok()?.replace("$$", "$");
-        Some((written.as_str(), RegexBuilder::new(&pattern).size_limit(1 << 20).build().ok()?))
-    });
+    let written =
+        step.texts.iter().flat_map(|text| REPLACEMENT.captures_iter(text)).filter_map(|captures| captures.get(1));
+    let compiled =
+        written.take(PATTERNS_MAX).filter(|pattern| !pattern.as_str().contains("${")).filter_map(|written| {
+            let pattern = serde_json::from_str::<String>(written.as_str()).ok()?.replace("$$", "$");
+            Some((written.as_str(), RegexBuilder::new(&pattern).size_limit(1 << 20).build().ok()?))
+        });
     let mut unmatched: Vec<_> = compiled.collect();
     for record in pairs.iter().flat_map(|pair| pair.before.into_iter().chain(pair.after)) {
         if unmatched.is_empty() {
@@ -159,7 +165,8 @@ fn sensitive_findings(Delivery { exit: (id, _), address, pairs }: &Delivery<'_>,
         let noun = sensitive::noun(kind);
         let text =
             format!("{count} of {all} {} {place} with {article} {noun}", pluralize(with_it.len(), "reaches", "reach"));
-        let known = has_old && with_it.iter().all(|(before, _)| before.is_some_and(|it| it.sensitive().contains(kind)));
+        let known =
+            has_old && with_it.iter().all(|(before, _)| before.is_some_and(|record| record.sensitive().contains(kind)));
         ReplayFinding { known, ..finding(Kind::Sensitive, id, text, &format!("It is in {fields}{origin}.")) }
     };
     delivered().flat_map(|(_, after)| after.sensitive()).collect::<BTreeSet<_>>().into_iter().map(describe).collect()

@@ -61,7 +61,7 @@ pub(super) fn check(
         for (key, settings) in root.get(section).map(YamlNode::entries).unwrap_or_default() {
             let id = Id::of(key);
             checker.path = vec![section, shorten(key.text().unwrap_or_default())];
-            if let Some((.., successor)) = REMOVED.iter().find(|it| (it.0, it.1) == (kind, id.type_name())) {
+            if let Some((.., successor)) = REMOVED.iter().find(|row| (row.0, row.1) == (kind, id.type_name())) {
                 let message = format!("{} no longer exists: use {successor}", checker.place());
                 checker.findings.warning(REMOVED_COMPONENT, key.location, &checker.path, message);
             }
@@ -108,7 +108,10 @@ impl<'a> Checker<'a> {
     /// Checks a value and all values in it. The recursion is bounded, because no type of the table contains itself.
     fn check(&mut self, node: &'a YamlNode, type_name: &str) {
         let expected = TABLE.types.get(type_name).or_else(|| BY_HAND.get(type_name));
-        let Some(expected) = expected.filter(|_| is_known(node)) else { return };
+        let Some(expected) = expected else { return };
+        if !is_known(node) {
+            return;
+        }
         let inner = expected.of.as_deref().unwrap_or_default();
         match (&expected.kind, &node.value) {
             (SettingKind::List, YamlValue::List(items)) => items.iter().for_each(|item| self.check(item, inner)),

@@ -106,7 +106,9 @@ impl Fleet {
         self.outbox.set(cx, Outbox { last: seq, ..Outbox::clone(&self.outbox) });
         self.notices.put(cx, seq, notice);
         let oldest = self.notices.values().next().map(|oldest| oldest.seq);
-        if let Some(oldest) = oldest.filter(|_| self.notices.len() > NOTICES_MAX) {
+        if let Some(oldest) = oldest
+            && self.notices.len() > NOTICES_MAX
+        {
             self.drop_notice(cx, oldest);
         }
     }
@@ -117,7 +119,7 @@ impl Fleet {
             return;
         };
         let mut outbox = Outbox::clone(&self.outbox);
-        for notification in self.notifications.values().filter(|it| it.waits_for(&notice)) {
+        for notification in self.notifications.values().filter(|notification| notification.waits_for(&notice)) {
             let dropped = outbox.dropped.entry(Arc::clone(&notification.name)).or_default();
             *dropped = dropped.saturating_add(1);
         }
