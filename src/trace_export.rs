@@ -106,7 +106,7 @@ impl<'a> Variables<'a> {
 
     /// Returns the URL for spans, or `None` if traces are not wanted. Fails if a variable has an unsupported value.
     fn endpoint(self) -> anyhow::Result<Option<Url>> {
-        let is = |name: &str, value: &str| self.get(name).is_some_and(|(_, it)| it.eq_ignore_ascii_case(value));
+        let is = |name: &str, value: &str| self.get(name).is_some_and(|(_, actual)| actual.eq_ignore_ascii_case(value));
         if is("OTEL_SDK_DISABLED", "true") || is("OTEL_TRACES_EXPORTER", "none") {
             return Ok(None);
         }

@@ -99,7 +99,8 @@ pub(crate) async fn check_files(
             continue;
         };
         let is_new = comparison.is_new_release(rollout);
-        let was_run = comparison.before.group(name).is_some_and(|old| old.releases().any(|it| it.has_inputs_of(to)));
+        let was_run =
+            comparison.before.group(name).is_some_and(|old| old.releases().any(|release| release.has_inputs_of(to)));
         // The answer lists the findings of a version that the change itself creates. Merged files have been checked.
         if is_new
             && !was_run

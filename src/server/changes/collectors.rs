@@ -55,9 +55,13 @@ pub fn set(fleet: &Fleet, put: &mut PutGroup, collector: Option<Arc<Collector>>)
 
 /// Names a collector, or its absence, in a sentence.
 pub(crate) fn text(collector: Option<&Arc<Collector>>) -> String {
-    let platforms =
-        |it: &Collector| enumerated(&Vec::from_iter(it.files.iter().map(|file| Arc::clone(&file.platform))));
-    collector.map_or_else(|| "the hosts' own".to_owned(), |it| format!("{} for {}", it.package, platforms(it)))
+    let platforms = |collector: &Collector| {
+        enumerated(&Vec::from_iter(collector.files.iter().map(|file| Arc::clone(&file.platform))))
+    };
+    collector.map_or_else(
+        || "the hosts' own".to_owned(),
+        |collector| format!("{} for {}", collector.package, platforms(collector)),
+    )
 }
 
 /// Some members, with the names of the first.
@@ -80,7 +84,7 @@ impl Members {
 /// Returns the notes about the rollouts that change a collector.
 pub(crate) async fn notes(renderer: &mut Renderer<'_>, comparison: &Comparison<'_>) -> Vec<String> {
     let mut notes = Vec::new();
-    for rollout in comparison.started.iter().filter(|it| it.changes_collector()) {
+    for rollout in comparison.started.iter().filter(|rollout| rollout.changes_collector()) {
         let Some(collector) = rollout.to.collector() else {
             notes.push(format!(
                 "the members of {} return to the collector that is installed on their hosts",
@@ -88,8 +92,9 @@ pub(crate) async fn notes(renderer: &mut Renderer<'_>, comparison: &Comparison<'
             ));
             continue;
         };
-        let mut blocked = comparison.before.quarantines(&rollout.group).iter().map(|it| it.release.collector());
-        if blocked.any(|it| it == Some(collector)) {
+        let mut blocked =
+            comparison.before.quarantines(&rollout.group).iter().map(|quarantine| quarantine.release.collector());
+        if blocked.any(|quarantined| quarantined == Some(collector)) {
             notes.push(format!(
                 "{} was part of a revision that has failed in {}: `--collector` or `--unset collector` leaves it out",
                 collector.package, rollout.group
@@ -130,7 +135,7 @@ async fn member_notes(fleet: &Fleet, rollout: &Rollout, collector: &Collector) -
         Some(_) => {
             let missing = agent.missing_package(&rollout.to).and_then(|file| fleet.package_file(collector, file));
             downloads += usize::from(missing.is_some());
-            bytes += missing.map_or(0, |it| it.size);
+            bytes += missing.map_or(0, |file| file.size);
             loses_offsets |= crosses_offsets_forms(agent.description.agent_version(), &package.version().to_string());
         }
     })
@@ -166,7 +171,7 @@ async fn stores_offsets(renderer: &mut Renderer<'_>, release: &Release) -> bool 
     let Ok(layers) = renderer.read_layers(Layer::of_release(release, |_, _| true)).await else { return false };
     let read = move || {
         Composition::lenient(&layers)
-            .is_ok_and(|it| destinations::outlets(it.template().files()).topology.stores_offsets)
+            .is_ok_and(|composition| destinations::outlets(composition.template().files()).topology.stores_offsets)
     };
     heavy(read).await.unwrap_or(false)
 }

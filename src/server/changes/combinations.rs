@@ -155,12 +155,12 @@ impl Check<'_, '_> {
         let layers = |combination| layers_of(release, temporary, combination);
         // A future member gets at least the parts without a selector. Other parts may be needed to complete them.
         let with =
-            |extra| parts.iter().enumerate().map(|(at, it)| it.selector.is_none() || Some(at) == extra).collect();
+            |extra| parts.iter().enumerate().map(|(at, part)| part.selector.is_none() || Some(at) == extra).collect();
         let familiar = familiar_combinations(comparison.before, old, &release.reference).await;
         let standing = |combination| if familiar.contains(&combination) { Standing::Familiar } else { Standing::New };
         if members.combinations.is_empty() {
             let common = (with(None), PartSet::default());
-            let is_complete = parts.iter().all(|it| it.selector.is_none());
+            let is_complete = parts.iter().all(|part| part.selector.is_none());
             let standing = if is_complete { standing(common) } else { Standing::Incomplete };
             notes.extend(self.combination(name, layers(common), standing).await?);
         }
@@ -225,18 +225,22 @@ impl Check<'_, '_> {
         })
         .await;
         let is_edited =
-            comparison.change.edits.iter().any(|it| matches!(it, Edit::PutGroup(put) if put.name == *group));
+            comparison.change.edits.iter().any(|edit| matches!(edit, Edit::PutGroup(put) if put.name == *group));
         match first {
             Some(reason) if held == members && is_edited => {
                 Err(ChangeError::invalid("", format!("no member of {group} can get the version: {reason}")))
             }
-            first => Ok(first.map(|it| format!("{held} of {members} agents of {group} cannot get the version: {it}"))),
+            first => {
+                Ok(first
+                    .map(|reason| format!("{held} of {members} agents of {group} cannot get the version: {reason}")))
+            }
         }
     }
 
     fn key(&self, layers: &[Layer]) -> CheckKey {
-        let sources =
-            layers.iter().map(|it| (it.source.hash, it.source.secrets.clone(), it.overrides, it.source.rules));
+        let sources = layers
+            .iter()
+            .map(|layer| (layer.source.hash, layer.source.secrets.clone(), layer.overrides, layer.source.rules));
         (sources.collect(), self.is_described)
     }
 
@@ -271,7 +275,7 @@ impl Check<'_, '_> {
         let examine = move || {
             let composition = Composition::new(&layers)?;
             let judgment = depth.map(|depth| judge(&layers, &composition, depth)).unwrap_or_default();
-            Ok((judgment, secrets.map(|it| it.check(&composition, is_complete))))
+            Ok((judgment, secrets.map(|secrets| secrets.check(&composition, is_complete))))
         };
         let ((first_error, warnings), (labels, misfits)) = match heavy(examine).await.map_err(ChangeError::unchecked)? {
             Ok((judgment, secrets)) => (judgment, secrets.transpose()?.unwrap_or_default()),
@@ -298,7 +302,7 @@ impl Check<'_, '_> {
                 Err(ChangeError::invalid("/parts", format!("collectors would reject {names}: {error}")))
             }
             error => Ok(error
-                .map(|it| format!("the check finds errors in {names}, so collectors may reject it: {it}"))
+                .map(|error| format!("the check finds errors in {names}, so collectors may reject it: {error}"))
                 .or(note)),
         }
     }
@@ -322,23 +326,29 @@ fn judge(layers: &[(Layer, Files)], composition: &Composition, depth: Depth) -> 
     let check = |files| check_files(files).report.findings;
     let findings = if depth == Depth::Merge { Vec::new() } else { check(composition.template().files()) };
     let mut found = composition.merged().locate(findings);
-    found.retain(|it| depth != Depth::Structure || it.finding.rule != INVALID_ADDRESS);
-    let by_rule = |it: &Located| format!("{} on {}, which `ampora configs check` explains", it.finding.rule, it.origin);
-    let is_error = |it: &&Located| {
-        it.finding.severity == Severity::Error || depth == Depth::Settings && SETTING_RULES.contains(&&*it.finding.rule)
+    found.retain(|located| depth != Depth::Structure || located.finding.rule != INVALID_ADDRESS);
+    let by_rule = |located: &Located| {
+        format!("{} on {}, which `ampora configs check` explains", located.finding.rule, located.origin)
+    };
+    let is_error = |located: &&Located| {
+        located.finding.severity == Severity::Error
+            || depth == Depth::Settings && SETTING_RULES.contains(&&*located.finding.rule)
     };
     let first_error = found.iter().find(is_error).map(by_rule);
     let [(base, files), _, ..] = layers else { return (first_error, Vec::new()) };
-    let is_warning = |it: &Located| depth == Depth::Files || !SETTING_RULES.contains(&&*it.finding.rule);
-    found.retain(|it| it.finding.severity == Severity::Warning && is_warning(it));
-    if found.iter().any(|it| *it.origin.source == base.name) {
-        let own: Vec<_> = check(files).into_iter().filter(holds_for_part).map(|it| (it.rule, it.line)).collect();
-        found.retain(|it| *it.origin.source != base.name || !own.contains(&(it.finding.rule.clone(), it.origin.line)));
+    let is_warning = |located: &Located| depth == Depth::Files || !SETTING_RULES.contains(&&*located.finding.rule);
+    found.retain(|located| located.finding.severity == Severity::Warning && is_warning(located));
+    if found.iter().any(|located| *located.origin.source == base.name) {
+        let own: Vec<_> =
+            check(files).into_iter().filter(holds_for_part).map(|finding| (finding.rule, finding.line)).collect();
+        found.retain(|located| {
+            *located.origin.source != base.name || !own.contains(&(located.finding.rule.clone(), located.origin.line))
+        });
     }
     let has_variables = layers.iter().any(|(layer, _)| layer.source.hash != layer.source.template);
-    let warning = |it: &Located| match it {
+    let warning = |located: &Located| match located {
         Located { is_of_merge: false, .. } if has_variables => {
-            format!("the merged file has the warning {}", by_rule(it))
+            format!("the merged file has the warning {}", by_rule(located))
         }
         Located { origin, finding, .. } => format!("{origin}: {} ({})", finding.message, finding.rule),
     };

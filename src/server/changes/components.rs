@@ -207,17 +207,19 @@ pub(crate) async fn require(
         let is_held = |record: &AgentRecord| has_collector && record.package_platform().is_none();
         let is_checked = |record: &AgentRecord| {
             let current = record.rollout_history.release.and_then(|id| fleet.release(id));
-            let keeps_collector =
-                current.and_then(|it| record.package_in(&it.reference)) == record.package_in(&release.reference);
+            let keeps_collector = current.and_then(|release| record.package_in(&release.reference))
+                == record.package_in(&release.reference);
             keeps_collector && !is_held(record) && !record.lacks_file_in(&release.reference)
         };
         if has_collector {
             held.extend(
-                survey(bodies, fleet, &group.selector, |it| is_held(it) && gets_them(it), &required).await.missing,
+                survey(bodies, fleet, &group.selector, |agent| is_held(agent) && gets_them(agent), &required)
+                    .await
+                    .missing,
             );
         }
         let ComponentSurvey { missing, unread, unreported, .. } =
-            survey(bodies, fleet, &group.selector, |it| is_checked(it) && gets_them(it), &required).await;
+            survey(bodies, fleet, &group.selector, |agent| is_checked(agent) && gets_them(agent), &required).await;
         if !missing.is_empty() {
             let missing = without_values(missing, templates).await?;
             return Err(ChangeError::ComponentsMissing { group: name, version, missing });
@@ -249,8 +251,9 @@ fn requirements(layers: &[(Layer, Files)], in_use: BTreeSet<Combination>) -> BTr
         // No agent gets files that cannot be merged.
         let Ok(merged) = parts::merge_leniently(&base.name, files, &included) else { continue };
         let mut required = check_files(&merged.files).required;
-        let counters =
-            required_for_volume().into_iter().filter(|it| base.source.counts_volume && !required.contains(it));
+        let counters = required_for_volume()
+            .into_iter()
+            .filter(|component| base.source.counts_volume && !required.contains(component));
         required.extend(counters.collect::<Vec<_>>());
         for component in required.into_iter().take(REQUIRED_TYPES_MAX) {
             match users.iter_mut().find(|(known, _)| *known == component) {

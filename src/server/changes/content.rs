@@ -79,7 +79,7 @@ pub(crate) async fn describe(
     effect: &mut Effect,
 ) -> Additions {
     // If a limit is reached, the switches of protected groups and of the most agents have been described.
-    let is_protected = |name| comparison.before.group(name).is_some_and(|it| it.approval != Approval::None);
+    let is_protected = |name| comparison.before.group(name).is_some_and(|group| group.approval != Approval::None);
     let mut counted: Vec<_> = switches.iter().map(|(switch, agents)| (switch, *agents)).collect();
     counted.sort_by_key(|&(switch, agents)| Reverse((switch.group.as_deref().is_some_and(is_protected), agents)));
     let switches: Vec<_> = counted.iter().map(|(switch, _)| *switch).collect();
@@ -95,7 +95,7 @@ pub(crate) async fn describe(
     for group in comparison.groups.iter().filter_map(|name| comparison.after.group(name)).take(DIFFS_MAX) {
         for temporary in comparison.new_temporary_parts(group) {
             let (content, text) = reader.describe_temporary(temporary).await;
-            let addresses = content.iter().flat_map(|it| it.destinations.addresses.iter().cloned());
+            let addresses = content.iter().flat_map(|content| content.destinations.addresses.iter().cloned());
             additions.by_group.entry(Arc::clone(&group.name)).or_default()[0].extend(addresses.clone());
             added.extend(addresses);
             temporary_diffs.push(GroupDiff { group: Arc::clone(&group.name), text });
@@ -245,7 +245,9 @@ impl<'a> Reader<'a> {
             for address in new.addresses.difference(&old.addresses) {
                 let (senders, signals) = added.by_address.entry(address.clone()).or_default();
                 *senders += agents;
-                signals.extend(new.signals.iter().filter(|(it, _)| it == address).map(|(_, signal)| signal));
+                signals.extend(
+                    new.signals.iter().filter(|(destination, _)| destination == address).map(|(_, signal)| signal),
+                );
             }
             removed.extend(old.addresses.difference(&new.addresses).cloned());
             let [gained, lost] = added.by_group.entry(group.clone().unwrap_or_default()).or_default();
@@ -342,7 +344,8 @@ impl<'a> Reader<'a> {
         let group = switch.group.as_deref().unwrap_or_default();
         let mut reports = BTreeMap::new();
         visit_members(after, group, |agent| {
-            let gets_it = || AgentImpact::of(before, after, agent).release().is_some_and(|it| it.id == switch.to);
+            let gets_it =
+                || AgentImpact::of(before, after, agent).release().is_some_and(|release| release.id == switch.to);
             if agent.rollout_history.release == switch.from && after.session_valid(agent) && gets_it() {
                 reports.insert(agent.effective, agent.body_node);
             }
@@ -375,7 +378,7 @@ impl<'a> Reader<'a> {
                 continue;
             }
             let (Some(to), from @ (None | Some(Some(_)))) =
-                (self.release(switch.to), switch.from.map(|it| self.release(it)))
+                (self.release(switch.to), switch.from.map(|id| self.release(id)))
             else {
                 continue;
             };
@@ -392,25 +395,27 @@ impl<'a> Reader<'a> {
     /// Returns the diffs of the stored files, below a line for each variable, part and collector that changes.
     async fn diff(&mut self, from: Option<&Release>, to: &Release) -> Option<String> {
         let values = to.variables.iter().filter(|_| !self.hides_values);
-        let changed =
-            values.filter(|(name, new)| from.and_then(|it| it.variables.get(*name)).is_some_and(|old| old != *new));
+        let changed = values
+            .filter(|(name, new)| from.and_then(|release| release.variables.get(*name)).is_some_and(|old| old != *new));
         let mut text: String = changed.map(|(name, _)| format!("# variable {name} changed\n")).collect();
         let secrets = to.reference.secrets().filter(|(name, new)| {
             from.is_some_and(|from| from.reference.uses_secret(name) && from.reference.secret(name) != *new)
         });
         let secrets: BTreeSet<_> = secrets.map(|(name, _)| name).collect();
         text.extend(secrets.into_iter().map(|name| format!("# secret {name} changed\n")));
-        let [had, gets] = [from, Some(to)].map(|it| it?.reference.collector());
+        let [had, gets] = [from, Some(to)].map(|release| release?.reference.collector());
         text.extend(
             (had != gets).then(|| format!("# collector {} -> {}\n", collectors::text(had), collectors::text(gets))),
         );
-        let [old, new] = [from, Some(to)].map(|it| it.map(|it| Layer::of_release(it, |_, _| true)).unwrap_or_default());
+        let [old, new] = [from, Some(to)]
+            .map(|release| release.map(|release| Layer::of_release(release, |_, _| true)).unwrap_or_default());
         text += &self.compare(old.first(), new.first()).await?;
-        let mut unpaired: Vec<_> = from.iter().flat_map(|it| it.reference.parts()).zip(old.iter().skip(1)).collect();
+        let mut unpaired: Vec<_> =
+            from.iter().flat_map(|release| release.reference.parts()).zip(old.iter().skip(1)).collect();
         for (part, layer) in to.reference.parts().iter().zip(new.iter().skip(1)) {
             let name = &part.configuration;
             let position = unpaired.iter().position(|(old, _)| old.configuration == *name);
-            let is_kept = |old: &Part| to.reference.parts().iter().any(|it| it.configuration == old.configuration);
+            let is_kept = |old: &Part| to.reference.parts().iter().any(|part| part.configuration == old.configuration);
             let passes_another = unpaired.iter().take(position.unwrap_or(0)).any(|(old, _)| is_kept(old));
             let earlier = position.map(|position| unpaired.remove(position));
             text += &match earlier {
@@ -434,7 +439,7 @@ impl<'a> Reader<'a> {
     /// Returns the diff between the files of two layers.
     async fn compare(&mut self, old: Option<&Layer>, new: Option<&Layer>) -> Option<String> {
         let mut text = String::new();
-        let hash = |it: &Layer| if self.shows_values { it.source.hash } else { it.source.template };
+        let hash = |layer: &Layer| if self.shows_values { layer.source.hash } else { layer.source.template };
         if old.map(hash) == new.map(hash) {
             return Some(text);
         }
@@ -451,7 +456,7 @@ impl<'a> Reader<'a> {
             }
         }
         self.charge(&sides.each_ref())?;
-        let labels = [old, new].map(|layer| layer.map_or_else(|| "/dev/null".to_owned(), |it| it.name.clone()));
+        let labels = [old, new].map(|layer| layer.map_or_else(|| "/dev/null".to_owned(), |layer| layer.name.clone()));
         let name = &new.or(old)?.name;
         let limits = self.diff_limits;
         let started = SystemClock.micros();
@@ -472,7 +477,10 @@ impl<'a> Reader<'a> {
 
 /// Describes the agents that get a part, and its override, as the end of a sentence.
 pub(crate) fn scope(part: &Part) -> String {
-    let agents = part.selector.as_ref().map_or_else(|| "all members".into(), |it| ampora_redact::selector(&it.source));
+    let agents = part
+        .selector
+        .as_ref()
+        .map_or_else(|| "all members".into(), |selector| ampora_redact::selector(&selector.source));
     format!(" to {agents}{}", if part.overrides { ", with override" } else { "" })
 }
 

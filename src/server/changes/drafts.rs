@@ -52,7 +52,7 @@ impl<'a> Draft<'a> {
     ) -> BoxFuture<'a, Result<bool, ChangeError>> {
         Box::pin(async move {
             let combinations = self.combinations(fleet, group).await;
-            if combinations.is_empty() || checked.report.findings.iter().any(|it| it.rule == "invalid_yaml") {
+            if combinations.is_empty() || checked.report.findings.iter().any(|finding| finding.rule == "invalid_yaml") {
                 return Ok(false);
             }
             let count = combinations.len();
@@ -85,10 +85,10 @@ impl<'a> Draft<'a> {
         let release = Release { reference, variables: [].into() };
         let is_draft = |part: &ampora_fleet::records::Part| *part.configuration == *self.configuration;
         let own = release.reference.parts().iter().map(|part| part.selector.is_none() || is_draft(part));
-        let future = (own.collect(), group.temporary.iter().map(|it| is_draft(&it.part)).collect());
+        let future = (own.collect(), group.temporary.iter().map(|temporary| is_draft(&temporary.part)).collect());
         let with_draft = |combination| {
             let mut layers = layers_of(&release, &group.temporary, combination);
-            let is_named = |it: &&mut Layer| it.name.split('@').next() == Some(self.configuration);
+            let is_named = |layer: &&mut Layer| layer.name.split('@').next() == Some(self.configuration);
             layers.iter_mut().filter(is_named).for_each(|layer| DRAFT.clone_into(&mut layer.name));
             layers.iter().any(|layer| layer.name == DRAFT).then_some(layers)
         };
@@ -116,7 +116,8 @@ impl<'a> Draft<'a> {
 /// Gives `checked` the findings of all combinations, and the structure of the first.
 fn judge(checked: &mut CheckedFiles, combinations: &[Vec<(Layer, Files)>]) {
     let own = std::mem::take(&mut checked.report.findings);
-    let mut findings: Vec<_> = own.iter().filter(|it| RULES_OF_THE_TEXT.contains(&&*it.rule)).cloned().collect();
+    let mut findings: Vec<_> =
+        own.iter().filter(|finding| RULES_OF_THE_TEXT.contains(&&*finding.rule)).cloned().collect();
     let mut required = Vec::new();
     for layers in combinations.iter().rev() {
         let all: Vec<_> = layers.iter().map(|(layer, files)| layer.as_part(files)).collect();
@@ -132,11 +133,13 @@ fn judge(checked: &mut CheckedFiles, combinations: &[Vec<(Layer, Files)>]) {
         };
         checked.report.merge_order = all.iter().map(|part| part.name.to_owned()).collect();
         let file = layers.iter().find(|(layer, _)| layer.name == DRAFT).and_then(|(_, files)| files.iter().next());
-        findings.extend(found.into_iter().filter_map(|it| in_draft(it, &own, file.map_or("", |file| &file.name))));
+        findings.extend(
+            found.into_iter().filter_map(|located| in_draft(located, &own, file.map_or("", |file| &file.name))),
+        );
     }
     let mut seen = BTreeSet::new();
-    findings.retain(|it| seen.insert((it.file.clone(), it.line, it.message.clone())));
-    findings.sort_by_key(|it| (it.severity.clone(), it.line));
+    findings.retain(|finding| seen.insert((finding.file.clone(), finding.line, finding.message.clone())));
+    findings.sort_by_key(|finding| (finding.severity.clone(), finding.line));
     findings.truncate(FINDINGS_MAX);
     checked.report.findings = findings;
     // The draft also names the components that it removes.
@@ -147,8 +150,9 @@ fn judge(checked: &mut CheckedFiles, combinations: &[Vec<(Layer, Files)>]) {
 /// another version goes to the start of `first_file`, unless it is a warning that the draft cannot have caused.
 fn in_draft(Located { origin, finding, is_of_merge }: Located, own: &[Finding], first_file: &str) -> Option<Finding> {
     if *origin.source == *DRAFT {
-        let is_same =
-            |it: &&Finding| (&it.file, it.line, &it.message) == (&finding.file, finding.line, &finding.message);
+        let is_same = |other: &&Finding| {
+            (&other.file, other.line, &other.message) == (&finding.file, finding.line, &finding.message)
+        };
         return Some(own.iter().find(is_same).cloned().unwrap_or(finding));
     }
     let is_relevant = finding.severity == Severity::Error || is_of_merge || !holds_for_part(&finding);

@@ -108,10 +108,10 @@ impl<'a> Comparison<'a> {
 
     /// Returns the failures in other groups of the versions that the started rollouts bring.
     fn failures_elsewhere(&self) -> Vec<VersionFailure> {
-        let brings = |it: &VersionFailure| {
+        let brings = |failure: &VersionFailure| {
             self.started.iter().any(|rollout| {
-                let uses = |release: &ReleaseRef| release.uses(&it.configuration, it.version);
-                rollout.group != it.group && uses(&rollout.to) && !rollout.from.as_ref().is_some_and(uses)
+                let uses = |release: &ReleaseRef| release.uses(&failure.configuration, failure.version);
+                rollout.group != failure.group && uses(&rollout.to) && !rollout.from.as_ref().is_some_and(uses)
             })
         };
         version_failures(self.before, None).filter(brings).take(FAILURES_MAX).collect()
@@ -126,16 +126,19 @@ impl<'a> Comparison<'a> {
         let options = options.into_iter().filter(|(_, is_given)| *is_given && is_idle);
         let mut notes: Vec<_> =
             options.map(|(name, _)| format!("{name} has no effect, because no rollout starts or changes")).collect();
-        let closed = change.replaces.iter().filter(|id| before.rollout(**id).is_none_or(|it| !it.is_open()));
+        let closed = change.replaces.iter().filter(|id| before.rollout(**id).is_none_or(|rollout| !rollout.is_open()));
         notes.extend(closed.map(|id| format!("--replaces {id} has no effect, because that is no open rollout")));
-        for group in self.groups.iter().filter_map(|name| after.group(name)).filter(|it| it.temporary.is_empty()) {
+        for group in self.groups.iter().filter_map(|name| after.group(name)).filter(|group| group.temporary.is_empty())
+        {
             let Some(release) = group.assigned.as_ref().and_then(|assigned| after.release(assigned.id)) else {
                 continue;
             };
             let old = before.variables(&group.name);
             let version = revision_name(after, &group.name, &release.reference);
-            let unused =
-                group.variables.keys().filter(|it| !old.contains_key(*it) && !release.variables.contains_key(*it));
+            let unused = group
+                .variables
+                .keys()
+                .filter(|name| !old.contains_key(*name) && !release.variables.contains_key(*name));
             notes.extend(unused.map(|name| {
                 format!("the variable {name} has no effect in {}, because {version} does not use it", group.name)
             }));
@@ -167,7 +170,8 @@ impl<'a> Comparison<'a> {
 
     /// Names the secrets of which going back brings an earlier value.
     fn secrets_note(&self, group: &Group) -> Option<String> {
-        let names = |fleet, group| outdated_secrets(fleet, group).map(|it| it.display_name()).collect::<Vec<_>>();
+        let names =
+            |fleet, group| outdated_secrets(fleet, group).map(|secret| secret.display_name()).collect::<Vec<_>>();
         let old = names(self.before, self.before.group(&group.name)?);
         let mut new = names(self.after, group);
         new.retain(|name| !old.contains(name));
@@ -178,7 +182,7 @@ impl<'a> Comparison<'a> {
 
     /// Names the changed variables that the settled release uses and the assigned one does not.
     fn variables_note(&self, context: &ChangeContext<'_>, group: &Group) -> Option<String> {
-        let [settled, next] = [group.settled.as_ref(), group.next()].map(|it| self.after.release(it?.id));
+        let [settled, next] = [group.settled.as_ref(), group.next()].map(|release| self.after.release(release?.id));
         let (settled, next) = settled.zip(next).filter(|_| !context.hides_secrets)?;
         let old = self.before.variables(&group.name);
         let unsent = settled.variables.keys().filter(|name| {

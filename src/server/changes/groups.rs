@@ -59,7 +59,7 @@ pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -
         let detail = format!("the silence is at most {SILENCE_SECONDS_MAX} seconds");
         return Err(ChangeError::invalid("/silence_seconds", detail));
     }
-    let addresses = request.addresses.map(|it| normalize_addresses(it, "/addresses")).transpose()?;
+    let addresses = request.addresses.map(|addresses| normalize_addresses(addresses, "/addresses")).transpose()?;
     Ok(PutGroup {
         name,
         team: request.team,
@@ -92,13 +92,14 @@ pub(crate) fn normalize_addresses(addresses: Vec<Arc<str>>, pointer: &str) -> Re
         let ipv6 = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         // A port with a sign or a leading zero would never equal that of a destination.
         let is_port = port.parse::<NonZeroU16>().is_ok_and(|number| number.to_string() == port);
-        (is_name || ipv6.is_some_and(|it| it.parse::<Ipv6Addr>().is_ok())) && is_port
+        (is_name || ipv6.is_some_and(|address| address.parse::<Ipv6Addr>().is_ok())) && is_port
     };
     if let Some(index) = addresses.iter().position(|address| !is_valid(address)) {
         let detail = "an address must be HOST or HOST:PORT, without a scheme or a path";
         return Err(ChangeError::invalid(format!("{pointer}/{index}"), detail));
     }
-    let distinct: BTreeSet<Arc<str>> = addresses.into_iter().map(|it| it.to_ascii_lowercase().into()).collect();
+    let distinct: BTreeSet<Arc<str>> =
+        addresses.into_iter().map(|address| address.to_ascii_lowercase().into()).collect();
     Ok(distinct.into_iter().collect())
 }
 
@@ -139,7 +140,7 @@ pub fn pace_name(pace: Pace) -> rest::Pace {
 /// Returns a version as the API names it.
 pub fn group_version(version: &ReleaseRef) -> GroupVersion {
     GroupVersion {
-        collector: version.collector().map(|it| it.package.to_string()),
+        collector: version.collector().map(|collector| collector.package.to_string()),
         hash: version.hash.to_string(),
         name: Arc::clone(&version.configuration),
         parts: version.parts().iter().map(|part| format!("{}@{}", part.configuration, part.version)).collect(),
@@ -151,7 +152,8 @@ pub fn group_version(version: &ReleaseRef) -> GroupVersion {
 /// Returns a release of a group as the API names it, with its revision.
 pub fn group_revision(fleet: &Fleet, group: &str, release: &ReleaseRef) -> GroupVersion {
     let revision = fleet.revision_of(group, release.id);
-    let (revision_number, revision_summary) = revision.map(|it| (it.number, Arc::clone(&it.summary))).unzip();
+    let (revision_number, revision_summary) =
+        revision.map(|revision| (revision.number, Arc::clone(&revision.summary))).unzip();
     GroupVersion { revision_number, revision_summary, ..group_version(release) }
 }
 

@@ -22,8 +22,9 @@ pub(crate) fn variables(values: &Variables) -> Variables {
 
 /// Returns the files as a viewer reads them.
 pub(crate) async fn files(files: Files) -> Result<Files, ChangeError> {
-    let redact_all =
-        move || files.iter().map(|it| File { body: ampora_redact::body(&it.body).into(), ..it.clone() }).collect();
+    let redact_all = move || {
+        files.iter().map(|file| File { body: ampora_redact::body(&file.body).into(), ..file.clone() }).collect()
+    };
     collect_files(heavy(redact_all).await.map_err(ChangeError::unchecked)?)
 }
 

@@ -141,7 +141,8 @@ impl MemberCounts {
         }
         if let Some(hash) = record.running_hash() {
             // Agents with other labels or parts run one release under different hashes.
-            let given = || record.rollout_history.release.and_then(|id| fleet.release(id)).map(|it| &it.reference);
+            let given =
+                || record.rollout_history.release.and_then(|id| fleet.release(id)).map(|release| &release.reference);
             let mut likely = group.settled.iter().chain(&group.assigned).chain(std::iter::once_with(given).flatten());
             let release = likely.find(|release| record.hash_of(release) == hash);
             *self.running_by_hash.entry(release.map_or(hash, |release| release.hash)).or_default() += 1;

@@ -92,7 +92,7 @@ impl DeclaredPart {
 /// Returns the parts of a group as the API shows them.
 pub fn parts_body(group: &Group) -> Vec<rest::Part> {
     let permanent = group.assigned.iter().flat_map(|release| release.parts()).map(|part| (part, None));
-    let temporary = group.temporary.iter().map(|it| (&it.part, Some(it.until)));
+    let temporary = group.temporary.iter().map(|temporary| (&temporary.part, Some(temporary.until)));
     let body = |(part, until): (&Part, Option<WallTime>)| rest::Part {
         name: part.configuration.to_string(),
         version: Some(part.version),

@@ -93,7 +93,7 @@ impl ChangeContext<'_> {
         let values = if hides_values { Values::Unknown } else { Values::Named };
         let routes = approval::new_routes(&mut renderer, &comparison).await;
         let keeps_destinations =
-            routes.iter().filter(|(_, new)| new.is_empty()).map(|(it, _)| Arc::clone(it)).collect();
+            routes.iter().filter(|(_, new)| new.is_empty()).map(|(group, _)| Arc::clone(group)).collect();
         let mut change = Change { keeps_destinations, ..request.change.clone() };
         let objections = after.fleet.objections(&view.fleet, &change);
         let is_reviewed = !objections.is_empty() || after.fleet.policies(None).next().is_some();
@@ -102,7 +102,9 @@ impl ChangeContext<'_> {
             content::describe(self.bodies, &comparison, &switches, &request.new_files, values, &mut effect).await;
         effect.policies = policies::judge_change(self, &comparison, (&impact, &additions), &request.new_files).await?;
         if effect.policies.iter().any(|violation| violation.denies) {
-            return Err(ChangeError::PolicyDenied(effect.policies.into_iter().filter(|it| it.denies).collect()));
+            return Err(ChangeError::PolicyDenied(
+                effect.policies.into_iter().filter(|violation| violation.denies).collect(),
+            ));
         }
         change.edits.extend(policies::audit_edits(&effect.policies));
         sources::note_hand_edits(&comparison, &request, &mut effect);
@@ -114,7 +116,7 @@ impl ChangeContext<'_> {
             Some(Draft::new(&comparison, &impact, &effect, &additions, &routes, comment).await)
         };
         let has_values =
-            |edit: &Edit| matches!(edit, Edit::PutGroup(it) if !after.fleet.variables(&it.name).is_empty());
+            |edit: &Edit| matches!(edit, Edit::PutGroup(put) if !after.fleet.variables(&put.name).is_empty());
         if self.hides_secrets && change.edits.iter().any(has_values) {
             effect.notes.push(hidden::NOTE.to_owned());
         }

@@ -17,7 +17,9 @@ pub(crate) struct Step {
 /// more than [`Selector::SETS_MAX`].
 pub(crate) fn steps(earlier: Option<(&Group, &Release)>, (group, release): (&Group, &Release)) -> Option<Vec<Step>> {
     let releases = earlier.map(|(_, release)| release).into_iter().chain([release]);
-    let parts = releases.flat_map(|it| it.reference.parts()).chain(group.temporary.iter().map(|it| &it.part));
+    let parts = releases
+        .flat_map(|release| release.reference.parts())
+        .chain(group.temporary.iter().map(|temporary| &temporary.part));
     let has = |matched: &[&Selector], part: &Part| part.selector.as_ref().is_none_or(|own| matched.contains(&own));
     // Each agent has the selectors that it matches, and the temporary parts that it has at one moment.
     let sets = Selector::possible_sets(parts.flat_map(|part| &part.selector))?;
@@ -31,7 +33,12 @@ pub(crate) fn steps(earlier: Option<(&Group, &Release)>, (group, release): (&Gro
     let steps = agents.iter().map(|(matched, temporary)| {
         let layers = |(group, release): (&Group, &Release)| {
             let mut layers = Layer::of_release(release, |_, part| has(matched, part));
-            layers.extend(temporary.iter().filter(|it| group.has_granted(it)).map(|it| Layer::of_temporary(it)));
+            layers.extend(
+                temporary
+                    .iter()
+                    .filter(|temporary| group.has_granted(temporary))
+                    .map(|temporary| Layer::of_temporary(temporary)),
+            );
             layers
         };
         Step { had: earlier.map(layers), wanted: layers((group, release)) }

@@ -26,8 +26,10 @@ struct Repetition {
 pub(crate) async fn check(comparison: &Comparison<'_>) -> Result<(), ChangeError> {
     let after = comparison.after;
     for group in comparison.groups.iter().filter_map(|name| after.group(name)) {
-        let started = comparison.started.iter().find(|it| it.group == group.name);
-        let to = started.filter(|it| !it.is_revert && comparison.is_new_release(it)).map(|it| &it.to);
+        let started = comparison.started.iter().find(|rollout| rollout.group == group.name);
+        let to = started
+            .filter(|rollout| !rollout.is_revert && comparison.is_new_release(rollout))
+            .map(|rollout| &rollout.to);
         // The release before the settled one has proven itself, also on agents that had the same files of a bad one.
         let previous = comparison.before.group(&group.name).and_then(|old| old.previous.as_ref());
         let to = to.filter(|to| previous.is_none_or(|previous| previous.id != to.id));
@@ -48,8 +50,8 @@ pub(crate) async fn check(comparison: &Comparison<'_>) -> Result<(), ChangeError
 /// passes, although the members without it get the same files as before.
 async fn find_in_release<'a>(fleet: &'a Fleet, group: &Group, to: Option<&ReleaseRef>) -> Option<&'a Quarantined> {
     let to = to?;
-    let suspects = fleet.quarantines(&group.name).iter().filter(|it| has_base_of(to, it));
-    let mut suspects: Vec<_> = suspects.map(|it| (it, Repetition::default())).collect();
+    let suspects = fleet.quarantines(&group.name).iter().filter(|quarantine| has_base_of(to, quarantine));
+    let mut suspects: Vec<_> = suspects.map(|quarantine| (quarantine, Repetition::default())).collect();
     if suspects.is_empty() {
         return None;
     }
@@ -59,13 +61,17 @@ async fn find_in_release<'a>(fleet: &'a Fleet, group: &Group, to: Option<&Releas
                 found.differs = true;
             } else if !agent.stays_on(to) {
                 found.is_sent = true;
-                found.has_failed |=
-                    agent.attempt().is_some_and(|it| it.release == quarantine.release.id && it.failure.is_some());
+                found.has_failed |= agent
+                    .attempt()
+                    .is_some_and(|attempt| attempt.release == quarantine.release.id && attempt.failure.is_some());
             }
         }
     })
     .await;
-    suspects.into_iter().find(|(_, it)| it.has_failed || it.is_sent && !it.differs).map(|(quarantine, _)| quarantine)
+    suspects
+        .into_iter()
+        .find(|(_, repetition)| repetition.has_failed || repetition.is_sent && !repetition.differs)
+        .map(|(quarantine, _)| quarantine)
 }
 
 /// Finds a quarantine whose files a member would get through one of the `added` parts.
@@ -80,7 +86,9 @@ async fn find_in_temporary_parts<'a>(
         let Some(release) = fleet.desired(agent).version else { return };
         for new in fleet.due_parts(agent).into_iter().filter(|due| added.contains(&due.as_ref())) {
             let parts = || own_parts(agent, &release).chain([&new.part]);
-            let is_repeated = |it: &&Quarantined| has_base_of(&release, it) && has_parts_of(agent, parts(), it);
+            let is_repeated = |quarantine: &&Quarantined| {
+                has_base_of(&release, quarantine) && has_parts_of(agent, parts(), quarantine)
+            };
             found = found.or_else(|| quarantines.iter().find(is_repeated));
         }
     })
@@ -98,7 +106,7 @@ fn has_base_of(release: &ReleaseRef, quarantine: &Quarantined) -> bool {
 fn has_parts_of<'a>(agent: &AgentRecord, mut parts: impl Iterator<Item = &'a Part>, quarantine: &Quarantined) -> bool {
     let mut quarantined = own_parts(agent, &quarantine.release);
     let repeats = |a: &Part, b: &Part| is_same(&a.source, &b.source) && a.overrides == b.overrides;
-    parts.all(|part| quarantined.next().is_some_and(|it| repeats(it, part))) && quarantined.next().is_none()
+    parts.all(|part| quarantined.next().is_some_and(|blocked| repeats(blocked, part))) && quarantined.next().is_none()
 }
 
 /// Ignores the rules, which usually make no difference. Later rules must not bring quarantined files back.

@@ -102,7 +102,9 @@ impl<'a> Renderer<'a> {
         };
         let assigned = self.fleet.group(&name).and_then(|group| group.assigned.as_ref()).map(|release| release.id);
         match rendered.map_err(|error| error.in_group(&name))? {
-            Some(new) if Some(new.version.id) != assigned => self.check(new).await.map_err(|it| it.in_group(&name)),
+            Some(new) if Some(new.version.id) != assigned => {
+                self.check(new).await.map_err(|error| error.in_group(&name))
+            }
             Some(_) | None => Ok(()),
         }
     }
@@ -131,7 +133,8 @@ impl<'a> Renderer<'a> {
             put.assign = Assign::version(Arc::clone(&assigned.configuration), Some(assigned.version));
         }
         let temporary = declared.and_then(|declared| declared.temporary.as_deref());
-        let declares_parts = declared.is_some() && !parts.is_empty() || temporary.is_some_and(|it| !it.is_empty());
+        let declares_parts =
+            declared.is_some() && !parts.is_empty() || temporary.is_some_and(|temporary| !temporary.is_empty());
         if declares_parts && (put.assign == Assign::Nothing || put.assign == Assign::Keep && assigned.is_none()) {
             return Err(ChangeError::invalid("/parts", "parts are added to a configuration, and the group has none"));
         }
@@ -167,9 +170,11 @@ impl<'a> Renderer<'a> {
         let fleet = self.fleet;
         let group = fleet.existing_group(name)?;
         let mut earlier = group.settled.iter().filter(|_| group.next().is_some()).chain(&group.previous);
-        let known = earlier.find(|it| *to == Assign::version(Arc::clone(&it.configuration), Some(it.version)));
-        let known = known.filter(|it| fleet.release(it.id).is_some());
-        let stored = known.and_then(|it| fleet.release(it.id)).map_or(&group.variables, |it| &it.variables);
+        let known =
+            earlier.find(|release| *to == Assign::version(Arc::clone(&release.configuration), Some(release.version)));
+        let known = known.filter(|release| fleet.release(release.id).is_some());
+        let stored =
+            known.and_then(|release| fleet.release(release.id)).map_or(&group.variables, |release| &release.variables);
         let parts = DeclaredPart::all_of(known.or(group.assigned.as_ref()).map_or(&[], ReleaseRef::parts));
         let team = group.team.as_ref();
         let secrets_of = fleet.target_release(group);
@@ -188,12 +193,13 @@ impl<'a> Renderer<'a> {
         known: &[&ReleaseRef],
     ) -> Result<Option<RenderedRelease>, ChangeError> {
         let Some(new) = self.render_by_rules(assign, declared, values).await? else { return Ok(None) };
-        let others: Vec<_> = known.iter().take_while(|it| !it.has_inputs_of(&new.version)).collect();
-        if let Some(other) = others.iter().find(|it| it.has_files_of(&new.version) && it.rules() != new.version.rules())
+        let others: Vec<_> = known.iter().take_while(|release| !release.has_inputs_of(&new.version)).collect();
+        if let Some(other) =
+            others.iter().find(|release| release.has_files_of(&new.version) && release.rules() != new.version.rules())
         {
             let mut kept = assign.clone();
             let old = self.render_by_rules(&mut kept, declared, Values { rules: other.rules(), ..values }).await?;
-            if let Some(old) = old.filter(|old| others.iter().any(|it| it.has_inputs_of(&old.version))) {
+            if let Some(old) = old.filter(|old| others.iter().any(|release| release.has_inputs_of(&old.version))) {
                 *assign = kept;
                 return Ok(Some(old));
             }
@@ -229,10 +235,10 @@ impl<'a> Renderer<'a> {
             parts.push(part);
             all.push(version);
         }
-        let variables = all.iter().flat_map(|it| it.variables.clone()).collect();
-        let bytes = all.iter().map(|it| size(&it.files)).sum();
-        let changed = all.into_iter().filter(|it| it.source.hash != it.source.template);
-        let changed = changed.map(|it| (group_version(&it.found).to_string(), it.files)).collect();
+        let variables = all.iter().flat_map(|rendered| rendered.variables.clone()).collect();
+        let bytes = all.iter().map(|rendered| size(&rendered.files)).sum();
+        let changed = all.into_iter().filter(|rendered| rendered.source.hash != rendered.source.template);
+        let changed = changed.map(|rendered| (group_version(&rendered.found).to_string(), rendered.files)).collect();
         *version = Some(found.version);
         *rendered = Some(Box::new(Rendered { base: source.clone(), parts: parts.clone(), variables }));
         let version = found.in_team(values.team.cloned()).made_of(source, parts, self.fleet.meta().hash_key);
@@ -250,7 +256,8 @@ impl<'a> Renderer<'a> {
         let now = fleet.agreed_wall_time(self.context.fleet_time).unwrap_or(self.context.wall_time);
         for &(ref declared, until) in declared {
             let stored = fleet.group(values.group).into_iter().flat_map(|group| &group.temporary);
-            let known = stored.filter(|stored| declared.is(&stored.part, fleet)).min_by_key(|it| it.until != until);
+            let known =
+                stored.filter(|stored| declared.is(&stored.part, fleet)).min_by_key(|stored| stored.until != until);
             if until <= now && known.is_none_or(|known| known.until != until) {
                 return Err(ChangeError::invalid("/until", "this time has passed").within(declared.pointer()));
             }
@@ -270,18 +277,18 @@ impl<'a> Renderer<'a> {
 
     async fn render_part(
         &mut self,
-        it: &DeclaredPart,
+        declared: &DeclaredPart,
         values: Values<'_>,
     ) -> Result<(Part, RenderedVersion), ChangeError> {
-        let found = self.fleet.find_version(&it.configuration, it.version);
-        let found = found.map_err(|unknown| ChangeError::from(unknown).within(it.pointer()))?;
+        let found = self.fleet.find_version(&declared.configuration, declared.version);
+        let found = found.map_err(|unknown| ChangeError::from(unknown).within(declared.pointer()))?;
         let rendered = self.render_version(found, values).await?;
         let part = Part {
-            configuration: Arc::clone(&it.configuration),
+            configuration: Arc::clone(&declared.configuration),
             version: rendered.found.version,
             source: rendered.source.clone(),
-            selector: it.selector.clone(),
-            overrides: it.overrides,
+            selector: declared.selector.clone(),
+            overrides: declared.overrides,
         };
         Ok((part, rendered))
     }
@@ -398,8 +405,8 @@ fn variable_error(group: &Arc<str>, version: &ReleaseRef, files: &Files, error: 
     };
     let references = template::references(files);
     let with_place = |name: String| {
-        let first = references.iter().find(|it| it.kind == ValueKind::Variable && it.name == name);
-        (name, first.map_or(&error.place, |it| &it.place).clone())
+        let first = references.iter().find(|reference| reference.kind == ValueKind::Variable && reference.name == name);
+        (name, first.map_or(&error.place, |reference| &reference.place).clone())
     };
     ChangeError::VariablesMissing {
         group: Arc::clone(group),

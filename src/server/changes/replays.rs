@@ -50,7 +50,13 @@ impl Stack {
             let agent = taps.iter().find_map(|tap| fleet.agent(tap.agent)).cloned();
             let applies = |part: &Part| agent.as_ref().map_or(part.selector.is_none(), |agent| part.applies_to(agent));
             let mut wanted = Layer::of_release(&release, |_, part| applies(part));
-            wanted.extend(group.temporary.iter().filter(|it| applies(&it.part)).map(|it| Layer::of_temporary(it)));
+            wanted.extend(
+                group
+                    .temporary
+                    .iter()
+                    .filter(|temporary| applies(&temporary.part))
+                    .map(|temporary| Layer::of_temporary(temporary)),
+            );
             let mut layers = Vec::new();
             for layer in wanted {
                 let files = match new_files.get(&layer.source.template) {

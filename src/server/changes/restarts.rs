@@ -14,7 +14,9 @@ pub(crate) fn file_notes(after: &Fleet, switch: &Switch, [old, new]: [&Topology;
     let group = switch.group.as_deref().unwrap_or("no group");
     let mut notes: Vec<_> = old.restart_costs(new).map(|cost| format!("at the restart in {group}, {cost}")).collect();
     let rollout = after.open_rollout(group).filter(|open| open.to.id == switch.to && !open.is_revert);
-    for signal in Signal::ALL.into_iter().filter(|signal| rollout.is_some_and(|it| it.expected_drop[*signal] == 0)) {
+    for signal in
+        Signal::ALL.into_iter().filter(|signal| rollout.is_some_and(|rollout| rollout.expected_drop[*signal] == 0))
+    {
         notes.extend(old.added_reducers(new, signal).next().map(|id| {
             format!(
                 "{id} is new in {group}: if it drops half of the {signal} or more, declare that with `--expect-drop \

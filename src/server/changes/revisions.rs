@@ -18,7 +18,7 @@ pub fn compare<'a>(
     hides_values: bool,
 ) -> BoxFuture<'a, RevisionDiff> {
     Box::pin(async move {
-        let releases = (from.map(|it| &it.release), &to.release);
+        let releases = (from.map(|revision| &revision.release), &to.release);
         let (mut text, notes) = content::compare_releases(bodies, fleet, releases, hides_values).await;
         // The summaries name these too, and nothing here can confirm a guess.
         for (name, value) in to.release.variables.iter().filter(|_| hides_values) {
@@ -30,14 +30,15 @@ pub fn compare<'a>(
         if from.is_some_and(|from| from.release.reference.telemetry != has_flow) {
             text.insert_str(0, if has_flow { "# flow switched on\n" } else { "# flow switched off\n" });
         }
-        RevisionDiff { from: from.map(|it| it.number), to: to.number, text, notes }
+        RevisionDiff { from: from.map(|revision| revision.number), to: to.number, text, notes }
     })
 }
 
 /// Iterates over the failures of versions, or of those of one configuration, that still block them in a group.
 pub fn version_failures<'a>(fleet: &'a Fleet, only: Option<&'a str>) -> impl Iterator<Item = VersionFailure> + 'a {
-    let of_groups =
-        fleet.groups(None).flat_map(|group| fleet.quarantines(&group.name).iter().map(move |it| (group, it)));
+    let of_groups = fleet
+        .groups(None)
+        .flat_map(|group| fleet.quarantines(&group.name).iter().map(move |quarantine| (group, quarantine)));
     of_groups.flat_map(move |(group, quarantine)| {
         let suspects =
             suspects(fleet, group, quarantine).filter(move |(name, _)| only.is_none_or(|only| only == &***name));
@@ -45,7 +46,7 @@ pub fn version_failures<'a>(fleet: &'a Fleet, only: Option<&'a str>) -> impl Ite
             configuration: Arc::clone(name),
             version,
             group: Arc::clone(&group.name),
-            revision_number: fleet.revision_of(&group.name, quarantine.release.id).map(|it| it.number),
+            revision_number: fleet.revision_of(&group.name, quarantine.release.id).map(|revision| revision.number),
             reason: ampora_redact::text(&quarantine.reason()).into_owned(),
             since: rfc3339(quarantine.since),
         })
@@ -58,8 +59,8 @@ fn suspects<'a>(
     group: &'a Group,
     quarantine: &'a Quarantined,
 ) -> impl Iterator<Item = (&'a Arc<str>, u32)> {
-    let stopped = fleet.rollouts(None).find(|it| it.to.id == quarantine.release.id && it.gate.is_some());
+    let stopped = fleet.rollouts(None).find(|rollout| rollout.to.id == quarantine.release.id && rollout.gate.is_some());
     let working = [stopped.and_then(|rollout| rollout.from.as_ref()), group.settled.as_ref()];
     let versions = quarantine.release.versions().map(|(name, version, _)| (name, version));
-    versions.filter(move |(name, version)| !working.iter().flatten().any(|it| it.uses(name, *version)))
+    versions.filter(move |(name, version)| !working.iter().flatten().any(|release| release.uses(name, *version)))
 }

@@ -35,7 +35,9 @@ impl NamedSource {
     pub fn unlisted<'a>(&self, fleet: &'a Fleet, is_listed: impl Fn(&Object) -> bool) -> Vec<&'a Object> {
         let objects = self.objects(fleet).map(|(object, _)| object);
         let stored = fleet.source(fleet.scope(), &self.name);
-        objects.filter(|it| !is_listed(it) && stored.is_some_and(|source| fleet.is_owned_by(source, it))).collect()
+        objects
+            .filter(|object| !is_listed(object) && stored.is_some_and(|source| fleet.is_owned_by(source, object)))
+            .collect()
     }
 
     /// Returns the declaration that brings the marks of some `kinds` in line with a directory. `listed` has its objects,
@@ -100,8 +102,9 @@ pub(crate) fn note_hand_edits(comparison: &Comparison<'_>, request: &RequestedCh
         }
     }
     // `apply` with a source is refused if another source lists one of its objects.
-    edited
-        .retain(|it| change.source().is_none() && before.declared_digest(None, it) != after.declared_digest(None, it));
+    edited.retain(|object| {
+        change.source().is_none() && before.declared_digest(None, object) != after.declared_digest(None, object)
+    });
     let notes: Vec<_> = edited.iter().filter_map(|object| warning(before, object)).take(NOTES_MAX).collect();
     // The operator of another cluster cannot know of this one's sources.
     let has_reason = has_comment || change.now.is_some() || change.emergency.is_some() || change.cluster.is_some();

@@ -103,8 +103,13 @@ impl<'a> TapSearch<'a> {
                     }
                 }
             }
-            row.failure.take_if(|(failed, _)| group.assigned.iter().chain(&group.settled).all(|it| it.id != *failed));
-            if row.failure.as_ref().is_none_or(|(failed, _)| group.settled.as_ref().is_some_and(|it| it.id != *failed))
+            row.failure.take_if(|(failed, _)| {
+                group.assigned.iter().chain(&group.settled).all(|release| release.id != *failed)
+            });
+            if row
+                .failure
+                .as_ref()
+                .is_none_or(|(failed, _)| group.settled.as_ref().is_some_and(|settled| settled.id != *failed))
             {
                 let is_wanted = move |uid| earlier.iter().all(|tap| tap.agent != uid) && !self.awaits_collector(uid);
                 row.taps.extend(self.find(None, TAPS_MAX - row.taps.len(), is_wanted).await);
@@ -122,7 +127,7 @@ impl<'a> TapSearch<'a> {
     fn works(&self, agent: &AgentRecord) -> bool {
         let runs_collector = || {
             let release = self.fleet.desired(agent).version;
-            release.is_some_and(|it| it.synopsis.kind == ConfigKind::Collector && agent.runs(&it))
+            release.is_some_and(|release| release.synopsis.kind == ConfigKind::Collector && agent.runs(&release))
         };
         self.fleet.session_valid(agent)
             && agent.accepts_config()

@@ -142,7 +142,9 @@ pub fn hash_files(fleet: &Fleet, files: &Files) -> ConfigHash {
 ///
 /// The files of another team are staged again, or the log would tell the caller that it has guessed them.
 pub fn is_stored(fleet: &Fleet, hash: ConfigHash) -> bool {
-    let is_visible = || fleet.configurations(None).flat_map(|it| &it.versions).any(|version| version.hash == hash);
+    let is_visible = || {
+        fleet.configurations(None).flat_map(|configuration| &configuration.versions).any(|version| version.hash == hash)
+    };
     fleet.body(&hash).is_some_and(|body| body.references > 0) && (fleet.scope().is_none() || is_visible())
 }
 

@@ -54,7 +54,8 @@ impl KeySharing {
     async fn fetch(&self, id: KeyId) -> Option<ampora_secrets::Key> {
         let call = PeerCall::FetchKey(id);
         let others = self.others().into_iter();
-        let mut answers: FuturesUnordered<_> = others.map(|it| self.peers.request(it, &call, FETCH_TIMEOUT)).collect();
+        let mut answers: FuturesUnordered<_> =
+            others.map(|node| self.peers.request(node, &call, FETCH_TIMEOUT)).collect();
         while let Some(answer) = answers.next().await {
             if let Ok(PeerAnswer::Key(Some(key))) = answer
                 && key.id() == id
@@ -74,7 +75,7 @@ impl KeySharing {
         let call = PeerCall::AcquireKey(id);
         let others = self.others();
         let answers = join_all(others.iter().map(|node| self.peers.request(*node, &call, ACQUIRE_TIMEOUT))).await;
-        let lacking = others.iter().zip(&answers).filter(|(_, it)| !matches!(it, Ok(PeerAnswer::HasKey(true))));
+        let lacking = others.iter().zip(&answers).filter(|(_, answer)| !matches!(answer, Ok(PeerAnswer::HasKey(true))));
         let lacking: Vec<_> = lacking.map(|(node, _)| *node).collect();
         let voters = self.consensus.status().voters;
         let holders = voters.iter().filter(|voter| !lacking.contains(voter)).count();

@@ -58,7 +58,8 @@ pub fn certify(fleet: &Fleet, chain: &[CertificateDer<'_>], now: WallTime) -> Re
     let (certificate, intermediates) = chain.split_first().ok_or(CertificateRefusal::Unknown)?;
     let leaf = x509::parse(certificate).ok_or(CertificateRefusal::Unknown)?;
     let alternatives = leaf.subject_alternative_name().ok().flatten();
-    let names: Vec<_> = alternatives.iter().flat_map(|it| &it.value.general_names).filter_map(text_of).collect();
+    let names: Vec<_> =
+        alternatives.iter().flat_map(|extension| &extension.value.general_names).filter_map(text_of).collect();
 
     let proof = key_proof(leaf.public_key().raw);
     let own = names.first().and_then(|name| fleet.credential(InstanceUid::try_parse(name).ok()?));

@@ -101,7 +101,9 @@ impl ExportPosition {
         let mut connection = postgres.servers.primary().await?;
         let audit_seq = cursor::read_committed(&mut connection, &cursor::audit_key(lineage)).await?;
         let dispatch = cursor::read_committed(&mut connection, &cursor::dispatch_key(lineage)).await?;
-        if self.audit_seq > Some(audit_seq) || self.deliveries.as_ref().is_some_and(|it| it.upto.0 > dispatch) {
+        if self.audit_seq > Some(audit_seq)
+            || self.deliveries.as_ref().is_some_and(|deliveries| deliveries.upto.0 > dispatch)
+        {
             tracing::warn!(audit_seq, "Postgres has lost exported rows, as after a failover: they are exported again");
             self.discard_cursors();
         }

@@ -113,14 +113,14 @@ async fn volume_step(
     now: FleetTime,
     arrivals: &mut Arrivals,
 ) -> Option<SampleStep> {
-    let rollout = fleet.rollout(group.rollout?).filter(|it| !it.is_withdrawn() && !it.is_revert)?;
+    let rollout = fleet.rollout(group.rollout?).filter(|rollout| !rollout.is_withdrawn() && !rollout.is_revert)?;
     let revision = fleet.revision_of(&group.name, rollout.to.id)?;
     let wall_time = flow.node.clock.wall_time();
     let noted = match revision.volume.filter(|noted| noted.rollout == rollout.id) {
         None if wall_time.ms_since(rollout.started_at) < BEFORE_MS => {
             // An earlier window would belong to an earlier revision.
             let window =
-                volume::window(fleet, group, rollout.started_at).filter(|it| it.ends_at(rollout.started_at))?;
+                volume::window(fleet, group, rollout.started_at).filter(|window| window.ends_at(rollout.started_at))?;
             let before = figure(flow, fleet, group, window, false).await?;
             RevisionVolume { rollout: rollout.id, before, after: None }
         }
@@ -133,11 +133,11 @@ async fn volume_step(
             (has_arrived && now.ms_since(rollout.settled_at?) < AFTER_MS).then_some(())?;
             let window = Window::between(*arrivals.entry(rollout.id).or_insert(wall_time), wall_time)?;
             let known = noted.after.map(quality);
-            let best = (noted.before.bytes.is_some() || known.is_some_and(|it| it.0), window.minutes);
+            let best = (noted.before.bytes.is_some() || known.is_some_and(|quality| quality.0), window.minutes);
             known.is_none_or(|known| known < best).then_some(())?;
             let after = figure(flow, fleet, group, window, true)
                 .await
-                .filter(|after| noted.after.is_none_or(|it| refines(*after, it)))?;
+                .filter(|after| noted.after.is_none_or(|earlier| refines(*after, earlier)))?;
             RevisionVolume { after: Some(after), ..noted }
         }
     };

@@ -17,7 +17,7 @@ pub fn agent_collector(agent: &AgentRecord, desired: &Desired) -> AgentCollector
     let release = if is_blocked { desired.version.as_ref() } else { desired.assigned() };
     let collector = release.and_then(ReleaseRef::collector);
     let mut described = AgentCollector {
-        desired: collector.map(|it| it.package.to_string()),
+        desired: collector.map(|collector| collector.package.to_string()),
         running: agent.description.agent_version().into(),
         state: CollectorState::Unmanaged,
         percent: None,
@@ -52,10 +52,10 @@ fn progress(
         let (fault, detail) = Fault::of_message(message).unwrap_or((other, message));
         (fault, detail.to_owned())
     };
-    let offered = desired.version.as_ref().filter(|it| agent.package_in(it) == Some(file));
+    let offered = desired.version.as_ref().filter(|release| agent.package_in(release) == Some(file));
     match (agent.package_state(file), failure(agent, Some(release))) {
         (Some(PackageState::Failed(error)), _) => Err(read(error, Fault::Download)),
-        _ if offered.is_some_and(|it| agent.runs(it)) => Ok((CollectorState::Running, None)),
+        _ if offered.is_some_and(|release| agent.runs(release)) => Ok((CollectorState::Running, None)),
         (_, Some(message)) => Err(read(message, Fault::Exited)),
         (Some(PackageState::Stored), _) if offered.is_some() => Ok((CollectorState::Starting, None)),
         (Some(PackageState::Stored), _) => Ok((CollectorState::Stored, None)),
@@ -68,7 +68,7 @@ fn progress(
 
 /// Returns the error with which a release has failed on the agent.
 fn failure<'a>(agent: &'a AgentRecord, release: Option<&ReleaseRef>) -> Option<&'a str> {
-    let attempt = agent.attempt().filter(|attempt| release.is_some_and(|it| it.id == attempt.release))?;
+    let attempt = agent.attempt().filter(|attempt| release.is_some_and(|release| release.id == attempt.release))?;
     Some(&attempt.failure.as_ref()?.message)
 }
 

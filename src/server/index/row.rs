@@ -47,9 +47,9 @@ pub fn agent_row(
         config: RowConfig {
             state: agent.config_state(),
             why: agent.config,
-            desired: agent.assignment.desired.as_ref().map(|it| desired_version(&agent.record, it)),
+            desired: agent.assignment.desired.as_ref().map(|release| desired_version(&agent.record, release)),
             revision_number,
-            withheld: agent.assignment.withheld.as_ref().map(|it| desired_version(&agent.record, it)),
+            withheld: agent.assignment.withheld.as_ref().map(|release| desired_version(&agent.record, release)),
             error: agent.config_error().cloned().unwrap_or_default(),
         },
         collector: agent.assignment.collector.as_deref().cloned(),

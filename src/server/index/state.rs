@@ -129,14 +129,15 @@ fn evidence(record: &AgentRecord, version: &ReleaseRef) -> ConfigCondition {
 
 /// Returns the release that is assigned to the agent's group, if the agent neither is offered it nor is stranded on it.
 pub fn withheld<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a ReleaseRef> {
-    let has_it = |it: &ReleaseRef| record.rollout_history.release == Some(it.id) && !record.runs_other_than(it);
+    let has_it =
+        |release: &ReleaseRef| record.rollout_history.release == Some(release.id) && !record.runs_other_than(release);
     not_offered(record, desired).filter(|assigned| desired.version.is_some() || !has_it(assigned))
 }
 
 /// Returns the release that is assigned to the agent's group, unless the agent is offered those files. After a
 /// restore, nothing is withheld until the agent has said what it runs.
 fn not_offered<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a ReleaseRef> {
-    let assigned = desired.assigned().filter(|_| desired.reason.is_some_and(|it| it != Reason::Unverified))?;
+    let assigned = desired.assigned().filter(|_| desired.reason.is_some_and(|reason| reason != Reason::Unverified))?;
     let is_offered =
         desired.version.as_ref().is_some_and(|version| record.offer_of(version) == record.offer_of(assigned));
     (!is_offered).then_some(assigned)

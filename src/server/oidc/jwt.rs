@@ -127,7 +127,8 @@ impl Key {
                 URL_SAFE_NO_PAD.decode(jwt.signature).is_ok_and(|signature| key.verify(signed, &signature).is_ok())
             }),
             PublicKey::Other(key) => {
-                let algorithm = name.parse::<Algorithm>().ok().filter(|it| it.family() == key.family())?;
+                let algorithm =
+                    name.parse::<Algorithm>().ok().filter(|algorithm| algorithm.family() == key.family())?;
                 Some(jsonwebtoken::crypto::verify(jwt.signature, signed, key, algorithm).unwrap_or(false))
             }
         }

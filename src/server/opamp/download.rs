@@ -70,7 +70,8 @@ async fn serve<A: AgentHandler>(
         return Err(refusal("malformed", StatusCode::METHOD_NOT_ALLOWED, "use GET"));
     }
     let sha256 = request.uri.path().strip_prefix(PACKAGES_PATH).and_then(|rest| rest.split_once('/')?.0.parse().ok());
-    let found = shared.handler.packages().zip(sha256).and_then(|(store, it)| Some((store, it, store.size_of(it)?)));
+    let found =
+        shared.handler.packages().zip(sha256).and_then(|(store, sha256)| Some((store, sha256, store.size_of(sha256)?)));
     let (store, sha256, size) =
         found.ok_or_else(|| refusal("unknown", StatusCode::NOT_FOUND, "no package has this file"))?;
     let range = request.headers.get(RANGE).and_then(|value| parse_range(value.to_str().ok()?, size));
@@ -101,7 +102,7 @@ async fn serve<A: AgentHandler>(
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-transform"));
-    let part = range.and_then(|it| header(format!("bytes {}-{}/{size}", it.start, it.end - 1)));
+    let part = range.and_then(|range| header(format!("bytes {}-{}/{size}", range.start, range.end - 1)));
     // The content of a path never changes, so `If-Range` needs no check.
     headers.extend(header(format!("\"{sha256}\"")).map(|value| (ETAG, value)));
     headers.extend(part.map(|value| (CONTENT_RANGE, value)));

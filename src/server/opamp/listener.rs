@@ -278,7 +278,7 @@ impl<A: AgentHandler> HttpConnection<A> {
     pub(super) fn can_use_certificate(&self, headers: &HeaderMap) -> bool {
         // A proxy that adds a header has ended the client's TLS.
         let is_proxied =
-            ["x-forwarded-for", "x-forwarded-proto", "forwarded"].iter().any(|it| headers.contains_key(*it));
+            ["x-forwarded-for", "x-forwarded-proto", "forwarded"].iter().any(|name| headers.contains_key(*name));
         self.shared.takes_certificates && !is_proxied
     }
 

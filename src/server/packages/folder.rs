@@ -91,7 +91,9 @@ impl Folder {
         let cut = |size, why: &dyn std::fmt::Display| {
             UploadError::Invalid(format!("the file ended after {size} of {} bytes: {why}", wanted.size))
         };
-        while let Some(chunk) = tokio::time::timeout(STALL, chunks.next()).await.map_err(|it| cut(size, &it))? {
+        while let Some(chunk) =
+            tokio::time::timeout(STALL, chunks.next()).await.map_err(|timeout| cut(size, &timeout))?
+        {
             let chunk = chunk.map_err(|error| cut(size, &error))?;
             size += chunk.len() as u64;
             if size > wanted.size {

@@ -54,7 +54,7 @@ impl PackageStore {
     async fn answer(&self, question: &Question) -> Option<Answer> {
         match *question {
             Question::List => {
-                Some(Answer::Files(self.folder.files().await.ok()?.iter().map(|it| it.sha256.0).collect()))
+                Some(Answer::Files(self.folder.files().await.ok()?.iter().map(|file| file.sha256.0).collect()))
             }
             Question::Read { sha256, offset, length } => {
                 let file = self.folder.file(Digest(sha256)).await.ok()?;
@@ -70,7 +70,7 @@ impl PackageStore {
                 // A failure is told once, so that another upload tries again.
                 let mut announced = self.announced.lock();
                 let progress = announced.get(&sha256)?.progress.clone();
-                announced.retain(|it, _| *it != sha256 || progress.is_ok());
+                announced.retain(|digest, _| *digest != sha256 || progress.is_ok());
                 Some(Answer::Fetching(progress))
             }
         }

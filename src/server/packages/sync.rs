@@ -60,15 +60,17 @@ impl PackageStore {
         let now = SystemClock.boot_time();
         let (kept, uploads): (BTreeSet<_>, Vec<_>) = {
             let mut announced = self.announced.lock();
-            announced.retain(|sha256, it| now < it.until && !(named.contains_key(sha256) && present.contains(sha256)));
-            let uploads = announced.iter().filter(|(_, it)| it.progress.is_ok());
-            (announced.keys().copied().collect(), uploads.map(|(sha256, it)| (*sha256, it.size)).collect())
+            announced.retain(|sha256, upload| {
+                now < upload.until && !(named.contains_key(sha256) && present.contains(sha256))
+            });
+            let uploads = announced.iter().filter(|(_, upload)| upload.progress.is_ok());
+            (announced.keys().copied().collect(), uploads.map(|(sha256, upload)| (*sha256, upload.size)).collect())
         };
-        for sha256 in present.iter().filter(|it| !named.contains_key(it) && !kept.contains(it)) {
+        for sha256 in present.iter().filter(|sha256| !named.contains_key(sha256) && !kept.contains(sha256)) {
             self.folder.remove(*sha256).await?;
         }
         metrics::gauge!(names::PACKAGE_FILES_MISSING)
-            .set(named.keys().filter(|it| !present.contains(it)).count() as f64);
+            .set(named.keys().filter(|sha256| !present.contains(sha256)).count() as f64);
         retry_at.retain(|_, at| now < *at);
         let others = named.into_iter().filter(|(sha256, _)| !retry_at.contains_key(sha256));
         let Some((sha256, size)) = uploads.into_iter().chain(others).find(|(sha256, _)| !present.contains(sha256))

@@ -64,7 +64,7 @@ impl PackageStore {
         let unpacked = blocking(move || Ok(archive::unpack(File::open(path)?, io::sink()))).await?;
         unpacked
             .map_err(|error| error.to_string())
-            .and_then(|it| compare(manifest, &it))
+            .and_then(|unpacked| compare(manifest, &unpacked))
             .map_err(UploadError::Invalid)?;
         self.announce(manifest.file);
         blocking(move || received.commit()).await?;

@@ -49,7 +49,7 @@ pub(crate) async fn run(
     let sink = Sink::bind().await?;
     let free =
         plan.lanes.iter().map(|_| StdListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<io::Result<Vec<_>>>()?;
-    let ports = free.into_iter().map(|it| Ok(it.local_addr()?.port())).collect::<io::Result<Vec<_>>>()?;
+    let ports = free.into_iter().map(|listener| Ok(listener.local_addr()?.port())).collect::<io::Result<Vec<_>>>()?;
     let address = sink.listener.local_addr()?;
     let document = plan.document(&ports, &format!("http://{address}{}", sink.path));
     let allowed = [&ports[..], &[address.port()]].concat();

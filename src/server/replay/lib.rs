@@ -222,7 +222,7 @@ impl Collectors {
             Ok::<_, ReplayError>(opened)
         };
         let opened = self.opened.get_or_try_init(open).await?;
-        let chosen = opened.iter().find(|it| Some(it.version()) == version).or(opened.first());
+        let chosen = opened.iter().find(|collector| Some(collector.version()) == version).or(opened.first());
         chosen.ok_or_else(|| ReplayError::Unavailable("this node has no collector in `replay.collectors`".to_owned()))
     }
 

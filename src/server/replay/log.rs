@@ -41,7 +41,7 @@ impl Log {
     fn add(&mut self, line: &str) {
         let Ok(entry) = serde_json::from_str::<Value>(line) else {
             self.is_out_of_memory |=
-                line.starts_with("fatal error") && MEMORY_ERRORS.iter().any(|it| line.contains(it));
+                line.starts_with("fatal error") && MEMORY_ERRORS.iter().any(|message| line.contains(message));
             if !self.is_ready {
                 self.refusal = short(format!("{} {}", self.refusal, line.trim_start_matches("Error: ")).trim());
             }
@@ -55,7 +55,11 @@ impl Log {
             self.is_ready = message.starts_with("Everything is ready");
         } else if is_failure && ["processor", "connector"].contains(&text(&["otelcol.component.kind", "kind"])) {
             let statement = short(text(&["statement", "condition"]));
-            match self.failures.iter().position(|it| it.component == component && it.statement == statement) {
+            match self
+                .failures
+                .iter()
+                .position(|failure| failure.component == component && failure.statement == statement)
+            {
                 Some(index) => self.failures[index].count += 1,
                 None if self.failures.len() < FAILURES_MAX => {
                     let component = component.to_owned();
@@ -73,8 +77,8 @@ fn without_go_types(error: &str) -> String {
     Vec::from_iter(
         error
             .split(": ")
-            .map(|it| it.split("error getting value in ").next().unwrap_or(it))
-            .filter(|it| !it.is_empty()),
+            .map(|part| part.split("error getting value in ").next().unwrap_or(part))
+            .filter(|part| !part.is_empty()),
     )
     .join(": ")
     .replace(", : ", ": ")

@@ -64,7 +64,7 @@ impl KeyFile {
     /// Adds a key durably. The oldest keys make room, but never the one that is `in_use`.
     pub(crate) fn add(&self, key: &Key, in_use: Option<KeyId>) -> Result<(), KeyFileError> {
         let stored = self.read()?;
-        let keys = std::iter::once(key).chain(stored.iter().filter(|it| it.id() != key.id())).enumerate();
+        let keys = std::iter::once(key).chain(stored.iter().filter(|other| other.id() != key.id())).enumerate();
         let kept = keys.filter(|(index, key)| *index < KEYS_KEPT || Some(key.id()) == in_use);
         let text: String = kept.map(|(_, key)| key.to_text() + "\n").collect();
         ampora_files::replace_shared(&self.path, text.as_bytes()).map_err(|cause| self.io_error(cause))

@@ -128,7 +128,11 @@ impl Vault {
             first.and_then(|id| self.keys.read().get(&id).cloned()).ok_or(NewKeyError::NotProvided)?
         };
         let data_keys = self.data_keys(keyring).into_values().chain([Key::random()]);
-        Ok(PutKeyring { replaces: keyring.key, key: key.id(), data_keys: data_keys.map(|it| key.wrap(&it)).collect() })
+        Ok(PutKeyring {
+            replaces: keyring.key,
+            key: key.id(),
+            data_keys: data_keys.map(|data_key| key.wrap(&data_key)).collect(),
+        })
     }
 
     fn data_keys(&self, keyring: &Keyring) -> BTreeMap<KeyId, Key> {

@@ -216,7 +216,7 @@ impl AgentHandler for AgentEndpoint {
 
 /// Returns `true` if a message says that the collector is about to restart, or has not finished starting.
 fn is_restarting(message: &wire::AgentToServer) -> bool {
-    message.remote_config_status.as_ref().is_some_and(|it| it.status() == wire::RemoteConfigStatuses::Applying)
+    message.remote_config_status.as_ref().is_some_and(|status| status.status() == wire::RemoteConfigStatuses::Applying)
         || message.health.as_ref().is_some_and(|health| !health.healthy && health.last_error.is_empty())
 }
 

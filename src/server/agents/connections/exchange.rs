@@ -264,7 +264,7 @@ async fn prepare(
     }
     if bridges::may_lack_status(message)
         && let parts = arrival.parts.get_or_insert_with(|| LargeParts::of_message(agent.uid, message))
-        && let Some(description) = parts.description.clone().filter(|it| it.is_bridge())
+        && let Some(description) = parts.description.clone().filter(|description| description.is_bridge())
         && let Some(status) = Box::pin(bridges::implied_status(&server.offers, agent.uid, message, description)).await
     {
         arrival.incoming.message.remote_config_status = Some(status);

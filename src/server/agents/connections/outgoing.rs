@@ -82,7 +82,9 @@ pub async fn build(
         && let Ok(files) = load_offer(server, agent, hash).await
     {
         // A reader in the files takes the place of the offered one, so it needs the same URL and credential.
-        body = destination.complete_reader(&files).filter(|it| fits_size_limit(&server.node, &outgoing.message, it));
+        body = destination
+            .complete_reader(&files)
+            .filter(|completed| fits_size_limit(&server.node, &outgoing.message, completed));
     }
     frame_message(agent, source.transport(), outgoing, body.as_ref(), telemetry)
 }
@@ -151,7 +153,7 @@ fn fits_size_limit(node: &LocalNode, message: &wire::ServerToAgent, offer: &Byte
 pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
     let now = server.node.clock.boot_time();
     let agent = &receipt.agent;
-    let (change, sent_telemetry) = receipt.telemetry.map(|it| *it).unzip();
+    let (change, sent_telemetry) = receipt.telemetry.map(|telemetry| *telemetry).unzip();
     agent.with(|state| {
         if let Some(change) = change {
             state.session.record_telemetry_written(change);

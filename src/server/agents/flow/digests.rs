@@ -39,7 +39,7 @@ impl<T> Latest<T> {
     fn current(&self, fleet: &Fleet, now: BootTime) -> BTreeMap<NodeId, Arc<T>> {
         let mut digests = self.0.lock();
         digests.retain(|node, (at, _)| {
-            now.ms_since(*at) < DIGEST_AGE_MAX_MS && fleet.node(*node).is_some_and(|it| it.live)
+            now.ms_since(*at) < DIGEST_AGE_MAX_MS && fleet.node(*node).is_some_and(|record| record.live)
         });
         digests.iter().map(|(node, (_, digest))| (*node, Arc::clone(digest))).collect()
     }
@@ -71,7 +71,9 @@ async fn exchange(flow: &Arc<Flow>, fleet: Fleet, was_in_use: bool) -> bool {
     flow.samples.sweep(&flow.node, &fleet);
     // Agents go on reporting while a rollout switches telemetry off, and some report without being asked.
     let has_telemetry = !flow.board().standings.is_empty()
-        || fleet.groups(None).any(|it| it.telemetry || it.settled.as_ref().is_some_and(|it| it.telemetry));
+        || fleet
+            .groups(None)
+            .any(|group| group.telemetry || group.settled.as_ref().is_some_and(|settled| settled.telemetry));
     let summing = {
         let flow = Arc::clone(flow);
         let fleet = fleet.clone();

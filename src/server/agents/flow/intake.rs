@@ -114,7 +114,9 @@ fn memory_limit(bytes: usize, teams: &ActiveTeams) -> SharedLimit {
 }
 
 fn charged_bytes(sample: &Export) -> usize {
-    let bytes = |it: &Reading| size_of::<Reading>() + it.id.len() + it.destination.as_deref().map_or(0, str::len);
+    let bytes = |reading: &Reading| {
+        size_of::<Reading>() + reading.id.len() + reading.destination.as_deref().map_or(0, str::len)
+    };
     sample.readings.iter().map(bytes).sum::<usize>().max(SAMPLE_BYTES_MIN)
 }
 
@@ -160,14 +162,14 @@ fn named_agent(node: &LocalNode, principal: Option<&Principal>, body: &Bytes) ->
     let selector = selector.map_err(|_| BadExport::OtherAgent)?;
     let named = match principal {
         Some(Principal::Agent(identity)) => {
-            Vec::from_iter(fleet.agent(identity.agent).filter(|it| selector.matches(it)))
+            Vec::from_iter(fleet.agent(identity.agent).filter(|record| selector.matches(record)))
         }
         Some(Principal::Token(id)) => fleet.search(Some(&selector)).enrolled_with(id).step(None, NAMESAKES_MAX).agents,
         None => fleet.search(Some(&selector)).step(None, NAMESAKES_MAX).agents,
     };
     let own = named
         .into_iter()
-        .filter(|it| !it.reports_own_metrics() && principal.is_none_or(|by| fleet.opens(it.uid, &by.proof())));
+        .filter(|agent| !agent.reports_own_metrics() && principal.is_none_or(|by| fleet.opens(agent.uid, &by.proof())));
     own.max_by_key(|agent| fleet.session_valid(agent)).map(|agent| agent.uid).ok_or(BadExport::OtherAgent)
 }
 

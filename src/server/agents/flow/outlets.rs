@@ -88,8 +88,8 @@ pub async fn difference(flow: &Flow, rollout: &Rollout, earlier: &[(InstanceUid,
         // A new pod has run nothing before, so it is compared with the release that the rollout replaces.
         let earlier = earlier.or(rollout.from.as_ref().map(|from| from.id)).unwrap_or(rollout.to.id);
         let [old, new] = [earlier, rollout.to.id].map(|id| fleet.release(id));
-        let combinations = [old, new].map(|release| release.map(|it| agent.combination_of(&it.reference)));
-        let collectors = [old, new].map(|release| release.and_then(|it| agent.package_in(&it.reference)));
+        let combinations = [old, new].map(|release| release.map(|release| agent.combination_of(&release.reference)));
+        let collectors = [old, new].map(|release| release.and_then(|release| agent.package_in(&release.reference)));
         if seen.insert(combinations) {
             let old = load_release(flow, old, agent).await;
             let new = load_release(flow, new, agent).await;

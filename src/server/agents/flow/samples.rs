@@ -45,7 +45,7 @@ impl Held {
     /// Returns the records and the bytes that still fit at the entrances, or at the exits.
     fn room(&self, sample: &Sample, is_exit: bool) -> (usize, usize) {
         let records: u64 =
-            self.figures.iter().filter(|(at, _)| at.is_exit() == is_exit).map(|(_, it)| it.records).sum();
+            self.figures.iter().filter(|(at, _)| at.is_exit() == is_exit).map(|(_, figures)| figures.records).sum();
         let batches = self.batches.iter().filter(|(at, _)| at.is_exit() == is_exit);
         let bytes: usize = batches.map(|(_, request)| BATCH_BYTES + request.len()).sum();
         let records = usize::try_from(u64::from(sample.wanted).saturating_sub(records)).unwrap_or(0);
@@ -80,7 +80,8 @@ impl Samples {
         let batch = Batch::decode_first(point.signal, request, room.0, room.1).ok();
         let kept = Bytes::from(batch.as_ref().map(Batch::encode).unwrap_or_default());
         let records = batch.map(Batch::into_records).unwrap_or_default();
-        let sensitive: Vec<_> = records.iter().filter(|_| point.is_exit()).flat_map(|it| it.sensitive()).collect();
+        let sensitive: Vec<_> =
+            records.iter().filter(|_| point.is_exit()).flat_map(|record| record.sensitive()).collect();
         let mut all = self.0.lock();
         let held = all.get_mut(&sample.id)?;
         // Another batch may have taken the room meanwhile.

@@ -32,17 +32,18 @@ pub(super) fn points(sender: &Exporter) -> Option<Vec<TapPoint>> {
 pub(crate) fn is_tap_open(flow: &Flow, sender: &Exporter) -> bool {
     let fleet = &flow.node.consensus.view().fleet;
     let agent = if let ExportOrigin::Asked(uid) = sender.origin { fleet.agent(uid) } else { None };
-    let outcome = match (agent.filter(|agent| agent.tap().is_some()), points(sender).and_then(|mut it| it.pop())) {
-        (None, _) => ExportOutcome::Unwanted,
-        (_, None) => ExportOutcome::Malformed,
-        (Some(agent), Some(point)) => {
-            let lacks_sizes = || flow.volume.lacks_sizes(fleet, agent, &point, flow.node.clock.wall_time());
-            if !wanting(flow, fleet, agent.uid, &point).is_empty() || lacks_sizes() {
-                return true;
+    let outcome =
+        match (agent.filter(|agent| agent.tap().is_some()), points(sender).and_then(|mut points| points.pop())) {
+            (None, _) => ExportOutcome::Unwanted,
+            (_, None) => ExportOutcome::Malformed,
+            (Some(agent), Some(point)) => {
+                let lacks_sizes = || flow.volume.lacks_sizes(fleet, agent, &point, flow.node.clock.wall_time());
+                if !wanting(flow, fleet, agent.uid, &point).is_empty() || lacks_sizes() {
+                    return true;
+                }
+                ExportOutcome::Closed
             }
-            ExportOutcome::Closed
-        }
-    };
+        };
     count_exports(outcome, 1);
     false
 }

@@ -193,8 +193,13 @@ impl Watched {
         let mut rates = Vec::new();
         for signal in Signal::ALL {
             let rate = |id: Option<&Arc<str>>| {
-                let counted = counted.iter().filter(|it| it.signal == signal && id.is_none_or(|id| it.id == *id));
-                ((signal, id.cloned()), SourceRate { rate: counted.map(|it| it.accepted + it.refused).sum(), age_ms })
+                let counted = counted
+                    .iter()
+                    .filter(|receiver| receiver.signal == signal && id.is_none_or(|id| receiver.id == *id));
+                (
+                    (signal, id.cloned()),
+                    SourceRate { rate: counted.map(|receiver| receiver.accepted + receiver.refused).sum(), age_ms },
+                )
             };
             let configured = process.outlets.topology.receivers(signal);
             let before = rates.len();
@@ -331,7 +336,7 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> (Digest,
             queues.extend(queue.map(|queue| (*uid, queue)));
             // Another team may take the name of a deleted group, and must not see these figures under it.
             let is_foreign =
-                |name: &str| name != NO_GROUP && fleet.group(name).is_none_or(|it| !it.admits(record.team()));
+                |name: &str| name != NO_GROUP && fleet.group(name).is_none_or(|group| !group.admits(record.team()));
             if watched.group.as_deref().is_some_and(is_foreign) {
                 watched.group = Some(NO_GROUP.into());
             }

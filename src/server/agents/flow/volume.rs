@@ -51,7 +51,9 @@ impl Volume {
         let places: Vec<_> = places(counting_group(fleet, agent), agent, point).collect();
         let records = if places.is_empty() { Vec::new() } else { batch.into_records() };
         for place in places {
-            let sizes = records.iter().map(|it| (name(it.service().as_bytes()), Size { records: 1, bytes: it.bytes }));
+            let sizes = records
+                .iter()
+                .map(|record| (name(record.service().as_bytes()), Size { records: 1, bytes: record.bytes }));
             self.ledger.lock().measure(place, sizes, now);
         }
     }
@@ -77,7 +79,7 @@ fn places<'a>(
 fn name(bytes: &[u8]) -> &str {
     str::from_utf8(bytes)
         .ok()
-        .filter(|it| it.len() <= MAX_NAME_BYTES && !it.contains(char::is_control))
+        .filter(|name| name.len() <= MAX_NAME_BYTES && !name.contains(char::is_control))
         .unwrap_or(OTHER)
 }
 
@@ -92,7 +94,10 @@ pub(super) fn take(flow: &Flow, sender: &Exporter, uid: InstanceUid, body: Bytes
     };
     let mut counts = decode_counts(body).map_err(|_| BadExport::Malformed)?;
     if let Some(scrub) = Scrub::of(&flow.sessions, uid) {
-        counts.iter_mut().filter(|it| scrub.must_hide(&it.service)).for_each(|it| it.service = OTHER.into());
+        counts
+            .iter_mut()
+            .filter(|count| scrub.must_hide(&count.service))
+            .for_each(|count| count.service = OTHER.into());
     }
     for (index, point) in points.iter().enumerate() {
         for place in places(Some(group), agent, point) {

@@ -71,7 +71,10 @@ pub(crate) enum MessageRoute {
 ///
 /// An agent with a foreign certificate cannot know the uid that its rule has chosen, and is told with each reply.
 pub(crate) fn served_uid(principal: Option<&Principal>, sent: InstanceUid) -> InstanceUid {
-    principal.and_then(Principal::identity).filter(|identity| identity.grant.is_some()).map_or(sent, |it| it.agent)
+    principal
+        .and_then(Principal::identity)
+        .filter(|identity| identity.grant.is_some())
+        .map_or(sent, |identity| identity.agent)
 }
 
 /// Resolves the uid of a message.

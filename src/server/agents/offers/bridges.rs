@@ -43,8 +43,9 @@ pub(crate) async fn implied_status(
     let offer = offers.cache.get(hash, &node.consensus, &node.vault, |_| Some(agent.into())).await.ok()?;
     let offered = wire::ServerToAgent::decode(offer).ok()?.remote_config?.config?;
     let present = files_of(message)?;
-    let has =
-        |(name, file): (_, &wire::AgentConfigFile)| present.config_map.get(name).is_some_and(|it| it.body == file.body);
+    let has = |(name, file): (_, &wire::AgentConfigFile)| {
+        present.config_map.get(name).is_some_and(|stored| stored.body == file.body)
+    };
     offered.config_map.iter().all(has).then(|| wire::RemoteConfigStatus {
         last_remote_config_hash: hash.0.to_vec().into(),
         status: wire::RemoteConfigStatuses::Applied.into(),

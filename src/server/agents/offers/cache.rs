@@ -181,7 +181,7 @@ pub(super) fn find_release<'a>(fleet: &'a Fleet, agent: &AgentRecord, hash: Conf
     let of_teams = |group| fleet.teams_left_out(group).filter_map(|stop| fleet.release_kept_by(stop));
     let of_group = fleet.group_of(agent).into_iter().flat_map(|group| group.releases().chain(of_teams(group)));
 
-    let mut likely = of_group.map(|it| it.id).chain(agent.own_releases()).filter_map(|id| fleet.release(id));
+    let mut likely = of_group.map(|release| release.id).chain(agent.own_releases()).filter_map(|id| fleet.release(id));
     let is_meant = |release: &&Arc<Release>| agent.hash_of(&release.reference) == hash;
     likely.find(is_meant).or_else(|| fleet.release_with_hash(hash).filter(is_meant))
 }
@@ -205,12 +205,12 @@ async fn load(
     let prepare = move || {
         layers.iter().try_for_each(|(layer, files)| verify(layer, files, key))?;
         Ok(match (Composition::offered(&layers, tap), shared_hash) {
-            (Ok(it), Some(hash)) if it.template().references().is_empty() => {
-                Prepared::Encoded(encode(it.template().files(), hash, choice.as_ref()))
+            (Ok(composition), Some(hash)) if composition.template().references().is_empty() => {
+                Prepared::Encoded(encode(composition.template().files(), hash, choice.as_ref()))
             }
             // The check parses the files once, which must not happen on the threads of agents.
-            (Ok(it), _) => match it.check_hosts(|_| &[]) {
-                Ok(()) => Prepared::Template(Arc::new(it)),
+            (Ok(composition), _) => match composition.check_hosts(|_| &[]) {
+                Ok(()) => Prepared::Template(Arc::new(composition)),
                 Err(error) => Prepared::Invalid(Arc::new(error)),
             },
             (Err(error), _) => Prepared::Invalid(Arc::new(error)),
@@ -221,10 +221,10 @@ async fn load(
 
 /// Encodes an offer, with the file that names its collector if it has one.
 fn encode(files: &Files, hash: ConfigHash, choice: Option<&Choice>) -> Bytes {
-    let choice = choice.map(|it| config::File {
+    let choice = choice.map(|choice| config::File {
         name: Choice::FILE_NAME.to_owned(),
         content_type: String::new(),
-        body: it.to_string().into(),
+        body: choice.to_string().into(),
     });
     encode_offer(files.iter().chain(&choice), hash.0)
 }
@@ -262,7 +262,9 @@ impl Prepared {
     fn bytes(&self) -> usize {
         match self {
             Self::Encoded(offer) => offer.len(),
-            Self::Template(it) => TEMPLATE_FACTOR * it.template().files().iter().map(|it| it.body.len()).sum::<usize>(),
+            Self::Template(composition) => {
+                TEMPLATE_FACTOR * composition.template().files().iter().map(|file| file.body.len()).sum::<usize>()
+            }
             Self::Invalid(_) => ERROR_BYTES,
         }
     }

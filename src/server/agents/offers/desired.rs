@@ -63,7 +63,8 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
         Some(latest) => {
             let mut updated_record = AgentRecord { description: latest.clone(), ..record.clone() };
             // An agent that the backup lacks may run a newer release, which only the commit of its report can tell.
-            let is_restored = fleet.group_of(&updated_record).is_some_and(|it| it.admission == Admission::Restored);
+            let is_restored =
+                fleet.group_of(&updated_record).is_some_and(|group| group.admission == Admission::Restored);
             if is_restored && !record.is_described() {
                 return false;
             }

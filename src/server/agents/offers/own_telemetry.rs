@@ -75,7 +75,7 @@ impl Destination {
         let earlier = record.and_then(|record| record.rollout_history.telemetry.as_ref());
         // The holder of a revoked token may have chosen the earlier URL.
         let is_renewed =
-            earlier.is_some_and(|it| it.credential_tag != credential::tag(fleet, agent.uid, principal.as_ref()));
+            earlier.is_some_and(|sent| sent.credential_tag != credential::tag(fleet, agent.uid, principal.as_ref()));
         let has_new_files = outgoing.offer.is_some_and(|hash| {
             let is_pushed = !outgoing.instruction_ids.is_empty();
             is_pushed || record.is_none_or(|record| record.config.sent_hash != Some(ConfigHash(hash)))

@@ -55,8 +55,9 @@ pub(super) fn update_session(
     let next = next.map(|(_, file)| file);
     needed.retain(|(_, release)| agent.missing_package(release).is_none_or(|file| has_turn && Some(file) == next));
     let mut states = agent.profile.packages.iter().flat_map(|packages| &packages.states);
-    let must_stop = states
-        .any(|(hash, it)| matches!(it, PackageState::Downloading(_)) && next.is_none_or(|file| file.hash.0 != *hash));
+    let must_stop = states.any(|(hash, state)| {
+        matches!(state, PackageState::Downloading(_)) && next.is_none_or(|file| file.hash.0 != *hash)
+    });
     // After a restore, nothing is known about what the agent should have.
     let is_offered = (next.is_none() || has_turn || must_stop) && !agent.rollout_history.is_unverified;
     let choices: Vec<_> = needed.iter().filter_map(|(_, release)| agent.choice_in(release)).collect();

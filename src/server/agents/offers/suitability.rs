@@ -43,10 +43,14 @@ impl Suitability {
     ) -> Result<(), Arc<OfferError>> {
         let subject = {
             let fleet = &reports.node.consensus.view().fleet;
-            let agent =
-                fleet.packages(None).next().and_then(|_| record(fleet)).filter(|it| it.package_platform().is_none());
+            let agent = fleet
+                .packages(None)
+                .next()
+                .and_then(|_| record(fleet))
+                .filter(|agent| agent.package_platform().is_none());
             agent.and_then(|agent| {
-                let release = find_release(fleet, &agent, hash).filter(|it| it.reference.collector().is_some());
+                let release =
+                    find_release(fleet, &agent, hash).filter(|release| release.reference.collector().is_some());
                 Some((Arc::clone(release?), agent.profile.components?, agent))
             })
         };
@@ -78,9 +82,13 @@ async fn find_missing(
     let search = heavy(move || {
         // Viewers read the reason, and the value of a variable may be secret.
         let is_hidden =
-            |name: &str| layers.iter().flat_map(|it| it.variables.values()).any(|value| value.contains(name));
-        first_missing(&files, counts_volume, &list).map(|it| {
-            format!("{} {}", it.kind.name(), if is_hidden(&it.name) { ampora_redact::REPLACEMENT } else { &it.name })
+            |name: &str| layers.iter().flat_map(|layer| layer.variables.values()).any(|value| value.contains(name));
+        first_missing(&files, counts_volume, &list).map(|component| {
+            format!(
+                "{} {}",
+                component.kind.name(),
+                if is_hidden(&component.name) { ampora_redact::REPLACEMENT } else { &component.name }
+            )
         })
     });
     search.await.ok()

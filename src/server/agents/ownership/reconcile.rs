@@ -139,8 +139,10 @@ fn group_of_new_offer(sessions: &Sessions, uid: InstanceUid) -> Option<GroupName
         .get(uid)?
         .with(|state| (state.ownership.fence(), state.session.desired(), state.session.offered_telemetry().is_some()));
     let view = sessions.node.consensus.view();
-    let record =
-        view.fleet.agent_record(uid).filter(|record| record.session.is_some_and(|it| Some(it.fence) == fence))?;
+    let record = view
+        .fleet
+        .agent_record(uid)
+        .filter(|record| record.session.is_some_and(|session| Some(session.fence) == fence))?;
     let desired = view.fleet.desired(record);
     let offer = record.offer_of(desired.version.as_ref()?);
     let config = &record.config;
@@ -184,7 +186,9 @@ fn reconcile(owner: &Arc<Owner>, uid: InstanceUid) {
     let view = owner.node.consensus.view();
     let record = view.fleet.agent_record(uid);
     // Installing a snapshot does not report which sessions this node has lost, so check each one.
-    if let Some(fence) = fence.filter(|fence| record.and_then(|it| it.session).is_none_or(|it| it.fence != *fence)) {
+    if let Some(fence) =
+        fence.filter(|fence| record.and_then(|session| session.session).is_none_or(|session| session.fence != *fence))
+    {
         claims::session_moved(owner, uid, fence);
     }
     let Some(record) = record else {

@@ -29,11 +29,20 @@ fn collector_pods(tree: &ComponentHealth) -> Option<(u32, u32)> {
 
 /// Adds the innermost components that report an error. The decoder limits the depth of the recursion.
 fn ill_components(tree: &ComponentHealth, known: Illness) -> Illness {
-    let is_ill = |it: &ComponentHealth| !it.healthy && (!it.last_error.is_empty() || it.status.contains("Error"));
-    tree.component_health_map.iter().filter(|(_, it)| !it.healthy).fold(known, |known, (name, component)| {
-        let is_innermost = component.component_health_map.values().all(|inner| inner.healthy);
-        if is_innermost && is_ill(component) { known.with_component(name) } else { ill_components(component, known) }
-    })
+    let is_ill = |component: &ComponentHealth| {
+        !component.healthy && (!component.last_error.is_empty() || component.status.contains("Error"))
+    };
+    tree.component_health_map.iter().filter(|(_, component)| !component.healthy).fold(
+        known,
+        |known, (name, component)| {
+            let is_innermost = component.component_health_map.values().all(|inner| inner.healthy);
+            if is_innermost && is_ill(component) {
+                known.with_component(name)
+            } else {
+                ill_components(component, known)
+            }
+        },
+    )
 }
 
 #[cfg(test)]

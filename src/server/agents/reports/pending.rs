@@ -306,7 +306,7 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
     }
     let condition_differs = update.health.as_ref().is_some_and(|new| {
         // The gates read the ready pods of a bridge from its status.
-        let meaning = |it: &Health| (it.condition(), it.components, pods(&it.status));
+        let meaning = |health: &Health| (health.condition(), health.components, pods(&health.status));
         record.health.as_ref().map(meaning) != Some(meaning(new))
     });
     let state_differs = condition_differs
@@ -359,7 +359,7 @@ fn recovers_after_offer(update: &AgentUpdate, record: &AgentRecord) -> bool {
     let is_healthy = update.health.as_ref().is_some_and(|new| new.healthy);
     is_healthy
         && record.is_unhealthy()
-        && record.attempt().is_some_and(|it| it.bad_health.precedes_offer || !it.bad_health.has_worked)
+        && record.attempt().is_some_and(|attempt| attempt.bad_health.precedes_offer || !attempt.bad_health.has_worked)
 }
 
 /// Whether a value was reported and differs from the stored one.

@@ -187,7 +187,7 @@ impl Scrub {
     /// Drops the destinations that may have a value. The owner of the agent then takes them from the configuration.
     pub(crate) fn sample(&self, sample: &mut Export) {
         for reading in &mut sample.readings {
-            reading.destination.take_if(|it| self.must_hide(it.as_bytes()));
+            reading.destination.take_if(|destination| self.must_hide(destination.as_bytes()));
         }
     }
 
@@ -235,7 +235,7 @@ impl Scrub {
             self.text(&mut statuses.error_message);
             self.entries(&mut statuses.packages, |package| self.text(&mut package.error_message));
         }
-        custom_capabilities.iter_mut().flat_map(|it| &mut it.capabilities).for_each(|name| self.name(name));
+        custom_capabilities.iter_mut().flat_map(|custom| &mut custom.capabilities).for_each(|name| self.name(name));
         custom_message.iter_mut().for_each(|custom| self.body(&mut custom.data));
     }
 
@@ -273,7 +273,9 @@ impl Scrub {
         match &mut value.value {
             Some(Value::StringValue(text)) => self.replace(text, value_bytes_min),
             Some(Value::BytesValue(bytes)) => self.replace_bytes(bytes, value_bytes_min),
-            Some(Value::ArrayValue(array)) => array.values.iter_mut().for_each(|it| self.value(it, value_bytes_min)),
+            Some(Value::ArrayValue(array)) => {
+                array.values.iter_mut().for_each(|element| self.value(element, value_bytes_min))
+            }
             Some(Value::KvlistValue(map)) => self.attributes(&mut map.values, value_bytes_min),
             Some(Value::BoolValue(_) | Value::IntValue(_) | Value::DoubleValue(_)) | None => {}
         }

@@ -53,7 +53,11 @@ impl Downloads {
         progress: Progress,
         now: BootTime,
     ) -> bool {
-        let known = self.active.remove(&uid).map(|it| (it, true)).or(self.waiting.remove(&uid).map(|it| (it, false)));
+        let known = self
+            .active
+            .remove(&uid)
+            .map(|download| (download, true))
+            .or(self.waiting.remove(&uid).map(|download| (download, false)));
         // A download that began with another node goes on.
         let new = || {
             (
@@ -61,7 +65,7 @@ impl Downloads {
                 matches!(progress, Progress::Percent(_)),
             )
         };
-        let (mut entry, has_turn) = known.filter(|(it, _)| it.package == package).unwrap_or_else(new);
+        let (mut entry, has_turn) = known.filter(|(download, _)| download.package == package).unwrap_or_else(new);
         if has_turn && entry.progress != progress {
             entry.due_at = now
                 + if matches!(progress, Progress::Percent(_)) {
@@ -104,7 +108,9 @@ impl Downloads {
         let free = limit.saturating_sub(self.active.len());
         let candidates = self.waiting.iter().take_while(|_| free > 0).filter(|(_, entry)| entry.due_at <= now);
         // Hosts that keep failing must not take every turn.
-        let mut next: Vec<_> = candidates.map(|(uid, it)| (it.failures > 0, !it.is_urgent, it.due_at, *uid)).collect();
+        let mut next: Vec<_> = candidates
+            .map(|(uid, download)| (download.failures > 0, !download.is_urgent, download.due_at, *uid))
+            .collect();
         if next.len() > free {
             next.select_nth_unstable(free);
             next.truncate(free);

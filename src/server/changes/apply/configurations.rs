@@ -52,13 +52,17 @@ impl Planner<'_> {
         if let Some(version) = existing.as_ref().and_then(|existing| existing.versions.last()) {
             change.details = file_differences(&self.visible_version(version.hash).await?, &files);
             // The trial below refuses the configuration of another team, even if it has the same files.
-            let is_usable = existing.as_ref().is_some_and(|it| it.team.is_none() || it.team == team);
+            let is_usable = existing
+                .as_ref()
+                .is_some_and(|configuration| configuration.team.is_none() || configuration.team == team);
             if change.details.is_empty() && is_usable {
                 return Ok(false);
             }
             // A local version would keep that cluster from sending further ones.
             let mut clusters = self.before.fleet.regions().invitations.keys();
-            if let Some(cluster) = clusters.find(|it| existing.as_ref().is_some_and(|own| own.is_imported_from(it))) {
+            if let Some(cluster) =
+                clusters.find(|cluster| existing.as_ref().is_some_and(|own| own.is_imported_from(cluster)))
+            {
                 self.result.warnings.push(format!("the configuration {name} is left as cluster {cluster} has sent it"));
                 return Ok(false);
             }

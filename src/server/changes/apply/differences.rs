@@ -58,11 +58,11 @@ pub(crate) fn group_differences(old: Option<&Group>, group: &Group, hides_values
     let [old_optional, optional] = [old, Some(group)].map(optional_settings);
     let changed = old_optional.into_iter().zip(optional).filter(|(old, new)| old != new);
     lines.extend(changed.map(|((field, old), (_, new))| format!("{field}: {old} -> {new}")));
-    let [old_plan, plan] = [old, Some(group)].map(|it| it.and_then(|it| Some(("plan", it.plan.as_ref()?))));
+    let [old_plan, plan] = [old, Some(group)].map(|group| group.and_then(|group| Some(("plan", group.plan.as_ref()?))));
     let [old_plan, plan] = [old_plan, plan].map(BTreeMap::from_iter);
     lines.extend(differences(&old_plan, &plan).map(|(field, how)| format!("{field} {how}")));
-    let [old_values, values] = [old, Some(group)].map(|it| {
-        let variables = it.into_iter().flat_map(|it| &it.variables);
+    let [old_values, values] = [old, Some(group)].map(|group| {
+        let variables = group.into_iter().flat_map(|group| &group.variables);
         variables.map(|(name, value)| (name, (!hides_values).then_some(value))).collect()
     });
     lines.extend(differences(&old_values, &values).map(|(name, how)| format!("variable {name} {how}")));
@@ -83,7 +83,8 @@ fn group_settings(group: &Group) -> [(&'static str, String); 4] {
 fn part_list(group: Option<&Group>) -> String {
     let parts = group.and_then(|group| group.assigned.as_ref()).into_iter().flat_map(|release| release.parts());
     let parts = parts.map(|part| {
-        let selector = part.selector.as_ref().map(|it| format!(" for {}", ampora_redact::selector(&it.source)));
+        let selector =
+            part.selector.as_ref().map(|selector| format!(" for {}", ampora_redact::selector(&selector.source)));
         let overrides = if part.overrides { " with override" } else { "" };
         format!("{}@{}{overrides}{}", part.configuration, part.version, selector.unwrap_or_default())
     });

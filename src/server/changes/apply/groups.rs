@@ -52,23 +52,32 @@ impl Planner<'_> {
                 Safeguards { max_affected: form.max_affected, on_missing: OnMissing::of(form.allow_missing) };
             let parts = declared_parts(form.parts.take().unwrap_or_default()).map_err(locate())?;
             let has_volume = form.volume == Some(Telemetry::On);
-            let collector =
-                form.collector.take().flatten().map(|it| collectors::find(fleet, &it)).transpose().map_err(locate())?;
+            let collector = form
+                .collector
+                .take()
+                .flatten()
+                .map(|package| collectors::find(fleet, &package))
+                .transpose()
+                .map_err(locate())?;
             let mut put = declared_edit(fleet, &name, form).map_err(locate())?;
-            self.has_hidden |= self.context.hides_secrets && put.variables.as_ref().is_some_and(|it| !it.is_empty());
+            self.has_hidden |=
+                self.context.hides_secrets && put.variables.as_ref().is_some_and(|variables| !variables.is_empty());
             let release = renderer.render_put(&mut put, Some(&parts)).await.map_err(locate())?;
             if collector.as_ref() != fleet.group(&name).and_then(|group| group.collector()) {
                 collectors::set(fleet, &mut put, collector.clone()).map_err(locate())?;
             }
             let key = fleet.meta().hash_key;
-            let release = release.map(|it| it.version.with_volume(has_volume, key).with_collector(collector, key));
+            let release =
+                release.map(|rendered| rendered.version.with_volume(has_volume, key).with_collector(collector, key));
             let group = Arc::clone(&put.name);
             self.request.group_safeguards.insert(Arc::clone(&group), safeguards);
             let stored = fleet.group(&name);
             let change = &self.request.change;
-            let under_way = fleet.open_rollout(&name).filter(|it| it.is_under_way());
+            let under_way = fleet.open_rollout(&name).filter(|rollout| rollout.is_under_way());
             let is_replaced = under_way.is_some_and(|open| change.replaces.contains(&open.id));
-            if let Some(reason) = stored.zip(release.as_ref()).and_then(|(it, release)| withheld(fleet, it, release)) {
+            if let Some(reason) =
+                stored.zip(release.as_ref()).and_then(|(stored, release)| withheld(fleet, stored, release))
+            {
                 self.result.skipped.push(SkippedGroup { group, reason });
             } else if !is_replaced && stored.is_some_and(|stored| is_unchanged(stored, &put, release.as_ref())) {
                 // An emergency in one group must not hurry the scheduled rollouts of all others.
@@ -189,10 +198,15 @@ impl Planner<'_> {
         deleted: &[Arc<Group>],
         renames: &BTreeMap<Arc<str>, Arc<Group>>,
     ) -> Option<Declaration> {
-        let written: BTreeSet<_> = groups.iter().map(|it| ObjectKind::Group.named(Arc::clone(&it.put.name))).collect();
-        let added: BTreeSet<_> =
-            self.added.iter().map(|it| ObjectKind::Configuration.named(Arc::clone(&it.name))).collect();
-        let skipped: BTreeSet<_> = self.result.skipped.iter().map(|it| &it.group).chain(renames.keys()).collect();
+        let written: BTreeSet<_> =
+            groups.iter().map(|group| ObjectKind::Group.named(Arc::clone(&group.put.name))).collect();
+        let added: BTreeSet<_> = self
+            .added
+            .iter()
+            .map(|configuration| ObjectKind::Configuration.named(Arc::clone(&configuration.name)))
+            .collect();
+        let skipped: BTreeSet<_> =
+            self.result.skipped.iter().map(|skipped| &skipped.group).chain(renames.keys()).collect();
         let claims = self.listed.iter().map(|object| {
             let differs = object.kind == ObjectKind::Group && skipped.contains(&object.name);
             let is_written = written.contains(object) || added.contains(object);
@@ -202,7 +216,7 @@ impl Planner<'_> {
         let mut declaration = self.source?.declare(&self.before.fleet, &kinds, claims.collect());
         declaration
             .claims
-            .extend(deleted.iter().map(|it| (ObjectKind::Group.named(Arc::clone(&it.name)), Claim::Unlisted)));
+            .extend(deleted.iter().map(|group| (ObjectKind::Group.named(Arc::clone(&group.name)), Claim::Unlisted)));
         (!declaration.claims.is_empty()).then_some(declaration)
     }
 }

@@ -95,7 +95,8 @@ pub fn groups_to_leave_out<'a>(
         }
         let (planner, differing) = Planner::compare(context, view, &mut declared.clone(), query, None).await?;
         let left_out = outdated.into_iter().filter(|group| {
-            planner.paused_rollout(group).is_some() || differing.iter().any(|it| it.gives_other_files(fleet, group))
+            planner.paused_rollout(group).is_some()
+                || differing.iter().any(|declared| declared.gives_other_files(fleet, group))
         });
         Ok(left_out.map(|group| Arc::clone(&group.name)).collect())
     })

@@ -30,8 +30,14 @@ impl Planner<'_> {
             numbers.insert(key, number);
         }
         for group in request.groups.values_mut() {
-            let own = group.configuration.iter_mut().flatten().map(|it| (&it.name, &mut it.version));
-            for (name, version) in own.chain(group.parts.iter_mut().flatten().map(|it| (&it.name, &mut it.version))) {
+            let own = group
+                .configuration
+                .iter_mut()
+                .flatten()
+                .map(|configuration| (&configuration.name, &mut configuration.version));
+            for (name, version) in
+                own.chain(group.parts.iter_mut().flatten().map(|part| (&part.name, &mut part.version)))
+            {
                 *version = version.map(|number| numbers.get(&format!("{name}@{number}")).copied().unwrap_or(number));
             }
         }

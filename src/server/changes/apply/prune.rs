@@ -40,8 +40,9 @@ impl Planner<'_> {
     /// Refuses a declared group whose configuration or part would be pruned.
     pub(super) fn check_assigned_are_listed(&self, after: &Fleet) -> Result<(), ChangeError> {
         let skipped: BTreeSet<_> = self.result.skipped.iter().map(|skipped| &skipped.group).collect();
-        let declared = self.listed.iter().filter(|it| it.kind == ObjectKind::Group && !skipped.contains(&it.name));
-        for group in declared.filter_map(|it| after.group(&it.name)) {
+        let declared =
+            self.listed.iter().filter(|object| object.kind == ObjectKind::Group && !skipped.contains(&object.name));
+        for group in declared.filter_map(|object| after.group(&object.name)) {
             let used = group.assigned.iter().flat_map(|release| release.versions());
             for stored in used.filter_map(|(name, ..)| after.configuration(name)) {
                 let object = ObjectKind::Configuration.named(Arc::clone(&stored.name));

@@ -85,9 +85,9 @@ fn taps(group: &Arc<str>) -> (String, String) {
 }
 
 fn collector(comparison: &Comparison<'_>, group: &str) -> Option<(String, String)> {
-    let old = comparison.before.group(group).and_then(|it| it.collector());
+    let old = comparison.before.group(group).and_then(|group| group.collector());
     let new = comparison.after.group(group)?;
-    let files = new.collector().into_iter().flat_map(|it| &it.files);
+    let files = new.collector().into_iter().flat_map(|collector| &collector.files);
     let files: Vec<_> = files.map(|file| format!("{} for {}", file.sha256, file.platform)).collect();
     let hashes = if files.is_empty() { String::new() } else { format!(" Its SHA-256 is {}.", enumerated(&files)) };
     let text = format!("Agents of {group} will run another collector: {}", crate::collectors::text(new.collector()));
@@ -102,7 +102,7 @@ fn destinations(effect: &Effect, additions: &Additions, routes: &NewRoutes, tapp
     });
     let unread = objecting(effect, &ObjectionCause::Destination).filter(|group| !routes.contains_key(*group));
     let unread = unread.filter(|group| {
-        effect.starts.iter().any(|it| *it.group == ***group) || !tapped.iter().any(|it| **it == ***group)
+        effect.starts.iter().any(|started| *started.group == ***group) || !tapped.iter().any(|name| **name == ***group)
     });
     let unread =
         unread.map(|group| (format!("Agents of {group} may send data to a new place"), READ_THE_DIFF.to_owned()));
@@ -132,7 +132,7 @@ fn yielded_hosts((address, hosts): (&String, &BTreeMap<String, usize>)) -> (Stri
 /// a variable.
 fn other_routes(group: &str, routes: &BTreeSet<Route>, added: &[String]) -> Sentences {
     let is_added = |address: &str| {
-        added.iter().any(|it| it == address || it.rsplit_once(':').is_some_and(|(host, _)| host == address))
+        added.iter().any(|known| known == address || known.rsplit_once(':').is_some_and(|(host, _)| host == address))
     };
     let mut settings = BTreeMap::<_, BTreeSet<_>>::new();
     // A component is named by itself only if it has lost a setting, and a pipeline only if it alone has the address.
@@ -143,10 +143,10 @@ fn other_routes(group: &str, routes: &BTreeSet<Route>, added: &[String]) -> Sent
         let has_address =
             |other: &Route| !is_pipeline(other) && (route.address.is_none() || other.address == route.address);
         route.address.as_deref().is_some_and(is_added)
-            || next.is_some_and(|it| it.setting.starts_with(&inside))
+            || next.is_some_and(|following| following.setting.starts_with(&inside))
             || is_pipeline(route) && routes.iter().any(has_address)
     };
-    for Route { setting, address } in routes.iter().filter(|it| !is_explained(it)) {
+    for Route { setting, address } in routes.iter().filter(|route| !is_explained(route)) {
         settings.entry(address.as_deref().unwrap_or("a new place")).or_default().insert(&**setting);
     }
     let sentence = |(place, settings): (&str, BTreeSet<&str>)| {
@@ -169,15 +169,19 @@ fn protections(comparison: &Comparison<'_>, effect: &Effect) -> Sentences {
         };
         (text, String::new())
     });
-    let is_protected = |name: &Arc<str>| comparison.after.group(name).is_some_and(|it| it.approval != Approval::None);
-    let was_protected = |name: &Arc<str>| comparison.before.group(name).is_some_and(|it| it.approval != Approval::None);
-    let released = effect.moved.iter().filter(|it| !it.to.as_ref().is_some_and(is_protected)).filter_map(|moved| {
-        let from = moved.from.as_ref().filter(|from| was_protected(from))?;
-        let text = format!("{} will leave {from} for {}", agents(moved.agents), target(moved));
-        Some((text, "Their changes will then need no approval.".to_owned()))
-    });
-    let has_moves =
-        |name: &str| effect.moved.iter().any(|it| [&it.from, &it.to].iter().any(|it| it.as_deref() == Some(name)));
+    let is_protected =
+        |name: &Arc<str>| comparison.after.group(name).is_some_and(|group| group.approval != Approval::None);
+    let was_protected =
+        |name: &Arc<str>| comparison.before.group(name).is_some_and(|group| group.approval != Approval::None);
+    let released =
+        effect.moved.iter().filter(|moved| !moved.to.as_ref().is_some_and(is_protected)).filter_map(|moved| {
+            let from = moved.from.as_ref().filter(|from| was_protected(from))?;
+            let text = format!("{} will leave {from} for {}", agents(moved.agents), target(moved));
+            Some((text, "Their changes will then need no approval.".to_owned()))
+        });
+    let has_moves = |name: &str| {
+        effect.moved.iter().any(|moved| [&moved.from, &moved.to].iter().any(|group| group.as_deref() == Some(name)))
+    };
     let later = objecting(effect, &ObjectionCause::Members).filter(|name| !has_moves(name));
     let later = later.map(|name| (format!("Future agents may enter or miss {name}"), "No agent moves now.".to_owned()));
     weakened.chain(released).chain(later).collect()
@@ -213,7 +217,7 @@ fn secrets(comparison: &Comparison<'_>, routes: &NewRoutes) -> Sentences {
 }
 
 fn allowed_hosts(hosts: &[Arc<str>]) -> String {
-    let hosts = if hosts.is_empty() { "any host".to_owned() } else { listed(hosts.iter().map(|it| &**it)) };
+    let hosts = if hosts.is_empty() { "any host".to_owned() } else { listed(hosts.iter().map(|host| &**host)) };
     format!("It may go to {hosts}.")
 }
 

@@ -48,7 +48,9 @@ pub(super) fn of(comparison: &Comparison<'_>) -> Vec<RequestedEdit> {
     let after = comparison.after;
     let mut edits: Vec<_> = comparison.groups.iter().filter_map(|name| of_group(comparison, name)).collect();
     for name in after.changed_configurations(before) {
-        let details = Vec::from_iter(after.configuration(&name).map(|it| format!("version {} added", it.newest)));
+        let details = Vec::from_iter(
+            after.configuration(&name).map(|configuration| format!("version {} added", configuration.newest)),
+        );
         let action = action(before.configuration(&name).is_some(), true);
         edits.push(RequestedEdit { kind: EditedKind::Configuration, name, action, details });
     }
@@ -88,33 +90,39 @@ fn group_details(comparison: &Comparison<'_>, old: Option<&Group>, new: &Group) 
     let plan = new.plan.as_ref().filter(|plan| old.is_none_or(|old| old.plan.as_ref() != Some(plan)));
     lines.extend(plan.map(|plan| format!("new plan: {}", plan_text(plan))));
     let old_parts = old.map_or(&[][..], |old| &old.temporary);
-    let part = |it: &TemporaryPart| format!("temporary part {}@{}", it.part.configuration, it.part.version);
-    let added = new.temporary.iter().filter(|it| !old_parts.contains(it));
-    lines.extend(added.map(|it| format!("{} added{} until {}", part(it), scope(&it.part), rfc3339(it.until))));
+    let part = |temporary: &TemporaryPart| {
+        format!("temporary part {}@{}", temporary.part.configuration, temporary.part.version)
+    };
+    let added = new.temporary.iter().filter(|temporary| !old_parts.contains(temporary));
+    lines.extend(added.map(|temporary| {
+        format!("{} added{} until {}", part(temporary), scope(&temporary.part), rfc3339(temporary.until))
+    }));
     let ended = old_parts.iter().filter(|old| new.temporary.iter().all(|new| new.part != old.part));
-    lines.extend(ended.map(|it| format!("{} ended", part(it))));
+    lines.extend(ended.map(|temporary| format!("{} ended", part(temporary))));
     let quarantines = comparison.before.quarantines(&new.name).iter();
-    let lifted = quarantines.filter(|it| comparison.after.quarantine(&new.name, it.release.id).is_none());
-    lines.extend(lifted.map(|it| format!("{} is no longer blocked", group_version(&it.release))));
+    let lifted =
+        quarantines.filter(|quarantine| comparison.after.quarantine(&new.name, quarantine.release.id).is_none());
+    lines.extend(lifted.map(|quarantine| format!("{} is no longer blocked", group_version(&quarantine.release))));
     let is_lift = |edit: &Edit| matches!(edit, Edit::Lift { name, .. } if *name == new.name);
     if old.is_some_and(|old| old.withdrawn.is_some()) && comparison.change.edits.iter().any(is_lift) {
         lines.push("withdrawn revision allowed again".to_owned());
     }
     if let Some(old) = old.filter(|_| comparison.change.edits.iter().any(is_lift)) {
-        let teams = comparison.before.teams_left_out(old).map(|it| it.team.as_deref().unwrap_or("none"));
+        let teams = comparison.before.teams_left_out(old).map(|stop| stop.team.as_deref().unwrap_or("none"));
         lines.extend(teams.map(|team| format!("revision offered again to team: {team}")));
     }
-    if let Some(started) = comparison.started.iter().find(|it| it.group == new.name) {
+    if let Some(started) = comparison.started.iter().find(|rollout| rollout.group == new.name) {
         let own_plan = started.staged_plan().filter(|_| comparison.has_own_plan(started));
         lines.extend(own_plan.map(|plan| format!("plan of this rollout: {}", plan_text(plan))));
         let reason = comparison.change.now.as_deref().map(ampora_redact::text);
         lines.extend(reason.map(|reason| format!("by slow start instead of any plan: {reason}")));
         let drop = comparison.change.expected_drop;
-        lines.extend(
-            drop.map(|it| {
-                format!("expected drop: traces {} %, metrics {} %, logs {} %", it.traces, it.metrics, it.logs)
-            }),
-        );
+        lines.extend(drop.map(|percent| {
+            format!(
+                "expected drop: traces {} %, metrics {} %, logs {} %",
+                percent.traces, percent.metrics, percent.logs
+            )
+        }));
     }
     lines
 }

@@ -22,17 +22,17 @@ pub(crate) type LabelHosts = BTreeMap<String, BTreeMap<String, usize>>;
 /// Fills the labels of the members of the changed groups into their new addresses, also of those that may return.
 pub(crate) async fn of(comparison: &Comparison<'_>, additions: &Additions, routes: &NewRoutes) -> LabelHosts {
     let routed = routes.values().flatten().flat_map(|route| &route.address);
-    let with_label = additions.by_address.keys().chain(routed).filter(|it| it.contains("${ampora:label."));
+    let with_label = additions.by_address.keys().chain(routed).filter(|address| address.contains("${ampora:label."));
     let addresses: BTreeSet<_> = with_label.collect();
     let mut found: LabelHosts =
-        addresses.into_iter().take(ADDRESSES_MAX).map(|it| (it.clone(), BTreeMap::new())).collect();
+        addresses.into_iter().take(ADDRESSES_MAX).map(|address| (address.clone(), BTreeMap::new())).collect();
     if found.is_empty() {
         return found;
     }
     let fleet = comparison.after;
     let groups: Vec<_> = comparison.groups.iter().filter_map(|name| fleet.group(name)).collect();
     let mut count = |agent: &AgentRecord| {
-        let is_member = fleet.group_of(agent).is_some_and(|own| groups.iter().any(|it| it.name == own.name));
+        let is_member = fleet.group_of(agent).is_some_and(|own| groups.iter().any(|group| group.name == own.name));
         let may_get_files = is_member || groups.iter().any(|group| agent.may_return_to(group));
         for (address, hosts) in found.iter_mut().filter(|_| may_get_files) {
             let host = with_labels(address, |key| agent.label(key).flatten());

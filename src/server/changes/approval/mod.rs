@@ -121,7 +121,7 @@ fn encode(mut description: Description) -> String {
     if json!(description).to_string().len() > DESCRIPTION_BYTES_MAX {
         let Description { groups, effect: Effect { starts, approval, notes, .. }, .. } = &mut description;
         let count = groups.len();
-        let objects = |name: &Arc<str>| approval.iter().any(|it| it.group == *name);
+        let objects = |name: &Arc<str>| approval.iter().any(|objection| objection.group == *name);
         groups.retain(|group| objects(&group.name));
         starts.retain(|started| objects(&started.group));
         notes.extend((groups.len() < count).then(|| format!("only {} of {count} rollouts are listed", groups.len())));
@@ -129,7 +129,8 @@ fn encode(mut description: Description) -> String {
     let Effect { diffs, approval, .. } = &description.effect;
     let mut seen = BTreeSet::new();
     let importance = |(index, diff): (usize, &GroupDiff)| {
-        let is_needed = approval.iter().any(|it| it.group == diff.group) && seen.insert(diff.text.clone());
+        let is_needed =
+            approval.iter().any(|objection| objection.group == diff.group) && seen.insert(diff.text.clone());
         (is_needed, Reverse(diff.text.len()), index)
     };
     let mut candidates: Vec<_> = diffs.iter().enumerate().map(importance).collect();
@@ -158,10 +159,12 @@ pub(crate) fn switches(comparison: &Comparison<'_>, impact: &Impact, is_reviewed
         let old = comparison.before.group(name).or_else(|| comparison.before.group(source?));
         let [from, to] = [old, comparison.after.group(name)].map(|group| group?.assigned.as_ref());
         if let Some(new) = to.filter(|new| from.is_none_or(|old| old.id != new.id)) {
-            let all = |it: Option<&ReleaseRef>| it.iter().flat_map(|it| it.parts()).map(|_| true).collect::<PartSet>();
+            let all = |release: Option<&ReleaseRef>| {
+                release.iter().flat_map(|release| release.parts()).map(|_| true).collect::<PartSet>()
+            };
             let group = Some(Arc::clone(name));
             let parts = [all(from), all(to)];
-            switches.entry(Switch { group, from: from.map(|it| it.id), to: new.id, parts }).or_default();
+            switches.entry(Switch { group, from: from.map(|release| release.id), to: new.id, parts }).or_default();
         }
     }
     switches

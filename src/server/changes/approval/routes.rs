@@ -47,19 +47,19 @@ struct Reader<'a, 'r> {
 impl Reader<'_, '_> {
     /// Returns the routes that a group gains; `None` if that cannot be told.
     async fn added(&mut self, comparison: &Comparison<'_>, old: &Group, new: &Group) -> Option<BTreeSet<Route>> {
-        let assigned = old.assigned.as_ref().and_then(|it| comparison.before.release(it.id));
+        let assigned = old.assigned.as_ref().and_then(|assigned| comparison.before.release(assigned.id));
         let mut added = BTreeSet::new();
         // A temporary part is also merged into the releases that agents still have, or return to.
         for (index, reference) in new.releases().enumerate() {
             let release = comparison.after.release(reference.id)?;
             let earlier = if index == 0 { assigned } else { Some(release) };
-            for Step { had, wanted } in possible::steps(earlier.map(|it| (old, &**it)), (new, release))? {
+            for Step { had, wanted } in possible::steps(earlier.map(|earlier| (old, &**earlier)), (new, release))? {
                 if had.as_ref() == Some(&wanted) {
                     continue;
                 }
                 let had = self.routes(had.unwrap_or_default()).await.unwrap_or_default();
                 let wanted = self.routes(wanted).await?;
-                added.extend(wanted.iter().filter(|(it, _)| !had.contains_key(*it)).map(|(_, route)| route.clone()));
+                added.extend(wanted.iter().filter(|(key, _)| !had.contains_key(*key)).map(|(_, route)| route.clone()));
             }
         }
         Some(added)

@@ -41,10 +41,12 @@ pub fn present_violations<'a>(
         for group in groups {
             if reader.reaches(group) {
                 let mut dossier = Dossier::new(facts(group));
-                if let Some(release) = fleet.target_release(group).and_then(|it| stored(fleet, it)) {
+                if let Some(release) = fleet.target_release(group).and_then(|target| stored(fleet, target)) {
                     dossier.add(possible::steps(None, (group, &release)), &in_use(fleet, group, &release).await);
                 }
-                found.extend(reader.judge(dossier).await?.into_iter().map(|it| Violation { denies: false, ..it }));
+                found.extend(
+                    reader.judge(dossier).await?.into_iter().map(|violation| Violation { denies: false, ..violation }),
+                );
             }
         }
         Ok(found)
@@ -69,18 +71,23 @@ pub fn violations_of_draft<'a>(
         let new_files = BTreeMap::from([(hash, draft.files.clone())]);
         let mut reader = Reader::new(bodies, &new_files, fleet.policies(None).cloned().collect(), draft.hides_secrets);
         let of_team = Facts { team: fleet.scope().cloned(), ..Facts::default() };
-        let mut dossier = Dossier::new(
-            group.map_or(of_team, |it| Facts { earlier: Some(group_value(it, it.collector())), ..facts(it) }),
-        );
+        let mut dossier =
+            Dossier::new(group.map_or(of_team, |group| Facts {
+                earlier: Some(group_value(group, group.collector())),
+                ..facts(group)
+            }));
         let source = Source { rules: FileRules::LATEST, ..Source::fixed(hash, hash) };
         let variables = group.map(|group| group.variables.clone()).unwrap_or_default();
         let own = Layer { name: String::new(), source, variables, overrides: false };
         let is_replaced = |layer: &Layer| layer.name.split('@').next() == Some(draft.configuration);
         let mut steps = Vec::new();
-        if let Some((group, release)) = group.and_then(|it| Some((it, stored(fleet, fleet.target_release(it)?)?))) {
-            for had in in_use(fleet, group, &release).await.into_iter().filter(|it| it.iter().any(is_replaced)) {
-                let layer = |it: &Layer| {
-                    if is_replaced(it) { Layer { overrides: it.overrides, ..own.clone() } } else { it.clone() }
+        if let Some((group, release)) =
+            group.and_then(|group| Some((group, stored(fleet, fleet.target_release(group)?)?)))
+        {
+            for had in in_use(fleet, group, &release).await.into_iter().filter(|layers| layers.iter().any(is_replaced))
+            {
+                let layer = |layer: &Layer| {
+                    if is_replaced(layer) { Layer { overrides: layer.overrides, ..own.clone() } } else { layer.clone() }
                 };
                 steps.push(Step { wanted: had.iter().map(layer).collect(), had: Some(had) });
             }
@@ -108,7 +115,8 @@ fn facts(group: &Group) -> Facts {
 async fn in_use(fleet: &Fleet, group: &Group, release: &Release) -> Vec<Vec<Layer>> {
     let parts = release.reference.parts();
     let temporary = &group.temporary;
-    let is_selective = parts.iter().chain(temporary.iter().map(|it| &it.part)).any(|part| part.selector.is_some());
+    let is_selective =
+        parts.iter().chain(temporary.iter().map(|temporary| &temporary.part)).any(|part| part.selector.is_some());
     let mut combinations = Vec::new();
     if is_selective {
         combinations.extend(Members::of(fleet, &group.name, &release.reference, temporary).await.combinations);

@@ -95,22 +95,23 @@ async fn add_steps_of_group(
     is_edited: bool,
 ) -> bool {
     let Comparison { before, after, .. } = *comparison;
-    let Some(target) = after.target_release(new).and_then(|it| stored(after, it)) else { return false };
+    let Some(target) = after.target_release(new).and_then(|target| stored(after, target)) else { return false };
     // The settled release is the one just before a blocked one, and before one that is being rolled out.
-    let goes_back = old.and_then(Group::release_before).is_some_and(|it| it.id == target.reference.id);
+    let goes_back = old.and_then(Group::release_before).is_some_and(|release| release.id == target.reference.id);
     let had = old.and_then(|old| stored(before, before.target_release(old)?));
     let had = if goes_back { Some(&target) } else { had.as_ref() };
     let has_new_parts = old.is_some_and(|old| !new.temporary.iter().all(|part| old.has_granted(part)));
     // A temporary part is also merged into the releases that agents still have, or return to.
     let others = new.releases().filter(|_| has_new_parts);
     // An agent that moves in may get the settled release first.
-    let others = others.chain(new.settled.iter().filter(|_| old.is_none())).filter(|it| it.id != target.reference.id);
-    let others: Vec<_> = others.filter_map(|it| stored(after, it)).collect();
+    let others =
+        others.chain(new.settled.iter().filter(|_| old.is_none())).filter(|release| release.id != target.reference.id);
+    let others: Vec<_> = others.filter_map(|release| stored(after, release)).collect();
     dossier.facts.keeps_files = !has_new_parts && had.is_some_and(|had| has_same_parts(had, &target));
     if dossier.facts.keeps_files && !is_edited {
         return false;
     }
-    for (had, release) in [(had, &target)].into_iter().chain(others.iter().map(|it| (Some(it), it))) {
+    for (had, release) in [(had, &target)].into_iter().chain(others.iter().map(|other| (Some(other), other))) {
         dossier.add(possible::steps(old.zip(had), (new, release)), &in_use(after, new, release).await);
     }
     true
@@ -118,7 +119,8 @@ async fn add_steps_of_group(
 
 /// Returns `true` if two releases give every agent the same files, apart from the values of secrets.
 fn has_same_parts(old: &Release, new: &Release) -> bool {
-    let [old_selectors, selectors] = [old, new].map(|it| it.reference.parts().iter().map(|part| &part.selector));
+    let [old_selectors, selectors] =
+        [old, new].map(|release| release.reference.parts().iter().map(|part| &part.selector));
     let [had, wanted] = [old, new].map(|release| Layer::of_release(release, |_, _| true));
     old_selectors.eq(selectors) && keeps_files(&Step { had: Some(had), wanted })
 }
@@ -131,16 +133,21 @@ fn keeps_files(Step { had, wanted }: &Step) -> bool {
 /// Returns the steps of an agent that gets other labels, for each release that it may get in its group.
 fn steps_of_agent(comparison: &Comparison<'_>, group: &Group, agent: &AgentRecord, stays: bool) -> Vec<Step> {
     let Comparison { before, after, .. } = *comparison;
-    let releases = after.target_release(group).into_iter().chain(&group.settled).filter_map(|it| stored(after, it));
+    let releases =
+        after.target_release(group).into_iter().chain(&group.settled).filter_map(|release| stored(after, release));
     let mut steps = Vec::new();
     for (release, with_temporary) in releases.flat_map(|release| [(release.clone(), false), (release, true)]) {
         let layers = |agent: &AgentRecord| {
             let mut layers = Layer::of_release(&release, |_, part| part.applies_to(agent));
-            let temporary = group.temporary.iter().filter(|it| with_temporary && it.part.applies_to(agent));
-            layers.extend(temporary.map(|it| Layer::of_temporary(it)));
+            let temporary =
+                group.temporary.iter().filter(|temporary| with_temporary && temporary.part.applies_to(agent));
+            layers.extend(temporary.map(|temporary| Layer::of_temporary(temporary)));
             layers
         };
-        steps.push(Step { had: before.agent(agent.uid).filter(|_| stays).map(|it| layers(it)), wanted: layers(agent) });
+        steps.push(Step {
+            had: before.agent(agent.uid).filter(|_| stays).map(|earlier| layers(earlier)),
+            wanted: layers(agent),
+        });
     }
     steps
 }

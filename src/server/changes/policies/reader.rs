@@ -84,7 +84,8 @@ impl<'a> Reader<'a> {
         }
         let mut read = BTreeMap::new();
         let mut is_disguised = false;
-        let layers = dossier.steps.iter_mut().flat_map(|(it, _)| it.had.iter_mut().flatten().chain(&mut it.wanted));
+        let layers =
+            dossier.steps.iter_mut().flat_map(|(step, _)| step.had.iter_mut().flatten().chain(&mut step.wanted));
         for layer in Vec::from_iter(layers) {
             if let Entry::Vacant(vacant) = read.entry(layer.source.template) {
                 let files = self.files(layer.source.template).await?;
@@ -97,8 +98,9 @@ impl<'a> Reader<'a> {
                 layer.variables = hidden::variables(&layer.variables);
             }
         }
-        let size = |layer: &Layer| read.get(&layer.source.template).into_iter().flatten().map(|it| it.body.len());
-        match self.bytes_left.checked_sub(dossier.steps.iter().flat_map(|(it, _)| &it.wanted).flat_map(size).sum()) {
+        let size = |layer: &Layer| read.get(&layer.source.template).into_iter().flatten().map(|file| file.body.len());
+        match self.bytes_left.checked_sub(dossier.steps.iter().flat_map(|(step, _)| &step.wanted).flat_map(size).sum())
+        {
             Some(rest) => self.bytes_left = rest,
             None => {
                 let gap =

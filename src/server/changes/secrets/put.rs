@@ -109,21 +109,24 @@ impl SecretRequest {
     /// Returns a keyed digest of all values; `None` if the request has none.
     fn digest(&self, contents: &Contents, fleet: &Fleet) -> Result<Option<[u8; 32]>, ChangeError> {
         let values: Vec<_> =
-            self.secrets.iter().map(|it| it.body.value.as_deref().unwrap_or_default().as_bytes()).collect();
+            self.secrets.iter().map(|secret| secret.body.value.as_deref().unwrap_or_default().as_bytes()).collect();
         // UTF-8 lacks the separator.
         let joined = values.iter().any(|value| !value.is_empty()).then(|| values.join(&0xff));
         Ok(joined.map(|joined| contents.digest(fleet.keyring(), &joined)).transpose()?)
     }
 
     fn to_change(&self, context: &ChangeContext<'_>, fleet: &Fleet) -> Result<RequestedChange, ChangeError> {
-        if let Some(secret) = self.secrets.iter().find(|it| self.refuses_revoked && it.is_revoked(context, fleet)) {
+        if let Some(secret) =
+            self.secrets.iter().find(|secret| self.refuses_revoked && secret.is_revoked(context, fleet))
+        {
             let detail = format!("this value of the secret {} was revoked: put the new one in its place", secret.name);
             return Err(ChangeError::invalid(format!("{}/value", secret.pointer), detail));
         }
-        let puts = self.secrets.iter().map(|it| it.to_put(context, fleet)).collect::<Result<Vec<_>, _>>()?;
+        let puts = self.secrets.iter().map(|secret| secret.to_put(context, fleet)).collect::<Result<Vec<_>, _>>()?;
         // For each group, its secrets that are given a value or revoked, and whether one of them needs a new release.
         let mut users = BTreeMap::<_, (&Group, Vec<_>, bool)>::new();
-        let given = self.secrets.iter().zip(&puts).filter(|(it, put)| it.body.value.is_some() || put.revokes_old);
+        let given =
+            self.secrets.iter().zip(&puts).filter(|(secret, put)| secret.body.value.is_some() || put.revokes_old);
         for put in given.map(|(_, put)| put) {
             for group in fleet.groups_using(put.team.as_ref(), &put.name) {
                 // The same value still reaches a group that a rollback has left with a revoked one.
@@ -134,7 +137,7 @@ impl SecretRequest {
             }
         }
         let mut renewals = Vec::new();
-        for (group, names, is_due) in users.into_values().filter(|(it, ..)| !self.left_out.contains(&it.name)) {
+        for (group, names, is_due) in users.into_values().filter(|(group, ..)| !self.left_out.contains(&group.name)) {
             if is_due || names.len() > 1 && !has_tried_together(fleet, group, &names) {
                 let renewal = |secret| Edit::RenewSecret { group: Arc::clone(&group.name), secret: Arc::clone(secret) };
                 renewals.extend(names.into_iter().map(renewal));
@@ -153,10 +156,11 @@ fn has_tried_together(fleet: &Fleet, group: &Group, names: &[&Arc<str>]) -> bool
     let has_all = |release: &ReleaseRef| {
         let mut used = names.iter().filter(|name| release.uses_secret(name)).peekable();
         used.peek().is_some()
-            && used.all(|name| release.secret(name) == fleet.secret(group.team.as_ref(), name).map(|it| it.value))
+            && used
+                .all(|name| release.secret(name) == fleet.secret(group.team.as_ref(), name).map(|secret| secret.value))
     };
-    let quarantined = fleet.quarantines(&group.name).iter().map(|it| &it.release);
-    let withdrawn = group.withdrawn.and_then(|id| fleet.release(id)).map(|it| &it.reference);
+    let quarantined = fleet.quarantines(&group.name).iter().map(|quarantine| &quarantine.release);
+    let withdrawn = group.withdrawn.and_then(|id| fleet.release(id)).map(|release| &release.reference);
     group.assigned.iter().chain(quarantined).chain(withdrawn).any(has_all)
 }
 
@@ -177,16 +181,16 @@ impl NamedSecret {
     /// Returns `true` if the value is a revoked one, and has not been stored again. A viewer's dry run must not tell.
     fn is_revoked(&self, context: &ChangeContext<'_>, fleet: &Fleet) -> bool {
         let team = self.body.team.as_ref().or(fleet.scope());
-        let values = fleet.secret_values().filter(|it| !context.hides_secrets && it.is_of(team, &self.name));
-        let same = values.filter(|it| context.secrets.open(it).as_deref() == self.body.value.as_deref());
-        same.max_by_key(|it| it.version).is_some_and(|it| it.is_revoked)
+        let values = fleet.secret_values().filter(|value| !context.hides_secrets && value.is_of(team, &self.name));
+        let same = values.filter(|value| context.secrets.open(value).as_deref() == self.body.value.as_deref());
+        same.max_by_key(|value| value.version).is_some_and(|value| value.is_revoked)
     }
 
     /// Returns the edit, which has a value only if that is new.
     fn to_put(&self, context: &ChangeContext<'_>, fleet: &Fleet) -> Result<PutSecret, ChangeError> {
         let Self { name, body: rest::PutSecret { value, hosts, revoke_old, team }, pointer } = self;
         let team = team.as_ref().or(fleet.scope());
-        let stored = fleet.secret(team, name).and_then(|it| fleet.secret_value(it.value));
+        let stored = fleet.secret(team, name).and_then(|secret| fleet.secret_value(secret.value));
         if value.is_none() && stored.is_none_or(|stored| hosts.as_ref().is_some_and(|new| stored.is_narrower_than(new)))
         {
             let detail = "a new secret needs a value, and so does a further host";

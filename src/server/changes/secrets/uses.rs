@@ -33,14 +33,14 @@ pub(crate) fn resolve(
     kept: Option<&ReleaseRef>,
 ) -> Result<UsedSecrets, ChangeError> {
     let mut used = UsedSecrets::new();
-    for reference in filled.references().iter().filter(|it| it.kind == ValueKind::Secret) {
+    for reference in filled.references().iter().filter(|reference| reference.kind == ValueKind::Secret) {
         let name = &reference.name;
         let secret = fleet.secret(team, &reference.name);
         let problem = match secret {
             None if !reference.has_default => "does not exist",
             Some(secret) if fleet.is_lost(secret) => "was lost with its key, and must be set again",
             Some(_) | None => {
-                let kept = kept.filter(|it| it.uses_secret(name)).map(|it| it.secret(name));
+                let kept = kept.filter(|release| release.uses_secret(name)).map(|release| release.secret(name));
                 let kept = kept.filter(|value| value.map_or(reference.has_default, |id| fleet.may_keep_value(id)));
                 used.insert(name.as_str().into(), kept.unwrap_or(secret.map(|secret| secret.value)));
                 continue;
@@ -105,7 +105,9 @@ pub(crate) fn check_invited(comparison: &Comparison<'_>) -> Result<(), ChangeErr
     for rollout in comparison.started.iter().filter(|rollout| rollout.cluster.is_some()) {
         let own = comparison.before.group(&rollout.group).into_iter();
         let own: Vec<_> = own.flat_map(|group| group.assigned.iter().chain(&group.settled)).collect();
-        if let Some((name, _)) = rollout.to.secrets().find(|(name, _)| !own.iter().any(|it| it.uses_secret(name))) {
+        if let Some((name, _)) =
+            rollout.to.secrets().find(|(name, _)| !own.iter().any(|release| release.uses_secret(name)))
+        {
             let detail = format!("only a local operator can give the secret {name} to the group {}", rollout.group);
             return Err(ChangeError::SecretMissing { detail, errors: Vec::new() });
         }
@@ -116,9 +118,9 @@ pub(crate) fn check_invited(comparison: &Comparison<'_>) -> Result<(), ChangeErr
 /// Returns a warning if a change gives agents files with a secret, which this node cannot offer.
 pub(crate) fn key_warning(context: &ChangeContext<'_>, fleet: &Fleet, impact: &Impact) -> Option<String> {
     let mut releases = impact.switches.keys().filter_map(|switch| fleet.release(switch.to));
-    (context.lacks_secrets_key && releases.any(|it| it.reference.secret_values().next().is_some())).then(|| {
-        "this node lacks the secrets key, so its agents get no files with a secret until it has the key".to_owned()
-    })
+    (context.lacks_secrets_key && releases.any(|release| release.reference.secret_values().next().is_some())).then(
+        || "this node lacks the secrets key, so its agents get no files with a secret until it has the key".to_owned(),
+    )
 }
 
 /// Warns of the groups whose secrets an agent can get by claiming labels, if they get a rollout or another selector.
@@ -140,7 +142,8 @@ fn retried_values(comparison: &Comparison<'_>) -> Vec<String> {
     let mut warnings = Vec::new();
     for rollout in &comparison.started {
         let Some(group) = before.group(&rollout.group) else { continue };
-        let retried = outdated_secrets(before, group).filter(|it| rollout.to.secret(&it.name) == Some(it.value));
+        let retried =
+            outdated_secrets(before, group).filter(|secret| rollout.to.secret(&secret.name) == Some(secret.value));
         warnings.extend(retried.map(|secret| {
             format!(
                 "{} also gets the value of the secret {} that was rolled back there: if it is wrong, store another first",
@@ -170,7 +173,8 @@ fn warning(context: &ChangeContext<'_>, fleet: &Fleet, group: &Group) -> Option<
     let is_unverified = |selector: &Selector| {
         let mut accounts = fleet.accounts().filter(|account| group.admits(account.team())).peekable();
         let has_none = accounts.peek().is_none();
-        has_none && selector.depends_on_reports(&[]) || accounts.any(|it| selector.depends_on_reports(it.labels))
+        has_none && selector.depends_on_reports(&[])
+            || accounts.any(|account| selector.depends_on_reports(account.labels))
     };
     let parts = release.parts().iter().filter(|part| part.selector.as_ref().is_some_and(is_unverified));
     let of_part = || parts.flat_map(|part| &part.source.secrets).find_map(|(name, value)| value.map(|_| name));

@@ -29,7 +29,8 @@ pub(super) async fn run(lease: &LeaseGuard, sender: &Sender, name: Arc<str>) -> 
         let Some(notification) = fleet.notification(&name).cloned() else {
             return name;
         };
-        let next = fleet.notices(searched.max(notification.cursor)).find(|it| notification.waits_for(it)).cloned();
+        let next =
+            fleet.notices(searched.max(notification.cursor)).find(|notice| notification.waits_for(notice)).cloned();
         if next.is_none() {
             searched = fleet.outbox().last;
         }
@@ -94,7 +95,8 @@ fn pause(failures: u32, error: &SendError) -> Duration {
 
 /// Waits until an administrator has changed or deleted the notification.
 async fn until_changed(lease: &LeaseGuard, seen: &Notification) {
-    let revision = || lease.node().consensus.view().fleet.notification(&seen.name).map(|it| it.revision);
+    let revision =
+        || lease.node().consensus.view().fleet.notification(&seen.name).map(|notification| notification.revision);
     while revision() == Some(seen.revision) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }

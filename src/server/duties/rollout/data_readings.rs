@@ -24,7 +24,8 @@ pub(super) async fn keep_current(
             let mut schedule = Vec::new();
             readings.send_if_modified(|readings| {
                 readings.retain(|subject, _| samples.binary_search_by_key(subject, DataSample::subject).is_ok());
-                let next_at = |it: &DataSample| readings.get(&it.subject()).map(|last| last.next_at(&it.rollout));
+                let next_at =
+                    |sample: &DataSample| readings.get(&sample.subject()).map(|last| last.next_at(&sample.rollout));
                 schedule.extend(samples.iter().map(|sample| (next_at(sample), sample)));
                 false
             });

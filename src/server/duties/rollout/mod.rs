@@ -80,7 +80,9 @@ async fn run_rounds(
         let began_at = node.clock.boot_time();
         let mut censuses = take_census(&view.fleet, now, flow.board().standings.held()).await;
         readings.mark_unchanged();
-        samples.send_replace(censuses.iter_mut().flat_map(|it| it.exchange_readings(&readings.borrow())).collect());
+        samples.send_replace(
+            censuses.iter_mut().flat_map(|census| census.exchange_readings(&readings.borrow())).collect(),
+        );
         let has_overlays = overlays::are_in_use(&view.fleet);
         let outdated = if has_overlays { temporary_parts::find_outdated(&view.fleet).await } else { Vec::new() };
         // The wait for commits is not included: one that a leader failure delays would pause the duty for minutes.
@@ -135,9 +137,9 @@ impl Duty {
             moves.extend(decision.rollout_move);
             checks.extend(decision.check_at);
         }
-        if moves.iter().any(|it| it.step.is_none()) {
+        if moves.iter().any(|rollout_move| rollout_move.step.is_none()) {
             if now < self.progress_due_at {
-                moves.retain(|it| it.step.is_some());
+                moves.retain(|rollout_move| rollout_move.step.is_some());
                 checks.push(self.progress_due_at);
             } else {
                 self.progress_due_at = now + INTERVAL_MS;

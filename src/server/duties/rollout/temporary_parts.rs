@@ -23,15 +23,19 @@ pub(super) async fn find_outdated(fleet: &Fleet) -> Vec<&AgentRecord> {
     let mut selectors = Vec::new();
     for group in fleet.groups(None) {
         let tapped = fleet.taps_of(group).filter_map(|tap| fleet.agent(tap.agent));
-        outdated.extend(tapped.filter(|it| !fleet.has_due_parts(it)).map(|it| (it.uid, &**it)));
-        selectors.extend(group.temporary.iter().map(|it| it.part.selector.as_ref().unwrap_or(&group.selector)));
+        outdated.extend(tapped.filter(|agent| !fleet.has_due_parts(agent)).map(|agent| (agent.uid, &**agent)));
+        selectors.extend(
+            group.temporary.iter().map(|temporary| temporary.part.selector.as_ref().unwrap_or(&group.selector)),
+        );
     }
     let mut after = None;
     let mut has_more = !selectors.is_empty();
     let search = fleet.search_any(selectors);
     while has_more {
         let step = search.step(after, RECORDS_PER_YIELD);
-        outdated.extend(step.agents.into_iter().filter(|it| !fleet.has_due_parts(it)).map(|it| (it.uid, &**it)));
+        outdated.extend(
+            step.agents.into_iter().filter(|agent| !fleet.has_due_parts(agent)).map(|agent| (agent.uid, &**agent)),
+        );
         after = step.next;
         has_more = step.next.is_some();
         tokio::task::yield_now().await;

@@ -75,7 +75,11 @@ impl Archive {
             }
         }
         for (kind, lacks_room) in lacks_room.into_iter().enumerate() {
-            self.drop_oldest(|it| it.kind() == kind, if lacks_room { UNUSED_MS } else { Series::SPAN_MS }, now);
+            self.drop_oldest(
+                |subject| subject.kind() == kind,
+                if lacks_room { UNUSED_MS } else { Series::SPAN_MS },
+                now,
+            );
         }
     }
 
@@ -95,24 +99,26 @@ impl Archive {
             let Subject::Edge(from, to) = edge else { continue };
             let Some(quota_key) = tiers.quota_key(from) else { break };
             let subjects = [Subject::Destination(Arc::clone(to)), edge.clone()];
-            let lacks_room = |it: &Subject| {
-                !self.series.contains_key(it) && !owners.contains_key(it) && !shares[it.kind()].has_room(&quota_key, 1)
+            let lacks_room = |subject: &Subject| {
+                !self.series.contains_key(subject)
+                    && !owners.contains_key(subject)
+                    && !shares[subject.kind()].has_room(&quota_key, 1)
             };
-            if let Some(full) = subjects.iter().find(|it| lacks_room(it)) {
+            if let Some(full) = subjects.iter().find(|subject| lacks_room(subject)) {
                 crowded.insert((quota_key.party(), full.kind()));
                 refused.extend(subjects);
                 continue;
             }
             for subject in subjects {
-                owners.entry(subject).or_insert_with_key(|it| {
-                    shares[it.kind()].hold(&quota_key, 1);
+                owners.entry(subject).or_insert_with_key(|subject| {
+                    shares[subject.kind()].hold(&quota_key, 1);
                     quota_key.party()
                 });
             }
         }
-        refused.retain(|it| !owners.contains_key(it) && !self.series.contains_key(it));
+        refused.retain(|subject| !owners.contains_key(subject) && !self.series.contains_key(subject));
         for (party, kind) in crowded {
-            self.drop_oldest(|it| it.kind() == kind && owners.get(it) == Some(&party), UNUSED_MS, now);
+            self.drop_oldest(|subject| subject.kind() == kind && owners.get(subject) == Some(&party), UNUSED_MS, now);
         }
         refused
     }
@@ -122,14 +128,15 @@ impl Archive {
     fn drop_oldest(&mut self, is_candidate: impl Fn(&Subject) -> bool, age_max_ms: u64, now: WallTime) {
         let candidates = self.series.iter().filter(|(subject, _)| is_candidate(subject));
         let oldest = candidates.map(|(subject, series)| (series.latest(), subject)).min();
-        let Some((_, oldest)) = oldest.filter(|(latest, _)| latest.is_none_or(|it| now.ms_since(it) > age_max_ms))
+        let Some((_, oldest)) =
+            oldest.filter(|(latest, _)| latest.is_none_or(|latest| now.ms_since(latest) > age_max_ms))
         else {
             return;
         };
         let oldest = oldest.clone();
         self.series.retain(|subject, _| {
             let leads_to_it =
-                matches!((subject, &oldest), (Subject::Edge(_, to), Subject::Destination(it)) if to == it);
+                matches!((subject, &oldest), (Subject::Edge(_, to), Subject::Destination(dropped)) if to == dropped);
             let goes = *subject == oldest || leads_to_it;
             self.counts[subject.kind()] -= usize::from(goes);
             !goes

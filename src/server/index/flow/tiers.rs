@@ -35,7 +35,8 @@ impl Tiers {
     pub fn of(fleet: &Fleet) -> Self {
         let mut tiers = Self { scope: fleet.scope().cloned(), ..Self::default() };
         for group in fleet.groups(None) {
-            let addresses = group.addresses.iter().map(|it| (it.to_ascii_lowercase(), Arc::clone(&group.name)));
+            let addresses =
+                group.addresses.iter().map(|address| (address.to_ascii_lowercase(), Arc::clone(&group.name)));
             tiers.receivers.entry(group.team.clone()).or_default().extend(addresses);
             tiers.teams.extend(group.team.clone().map(|team| (Arc::clone(&group.name), team)));
         }

@@ -19,7 +19,7 @@ const RESTART_MS: u64 = 10_000;
 /// restarts sends its counts early and then late, which would distort the rate.
 pub fn window(fleet: &Fleet, group: &Group, now: WallTime) -> Option<Window> {
     let mut to = now;
-    for rollout in fleet.rollouts(None).filter(|it| it.group == group.name && it.started_at < now) {
+    for rollout in fleet.rollouts(None).filter(|rollout| rollout.group == group.name && rollout.started_at < now) {
         if !rollout.to.counts_volume() {
             return Window::between(rollout.changed_at, to).filter(|_| rollout.is_withdrawn());
         } else if let Some(window) = Window::between(all_count_since(rollout)? + RESTART_MS, to) {

@@ -28,14 +28,15 @@ fn latest<'a>(fleet: &'a Fleet, group: &str) -> Option<&'a Arc<Rollout>> {
 /// Returns the latest rollout of a group, if a gate has paused it or has blocked its revision.
 pub(super) fn stopped_in<'a>(fleet: &'a Fleet, group: &str) -> Option<&'a Arc<Rollout>> {
     let is_blocked = fleet.group(group).is_some_and(|group| fleet.assigned_quarantine(group).is_some());
-    latest(fleet, group).filter(|it| it.gate.is_some() && (it.state == RolloutState::Paused || is_blocked))
+    latest(fleet, group)
+        .filter(|rollout| rollout.gate.is_some() && (rollout.state == RolloutState::Paused || is_blocked))
 }
 
 /// Returns `true` if the alert of a stopped rollout covers a loss that began at `since`.
 pub(super) fn explains_loss(fleet: &Fleet, group: &str, since: WallTime, now: WallTime) -> bool {
-    latest(fleet, group).is_some_and(|it| {
-        let is_recent = it.is_open() || since <= it.changed_at && now < it.changed_at + AFTERMATH_MS;
-        it.gate.is_some() && verdict(it) == Some(Verdict::Losing) && is_recent
+    latest(fleet, group).is_some_and(|rollout| {
+        let is_recent = rollout.is_open() || since <= rollout.changed_at && now < rollout.changed_at + AFTERMATH_MS;
+        rollout.gate.is_some() && verdict(rollout) == Some(Verdict::Losing) && is_recent
     })
 }
 
@@ -64,7 +65,7 @@ fn of_release(group: &Arc<str>, release: &ReleaseRef, code: AlertCode) -> Alert 
 
 /// Says what a revision has changed.
 fn change_in(fleet: &Fleet, group: &str, release: &ReleaseRef) -> Option<String> {
-    fleet.revision_of(group, release.id).map(|it| format!("Revision {}: {}", it.number, it.summary))
+    fleet.revision_of(group, release.id).map(|revision| format!("Revision {}: {}", revision.number, revision.summary))
 }
 
 fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Alert {

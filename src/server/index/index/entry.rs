@@ -134,8 +134,10 @@ impl IndexedAgent {
             |previous| (previous.trigrams, previous.name_prefix),
         );
         let may_have_collector =
-            desired.assigned().iter().copied().chain(&desired.version).any(|it| it.collector().is_some());
-        let collector = may_have_collector.then(|| agent_collector(record, &desired)).filter(|it| it.desired.is_some());
+            desired.assigned().iter().copied().chain(&desired.version).any(|release| release.collector().is_some());
+        let collector = may_have_collector
+            .then(|| agent_collector(record, &desired))
+            .filter(|collector| collector.desired.is_some());
         Self {
             record: Arc::clone(record),
             name_prefix,
@@ -161,7 +163,7 @@ impl IndexedAgent {
                 rollout: group.and_then(|group| group.rollout),
                 offered_in: record
                     .attempt()
-                    .and_then(|attempt| fleet.rollout_of(attempt).map(|it| it.id).or(attempt.rollout)),
+                    .and_then(|attempt| fleet.rollout_of(attempt).map(|rollout| rollout.id).or(attempt.rollout)),
             }),
         }
     }

@@ -267,7 +267,7 @@ impl AgentIndex {
             if are_same(before, after) {
                 return;
             }
-            let [before, after] = [before, after].map(|it| it.filter(|agent| self.shows(agent)));
+            let [before, after] = [before, after].map(|slot| slot.filter(|agent| self.shows(agent)));
             match before.zip(after) {
                 Some((own, other)) if own.uid() == other.uid() => changes.push((own.uid(), [before, after])),
                 // A snapshot, or an agent that is forgotten and returns, may have moved an agent to another slot.

@@ -33,7 +33,8 @@ pub(super) fn redact_record(record: &AgentRecord, previous: Option<&AgentRecord>
         first_seen: _,
         last_change: _,
     } = &mut redacted;
-    *description = previous.map_or_else(|| redact_description(description), |it| Arc::clone(&it.description));
+    *description =
+        previous.map_or_else(|| redact_description(description), |previous| Arc::clone(&previous.description));
     // A previous profile has no secrets, so neither has an equal one.
     if previous.is_none_or(|previous| previous.profile != *profile) {
         *profile = redact_profile(profile).into();
@@ -45,7 +46,8 @@ pub(super) fn redact_record(record: &AgentRecord, previous: Option<&AgentRecord>
         Arc::make_mut(config).error = shared(&record.config.error);
     }
     if record.attempt().is_some_and(|attempt| attempt.failure.is_some())
-        && let Some(failure) = Arc::make_mut(rollout_history).attempt.as_mut().and_then(|it| it.failure.as_mut())
+        && let Some(failure) =
+            Arc::make_mut(rollout_history).attempt.as_mut().and_then(|attempt| attempt.failure.as_mut())
     {
         failure.message = shared(&failure.message);
     }
@@ -65,8 +67,11 @@ fn redact_profile(profile: &Profile) -> Profile {
 
 fn redact_description(description: &Arc<Description>) -> Arc<Description> {
     let labels = description.labels();
-    let labels =
-        labels.map(|it| LabelFields { key: text(it.key), value: labelled(it.key, it.value), scalar: it.scalar });
+    let labels = labels.map(|label| LabelFields {
+        key: text(label.key),
+        value: labelled(label.key, label.value),
+        scalar: label.scalar,
+    });
     let fields = DescriptionFields {
         name: text(description.name()),
         agent_type: text(description.agent_type()),

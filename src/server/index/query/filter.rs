@@ -214,7 +214,7 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
 /// itself is not reserved, because fleets have labels of that name.
 fn normalize(expr: &mut Expr) {
     let are_states =
-        |values: &[Arc<str>]| !values.is_empty() && values.iter().all(|it| CollectorState::named(it).is_some());
+        |values: &[Arc<str>]| !values.is_empty() && values.iter().all(|name| CollectorState::named(name).is_some());
     let lower = |value: &mut Arc<str>| *value = value.to_lowercase().into();
     match expr {
         Expr::Term(term) if term.key.reserved() == Some(ReservedKey::Text) => match &mut term.test {

@@ -89,7 +89,7 @@ impl Order {
     pub fn key(&self, agent: &IndexedAgent) -> SortKey {
         let mut key = SortKey::default();
         self.write_key(agent, &mut key);
-        debug_assert!(self.abbreviation(agent).is_none_or(|it| it == key.abbreviation()));
+        debug_assert!(self.abbreviation(agent).is_none_or(|abbreviation| abbreviation == key.abbreviation()));
         key
     }
 
@@ -109,8 +109,9 @@ impl Order {
         };
         let lowest = after.map_or(0, SortKey::abbreviation);
         let highest = Cell::new(u128::MAX);
-        let candidates =
-            agents.filter(|agent| self.abbreviation(agent).is_none_or(|it| (lowest..=highest.get()).contains(&it)));
+        let candidates = agents.filter(|agent| {
+            self.abbreviation(agent).is_none_or(|abbreviation| (lowest..=highest.get()).contains(&abbreviation))
+        });
         for agent in prefetched(candidates, touch) {
             self.write_key(agent, &mut key);
             if after.is_some_and(|after| key <= *after) {

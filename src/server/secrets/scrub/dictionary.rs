@@ -63,18 +63,18 @@ impl Dictionary {
         let mut shorter = Vec::new();
         let mut prefixes = Vec::<usize>::new();
         for (index, pattern) in patterns.iter().enumerate() {
-            while prefixes.pop_if(|it| !pattern.bytes.starts_with(&patterns[*it].bytes)).is_some() {}
+            while prefixes.pop_if(|prefix| !pattern.bytes.starts_with(&patterns[*prefix].bytes)).is_some() {}
             shorter.push(prefixes.last().copied());
             prefixes.push(index);
             for (length, hash) in &pattern.waypoints {
-                let fitting = prefixes.partition_point(|it| patterns[*it].bytes.len() <= *length);
+                let fitting = prefixes.partition_point(|prefix| patterns[*prefix].bytes.len() <= *length);
                 waypoints.insert(*hash, prefixes[..fitting].last().copied());
             }
         }
-        let mut beginnings: Vec<_> = patterns.iter().map(|it| &it.bytes[..PATTERN_BYTES_MIN]).collect();
+        let mut beginnings: Vec<_> = patterns.iter().map(|pattern| &pattern.bytes[..PATTERN_BYTES_MIN]).collect();
         beginnings.dedup();
         let beginnings = AhoCorasick::new(beginnings).expect("the fleet's limits keep the automaton small");
-        let longest = patterns.iter().map(|it| it.bytes.len()).max().unwrap_or(0);
+        let longest = patterns.iter().map(|pattern| pattern.bytes.len()).max().unwrap_or(0);
         let powers = successors(Some(1), |power| Some(product(*power, base))).take(longest + 1).collect();
         Self { base, powers, beginnings, patterns, shorter, waypoints }
     }

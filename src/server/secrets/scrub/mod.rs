@@ -66,8 +66,9 @@ impl Scrubber {
     /// of the values that this one has too.
     pub(crate) fn with_values<'a>(&self, values: impl Iterator<Item = (ValueId, &'a str, &'a str)>) -> Self {
         let mut added: BTreeMap<_, _> = values.map(|(id, name, value)| (id, (name, value))).collect();
-        let [mut exact, mut skeletons] = [&self.exact, &self.skeletons]
-            .map(|it| Vec::from_iter(it.patterns.iter().filter(|it| added.contains_key(&it.value)).cloned()));
+        let [mut exact, mut skeletons] = [&self.exact, &self.skeletons].map(|dictionary| {
+            Vec::from_iter(dictionary.patterns.iter().filter(|pattern| added.contains_key(&pattern.value)).cloned())
+        });
         for pattern in exact.iter().chain(&skeletons) {
             added.remove(&pattern.value);
         }
@@ -80,10 +81,11 @@ impl Scrubber {
                     .then(|| Arc::new(Pattern { bytes, value: id, value_bytes, reference, waypoints }))
             };
             let written = BTreeSet::from([value.to_owned(), value.replace('$', "$$")]);
-            exact.extend(written.into_iter().filter_map(|it| pattern(it.into_bytes(), value.len())));
-            let reduced: BTreeSet<_> = encodings(value).iter().map(|it| skeleton::of(it.as_bytes())).collect();
-            skeletons.extend(reduced.into_iter().filter_map(|it| pattern(it, value.len())));
-            skeletons.extend(items(value).filter_map(|it| pattern(skeleton::of(it.as_bytes()), 0)));
+            exact.extend(written.into_iter().filter_map(|text| pattern(text.into_bytes(), value.len())));
+            let reduced: BTreeSet<_> =
+                encodings(value).iter().map(|encoded| skeleton::of(encoded.as_bytes())).collect();
+            skeletons.extend(reduced.into_iter().filter_map(|bytes| pattern(bytes, value.len())));
+            skeletons.extend(items(value).filter_map(|item| pattern(skeleton::of(item.as_bytes()), 0)));
         }
         let [exact, skeletons] = [exact, skeletons].map(|patterns| Dictionary::new(patterns, self.base));
         Self { base: self.base, exact, skeletons }

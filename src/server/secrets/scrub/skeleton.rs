@@ -20,7 +20,8 @@ pub(super) fn locate<'a>(text: &[u8], ranges: impl Iterator<Item = &'a mut Range
     if ranges.is_empty() {
         return;
     }
-    let mut sources: BTreeMap<_, _> = ranges.iter().flat_map(|it| [(it.start, 0..0), (it.end - 1, 0..0)]).collect();
+    let mut sources: BTreeMap<_, _> =
+        ranges.iter().flat_map(|range| [(range.start, 0..0), (range.end - 1, 0..0)]).collect();
     let mut wanted = sources.iter_mut().peekable();
     let mut index = 0;
     visit(text, |_, source| {

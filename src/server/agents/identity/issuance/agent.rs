@@ -45,8 +45,10 @@ async fn serve(
     agent: &Agent,
     message: &wire::AgentToServer,
 ) -> Result<wire::OpAmpConnectionSettings, Failure> {
-    let request =
-        message.connection_settings_request.as_ref().and_then(|it| it.opamp.as_ref()?.certificate_request.as_ref());
+    let request = message
+        .connection_settings_request
+        .as_ref()
+        .and_then(|settings| settings.opamp.as_ref()?.certificate_request.as_ref());
     let request =
         request.ok_or(Failure::Malformed("the request for connection settings has no certificate request"))?;
     let known = || agent.with(|state| state.session.capabilities());

@@ -32,7 +32,8 @@ const NO_TOKEN: &str = "the host needs an enrollment token";
 /// Answers a request, and counts and logs a refusal.
 pub(crate) async fn answer_host(identities: &Identities, from: CredentialRequest<'_>) -> Result<Bytes, Denial> {
     let request = serde_json::from_slice::<Request>(&from.body).ok().filter(|request| !request.instance_uid.is_nil());
-    let is_certificate = request.as_ref().is_some_and(|it| matches!(it.proof, Some(NewProof::CertificateRequest(_))));
+    let is_certificate =
+        request.as_ref().is_some_and(|request| matches!(request.proof, Some(NewProof::CertificateRequest(_))));
     let result = match request {
         Some(Request { instance_uid, proof: None, .. }) if !identities.node.settings.needs_token => {
             return Ok(encode(&Issued { instance_uid, certificate: None, expires_at: None }));
@@ -83,7 +84,7 @@ async fn serve(identities: &Identities, from: &CredentialRequest<'_>, request: R
         }
         Some((text, Err(_))) => {
             let id = authentication::enrollment_token(&identities.node.consensus.view().fleet, text)
-                .map(|it| Arc::clone(&it.id));
+                .map(|token| Arc::clone(&token.id));
             (id.clone().map(EnrollmentGrant::Token), id.is_none())
         }
         None => (None, false),

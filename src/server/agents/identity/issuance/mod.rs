@@ -133,7 +133,8 @@ async fn issue(identities: &Identities, order: Order) -> Result<Option<Certifica
         Material::Key(request) => Some(sign(identities, agent, request).await?),
         Material::Secret(_) => None,
     };
-    proposal.certificate = certificate.as_ref().map(|it| (it.authority.number, it.expires_at));
+    proposal.certificate =
+        certificate.as_ref().map(|certificate| (certificate.authority.number, certificate.expires_at));
     if proposal.is_needed(&identities.node.consensus.view().fleet, identities.node.deadline_time())? {
         let verdict = identities.node.consensus.propose(origin::of_node(identities.node.id), proposal).await;
         verdict.map_err(|error| Failure::Unavailable(error.to_string().into()))?.map_err(|rejection| {
@@ -166,7 +167,10 @@ async fn sign(
     let lifetime_ms = identities.node.settings.certificate_lifetime_ms;
     // A certificate counts in whole seconds.
     let latest = WallTime::from_ms((now + lifetime_ms).as_ms().next_multiple_of(1_000)).min(authority.expires_at);
-    let stored = fleet.credential(agent).filter(|it| it.proof == request.proof()).and_then(|it| it.expires_at);
+    let stored = fleet
+        .credential(agent)
+        .filter(|credential| credential.proof == request.proof())
+        .and_then(|credential| credential.expires_at);
     let is_fresh = |end: &WallTime| *end <= latest && latest.ms_since(*end) < lifetime_ms / EXTENSION_DIVISOR;
     let expires_at = stored.filter(is_fresh).unwrap_or(latest);
 
