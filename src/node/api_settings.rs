@@ -27,7 +27,7 @@ pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> ampora_api:
         proxy_auth: config.admin.proxy_auth,
         relying_party: config.admin.public_url.as_ref().and_then(|url| RelyingParty::new(&config.oidc, url)),
         opamp_path: config.opamp.path.clone(),
-        opamp_url: config.opamp.public_url.clone().filter(|_| config.opamp.advertise.is_none()),
+        opamp_url: if config.opamp.advertise.is_none() { config.opamp.public_url.clone() } else { None },
         opamp_tls: config.opamp.tls.is_configured(),
         sender: Sender::new(config),
         collectors: Collectors::new(config.replay.collectors.iter().map(Into::into).collect()).into(),

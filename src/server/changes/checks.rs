@@ -95,7 +95,10 @@ pub(crate) async fn check_files(
     for rollout in &comparison.started {
         let name = &rollout.group;
         let to = &rollout.to;
-        let Some((group, release)) = after.group(name).zip(after.release(to.id)).filter(|_| !rollout.is_revert) else {
+        if rollout.is_revert {
+            continue;
+        }
+        let Some((group, release)) = after.group(name).zip(after.release(to.id)) else {
             continue;
         };
         let is_new = comparison.is_new_release(rollout);

@@ -102,7 +102,8 @@ pub(crate) async fn notes(renderer: &mut Renderer<'_>, comparison: &Comparison<'
         }
         let (of_members, loses_offsets) = member_notes(comparison.after, rollout, collector).await;
         notes.extend(of_members);
-        if let Some(release) = comparison.after.release(rollout.to.id).filter(|_| loses_offsets)
+        if loses_offsets
+            && let Some(release) = comparison.after.release(rollout.to.id)
             && stores_offsets(renderer, release).await
         {
             let group = &rollout.group;

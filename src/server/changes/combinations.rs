@@ -139,7 +139,8 @@ impl Check<'_, '_> {
     ) -> Result<Vec<String>, ChangeError> {
         let old = comparison.before.group(name).map(Arc::as_ref);
         let proven = old.and_then(|old| old.settled.as_ref());
-        let (parts, proven_parts) = (release.reference.parts(), proven.map_or(&[][..], ReleaseRef::parts));
+        let parts = release.reference.parts();
+        let proven_parts = proven.map_or(&[][..], ReleaseRef::parts);
         if let Some(part) = parts.iter().find(|part| part.configuration == release.reference.configuration) {
             let detail = format!("{} is the configuration of {name}, so it cannot be a part", part.configuration);
             return Err(ChangeError::invalid("/parts", detail));
@@ -214,8 +215,10 @@ impl Check<'_, '_> {
             let labels = *by_parts.entry(PartSet::of(to.parts(), agent)).or_insert_with_key(|own| {
                 self.passed.get(&self.key(&layers_of(release, &[], (*own, PartSet::default()))))
             });
-            let labels = labels.filter(|_| agent.secrets_of(to).any(|(_, value)| value.is_some()));
-            if let Some((key, origin)) = labels.into_iter().flatten().find(|(key, _)| agent.only_reports(key)) {
+            if let Some(labels) = labels
+                && agent.secrets_of(to).any(|(_, value)| value.is_some())
+                && let Some((key, origin)) = labels.iter().find(|(key, _)| agent.only_reports(key))
+            {
                 let reason: Arc<str> =
                     CompositionError::ReportedEndpoint(origin.clone(), key.clone()).to_string().into();
                 first.get_or_insert_with(|| Arc::clone(&reason));

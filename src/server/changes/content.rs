@@ -194,7 +194,9 @@ impl<'a> Reader<'a> {
             Some(files) => Some(files.clone()),
             None => read_files(self.bodies, hash).await.ok(),
         };
-        if let Some(plain) = files.take_if(|_| self.hides_values) {
+        if self.hides_values
+            && let Some(plain) = files.take()
+        {
             files = hidden::files(plain).await.ok();
         }
         if files.is_none() {
@@ -230,7 +232,7 @@ impl<'a> Reader<'a> {
         let mut added = Additions::default();
         let mut removed = BTreeSet::new();
         for &(&Switch { ref group, from, to, parts }, agents) in switches {
-            let (Some(new), Some(release)) = (self.content_of(to, parts[1]).await, self.release(to)) else {
+            let Some((new, release)) = self.content_of(to, parts[1]).await.zip(self.release(to)) else {
                 added.unread.extend(group.clone());
                 continue;
             };
@@ -253,7 +255,9 @@ impl<'a> Reader<'a> {
             let [gained, lost] = added.by_group.entry(group.clone().unwrap_or_default()).or_default();
             gained.extend(new.addresses.difference(&old.addresses).cloned());
             lost.extend(old.addresses.difference(&new.addresses).cloned());
-            added.unread.extend(group.clone().filter(|_| new.is_incomplete));
+            if new.is_incomplete {
+                added.unread.extend(group.clone());
+            }
             let name = label(release);
             let unknown = new.unknown.difference(&old.unknown).take(NOTES_MAX);
             self.notes.extend(unknown.map(|id| format!("the destination of the exporter {id} in {name} is not known")));
@@ -290,8 +294,10 @@ impl<'a> Reader<'a> {
         }
         let hides_values = self.hides_values;
         let found = heavy(move || {
-            for (layer, files) in sources.iter_mut().filter(|_| !hides_values) {
-                *files = variables::render(files, &layer.variables, layer.source.rules).ok()?;
+            if !hides_values {
+                for (layer, files) in &mut sources {
+                    *files = variables::render(files, &layer.variables, layer.source.rules).ok()?;
+                }
             }
             let all: Vec<_> = sources.iter().map(|(layer, files)| layer.as_part(files)).collect();
             let (base, added) = all.split_first()?;
@@ -353,9 +359,9 @@ impl<'a> Reader<'a> {
         .await;
         let mut names = Vec::new();
         for (hash, body_node) in reports {
-            let managed = match hash.filter(|_| *reports_left > 0) {
-                Some(hash) => managed_collectors(self.bodies, hash, body_node).await,
-                None => None,
+            let managed = match hash {
+                Some(hash) if *reports_left > 0 => managed_collectors(self.bodies, hash, body_node).await,
+                Some(_) | None => None,
             };
             *reports_left = reports_left.saturating_sub(1);
             self.notes.extend(managed.is_none().then(|| {
@@ -377,12 +383,12 @@ impl<'a> Reader<'a> {
             if groups.len() > DIFFS_MAX {
                 continue;
             }
-            let (Some(to), from @ (None | Some(Some(_)))) =
-                (self.release(switch.to), switch.from.map(|id| self.release(id)))
-            else {
+            let Some(to) = self.release(switch.to) else { continue };
+            let from = switch.from.and_then(|id| self.release(id));
+            if switch.from.is_some() && from.is_none() {
                 continue;
-            };
-            let text = self.diff(from.flatten(), to).await.unwrap_or_default();
+            }
+            let text = self.diff(from, to).await.unwrap_or_default();
             diffs.extend((!text.is_empty()).then(|| GroupDiff { group: Arc::clone(group), text }));
         }
         if groups.len() > DIFFS_MAX {
@@ -394,10 +400,13 @@ impl<'a> Reader<'a> {
 
     /// Returns the diffs of the stored files, below a line for each variable, part and collector that changes.
     async fn diff(&mut self, from: Option<&Release>, to: &Release) -> Option<String> {
-        let values = to.variables.iter().filter(|_| !self.hides_values);
-        let changed = values
-            .filter(|(name, new)| from.and_then(|release| release.variables.get(*name)).is_some_and(|old| old != *new));
-        let mut text: String = changed.map(|(name, _)| format!("# variable {name} changed\n")).collect();
+        let mut text = String::new();
+        if !self.hides_values {
+            let changed = to.variables.iter().filter(|(name, new)| {
+                from.and_then(|release| release.variables.get(*name)).is_some_and(|old| old != *new)
+            });
+            text.extend(changed.map(|(name, _)| format!("# variable {name} changed\n")));
+        }
         let secrets = to.reference.secrets().filter(|(name, new)| {
             from.is_some_and(|from| from.reference.uses_secret(name) && from.reference.secret(name) != *new)
         });

@@ -182,8 +182,11 @@ impl<'a> Comparison<'a> {
 
     /// Names the changed variables that the settled release uses and the assigned one does not.
     fn variables_note(&self, context: &ChangeContext<'_>, group: &Group) -> Option<String> {
+        if context.hides_secrets {
+            return None;
+        }
         let [settled, next] = [group.settled.as_ref(), group.next()].map(|release| self.after.release(release?.id));
-        let (settled, next) = settled.zip(next).filter(|_| !context.hides_secrets)?;
+        let (settled, next) = settled.zip(next)?;
         let old = self.before.variables(&group.name);
         let unsent = settled.variables.keys().filter(|name| {
             group.variables.get(*name).is_some_and(|new| old.get(*name) != Some(new))

@@ -86,7 +86,10 @@ pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -
 /// Checks that each address is `HOST` or `HOST:PORT`. Returns them in lower case, sorted and without duplicates.
 pub(crate) fn normalize_addresses(addresses: Vec<Arc<str>>, pointer: &str) -> Result<Vec<Arc<str>>, ChangeError> {
     let is_valid = |address: &str| {
-        let (host, port) = address.rsplit_once(':').filter(|_| !address.ends_with(']')).unwrap_or((address, "1"));
+        let (host, port) = match address.rsplit_once(':') {
+            Some(parts) if !address.ends_with(']') => parts,
+            Some(_) | None => (address, "1"),
+        };
         let is_name =
             !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
         let ipv6 = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));

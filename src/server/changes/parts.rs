@@ -126,7 +126,8 @@ pub fn move_to_newest(
             continue;
         }
         if fleet.assigned_quarantine(group).is_some() && !differs_only_in(name, release, group.settled.as_ref()) {
-            let (group, version) = (&group.name, revision_name(fleet, &group.name, release));
+            let group = &group.name;
+            let version = revision_name(fleet, group, release);
             notes.push(format!(
                 "{group} is skipped, because {version} is blocked there and {name} may not be the cause; \
                  correct it, or run `ampora rollouts rollback {group}`"
@@ -163,7 +164,10 @@ pub fn skip_team(fleet: &Fleet, request: &mut RequestedChange, error: &ChangeErr
             | ChangeError::RepeatsQuarantine { .. }
             | ChangeError::StandingStageEmpty { .. }
     );
-    let team = fleet.group(group)?.team.as_ref().filter(|_| is_of_team)?;
+    if !is_of_team {
+        return None;
+    }
+    let team = fleet.group(group)?.team.as_ref()?;
     let stays = |name: &str| fleet.group(name).is_some_and(|group| group.team.as_ref() != Some(team));
     if !request.parts.keys().any(|name| stays(name)) {
         return None;

@@ -56,7 +56,10 @@ async fn find_in_release<'a>(fleet: &'a Fleet, group: &Group, to: Option<&Releas
         return None;
     }
     visit_members(fleet, &group.name, |agent| {
-        for (quarantine, found) in suspects.iter_mut().filter(|_| agent.takes_part(to)) {
+        if !agent.takes_part(to) {
+            return;
+        }
+        for (quarantine, found) in &mut suspects {
             if !has_parts_of(agent, own_parts(agent, to), quarantine) {
                 found.differs = true;
             } else if !agent.stays_on(to) {

@@ -127,8 +127,9 @@ impl<'a> Renderer<'a> {
         let parts = declared.map_or_else(|| DeclaredPart::all_of(current), |declared| declared.permanent.clone());
         let keeps_parts =
             parts.len() == current.len() && parts.iter().zip(current).all(|(new, old)| new.is(old, fleet));
-        if let Some(assigned) =
-            assigned.filter(|_| put.assign == Assign::Keep && (put.variables.is_some() || !keeps_parts))
+        if let Some(assigned) = assigned
+            && put.assign == Assign::Keep
+            && (put.variables.is_some() || !keeps_parts)
         {
             put.assign = Assign::version(Arc::clone(&assigned.configuration), Some(assigned.version));
         }
@@ -169,7 +170,8 @@ impl<'a> Renderer<'a> {
     ) -> Result<Option<RenderedRelease>, ChangeError> {
         let fleet = self.fleet;
         let group = fleet.existing_group(name)?;
-        let mut earlier = group.settled.iter().filter(|_| group.next().is_some()).chain(&group.previous);
+        let settled = if group.next().is_some() { group.settled.as_ref() } else { None };
+        let mut earlier = settled.into_iter().chain(&group.previous);
         let known =
             earlier.find(|release| *to == Assign::version(Arc::clone(&release.configuration), Some(release.version)));
         let known = known.filter(|release| fleet.release(release.id).is_some());

@@ -21,9 +21,11 @@ pub fn compare<'a>(
         let releases = (from.map(|revision| &revision.release), &to.release);
         let (mut text, notes) = content::compare_releases(bodies, fleet, releases, hides_values).await;
         // The summaries name these too, and nothing here can confirm a guess.
-        for (name, value) in to.release.variables.iter().filter(|_| hides_values) {
-            if from.and_then(|from| from.release.variables.get(name)).is_some_and(|old| old != value) {
-                text.insert_str(0, &format!("# variable {name} changed\n"));
+        if hides_values {
+            for (name, value) in &to.release.variables {
+                if from.and_then(|from| from.release.variables.get(name)).is_some_and(|old| old != value) {
+                    text.insert_str(0, &format!("# variable {name} changed\n"));
+                }
             }
         }
         let has_flow = to.release.reference.telemetry;

@@ -67,7 +67,7 @@ impl NamedSource {
 /// Describes the source that owns a group or a configuration.
 pub fn ownership(fleet: &Fleet, object: &Object) -> Option<Ownership> {
     let source = fleet.source_of(object)?;
-    let group = fleet.group(&object.name).filter(|_| object.kind == ObjectKind::Group);
+    let group = if object.kind == ObjectKind::Group { fleet.group(&object.name) } else { None };
     let state = if source.objects.get(object) == Some(&Listing::Unlisted) {
         SyncState::Unlisted
     } else if group.is_some_and(|group| fleet.assigned_quarantine(group).is_some()) {

@@ -57,7 +57,10 @@ impl<'a> TapSearch<'a> {
             {
                 for agent in agents {
                     let is_due = found.len() < count && is_wanted(agent.uid) && self.works(agent);
-                    let Some(components) = agent.profile.components.filter(|_| is_due) else { continue };
+                    if !is_due {
+                        continue;
+                    }
+                    let Some(components) = agent.profile.components else { continue };
                     if shapes.len() < LISTS_MAX && !shapes.contains_key(&components) {
                         let list =
                             tokio::time::timeout(READ_TIMEOUT, self.bodies.components(components, agent.body_node));

@@ -85,9 +85,12 @@ pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToke
         }
         let (status, basis) = consensus.status_and_basis();
         // `basis` identifies the term and the membership. Only the leader has one.
-        let Some(basis) = basis.filter(|_| status.quorum) else {
-            tracker = MembershipTracker::default();
-            continue;
+        let basis = match basis {
+            Some(basis) if status.quorum => basis,
+            Some(_) | None => {
+                tracker = MembershipTracker::default();
+                continue;
+            }
         };
         tracker.observe(&status);
         let view = consensus.view();

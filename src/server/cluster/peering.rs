@@ -188,7 +188,9 @@ impl Peering {
     ) -> Result<SocketAddr, PeeringError> {
         let entry = own_id.and_then(|id| self.book.get(id));
         let port = entry.and_then(|entry| entry.address.rsplit(':').next()?.parse().ok());
-        if let Some(port) = port.filter(|_| self.listen.port() == 0) {
+        if self.listen.port() == 0
+            && let Some(port) = port
+        {
             let previous = SocketAddr::new(self.listen.ip(), port);
             if let Ok(bound) = self.bind_at(previous, peer_service).await {
                 return Ok(bound);

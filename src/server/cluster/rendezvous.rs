@@ -86,8 +86,9 @@ impl Directory for Arc<Peering> {
     }
 
     async fn own_address(&self, node: NodeId) -> Option<Arc<str>> {
+        let own = self.own_peer(node).await?;
         // A node that has lost its log keeps quiet until the leader has allowed the rebuild.
-        self.own_peer(node).await.filter(|_| !rebuild::is_scheduled(self.data_dir())).map(|own| own.address)
+        if rebuild::is_scheduled(self.data_dir()) { None } else { Some(own.address) }
     }
 
     async fn announce(&self, node: NodeId, own_address: Arc<str>, to: Recipient) -> io::Result<Vec<MemberAddress>> {

@@ -97,7 +97,10 @@ impl ExportPosition {
     /// notice that too, but none may come for days.
     async fn check_cursors(&mut self, postgres: &PostgresHandle) -> Result<(), Error> {
         self.unchecked_passes = (self.unchecked_passes + 1) % PASSES_PER_CHECK;
-        let Some(lineage) = self.lineage.filter(|_| self.unchecked_passes == 0) else { return Ok(()) };
+        if self.unchecked_passes != 0 {
+            return Ok(());
+        }
+        let Some(lineage) = self.lineage else { return Ok(()) };
         let mut connection = postgres.servers.primary().await?;
         let audit_seq = cursor::read_committed(&mut connection, &cursor::audit_key(lineage)).await?;
         let dispatch = cursor::read_committed(&mut connection, &cursor::dispatch_key(lineage)).await?;

@@ -97,7 +97,9 @@ async fn due_steps(
             let is_new = fleet.group_taps(&group.name).map_or(!row.taps.is_empty(), |stored| **stored != row);
             steps.extend(is_new.then_some(SampleStep::SetTaps(row)));
         }
-        if let Some(arrivals) = arrivals.as_deref_mut().filter(|_| group.volume) {
+        if group.volume
+            && let Some(arrivals) = arrivals.as_deref_mut()
+        {
             steps.extend(volume_step(flow, fleet, group, now, arrivals).await);
         }
     }

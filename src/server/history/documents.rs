@@ -125,7 +125,7 @@ impl Documents {
             ..ConfigJson::default()
         };
         // An oversized body is slow to redact and would almost certainly still be too large afterwards.
-        let files = files.filter(|_| config.body.whole_bytes() <= DOCUMENT_BYTES_MAX);
+        let files = if config.body.whole_bytes() <= DOCUMENT_BYTES_MAX { files } else { None };
         let base = files.as_ref().and_then(|files| self.refer_to_base(config, files, &mut json));
         let document = match (base, files) {
             (Some(base), _) => Some(base),
@@ -227,7 +227,10 @@ fn build_document(hash: BodyHash, files: &[NamedFile], redacted: impl Iterator<I
 impl ConfigJson {
     /// Returns the hash of the document to which the lines apply, if this is the event of the configuration `hash`.
     pub(super) fn base_of(&self, hash: BodyHash) -> Option<BodyHash> {
-        let base = self.base.as_ref().filter(|_| self.hash == hash.to_string())?;
+        let base = self.base.as_ref()?;
+        if self.hash != hash.to_string() {
+            return None;
+        }
         Some(BodyHash(hex::decode(base).ok()?.try_into().ok()?))
     }
 

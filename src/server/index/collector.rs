@@ -31,7 +31,10 @@ pub fn agent_collector(agent: &AgentRecord, desired: &Desired) -> AgentCollector
     };
     let no_file = || (Fault::NoFile, format!("{} has no file for {platform}", collector.package));
     match agent.package_in(release).ok_or_else(no_file).and_then(|file| progress(agent, desired, release, file)) {
-        Ok((state, percent)) => (described.state, described.percent) = (state, percent),
+        Ok((state, percent)) => {
+            described.state = state;
+            described.percent = percent;
+        }
         Err((fault, message)) => {
             described.state = CollectorState::Failed;
             described.error = Some(fault.to_string());

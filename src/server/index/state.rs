@@ -88,7 +88,10 @@ pub(crate) fn condition(record: &AgentRecord, state: AgentState) -> Condition {
 /// Returns whether an agent runs the version that it should, or why it does not.
 pub fn config_condition(record: &AgentRecord, desired: &Desired, state: AgentState) -> ConfigCondition {
     let is_assigned = desired.assigned().is_some();
-    let withheld = desired.reason.and_then(condition_for).filter(|_| not_offered(record, desired).is_some());
+    let withheld = match desired.reason.and_then(condition_for) {
+        Some(condition) if not_offered(record, desired).is_some() => Some(condition),
+        Some(_) | None => None,
+    };
     match &desired.version {
         version if !is_assigned && version.as_ref().is_none_or(|rollback_target| record.runs(rollback_target)) => {
             ConfigCondition::Unmanaged
@@ -97,7 +100,7 @@ pub fn config_condition(record: &AgentRecord, desired: &Desired, state: AgentSta
         _ if desired.has_failed() => ConfigCondition::Failed,
         Some(version) if record.runs(version) => {
             let condition = evidence(record, version);
-            withheld.filter(|_| condition != ConfigCondition::Diverged).unwrap_or(condition)
+            if condition == ConfigCondition::Diverged { condition } else { withheld.unwrap_or(condition) }
         }
         Some(version) if record.has_refused(version) || record.download_error(version).is_some() => {
             ConfigCondition::Failed
@@ -108,7 +111,7 @@ pub fn config_condition(record: &AgentRecord, desired: &Desired, state: AgentSta
         version => {
             let pending =
                 if state == AgentState::Connected { ConfigCondition::Applying } else { ConfigCondition::Offline };
-            withheld.filter(|_| version.is_none()).unwrap_or(pending)
+            if version.is_none() { withheld.unwrap_or(pending) } else { pending }
         }
     }
 }
@@ -137,7 +140,10 @@ pub fn withheld<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a Re
 /// Returns the release that is assigned to the agent's group, unless the agent is offered those files. After a
 /// restore, nothing is withheld until the agent has said what it runs.
 fn not_offered<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a ReleaseRef> {
-    let assigned = desired.assigned().filter(|_| desired.reason.is_some_and(|reason| reason != Reason::Unverified))?;
+    let assigned = desired.assigned()?;
+    if desired.reason.is_none_or(|reason| reason == Reason::Unverified) {
+        return None;
+    }
     let is_offered =
         desired.version.as_ref().is_some_and(|version| record.offer_of(version) == record.offer_of(assigned));
     (!is_offered).then_some(assigned)
@@ -161,7 +167,7 @@ fn condition_for(reason: Reason) -> Option<ConfigCondition> {
 /// `version` is the desired one. `has_failed` is
 /// [`Desired::has_failed`]; the agent may then have reported success with its rollback target since.
 pub fn config_error<'a>(record: &'a AgentRecord, version: Option<&ReleaseRef>, has_failed: bool) -> &'a Arc<str> {
-    let failure = record.attempt().and_then(|attempt| attempt.failure.as_ref()).filter(|_| has_failed);
+    let failure = if has_failed { record.attempt().and_then(|attempt| attempt.failure.as_ref()) } else { None };
     let of_download = || record.download_error(version?);
     failure.map(|failure| &failure.message).or_else(of_download).unwrap_or(&record.config.error)
 }

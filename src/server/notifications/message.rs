@@ -97,8 +97,10 @@ impl From<&Notice> for Message {
                 let subject =
                     id.map_or(format!("A change of {groups}"), |id| format!("Change request {id} for {groups}"));
                 // The team of an excerpt cannot open the request.
-                let page =
-                    id.filter(|_| !is_excerpt).map_or("/timeline".to_owned(), |id| format!("/rollouts/requests/{id}"));
+                let page = match id {
+                    Some(id) if !is_excerpt => format!("/rollouts/requests/{id}"),
+                    Some(_) | None => "/timeline".to_owned(),
+                };
                 (subject, reason, page, data)
             }
         };

@@ -31,7 +31,7 @@ impl Claims {
 
     /// Returns the email address that does not count, unless there is one that does.
     pub fn unverified_email(&self) -> Option<&str> {
-        self.unverified_email.as_ref()?.as_str().filter(|_| !self.trusted.contains_key("email"))
+        if self.trusted.contains_key("email") { None } else { self.unverified_email.as_ref()?.as_str() }
     }
 
     /// Iterates over all names of a person in the claims, verified or not. They may deny something, but grant nothing.

@@ -43,7 +43,10 @@ impl Attempt<'_> {
         if self.secret.len() < SECRET_BYTES_MIN || state != self.derive("state") {
             return Err(Refusal::State);
         }
-        code.filter(|_| error.is_none()).ok_or_else(|| Refusal::Denied(quoted(error.unwrap_or_default())))
+        match code {
+            Some(code) if error.is_none() => Ok(code),
+            Some(_) | None => Err(Refusal::Denied(quoted(error.unwrap_or_default()))),
+        }
     }
 
     fn derive(self, purpose: &str) -> String {
@@ -150,8 +153,11 @@ impl RelyingParty {
         let endpoint = required(metadata.token_endpoint.as_deref())?;
         let complete = |request| self.token_request(request, metadata, attempt, code);
         let answer = issuers.fetcher.call(Method::POST, endpoint, complete).await?;
+        if !answer.status.is_client_error() {
+            return answer.json();
+        }
         let body = serde_json::from_slice::<Value>(&answer.body).unwrap_or_default();
-        match body["error"].as_str().filter(|_| answer.status.is_client_error()) {
+        match body["error"].as_str() {
             Some(error @ "invalid_grant") => Err(Refusal::Code(quoted(error)).into()),
             Some(error) => Err(OidcError::Unavailable(format!(
                 "the provider refused this client with the error {}; check `oidc.client_id` and its secret",

@@ -43,8 +43,11 @@ impl<'a> Jwt<'a> {
     /// # Errors
     /// Fails if the text is not a JWT of at most 48 KiB with an issuer and an asymmetric algorithm.
     pub fn parse(text: &'a str) -> Result<Self, Refusal> {
+        if text.len() > JWT_BYTES_MAX {
+            return Err(Refusal::Malformed);
+        }
         let read = || {
-            let (signed, signature) = text.rsplit_once('.').filter(|_| text.len() <= JWT_BYTES_MAX)?;
+            let (signed, signature) = text.rsplit_once('.')?;
             let (header, claims) = signed.split_once('.')?;
             Some(Self { signed, signature, header: decode(header)?, claims: Claims::new(decode(claims)?) })
         };

@@ -189,8 +189,9 @@ impl Reservation {
 
     /// Returns the part of the pool that a complete message of `bytes` does not need.
     pub(super) fn shrink_to(&mut self, bytes: usize) {
-        let Some(ticket) = self.ticket.filter(|_| bytes > LARGE_BYTES) else {
-            return self.release();
+        let ticket = match self.ticket {
+            Some(ticket) if bytes > LARGE_BYTES => ticket,
+            Some(_) | None => return self.release(),
         };
         let mut ledger = self.budget.ledger.lock();
         if let Some(spare) = ledger.pool_bytes(ticket).checked_sub(bytes) {

@@ -119,7 +119,8 @@ fn parse_range(text: &str, size: u64) -> Option<Range<u64>> {
         ("", suffix) => Some(size.saturating_sub(suffix.parse().ok()?)..size),
         (first, "") => Some(first.parse().ok()?..size),
         (first, last) => {
-            let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
+            let first: u64 = first.parse().ok()?;
+            let last: u64 = last.parse().ok()?;
             (first <= last).then(|| first..size.min(last.saturating_add(1)))
         }
     }

@@ -156,9 +156,11 @@ impl<A: AgentHandler> AdmissionPermit<A> {
         if self.place.get().is_none() {
             let shared = &self.shared;
             let quota_key = self.shared.handler.quota_key(client);
-            let place = shared.connections.take(quota_key.clone());
-            let place = place.filter(|_| shared.admission.lock().try_charge(&quota_key, SystemClock.boot_time()));
-            let place = place.ok_or_else(|| shared.refuse())?;
+            let place = shared.connections.take(quota_key.clone()).ok_or_else(|| shared.refuse())?;
+            if !shared.admission.lock().try_charge(&quota_key, SystemClock.boot_time()) {
+                drop(place);
+                return Err(shared.refuse());
+            }
             self.place.get_or_init(|| place);
             shared.count_teams();
         }

@@ -232,7 +232,10 @@ async fn receive<A: AgentHandler>(
         return Err(Refusal::WrongMethod);
     }
     let headers = request.headers();
-    let coding = coding::of_request(headers).filter(|_| route::is_protobuf(headers)).ok_or(Refusal::WrongType)?;
+    if !route::is_protobuf(headers) {
+        return Err(Refusal::WrongType);
+    }
+    let coding = coding::of_request(headers).ok_or(Refusal::WrongType)?;
     let bytes_max = if kind.is_about_records() { TAP_BYTES_MAX } else { EXPORT_BYTES_MAX };
     let reading = tokio::time::timeout(BODY_TIMEOUT, read_body(request.into_body(), bytes_max, &mut charge));
     let body = reading.await.map_err(|_| Refusal::TooSlow)??;

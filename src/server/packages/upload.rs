@@ -101,7 +101,10 @@ impl PackageStore {
             match self.ask(node, &Question::Fetch { sha256: file.sha256.0, size: file.size }).await {
                 Some(Answer::Stored) => return Ok(()),
                 Some(Answer::Fetching(Ok(bytes))) if bytes == fetched => idle_polls += 1,
-                Some(Answer::Fetching(Ok(bytes))) => (idle_polls, fetched) = (0, bytes),
+                Some(Answer::Fetching(Ok(bytes))) => {
+                    idle_polls = 0;
+                    fetched = bytes;
+                }
                 Some(Answer::Fetching(Err(reason))) => return Err(format!("node {}: {reason}", node.0)),
                 Some(Answer::Files(_) | Answer::Chunk(_)) | None => {
                     return Err(format!("node {} does not answer", node.0));

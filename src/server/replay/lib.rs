@@ -144,7 +144,10 @@ impl Collector {
         let (new_run, old_run) = join(self.run_plan(input, new.clone()), self.run_plan(input, old.clone())).await;
         let comparison = self.comparison(new_run?, Some(Arc::new(old_run?)));
         let (is_due, mut comparison) = heavy(move || (comparison.has_changed_records(), comparison)).await?;
-        let Some(first) = comparison.old.clone().filter(|_| is_due) else { return Ok(comparison) };
+        if !is_due {
+            return Ok(comparison);
+        }
+        let Some(first) = comparison.old.clone() else { return Ok(comparison) };
         // Only a field that varies on both sides says nothing.
         let again = self.run_plan(input, old).await?;
         let varying = heavy(move || first.varying_fields(&again)).await?;

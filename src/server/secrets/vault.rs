@@ -79,7 +79,7 @@ impl Vault {
 
     /// Returns a secrets key for another member or an administrator. A key from `secrets.key_file` never leaves the node.
     pub fn share(&self, id: KeyId) -> Option<Key> {
-        self.keys.read().get(&id).filter(|_| self.is_managed()).cloned()
+        if self.is_managed() { self.keys.read().get(&id).cloned() } else { None }
     }
 
     /// Reads the file again, and returns the id of its first key. Blocks on file I/O.

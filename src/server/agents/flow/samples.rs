@@ -81,7 +81,7 @@ impl Samples {
         let kept = Bytes::from(batch.as_ref().map(Batch::encode).unwrap_or_default());
         let records = batch.map(Batch::into_records).unwrap_or_default();
         let sensitive: Vec<_> =
-            records.iter().filter(|_| point.is_exit()).flat_map(|record| record.sensitive()).collect();
+            if point.is_exit() { records.iter().flat_map(|record| record.sensitive()).collect() } else { Vec::new() };
         let mut all = self.0.lock();
         let held = all.get_mut(&sample.id)?;
         // Another batch may have taken the room meanwhile.

@@ -60,9 +60,12 @@ pub(super) fn take(flow: &Arc<Flow>, sender: &Exporter, uid: InstanceUid, body: 
     let mut batch = batch.map_err(|_| BadExport::Malformed)?;
     let fleet = &flow.node.consensus.view().fleet;
     let scrub = Scrub::of(&flow.sessions, uid);
-    let Some(agent) = fleet.agent(uid).filter(|_| !scrub.as_ref().is_some_and(Scrub::withholds)) else {
-        count_exports(ExportOutcome::Unwanted, 1);
-        return Ok(());
+    let agent = match fleet.agent(uid) {
+        Some(agent) if !scrub.as_ref().is_some_and(Scrub::withholds) => agent,
+        Some(_) | None => {
+            count_exports(ExportOutcome::Unwanted, 1);
+            return Ok(());
+        }
     };
     scrub.inspect(|scrub| batch.edit_texts(&mut |_, text| scrub.text(text)));
     let samples = wanting(flow, fleet, uid, &point);

@@ -120,7 +120,7 @@ impl Watched {
     fn restarted_at(&self, fleet: &Fleet, agent: &AgentRecord, since: FleetTime) -> Option<WallTime> {
         let process = self.process.as_ref().filter(|process| process.is_answered)?;
         let runs_it = agent.attempt()?.offered_at >= since && process.offer == fleet.given_offer(agent);
-        self.track.process_began().filter(|_| runs_it)
+        if runs_it { self.track.process_began() } else { None }
     }
 
     /// Records a sample, and returns the items since the previous one. `current` describes the sample's process, if
@@ -137,7 +137,9 @@ impl Watched {
         for reading in &mut sample.readings {
             if reading.kind == Kind::Exporter && reading.destination.is_none() {
                 reading.destination = outlets.destination(&reading.id, reading.signal.name()).cloned();
-            } else if let Some(id) = wiring.tail_sampler.as_ref().filter(|_| *reading.id == *TAIL_SAMPLER) {
+            } else if let Some(id) = &wiring.tail_sampler
+                && *reading.id == *TAIL_SAMPLER
+            {
                 reading.id = Arc::clone(id);
             }
         }
@@ -185,10 +187,9 @@ impl Watched {
 
     /// Adds the rates of the configured receivers. Those that a receiver creates come and go, and count only for their signal.
     fn add_sources(&self, sightings: &mut Sightings, now: WallTime) {
-        let (Some(counted), Some(group), Some(process)) = (self.track.receivers(now), &self.group, &self.process)
-        else {
-            return;
-        };
+        let Some(counted) = self.track.receivers(now) else { return };
+        let Some(group) = &self.group else { return };
+        let Some(process) = &self.process else { return };
         let age_ms = now.ms_since(self.heard_at.unwrap_or(now));
         let mut rates = Vec::new();
         for signal in Signal::ALL {
@@ -326,7 +327,7 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> (Digest,
                 queues.extend(flow.sessions.stuck_queues.read().get(uid).map(|queue| (*uid, *queue)));
                 return !has_left && now.abs_diff(active_at) < OFFER_LAG_MS;
             };
-            let release = || outlets::release_of(fleet, record).filter(|_| record.reports_own_metrics());
+            let release = || if record.reports_own_metrics() { outlets::release_of(fleet, record) } else { None };
             let outlets = || flow.outlets.get_or_request(&release()?.reference, record);
             let standing = watched.standing(now, outlets);
             let (stuck, queue) =

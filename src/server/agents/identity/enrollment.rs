@@ -124,10 +124,10 @@ async fn make_room(
     let is_refused_by_limit = matches!(why, EnrollmentRefusal::AgentLimit | EnrollmentRefusal::TokenLimit);
     let is_token_full = why == EnrollmentRefusal::TokenLimit
         || check_with_token_limit(owner.node.settings.agents_per_token_max) != EnrollmentCheck::Eligible;
-    let scope = match (principal.token().filter(|_| is_token_full), view.fleet.team_of(principal)) {
-        (Some(token), _) => capacity::Scope::Token(Arc::clone(token)),
-        (None, Some(team)) => capacity::Scope::Team(Arc::clone(team)),
-        (None, None) => capacity::Scope::Fleet,
+    let scope = match (principal.token(), view.fleet.team_of(principal)) {
+        (Some(token), _) if is_token_full => capacity::Scope::Token(Arc::clone(token)),
+        (_, Some(team)) => capacity::Scope::Team(Arc::clone(team)),
+        (_, None) => capacity::Scope::Fleet,
     };
     let has_room = is_refused_by_limit
         && check_with_token_limit(None) == EnrollmentCheck::Eligible

@@ -31,8 +31,11 @@ pub(crate) fn start(sessions: &Arc<Sessions>, source: &MessageSource, uid: Insta
 async fn run(sessions: Arc<Sessions>, source: MessageSource, uid: InstanceUid, since: BootTime) {
     let owner = || sessions.node.owned_elsewhere(uid).map(|session| session.node);
     let is_alive = match owner() {
-        // The answer of an earlier owner says nothing about the agent that holds the uid now.
-        Some(node) => ask(&sessions.node, node, uid, since).await.filter(|_| owner().is_none_or(|owner| owner == node)),
+        Some(node) => {
+            let answer = ask(&sessions.node, node, uid, since).await;
+            // The answer of an earlier owner says nothing about the agent that holds the uid now.
+            if owner().is_none_or(|owner| owner == node) { answer } else { None }
+        }
         None => Some(false),
     };
     if let Some(agent) = sessions.registry.get(uid) {

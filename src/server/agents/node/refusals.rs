@@ -22,8 +22,9 @@ impl Refusals {
     pub(crate) fn note(&self, key: Key, agent: Option<InstanceUid>, now: WallTime) {
         let mut all = self.0.lock();
         let series = all.entry(key).or_insert(Refusal { since: now, lasted_ms: 0, count: 0, agent });
-        (series.lasted_ms, series.count, series.agent) =
-            (now.ms_since(series.since), series.count.saturating_add(1), agent);
+        series.lasted_ms = now.ms_since(series.since);
+        series.count = series.count.saturating_add(1);
+        series.agent = agent;
     }
 
     /// Returns the series that go on, and forgets the others.

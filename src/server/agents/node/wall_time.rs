@@ -51,7 +51,7 @@ pub async fn drive(node: Arc<LocalNode>, stop: CancellationToken) {
         let is_new_term = recorded_term != Some(status.term);
         let now = node.clock.boot_time();
         let is_fresh = |(queried_at, _): &(BootTime, i64)| now.ms_since(*queried_at) < CLOCK_QUERY_PERIOD_MS;
-        let cached_correction = clock_correction.filter(is_fresh).filter(|_| !is_new_term);
+        let cached_correction = if is_new_term { None } else { clock_correction.filter(is_fresh) };
         if cached_correction.is_none() {
             let clocks = node.consensus.clocks().await;
             log_wrong_clocks(&clocks, &mut logged_nodes);

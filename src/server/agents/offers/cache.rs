@@ -155,9 +155,11 @@ fn fill(
     let mut contents = None;
     for id in agent.secrets_of(release).filter_map(|(_, value)| value) {
         // A default must never stand in for a value that exists.
-        let text =
-            contents.get_or_insert_with(|| vault.contents(fleet)).value(id).filter(|_| fleet.may_offer_value(id));
+        let text = contents.get_or_insert_with(|| vault.contents(fleet)).value(id);
         let (stored, text) = fleet.secret_value(id).zip(text).ok_or(OfferError::SecretUnavailable)?;
+        if !fleet.may_offer_value(id) {
+            return Err(OfferError::SecretUnavailable);
+        }
         secrets.insert(&*stored.secret, (&stored.hosts[..], Arc::clone(text)));
     }
     if !secrets.is_empty() {

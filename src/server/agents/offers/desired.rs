@@ -55,7 +55,9 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
         .pending_offer
         .as_ref()
         .and_then(|offer| fleet.with_offer(sessions.node.consensus.fleet_time(), record, offer));
-    state.pending_offer.take_if(|_| offered.is_none());
+    if offered.is_none() {
+        state.pending_offer = None;
+    }
     let record = offered.as_ref().unwrap_or(record);
     // The description is no longer pending once the record contains it.
     state.pending_description.take_if(|latest| **latest == *record.description);

@@ -83,9 +83,10 @@ impl Destination {
         let offered = earlier.map(|offer| &offer.url);
         let is_shared = matches!(principal, Some(Principal::Token(_)));
         let kept = offered.filter(|url| !is_shared || names_a_node(fleet, url, source.server_url.as_deref()));
-        let url = kept.filter(|_| !is_renewed && !has_new_files).or(source.server_url.as_ref()).or(kept).cloned();
+        let current = source.server_url.as_ref();
+        let url = if is_renewed || has_new_files { current.or(kept) } else { kept.or(current) };
         let own_address = || fleet.node(node.id).map_or("", |own| &own.opamp_address);
-        let url = url.unwrap_or_else(|| format!("http://{}", own_address()).into());
+        let url = url.cloned().unwrap_or_else(|| format!("http://{}", own_address()).into());
         let credential = credential::issue(fleet, agent.uid, principal.as_ref());
         Self {
             has_moved: offered.is_some_and(|offered| *offered != url),

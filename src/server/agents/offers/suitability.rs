@@ -96,8 +96,11 @@ async fn find_missing(
 
 /// Returns a component that an offer of these files needs, and that the list lacks. Only the offer has the counters.
 fn first_missing(files: &Files, counts_volume: bool, list: &Value) -> Option<Component> {
-    let counters = required_for_volume().into_iter().filter(|_| counts_volume);
-    check_files(files).required.into_iter().chain(counters).find(|component| component.is_missing(list))
+    let mut required = check_files(files).required;
+    if counts_volume {
+        required.extend(required_for_volume());
+    }
+    required.into_iter().find(|component| component.is_missing(list))
 }
 
 #[cfg(test)]

@@ -97,9 +97,9 @@ fn missing_bodies(reports: &Reports, record: &AgentRecord, update: &AgentUpdate)
     let has_other_components =
         update.components_hash.as_deref().is_some_and(|hash| record.profile.components_hash.as_deref() != Some(hash));
     let kept = [
-        record.effective.filter(|_| update.effective.is_none()),
-        record.health.as_ref().and_then(|health| health.body).filter(|_| update.health.is_none()),
-        record.profile.components.filter(|_| update.components.is_none() && !has_other_components),
+        if update.effective.is_none() { record.effective } else { None },
+        if update.health.is_none() { record.health.as_ref().and_then(|health| health.body) } else { None },
+        if update.components.is_none() && !has_other_components { record.profile.components } else { None },
     ];
     kept.into_iter().flatten().filter(|hash| !reports.bodies.retain(*hash)).collect()
 }
@@ -125,7 +125,10 @@ pub async fn fetch(node: &LocalNode, hash: BodyHash, body_node: NodeId) -> Optio
 
 /// Fetches a body from `peer`. Returns `None` if that is this node, or if it has no intact copy.
 async fn fetch_from(node: &LocalNode, peer: NodeId, hash: BodyHash) -> io::Result<Option<Bytes>> {
-    let Some(remote_nodes) = node.remote_nodes.get().filter(|_| peer != node.id) else {
+    if peer == node.id {
+        return Ok(None);
+    }
+    let Some(remote_nodes) = node.remote_nodes.get() else {
         return Ok(None);
     };
     let fetched = remote_nodes.body(peer, hash, FETCH_TIMEOUT).await;

@@ -232,9 +232,10 @@ fn packages(statuses: &wire::PackageStatuses) -> PackageAggregate {
             }
         };
         *count += 1;
-        let Some(hash) = hash[..].try_into().ok().filter(|_| totals.states.len() < PackageAggregate::STATES_MAX) else {
+        if totals.states.len() >= PackageAggregate::STATES_MAX {
             continue;
-        };
+        }
+        let Ok(hash) = hash[..].try_into() else { continue };
         #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]
         let percent = package.download_details.map_or(0, |details| (details.download_percent as u8).min(100));
         let state = match status {

@@ -81,7 +81,7 @@ pub fn record_dead_owners(node: &LocalNode, history: &HistoryQueue, before: &Fle
         let sessionless_record = view.fleet.agent_record(*uid).filter(|record| record.session.is_none());
         let released = sessionless_record.and_then(|record| record.released());
         let has_owner_died = released.is_some_and(|released| released.reason == ReleaseReason::OwnerDied);
-        if let Some(session) = session.filter(|_| has_owner_died) {
+        if has_owner_died && let Some(session) = session {
             let reason = DisconnectReason::OwnerDied(session.node);
             let pending =
                 PendingEvent { at, agent: *uid, fence: session.fence, event: AgentEvent::Disconnected(reason) };

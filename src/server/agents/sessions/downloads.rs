@@ -106,7 +106,10 @@ impl Downloads {
                 .insert(uid, Entry { failures: entry.failures.saturating_add(1), due_at: now + wait_ms, ..entry });
         }
         let free = limit.saturating_sub(self.active.len());
-        let candidates = self.waiting.iter().take_while(|_| free > 0).filter(|(_, entry)| entry.due_at <= now);
+        if free == 0 {
+            return Vec::new();
+        }
+        let candidates = self.waiting.iter().filter(|(_, entry)| entry.due_at <= now);
         // Hosts that keep failing must not take every turn.
         let mut next: Vec<_> = candidates
             .map(|(uid, download)| (download.failures > 0, !download.is_urgent, download.due_at, *uid))

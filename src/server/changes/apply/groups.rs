@@ -313,7 +313,10 @@ fn has_withdrawn(group: &Group, release: &ReleaseRef) -> bool {
 
 /// Returns the name of a new group, and a deleted group from which its declared release was withdrawn.
 fn possible_rename(new: &DeclaredGroup, deleted: &[Arc<Group>]) -> Option<(Arc<str>, Arc<Group>)> {
-    let release = new.release.as_ref().filter(|_| new.put.revision == Some(0))?;
+    if new.put.revision != Some(0) {
+        return None;
+    }
+    let release = new.release.as_ref()?;
     let withdrawing = deleted.iter().filter(|old| has_withdrawn(old, release));
     let old = withdrawing.min_by_key(|old| Some(&old.selector) != new.put.selector.as_ref())?;
     Some((Arc::clone(&new.put.name), Arc::clone(old)))

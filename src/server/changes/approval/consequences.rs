@@ -200,9 +200,12 @@ fn secrets(comparison: &Comparison<'_>, routes: &NewRoutes) -> Sentences {
             let hosts = id.and_then(|id| comparison.after.secret_value(id)).map_or(&[][..], |value| &value.hosts);
             sentences.push((format!("Agents of {name} will get {what} {secret}"), allowed_hosts(hosts)));
         }
-        for (secret, id) in new.intersection(&old).filter(|_| routes.get(name).is_some_and(|new| !new.is_empty())) {
-            if id.and_then(|id| comparison.after.secret_value(id)).is_some_and(|value| value.hosts.is_empty()) {
-                sentences.push((format!("The secret {secret} of {name} may reach the new place"), allowed_hosts(&[])));
+        if routes.get(name).is_some_and(|added| !added.is_empty()) {
+            for (secret, id) in new.intersection(&old) {
+                if id.and_then(|id| comparison.after.secret_value(id)).is_some_and(|value| value.hosts.is_empty()) {
+                    sentences
+                        .push((format!("The secret {secret} of {name} may reach the new place"), allowed_hosts(&[])));
+                }
             }
         }
     }

@@ -107,13 +107,18 @@ fn group_details(comparison: &Comparison<'_>, old: Option<&Group>, new: &Group) 
     if old.is_some_and(|old| old.withdrawn.is_some()) && comparison.change.edits.iter().any(is_lift) {
         lines.push("withdrawn revision allowed again".to_owned());
     }
-    if let Some(old) = old.filter(|_| comparison.change.edits.iter().any(is_lift)) {
+    if let Some(old) = old
+        && comparison.change.edits.iter().any(is_lift)
+    {
         let teams = comparison.before.teams_left_out(old).map(|stop| stop.team.as_deref().unwrap_or("none"));
         lines.extend(teams.map(|team| format!("revision offered again to team: {team}")));
     }
     if let Some(started) = comparison.started.iter().find(|rollout| rollout.group == new.name) {
-        let own_plan = started.staged_plan().filter(|_| comparison.has_own_plan(started));
-        lines.extend(own_plan.map(|plan| format!("plan of this rollout: {}", plan_text(plan))));
+        if let Some(plan) = started.staged_plan()
+            && comparison.has_own_plan(started)
+        {
+            lines.push(format!("plan of this rollout: {}", plan_text(plan)));
+        }
         let reason = comparison.change.now.as_deref().map(ampora_redact::text);
         lines.extend(reason.map(|reason| format!("by slow start instead of any plan: {reason}")));
         let drop = comparison.change.expected_drop;

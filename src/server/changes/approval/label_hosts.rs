@@ -34,7 +34,10 @@ pub(crate) async fn of(comparison: &Comparison<'_>, additions: &Additions, route
     let mut count = |agent: &AgentRecord| {
         let is_member = fleet.group_of(agent).is_some_and(|own| groups.iter().any(|group| group.name == own.name));
         let may_get_files = is_member || groups.iter().any(|group| agent.may_return_to(group));
-        for (address, hosts) in found.iter_mut().filter(|_| may_get_files) {
+        if !may_get_files {
+            return;
+        }
+        for (address, hosts) in &mut found {
             let host = with_labels(address, |key| agent.label(key).flatten());
             if let Some(host) = host.filter(|host| hosts.len() < HOSTS_MAX || hosts.contains_key(host)) {
                 *hosts.entry(host).or_default() += 1;

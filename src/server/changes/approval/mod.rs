@@ -152,7 +152,10 @@ fn encode(mut description: Description) -> String {
 /// no agent yet.
 pub(crate) fn switches(comparison: &Comparison<'_>, impact: &Impact, is_reviewed: bool) -> BTreeMap<Switch, usize> {
     let mut switches = impact.switches.clone();
-    for name in comparison.groups.iter().filter(|_| is_reviewed) {
+    if !is_reviewed {
+        return switches;
+    }
+    for name in &comparison.groups {
         // A new group is compared with the one from which most of its agents come.
         let arrivals = impact.moved.iter().filter(|((_, to), _)| to.as_ref() == Some(name));
         let source = arrivals.max_by_key(|(_, agents)| **agents).and_then(|((from, _), _)| from.as_ref());

@@ -126,8 +126,10 @@ async fn in_use(fleet: &Fleet, group: &Group, release: &Release) -> Vec<Vec<Laye
         combinations.push((all(parts.len()), all(temporary.len())));
     }
     // A temporary part ends without a change.
-    let none = || std::iter::repeat_n(false, temporary.len()).collect::<PartSet>();
-    let later: Vec<_> = combinations.iter().map(|(parts, _)| (*parts, none())).collect();
-    combinations.extend(later.into_iter().filter(|_| !temporary.is_empty()));
+    if !temporary.is_empty() {
+        let none = || std::iter::repeat_n(false, temporary.len()).collect::<PartSet>();
+        let later: Vec<_> = combinations.iter().map(|(parts, _)| (*parts, none())).collect();
+        combinations.extend(later);
+    }
     combinations.into_iter().map(|combination| layers_of(release, temporary, combination)).collect()
 }

@@ -42,7 +42,8 @@ pub(crate) async fn judge_change(
             continue;
         }
         // A group has no violation for the agents that move in.
-        let old = before.followed_group(&group.name).filter(|_| !entered.contains(&group.name)).map(Arc::as_ref);
+        let old =
+            if entered.contains(&group.name) { None } else { before.followed_group(&group.name).map(Arc::as_ref) };
         let change = Some(change(context, &group.name, impact, additions));
         let facts = Facts { change, earlier: old.map(|old| earlier_value(old, group)), ..facts(group) };
         let is_edited = facts.earlier != facts.group;
@@ -102,10 +103,12 @@ async fn add_steps_of_group(
     let had = if goes_back { Some(&target) } else { had.as_ref() };
     let has_new_parts = old.is_some_and(|old| !new.temporary.iter().all(|part| old.has_granted(part)));
     // A temporary part is also merged into the releases that agents still have, or return to.
-    let others = new.releases().filter(|_| has_new_parts);
+    let mut others: Vec<_> = if has_new_parts { new.releases().collect() } else { Vec::new() };
     // An agent that moves in may get the settled release first.
-    let others =
-        others.chain(new.settled.iter().filter(|_| old.is_none())).filter(|release| release.id != target.reference.id);
+    if old.is_none() {
+        others.extend(new.settled.as_ref());
+    }
+    let others = others.into_iter().filter(|release| release.id != target.reference.id);
     let others: Vec<_> = others.filter_map(|release| stored(after, release)).collect();
     dossier.facts.keeps_files = !has_new_parts && had.is_some_and(|had| has_same_parts(had, &target));
     if dossier.facts.keeps_files && !is_edited {
@@ -145,7 +148,7 @@ fn steps_of_agent(comparison: &Comparison<'_>, group: &Group, agent: &AgentRecor
             layers
         };
         steps.push(Step {
-            had: before.agent(agent.uid).filter(|_| stays).map(|earlier| layers(earlier)),
+            had: if stays { before.agent(agent.uid).map(|earlier| layers(earlier)) } else { None },
             wanted: layers(agent),
         });
     }

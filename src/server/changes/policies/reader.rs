@@ -113,9 +113,11 @@ impl<'a> Reader<'a> {
         let task = heavy(move || (run(&judge, dossier, &read), judge));
         let (mut found, judge) = task.await.map_err(ChangeError::unchecked)?;
         self.judge = Some(judge);
-        for violation in found.iter_mut().filter(|_| is_disguised) {
-            violation.denies = false;
-            violation.error = Some("some values are hidden from viewers".to_owned());
+        if is_disguised {
+            for violation in &mut found {
+                violation.denies = false;
+                violation.error = Some("some values are hidden from viewers".to_owned());
+            }
         }
         Ok(found)
     }

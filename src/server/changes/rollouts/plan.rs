@@ -141,7 +141,8 @@ fn to_window(window: &RolloutWindow) -> Result<ChangeWindow, ChangeError> {
 /// Parses `HH:MM` to minutes after midnight.
 fn parse_minute_of_day(text: &str) -> Option<u16> {
     let (hour, minute) = text.split_once(':').filter(|(_, minute)| minute.len() == 2)?;
-    let (hour, minute): (u8, u8) = (hour.parse().ok()?, minute.parse().ok()?);
+    let hour: u8 = hour.parse().ok()?;
+    let minute: u8 = minute.parse().ok()?;
     (minute < 60).then(|| u16::from(hour) * 60 + u16::from(minute))
 }
 

@@ -197,7 +197,7 @@ impl NamedSecret {
             return Err(ChangeError::invalid(format!("{pointer}/value"), detail));
         }
         // A viewer's dry run must not confirm a guess.
-        let current = stored.filter(|_| !context.hides_secrets).and_then(|stored| context.secrets.open(stored));
+        let current = if context.hides_secrets { None } else { stored.and_then(|stored| context.secrets.open(stored)) };
         let new = value.as_deref().filter(|value| current.as_deref() != Some(value));
         Ok(PutSecret {
             name: Arc::clone(name),

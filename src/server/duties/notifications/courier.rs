@@ -34,10 +34,13 @@ pub(super) async fn run(lease: &LeaseGuard, sender: &Sender, name: Arc<str>) -> 
         if next.is_none() {
             searched = fleet.outbox().last;
         }
-        let Some(notice) = next.filter(|_| lease.is_held()) else {
-            drop(fleet);
-            tokio::time::sleep(POLL_INTERVAL).await;
-            continue;
+        let notice = match next {
+            Some(notice) if lease.is_held() => notice,
+            Some(_) | None => {
+                drop(fleet);
+                tokio::time::sleep(POLL_INTERVAL).await;
+                continue;
+            }
         };
         match attempt(lease, sender, fleet, &notification, &notice).await {
             Ok(()) => failures = 0,

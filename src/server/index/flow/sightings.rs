@@ -66,7 +66,8 @@ impl Sightings {
         for (key, new) in &other.refusals {
             let sum = self.refusals.entry(key.clone()).or_insert(Refusal { count: 0, ..new.clone() });
             let end = (sum.since + sum.lasted_ms).max(new.since + new.lasted_ms);
-            (sum.since, sum.count) = (sum.since.min(new.since), sum.count.saturating_add(new.count));
+            sum.since = sum.since.min(new.since);
+            sum.count = sum.count.saturating_add(new.count);
             sum.lasted_ms = end.ms_since(sum.since);
         }
     }

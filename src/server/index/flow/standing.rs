@@ -115,7 +115,9 @@ impl Standings {
 
     /// Returns the standing of an agent that should run the release `desired`.
     pub(crate) fn of(&self, record: &AgentRecord, desired: Option<&ReleaseRef>, state: AgentState) -> Standing {
-        if let Some(unasked) = self.get(record.uid).filter(|_| !record.reports_own_metrics()) {
+        if let Some(unasked) = self.get(record.uid)
+            && !record.reports_own_metrics()
+        {
             unasked
         } else if !record.sent_telemetry() && !desired.is_some_and(|release| release.telemetry) {
             Standing::Off

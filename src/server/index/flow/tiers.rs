@@ -90,7 +90,8 @@ impl Tiers {
             for (signal, share) in shares.iter().filter(|(_, share)| share.is_finite()) {
                 let rates = &mut sums[signal].rates;
                 let confirmed = rates.accepted * if *share >= CONFIRMING_SHARE { 1.0 } else { share.max(0.0) };
-                (rates.accepted, rates.sent) = (rates.accepted - confirmed, rates.sent + confirmed);
+                rates.accepted -= confirmed;
+                rates.sent += confirmed;
                 if let Some(group) = traffic.groups.get_mut(from) {
                     group[signal].rates.sent += confirmed;
                 }

@@ -21,13 +21,13 @@ pub fn window(fleet: &Fleet, group: &Group, now: WallTime) -> Option<Window> {
     let mut to = now;
     for rollout in fleet.rollouts(None).filter(|rollout| rollout.group == group.name && rollout.started_at < now) {
         if !rollout.to.counts_volume() {
-            return Window::between(rollout.changed_at, to).filter(|_| rollout.is_withdrawn());
+            return if rollout.is_withdrawn() { Window::between(rollout.changed_at, to) } else { None };
         } else if let Some(window) = Window::between(all_count_since(rollout)? + RESTART_MS, to) {
             return Some(window);
         }
         to = rollout.started_at;
     }
-    Window::between(group.created_at, to).filter(|_| to == now)
+    if to == now { Window::between(group.created_at, to) } else { None }
 }
 
 /// Returns the time from which all members count under a rollout; `None` while it is still switching the counting on.
@@ -66,7 +66,7 @@ pub async fn gather<F: Future<Output = Option<Answer>>>(
 #[expect(clippy::cast_possible_truncation, reason = "the conversion saturates")]
 pub fn figure(tallies: &Tallies, window: Window, needs_new_sizes: bool) -> VolumeFigure {
     let rates: Vec<_> = tallies.values().flat_map(|services| volume::rates(services, window)).collect();
-    let bytes = rates.iter().map(|(_, rate)| rate.bytes.filter(|_| !(needs_new_sizes && rate.is_old))).sum();
+    let bytes = rates.iter().map(|(_, rate)| if needs_new_sizes && rate.is_old { None } else { rate.bytes }).sum();
     let hourly = |per_second: f64| (3600.0 * per_second).round() as u64;
     let records = hourly(rates.iter().map(|(_, rate)| rate.records).sum());
     VolumeFigure { records, bytes: Option::map(bytes, hourly), minutes: window.minutes }

@@ -94,7 +94,7 @@ fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Alert {
             Arc::default()
         },
         agents: quarantine.failures,
-        filter: cause.filter(|_| counts.hurt() > 0).map(|rollout| format!("failed_in={}", rollout.id).into()),
+        filter: if counts.hurt() > 0 { cause.map(|rollout| format!("failed_in={}", rollout.id).into()) } else { None },
         rollout: cause.map(|rollout| rollout.id),
         since: quarantine.since,
         ..of_release(name, release, AlertCode::RevisionBlocked)
@@ -126,7 +126,10 @@ fn paused(context: &AlertContext<'_>, rollout: &Rollout) -> Option<Alert> {
     };
     // The agents that have the revision keep it during a pause, and so go on losing data.
     let Some(judgment) = rollout.progress.data.as_ref().map(|check| &check.judgment) else { return Some(paused) };
-    let (Verdict::Losing, Some(loss)) = (judgment.verdict, &judgment.loss) else { return Some(paused) };
+    if judgment.verdict != Verdict::Losing {
+        return Some(paused);
+    }
+    let Some(loss) = &judgment.loss else { return Some(paused) };
     let signals = BTreeSet::from([loss.signal]);
     let share = if is_losing { lost_share(context, &BTreeSet::from([group]), &signals) } else { None };
     let LostShare { figure, baseline } = share

@@ -84,7 +84,10 @@ pub enum Shortfall {
 impl Shortfall {
     /// Returns the shortfall of a member of `group`; `None` if it has none, or accepts no remote configuration.
     pub fn of(fleet: &Fleet, group: &Group, member: &AgentRecord) -> Option<Self> {
-        let target = fleet.target_release(group).filter(|_| member.accepts_config())?;
+        let target = fleet.target_release(group)?;
+        if !member.accepts_config() {
+            return None;
+        }
         match member.check_can_run(target) {
             Ok(()) => (!member.runs(target)).then_some(Self::Outdated),
             Err(reason) => Some(Self::Unable(reason)),

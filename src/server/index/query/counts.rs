@@ -34,8 +34,8 @@ pub fn count(
     {
         return (index.total(), counts);
     }
-    let faceted = columns.iter().filter(|_| is_faceted);
-    let facet_filters: Vec<_> = faceted.map(|column| filter.split_off(column)).collect();
+    let facet_filters: Vec<_> =
+        if is_faceted { columns.iter().map(|column| filter.split_off(column)).collect() } else { Vec::new() };
     let mut histograms = vec![Histogram::new(); columns.len()];
     let mut total = 0;
     for agent in index.unordered().filter(|agent| filter.matches(agent)) {

@@ -171,8 +171,10 @@ fn broader_value<'a>(column: &Column, agent: &'a IndexedAgent) -> Option<&'a str
         // A stranded agent has no desired version, and so has not drifted.
         return agent.config.is_drifted().then_some(DRIFTED).or(agent.assignment.is_stranded.then_some(STRANDED));
     }
-    let desired = agent.assignment.desired.as_ref().filter(|_| *column == Column::Reserved(ReservedKey::Configuration));
-    desired.map(|version| &*version.configuration)
+    if *column == Column::Reserved(ReservedKey::Configuration) {
+        return agent.assignment.desired.as_ref().map(|version| &*version.configuration);
+    }
+    None
 }
 
 /// Returns the literal values of a comparison.

@@ -124,7 +124,9 @@ impl Order {
             } else {
                 continue;
             }
-            highest.set(page.peek().filter(|_| page.len() == limit).map_or(u128::MAX, SortKey::abbreviation));
+            if page.len() == limit {
+                highest.set(page.peek().map_or(u128::MAX, SortKey::abbreviation));
+            }
         }
         let keys = page.into_sorted_vec().into_iter();
         keys.filter_map(|key| index.agent(key.uid).cloned()).collect()
@@ -133,7 +135,8 @@ impl Order {
     /// Returns the [abbreviation](SortKey::abbreviation) of an agent's key, if the entry of the index suffices for that.
     /// It rules out most agents, unless their names begin alike.
     fn abbreviation(&self, agent: &IndexedAgent) -> Option<u128> {
-        let (SortBy::Column(column), name) = (&self.by, agent.name_prefix(self.role)?) else { return None };
+        let SortBy::Column(column) = &self.by else { return None };
+        let name = agent.name_prefix(self.role)?;
         let before_name = |value: u8| {
             if self.is_descending {
                 u128::from(!value) << 112 | 0xff << 104 | name >> 32

@@ -109,7 +109,7 @@ impl Admissions {
         let is_first = known.as_ref().is_none_or(|known| has_description && sequence <= known.last_sequence.min(1));
         let known_token = known.and_then(|known| known.token);
         let turn_token = self.turn.as_ref().map(|turn| turn.token.clone());
-        let only_token = || self.tokens.first().filter(|_| self.tokens.len() == 1).cloned();
+        let only_token = || if self.tokens.len() == 1 { self.tokens.first().cloned() } else { None };
         let token = match bound_token {
             Some(bound) => self.tokens.contains(&bound).then_some(bound),
             None if is_first => turn_token.clone().or(known_token).or_else(only_token),

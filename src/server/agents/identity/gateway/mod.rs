@@ -94,7 +94,9 @@ impl Gateway {
                 if self.identities.insert(agent, principal.clone()).is_none_or(|known| known != principal) {
                     revocation::watch_socket(identities, socket, &principal);
                 }
-                if let Some(wake) = socket.socket().filter(|_| self.identities.len() >= IDENTITIES_MAX) {
+                if self.identities.len() >= IDENTITIES_MAX
+                    && let Some(wake) = socket.socket()
+                {
                     wake.revoke();
                 }
                 Decision::Admit

@@ -59,7 +59,10 @@ async fn serve(
     let principal =
         source.principal.as_ref().ok_or(Failure::Malformed("opamp.auth is open, so agents need no certificate"))?;
     let host = source.server_url.as_deref().and_then(|url| url.strip_prefix("https://"));
-    let host = host.filter(|_| source.can_use_certificate).ok_or(NO_DIRECT_TLS)?;
+    let host = host.ok_or(NO_DIRECT_TLS)?;
+    if !source.can_use_certificate {
+        return Err(NO_DIRECT_TLS);
+    }
 
     let material = Material::Key(CertificateRequest::parse(&request.csr, agent.uid)?);
     let presented = Some(principal.proof());

@@ -59,7 +59,8 @@ pub(super) async fn attest(identities: &Identities, jwt: &Jwt<'_>) -> Result<(In
         reason = format!("rule {}: {fault}", rule.name);
         // Teams may share an issuer, so a refusal concerns only the team whose rule is meant for this JWT.
         let is_meant = wanted.iter().all(|(name, value)| jwt.alleges(name, value));
-        tried = Some(tried.flatten().or_else(|| rule.team().filter(|_| is_meant).cloned()));
+        let team = if is_meant { rule.team() } else { None };
+        tried = Some(tried.flatten().or_else(|| team.cloned()));
     }
     if has_outage {
         return Err(Failure::Unavailable(

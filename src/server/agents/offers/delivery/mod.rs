@@ -218,9 +218,10 @@ pub async fn hand_over(offers: &Offers, uid: InstanceUid) {
     dispatches.sort_unstable();
     dispatches.dedup();
     for dispatch in dispatches {
-        let Some(fence) = agent.fence().filter(|_| offers.node.may_act()) else {
+        let Some(fence) = agent.fence() else { return };
+        if !offers.node.may_act() {
             return;
-        };
+        }
         let Some(action) = view.fleet.dispatch(dispatch).map(|d| d.action.clone()) else {
             offers.pending_marks.in_doubt.forget(uid, dispatch);
             continue;

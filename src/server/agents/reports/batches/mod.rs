@@ -285,8 +285,7 @@ impl Batcher {
     async fn wait(&self, clock: &dyn Clock, stop: &CancellationToken) {
         let due_at = {
             let queue = self.queue.lock();
-            let due_at = queue.reports.next_due();
-            due_at.filter(|_| !queue.is_suspended)
+            if queue.is_suspended { None } else { queue.reports.next_due() }
         };
         let now = clock.boot_time();
         record_lag(due_at, now);
@@ -382,15 +381,17 @@ impl OpQueue {
     fn retain_ops(&mut self, keep: impl Fn(&QueuedOp) -> bool) -> BTreeSet<InstanceUid> {
         let mut dropped = BTreeSet::new();
         self.session_ops.retain(|queued| {
-            let is_kept = keep(queued);
-            if let Some(uid) = queued.reporting_agent().filter(|_| !is_kept) {
+            if keep(queued) {
+                return true;
+            }
+            if let Some(uid) = queued.reporting_agent() {
                 self.reports.mark_committed(uid);
                 dropped.insert(uid);
             }
-            if let Some(request_key) = queued.request_key().filter(|_| !is_kept) {
+            if let Some(request_key) = queued.request_key() {
                 self.requests.remove(&request_key);
             }
-            is_kept
+            false
         });
         dropped
     }
