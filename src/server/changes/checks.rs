@@ -95,11 +95,15 @@ pub(crate) async fn check_files(
     for rollout in &comparison.started {
         let name = &rollout.group;
         let to = &rollout.to;
-        let Some((group, release)) = after.group(name).zip(after.release(to.id)).filter(|_| !rollout.is_revert) else {
+        if rollout.is_revert {
+            continue;
+        }
+        let Some((group, release)) = after.group(name).zip(after.release(to.id)) else {
             continue;
         };
         let is_new = comparison.is_new_release(rollout);
-        let was_run = comparison.before.group(name).is_some_and(|old| old.releases().any(|it| it.has_inputs_of(to)));
+        let was_run =
+            comparison.before.group(name).is_some_and(|old| old.releases().any(|release| release.has_inputs_of(to)));
         // The answer lists the findings of a version that the change itself creates. Merged files have been checked.
         if is_new
             && !was_run

@@ -92,7 +92,7 @@ impl DeclaredPart {
 /// Returns the parts of a group as the API shows them.
 pub fn parts_body(group: &Group) -> Vec<rest::Part> {
     let permanent = group.assigned.iter().flat_map(|release| release.parts()).map(|part| (part, None));
-    let temporary = group.temporary.iter().map(|it| (&it.part, Some(it.until)));
+    let temporary = group.temporary.iter().map(|temporary| (&temporary.part, Some(temporary.until)));
     let body = |(part, until): (&Part, Option<WallTime>)| rest::Part {
         name: part.configuration.to_string(),
         version: Some(part.version),
@@ -126,7 +126,8 @@ pub fn move_to_newest(
             continue;
         }
         if fleet.assigned_quarantine(group).is_some() && !differs_only_in(name, release, group.settled.as_ref()) {
-            let (group, version) = (&group.name, revision_name(fleet, &group.name, release));
+            let group = &group.name;
+            let version = revision_name(fleet, group, release);
             notes.push(format!(
                 "{group} is skipped, because {version} is blocked there and {name} may not be the cause; \
                  correct it, or run `ampora rollouts rollback {group}`"
@@ -163,7 +164,10 @@ pub fn skip_team(fleet: &Fleet, request: &mut RequestedChange, error: &ChangeErr
             | ChangeError::RepeatsQuarantine { .. }
             | ChangeError::StandingStageEmpty { .. }
     );
-    let team = fleet.group(group)?.team.as_ref().filter(|_| is_of_team)?;
+    if !is_of_team {
+        return None;
+    }
+    let team = fleet.group(group)?.team.as_ref()?;
     let stays = |name: &str| fleet.group(name).is_some_and(|group| group.team.as_ref() != Some(team));
     if !request.parts.keys().any(|name| stays(name)) {
         return None;

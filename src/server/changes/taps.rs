@@ -57,7 +57,10 @@ impl<'a> TapSearch<'a> {
             {
                 for agent in agents {
                     let is_due = found.len() < count && is_wanted(agent.uid) && self.works(agent);
-                    let Some(components) = agent.profile.components.filter(|_| is_due) else { continue };
+                    if !is_due {
+                        continue;
+                    }
+                    let Some(components) = agent.profile.components else { continue };
                     if shapes.len() < LISTS_MAX && !shapes.contains_key(&components) {
                         let list =
                             tokio::time::timeout(READ_TIMEOUT, self.bodies.components(components, agent.body_node));
@@ -103,8 +106,13 @@ impl<'a> TapSearch<'a> {
                     }
                 }
             }
-            row.failure.take_if(|(failed, _)| group.assigned.iter().chain(&group.settled).all(|it| it.id != *failed));
-            if row.failure.as_ref().is_none_or(|(failed, _)| group.settled.as_ref().is_some_and(|it| it.id != *failed))
+            row.failure.take_if(|(failed, _)| {
+                group.assigned.iter().chain(&group.settled).all(|release| release.id != *failed)
+            });
+            if row
+                .failure
+                .as_ref()
+                .is_none_or(|(failed, _)| group.settled.as_ref().is_some_and(|settled| settled.id != *failed))
             {
                 let is_wanted = move |uid| earlier.iter().all(|tap| tap.agent != uid) && !self.awaits_collector(uid);
                 row.taps.extend(self.find(None, TAPS_MAX - row.taps.len(), is_wanted).await);
@@ -122,7 +130,7 @@ impl<'a> TapSearch<'a> {
     fn works(&self, agent: &AgentRecord) -> bool {
         let runs_collector = || {
             let release = self.fleet.desired(agent).version;
-            release.is_some_and(|it| it.synopsis.kind == ConfigKind::Collector && agent.runs(&it))
+            release.is_some_and(|release| release.synopsis.kind == ConfigKind::Collector && agent.runs(&release))
         };
         self.fleet.session_valid(agent)
             && agent.accepts_config()

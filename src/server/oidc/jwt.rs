@@ -43,8 +43,11 @@ impl<'a> Jwt<'a> {
     /// # Errors
     /// Fails if the text is not a JWT of at most 48 KiB with an issuer and an asymmetric algorithm.
     pub fn parse(text: &'a str) -> Result<Self, Refusal> {
+        if text.len() > JWT_BYTES_MAX {
+            return Err(Refusal::Malformed);
+        }
         let read = || {
-            let (signed, signature) = text.rsplit_once('.').filter(|_| text.len() <= JWT_BYTES_MAX)?;
+            let (signed, signature) = text.rsplit_once('.')?;
             let (header, claims) = signed.split_once('.')?;
             Some(Self { signed, signature, header: decode(header)?, claims: Claims::new(decode(claims)?) })
         };
@@ -127,7 +130,8 @@ impl Key {
                 URL_SAFE_NO_PAD.decode(jwt.signature).is_ok_and(|signature| key.verify(signed, &signature).is_ok())
             }),
             PublicKey::Other(key) => {
-                let algorithm = name.parse::<Algorithm>().ok().filter(|it| it.family() == key.family())?;
+                let algorithm =
+                    name.parse::<Algorithm>().ok().filter(|algorithm| algorithm.family() == key.family())?;
                 Some(jsonwebtoken::crypto::verify(jwt.signature, signed, key, algorithm).unwrap_or(false))
             }
         }

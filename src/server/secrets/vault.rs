@@ -79,7 +79,7 @@ impl Vault {
 
     /// Returns a secrets key for another member or an administrator. A key from `secrets.key_file` never leaves the node.
     pub fn share(&self, id: KeyId) -> Option<Key> {
-        self.keys.read().get(&id).filter(|_| self.is_managed()).cloned()
+        if self.is_managed() { self.keys.read().get(&id).cloned() } else { None }
     }
 
     /// Reads the file again, and returns the id of its first key. Blocks on file I/O.
@@ -128,7 +128,11 @@ impl Vault {
             first.and_then(|id| self.keys.read().get(&id).cloned()).ok_or(NewKeyError::NotProvided)?
         };
         let data_keys = self.data_keys(keyring).into_values().chain([Key::random()]);
-        Ok(PutKeyring { replaces: keyring.key, key: key.id(), data_keys: data_keys.map(|it| key.wrap(&it)).collect() })
+        Ok(PutKeyring {
+            replaces: keyring.key,
+            key: key.id(),
+            data_keys: data_keys.map(|data_key| key.wrap(&data_key)).collect(),
+        })
     }
 
     fn data_keys(&self, keyring: &Keyring) -> BTreeMap<KeyId, Key> {

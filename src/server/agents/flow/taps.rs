@@ -32,17 +32,18 @@ pub(super) fn points(sender: &Exporter) -> Option<Vec<TapPoint>> {
 pub(crate) fn is_tap_open(flow: &Flow, sender: &Exporter) -> bool {
     let fleet = &flow.node.consensus.view().fleet;
     let agent = if let ExportOrigin::Asked(uid) = sender.origin { fleet.agent(uid) } else { None };
-    let outcome = match (agent.filter(|agent| agent.tap().is_some()), points(sender).and_then(|mut it| it.pop())) {
-        (None, _) => ExportOutcome::Unwanted,
-        (_, None) => ExportOutcome::Malformed,
-        (Some(agent), Some(point)) => {
-            let lacks_sizes = || flow.volume.lacks_sizes(fleet, agent, &point, flow.node.clock.wall_time());
-            if !wanting(flow, fleet, agent.uid, &point).is_empty() || lacks_sizes() {
-                return true;
+    let outcome =
+        match (agent.filter(|agent| agent.tap().is_some()), points(sender).and_then(|mut points| points.pop())) {
+            (None, _) => ExportOutcome::Unwanted,
+            (_, None) => ExportOutcome::Malformed,
+            (Some(agent), Some(point)) => {
+                let lacks_sizes = || flow.volume.lacks_sizes(fleet, agent, &point, flow.node.clock.wall_time());
+                if !wanting(flow, fleet, agent.uid, &point).is_empty() || lacks_sizes() {
+                    return true;
+                }
+                ExportOutcome::Closed
             }
-            ExportOutcome::Closed
-        }
-    };
+        };
     count_exports(outcome, 1);
     false
 }
@@ -59,9 +60,12 @@ pub(super) fn take(flow: &Arc<Flow>, sender: &Exporter, uid: InstanceUid, body: 
     let mut batch = batch.map_err(|_| BadExport::Malformed)?;
     let fleet = &flow.node.consensus.view().fleet;
     let scrub = Scrub::of(&flow.sessions, uid);
-    let Some(agent) = fleet.agent(uid).filter(|_| !scrub.as_ref().is_some_and(Scrub::withholds)) else {
-        count_exports(ExportOutcome::Unwanted, 1);
-        return Ok(());
+    let agent = match fleet.agent(uid) {
+        Some(agent) if !scrub.as_ref().is_some_and(Scrub::withholds) => agent,
+        Some(_) | None => {
+            count_exports(ExportOutcome::Unwanted, 1);
+            return Ok(());
+        }
     };
     scrub.inspect(|scrub| batch.edit_texts(&mut |_, text| scrub.text(text)));
     let samples = wanting(flow, fleet, uid, &point);

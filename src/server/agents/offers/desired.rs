@@ -55,7 +55,9 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
         .pending_offer
         .as_ref()
         .and_then(|offer| fleet.with_offer(sessions.node.consensus.fleet_time(), record, offer));
-    state.pending_offer.take_if(|_| offered.is_none());
+    if offered.is_none() {
+        state.pending_offer = None;
+    }
     let record = offered.as_ref().unwrap_or(record);
     // The description is no longer pending once the record contains it.
     state.pending_description.take_if(|latest| **latest == *record.description);
@@ -63,7 +65,8 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
         Some(latest) => {
             let mut updated_record = AgentRecord { description: latest.clone(), ..record.clone() };
             // An agent that the backup lacks may run a newer release, which only the commit of its report can tell.
-            let is_restored = fleet.group_of(&updated_record).is_some_and(|it| it.admission == Admission::Restored);
+            let is_restored =
+                fleet.group_of(&updated_record).is_some_and(|group| group.admission == Admission::Restored);
             if is_restored && !record.is_described() {
                 return false;
             }

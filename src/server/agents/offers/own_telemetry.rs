@@ -75,7 +75,7 @@ impl Destination {
         let earlier = record.and_then(|record| record.rollout_history.telemetry.as_ref());
         // The holder of a revoked token may have chosen the earlier URL.
         let is_renewed =
-            earlier.is_some_and(|it| it.credential_tag != credential::tag(fleet, agent.uid, principal.as_ref()));
+            earlier.is_some_and(|sent| sent.credential_tag != credential::tag(fleet, agent.uid, principal.as_ref()));
         let has_new_files = outgoing.offer.is_some_and(|hash| {
             let is_pushed = !outgoing.instruction_ids.is_empty();
             is_pushed || record.is_none_or(|record| record.config.sent_hash != Some(ConfigHash(hash)))
@@ -83,9 +83,10 @@ impl Destination {
         let offered = earlier.map(|offer| &offer.url);
         let is_shared = matches!(principal, Some(Principal::Token(_)));
         let kept = offered.filter(|url| !is_shared || names_a_node(fleet, url, source.server_url.as_deref()));
-        let url = kept.filter(|_| !is_renewed && !has_new_files).or(source.server_url.as_ref()).or(kept).cloned();
+        let current = source.server_url.as_ref();
+        let url = if is_renewed || has_new_files { current.or(kept) } else { kept.or(current) };
         let own_address = || fleet.node(node.id).map_or("", |own| &own.opamp_address);
-        let url = url.unwrap_or_else(|| format!("http://{}", own_address()).into());
+        let url = url.cloned().unwrap_or_else(|| format!("http://{}", own_address()).into());
         let credential = credential::issue(fleet, agent.uid, principal.as_ref());
         Self {
             has_moved: offered.is_some_and(|offered| *offered != url),

@@ -35,7 +35,8 @@ impl Tiers {
     pub fn of(fleet: &Fleet) -> Self {
         let mut tiers = Self { scope: fleet.scope().cloned(), ..Self::default() };
         for group in fleet.groups(None) {
-            let addresses = group.addresses.iter().map(|it| (it.to_ascii_lowercase(), Arc::clone(&group.name)));
+            let addresses =
+                group.addresses.iter().map(|address| (address.to_ascii_lowercase(), Arc::clone(&group.name)));
             tiers.receivers.entry(group.team.clone()).or_default().extend(addresses);
             tiers.teams.extend(group.team.clone().map(|team| (Arc::clone(&group.name), team)));
         }
@@ -89,7 +90,8 @@ impl Tiers {
             for (signal, share) in shares.iter().filter(|(_, share)| share.is_finite()) {
                 let rates = &mut sums[signal].rates;
                 let confirmed = rates.accepted * if *share >= CONFIRMING_SHARE { 1.0 } else { share.max(0.0) };
-                (rates.accepted, rates.sent) = (rates.accepted - confirmed, rates.sent + confirmed);
+                rates.accepted -= confirmed;
+                rates.sent += confirmed;
                 if let Some(group) = traffic.groups.get_mut(from) {
                     group[signal].rates.sent += confirmed;
                 }

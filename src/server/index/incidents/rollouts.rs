@@ -28,14 +28,15 @@ fn latest<'a>(fleet: &'a Fleet, group: &str) -> Option<&'a Arc<Rollout>> {
 /// Returns the latest rollout of a group, if a gate has paused it or has blocked its revision.
 pub(super) fn stopped_in<'a>(fleet: &'a Fleet, group: &str) -> Option<&'a Arc<Rollout>> {
     let is_blocked = fleet.group(group).is_some_and(|group| fleet.assigned_quarantine(group).is_some());
-    latest(fleet, group).filter(|it| it.gate.is_some() && (it.state == RolloutState::Paused || is_blocked))
+    latest(fleet, group)
+        .filter(|rollout| rollout.gate.is_some() && (rollout.state == RolloutState::Paused || is_blocked))
 }
 
 /// Returns `true` if the alert of a stopped rollout covers a loss that began at `since`.
 pub(super) fn explains_loss(fleet: &Fleet, group: &str, since: WallTime, now: WallTime) -> bool {
-    latest(fleet, group).is_some_and(|it| {
-        let is_recent = it.is_open() || since <= it.changed_at && now < it.changed_at + AFTERMATH_MS;
-        it.gate.is_some() && verdict(it) == Some(Verdict::Losing) && is_recent
+    latest(fleet, group).is_some_and(|rollout| {
+        let is_recent = rollout.is_open() || since <= rollout.changed_at && now < rollout.changed_at + AFTERMATH_MS;
+        rollout.gate.is_some() && verdict(rollout) == Some(Verdict::Losing) && is_recent
     })
 }
 
@@ -64,7 +65,7 @@ fn of_release(group: &Arc<str>, release: &ReleaseRef, code: AlertCode) -> Alert 
 
 /// Says what a revision has changed.
 fn change_in(fleet: &Fleet, group: &str, release: &ReleaseRef) -> Option<String> {
-    fleet.revision_of(group, release.id).map(|it| format!("Revision {}: {}", it.number, it.summary))
+    fleet.revision_of(group, release.id).map(|revision| format!("Revision {}: {}", revision.number, revision.summary))
 }
 
 fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Alert {
@@ -93,7 +94,7 @@ fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Alert {
             Arc::default()
         },
         agents: quarantine.failures,
-        filter: cause.filter(|_| counts.hurt() > 0).map(|rollout| format!("failed_in={}", rollout.id).into()),
+        filter: if counts.hurt() > 0 { cause.map(|rollout| format!("failed_in={}", rollout.id).into()) } else { None },
         rollout: cause.map(|rollout| rollout.id),
         since: quarantine.since,
         ..of_release(name, release, AlertCode::RevisionBlocked)
@@ -125,7 +126,10 @@ fn paused(context: &AlertContext<'_>, rollout: &Rollout) -> Option<Alert> {
     };
     // The agents that have the revision keep it during a pause, and so go on losing data.
     let Some(judgment) = rollout.progress.data.as_ref().map(|check| &check.judgment) else { return Some(paused) };
-    let (Verdict::Losing, Some(loss)) = (judgment.verdict, &judgment.loss) else { return Some(paused) };
+    if judgment.verdict != Verdict::Losing {
+        return Some(paused);
+    }
+    let Some(loss) = &judgment.loss else { return Some(paused) };
     let signals = BTreeSet::from([loss.signal]);
     let share = if is_losing { lost_share(context, &BTreeSet::from([group]), &signals) } else { None };
     let LostShare { figure, baseline } = share

@@ -84,7 +84,10 @@ pub enum Shortfall {
 impl Shortfall {
     /// Returns the shortfall of a member of `group`; `None` if it has none, or accepts no remote configuration.
     pub fn of(fleet: &Fleet, group: &Group, member: &AgentRecord) -> Option<Self> {
-        let target = fleet.target_release(group).filter(|_| member.accepts_config())?;
+        let target = fleet.target_release(group)?;
+        if !member.accepts_config() {
+            return None;
+        }
         match member.check_can_run(target) {
             Ok(()) => (!member.runs(target)).then_some(Self::Outdated),
             Err(reason) => Some(Self::Unable(reason)),
@@ -134,8 +137,10 @@ impl IndexedAgent {
             |previous| (previous.trigrams, previous.name_prefix),
         );
         let may_have_collector =
-            desired.assigned().iter().copied().chain(&desired.version).any(|it| it.collector().is_some());
-        let collector = may_have_collector.then(|| agent_collector(record, &desired)).filter(|it| it.desired.is_some());
+            desired.assigned().iter().copied().chain(&desired.version).any(|release| release.collector().is_some());
+        let collector = may_have_collector
+            .then(|| agent_collector(record, &desired))
+            .filter(|collector| collector.desired.is_some());
         Self {
             record: Arc::clone(record),
             name_prefix,
@@ -161,7 +166,7 @@ impl IndexedAgent {
                 rollout: group.and_then(|group| group.rollout),
                 offered_in: record
                     .attempt()
-                    .and_then(|attempt| fleet.rollout_of(attempt).map(|it| it.id).or(attempt.rollout)),
+                    .and_then(|attempt| fleet.rollout_of(attempt).map(|rollout| rollout.id).or(attempt.rollout)),
             }),
         }
     }

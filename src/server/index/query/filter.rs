@@ -171,8 +171,10 @@ fn broader_value<'a>(column: &Column, agent: &'a IndexedAgent) -> Option<&'a str
         // A stranded agent has no desired version, and so has not drifted.
         return agent.config.is_drifted().then_some(DRIFTED).or(agent.assignment.is_stranded.then_some(STRANDED));
     }
-    let desired = agent.assignment.desired.as_ref().filter(|_| *column == Column::Reserved(ReservedKey::Configuration));
-    desired.map(|version| &*version.configuration)
+    if *column == Column::Reserved(ReservedKey::Configuration) {
+        return agent.assignment.desired.as_ref().map(|version| &*version.configuration);
+    }
+    None
 }
 
 /// Returns the literal values of a comparison.
@@ -214,7 +216,7 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
 /// itself is not reserved, because fleets have labels of that name.
 fn normalize(expr: &mut Expr) {
     let are_states =
-        |values: &[Arc<str>]| !values.is_empty() && values.iter().all(|it| CollectorState::named(it).is_some());
+        |values: &[Arc<str>]| !values.is_empty() && values.iter().all(|name| CollectorState::named(name).is_some());
     let lower = |value: &mut Arc<str>| *value = value.to_lowercase().into();
     match expr {
         Expr::Term(term) if term.key.reserved() == Some(ReservedKey::Text) => match &mut term.test {
