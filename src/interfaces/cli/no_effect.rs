@@ -89,7 +89,7 @@ fn find(root: &Command, matches: &ArgMatches) -> Vec<(String, &'static str)> {
     while let Some((command, matches)) = level {
         let is_given = |arg: &&Arg| {
             let id = arg.get_id().as_str();
-            matches.ids().any(|it| it == id) && matches.value_source(id) == Some(ValueSource::CommandLine)
+            matches.ids().any(|matched| matched == id) && matches.value_source(id) == Some(ValueSource::CommandLine)
         };
         for arg in command.get_arguments().filter(is_given) {
             let values = matches.get_raw(arg.get_id().as_str()).into_iter().flatten();
@@ -148,11 +148,11 @@ fn key_of(text: &str) -> &str {
 
 impl When {
     fn holds(&self, given: &[Given<'_>]) -> bool {
-        let values = |id| given.iter().filter(move |it| it.is_any(&[id])).flat_map(|it| &it.values);
+        let values = |id| given.iter().filter(move |option| option.is_any(&[id])).flat_map(|option| &option.values);
         match *self {
             Always => true,
-            With(ids) => given.iter().any(|it| it.is_any(ids)),
-            Without(ids) => !given.iter().any(|it| it.is_any(ids)),
+            With(ids) => given.iter().any(|option| option.is_any(ids)),
+            Without(ids) => !given.iter().any(|option| option.is_any(ids)),
             WithValue(id, text) => values(id).any(|value| value == text),
             WithoutValue(id, start) => !values(id).any(|value| value.starts_with(start)),
         }

@@ -176,7 +176,7 @@ fn open_regular(path: &Path, may_be_link: bool) -> io::Result<File> {
 /// Replaces a file in one durable step. Returns `false` if it has this text already.
 pub(super) fn write(path: &Path, text: &str, mode: u32, owner: Option<Owner>) -> Result<bool, EnrollError> {
     let is_changed = read(path)?.as_deref() != Some(text);
-    if !is_changed && owner.is_none_or(|owner| Owner::of(path).is_some_and(|it| it.user == owner.user)) {
+    if !is_changed && owner.is_none_or(|owner| Owner::of(path).is_some_and(|current| current.user == owner.user)) {
         return Ok(false);
     }
     let replace = || {

@@ -285,7 +285,7 @@ fn choose_identity(
 ) -> Result<Identity, EnrollError> {
     let current = credentials.current(file)?;
     // The supervisor prefers the uid in its storage, but a credential opens only its own.
-    let known_uid = current.as_ref().map(|it| it.uid).or(file.stored_uid()?).or(file.configured_uid());
+    let known_uid = current.as_ref().map(|identity| identity.uid).or(file.stored_uid()?).or(file.configured_uid());
     let wants_certificate = args.certificate || current.as_ref().is_some_and(Identity::is_certificate);
     let current = current.filter(|_| !args.new_identity);
     if !wants_certificate && file.text(&["server", "auth"]).is_some() {
@@ -295,7 +295,8 @@ fn choose_identity(
     }
     let is_wanted = |identity: &Identity| identity.is_certificate() == wants_certificate;
     let pending = credentials.pending()?;
-    if let Some(identity) = pending.filter(is_wanted).or(current.filter(|it| is_wanted(it) && !args.rotate)) {
+    if let Some(identity) = pending.filter(is_wanted).or(current.filter(|identity| is_wanted(identity) && !args.rotate))
+    {
         return Ok(identity);
     }
     let uid = known_uid.filter(|_| !args.new_identity);

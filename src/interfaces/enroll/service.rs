@@ -107,7 +107,7 @@ impl Units {
                 "no running collector was found: start its service, or name that after --take-over".into(),
             ));
         }
-        let is_second = |it: &Collector| !args.unit_dir.join(condition_of(&it.service)).is_file();
+        let is_second = |collector: &Collector| !args.unit_dir.join(condition_of(&collector.service)).is_file();
         if args.unit_dir.join(TAKE_OVER).is_file() && replaced.as_ref().is_some_and(is_second) {
             return Err(EnrollError::Host("the supervisor has taken over another collector already".into()));
         }
@@ -189,8 +189,9 @@ impl Units {
         let storage = file.storage();
         let unit = self.supervisor_unit(file, user)?;
         let former_owner = Owner::of(&storage);
-        let give_to =
-            |owner| [credentials.directory(), &storage].into_iter().try_for_each(|it| files::give_away(it, owner));
+        let give_to = |owner| {
+            [credentials.directory(), &storage].into_iter().try_for_each(|directory| files::give_away(directory, owner))
+        };
         match (former_owner, credentials.owner) {
             (None, owner) => files::create_private_directory(&storage, owner)?,
             (Some(old), Some(new)) if old.user != new.user => give_to(new)?,

@@ -104,7 +104,7 @@ impl<'a> SupervisorFile<'a> {
             self.set(&["server", "endpoint"], endpoint.as_str());
         }
         let found = || COLLECTORS.iter().find_map(|name| files::find_program(name, self.environment));
-        let named = args.collector.clone().or_else(|| replaced.map(|it| it.program.clone()));
+        let named = args.collector.clone().or_else(|| replaced.map(|collector| collector.program.clone()));
         if named.is_some() || self.collector().is_none() {
             let collector = named.or_else(found);
             let collector = collector
@@ -229,7 +229,7 @@ impl<'a> SupervisorFile<'a> {
                 None => {
                     let variable = reference.strip_prefix("env:").unwrap_or(reference);
                     let (name, default) =
-                        variable.split_once(":-").map_or((variable, None), |(name, it)| (name, Some(it)));
+                        variable.split_once(":-").map_or((variable, None), |(name, default)| (name, Some(default)));
                     self.environment.get(name).map(String::as_str).or(default)?.to_owned()
                 }
             };
@@ -320,7 +320,7 @@ impl<'a> SupervisorFile<'a> {
         if is_changed {
             // The path may be a link, such as into a directory that a tool manages.
             let target = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
-            let mode = fs::metadata(&target).map_or(0o644, |it| it.mode() & 0o777);
+            let mode = fs::metadata(&target).map_or(0o644, |metadata| metadata.mode() & 0o777);
             let owner = Owner::of(&target);
             let original = self.path.with_added_extension("original");
             if let Some((text, _)) = self.stored.as_ref().filter(|(text, _)| text.contains('#') && !original.is_file())
@@ -366,7 +366,7 @@ impl<'a> SupervisorFile<'a> {
         let map =
             keys.iter().try_fold(&mut self.settings, |value, key| value.get_mut(key)).and_then(Value::as_mapping_mut);
         let is_named =
-            |key: &Value| key.as_str().is_some_and(|key| names.iter().any(|it| it.eq_ignore_ascii_case(key)));
+            |key: &Value| key.as_str().is_some_and(|key| names.iter().any(|name| name.eq_ignore_ascii_case(key)));
         map.into_iter().for_each(|map| map.retain(|key, _| !is_named(key)));
     }
 }

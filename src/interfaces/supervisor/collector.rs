@@ -61,7 +61,7 @@ impl Launch {
                 return Err(Failure(Fault::Checksum, "the stored program is not the one that was signed".to_owned()));
             }
             let composition =
-                Composition::read(&shared, &pair).map_err(|it| Failure(Fault::Refused, format!("{it:#}")))?;
+                Composition::read(&shared, &pair).map_err(|error| Failure(Fault::Refused, format!("{error:#}")))?;
             Ok(Self { program: path, composition })
         });
         let launch = read.await.map_err(|error| Failure(Fault::Refused, error.to_string()))??;
@@ -153,7 +153,7 @@ impl Endpoint {
         let token = Sha256::digest(token).into();
         let connections = stream::unfold(listener, async |listener| Some((listener.accept().await, listener)));
         // Handshakes run side by side, so that a silent stranger does not keep the collector waiting.
-        let mut sockets = pin!(connections.map(|it| admit(it, token)).buffer_unordered(HANDSHAKES_MAX));
+        let mut sockets = pin!(connections.map(|connection| admit(connection, token)).buffer_unordered(HANDSHAKES_MAX));
         loop {
             let Some(Some(mut socket)) = sockets.next().await else { continue };
             loop {
@@ -167,7 +167,7 @@ impl Endpoint {
                         let Ok(message) = message else { break };
                         let instance_uid = message.instance_uid.clone();
                         let mut reply = ServerToAgent { instance_uid, ..Default::default() };
-                        if message.available_components.as_ref().is_some_and(|it| it.components.is_empty()) {
+                        if message.available_components.as_ref().is_some_and(|available| available.components.is_empty()) {
                             reply.flags = ServerToAgentFlags::ReportAvailableComponents as u64;
                         }
                         let _ = events.send(Event::Message(Box::new(message))).await;

@@ -164,7 +164,7 @@ fn parse(text: &str) -> Result<yaml_serde::Value> {
     let respelled = || {
         [":,", ":]", ":}", ":?", "\\'"]
             .iter()
-            .fold(text.to_owned(), |text, it| text.replace(it, &format!("_{}", &it[1..])))
+            .fold(text.to_owned(), |text, sequence| text.replace(sequence, &format!("_{}", &sequence[1..])))
     };
     let mut root = read(text).or_else(|error| read(&respelled()).map_err(|_| error))?;
     root.apply_merge()?;

@@ -102,7 +102,10 @@ impl Link {
         let request = request.header(SEC_WEBSOCKET_VERSION, "13").header(SEC_WEBSOCKET_KEY, &key);
         let response = self.call(request, StatusCode::SWITCHING_PROTOCOLS).await?;
         let accept = response.headers().get(SEC_WEBSOCKET_ACCEPT);
-        ensure!(accept.is_some_and(|it| *it == derive_accept_key(key.as_bytes())), "the answer is not a WebSocket");
+        ensure!(
+            accept.is_some_and(|header| *header == derive_accept_key(key.as_bytes())),
+            "the answer is not a WebSocket"
+        );
         let mut socket =
             WebSocketStream::from_raw_socket(response.upgrade().await?, Role::Client, Some(socket_limits())).await;
         tracing::info!("connected to the server");

@@ -103,8 +103,8 @@ impl Storage {
     /// package.
     pub(crate) fn export(&self) -> io::Result<()> {
         let Record { working, trial, status, own, .. } = &self.record;
-        let working = working.as_ref().filter(|it| !has_package(it)).or(own.as_ref());
-        let pair = working.or(trial.as_ref().filter(|it| !has_package(it))).cloned().unwrap_or_default();
+        let working = working.as_ref().filter(|pair| !has_package(pair)).or(own.as_ref());
+        let pair = working.or(trial.as_ref().filter(|pair| !has_package(pair))).cloned().unwrap_or_default();
         for name in [LAST_RECEIVED, LAST_WORKING] {
             if pair.config.is_some() && (name == LAST_RECEIVED || working.is_some()) {
                 self.write(name, &pair.encode_to_vec())?;
@@ -114,9 +114,9 @@ impl Storage {
         }
         let applied = RemoteConfigStatus { status: RemoteConfigStatuses::Applied.into(), ..Default::default() };
         let status = if working.is_some() { Some(&applied) } else { status.as_ref() };
-        let status = status.filter(|_| !pair.config_hash.is_empty()).map(|it| {
+        let status = status.filter(|_| !pair.config_hash.is_empty()).map(|status| {
             let hash = hex::encode(&pair.config_hash);
-            json!({"status": it.status, "last_remote_config_hash": hash, "error_message": it.error_message})
+            json!({"status": status.status, "last_remote_config_hash": hash, "error_message": status.error_message})
         });
         let status = json!(status);
         self.write(STATE, format!("{MARK}instance_id: {}\nlast_remote_config_status: {status}\n", self.uid).as_bytes())

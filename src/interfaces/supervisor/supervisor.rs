@@ -273,7 +273,8 @@ impl Supervisor {
             self.described.agent_description = message.agent_description;
         }
         // The server hears of a new version and its components together, and the components follow their hash.
-        let awaits_components = message.available_components.as_ref().is_some_and(|it| it.components.is_empty());
+        let awaits_components =
+            message.available_components.as_ref().is_some_and(|available| available.components.is_empty());
         if is_described && !awaits_components {
             if message.available_components.is_some() {
                 self.described.available_components = message.available_components;

@@ -113,8 +113,9 @@ pub(crate) fn request_body(
         edits,
         effect: effect.with_sentences(),
         decision: request.decision.as_ref().map(decided).or(expired),
-        rollouts: request.decision.iter().flat_map(|it| &it.rollouts).map(ToString::to_string).collect(),
-        cannot_approve: is_closed.or_else(|| approver(&fleet, request, caller).err().map(|it| it.detail().to_owned())),
+        rollouts: request.decision.iter().flat_map(|decision| &decision.rollouts).map(ToString::to_string).collect(),
+        cannot_approve: is_closed
+            .or_else(|| approver(&fleet, request, caller).err().map(|problem| problem.detail().to_owned())),
         can_withdraw: matches!(ending, None | Some(Ending::Rejected)) && may_withdraw(request, caller),
     })
 }
@@ -133,7 +134,7 @@ pub(crate) async fn reviewed_body(
     let Some(change) = request.change.as_ref().filter(|_| may_review) else { return Ok(body) };
     match review(api, request, change, &body.effect).await {
         Ok(Description { consequences, groups, effect, .. }) => {
-            if let Some(denial) = effect.policies.iter().find(|it| it.denies) {
+            if let Some(denial) = effect.policies.iter().find(|violation| violation.denies) {
                 body.cannot_approve = Some(denial.to_string());
             }
             body.consequences = consequences;

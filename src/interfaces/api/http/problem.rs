@@ -38,9 +38,9 @@ impl Problem {
     /// Creates the refusal of a change by policies.
     pub(crate) fn denial(mut violations: Vec<Violation>) -> Problem {
         violations.truncate(DETAILS_MAX);
-        let detail = |it: &Violation| ProblemDetail {
-            line: it.line.map(|line| line as u64),
-            detail: it.to_string(),
+        let detail = |violation: &Violation| ProblemDetail {
+            line: violation.line.map(|line| line as u64),
+            detail: violation.to_string(),
             ..ProblemDetail::default()
         };
         let errors: Vec<_> = violations.iter().map(detail).collect();

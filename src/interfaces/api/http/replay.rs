@@ -161,15 +161,16 @@ pub(crate) async fn replay_change(
     let records = |sample: &Sample| {
         figures
             .get(&sample.id)
-            .map(|points| points.iter().filter(|(at, _)| !at.is_exit()).map(|(_, it)| it.records).sum())
+            .map(|points| points.iter().filter(|(at, _)| !at.is_exit()).map(|(_, figures)| figures.records).sum())
     };
     samples.retain(|sample| records(sample) != Some(0));
-    samples
-        .sort_by_key(|it| (records(it).map(|all: u64| all.min(ENOUGH_RECORDS)), !it.takes_records(now), it.opened_at));
+    samples.sort_by_key(|sample| {
+        (records(sample).map(|all: u64| all.min(ENOUGH_RECORDS)), !sample.takes_records(now), sample.opened_at)
+    });
     let best: BTreeMap<_, _> = samples.into_iter().map(|sample| ((&sample.group, sample.signal), sample)).collect();
     let chosen: Vec<_> = best.into_values().take(CHANGE_REPLAYS_MAX).collect();
     let mut replays =
-        join_all(Vec::from_iter(chosen.iter().map(|it| replay_group(api, write, before, planned, it)))).await;
+        join_all(Vec::from_iter(chosen.iter().map(|sample| replay_group(api, write, before, planned, sample)))).await;
     for (replay, sample) in replays.iter_mut().zip(&chosen).filter(|_| chosen.len() > 1) {
         replay.summary = format!("for {}, {}", sample.signal, replay.summary);
     }
@@ -209,10 +210,11 @@ async fn replay_group(
     match tokio::time::timeout(CHANGE_TIMEOUT, replaying).await {
         Ok(Ok(Replay { summary, findings, exporters, expected_drop, .. })) => {
             let expected_drop =
-                expected_drop.filter(|_| exporters.iter().any(|it| it.counts.before() >= ENOUGH_RECORDS));
+                expected_drop.filter(|_| exporters.iter().any(|exporter| exporter.counts.before() >= ENOUGH_RECORDS));
             // The findings speak of single processors, but a changed pipeline or route drops records too.
-            let drops_too_much =
-                exporters.iter().any(|it| it.errors_dropped > 0 || it.counts.before() > 0 && it.counts.after() == 0);
+            let drops_too_much = exporters.iter().any(|exporter| {
+                exporter.errors_dropped > 0 || exporter.counts.before() > 0 && exporter.counts.after() == 0
+            });
             let warns = drops_too_much || findings.iter().any(|finding| !finding.known);
             ChangeReplay { exporters, expected_drop, ..empty(&summary, warns) }
         }

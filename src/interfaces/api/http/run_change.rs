@@ -235,7 +235,9 @@ async fn propose(api: &Api, write: &WriteRequest, view: &View, mut planned: Plan
             let change = Change { basis: Some(view.applied_index), ..planned.change };
             let person = write.caller.responsible.clone();
             let token = write.caller.token.clone();
-            RequestChange { change, account, person, token }.split(id).map(|(parts, it)| (parts, it.into()))?
+            RequestChange { change, account, person, token }
+                .split(id)
+                .map(|(parts, request)| (parts, request.into()))?
         }
     };
     for part in parts {

@@ -60,7 +60,10 @@ impl Backend for TeamBackend {
 
     fn alerts(&self) -> Arc<Alerts> {
         let whole = self.whole.alerts();
-        let own = whole.all.iter().filter(|it| it.alert.is_for_all_teams || it.alert.team.as_ref() == Some(&self.team));
+        let own = whole
+            .all
+            .iter()
+            .filter(|active| active.alert.is_for_all_teams || active.alert.team.as_ref() == Some(&self.team));
         Arc::new(Alerts { all: own.cloned().collect(), is_partial: whole.is_partial })
     }
 

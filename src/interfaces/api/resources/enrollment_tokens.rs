@@ -136,7 +136,9 @@ async fn delete(
     // No exchange can follow the deletion, so this list is complete.
     api.backend.read_barrier().await?;
     let fleet = api.backend.view().fleet;
-    let exchanged = fleet.credentials().filter(|it| it.source.token() == Some(&id) && it.revoked_at.is_none());
+    let exchanged = fleet
+        .credentials()
+        .filter(|credential| credential.source.token() == Some(&id) && credential.revoked_at.is_none());
     let agents: Vec<_> = exchanged.map(|credential| credential.agent).collect();
     if agents.is_empty() {
         deleted?;

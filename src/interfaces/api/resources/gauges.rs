@@ -132,7 +132,8 @@ fn set_request_gauges(fleet: &Fleet, now: DeadlineTime) {
         let count = fleet.change_requests(None).filter(|request| state_name(request.ending(now)) == *state).count();
         metrics::gauge!(names::CHANGE_REQUESTS, "state" => state.to_string()).set(to_gauge(count as u64));
     }
-    let age_ms = fleet.open_requests(now).next().map_or(0, |it| (now + REQUEST_OPEN_MS).ms_since(it.expires_at));
+    let age_ms =
+        fleet.open_requests(now).next().map_or(0, |oldest| (now + REQUEST_OPEN_MS).ms_since(oldest.expires_at));
     metrics::gauge!(names::CHANGE_REQUEST_AGE).set(Duration::from_millis(age_ms));
 }
 
@@ -160,7 +161,10 @@ fn count_fleet(api: &Api) -> GaugeCounts {
     let soon = api.backend.now().wall_time + api.settings.certificate_lifetime_ms / 4;
     for record in fleet.agent_records(None) {
         count_agent(&mut counts, record, &presenter, fleet, local_node);
-        let expires_at = fleet.credential(record.uid).filter(|it| it.revoked_at.is_none()).and_then(|it| it.expires_at);
+        let expires_at = fleet
+            .credential(record.uid)
+            .filter(|credential| credential.revoked_at.is_none())
+            .and_then(|credential| credential.expires_at);
         // A host that is switched off renews its certificate when it starts.
         let is_expiring = expires_at.is_some_and(|at| at < soon) && fleet.valid_session(record).is_some();
         counts.expiring_certificates += u32::from(is_expiring);

@@ -75,7 +75,8 @@ pub(crate) fn group_selectors<'a>(group: &'a PutGroup, pointer: &str) -> Vec<(St
     let stages = group.plan.as_ref().and_then(Option::as_ref).map_or(&[][..], |plan| &plan.stages);
     let mut selectors = stage_selectors(stages, &format!("{pointer}/plan"));
     selectors.extend(group.selector.as_deref().map(|text| (format!("{pointer}/selector"), text)));
-    let of_parts = group.parts.iter().flatten().enumerate().filter_map(|(at, it)| Some((at, it.selector.as_deref()?)));
+    let of_parts =
+        group.parts.iter().flatten().enumerate().filter_map(|(at, part)| Some((at, part.selector.as_deref()?)));
     selectors.extend(of_parts.map(|(index, text)| (format!("{pointer}/parts/{index}/selector"), text)));
     selectors
 }

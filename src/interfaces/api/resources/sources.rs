@@ -60,6 +60,11 @@ fn to_body(fleet: &Fleet, source: &ApplySource) -> Source {
         applied_at: rfc3339(source.applied_at),
         applied_by: Arc::clone(&source.applied_by),
         objects: source.objects.len(),
-        drifted: source.objects.keys().filter(|it| fleet.has_drifted(source, it)).map(ToString::to_string).collect(),
+        drifted: source
+            .objects
+            .keys()
+            .filter(|object| fleet.has_drifted(source, object))
+            .map(ToString::to_string)
+            .collect(),
     }
 }

@@ -150,9 +150,9 @@ fn link(context: &CommandContext, request: &ChangeRequest) -> String {
 
 /// Formats the title of a request and the reasons why it needs approval.
 fn brief_text(request: &ChangeRequest) -> String {
-    let replays = request.effect.replays.iter().map(|it| format!("replay of {}\n", effect::replay_verdict(it)));
+    let replays = request.effect.replays.iter().map(|replay| format!("replay of {}\n", effect::replay_verdict(replay)));
     let reasons =
-        replays.chain(request.effect.approval.iter().map(|it| format!("needs approval: {}\n", cell(&it.text))));
+        replays.chain(request.effect.approval.iter().map(|reason| format!("needs approval: {}\n", cell(&reason.text))));
     format!("change request {}: {}\n{}", cell(&request.id), cell(&request.title), reasons.collect::<String>())
 }
 
@@ -174,7 +174,10 @@ fn state_text(request: &ChangeRequest) -> String {
 
 fn details_text(request: &ChangeRequest, options: &RenderOptions) -> String {
     let list = |lines: Vec<String>| (!lines.is_empty()).then(|| lines.join("\n"));
-    let consequences = request.consequences.iter().map(|it| cell(format!("{} {}", it.text, it.detail).trim_end()));
+    let consequences = request
+        .consequences
+        .iter()
+        .map(|consequence| cell(format!("{} {}", consequence.text, consequence.detail).trim_end()));
     let edits = request.edits.iter().flat_map(|edit| {
         let details = edit.details.iter().map(|detail| format!("  {}", cell(detail)));
         [cell(format!("{} {} {}", edit.action, edit.kind, edit.name))].into_iter().chain(details)
@@ -186,7 +189,8 @@ fn details_text(request: &ChangeRequest, options: &RenderOptions) -> String {
         Some(("requested", format!("{} by {}", age(&request.requested_at, options.now), cell(&request.requested_by)))),
         teams::line(request.team.as_ref()),
         unless_empty(&request.comment).map(|text| ("reason", text)),
-        list(request.effect.approval.iter().map(|it| cell(&it.text)).collect()).map(|text| ("needs approval", text)),
+        list(request.effect.approval.iter().map(|reason| cell(&reason.text)).collect())
+            .map(|text| ("needs approval", text)),
         list(consequences.collect()).map(|text| ("consequences", text)),
         list(edits.collect()).map(|text| ("edits", text)),
         list(request.effect.policies.iter().map(effect::violation_line).collect()).map(|text| ("policies", text)),

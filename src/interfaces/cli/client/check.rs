@@ -136,16 +136,19 @@ pub(super) fn run(
 /// Prints the violations of a directory's groups, and fails if one of them would deny a change.
 fn report_judgment(judgment: Judgment, output: Output) -> Result<(), CliError> {
     const TEXT: Renderers<Judgment> = Renderers {
-        text: |it, _| {
-            let lines =
-                it.violations.iter().zip(&it.lines).map(|(violation, line)| format!("{line} ({})\n", violation.mode));
-            let verdict = it.violations.is_empty().then(|| "no group breaks a policy\n".to_owned());
+        text: |judgment, _| {
+            let lines = judgment
+                .violations
+                .iter()
+                .zip(&judgment.lines)
+                .map(|(violation, line)| format!("{line} ({})\n", violation.mode));
+            let verdict = judgment.violations.is_empty().then(|| "no group breaks a policy\n".to_owned());
             lines
                 .chain(verdict)
-                .chain(it.not_checked.iter().map(|it| format!("not checked: {}\n", escape(it))))
+                .chain(judgment.not_checked.iter().map(|reason| format!("not checked: {}\n", escape(reason))))
                 .collect()
         },
-        names: |it| it.violations.iter().map(|violation| cell(&violation.name)).collect(),
+        names: |judgment| judgment.violations.iter().map(|violation| cell(&violation.name)).collect(),
     };
     let denials = judgment.violations.iter().filter(|violation| violation.denies).count();
     output.show(&judgment.into(), TEXT, WallTime::ZERO)?;

@@ -119,7 +119,7 @@ const RULE: Renderers<EnrollmentRule> = Renderers {
 };
 
 fn accepts_text(rule: &EnrollmentRule) -> String {
-    let certificates = rule.certificate.as_ref().map(|it| format!("certificates for {}", it.pattern));
+    let certificates = rule.certificate.as_ref().map(|certificate| format!("certificates for {}", certificate.pattern));
     optional(certificates.or_else(|| Some(format!("JWTs of {}", rule.jwt.as_ref()?.issuer))))
 }
 

@@ -194,7 +194,9 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     lines.extend((group.approval != Approval::None).then(|| ("approval", cell(&group.approval))));
     lines.push(("flow", cell(group.telemetry)));
     let switches = [("volume", group.volume), ("samples", group.samples)];
-    lines.extend(switches.into_iter().filter(|(_, it)| *it == Telemetry::On).map(|(name, it)| (name, cell(it))));
+    lines.extend(
+        switches.into_iter().filter(|(_, switch)| *switch == Telemetry::On).map(|(name, switch)| (name, cell(switch))),
+    );
     lines.push((
         "silence",
         match group.silence_seconds {

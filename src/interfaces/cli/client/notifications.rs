@@ -86,20 +86,21 @@ pub struct PutArgs {
 const LIST: Renderers<NotificationList> = Renderers {
     text: |list, options| {
         Table::new(&list.items, options)
-            .column("NAME", |it| &it.name)
-            .teams(|it| it.team.as_ref())
-            .column("FORMAT", |it| &it.format)
-            .column("KINDS", |it| joined(&it.kinds, ","))
+            .column("NAME", |notification| &notification.name)
+            .teams(|notification| notification.team.as_ref())
+            .column("FORMAT", |notification| &notification.format)
+            .column("KINDS", |notification| joined(&notification.kinds, ","))
             .column("GROUP", group_text)
-            .column("WAITING", |it| it.waiting)
-            .wide("DROPPED", |it| it.dropped)
-            .column("STATE", |it| state_text(it, options))
+            .column("WAITING", |notification| notification.waiting)
+            .wide("DROPPED", |notification| notification.dropped)
+            .column("STATE", |notification| state_text(notification, options))
             .render("there are no notifications: create one with `ampora admin notifications put NAME --url-file FILE`")
     },
-    names: |list| list.items.iter().map(|it| cell(&it.name)).collect(),
+    names: |list| list.items.iter().map(|notification| cell(&notification.name)).collect(),
 };
 
-const ONE: Renderers<Notification> = Renderers { text: notification_text, names: |it| vec![cell(&it.name)] };
+const ONE: Renderers<Notification> =
+    Renderers { text: notification_text, names: |notification| vec![cell(&notification.name)] };
 
 const TESTED: Renderers<NotificationTest> =
     Renderers { text: |_, _| "the receiver accepted the test message\n".to_owned(), names: |_| Vec::new() };
@@ -137,19 +138,22 @@ impl PutArgs {
     }
 }
 
-fn notification_text(it: &Notification, options: &RenderOptions) -> String {
-    let mut lines = vec![("name", cell(&it.name))];
-    lines.extend(teams::line(it.team.as_ref()));
+fn notification_text(notification: &Notification, options: &RenderOptions) -> String {
+    let mut lines = vec![("name", cell(&notification.name))];
+    lines.extend(teams::line(notification.team.as_ref()));
     lines.extend([
-        ("format", cell(&it.format)),
-        ("kinds", joined(&it.kinds, ", ")),
-        ("group", group_text(it)),
-        ("messages", format!("{} waiting, {} dropped", it.waiting, it.dropped)),
-        ("state", state_text(it, options)),
-        ("changed", format!("{} by {}", age(&it.changed_at, options.now), cell(&it.changed_by))),
+        ("format", cell(&notification.format)),
+        ("kinds", joined(&notification.kinds, ", ")),
+        ("group", group_text(notification)),
+        ("messages", format!("{} waiting, {} dropped", notification.waiting, notification.dropped)),
+        ("state", state_text(notification, options)),
+        ("changed", format!("{} by {}", age(&notification.changed_at, options.now), cell(&notification.changed_by))),
     ]);
     lines.extend(
-        it.signing_secret.as_ref().map(|secret| ("signing secret", format!("{} (shown only once)", cell(secret)))),
+        notification
+            .signing_secret
+            .as_ref()
+            .map(|secret| ("signing secret", format!("{} (shown only once)", cell(secret)))),
     );
     card(&lines)
 }

@@ -45,7 +45,9 @@ fn parse_plan(text: &str) -> Result<Plan, &'static str> {
 impl Plan {
     /// Returns the plan whose stages cover these percentages.
     fn of(percentages: &[u32]) -> Self {
-        Self::Stages(percentages.iter().map(|&it| NewStage { percent: Some(it), ..NewStage::default() }).collect())
+        Self::Stages(
+            percentages.iter().map(|&percent| NewStage { percent: Some(percent), ..NewStage::default() }).collect(),
+        )
     }
 }
 

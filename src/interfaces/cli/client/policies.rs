@@ -104,7 +104,7 @@ const LIST: Renderers<PolicyList> = Renderers {
             .column("NAME", |policy| &policy.name)
             .teams(|policy| policy.team.as_ref())
             .column("MODE", |policy| policy.mode)
-            .column("BROKEN BY", |policy| joined(policy.violations.iter().map(|it| &it.group), ", "))
+            .column("BROKEN BY", |policy| joined(policy.violations.iter().map(|violation| &violation.group), ", "))
             .column("MESSAGE", |policy| &policy.message)
             .render("there are no policies: `ampora admin policies install` lists those that come with Ampora")
     },
@@ -124,9 +124,10 @@ const LIBRARY: Renderers<PolicyLibrary> = Renderers {
 
 const ONE: Renderers<Policy> = Renderers {
     text: |policy, _| {
-        let violations = policy.violations.iter().map(|it| {
-            let details = [it.place(), it.error.as_ref().map(|error| format!("cannot be evaluated: {error}"))];
-            cell(joined([it.group.to_string()].into_iter().chain(details.into_iter().flatten()), ", "))
+        let violations = policy.violations.iter().map(|violation| {
+            let details =
+                [violation.place(), violation.error.as_ref().map(|error| format!("cannot be evaluated: {error}"))];
+            cell(joined([violation.group.to_string()].into_iter().chain(details.into_iter().flatten()), ", "))
         });
         let violations = violations.reduce(|lines, line| format!("{lines}\n{line}"));
         let lines = [

@@ -134,7 +134,11 @@ impl fmt::Display for Refusal {
         } else {
             write!(f, "{}: {}", escape(title), escape(&self.problem.detail))?;
         }
-        self.problem.policies.iter().skip(1).try_for_each(|it| write!(f, "\n{}", escape(&it.to_string())))?;
+        self.problem
+            .policies
+            .iter()
+            .skip(1)
+            .try_for_each(|violation| write!(f, "\n{}", escape(&violation.to_string())))?;
         for error in self.problem.errors.iter().filter(|_| self.problem.policies.is_empty()) {
             let location = location(error);
             if location.is_empty() && error.detail == self.problem.detail {

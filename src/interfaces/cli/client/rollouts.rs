@@ -262,9 +262,11 @@ pub(super) async fn show(context: &CommandContext, id: &str, watch: WatchArgs) -
 pub(super) async fn follow(context: &CommandContext, id: &str) -> Result<Option<String>, CliError> {
     // Behind a load balancer, the call may reach a node that does not know the rollout yet.
     let fetch = async || context.client.call(SHOW_ROLLOUT.at([id]).consistent()).await;
-    let is_final = |it: &Rollout| {
-        let is_idle = it.counts.agents == 0 && it.reason.as_deref() == Some(NO_AGENT);
-        it.ended_at.is_some() || matches!(it.state, RolloutState::Paused | RolloutState::RollingBack) || is_idle
+    let is_final = |rollout: &Rollout| {
+        let is_idle = rollout.counts.agents == 0 && rollout.reason.as_deref() == Some(NO_AGENT);
+        rollout.ended_at.is_some()
+            || matches!(rollout.state, RolloutState::Paused | RolloutState::RollingBack)
+            || is_idle
     };
     let last = watch::show_until(context, DETAILS, fetch, is_final).await?;
     let last = last.ok_or_else(|| ClientError::Interrupted(": the rollouts go on".to_owned()))?;

@@ -31,7 +31,8 @@ fn time_relative_to(text: &str, now: WallTime) -> Result<String, String> {
 
 /// Makes a valid time of the numbers in a text, by moving each into its range.
 fn nearest_time(text: &str) -> Option<String> {
-    let numbers: Vec<u32> = text.split(|c: char| !c.is_ascii_digit()).filter_map(|it| it.parse().ok()).collect();
+    let numbers: Vec<u32> =
+        text.split(|c: char| !c.is_ascii_digit()).filter_map(|digits| digits.parse().ok()).collect();
     let clock = |hour: u32, minute: u32| format!("{:02}:{:02}", hour.min(23), minute.min(59));
     match numbers[..] {
         [year @ 1970..=9999, month, day, ref time @ ..] | [day, month, year @ 1970..=9999, ref time @ ..] => {

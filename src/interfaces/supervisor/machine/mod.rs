@@ -318,7 +318,7 @@ impl Machine {
         if self.status_of(&pair).is_some() {
             self.answer(&pair, Applied, String::new());
         }
-        let own = self.record.working.clone().filter(|it| !has_package(it)).or(self.record.own.take());
+        let own = self.record.working.clone().filter(|working| !has_package(working)).or(self.record.own.take());
         self.record.own = own.filter(|_| has_package(&pair));
         if self.record.has_way_back_from(&pair) {
             self.record.previous = self.record.working.take();
@@ -344,7 +344,7 @@ impl Machine {
                 self.conclude(Fault::WayBackFailed.message(format!("{}\nThe trial before it: {first}", failure.1)));
             }
         } else if failure.0 == Fault::Checksum
-            && let Some(previous) = self.record.previous.take_if(|it| choice_of(it) != choice_of(&pair))
+            && let Some(previous) = self.record.previous.take_if(|previous| choice_of(previous) != choice_of(&pair))
         {
             // The pair is tried again as soon as its package is back.
             self.answer(&pair, Failed, failure.message());

@@ -81,7 +81,7 @@ impl Download {
         let program = self.folder.join(manifest.package.name());
         fs::create_dir_all(&self.folder).map_err(unwritable)?;
         super::remove(&program);
-        let bytes = path.metadata().map_or(0, |it| it.len());
+        let bytes = path.metadata().map_or(0, |metadata| metadata.len());
         let disk = rustix::fs::statvfs(&self.folder).map_err(|error| unwritable(error.into()))?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
         let needed = manifest.file.size.saturating_sub(bytes) + manifest.program.size + RESERVE_BYTES;

@@ -59,7 +59,8 @@ impl Packages {
             let text = read_text(&folder.join(SIGNATURE)).ok()?;
             let choice = choice_of(&text.lines().find_map(|line| line.parse().ok())?);
             let signature = trust.verify(&choice, text.as_bytes());
-            let signature = signature.inspect_err(|it| tracing::warn!("not using {}: {}", choice.package, it.1));
+            let signature =
+                signature.inspect_err(|failure| tracing::warn!("not using {}: {}", choice.package, failure.1));
             signature.ok().filter(|_| folder == folder_of(&directory, &choice))
         };
         let stored = entries(&directory).filter_map(verified).collect();
@@ -73,7 +74,7 @@ impl Packages {
     /// Returns the program of a package, or the host's own.
     pub(crate) fn program(&self, choice: Option<&Choice>) -> Result<Program, Failure> {
         let Some(choice) = choice else { return Ok(Program { path: self.settings.executable.clone(), content: None }) };
-        let stored = self.stored.iter().find(|it| choice_of(it) == *choice);
+        let stored = self.stored.iter().find(|signature| choice_of(signature) == *choice);
         let missing = || Failure(Fault::Checksum, format!("the host has no trusted copy of {}", choice.package));
         let content = Some(stored.ok_or_else(missing)?.manifest.program);
         Ok(Program { path: folder_of(&self.directory, choice).join(choice.package.name()), content })
@@ -81,7 +82,7 @@ impl Packages {
 
     /// Deletes a package whose program is damaged.
     pub(crate) fn discard(&mut self, choice: &Choice, failure: &Failure) {
-        if self.stored.extract_if(.., |it| choice_of(it) == *choice).count() > 0 {
+        if self.stored.extract_if(.., |signature| choice_of(signature) == *choice).count() > 0 {
             remove(&folder_of(&self.directory, choice));
             self.failures.insert(choice.package.to_string(), failure.clone());
         }
@@ -91,12 +92,12 @@ impl Packages {
         offer.packages = offer.packages.into_iter().take(OFFERED_MAX).collect();
         let is_offered = |active: &Active| {
             let offered = offer.packages.get(&active.signature.manifest.package.to_string());
-            offered.is_some_and(|it| it.file.as_ref() == Some(&active.source))
+            offered.is_some_and(|package| package.file.as_ref() == Some(&active.source))
         };
         self.active = self.active.take().filter(is_offered);
         self.failures.clear();
         for (name, offered) in &offer.packages {
-            let stored = offered_choice(name, offered).filter(|it| self.stored().contains(it));
+            let stored = offered_choice(name, offered).filter(|choice| self.stored().contains(choice));
             let Some((choice, file)) = stored.zip(offered.file.as_ref()) else { continue };
             let path = folder_of(&self.directory, &choice).join(SIGNATURE);
             let is_new = fs::read(&path).is_ok_and(|known| known != file.signature);
@@ -114,14 +115,18 @@ impl Packages {
     /// Deletes what is neither offered nor `needed`, and begins the next download.
     pub(crate) fn reconcile(&mut self, needed: &[Choice]) {
         let Some(offer) = &self.offer else { return };
-        let offered: Vec<_> = offer.packages.iter().filter_map(|(name, it)| offered_choice(name, it)).collect();
-        self.stored.retain(|it| offered.contains(&choice_of(it)) || needed.contains(&choice_of(it)));
-        let complete = self.stored.iter().map(|it| folder_of(&self.directory, &choice_of(it)));
-        let kept: Vec<_> = complete.chain(offered.iter().map(|it| partial_folder_of(&self.directory, it))).collect();
+        let offered: Vec<_> =
+            offer.packages.iter().filter_map(|(name, package)| offered_choice(name, package)).collect();
+        self.stored
+            .retain(|signature| offered.contains(&choice_of(signature)) || needed.contains(&choice_of(signature)));
+        let complete = self.stored.iter().map(|signature| folder_of(&self.directory, &choice_of(signature)));
+        let kept: Vec<_> =
+            complete.chain(offered.iter().map(|choice| partial_folder_of(&self.directory, choice))).collect();
         entries(&self.directory).filter(|path| !kept.contains(path)).for_each(|path| remove(&path));
         for (name, package) in &offer.packages {
             let choice = offered_choice(name, package);
-            if self.failures.contains_key(name) || choice.as_ref().is_some_and(|it| self.stored().contains(it)) {
+            if self.failures.contains_key(name) || choice.as_ref().is_some_and(|choice| self.stored().contains(choice))
+            {
                 continue;
             }
             let source = package.file.clone().unwrap_or_default();
@@ -190,10 +195,12 @@ impl Packages {
             let status = packages.entry(name.clone()).or_default();
             status.server_offered_version = offered.version.clone();
             status.server_offered_hash = offered.hash.clone();
-            if let Some(choice) = offered_choice(name, offered).filter(|it| self.stored().contains(it)) {
+            if let Some(choice) = offered_choice(name, offered).filter(|choice| self.stored().contains(choice)) {
                 // Another file of the same name may be stored too.
                 status.agent_has_hash = choice.package.hash(choice.file).0.to_vec().into();
-            } else if let Some(active) = self.active.as_ref().filter(|it| offered.file.as_ref() == Some(&it.source)) {
+            } else if let Some(active) =
+                self.active.as_ref().filter(|active| offered.file.as_ref() == Some(&active.source))
+            {
                 let download_percent = f64::from(*active.percent.borrow());
                 status.set_status(PackageStatusEnum::Downloading);
                 status.download_details = Some(PackageDownloadDetails { download_percent, ..Default::default() });

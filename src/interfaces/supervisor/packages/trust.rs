@@ -52,7 +52,7 @@ impl Trust {
         let parsed = text.lines().take(SIGNATURES_MAX).filter_map(|line| line.parse::<Signature>().ok());
         let mut failure =
             untrusted(format!("none of the host's keys has signed the package: it trusts {}", self.fingerprints()));
-        for signature in parsed.filter(|it| self.keys.contains(&it.key) && it.is_genuine()) {
+        for signature in parsed.filter(|signature| self.keys.contains(&signature.key) && signature.is_genuine()) {
             let signed = &signature.manifest;
             if (&signed.package, &signed.platform, signed.file.sha256) == (&choice.package, &platform, choice.file) {
                 return Ok(signature);

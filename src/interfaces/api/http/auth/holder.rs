@@ -42,7 +42,10 @@ impl Holder {
     pub(crate) fn in_team(api: &Api, id: &str, team: Option<&str>) -> Option<Self> {
         let fleet = api.whole().backend.view().fleet;
         let person = fleet.person(id)?;
-        Some(Self::of_person(person, fleet.strongest_binding(|it| it.team.as_deref() == team && it.admits(person))?))
+        Some(Self::of_person(
+            person,
+            fleet.strongest_binding(|binding| binding.team.as_deref() == team && binding.admits(person))?,
+        ))
     }
 
     /// Returns the highest role that the person with this ID has in each team, and in the whole cluster.

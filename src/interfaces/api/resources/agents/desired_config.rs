@@ -34,7 +34,9 @@ async fn show(State(api): State<Api>, PathParams(uid): PathParams<String>) -> Re
     let record = find_agent(&view, &uid)?;
     let desired = view.fleet.desired(&record);
     let mut body = DesiredConfig { error: failure::render_error(&record, &desired), ..DesiredConfig::default() };
-    let Some((stored, reference)) = desired.version.and_then(|it| Some((view.fleet.release(it.id)?, it))) else {
+    let Some((stored, reference)) =
+        desired.version.and_then(|version| Some((view.fleet.release(version.id)?, version)))
+    else {
         return Ok(Json(body));
     };
     body.hash = Some(record.hash_of(&reference).to_string());

@@ -117,7 +117,7 @@ fn condition_hint(
     let fault = Fault::of_message(error).map(|(fault, _)| fault);
     let text = match condition {
         ConfigCondition::Failed | ConfigCondition::CannotRender
-            if let Some(fault) = fault.filter(|it| !matches!(it, Fault::Refused | Fault::Exited)) =>
+            if let Some(fault) = fault.filter(|fault| !matches!(fault, Fault::Refused | Fault::Exited)) =>
         {
             remedy(fault)
         }
@@ -161,8 +161,10 @@ fn condition_hint(
             "the files need a secret whose value was revoked or lost: give it a new value with `ampora secrets put`"
         }
         ConfigCondition::Held => {
-            let version =
-                desired.assigned().map(|it| format!("{}@{}", it.configuration, it.version)).unwrap_or_default();
+            let version = desired
+                .assigned()
+                .map(|assigned| format!("{}@{}", assigned.configuration, assigned.version))
+                .unwrap_or_default();
             return Cow::Owned(format!(
                 "the agent keeps what it runs, because it was moved into the group, cannot go back, or runs something \
                  that a restored backup does not know: resume the group's rollout if one is paused, or run \

@@ -44,7 +44,8 @@ async fn stream(
     let mut until = now.wall_time + u64::from(seconds) * 1000;
     if !dry_run {
         write.propose(&api, StreamLogs { agent: record.uid, seconds }).await?;
-        until = api.backend.view().fleet.log_stream(record.uid, now.fleet_time).map_or(until, |it| it.until_wall);
+        until =
+            api.backend.view().fleet.log_stream(record.uid, now.fleet_time).map_or(until, |stream| stream.until_wall);
     }
     Ok(Json(LogStream { until: opens.then(|| rfc3339(until)), restarts, dry_run }))
 }

@@ -169,15 +169,18 @@ impl<'a> AgentPresenter<'a> {
                 && self.api.backend.vault().missing_key(&self.view.fleet).is_some()
         };
         let keeps_withdrawn = is_stranded(record, &desired, &self.view.fleet) || keeps_ended_part(record, &desired);
-        let revision =
-            desired.group.as_ref().zip(version).and_then(|(group, it)| self.view.fleet.revision_of(&group.name, it.id));
+        let revision = desired
+            .group
+            .as_ref()
+            .zip(version)
+            .and_then(|(group, version)| self.view.fleet.revision_of(&group.name, version.id));
         AgentConfig {
             state: why.state(keeps_withdrawn),
-            revision_number: revision.map(|it| it.number),
-            revision_summary: revision.map(|it| Arc::clone(&it.summary)),
+            revision_number: revision.map(|revision| revision.number),
+            revision_summary: revision.map(|revision| Arc::clone(&revision.summary)),
             desired_hash: version.map(|version| record.hash_of(version).to_string()),
-            desired: version.map(|it| desired_version(record, it)),
-            withheld: withheld(record, &desired).map(|it| desired_version(record, it)),
+            desired: version.map(|version| desired_version(record, version)),
+            withheld: withheld(record, &desired).map(|version| desired_version(record, version)),
             reported_hash: record.config.reported_hash.as_ref().map(hex::encode),
             // After a rollback or crash, report the failure instead of the agent's latest status.
             status: status_name(if why == ConfigCondition::Failed {

@@ -108,7 +108,9 @@ async fn apply(
         return Ok(Json(ApplyResult { dry_run: true, ..result }));
     }
     let mut notifications = declared.state.notifications.values();
-    if declared.secrets.is_some() || notifications.any(|it| it.url.is_some() || it.signing_secret.is_some()) {
+    if declared.secrets.is_some()
+        || notifications.any(|notification| notification.url.is_some() || notification.signing_secret.is_some())
+    {
         prepare_to_encrypt(&api, &mut write).await?;
         api.backend.read_barrier().await?;
         declared.leave_out_groups(&api, &write).await?;

@@ -59,17 +59,19 @@ impl Steps<'_> {
             Vec::from_iter(state.enrollment_rules.keys()),
             Vec::from_iter(state.notifications.keys()),
         ];
-        let listed =
-            KINDS.into_iter().zip(names).flat_map(|(kind, names)| names.into_iter().map(move |it| kind.named(&**it)));
+        let listed = KINDS
+            .into_iter()
+            .zip(names)
+            .flat_map(|(kind, names)| names.into_iter().map(move |name| kind.named(&**name)));
         let (listed, source): (Vec<_>, _) = (listed.collect(), self.declared.source.as_ref());
-        let is_listed = |it: &Object| !KINDS.contains(&it.kind) || listed.contains(it);
+        let is_listed = |object: &Object| !KINDS.contains(&object.kind) || listed.contains(object);
         for object in source.filter(|_| state.prune).into_iter().flat_map(|source| source.unlisted(&fleet, is_listed)) {
             // A team can go only after all that it owns.
             if (object.kind == ObjectKind::Team) == (phase == Phase::After) {
                 self.delete(object)?;
             }
         }
-        for object in listed.iter().filter(|it| self.declared.phase_of(it.kind) == phase) {
+        for object in listed.iter().filter(|object| self.declared.phase_of(object.kind) == phase) {
             let field = if object.kind == ObjectKind::Policy {
                 "policies".to_owned()
             } else {
@@ -79,7 +81,7 @@ impl Steps<'_> {
         }
         let claims = listed.into_iter().map(|object| (object, Claim::Matches, false)).collect();
         let declaration = source.map(|source| source.declare(&self.view.fleet, &KINDS, claims));
-        if let Some(declaration) = declaration.filter(|it| !it.claims.is_empty()) {
+        if let Some(declaration) = declaration.filter(|declaration| !declaration.claims.is_empty()) {
             self.try_proposal(Edit::Declare(declaration).into())?;
         }
         Ok(())
@@ -164,6 +166,7 @@ pub(super) fn needs_admin(change: &PlannedChange) -> bool {
 
 /// Returns the names of the policies that some changes save.
 pub(super) fn saved_policies(changes: &[PlannedChange]) -> BTreeSet<&Arc<str>> {
-    let saved = changes.iter().filter(|it| it.kind == PlannedKind::Policy && it.action != PlannedAction::Delete);
+    let saved =
+        changes.iter().filter(|change| change.kind == PlannedKind::Policy && change.action != PlannedAction::Delete);
     saved.map(|change| &change.name).collect()
 }

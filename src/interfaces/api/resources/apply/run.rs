@@ -106,7 +106,7 @@ impl Run<'_> {
             let rehearsed = self.rehearse(false).await?;
             self.declared.check_planned(&rehearsed)?;
             if let Some(change) =
-                rehearsed.changes.iter().find(|it| objects::needs_admin(it) && self.declared.role < Role::Admin)
+                rehearsed.changes.iter().find(|change| objects::needs_admin(change) && self.declared.role < Role::Admin)
             {
                 let detail = format!("only an administrator can {} the {} {}", change.action, change.kind, change.name);
                 return Err(Problem::new(Code::Forbidden, detail).into());
@@ -140,7 +140,11 @@ impl Run<'_> {
         }
         let mut result = join(others, result);
         let fleet = self.api.backend.view().fleet;
-        self.note_requests(&fleet, |open| requests.iter().any(|it| it.id == open.id.to_string()), &mut result);
+        self.note_requests(
+            &fleet,
+            |open| requests.iter().any(|request| request.id == open.id.to_string()),
+            &mut result,
+        );
         for id in result.withdrawn.iter().filter_map(|id| id.parse().ok()).map(ChangeRequestId) {
             let decision = DecideRequest { id, answer: Answer::Withdraw, comment: NO_LONGER_ASKED.into() };
             match self.write.submit_audited_step(self.api, decision.into()).await {
@@ -239,9 +243,9 @@ impl Run<'_> {
         let users = secrets.iter().flat_map(|(team, name)| fleet.groups_using(team.or(fleet.scope()), name));
         let listed = self.declared.state.groups.keys().filter_map(|name| fleet.group(name));
         let groups: BTreeMap<_, &Group> =
-            listed.map(Arc::as_ref).chain(users.map(|it| &**it)).map(|it| (&it.name, it)).collect();
+            listed.map(Arc::as_ref).chain(users.map(|group| &**group)).map(|group| (&group.name, group)).collect();
         let effects = result.secrets_effect.iter().chain([&result.effect]);
-        let started: BTreeSet<_> = effects.flat_map(|effect| &effect.starts).map(|it| &it.group).collect();
+        let started: BTreeSet<_> = effects.flat_map(|effect| &effect.starts).map(|start| &start.group).collect();
         for (name, group) in groups {
             let under_way =
                 fleet.open_rollout(name).filter(|open| open.is_active() && !open.is_revert).map(|open| open.id);
@@ -250,7 +254,7 @@ impl Run<'_> {
                 .extend(under_way.or(group.rollout.filter(|_| started.contains(name))).map(|id| id.to_string()));
             let is_listed = |name: &Arc<str>| secrets.iter().any(|(_, listed)| *listed == name);
             let is_skipped = result.skipped.iter().any(|skipped| skipped.group == *name);
-            if let Some(secret) = outdated_secrets(fleet, group).find(|it| !is_skipped && is_listed(&it.name)) {
+            if let Some(secret) = outdated_secrets(fleet, group).find(|secret| !is_skipped && is_listed(&secret.name)) {
                 let reason = format!("the value of the secret {} was rolled back; change it", secret.name);
                 result.skipped.push(SkippedGroup { group: Arc::clone(name), reason });
             }

@@ -80,7 +80,8 @@ async fn list(
         query.state.as_ref().is_none_or(|state| *state == state_name(request.ending(now)))
             && query.group.as_deref().is_none_or(|name| request.groups.iter().any(|group| **group == *name))
     };
-    let (requests, next) = page.take(view.fleet.change_requests(before).filter(is_wanted), |it| it.id.0.to_be_bytes());
+    let (requests, next) =
+        page.take(view.fleet.change_requests(before).filter(is_wanted), |request| request.id.0.to_be_bytes());
     let mut items = Vec::new();
     for request in requests {
         let mut item = request_body(&api, request, &read.caller)?;
@@ -96,7 +97,10 @@ async fn show(State(api): State<Api>, PathParams(id): PathParams<String>, read: 
 }
 
 async fn approve(State(api): State<Api>, PathParams(id): PathParams<String>, write: WriteRequest) -> Answered {
-    decide(&api, &write, &id, |it, _| approver(&api.backend.view().fleet, it, &write.caller).map(Answer::Approve)).await
+    decide(&api, &write, &id, |request, _| {
+        approver(&api.backend.view().fleet, request, &write.caller).map(Answer::Approve)
+    })
+    .await
 }
 
 async fn reject(State(api): State<Api>, PathParams(id): PathParams<String>, write: WriteRequest) -> Answered {
@@ -106,8 +110,9 @@ async fn reject(State(api): State<Api>, PathParams(id): PathParams<String>, writ
 
 async fn withdraw(State(api): State<Api>, PathParams(id): PathParams<String>, write: WriteRequest) -> Answered {
     let foreign = || Problem::new(Code::Forbidden, "only the requester or an administrator can withdraw a request");
-    let answer =
-        |it: &ChangeRequest, _: &str| may_withdraw(it, &write.caller).then_some(Answer::Withdraw).ok_or_else(foreign);
+    let answer = |request: &ChangeRequest, _: &str| {
+        may_withdraw(request, &write.caller).then_some(Answer::Withdraw).ok_or_else(foreign)
+    };
     decide(&api, &write, &id, answer).await
 }
 
@@ -131,7 +136,11 @@ async fn decide(
     let ending = write.propose(api, DecideRequest { id, answer, comment }).await?;
     let body = request_body(api, &*api.change_request(id)?, &write.caller)?;
     if ending != wanted {
-        let reason = body.decision.iter().filter(|it| !it.comment.is_empty()).map(|it| format!(": {}", it.comment));
+        let reason = body
+            .decision
+            .iter()
+            .filter(|decision| !decision.comment.is_empty())
+            .map(|decision| format!(": {}", decision.comment));
         let detail = format!("change request {id} is {}{}", body.state, reason.collect::<String>());
         return Err(Problem::new(Code::ChangeRequestClosed, detail));
     }

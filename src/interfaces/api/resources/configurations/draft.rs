@@ -51,9 +51,13 @@ pub(super) async fn check_draft(
     let group = scope.group.as_ref().and_then(|name| view.fleet.group(name)).map(Arc::as_ref);
     let configuration = scope.configuration.as_deref().unwrap_or_default();
     let draft = Draft { configuration, files: &files, hides_secrets: reader.caller.role == Role::Viewer };
-    if view.fleet.policies(None).next().is_some() && report.findings.iter().all(|it| it.rule != "invalid_yaml") {
+    if view.fleet.policies(None).next().is_some()
+        && report.findings.iter().all(|finding| finding.rule != "invalid_yaml")
+    {
         let violations = violations_of_draft(&api, &view.fleet, group, draft).await?;
-        report.findings.extend(violations.iter().map(|it| ampora_policy::finding(it, &files, group.is_some())));
+        report
+            .findings
+            .extend(violations.iter().map(|violation| ampora_policy::finding(violation, &files, group.is_some())));
         report.findings.sort_by_key(|finding| finding.severity.clone());
         report.findings.truncate(FINDINGS_MAX);
     }
@@ -114,7 +118,8 @@ async fn check(
             return Ok(checked);
         }
     }
-    if scope.part || group.and_then(|group| group.assigned.as_ref()).is_some_and(|it| !it.parts().is_empty()) {
+    if scope.part || group.and_then(|group| group.assigned.as_ref()).is_some_and(|release| !release.parts().is_empty())
+    {
         checked.report.findings.retain(holds_for_part);
     }
     Ok(checked)

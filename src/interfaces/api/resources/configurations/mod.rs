@@ -87,7 +87,7 @@ pub(crate) fn groups_by_configuration(index: &AgentIndex) -> BTreeMap<Arc<str>, 
     for group in index.fleet.groups(None) {
         let of_release =
             group.assigned.iter().flat_map(|release| release.versions()).map(|(name, number, _)| (name, number));
-        let temporary = group.temporary.iter().map(|it| (&it.part.configuration, it.part.version));
+        let temporary = group.temporary.iter().map(|temporary| (&temporary.part.configuration, temporary.part.version));
         for (position, (name, version)) in of_release.chain(temporary).enumerate() {
             let users = groups.entry(Arc::clone(name)).or_default();
             if users.last().is_none_or(|last| last.group != group.name) {
@@ -102,7 +102,8 @@ pub(crate) fn groups_by_configuration(index: &AgentIndex) -> BTreeMap<Arc<str>, 
 
 /// Returns `true` if a group merges a configuration with others, so that it need not be complete.
 fn is_merged(fleet: &Fleet, name: &str) -> bool {
-    let with_parts = fleet.groups(None).filter_map(|group| group.assigned.as_ref()).filter(|it| !it.parts().is_empty());
+    let with_parts =
+        fleet.groups(None).filter_map(|group| group.assigned.as_ref()).filter(|release| !release.parts().is_empty());
     with_parts.flat_map(|release| release.versions()).any(|(used, ..)| **used == *name)
 }
 
@@ -234,7 +235,10 @@ async fn create(
     let fleet = api.backend.view().fleet;
     let object = ObjectKind::Configuration.named(Arc::clone(&name));
     let hash = hash_files(&fleet, &files);
-    let is_newest = fleet.configuration(&name).and_then(|it| it.versions.last()).is_some_and(|it| it.hash == hash);
+    let is_newest = fleet
+        .configuration(&name)
+        .and_then(|configuration| configuration.versions.last())
+        .is_some_and(|newest| newest.hash == hash);
     if let Some(warning) = sources::warning(&fleet, &object).filter(|_| comment.trim().is_empty() && !is_newest) {
         return Err(comment_required("/comment", &warning));
     }

@@ -95,7 +95,7 @@ pub(super) fn with_files(
     files: &config::Files,
     is_raw: bool,
 ) -> VersionWithFiles {
-    let failures = version_failures(fleet, Some(&version.name)).filter(|it| it.version == version.version);
+    let failures = version_failures(fleet, Some(&version.name)).filter(|failure| failure.version == version.version);
     VersionWithFiles {
         failures: failures.take(FAILURES_MAX).collect(),
         comment: version.comment,

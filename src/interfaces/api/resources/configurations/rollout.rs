@@ -62,7 +62,7 @@ impl Plannable for ToNewest {
         let (newest, mut skipped) = move_to_newest(&view.fleet, &self.name, &mut request)?;
         let mut tried = context.plan(view, request.clone()).await;
         for _ in 0..SKIPPED_TEAMS_MAX {
-            let Some(note) = tried.as_ref().err().and_then(|it| skip_team(&view.fleet, &mut request, it)) else {
+            let Some(note) = tried.as_ref().err().and_then(|error| skip_team(&view.fleet, &mut request, error)) else {
                 break;
             };
             skipped.push(note);

@@ -73,7 +73,7 @@ fn versions_in_use(fleet: &Fleet) -> BTreeSet<(&str, u32)> {
         for release in group.assigned.iter().chain(&group.settled) {
             in_use.extend(release.versions().map(|(name, number, _)| (&**name, number)));
         }
-        in_use.extend(group.temporary.iter().map(|it| (&*it.part.configuration, it.part.version)));
+        in_use.extend(group.temporary.iter().map(|temporary| (&*temporary.part.configuration, temporary.part.version)));
     }
     in_use
 }

@@ -213,7 +213,12 @@ fn first_delivery_page(dispatch: &Dispatch) -> Result<PageRequest, Problem> {
 async fn list(State(api): State<Api>, Paged(page, after): Paged<u64>) -> Json<DispatchList> {
     let view = api.backend.view();
     let dispatches = view.fleet.dispatches(after.map(DispatchId));
-    page.respond(view.applied_index, dispatches, |it| it.id.0.to_be_bytes(), |it| summarize(&view.fleet, it))
+    page.respond(
+        view.applied_index,
+        dispatches,
+        |dispatch| dispatch.id.0.to_be_bytes(),
+        |dispatch| summarize(&view.fleet, dispatch),
+    )
 }
 
 fn parse_id(text: &str) -> Result<DispatchId, Problem> {

@@ -47,7 +47,7 @@ pub(super) async fn flow(
     };
     let standing = if is_asked { Standing::Silent(SilenceCause::Starting) } else { agent.flow };
     let figures =
-        figures.map_or(AgentFigures { standing, report: None, losing_since: None, hour: Vec::new() }, |it| *it);
+        figures.map_or(AgentFigures { standing, report: None, losing_since: None, hour: Vec::new() }, |boxed| *boxed);
     Ok(Json(body(&figures, markers(&fleet, &agent, api.backend.now()))))
 }
 
@@ -100,7 +100,10 @@ fn reason(standing: Standing, report: Option<&Report>) -> Option<String> {
     Some(match standing {
         Standing::Flowing => return None,
         Standing::CannotBeJudged => {
-            let exporter = report?.exporters.iter().find(|it| it.delivery == Delivery::Unconfirmed && it.sent > 0.0)?;
+            let exporter = report?
+                .exporters
+                .iter()
+                .find(|exporter| exporter.delivery == Delivery::Unconfirmed && exporter.sent > 0.0)?;
             format!(
                 "The delivery cannot be judged, because exporter `{}` counts items as sent without confirming it. The \
                  command `ampora configs check` names the setting that changes that.",
@@ -173,7 +176,7 @@ pub(super) async fn logs(
         message: line.text.into(),
     });
     Ok(Json(AgentLogs {
-        until: stream.map(|it| rfc3339(it.until_wall)),
+        until: stream.map(|stream| rfc3339(stream.until_wall)),
         items: items.collect(),
         dropped: page.dropped,
     }))

@@ -102,7 +102,7 @@ fn of_board(
             Some(group) => Subject::Edge(Arc::clone(group), Arc::clone(&name)),
         };
         let known: BTreeMap<_, _> =
-            archive.points(&subject, since, now).into_iter().map(|it| (it.at, it.signals)).collect();
+            archive.points(&subject, since, now).into_iter().map(|point| (point.at, point.signals)).collect();
         overview.trends.insert(name, points.iter().map(|point| known.get(&point.at).copied()).collect());
     }
     drop(archive);

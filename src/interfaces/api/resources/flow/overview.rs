@@ -122,7 +122,7 @@ impl Overview {
             let sums = self.traffic.groups.get(name).copied().unwrap_or_default();
             let agents = self.census.groups.get(name).copied().unwrap_or_default();
             // A team does not see the group without a team that its agents are in.
-            let has_telemetry = fleet.group(name).map_or(agents.off < agents.total, |it| it.telemetry);
+            let has_telemetry = fleet.group(name).map_or(agents.off < agents.total, |group| group.telemetry);
             let signals = values::signal_rates(&sums.rates(), |signal| queue_share(&sums[signal]));
             let edges =
                 self.traffic.edges.range((Arc::clone(name), "".into())..).take_while(|((from, _), _)| from == name);
@@ -211,8 +211,9 @@ impl Overview {
     }
 
     fn markers(&self, fleet: &Fleet) -> Vec<VersionMarker> {
-        let rollouts = fleet.rollouts(None).filter(|it| it.changed_at >= self.since || it.is_open());
-        let rollouts = rollouts.filter(|it| self.traffic.groups.contains_key(&it.group) && it.may_have_offered());
+        let rollouts = fleet.rollouts(None).filter(|rollout| rollout.changed_at >= self.since || rollout.is_open());
+        let rollouts =
+            rollouts.filter(|rollout| self.traffic.groups.contains_key(&rollout.group) && rollout.may_have_offered());
         let markers = rollouts.take(MARKED_ROLLOUTS_MAX).flat_map(|rollout| {
             let offered_at = rollout.stages.first().map_or(rollout.started_at, |stage| stage.opened_at);
             // A rollout that continues another one changes no version by starting.

@@ -53,7 +53,8 @@ pub(super) async fn show(
         notes.extend(starting.is_empty().then(|| off.to_owned()));
         return Ok(Json(Volume { measure: MEASURE.to_owned(), items: Vec::new(), omitted: 0, notes }));
     }
-    let (tallies, missing) = volume::gather(&fleet, &windows, now, |node, it| api.backend.ask_owner(node, it)).await;
+    let (tallies, missing) =
+        volume::gather(&fleet, &windows, now, |node, question| api.backend.ask_owner(node, question)).await;
     let mut rows = Rows::new();
     let mut unmeasured = BTreeSet::new();
     let mut counting = BTreeSet::new();
@@ -121,7 +122,7 @@ fn table(rows: Rows<'_>) -> Vec<VolumeRow> {
 /// because a loss is no saving.
 pub(crate) fn of_revision(fleet: &Fleet, noted: records::RevisionVolume) -> Option<RevisionVolume> {
     use records::RolloutState::{Paused, RolledBack, RollingBack};
-    if fleet.rollout(noted.rollout).is_some_and(|it| matches!(it.state, Paused | RollingBack | RolledBack)) {
+    if fleet.rollout(noted.rollout).is_some_and(|rollout| matches!(rollout.state, Paused | RollingBack | RolledBack)) {
         return None;
     }
     let rates = |figure: VolumeFigure| VolumeRates {
@@ -137,7 +138,7 @@ pub(crate) fn of_revision(fleet: &Fleet, noted: records::RevisionVolume) -> Opti
     };
     let bytes = before.bytes_per_second.zip(after.bytes_per_second).map(|both| change(both, "bytes"));
     let records = change((before.records_per_second, after.records_per_second), "records");
-    let summary =
-        bytes.map_or_else(|| format!("{records}; the bytes were not measured"), |it| format!("{it} and {records}"));
+    let summary = bytes
+        .map_or_else(|| format!("{records}; the bytes were not measured"), |bytes| format!("{bytes} and {records}"));
     Some(RevisionVolume { measure: MEASURE.to_owned(), summary, before, after })
 }

@@ -19,7 +19,8 @@ use crate::resources::rollouts::plan_body;
 pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, role: Role) -> rest::Group {
     let quarantined = fleet.quarantines(&group.name);
     let latest = group.rollout.and_then(|id| fleet.rollout(id));
-    let of_assigned = latest.filter(|latest| group.assigned.as_ref().is_some_and(|it| it.id == latest.to.id));
+    let of_assigned =
+        latest.filter(|latest| group.assigned.as_ref().is_some_and(|assigned| assigned.id == latest.to.id));
     let revision = |release: &ReleaseRef| group_revision(fleet, &group.name, release);
     let target = fleet.target_release(group).map(revision).unwrap_or_default();
     let body = rest::Group {
@@ -31,7 +32,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         applied_index: None,
         changed_at: rfc3339(group.changed_at),
         changed_by: group.changed_by.clone(),
-        collector: group.collector().map(|it| (&it.package).into()),
+        collector: group.collector().map(|collector| (&collector.package).into()),
         configuration: group.assigned.as_ref().map(revision),
         confirmed: counts.confirmed,
         disconnected: counts.disconnected,
@@ -48,7 +49,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         plan: group.plan.as_deref().map(plan_body),
         previous: group.previous.as_ref().map(revision),
         priority: group.priority,
-        quarantined: quarantined.last().map(|it| quarantine_body(it, revision(&it.release))),
+        quarantined: quarantined.last().map(|quarantine| quarantine_body(quarantine, revision(&quarantine.release))),
         quarantined_hashes: quarantined.iter().map(|quarantine| quarantine.release.hash.to_string()).collect(),
         revision: group.revision,
         revision_number: target.revision_number,

@@ -39,7 +39,7 @@ pub(super) fn routes() -> [Route; 2] {
 pub(crate) fn require_known_group(fleet: &Fleet, name: &str) -> Result<(), Problem> {
     let has_remains = || {
         fleet.rollouts(None).any(|rollout| *rollout.group == *name)
-            || fleet.incidents().flat_map(|it| &it.alert.groups).any(|group| **group == *name)
+            || fleet.incidents().flat_map(|incident| &incident.alert.groups).any(|group| **group == *name)
     };
     if fleet.group(name).is_some() || has_remains() { Ok(()) } else { find_group(fleet, name).map(drop) }
 }
@@ -48,7 +48,7 @@ pub(crate) fn require_known_group(fleet: &Fleet, name: &str) -> Result<(), Probl
 pub(super) fn find<'a>(fleet: &'a Fleet, group: &str, number: u32, pointer: &str) -> Result<&'a Revision, Problem> {
     let name = &find_group(fleet, group)?.name;
     fleet.revision(name, number).map(Arc::as_ref).ok_or_else(|| {
-        let detail = match fleet.revisions(name).min_by_key(|it| it.number.abs_diff(number)) {
+        let detail = match fleet.revisions(name).min_by_key(|revision| revision.number.abs_diff(number)) {
             Some(nearest) => format!("{name} has no revision {number}; the nearest is {}", nearest.number),
             None => format!("{name} has no revision yet"),
         };
@@ -66,7 +66,8 @@ async fn list(
     let fleet = &view.fleet;
     let group = find_group(&view.fleet, &name)?;
     let rollouts: Vec<_> = fleet.rollouts(None).filter(|rollout| rollout.group == group.name).collect();
-    let mut items: Vec<_> = fleet.revisions(&name).map(|it| revision_body(fleet, group, it, &rollouts)).collect();
+    let mut items: Vec<_> =
+        fleet.revisions(&name).map(|revision| revision_body(fleet, group, revision, &rollouts)).collect();
     items.reverse();
     Ok(Json(RevisionList { applied_index: view.applied_index, items }))
 }
@@ -84,7 +85,9 @@ fn revision_body(fleet: &Fleet, group: &Group, revision: &Revision, rollouts: &[
         commit: revision.explanation.commit.clone(),
         outcome: latest.map(|rollout| phase::state(rollout)),
         rollout: latest.map(|rollout| rollout.id.to_string()),
-        blocked: fleet.quarantine(&group.name, release.id).map(|it| ampora_redact::text(&it.reason()).into_owned()),
+        blocked: fleet
+            .quarantine(&group.name, release.id)
+            .map(|quarantine| ampora_redact::text(&quarantine.reason()).into_owned()),
         current: fleet.target_release(group).is_some_and(|target| target.id == release.id),
         unavailable: fleet.check_available(revision).err().map(|rejection| rejection.to_string()),
         configuration: group_revision(fleet, &group.name, release),

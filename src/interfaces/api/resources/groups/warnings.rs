@@ -44,7 +44,7 @@ async fn telemetry_warning(api: &Api, group: &Group) -> Option<String> {
     let conflict = heavy(move || {
         // Parts that are meant for different agents may conflict.
         let parts = versions.iter().skip(1).zip(&declared);
-        let parts = parts.map(|(files, it)| Part { name: "", files, overrides: it.overrides });
+        let parts = parts.map(|(files, part)| Part { name: "", files, overrides: part.overrides });
         let files = merge_leniently("", versions.first()?, &parts.collect::<Vec<_>>()).ok()?.files;
         let sources: Vec<_> = files.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
         own_metrics::conflict(&sources)
@@ -90,7 +90,7 @@ fn reported_labels_warning(fleet: &Fleet, group: &Group, role: Role) -> Option<S
     let mut listed: Vec<_> = permissive.by_ref().take(LISTED_TOKENS_MAX).collect();
     listed.sort_by_key(|token| token.name);
     let names: Vec<_> =
-        listed.iter().map(|it| format!("{}{}", it.name, if it.is_rule { " (a rule)" } else { "" })).collect();
+        listed.iter().map(|token| format!("{}{}", token.name, if token.is_rule { " (a rule)" } else { "" })).collect();
     let suffix = if permissive.next().is_some() { " and others" } else { "" };
     let which = match role {
         Role::Viewer => "at least one enrollment token".to_owned(),

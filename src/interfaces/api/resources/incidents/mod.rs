@@ -153,8 +153,11 @@ async fn list(
     // It comes before all recorded ones, whose ranks count down from the highest number.
     let local = local.into_iter().map(|incident| (rank_of(0, 0), incident));
     let is_later = |rank: &[u8; 9]| after.as_deref().is_none_or(|after| rank[..] > *after);
-    let wanted = view.fleet.incidents().filter(|it| (wants_closed || it.until.is_none()) && concerns(&it.alert));
-    let mut ranked: Vec<_> = wanted.map(|it| (rank(it), it)).collect();
+    let wanted = view
+        .fleet
+        .incidents()
+        .filter(|incident| (wants_closed || incident.until.is_none()) && concerns(&incident.alert));
+    let mut ranked: Vec<_> = wanted.map(|incident| (rank(incident), incident)).collect();
     ranked.retain(|(rank, _)| is_later(rank));
     ranked.sort_unstable_by_key(|(rank, _)| *rank);
     let recorded = ranked.into_iter().map(|(rank, incident)| (rank, IncidentView::of(incident, &alerts)));

@@ -128,7 +128,7 @@ async fn put(
         write.propose(&api, PutNotification { name: Arc::clone(&name), replaces, settings }).await?;
         // A request with the same idempotency key may have been first.
         let stored = api.backend.view().fleet.notification(&name).cloned();
-        generated = generated.filter(|_| stored.is_some_and(|it| it.settings.signing_key == signing_key));
+        generated = generated.filter(|_| stored.is_some_and(|stored| stored.settings.signing_key == signing_key));
     }
     let status = replaces.map_or(StatusCode::CREATED, |_| StatusCode::OK);
     let fleet = api.backend.view().fleet;
@@ -273,7 +273,7 @@ fn to_body(fleet: &Fleet, notification: &Notification) -> rest::Notification {
         delivered_at: notification.delivered_at.map(rfc3339),
         failure: failure
             .as_ref()
-            .map(|it| NotificationFailure { since: rfc3339(it.since), error: Arc::clone(&it.error) }),
+            .map(|failure| NotificationFailure { since: rfc3339(failure.since), error: Arc::clone(&failure.error) }),
         changed_at: rfc3339(notification.changed_at),
         changed_by: Arc::clone(&notification.changed_by),
     }

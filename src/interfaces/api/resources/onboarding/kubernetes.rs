@@ -116,7 +116,9 @@ fn check_labels(labels: &BTreeMap<String, String>, has_rule: bool) -> Result<(),
     if let Some(key) = [ROLE_LABEL, CLUSTER_LABEL, FORGET_AFTER_LABEL].into_iter().find(|key| labels.contains_key(*key))
     {
         refusal(format!("the recipe sets the label {key} itself"))
-    } else if has_rule && labels.values().any(|value| placeholders(value).is_none_or(|it| !it.iter().all(is_claim))) {
+    } else if has_rule
+        && labels.values().any(|value| placeholders(value).is_none_or(|names| !names.iter().all(is_claim)))
+    {
         refusal(format!("braces in a label must enclose {NODE_CLAIM} or {POD_CLAIM}"))
     } else {
         Ok(())

@@ -88,7 +88,8 @@ async fn list(
     let view = api.backend.view();
     let page = PageRequest::new(LIST_PACKAGES.signature.path, query.limit.as_deref(), &[])?;
     let after: Option<String> = page.after(query.r#continue.as_deref())?;
-    let (packages, r#continue) = page.take(view.fleet.packages(after.as_deref()), |it| it.id.as_bytes().to_vec());
+    let (packages, r#continue) =
+        page.take(view.fleet.packages(after.as_deref()), |package| package.id.as_bytes().to_vec());
     let holders = if packages.is_empty() { None } else { holders(&api).await };
     let items = packages.iter().map(|package| describe(&view.fleet, package, &holders)).collect();
     Ok(Json(PackageList { applied_index: view.applied_index, r#continue, items }))
@@ -115,7 +116,8 @@ async fn put(
     let write = WriteRequest::receive(without_file, &api, usize::MAX).await?;
     let before = api.backend.view().fleet;
     before.check_upload(&signature)?;
-    let had_file = before.package(&id).is_some_and(|it| it.files.iter().any(|file| *file.platform == platform));
+    let had_file =
+        before.package(&id).is_some_and(|package| package.files.iter().any(|file| *file.platform == platform));
     drop(before);
     let store = api.backend.packages().ok_or(UploadError::Busy).map_err(upload_problem)?;
     let chunks = body.into_data_stream().map_err(io::Error::other).boxed();
@@ -165,7 +167,7 @@ async fn find(api: &Api, id: &str) -> Result<Json<rest::Package>, Problem> {
 fn describe(fleet: &Fleet, package: &Package, holders: &Holders) -> rest::Package {
     let files = package.files.iter().map(|file| {
         let sha256 = Digest(file.sha256);
-        let signatures = file.signatures.iter().flat_map(|it| it.parse::<Signature>());
+        let signatures = file.signatures.iter().flat_map(|signature| signature.parse::<Signature>());
         rest::PackageFile {
             platform: file.platform.clone(),
             name: file.name.clone(),

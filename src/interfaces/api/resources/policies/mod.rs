@@ -71,7 +71,8 @@ async fn list(
     let group = name.map(|name| find_group(&view.fleet, name)).transpose()?;
     let page = PageRequest::new(LIST_POLICIES.signature.path, query.limit.as_deref(), &[name])?;
     let after: Option<String> = page.after(query.r#continue.as_deref())?;
-    let policies = view.fleet.policies(after.as_deref()).filter(|it| group.is_none_or(|group| it.reaches(group)));
+    let policies =
+        view.fleet.policies(after.as_deref()).filter(|policy| group.is_none_or(|group| policy.reaches(group)));
     let (policies, r#continue) = page.take(policies.cloned(), |policy| policy.name.as_bytes().to_vec());
     let items = describe(&api, &view.fleet, policies, group, read.caller.role).await?;
     Ok(Json(PolicyList { applied_index: view.applied_index, r#continue, items }))

@@ -41,7 +41,9 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
     let revision = fleet.revision_of(&record.group, record.to.id);
     rest::Rollout {
         applied_index: None,
-        comment: revision.map(|it| Arc::clone(&it.explanation.comment)).filter(|comment| !comment.is_empty()),
+        comment: revision
+            .map(|revision| Arc::clone(&revision.explanation.comment))
+            .filter(|comment| !comment.is_empty()),
         data: record.progress.data.as_deref().map(|check| data_body(fleet, check)),
         expected_drop: expected_drop_body(record.expected_drop),
         counts: rest::RolloutCounts {

@@ -200,8 +200,10 @@ fn tapped_agents(fleet: &Fleet, taps: &[Tap]) -> Vec<TappedAgent> {
         let is_running = |agent: &AgentRecord| fleet.desired(agent).version.is_some_and(|release| agent.runs(&release));
         TappedAgent {
             instance_uid: tap.agent,
-            name: agent
-                .map_or_else(|| tap.agent.to_string().into(), |it| ampora_redact::text(it.description.name()).into()),
+            name: agent.map_or_else(
+                || tap.agent.to_string().into(),
+                |record| ampora_redact::text(record.description.name()).into(),
+            ),
             temporary: tap.shape != TapShape::Standing,
             installed: agent.is_some_and(|agent| agent.tap() == Some(*tap) && is_running(agent)),
         }

@@ -46,7 +46,8 @@ pub(super) async fn list(
     let page = run(move || {
         let input = Input::new(batches);
         let later = input.records().filter(|record| record.number > after.unwrap_or(0));
-        let matching: Vec<_> = later.filter(|it| sensitive != Some(true) || !it.sensitive().is_empty()).collect();
+        let matching: Vec<_> =
+            later.filter(|record| sensitive != Some(true) || !record.sensitive().is_empty()).collect();
         RecordList { total: matching.len(), items: matching.into_iter().take(count).map(Record::shown).collect() }
     });
     Ok(Json(page.await?))

@@ -99,9 +99,9 @@ async fn choose_signal(api: &Api, fleet: &Fleet, group: &Group, named: Option<Si
         known = run(move || tapped_signals(&files)).await?;
     }
     // A part for some members may add the pipeline.
-    let has_selectors = group.releases().flat_map(|it| it.parts()).any(|part| part.selector.is_some());
+    let has_selectors = group.releases().flat_map(|release| release.parts()).any(|part| part.selector.is_some());
     named
-        .filter(|it| has_selectors || known.contains(it))
+        .filter(|signal| has_selectors || known.contains(signal))
         .or(known.last().copied().filter(|_| named.is_none()))
         .ok_or_else(|| {
             let detail = match Vec::from_iter(known).as_slice() {
@@ -126,7 +126,7 @@ async fn choose_taps(
     taps.retain(|tap| is_wanted(tap.agent) && fleet.agent(tap.agent).is_some_and(|agent| fleet.session_valid(agent)));
     let has_none = |uid: &InstanceUid| taps.iter().all(|tap| tap.agent != *uid);
     let lacking =
-        if taps.is_empty() && named.is_empty() { TAPS_MAX } else { named.iter().filter(|it| has_none(it)).count() };
+        if taps.is_empty() && named.is_empty() { TAPS_MAX } else { named.iter().filter(|uid| has_none(uid)).count() };
     let temporary = search.find(Some(signal), lacking, |uid| is_wanted(uid) && has_none(&uid)).await;
     taps.extend(temporary);
     let needs = "is connected and healthy, runs its revision, and reports the components `batch` and `otlp_http`";

@@ -96,8 +96,9 @@ pub(super) async fn finish(
     let earlier = Holder::with_id(api, &person.id);
     let Some(binding) = binding else {
         log_refusal(client, &unbound(&claims));
-        let asks_for_email =
-            |it: &Arc<RoleBinding>| it.issuer == person.issuer && it.claims.iter().any(|(name, _)| &**name == "email");
+        let asks_for_email = |binding: &Arc<RoleBinding>| {
+            binding.issuer == person.issuer && binding.claims.iter().any(|(name, _)| &**name == "email")
+        };
         let reason = if claims.unverified_email().is_some() && fleet.role_bindings(None).any(asks_for_email) {
             ", whose email address does not count because the provider has not verified it"
         } else {

@@ -40,14 +40,15 @@ pub(super) fn concerns(
         let text = format!("The notification {} cannot deliver messages", notification.name);
         warning(ConcernCode::NotificationFailing, text, since)
     });
-    let pauses = fleet.open_rollouts().filter(|it| it.state == RolloutState::Paused && it.gate.is_none());
+    let pauses =
+        fleet.open_rollouts().filter(|rollout| rollout.state == RolloutState::Paused && rollout.gate.is_none());
     let requests = fleet.open_requests(fleet.deadline_time(now.fleet_time)).take(LISTED_MAX);
     let candidates = (incidents::open(api, fleet, status, INCIDENTS_MAX).into_iter().map(of_incident))
         .chain(backup)
         .chain(super::secrets::concerns(fleet, api.backend.vault()))
         .chain(notifications)
         .chain(pauses.take(LISTED_MAX).map(|rollout| of_pause(fleet, rollout)))
-        .chain(requests.map(|it| of_request(it)));
+        .chain(requests.map(|request| of_request(request)));
     let mut concerns: Vec<_> = candidates.take(CONCERNS_MAX).collect();
     concerns.sort_by(|a, b| a.severity.cmp(&b.severity));
     concerns

@@ -56,7 +56,10 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
             .iter()
             .map(|condition| (condition.to_string(), index.count_config(*condition)))
             .collect(),
-        config_states: ConfigState::ALL.iter().map(|it| (it.to_string(), index.count_config_state(*it))).collect(),
+        config_states: ConfigState::ALL
+            .iter()
+            .map(|state| (state.to_string(), index.count_config_state(*state)))
+            .collect(),
         rollouts: RolloutTotals { running: fleet.open_rollouts().count() - paused_count, paused: paused_count },
         change_requests: fleet.open_requests(fleet.deadline_time(api.backend.now().fleet_time)).count(),
         cluster: ClusterSummary {

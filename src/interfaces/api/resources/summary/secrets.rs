@@ -22,7 +22,7 @@ pub(super) fn concerns(fleet: &Fleet, vault: &Vault) -> Vec<Concern> {
         return Vec::new();
     } else if vault.missing_key(fleet).is_some() {
         let urls = fleet.notifications(None).next().map(|_| "the URLs of notifications".to_owned());
-        let unreadable = names(urls.into_iter().chain(fleet.secrets(None).map(|it| it.display_name())));
+        let unreadable = names(urls.into_iter().chain(fleet.secrets(None).map(|secret| secret.display_name())));
         let text = format!("This node lacks the secrets key, and cannot read {unreadable}");
         return vec![error(ConcernCode::SecretsKeyMissing, text)];
     }

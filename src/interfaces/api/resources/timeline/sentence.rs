@@ -40,10 +40,10 @@ pub(super) fn of(facts: &RecordFacts<'_>) -> String {
         Some(AuditAction::GroupPut) => group_change(before, after, target),
         Some(AuditAction::GroupRevert) => assigned_version(after).map(|to| format!("rolled {target} back to {to}")),
         Some(AuditAction::GroupQuarantine) => {
-            assigned_version(before).map(|it| format!("{it} was blocked in {target}"))
+            assigned_version(before).map(|version| format!("{version} was blocked in {target}"))
         }
         Some(AuditAction::RolloutStart) => {
-            assigned_version(after).map(|it| format!("started the rollout of {it} to {target}"))
+            assigned_version(after).map(|version| format!("started the rollout of {version} to {target}"))
         }
         Some(AuditAction::DispatchCreate) => Some(dispatched(after, agent_name)),
         Some(AuditAction::PersonDelete) => name.map(|name| format!("removed {name}")),

@@ -32,7 +32,7 @@ fn text(Details { agent, flow_text }: &Details, options: &RenderOptions) -> Stri
         ("group", optional(agent.group.as_ref())),
     ];
     lines.extend(agent.region.as_ref().map(|region| ("cluster", cell(region))));
-    lines.extend(agent.credential.as_ref().map(|it| ("credential", credential::text(it))));
+    lines.extend(agent.credential.as_ref().map(|issued| ("credential", credential::text(issued))));
     if !agent.left {
         lines.extend(health_lines(agent.health.as_ref(), options));
     }
@@ -41,12 +41,12 @@ fn text(Details { agent, flow_text }: &Details, options: &RenderOptions) -> Stri
     if let Some(text) = collector_text(collector) {
         let details = [&*collector.message, &collector.remedy]
             .into_iter()
-            .filter(|it| !it.is_empty())
-            .map(|it| escape_lines(it.trim_end()));
+            .filter(|text| !text.is_empty())
+            .map(|text| escape_lines(text.trim_end()));
         lines.push(("collector", [text].into_iter().chain(details).collect::<Vec<_>>().join("\n")));
     }
     lines.extend(flow_text.clone().map(|text| ("flow", text)));
-    let packages = agent.packages.as_ref().filter(|it| [it.installed, it.pending, it.failed] != [0; 3]);
+    let packages = agent.packages.as_ref().filter(|counts| [counts.installed, counts.pending, counts.failed] != [0; 3]);
     lines.extend(packages.map(|AgentPackages { installed, pending, failed, .. }| {
         ("packages", format!("{installed} installed, {pending} pending, {failed} failed"))
     }));

@@ -53,7 +53,9 @@ pub(super) async fn run(context: &CommandContext, args: DebugArgs) -> Result<(),
     let part = Part { name: part, version: None, selector, r#override: true, until: Some(end_in(args.seconds)) };
     let mut parts = group.parts;
     let text = if args.end {
-        let is_meant = |it: &Part| it.until.is_some() && (&it.name, &it.selector) == (&part.name, &part.selector);
+        let is_meant = |existing: &Part| {
+            existing.until.is_some() && (&existing.name, &existing.selector) == (&part.name, &part.selector)
+        };
         let position = parts.iter().position(is_meant);
         parts.remove(position.ok_or_else(|| CliError::Failed(format!("{name} has no temporary part {}", part.name)))?);
         format!("{name} loses {}", part.name)

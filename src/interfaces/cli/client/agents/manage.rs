@@ -170,11 +170,12 @@ async fn forget_matching(context: &CommandContext, args: ForgetArgs) -> Result<V
     while let Some(result) = calls.next().await {
         match result {
             Ok(uid) => forgotten.push(uid),
-            Err(ClientError::Refused(it)) if it.problem.is(Code::RolloutOpen) => {
-                *skipped.entry(cell(&it.problem.detail)).or_default() += 1;
+            Err(ClientError::Refused(refusal)) if refusal.problem.is(Code::RolloutOpen) => {
+                *skipped.entry(cell(&refusal.problem.detail)).or_default() += 1;
             }
             // The agent has returned since, or is gone already.
-            Err(it) if it.is_refused_with(Code::AgentConnected) || it.is_refused_with(Code::AgentNotFound) => {}
+            Err(error) if error.is_refused_with(Code::AgentConnected) || error.is_refused_with(Code::AgentNotFound) => {
+            }
             Err(error) => return Err(error),
         }
     }

@@ -67,8 +67,10 @@ impl Source {
 /// # Errors
 /// Returns the reason why no agent gets these files.
 pub(super) fn merge(sources: &[&Source]) -> Result<Merged, MergeError> {
-    let all: Vec<_> =
-        sources.iter().map(|it| Part { name: &it.name, files: &it.rendered, overrides: it.overrides }).collect();
+    let all: Vec<_> = sources
+        .iter()
+        .map(|source| Part { name: &source.name, files: &source.rendered, overrides: source.overrides })
+        .collect();
     match all.split_first() {
         Some((base, parts)) => parts::merge(base.name, base.files, parts),
         None => parts::merge("", &Files::default(), &[]),

@@ -42,8 +42,10 @@ impl MergedSources {
                 vec![error.to_finding(source)]
             }
         };
-        report.findings = located.into_iter().map(|it| self.in_written_file(it)).collect();
-        let named = |it: &Source| if it.overrides { format!("{} with override", it.name) } else { it.name.clone() };
+        report.findings = located.into_iter().map(|finding| self.in_written_file(finding)).collect();
+        let named = |source: &Source| {
+            if source.overrides { format!("{} with override", source.name) } else { source.name.clone() }
+        };
         report.merge_order = self.sources.iter().map(named).collect();
         let written = self.sources.into_iter().flat_map(|source| source.written);
         written.map(|file| InputFile { name: file.path.clone(), ..file }).collect()
@@ -51,7 +53,8 @@ impl MergedSources {
 
     /// The merge keeps only the origin of each line, so the whole line is marked.
     fn in_written_file(&self, Located { origin, finding, .. }: Located) -> Finding {
-        let mut files = self.sources.iter().filter(|it| *it.name == *origin.source).flat_map(|it| &it.written);
+        let mut files =
+            self.sources.iter().filter(|source| *source.name == *origin.source).flat_map(|source| &source.written);
         let Some(file) = files.find(|file| *file.name == *origin.file) else { return finding };
         let line = file.text.lines().nth(origin.line.saturating_sub(1)).unwrap_or_default().trim_end();
         let column = line.chars().take_while(|letter| letter.is_whitespace()).count() + 1;

@@ -191,7 +191,7 @@ impl Trials {
         };
         // A trial needs a parsed document, and the check knows which files a collector's parser refuses.
         let (mut findings, own): (Vec<_>, _) =
-            check_files(&merged.files).report.findings.into_iter().partition(|it| it.rule == INVALID_YAML);
+            check_files(&merged.files).report.findings.into_iter().partition(|finding| finding.rule == INVALID_YAML);
         let mut verdict = RunOutcome::Accepted;
         for trial in Trial::all(&merged.files, &self.environment) {
             let Some(mut trial) = trial else {
@@ -227,7 +227,7 @@ impl Trials {
 
     fn finish(self, output: Output) -> Result<(), CliError> {
         let refused = self.report.items.iter().filter(|item| item.verdict == RunOutcome::Refused).count();
-        let has_errors = |item: &&Item| item.own_findings.iter().any(|it| it.finding.severity == Severity::Error);
+        let has_errors = |item: &&Item| item.own_findings.iter().any(|own| own.finding.severity == Severity::Error);
         let faulty = self.report.items.iter().filter(has_errors).count();
         output.show(&self.report.into(), REPORT, WallTime::ZERO)?;
         let count = |count: usize| counted(count, "configuration", "configurations");
@@ -245,10 +245,13 @@ fn origin(merged: &Merged, finding: &Finding) -> Origin {
 
 /// Returns the errors and warnings of the check, followed by those of the merge.
 fn own_findings(checked: Vec<Finding>, merged: &Merged, sources: &[&Source]) -> Vec<SourceFinding> {
-    let checked = checked.into_iter().filter(|it| it.severity != Severity::Info).map(|it| (origin(merged, &it), it));
-    let all = checked.chain(merged.locate(Vec::new()).into_iter().map(|it| (it.origin, it.finding)));
+    let checked = checked
+        .into_iter()
+        .filter(|finding| finding.severity != Severity::Info)
+        .map(|finding| (origin(merged, &finding), finding));
+    let all = checked.chain(merged.locate(Vec::new()).into_iter().map(|located| (located.origin, located.finding)));
     let all = all.map(|(origin, finding)| SourceFinding::new(finding, origin, true, sources));
-    all.filter(|it| it.finding.rule != PLAIN_SECRET || !it.text.contains("${ampora:")).collect()
+    all.filter(|own| own.finding.rule != PLAIN_SECRET || !own.text.contains("${ampora:")).collect()
 }
 
 fn report_text(report: &Report) -> String {

@@ -82,7 +82,8 @@ Examples:
 /// Lists parts with their fields. The optional ones are in brackets.
 fn menu(starters: &[Starter]) -> String {
     let line = |Starter { name, fields, .. }: &Starter| {
-        let fields = fields.iter().map(|it| if it.required { it.name.clone() } else { format!("[{}]", it.name) });
+        let fields =
+            fields.iter().map(|field| if field.required { field.name.clone() } else { format!("[{}]", field.name) });
         format!("  {name:24} {}", fields.collect::<Vec<_>>().join(" ")).trim_end().to_owned() + "\n"
     };
     starters.iter().map(line).collect()
@@ -153,7 +154,7 @@ fn names(given: &[String], role: &str, starters: &[Starter], ask: Ask<'_>) -> Re
     if !given.is_empty() {
         return Ok(given.to_vec());
     }
-    let lines: String = starters.iter().map(|it| format!("  {:24} {}\n", it.name, it.about)).collect();
+    let lines: String = starters.iter().map(|starter| format!("  {:24} {}\n", starter.name, starter.about)).collect();
     let answer = ask(&format!("{lines}Choose one {role} or several: "));
     let answer = answer.ok_or_else(|| ClientError::Usage(format!("add --{role} with one of these:\n{lines}")))?;
     Ok(answer.split([',', ' ']).filter(|name| !name.is_empty()).map(str::to_owned).collect())

@@ -131,7 +131,7 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) ->
         return Ok(());
     }
     let mut failures: Vec<_> =
-        result.skipped.iter().map(|it| format!("group {} was skipped", cell(&it.group))).collect();
+        result.skipped.iter().map(|skipped| format!("group {} was skipped", cell(&skipped.group))).collect();
     for id in &result.rollouts {
         failures.extend(rollouts::follow(context, id).await?);
     }

@@ -127,5 +127,5 @@ fn checked_out_commit(directory: &Path) -> Option<String> {
         })?,
     };
     Some(commit.trim().to_owned())
-        .filter(|it| matches!(it.len(), 40 | 64) && it.bytes().all(|byte| byte.is_ascii_hexdigit()))
+        .filter(|hash| matches!(hash.len(), 40 | 64) && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }

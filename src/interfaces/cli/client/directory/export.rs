@@ -116,7 +116,7 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -
         }
     }
     for (name, number) in
-        std::mem::take(&mut export.pinned).into_iter().filter(|it| newest_versions.contains_key(&it.0))
+        std::mem::take(&mut export.pinned).into_iter().filter(|pinned| newest_versions.contains_key(&pinned.0))
     {
         let version = client.call(SHOW_VERSION.at([&name, &number.to_string()]).query(&raw)).await?.body;
         export.add_configuration(&format!("{name}@{number}"), teams[&name].as_ref(), &version.files)?;

@@ -119,7 +119,8 @@ impl GroupFile {
             (was_pinned || !is_newest(name, number)).then_some(number)
         };
         let parts = group.parts.iter().filter(|part| part.until.is_none());
-        let parts = parts.map(|part| Part { version: part.version.and_then(|it| pin(&part.name, it)), ..part.clone() });
+        let parts = parts
+            .map(|part| Part { version: part.version.and_then(|version| pin(&part.name, version)), ..part.clone() });
         GroupFile {
             selector: group.selector.to_string(),
             teams: group.teams.clone(),

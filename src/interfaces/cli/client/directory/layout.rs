@@ -143,7 +143,7 @@ fn unread(directory: &Path, known: &[&str]) -> Vec<PathBuf> {
     let is_definition = |name: &String| stem(name, &GROUP_EXTENSIONS).is_some();
     let mut entries = visible(directory);
     entries.retain(|name, path| {
-        ![CONFIGURATIONS, GROUPS].iter().chain(known).any(|it| it == name)
+        ![CONFIGURATIONS, GROUPS].iter().chain(known).any(|expected| expected == name)
             && (is_definition(name) || visible(path).keys().any(is_definition))
     });
     entries.into_values().collect()

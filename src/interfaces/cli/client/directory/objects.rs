@@ -37,11 +37,14 @@ pub(super) async fn fetch(
     ];
     let mut objects = Vec::new();
     for (folder, request, fields) in
-        kinds.into_iter().filter(|(it, ..)| team.is_none() || [POLICIES, NOTIFICATIONS].contains(it))
+        kinds.into_iter().filter(|(folder, ..)| team.is_none() || [POLICIES, NOTIFICATIONS].contains(folder))
     {
         let list = client.list(Call::<Value>::from(request), None).await?.json;
-        for item in
-            list["items"].as_array().into_iter().flatten().filter(|it| team.is_none() || it["team"] == json!(team))
+        for item in list["items"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter(|object| team.is_none() || object["team"] == json!(team))
         {
             let file = fields
                 .iter()

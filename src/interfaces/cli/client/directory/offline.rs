@@ -62,11 +62,17 @@ pub(in crate::client) fn judge_groups(directory: &Path) -> Result<Judgment, CliE
     let mut judgment = Judgment::default();
     for (name, group) in &request.groups {
         let plan =
-            group.plan.iter().flatten().map(|_| "staged").chain(group.pace.as_ref().map(|it| it.as_str())).next();
+            group.plan.iter().flatten().map(|_| "staged").chain(group.pace.as_ref().map(|pace| pace.as_str())).next();
         let approval = group.approval.as_ref().map_or("none", |approval| approval.as_str());
         let [team, selector, plan] =
             [group.team.as_deref(), group.selector.as_deref(), plan].map(Option::unwrap_or_default);
-        let collector = group.collector.iter().flatten().map(|it| [&*it.name, &it.version]).next().unwrap_or_default();
+        let collector = group
+            .collector
+            .iter()
+            .flatten()
+            .map(|package| [&*package.name, &package.version])
+            .next()
+            .unwrap_or_default();
         let value = Some(described_group([name, team, selector, approval, plan], collector));
         let facts = Facts { name: name.as_str().into(), team: group.team.clone(), group: value, ..Facts::default() };
         match read_layers(&layout, group, &layout.groups[name])? {
@@ -141,8 +147,13 @@ impl Layer {
 
 /// Reads the configuration and the parts of the group at `path`. Returns `None` if the directory lacks one of them.
 fn read_layers(layout: &Layout, group: &PutGroup, path: &Path) -> Result<Option<Vec<Layer>>, ClientError> {
-    let own = group.configuration.iter().flatten().map(|it| (&it.name, it.version, None, false));
-    let parts = group.parts.iter().flatten().map(|it| (&it.name, it.version, it.selector.as_deref(), it.r#override));
+    let own = group
+        .configuration
+        .iter()
+        .flatten()
+        .map(|configuration| (&configuration.name, configuration.version, None, false));
+    let parts =
+        group.parts.iter().flatten().map(|part| (&part.name, part.version, part.selector.as_deref(), part.r#override));
     let values = group.variables.clone().unwrap_or_default();
     let mut layers = Vec::new();
     for (name, version, selector, overrides) in own.chain(parts) {

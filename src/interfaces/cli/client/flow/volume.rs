@@ -10,12 +10,12 @@ use crate::client::text::RenderOptions;
 
 pub(super) const VIEW: Renderers<Volume> = Renderers {
     text,
-    names: |volume| volume.items.iter().map(|it| cell(it.service.as_ref().unwrap_or(&it.destination))).collect(),
+    names: |volume| volume.items.iter().map(|row| cell(row.service.as_ref().unwrap_or(&row.destination))).collect(),
 };
 
 fn text(volume: &Volume, options: &RenderOptions) -> String {
     let size = |row: &VolumeRow| {
-        optional(row.bytes_per_second.map(|it| format!("{}{}/s", if row.rough { "about " } else { "" }, bytes(it))))
+        optional(row.bytes_per_second.map(|rate| format!("{}{}/s", if row.rough { "about " } else { "" }, bytes(rate))))
     };
     let mut table = Table::new(&volume.items, options);
     if volume.items.iter().any(|row| row.service.is_some()) {

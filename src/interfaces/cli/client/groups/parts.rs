@@ -26,7 +26,8 @@ pub(super) struct PartArgs {
 }
 
 fn parse_part(text: &str) -> Result<Part, String> {
-    let (version, selector) = text.split_once(':').map_or((text, None), |(version, it)| (version, Some(it.to_owned())));
+    let (version, selector) =
+        text.split_once(':').map_or((text, None), |(version, selector)| (version, Some(selector.to_owned())));
     let overriding = version.strip_suffix("+override");
     if overriding.is_none() && selector.as_ref().is_some_and(|selector| selector.ends_with("+override")) {
         return Err("+override goes before the selector: NAME+override:SELECTOR".to_owned());

@@ -77,7 +77,7 @@ pub struct PutArgs {
     once: bool,
     /// Changes that need the approval of a second person: none, destinations or always [default: none]
     #[arg(long, value_name = "WHEN", hide_possible_values = true)]
-    #[arg(value_parser = described(Approval::ALL.iter().map(|it| (it.as_str(), it.description()))))]
+    #[arg(value_parser = described(Approval::ALL.iter().map(|mode| (mode.as_str(), mode.description()))))]
     approval: Option<String>,
     /// How long a steady source may stop before that is an incident; 0 is never [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds_or_zero)]

@@ -23,7 +23,7 @@ pub(in crate::client) const SUMMARY: Renderers<FleetSummary> = Renderers {
         let mut lines = vec![("agents", agents), ("rollouts", rollouts)];
         for concern in &summary.attention {
             let (title, text) =
-                concern.incident.as_ref().map_or(("attention", &concern.text), |it| ("incident", &it.text));
+                concern.incident.as_ref().map_or(("attention", &concern.text), |incident| ("incident", &incident.text));
             lines.push((title, format!("{}: {}", optional(concern.region.as_ref()), cell(text))));
         }
         card(&lines) + &missing_regions_lines(summary.incomplete.as_deref().unwrap_or_default())

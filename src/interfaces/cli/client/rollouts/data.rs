@@ -76,7 +76,7 @@ pub(super) fn example(name: Option<&str>, uids: &[Uuid]) -> Option<String> {
 pub(super) fn table(rollout: &Rollout, options: &RenderOptions) -> String {
     // The figures leave out the items that cannot be judged, which would look like a loss.
     let Some(RolloutData { new, old, .. }) =
-        rollout.data.as_ref().filter(|it| it.verdict != DataVerdict::CannotBeJudged)
+        rollout.data.as_ref().filter(|data| data.verdict != DataVerdict::CannotBeJudged)
     else {
         return String::new();
     };

@@ -29,26 +29,27 @@ pub struct HistoryArgs {
 const LIST: Renderers<RevisionList> = Renderers {
     text: |list, options| {
         let table = Table::new(&list.items, options)
-            .column("REVISION", |it| it.number)
-            .column("CREATED (UTC)", |it| clock_time(&it.created_at))
-            .column("BY", |it| &it.by)
+            .column("REVISION", |revision| revision.number)
+            .column("CREATED (UTC)", |revision| clock_time(&revision.created_at))
+            .column("BY", |revision| &revision.by)
             .column("STATE", state_text)
-            .column("CHANGE", |it| &it.summary)
-            .wide("COMMIT", |it| optional(it.commit.as_ref()))
-            .column("COMMENT", |it| &it.comment);
-        let notes = list.items.iter().flat_map(|it| {
-            let note = |what, reason: &String| format!("revision {} {what}: {}\n", it.number, cell(reason));
-            let blocked = it.blocked.as_ref().map(|reason| note("is blocked", reason));
-            let volume = it.volume.as_ref().map(|volume| note("sends", &volume_text(volume)).replacen(": ", " ", 1));
+            .column("CHANGE", |revision| &revision.summary)
+            .wide("COMMIT", |revision| optional(revision.commit.as_ref()))
+            .column("COMMENT", |revision| &revision.comment);
+        let notes = list.items.iter().flat_map(|revision| {
+            let note = |what, reason: &String| format!("revision {} {what}: {}\n", revision.number, cell(reason));
+            let blocked = revision.blocked.as_ref().map(|reason| note("is blocked", reason));
+            let volume =
+                revision.volume.as_ref().map(|volume| note("sends", &volume_text(volume)).replacen(": ", " ", 1));
             blocked
                 .into_iter()
-                .chain(it.unavailable.as_ref().map(|reason| note("is not available", reason)))
+                .chain(revision.unavailable.as_ref().map(|reason| note("is not available", reason)))
                 .chain(volume)
         });
         let empty = "no revisions: the group has run nothing";
         table.render(empty) + &notes.collect::<String>()
     },
-    names: |list| list.items.iter().map(|it| cell(it.number)).collect(),
+    names: |list| list.items.iter().map(|revision| cell(revision.number)).collect(),
 };
 
 fn volume_text(RevisionVolume { measure, summary, before, after }: &RevisionVolume) -> String {
@@ -61,8 +62,9 @@ fn volume_text(RevisionVolume { measure, summary, before, after }: &RevisionVolu
 const DIFF: Renderers<RevisionDiff> = Renderers {
     text: |diff, _| {
         let text = if diff.text.is_empty() { "there is no difference".to_owned() } else { escape_lines(&diff.text) };
-        let lines =
-            [text.trim_end().to_owned()].into_iter().chain(diff.notes.iter().map(|it| format!("note: {}", cell(it))));
+        let lines = [text.trim_end().to_owned()]
+            .into_iter()
+            .chain(diff.notes.iter().map(|note| format!("note: {}", cell(note))));
         lines.map(|line| line + "\n").collect()
     },
     names: |diff| diff.from.into_iter().chain([diff.to]).map(cell).collect(),

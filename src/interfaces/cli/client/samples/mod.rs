@@ -153,7 +153,7 @@ const RECORDS: Renderers<RecordList> = Renderers {
             .column("SERVICE", |record| &record.service)
             .column("LEVEL", |record| &record.severity)
             .column("TEXT", |record| truncate(&record.text, TEXT_CHARS_MAX))
-            .wide("FIELDS", |it| joined(it.fields.iter().map(|(name, value)| format!("{name}={value}")), " "));
+            .wide("FIELDS", |record| joined(record.fields.iter().map(|(name, value)| format!("{name}={value}")), " "));
         let rest = list.total - list.items.len();
         table.render("there are no records")
             + &if rest > 0 { format!("{rest} more: raise --limit\n") } else { String::new() }
@@ -255,7 +255,7 @@ fn check_taken(Reply { body: sample, .. }: &Reply<Sample>) -> Result<(), CliErro
         return Ok(());
     } else if sample.state == SampleState::Lost {
         "its node has restarted or does not answer"
-    } else if sample.agents.iter().any(|it| !it.temporary && !it.installed) {
+    } else if sample.agents.iter().any(|agent| !agent.temporary && !agent.installed) {
         "the taps are not installed yet; try again"
     } else {
         "its agents have received none, or cannot reach /v1/taps at Ampora's address for agents"

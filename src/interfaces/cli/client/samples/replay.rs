@@ -60,7 +60,7 @@ impl ReplayArgs {
 
 /// Returns `true` for an existing file, and for a text that can only be meant as one.
 fn is_file(name: &str) -> bool {
-    let has_extension = [".yaml", ".yml", ".json", ".jsonl"].iter().any(|it| name.ends_with(it));
+    let has_extension = [".yaml", ".yml", ".json", ".jsonl"].iter().any(|extension| name.ends_with(extension));
     Path::new(name).is_file() || has_extension || name.contains('/')
 }
 
@@ -111,7 +111,7 @@ pub(in crate::client) fn subject(
     files
         .iter()
         .try_for_each(|file| ampora_collector::yaml::read(&file.body).map(drop))
-        .map_err(|it| invalid(it.to_string()))?;
+        .map_err(|error| invalid(error.to_string()))?;
     Ok(Subject { name, files })
 }
 
@@ -161,8 +161,8 @@ fn requested(args: &ReplayArgs) -> Result<[Option<ReplayConfig>; 2], ClientError
         Ok::<_, ClientError>(ReplayConfig { name: Some(named.name.into()), version: named.version, files: None, part })
     };
     Ok([
-        args.config.as_ref().map(|it| config(it, args.part)).transpose()?,
-        args.against.as_ref().map(|it| config(it, false)).transpose()?,
+        args.config.as_ref().map(|text| config(text, args.part)).transpose()?,
+        args.against.as_ref().map(|text| config(text, false)).transpose()?,
     ])
 }
 
@@ -176,7 +176,8 @@ async fn download(context: &CommandContext, args: &ReplayArgs) -> Result<Prepare
         NewSampleExport { raw: false, configs: [config.unwrap_or_default()].into_iter().chain(against).collect() };
     let export = context.client.call(EXPORT_SAMPLE.at([&args.sample]).body(&request)).await?.body;
     let merged = export.configs.into_iter();
-    let mut subjects = merged.map(|it| subject(it.name, it.files.into_iter().map(|(name, body)| (name, body.into()))));
+    let mut subjects =
+        merged.map(|config| subject(config.name, config.files.into_iter().map(|(name, body)| (name, body.into()))));
     let new = subjects.next().ok_or_else(|| CliError::Failed("the node has sent no files".to_owned()))??;
     Ok((parse_sample(&args.sample, &export.lines)?.1, new, subjects.next().transpose()?))
 }

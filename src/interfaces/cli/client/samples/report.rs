@@ -28,16 +28,19 @@ fn names(replay: &Replay) -> Vec<String> {
 
 fn replay_text(replay: &Replay, options: &RenderOptions) -> String {
     let exporters = Table::new(&replay.exporters, options)
-        .column("EXPORTER", |it| &it.id)
-        .column("SIGNAL", |it| &it.signal)
-        .column("KEPT", |it| it.counts.kept)
-        .column("CHANGED", |it| it.counts.changed)
-        .column("DROPPED", |it| it.counts.dropped)
-        .column("ADDED", |it| it.counts.added)
-        .column("BYTES", |it| size_change(it.counts))
-        .wide("DESTINATION", |it| optional(it.destination.as_ref()));
-    let steps: Vec<_> =
-        replay.pipelines.iter().flat_map(|it| it.steps.iter().map(move |step| (&it.id, step))).collect();
+        .column("EXPORTER", |exporter| &exporter.id)
+        .column("SIGNAL", |exporter| &exporter.signal)
+        .column("KEPT", |exporter| exporter.counts.kept)
+        .column("CHANGED", |exporter| exporter.counts.changed)
+        .column("DROPPED", |exporter| exporter.counts.dropped)
+        .column("ADDED", |exporter| exporter.counts.added)
+        .column("BYTES", |exporter| size_change(exporter.counts))
+        .wide("DESTINATION", |exporter| optional(exporter.destination.as_ref()));
+    let steps: Vec<_> = replay
+        .pipelines
+        .iter()
+        .flat_map(|pipeline| pipeline.steps.iter().map(move |step| (&pipeline.id, step)))
+        .collect();
     let steps = Table::new(&steps, options)
         .column("PIPELINE", |(pipeline, _)| pipeline)
         .column("STEP", |(_, step)| &step.id)
@@ -58,7 +61,8 @@ fn effect(ReplayedStep { fidelity, counts, failures, against, .. }: &ReplayedSte
         [(counts.dropped, "dropped"), (counts.changed, "changed"), (counts.added, "added"), (*failures, "failures")];
     let figures = figures.into_iter().filter(|(count, _)| *count > 0).map(|(count, word)| format!("{count} {word}"));
     let fidelity = (fidelity.as_str() != "replayed").then(|| spaced(fidelity));
-    let novelty = against.as_ref().and_then(|it| it.new.then_some("new").or(it.edited.then_some("edited")));
+    let novelty =
+        against.as_ref().and_then(|compared| compared.new.then_some("new").or(compared.edited.then_some("edited")));
     let words: Vec<_> = novelty.map(str::to_owned).into_iter().chain(fidelity).chain(figures).collect();
     if words.is_empty() { "none".to_owned() } else { words.join(", ") }
 }

@@ -23,7 +23,7 @@ pub struct SavingsArgs {
 
 const LIST: Renderers<SavingList> = Renderers {
     text: |list, options| {
-        let saved = |it: &Saving| 1.0 - it.counts.bytes_after as f64 / it.counts.bytes_before as f64;
+        let saved = |saving: &Saving| 1.0 - saving.counts.bytes_after as f64 / saving.counts.bytes_before as f64;
         let table = Table::new(&list.items, options)
             .column("NAME", |saving| &saving.name)
             .column("SAVES", |saving| share(saved(saving)))
@@ -46,6 +46,7 @@ pub(super) async fn run(context: &CommandContext, SavingsArgs { id, name }: Savi
     let reply = context.client.call(LIST_SAVINGS.at([&id])).await?;
     let Some(name) = name else { return context.show(&reply, LIST) };
     let items = &reply.body.items;
-    let unknown = || ClientError::Usage(format!("choose one of {}", joined(items.iter().map(|it| &it.name), ", ")));
+    let unknown =
+        || ClientError::Usage(format!("choose one of {}", joined(items.iter().map(|saving| &saving.name), ", ")));
     print(&escape_lines(&items.iter().find(|saving| saving.name == name).ok_or_else(unknown)?.part))
 }

@@ -102,8 +102,8 @@ const LIST: Renderers<SecretList> =
     Renderers { text: |list, options| table(&list.items, options), names: |list| names(&list.items) };
 
 const SEVERAL: Renderers<ChangedSecrets> = Renderers {
-    text: |it, options| table(&it.items, options) + &effect_text(Some(&it.effect), it.dry_run),
-    names: |it| names(&it.items),
+    text: |changed, options| table(&changed.items, options) + &effect_text(Some(&changed.effect), changed.dry_run),
+    names: |changed| names(&changed.items),
 };
 
 const ONE: Renderers<Secret> = Renderers { text: secret_text, names: |secret| vec![cell(&secret.name)] };
