@@ -128,9 +128,12 @@ impl CredentialFiles {
 
     /// Returns the credential that an earlier run has stored.
     pub(super) fn current(&self, file: &SupervisorFile<'_>) -> Result<Option<Identity>, EnrollError> {
-        let certificate = files::read_unless_link(&self.path(CERTIFICATE))?
-            .filter(|_| file.uses_certificate(&self.path(CERTIFICATE)));
-        let certificate = certificate.and_then(|text| Identity::of_key(file.configured_uid()?, &text));
+        let certificate = match files::read_unless_link(&self.path(CERTIFICATE))? {
+            Some(text) if file.uses_certificate(&self.path(CERTIFICATE)) => {
+                file.configured_uid().and_then(|uid| Identity::of_key(uid, &text))
+            }
+            _ => None,
+        };
         Ok(certificate.or(files::read_unless_link(&self.path(SECRET))?.and_then(|text| Identity::of_secret(&text))))
     }
 

@@ -173,7 +173,9 @@ pub fn run(args: &EnrollArgs, own: Option<&OwnArgs>, environment: &Environment) 
         return Err(EnrollError::Host("--supervisor names the stock supervisor: add --stock, or leave it out".into()));
     }
     let enrolled = runtime.block_on(enroll(args, own, read_token(args)?, environment))?;
-    if let Some(own) = for_own.filter(|_| args.install) {
+    if args.install
+        && let Some(own) = for_own
+    {
         own.note_obstacles(&enrolled.file.storage());
     }
     report(&enrolled, &start_command(args, for_own.is_some(), &enrolled.file.path))
@@ -287,7 +289,7 @@ fn choose_identity(
     // The supervisor prefers the uid in its storage, but a credential opens only its own.
     let known_uid = current.as_ref().map(|identity| identity.uid).or(file.stored_uid()?).or(file.configured_uid());
     let wants_certificate = args.certificate || current.as_ref().is_some_and(Identity::is_certificate);
-    let current = current.filter(|_| !args.new_identity);
+    let current = if args.new_identity { None } else { current };
     if !wants_certificate && file.text(&["server", "auth"]).is_some() {
         return Err(EnrollError::Host(
             "`server.auth` would replace the secret: remove it, or use --certificate".into(),
@@ -299,7 +301,7 @@ fn choose_identity(
     {
         return Ok(identity);
     }
-    let uid = known_uid.filter(|_| !args.new_identity);
+    let uid = if args.new_identity { None } else { known_uid };
     let uid = uid.unwrap_or_else(|| uuid_v7(SystemClock.wall_time(), entropy::bytes()));
     let has_header = file.headers().contains_key(http::header::AUTHORIZATION);
     if !(has_token || has_header || wants_certificate) {

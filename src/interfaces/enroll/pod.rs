@@ -161,7 +161,7 @@ impl<'a> Pod<'a> {
         self.stop().await;
         let _lock = files::lock_directory_of(&self.path)?;
         let mut file = self.file()?;
-        let fallback = fallback.filter(|_| !file.can_run_alone());
+        let fallback = if file.can_run_alone() { None } else { fallback };
         file.suit_pod(fallback, has_gate.then_some(LINES_GATE));
         file.save()?;
         let mut command = Command::new(&self.program);

@@ -17,7 +17,10 @@ impl Proxy {
         let [http, https] = ["HTTP_PROXY", "HTTPS_PROXY"].map(|name| variable(name).or_else(|| variable("ALL_PROXY")));
         let values = [http, https, variable("NO_PROXY")].map(Option::unwrap_or_default);
         let matcher = Matcher::builder().http(values[0]).https(values[1]).no(values[2]).build();
-        matcher.intercept(&url.as_str().parse().ok()?).filter(|_| !has_loopback_host(url))?;
+        matcher.intercept(&url.as_str().parse().ok()?)?;
+        if has_loopback_host(url) {
+            return None;
+        }
         let variables = ["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"].into_iter().zip(values.map(str::to_owned));
         Some(Self(variables.filter(|(_, value)| !value.is_empty()).collect()))
     }

@@ -75,8 +75,12 @@ pub(super) async fn send(
                 (EnrollError::Unavailable(format!("the cluster answers {status}: {}", excerpt(&body))), retry_after)
             }
             Ok((status, _, body)) => {
-                let issued = serde_json::from_slice(&body).ok().filter(|_| status == StatusCode::OK);
-                return issued.ok_or_else(|| EnrollError::Refused(explain(status, &body)));
+                if status == StatusCode::OK
+                    && let Ok(issued) = serde_json::from_slice(&body)
+                {
+                    return Ok(issued);
+                }
+                return Err(EnrollError::Refused(explain(status, &body)));
             }
         };
         let left = Duration::from_secs(args.retry_for).saturating_sub(SystemClock.elapsed(started));

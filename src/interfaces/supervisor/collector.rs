@@ -167,7 +167,7 @@ impl Endpoint {
                         let Ok(message) = message else { break };
                         let instance_uid = message.instance_uid.clone();
                         let mut reply = ServerToAgent { instance_uid, ..Default::default() };
-                        if message.available_components.as_ref().is_some_and(|available| available.components.is_empty()) {
+                        if message.available_components.as_ref().is_some_and(|list| list.components.is_empty()) {
                             reply.flags = ServerToAgentFlags::ReportAvailableComponents as u64;
                         }
                         let _ = events.send(Event::Message(Box::new(message))).await;

@@ -54,8 +54,10 @@ impl Storage {
             record: Record::default(),
             _lock: lock,
         };
-        let own = storage.read(RECORD).filter(|_| text.starts_with(MARK.as_bytes()));
-        let record = own.unwrap_or_else(|| storage.import(&state["last_remote_config_status"]));
+        let record = match storage.read(RECORD) {
+            Some(own) if text.starts_with(MARK.as_bytes()) => own,
+            _ => storage.import(&state["last_remote_config_status"]),
+        };
         match storage.save(record) {
             // A full disk must not keep the collector from starting.
             Err(error) if uid.is_some() => tracing::error!("cannot write to the storage directory: {error}"),
@@ -114,11 +116,13 @@ impl Storage {
         }
         let applied = RemoteConfigStatus { status: RemoteConfigStatuses::Applied.into(), ..Default::default() };
         let status = if working.is_some() { Some(&applied) } else { status.as_ref() };
-        let status = status.filter(|_| !pair.config_hash.is_empty()).map(|status| {
-            let hash = hex::encode(&pair.config_hash);
-            json!({"status": status.status, "last_remote_config_hash": hash, "error_message": status.error_message})
-        });
-        let status = json!(status);
+        let status = match status {
+            Some(status) if !pair.config_hash.is_empty() => {
+                let hash = hex::encode(&pair.config_hash);
+                json!({"status": status.status, "last_remote_config_hash": hash, "error_message": status.error_message})
+            }
+            _ => serde_json::Value::Null,
+        };
         self.write(STATE, format!("{MARK}instance_id: {}\nlast_remote_config_status: {status}\n", self.uid).as_bytes())
     }
 

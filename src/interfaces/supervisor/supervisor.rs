@@ -30,7 +30,7 @@ use crate::collector::{self, Endpoint, Event, Launch};
 use crate::composition::Surroundings;
 use crate::description;
 use crate::link::{Link, new_uid};
-use crate::machine::{Effect, Failure, Input, Machine, Pair, Rules, choice_of};
+use crate::machine::{Effect, Failure, Input, Machine, Pair, Record, Rules, choice_of};
 use crate::packages::{Packages, Trust};
 use crate::settings::Settings;
 use crate::storage::{DESCRIPTION, OWN_TELEMETRY, Storage, disk_failure};
@@ -142,13 +142,14 @@ impl Supervisor {
             patience_ms: ms(PATIENCE.max(settings.bootstrap_timeout).max(settings.config_apply_timeout)),
             takes_packages: settings.has(agent::ACCEPTS_PACKAGES),
         };
-        let record = Some(storage.record()).filter(|_| settings.has(agent::ACCEPTS_REMOTE_CONFIG));
+        let record =
+            if settings.has(agent::ACCEPTS_REMOTE_CONFIG) { storage.record().clone() } else { Record::default() };
         let uid = storage.uid;
         let capabilities = settings.capabilities;
         tracing::info!(%uid, version = env!("CARGO_PKG_VERSION"), "starting");
         let state = AgentToServer { instance_uid: uid.as_bytes().to_vec().into(), capabilities, ..Default::default() };
         Ok(Self {
-            machine: Machine::new(rules, record.cloned().unwrap_or_default()),
+            machine: Machine::new(rules, record),
             packages: Packages::open(Arc::clone(&settings), trust),
             surroundings: Surroundings {
                 uid,
@@ -220,7 +221,9 @@ impl Supervisor {
         let choice = self.check.take().and_then(|check| check.choice);
         if let Err(failure) = &result {
             tracing::warn!("cannot start a collector: {}", failure.message());
-            if let Some(choice) = choice.filter(|_| failure.0 == Fault::Checksum) {
+            if failure.0 == Fault::Checksum
+                && let Some(choice) = choice
+            {
                 self.packages.discard(&choice, failure);
                 self.packages_changed();
             }
@@ -319,11 +322,15 @@ impl Supervisor {
             self.surroundings.telemetry = telemetry;
             restarts = true;
         }
-        if let Some(offer) = message.packages_available.filter(|_| self.settings.has(agent::ACCEPTS_PACKAGES)) {
+        if self.settings.has(agent::ACCEPTS_PACKAGES)
+            && let Some(offer) = message.packages_available
+        {
             self.packages.take_offer(*offer);
             self.packages_changed();
         }
-        if let Some(mut pair) = message.remote_config.filter(|_| self.settings.has(agent::ACCEPTS_REMOTE_CONFIG)) {
+        if self.settings.has(agent::ACCEPTS_REMOTE_CONFIG)
+            && let Some(mut pair) = message.remote_config
+        {
             tracing::info!(hash = hex::encode(&pair.config_hash), "received a configuration");
             pair.config.get_or_insert_default();
             self.handle(Input::Offer(pair));

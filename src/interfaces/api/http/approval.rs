@@ -131,7 +131,10 @@ pub(crate) async fn reviewed_body(
 ) -> Result<rest::ChangeRequest, Problem> {
     let mut body = request_body(api, request, caller)?;
     let may_review = body.state == ChangeRequestState::Open && caller.role >= Role::Operator;
-    let Some(change) = request.change.as_ref().filter(|_| may_review) else { return Ok(body) };
+    if !may_review {
+        return Ok(body);
+    }
+    let Some(change) = &request.change else { return Ok(body) };
     match review(api, request, change, &body.effect).await {
         Ok(Description { consequences, groups, effect, .. }) => {
             if let Some(denial) = effect.policies.iter().find(|violation| violation.denies) {
@@ -149,7 +152,10 @@ pub(crate) async fn reviewed_body(
 /// Refuses a request that a policy denies now. Policies, and the agents that would move, may have changed since it was made.
 pub(crate) async fn check_policies(api: &Api, request: &ChangeRequest) -> Result<(), Problem> {
     let has_policies = api.backend.view().fleet.policies(None).next().is_some();
-    let Some(change) = request.change.as_ref().filter(|_| has_policies) else { return Ok(()) };
+    if !has_policies {
+        return Ok(());
+    }
+    let Some(change) = &request.change else { return Ok(()) };
     let mut violations = match review(api, request, change, &Effect::default()).await {
         // The decision finds the request outdated.
         Err(ChangeError::Rejected(_)) => Vec::new(),

@@ -51,10 +51,12 @@ fn single_header<'a>(headers: &'a HeaderMap, name: &http::HeaderName) -> Result<
     let Some(value) = values.next() else {
         return Ok(None);
     };
-    let value = value.to_str().ok().filter(|_| values.next().is_none());
-    value
-        .map(|value| Some(value.trim()))
-        .ok_or_else(|| invalid_header(&format!("/headers/{name}"), "the header must occur once and be printable ASCII"))
+    if let Ok(value) = value.to_str()
+        && values.next().is_none()
+    {
+        return Ok(Some(value.trim()));
+    }
+    Err(invalid_header(&format!("/headers/{name}"), "the header must occur once and be printable ASCII"))
 }
 
 /// Returns the entity tag of a revision.

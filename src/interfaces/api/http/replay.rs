@@ -108,9 +108,10 @@ impl Api {
         (new, old): (&Stack, Option<&Stack>),
         focus: Option<ReplayFocus>,
     ) -> Result<Replay, Problem> {
-        let (subject, against) = (subject(new).await?, OptionFuture::from(old.map(subject)).await.transpose()?);
+        let replayed = subject(new).await?;
+        let against = OptionFuture::from(old.map(subject)).await.transpose()?;
         let (_turn, collector, input) = self.begin_replay(sample, new).await?;
-        let comparison = collector.compare(&input, &subject, against.as_ref()).await?;
+        let comparison = collector.compare(&input, &replayed, against.as_ref()).await?;
         let replay = run(move || comparison.report(focus.as_ref())).await?;
         let mut replay =
             replay.map_err(|error| Problem::at(Code::ValidationFailed, "/focus/component", error.to_string()))?;
@@ -171,8 +172,10 @@ pub(crate) async fn replay_change(
     let chosen: Vec<_> = best.into_values().take(CHANGE_REPLAYS_MAX).collect();
     let mut replays =
         join_all(Vec::from_iter(chosen.iter().map(|sample| replay_group(api, write, before, planned, sample)))).await;
-    for (replay, sample) in replays.iter_mut().zip(&chosen).filter(|_| chosen.len() > 1) {
-        replay.summary = format!("for {}, {}", sample.signal, replay.summary);
+    if chosen.len() > 1 {
+        for (replay, sample) in replays.iter_mut().zip(&chosen) {
+            replay.summary = format!("for {}, {}", sample.signal, replay.summary);
+        }
     }
     replays.sort_by_key(|replay| !replay.warns);
     replays
@@ -209,8 +212,8 @@ async fn replay_group(
     };
     match tokio::time::timeout(CHANGE_TIMEOUT, replaying).await {
         Ok(Ok(Replay { summary, findings, exporters, expected_drop, .. })) => {
-            let expected_drop =
-                expected_drop.filter(|_| exporters.iter().any(|exporter| exporter.counts.before() >= ENOUGH_RECORDS));
+            let has_enough_records = exporters.iter().any(|exporter| exporter.counts.before() >= ENOUGH_RECORDS);
+            let expected_drop = if has_enough_records { expected_drop } else { None };
             // The findings speak of single processors, but a changed pipeline or route drops records too.
             let drops_too_much = exporters.iter().any(|exporter| {
                 exporter.errors_dropped > 0 || exporter.counts.before() > 0 && exporter.counts.after() == 0

@@ -126,7 +126,10 @@ fn refuse_twin(fleet: &Fleet, rule: &EnrollmentRule) -> Result<(), Problem> {
         (Attestation::Certificate { .. }, _) | (_, Attestation::Certificate { .. }) => false,
     };
     let is_stored = fleet.enrollment_rule(&rule.name).filter(is_twin).is_some();
-    let Some(twin) = fleet.enrollment_rules(None).find(is_twin).filter(|_| !is_stored) else { return Ok(()) };
+    if is_stored {
+        return Ok(());
+    }
+    let Some(twin) = fleet.enrollment_rules(None).find(is_twin) else { return Ok(()) };
     let advice = "another cluster needs its own --issuer, or its --keys if both issuers have the same URL";
     Err(invalid("/jwt", format_args!("the rule {} accepts the same JWTs: {advice}", twin.name)))
 }

@@ -26,7 +26,10 @@ const RECORDS_PER_YIELD: usize = 64;
 /// agent with a pattern or a version. Returns 422 if a viewer's selector is invalid.
 pub(crate) async fn authorize(fleet: &Fleet, selector: Option<&str>, role: Role, pointer: &str) -> Result<(), Problem> {
     authorize_selector(selector, role)?;
-    let Some(text) = selector.filter(|_| role == Role::Viewer) else {
+    if role != Role::Viewer {
+        return Ok(());
+    }
+    let Some(text) = selector else {
         return Ok(());
     };
     let selector = parse_selector(text, pointer)?;

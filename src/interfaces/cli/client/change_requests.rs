@@ -198,7 +198,7 @@ fn details_text(request: &ChangeRequest, options: &RenderOptions) -> String {
         list(request.effect.notes.iter().map(cell).collect()).map(|text| ("notes", text)),
         (!request.rollouts.is_empty()).then(|| ("rollouts", joined(&request.rollouts, ", "))),
         is_open.then(|| ("expires", cell(&request.expires_at))),
-        request.cannot_approve.as_ref().filter(|_| is_open).map(|reason| ("hint", cell(reason))),
+        if is_open { request.cannot_approve.as_ref().map(|reason| ("hint", cell(reason))) } else { None },
     ];
     let card = card(&lines.into_iter().flatten().collect::<Vec<_>>());
     let diffs = effect::diffs_text(&request.effect);

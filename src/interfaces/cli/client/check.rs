@@ -98,7 +98,9 @@ pub(super) fn run(
     if let Some(path) = args.with.take() {
         return trials::run(path, args, connection, process);
     }
-    if let Some(directory) = args.policies.as_ref().filter(|_| args.files.is_empty()) {
+    if args.files.is_empty()
+        && let Some(directory) = &args.policies
+    {
         return report_judgment(offline::judge_groups(directory)?, output_settings(&connection, process));
     }
     let sources = (!args.parts.is_empty()).then(|| Source::local(&args.files, &args.parts)).transpose()?;
@@ -115,7 +117,9 @@ pub(super) fn run(
             report?
         }
     };
-    if let Some(directory) = args.policies.as_ref().filter(|_| !files.is_empty()) {
+    if !files.is_empty()
+        && let Some(directory) = &args.policies
+    {
         let files = to_files(&files)?;
         let Judgment { violations, not_checked, .. } = offline::judge_files(directory, &files)?;
         report.body.findings.extend(violations.iter().map(|violation| ampora_policy::finding(violation, &files, true)));

@@ -191,7 +191,7 @@ fn feature_level_text(cluster: &Cluster) -> String {
 
 /// Returns the leader, unless it has lost its quorum.
 fn leader(cluster: &Cluster) -> Option<u64> {
-    cluster.leader_id.filter(|_| cluster.quorum)
+    if cluster.quorum { cluster.leader_id } else { None }
 }
 
 /// Formats the leader, or the reason why there is none.

@@ -61,8 +61,10 @@ pub(super) fn find(connection: ConnectionArgs, process: &ProcessContext) -> Resu
     let tls_options = [("--ca-file", &connection.client.ca_file), ("--client-cert", &connection.client.client_cert)];
     let tls_options = tls_options.map(|(name, file)| file.is_some().then_some(name));
     let settings = find_settings(connection, process)?;
-    for option in tls_options.into_iter().flatten().filter(|_| settings.url.scheme() == "http") {
-        warn_of_no_effect(option, "the address has no TLS");
+    if settings.url.scheme() == "http" {
+        for option in tls_options.into_iter().flatten() {
+            warn_of_no_effect(option, "the address has no TLS");
+        }
     }
     Ok(settings)
 }

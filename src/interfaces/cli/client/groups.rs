@@ -224,8 +224,11 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     }
     lines.push(("changed", format!("{} by {}", age(&group.changed_at, options.now), cell(&group.changed_by))));
     lines.extend(variables::lines(group));
-    let failed_in = group.latest_rollout.as_ref().filter(|_| group.failed > 0);
-    lines.extend(failed_in.map(|id| ("hint", failed_agents_hint(id))));
+    if group.failed > 0
+        && let Some(id) = &group.latest_rollout
+    {
+        lines.push(("hint", failed_agents_hint(id)));
+    }
     lines.extend(recovery_hint(group).map(|text| ("hint", text)));
     card(&lines) + &warnings_text(group.warnings.iter().flatten())
 }
@@ -331,7 +334,7 @@ fn dry_run_text(group: &Group) -> String {
 /// Formats the lines that end the report of a change: the reasons why it reaches no agent, and the warnings.
 fn closing_lines(group: &Group) -> String {
     let hint = group.taken_by.as_ref().map(|taken_by| empty::hint(&group.name, group.matched, taken_by));
-    let blocked = group.next.as_ref().filter(|_| is_quarantined(group)).zip(recovery_hint(group));
+    let blocked = if is_quarantined(group) { group.next.as_ref().zip(recovery_hint(group)) } else { None };
     let blocked = blocked
         .map(|(next, hint)| format!("warning: {} is blocked and reaches no agent: {hint}\n", cell(next.short_name())));
     hint.unwrap_or_default() + &blocked.unwrap_or_default() + &warnings_text(group.warnings.iter().flatten())

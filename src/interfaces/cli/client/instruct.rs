@@ -254,7 +254,10 @@ async fn wait_until_done(
         wait = (wait * 2).min(POLL_INTERVAL_MAX);
         let call = SHOW_DISPATCH.at([id]).query(&PageQuery { limit: Some("1".to_owned()), r#continue: None });
         match context.client.call(call).await {
-            Ok(response) => (latest, failures) = (response.body.summary, 0),
+            Ok(response) => {
+                latest = response.body.summary;
+                failures = 0;
+            }
             Err(error) if error.is_transient() && failures < FAILURES_MAX => failures += 1,
             Err(error) => return Err(error),
         }
@@ -282,7 +285,8 @@ fn ensure_succeeded(dispatch: &DispatchSummary, deliveries: &[Delivery]) -> Resu
     if let Some(reason) = dispatch::stop_reason(dispatch, deliveries) {
         return Err(ClientError::Undelivered(format!("{title} was stopped: {reason}")));
     }
-    if let Some(skipped) = dispatch.skipped.as_deref().and_then(dispatch::skipped_text).filter(|_| counts.total() == 0)
+    if counts.total() == 0
+        && let Some(skipped) = dispatch.skipped.as_deref().and_then(dispatch::skipped_text)
     {
         return Err(ClientError::Undelivered(format!("{title} reached no agent: {skipped}")));
     }

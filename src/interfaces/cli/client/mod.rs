@@ -219,7 +219,7 @@ pub(super) fn run(
     {
         return directory::every::run(args, seconds, &connection, process);
     }
-    let region = connection.client.region.take_if(|_| command.accepts_region());
+    let region = if command.accepts_region() { connection.client.region.take() } else { None };
     with_node(connection, process, async |context| {
         if let Some(region) = region {
             context.enter_region(region);

@@ -139,14 +139,16 @@ impl fmt::Display for Refusal {
             .iter()
             .skip(1)
             .try_for_each(|violation| write!(f, "\n{}", escape(&violation.to_string())))?;
-        for error in self.problem.errors.iter().filter(|_| self.problem.policies.is_empty()) {
-            let location = location(error);
-            if location.is_empty() && error.detail == self.problem.detail {
-                continue;
-            }
-            write!(f, "\n  at {location}")?;
-            if error.detail != self.problem.detail && !error.detail.is_empty() {
-                write!(f, ": {}", escape(&error.detail))?;
+        if self.problem.policies.is_empty() {
+            for error in &self.problem.errors {
+                let location = location(error);
+                if location.is_empty() && error.detail == self.problem.detail {
+                    continue;
+                }
+                write!(f, "\n  at {location}")?;
+                if error.detail != self.problem.detail && !error.detail.is_empty() {
+                    write!(f, ": {}", escape(&error.detail))?;
+                }
             }
         }
         write!(f, "\ncode: {} (HTTP {}", escape(&self.problem.code), self.problem.status)?;

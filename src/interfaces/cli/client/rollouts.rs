@@ -227,7 +227,8 @@ async fn list(context: &CommandContext, args: ListArgs) -> Result<(), CliError> 
     }
     let is_local_table = context.output.is_human_readable() && client.region.is_none();
     // This is no error, because the rollouts of a deleted group can still be listed.
-    if let Some(group) = args.group.as_ref().filter(|_| is_local_table)
+    if is_local_table
+        && let Some(group) = &args.group
         && let Err(ClientError::Refused(refusal)) = client.call(SHOW_GROUP.at([group])).await
     {
         print_note(&format!("warning: {}", cell(&refusal.problem.detail)));

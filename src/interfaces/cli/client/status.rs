@@ -124,11 +124,13 @@ fn problem_lines(status: &Status) -> Vec<(&'static str, String)> {
     let incidents = || status.incidents.iter();
     let mut lines: Vec<_> = incidents().map(|incident| ("incident", cell(&incident.text))).collect();
     // A node that does not answer is no incident at first, and cannot become one without a quorum.
-    let nodes = status.cluster.iter().filter(|_| incidents().all(|incident| incident.kind != IncidentKind::NodeDown));
-    let unreachable = nodes.flat_map(|cluster| &cluster.nodes).filter(|node| !node.live).take(UNREACHABLE_LISTED_MAX);
-    lines.extend(
-        unreachable.map(|node| ("attention", format!("node {} ({}) does not answer", node.id, cell(&node.name)))),
-    );
+    if let Some(cluster) = &status.cluster
+        && incidents().all(|incident| incident.kind != IncidentKind::NodeDown)
+    {
+        for node in cluster.nodes.iter().filter(|node| !node.live).take(UNREACHABLE_LISTED_MAX) {
+            lines.push(("attention", format!("node {} ({}) does not answer", node.id, cell(&node.name))));
+        }
+    }
     let others = status
         .data_loss
         .iter()

@@ -57,8 +57,9 @@ fn resolve_time(text: &str, now: WallTime) -> Option<String> {
         return Some(text.to_owned());
     }
     // A bare number is ambiguous: it could be seconds or a year.
-    let age_seconds = parse_duration(text).filter(|_| text.parse::<u64>().is_err());
-    if let Some(seconds) = age_seconds {
+    if let Some(seconds) = parse_duration(text)
+        && text.parse::<u64>().is_err()
+    {
         return Some(rfc3339(now - seconds.saturating_mul(1000)));
     }
     if text.len() <= "03:12:00".len() && text.contains(':') {

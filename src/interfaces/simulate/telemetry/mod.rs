@@ -84,7 +84,9 @@ impl Agent for ReportingAgent {
             .map(|offer| (Target::of(offer.own_metrics), Target::of(offer.own_logs)));
         self.launch.send_if_modified(|launch| {
             let mut restarts = reaction.restarted;
-            if let Some(config) = config.filter(|_| reaction.reconfigured) {
+            if reaction.reconfigured
+                && let Some(config) = config
+            {
                 launch.pipelines = self.cache.pipelines(&config);
                 if plan.profile == Profile::Tappable {
                     launch.added = AddedExporter::all_in(&config);

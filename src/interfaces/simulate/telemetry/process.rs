@@ -42,19 +42,22 @@ impl<'a> Process<'a> {
     pub(super) fn failure_log(&self, now: WallTime) -> Option<Vec<u8>> {
         let lines = self.launch.pipelines.exporters.iter().filter_map(|((signal, id), exporter)| {
             let host = exporter.server.as_ref().map_or("", |(host, _)| host);
-            let (severity, text, error) =
-                match exporter.fault.filter(|_| self.settings.items_per_second[*signal] > 0)? {
-                    Fault::UnknownHost => (
-                        SeverityNumber::Info,
-                        "Exporting failed. Will retry the request after interval.",
-                        format!("dial tcp: lookup {host}: no such host"),
-                    ),
-                    Fault::Rejected => (
-                        SeverityNumber::Error,
-                        "Exporting failed. Dropping data.",
-                        "not retryable error: the backend responded with HTTP Status Code 401".to_owned(),
-                    ),
-                };
+            let fault = exporter.fault?;
+            if self.settings.items_per_second[*signal] == 0 {
+                return None;
+            }
+            let (severity, text, error) = match fault {
+                Fault::UnknownHost => (
+                    SeverityNumber::Info,
+                    "Exporting failed. Will retry the request after interval.",
+                    format!("dial tcp: lookup {host}: no such host"),
+                ),
+                Fault::Rejected => (
+                    SeverityNumber::Error,
+                    "Exporting failed. Dropping data.",
+                    "not retryable error: the backend responded with HTTP Status Code 401".to_owned(),
+                ),
+            };
             let attributes = [("otelcol.component.id", &**id), ("otelcol.signal", SIGNALS[*signal]), ("error", &error)];
             Some(line(now, severity, text, attributes.map(|(key, value)| key_value(key, value)).into()))
         });

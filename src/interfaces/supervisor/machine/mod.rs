@@ -186,9 +186,11 @@ impl Machine {
 
     /// Returns the time of the next [`Input::Tick`].
     pub(crate) fn deadline(&self) -> Option<BootTime> {
-        let judged = self.run.as_ref().filter(|_| self.record.trial.is_some() || self.record.failure.is_some());
+        let awaits_verdict = self.record.trial.is_some() || self.record.failure.is_some();
+        let judged = if awaits_verdict { self.run.as_ref() } else { None };
         let verdict = judged.and_then(|run| run.well_since.map(|since| since + self.rules.apply_ms).or(run.due_at));
-        verdict.into_iter().chain(self.start_at.filter(|_| matches!(self.step, Step::Idle))).min()
+        let start_at = if matches!(self.step, Step::Idle) { self.start_at } else { None };
+        verdict.into_iter().chain(start_at).min()
     }
 
     /// Returns the packages that must not be deleted.
@@ -303,9 +305,9 @@ impl Machine {
                 }
             }
             None if run.due_at.take_if(|at| *at <= now).is_some() => {
-                let detail = match newly_ill.filter(|_| run.has_started) {
-                    Some(name) => format!("the collector's {name} has stayed unhealthy"),
-                    None => format!("the collector has not started within {} s", self.rules.patience_ms / 1000),
+                let detail = match newly_ill {
+                    Some(name) if run.has_started => format!("the collector's {name} has stayed unhealthy"),
+                    _ => format!("the collector has not started within {} s", self.rules.patience_ms / 1000),
                 };
                 self.fail(now, &Failure(Fault::Exited, detail));
             }
@@ -319,7 +321,7 @@ impl Machine {
             self.answer(&pair, Applied, String::new());
         }
         let own = self.record.working.clone().filter(|working| !has_package(working)).or(self.record.own.take());
-        self.record.own = own.filter(|_| has_package(&pair));
+        self.record.own = if has_package(&pair) { own } else { None };
         if self.record.has_way_back_from(&pair) {
             self.record.previous = self.record.working.take();
         }

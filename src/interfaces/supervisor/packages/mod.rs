@@ -61,7 +61,7 @@ impl Packages {
             let signature = trust.verify(&choice, text.as_bytes());
             let signature =
                 signature.inspect_err(|failure| tracing::warn!("not using {}: {}", choice.package, failure.1));
-            signature.ok().filter(|_| folder == folder_of(&directory, &choice))
+            if folder == folder_of(&directory, &choice) { signature.ok() } else { None }
         };
         let stored = entries(&directory).filter_map(verified).collect();
         Self { settings, trust, directory, stored, offer: None, failures: BTreeMap::new(), active: None }

@@ -110,7 +110,10 @@ impl Ticket {
             return;
         }
         let catching_up = async {
-            for _ in (0..CATCH_UP_SLEEPS_MAX).take_while(|_| is_behind()) {
+            for _ in 0..CATCH_UP_SLEEPS_MAX {
+                if !is_behind() {
+                    break;
+                }
                 tokio::time::sleep(CATCH_UP_SLEEP).await;
             }
         };

@@ -38,7 +38,7 @@ pub(super) fn health_hint(uid: InstanceUid, error: &str) -> String {
 /// Returns a hint for a configuration that failed on an agent: the cause, the agent's way back, and the remedy.
 fn failure_hint(record: &AgentRecord, desired: &Desired, error: &str) -> String {
     let uid = record.uid;
-    let attempt = record.attempt().filter(|_| desired.has_failed());
+    let attempt = if desired.has_failed() { record.attempt() } else { None };
     let cause = match attempt.and_then(|attempt| attempt.failure.as_ref()) {
         Some(failure) if failure.gate == Gate::Unhealthy => {
             "the agent was unhealthy for too long or too often with this configuration".to_owned()

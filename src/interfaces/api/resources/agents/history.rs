@@ -70,7 +70,7 @@ pub(super) fn parse_body(item: &Item) -> Value {
 
 pub(crate) fn history_item(item: Item, offers: &Offers) -> HistoryItem {
     let body = parse_body(&item);
-    let hash = body["hash"].as_str().filter(|_| item.kind == EventKind::ConfigStatus);
+    let hash = if item.kind == EventKind::ConfigStatus { body["hash"].as_str() } else { None };
     let version = hash.and_then(|hash| offers.version(hash, item.position.at));
     HistoryItem {
         at: rfc3339(item.position.at),

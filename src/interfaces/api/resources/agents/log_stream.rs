@@ -37,7 +37,7 @@ async fn stream(
     let record = find_agent(&view, &uid)?;
     let opens = seconds > 0;
     let dry_run = query.dry_run.unwrap_or(false);
-    if let Some(obstacle) = obstacle(&record).filter(|_| opens) {
+    if opens && let Some(obstacle) = obstacle(&record) {
         return Err(Problem::new(Code::LacksCapability, obstacle));
     }
     let restarts = view.fleet.log_stream(record.uid, now.fleet_time).is_some() != opens;

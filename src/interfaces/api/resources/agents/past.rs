@@ -27,7 +27,7 @@ fn past_agent(snapshot: AgentSnapshot) -> PastAgent {
     for item in snapshot.items {
         by_kind.insert(item.kind, item);
     }
-    let connect_event = by_kind.remove(&EventKind::Connected).filter(|_| is_connected);
+    let connect_event = if is_connected { by_kind.remove(&EventKind::Connected) } else { None };
     let owner_node = connect_event.as_ref().map(|connect_event| connect_event.node.0);
     let mut take_body = |kind| by_kind.remove(&kind).as_ref().map(parse_body);
     let mut description = take_body(EventKind::Description).unwrap_or_default();

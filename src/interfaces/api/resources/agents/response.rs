@@ -158,7 +158,8 @@ impl<'a> AgentPresenter<'a> {
         let desired = self.view.fleet.desired(record);
         let version = desired.version.as_ref();
         let why = config_condition(record, &desired, state);
-        let render_error = failure::render_error(record, &desired).filter(|_| why == ConfigCondition::CannotRender);
+        let render_error =
+            if why == ConfigCondition::CannotRender { failure::render_error(record, &desired) } else { None };
         let error = render_error
             .map_or_else(|| ampora_redact::shared(config_error(record, version, desired.has_failed())), Arc::from);
         let is_error_current = why == ConfigCondition::CannotRender

@@ -142,7 +142,10 @@ impl Declared {
         let name = state.source.as_deref().map(|name| validate_name(name, "/source")).transpose()?;
         let body = (!state.secrets.is_empty()).then(|| PutSecrets { secrets: state.secrets.clone() });
         let mut secrets = body.map(|body| SecretRequest::several(body, query.clone())).transpose()?;
-        secrets.iter_mut().for_each(|secrets| (secrets.source, secrets.refuses_revoked) = (name.clone(), true));
+        if let Some(secrets) = &mut secrets {
+            secrets.source = name.clone();
+            secrets.refuses_revoked = true;
+        }
         let commit = query.commit.as_deref().map(str::trim).filter(|commit| !commit.is_empty()).map(Arc::from);
         let is_rebuild = fleet.scope().is_none() && fleet.groups(None).next().is_none();
         Ok(Self { source: name.map(|name| NamedSource { name, commit }), state, query, secrets, role, is_rebuild })

@@ -59,16 +59,21 @@ impl Steps<'_> {
             Vec::from_iter(state.enrollment_rules.keys()),
             Vec::from_iter(state.notifications.keys()),
         ];
-        let listed = KINDS
+        let listed: Vec<_> = KINDS
             .into_iter()
             .zip(names)
-            .flat_map(|(kind, names)| names.into_iter().map(move |name| kind.named(&**name)));
-        let (listed, source): (Vec<_>, _) = (listed.collect(), self.declared.source.as_ref());
+            .flat_map(|(kind, names)| names.into_iter().map(move |name| kind.named(&**name)))
+            .collect();
+        let source = self.declared.source.as_ref();
         let is_listed = |object: &Object| !KINDS.contains(&object.kind) || listed.contains(object);
-        for object in source.filter(|_| state.prune).into_iter().flat_map(|source| source.unlisted(&fleet, is_listed)) {
-            // A team can go only after all that it owns.
-            if (object.kind == ObjectKind::Team) == (phase == Phase::After) {
-                self.delete(object)?;
+        if state.prune
+            && let Some(source) = source
+        {
+            for object in source.unlisted(&fleet, is_listed) {
+                // A team can go only after all that it owns.
+                if (object.kind == ObjectKind::Team) == (phase == Phase::After) {
+                    self.delete(object)?;
+                }
             }
         }
         for object in listed.iter().filter(|object| self.declared.phase_of(object.kind) == phase) {
@@ -106,14 +111,21 @@ impl Steps<'_> {
         let key = &*object.name;
         let name = validate_name(key, "")?;
         let exists = fleet.declared_digest(None, object).is_some();
-        let proposal = if let Some(team) = state.teams.get(key).filter(|_| object.kind == ObjectKind::Team) {
+        let proposal = if object.kind == ObjectKind::Team
+            && let Some(team) = state.teams.get(key)
+        {
             Some(PutTeam { name, description: Some(team.description.clone().unwrap_or_default()) }.into())
-        } else if let Some(policy) = state.policies.get(key).filter(|_| object.kind == ObjectKind::Policy) {
+        } else if object.kind == ObjectKind::Policy
+            && let Some(policy) = state.policies.get(key)
+        {
             Some(PutPolicy { policy: policies::validate(name, policy.clone()).await? }.into())
-        } else if let Some(binding) = state.role_bindings.get(key).filter(|_| object.kind == ObjectKind::RoleBinding) {
+        } else if object.kind == ObjectKind::RoleBinding
+            && let Some(binding) = state.role_bindings.get(key)
+        {
             let binding = role_bindings::validate(name, binding.clone(), api.settings.relying_party.as_ref())?;
             Some(PutRoleBinding { binding }.into())
-        } else if let Some(rule) = state.enrollment_rules.get(key).filter(|_| object.kind == ObjectKind::EnrollmentRule)
+        } else if object.kind == ObjectKind::EnrollmentRule
+            && let Some(rule) = state.enrollment_rules.get(key)
         {
             Some(PutEnrollmentRule { rule: enrollment_rules::validate(fleet, name, rule.clone())? }.into())
         } else {

@@ -61,9 +61,12 @@ impl Run<'_> {
             view = context.apply_to_copy(&view, &deletion.into())?.0;
         }
         let (view, after) = self.plan_objects(&context, view, Phase::After, &mut others).await?;
-        let saved = objects::saved_policies(&others.changes);
-        let saved = saved.into_iter().filter_map(|name| view.fleet.policy(name)).cloned();
-        let saved = saved.filter(|_| !context.hides_secrets).collect();
+        let saved = if context.hides_secrets {
+            Vec::new()
+        } else {
+            let names = objects::saved_policies(&others.changes);
+            names.into_iter().filter_map(|name| view.fleet.policy(name)).cloned().collect()
+        };
         let violations =
             present_violations(self.api, &planned.new_files, &view.fleet, saved, view.fleet.groups(None).collect())
                 .await?;
@@ -71,7 +74,10 @@ impl Run<'_> {
         let mut result = join(others, ApplyResult { effect: planned.effect, ..result });
         if !context.hides_secrets {
             let has_marks = !(before.is_empty() && after.is_empty() && planned.change.edits.is_empty());
-            if let Some(source) = self.declared.source.as_ref().filter(|_| has_marks && result.changes.is_empty()) {
+            if has_marks
+                && result.changes.is_empty()
+                && let Some(source) = &self.declared.source
+            {
                 let exists = start.fleet.source(start.fleet.scope(), &source.name).is_some();
                 let details = vec!["only the list of the objects that it owns changes".to_owned()];
                 result
@@ -81,7 +87,9 @@ impl Run<'_> {
             self.note_requests(&start.fleet, |request| wanted.contains(&request.account.fingerprint), &mut result);
         }
         self.note_groups(&view.fleet, &mut result);
-        result.rollouts.retain(|_| result.changes.is_empty());
+        if !result.changes.is_empty() {
+            result.rollouts.clear();
+        }
         Ok(result)
     }
 
@@ -112,7 +120,9 @@ impl Run<'_> {
                 return Err(Problem::new(Code::Forbidden, detail).into());
             }
             self.write_objects(Phase::Before, &mut others).await?;
-            if let Some(secrets) = self.declared.secrets.as_ref().filter(|_| rehearsed.secrets_effect.is_some()) {
+            if rehearsed.secrets_effect.is_some()
+                && let Some(secrets) = &self.declared.secrets
+            {
                 match run_change(self.api, &self.step("secrets"), secrets, false).await {
                     Ok(Ran::Made(made)) => others.secrets_effect = Some(made.effect),
                     Ok(Ran::Tried(..)) => {}
@@ -249,9 +259,8 @@ impl Run<'_> {
         for (name, group) in groups {
             let under_way =
                 fleet.open_rollout(name).filter(|open| open.is_active() && !open.is_revert).map(|open| open.id);
-            result
-                .rollouts
-                .extend(under_way.or(group.rollout.filter(|_| started.contains(name))).map(|id| id.to_string()));
+            let started_rollout = if started.contains(name) { group.rollout } else { None };
+            result.rollouts.extend(under_way.or(started_rollout).map(|id| id.to_string()));
             let is_listed = |name: &Arc<str>| secrets.iter().any(|(_, listed)| *listed == name);
             let is_skipped = result.skipped.iter().any(|skipped| skipped.group == *name);
             if let Some(secret) = outdated_secrets(fleet, group).find(|secret| !is_skipped && is_listed(&secret.name)) {

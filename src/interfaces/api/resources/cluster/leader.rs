@@ -52,7 +52,7 @@ async fn transfer(State(api): State<Api>, write: WriteRequest) -> Result<Json<Le
     if must_transfer {
         api.backend.change_membership(MemberStep::TransferLeadership(target)).await?;
     }
-    let leader = target.filter(|_| must_transfer).or(api.backend.status().leader);
+    let leader = if must_transfer && target.is_some() { target } else { api.backend.status().leader };
     Ok(Json(Leader { leader_id: leader.map(|leader| leader.0) }))
 }
 

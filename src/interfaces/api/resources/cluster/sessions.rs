@@ -58,10 +58,10 @@ async fn list(
         }
         tokio::task::yield_now().await;
     }
-    let last_listed = last_listed.filter(|_| has_more);
+    let continue_after = if has_more { last_listed } else { None };
     Ok(Json(AgentSessionList {
         applied_index: view.applied_index,
-        r#continue: last_listed.map(|uid| page.token(uid.as_bytes())),
+        r#continue: continue_after.map(|uid| page.token(uid.as_bytes())),
         items,
     }))
 }

@@ -239,7 +239,10 @@ async fn create(
         .configuration(&name)
         .and_then(|configuration| configuration.versions.last())
         .is_some_and(|newest| newest.hash == hash);
-    if let Some(warning) = sources::warning(&fleet, &object).filter(|_| comment.trim().is_empty() && !is_newest) {
+    if comment.trim().is_empty()
+        && !is_newest
+        && let Some(warning) = sources::warning(&fleet, &object)
+    {
         return Err(comment_required("/comment", &warning));
     }
     stage_files(&api, &write, hash, &files).await?;

@@ -51,7 +51,8 @@ impl Recipients {
             for uid in chunk {
                 let agent = index.agent(*uid);
                 let is_connected = agent.is_some_and(|agent| agent.state == AgentState::Connected);
-                match agent.filter(|_| is_connected || waits_for_disconnected) {
+                let reachable = if is_connected || waits_for_disconnected { agent } else { None };
+                match reachable {
                     None => recipients.offline += 1,
                     Some(agent) if supports_action(&agent.record, action, required_capabilities) => {
                         recipients.agents.push(*uid);

@@ -81,7 +81,10 @@ fn target_body(fleet: &Fleet, target: &Target) -> DispatchTarget {
         ..DispatchTarget::default()
     };
     match target {
-        Target::Agent(uid) => (body.agent, body.agent_name) = (Some(*uid), agent_name(fleet, *uid)),
+        Target::Agent(uid) => {
+            body.agent = Some(*uid);
+            body.agent_name = agent_name(fleet, *uid);
+        }
         Target::Selector(_) => {}
         Target::Bulk(bulk) => match &bulk.selection {
             Selection::Selector(_) => {}

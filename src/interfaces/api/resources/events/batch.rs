@@ -61,8 +61,10 @@ impl Observation {
 
     /// Returns the leader and its term, or `None` if there is no leader with a quorum.
     fn leadership(&self) -> Option<(NodeId, u64)> {
-        let leader = self.status.leader.filter(|_| self.status.quorum)?;
-        Some((leader, self.status.term))
+        if !self.status.quorum {
+            return None;
+        }
+        Some((self.status.leader?, self.status.term))
     }
 
     /// Returns the node properties that cause an event when they change. Lag and session counts are excluded, because

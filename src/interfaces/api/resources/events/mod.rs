@@ -121,9 +121,9 @@ async fn subscribe(
     let header = header.map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
     let after = header.into_iter().chain(query.after).find(|id| !id.is_empty());
     // The first chunk makes proxies flush the headers. Its ID lets a client resume even if it got no event.
-    let first_chunk = match bus.head().filter(|_| after.is_none()) {
-        Some(id) => format!(": open\nid: {id}\n\n"),
-        None => ": open\n\n".to_owned(),
+    let first_chunk = match bus.head() {
+        Some(id) if after.is_none() => format!(": open\nid: {id}\n\n"),
+        _ => ": open\n\n".to_owned(),
     };
     let region_watch =
         selection.kinds.contains(&LiveKind::RegionChanged).then(|| RegionWatch::new(&api, after.is_some()));

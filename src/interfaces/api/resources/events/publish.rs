@@ -49,7 +49,9 @@ impl EventBus {
             }
             is_unwatched
         });
-        last_published.take_if(|_| is_unwatched);
+        if is_unwatched {
+            *last_published = None;
+        }
         is_unwatched
     }
 }

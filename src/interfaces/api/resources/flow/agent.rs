@@ -36,14 +36,14 @@ pub(super) async fn flow(
     let (fleet, agent) = find(&api, &uid).await?;
     let is_asked =
         !matches!(agent.flow, Standing::Off | Standing::Silent(SilenceCause::Offline | SilenceCause::NoCapability));
-    let figures = match agent.owner().filter(|_| is_asked) {
-        None => None,
-        Some(owner) => {
+    let figures = match agent.owner() {
+        Some(owner) if is_asked => {
             let Answer::Agent(figures) = ask(&api, owner, Question::Agent(agent.uid())).await? else {
                 return Err(owner_unavailable());
             };
             figures
         }
+        _ => None,
     };
     let standing = if is_asked { Standing::Silent(SilenceCause::Starting) } else { agent.flow };
     let figures =
@@ -78,7 +78,7 @@ fn body(
         state: standing.state().into(),
         reason: reason(*standing, report),
         cause: if let Standing::Silent(cause) = standing { Some((*cause).into()) } else { None },
-        losing_since: losing_since.filter(|_| standing.state() == FlowState::Losing).map(rfc3339),
+        losing_since: if standing.state() == FlowState::Losing { losing_since.map(rfc3339) } else { None },
         at: report.map(|report| rfc3339(report.at)),
         interval_seconds: report.map(|report| report.interval_ms as f64 / 1000.0),
         signals: report.map(signals),
@@ -161,13 +161,13 @@ pub(super) async fn logs(
 ) -> Result<Json<AgentLogs>, Problem> {
     let (fleet, agent) = find(&api, &uid).await?;
     let stream = fleet.log_stream(agent.uid(), api.backend.now().fleet_time);
-    let page = match agent.owner().filter(|_| stream.is_some()) {
-        None => LogPage::default(),
-        Some(owner) => {
+    let page = match agent.owner() {
+        Some(owner) if stream.is_some() => {
             let question = Question::Log { uid: agent.uid(), after: query.after.unwrap_or(0) };
             let Answer::Log(page) = ask(&api, owner, question).await? else { return Err(owner_unavailable()) };
             page
         }
+        _ => LogPage::default(),
     };
     let items = page.lines.into_iter().map(|(seq, line)| LogLine {
         seq,

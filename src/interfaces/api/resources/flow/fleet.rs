@@ -117,7 +117,9 @@ async fn of_owners(mut overview: Overview, api: &Api, filter: AgentFilter) -> Re
         let mut owners = BTreeMap::<NodeId, Vec<_>>::new();
         for agent in index.unordered().filter(|agent| filter.matches(agent) && !agent.record.has_left()) {
             census.add(agent.assignment.group.as_ref(), agent.flow, 1);
-            if let Some(owner) = agent.owner().filter(|_| agent.flow.state() != FlowState::Off) {
+            if agent.flow.state() != FlowState::Off
+                && let Some(owner) = agent.owner()
+            {
                 owners.entry(owner).or_default().push(agent.uid());
             }
         }

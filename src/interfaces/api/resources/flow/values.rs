@@ -89,8 +89,8 @@ pub(super) fn markers(
         to: group_revision(fleet, &rollout.group, to),
         rollout: rollout.id.to_string(),
     };
-    let rollback_target =
-        rollout.from.as_ref().filter(|_| rollout.is_withdrawn() && rollout.state != RolloutState::Replaced);
+    let goes_back = rollout.is_withdrawn() && rollout.state != RolloutState::Replaced;
+    let rollback_target = if goes_back { rollout.from.as_ref() } else { None };
     let back = rollback_target.map(|from| (rollout.changed_at, Some(&rollout.to), from));
     let changes = [(offered_at, rollout.from.as_ref(), &rollout.to)].into_iter().chain(back);
     changes.filter(move |(at, ..)| *at >= since).map(marker)

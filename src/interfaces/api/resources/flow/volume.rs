@@ -62,7 +62,7 @@ pub(super) async fn show(
         for (service, rate) in windows.get(group).into_iter().flat_map(|window| rates(services, *window)) {
             counting.insert(group);
             if query.signal.is_none_or(|wanted| wanted == signal_name(*signal)) {
-                let service = Some(service).filter(|_| query.by != Some(VolumeBy::Destination));
+                let service = if query.by == Some(VolumeBy::Destination) { None } else { Some(service) };
                 rows.entry((signal_name(*signal), destination, service)).or_default().push((group, rate));
                 unmeasured.extend(rate.bytes.is_none().then_some(group));
             }
@@ -109,7 +109,10 @@ fn table(rows: Rows<'_>) -> Vec<VolumeRow> {
     };
     for whole in items.chunk_by_mut(is_same_whole) {
         let has_bytes = whole.iter().all(|row| row.bytes_per_second.is_some());
-        let amount = |row: &VolumeRow| row.bytes_per_second.filter(|_| has_bytes).unwrap_or(row.records_per_second);
+        let amount = |row: &VolumeRow| match row.bytes_per_second {
+            Some(bytes) if has_bytes => bytes,
+            _ => row.records_per_second,
+        };
         let total: f64 = whole.iter().map(amount).sum();
         whole.iter_mut().for_each(|row| row.share = rounded(amount(row) / total));
     }

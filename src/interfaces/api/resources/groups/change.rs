@@ -115,7 +115,7 @@ pub(super) async fn revert(
 fn parse_target(api: &Api, name: &str, text: &str) -> Result<Assign, Problem> {
     let invalid = |detail| Problem::at(Code::InvalidParameter, "/query/to", detail);
     let Ok(number) = text.parse() else {
-        let target = parse_version(text).filter(|_| text.contains('@'));
+        let target = if text.contains('@') { parse_version(text) } else { None };
         return target.ok_or_else(|| invalid("to must be NUMBER or NAME@NUMBER"));
     };
     let view = api.backend.view();

@@ -103,7 +103,10 @@ fn running_version(version: GroupVersion, agents: usize) -> RunningVersion {
 
 /// Returns the current batch, if a slow start is in progress.
 fn current_batch(rollout: &Rollout) -> Option<GroupWindow> {
-    let batch = rollout.stages.last().filter(|_| rollout.plan == RolloutPlan::SlowStart && rollout.is_under_way())?;
+    if rollout.plan != RolloutPlan::SlowStart || !rollout.is_under_way() {
+        return None;
+    }
+    let batch = rollout.stages.last()?;
     Some(GroupWindow {
         agents: rollout.stages.iter().map(|batch| batch.size).fold(0, u32::saturating_add),
         failed: rollout.progress.counts.hurt() as usize,

@@ -20,9 +20,9 @@ const LISTED_TOKENS_MAX: usize = 3;
 /// Returns the warnings about a group as `role` may see them, one sentence each.
 pub(super) async fn of(api: &Api, fleet: &Fleet, group: &Group, unable: UnableCounts, role: Role) -> Vec<String> {
     let unnamed_file_warning = named_files::warning(api, fleet, group).await;
-    let labels_warning = reported_labels_warning(fleet, group, role).filter(|_| api.settings.agents_enroll);
+    let labels_warning = if api.settings.agents_enroll { reported_labels_warning(fleet, group, role) } else { None };
     // The warning compares values, so a viewer's dry run could confirm a guess with it.
-    let variables_warning = older_values_warning(fleet, group).filter(|_| role > Role::Viewer);
+    let variables_warning = if role > Role::Viewer { older_values_warning(fleet, group) } else { None };
     let telemetry_warning = telemetry_warning(api, group).await;
     let others = [unnamed_file_warning, variables_warning, telemetry_warning, labels_warning];
     kinds::warnings(fleet, group, unable).into_iter().chain(others).flatten().collect()

@@ -128,7 +128,9 @@ async fn put(
         write.propose(&api, PutNotification { name: Arc::clone(&name), replaces, settings }).await?;
         // A request with the same idempotency key may have been first.
         let stored = api.backend.view().fleet.notification(&name).cloned();
-        generated = generated.filter(|_| stored.is_some_and(|stored| stored.settings.signing_key == signing_key));
+        if stored.is_none_or(|stored| stored.settings.signing_key != signing_key) {
+            generated = None;
+        }
     }
     let status = replaces.map_or(StatusCode::CREATED, |_| StatusCode::OK);
     let fleet = api.backend.view().fleet;

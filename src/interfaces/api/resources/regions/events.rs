@@ -109,7 +109,8 @@ impl RegionEventReader {
     async fn next(&mut self) -> Vec<Frame> {
         loop {
             let Some(mut frames) = self.read_frames().await else {
-                (self.connection, self.has_gap) = (None, self.last_id.is_none());
+                self.connection = None;
+                self.has_gap = self.last_id.is_none();
                 sleep(REOPEN_PAUSE).await;
                 // The client learns of an outage from `region.changed`, but not of a refusal. So tell it to reload its
                 // data.

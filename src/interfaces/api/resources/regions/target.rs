@@ -53,7 +53,7 @@ impl Scope {
 
     /// Returns the region that the request names, or `None` for `*` and for this cluster.
     pub(super) fn named_region(&self) -> Option<&Arc<Remote>> {
-        self.remotes.first().filter(|_| !self.is_all())
+        if self.is_all() { None } else { self.remotes.first() }
     }
 }
 

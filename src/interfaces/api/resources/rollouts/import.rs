@@ -237,7 +237,9 @@ async fn check_group(
     })
     .await;
     // `max(1)` also rejects an empty group, because its future members might not match the selector.
-    if let Some(selector) = selector.filter(|_| matching < members.max(1)) {
+    if let Some(selector) = selector
+        && matching < members.max(1)
+    {
         let detail = format!(
             "{name} may change only agents with `{}`, which {matching} of {members} in group {group} match",
             ampora_redact::text(&selector.source)

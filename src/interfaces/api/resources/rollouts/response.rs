@@ -33,10 +33,11 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
     let record = &*with_current_schedule(record, now);
     let counts = record.progress.counts;
     let (reason, until) = explain_state(fleet, record, now);
+    let mut reasons = if reason.is_empty() { Vec::new() } else { vec![reason] };
     // The stored reason of a success names these teams already.
-    let left_out = record.teams_left_out().filter(|_| record.state != RolloutState::Succeeded);
-    let left_out = left_out.map(|team| ampora_redact::text(&team.sentence()).into_owned());
-    let reasons = Some(reason).filter(|reason| !reason.is_empty()).into_iter().chain(left_out);
+    if record.state != RolloutState::Succeeded {
+        reasons.extend(record.teams_left_out().map(|team| ampora_redact::text(&team.sentence()).into_owned()));
+    }
     let plan = record.staged_plan();
     let revision = fleet.revision_of(&record.group, record.to.id);
     rest::Rollout {
@@ -61,7 +62,7 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
         group: Arc::clone(&record.group),
         id: record.id.to_string(),
         plan: plan_name(&record.plan),
-        reason: reasons.reduce(|all, next| format!("{all}; {next}")),
+        reason: (!reasons.is_empty()).then(|| reasons.join("; ")),
         stages: stages::of(record, future_wall_time(phase::soaks_until(record), now)),
         stage: record.current_stage.try_into().ok(),
         gates: plan.map(|plan| gates_body(plan.gates)),
@@ -82,11 +83,11 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
 
 /// Evaluates the schedule of a rollout that has not begun. Its record is held until the planner has done so.
 fn with_current_schedule(record: &Rollout, now: Now) -> Cow<'_, Rollout> {
-    match record.staged_plan().filter(|_| record.stages.is_empty() && record.held_until.is_some()) {
-        Some(plan) => {
+    match record.staged_plan() {
+        Some(plan) if record.stages.is_empty() && record.held_until.is_some() => {
             Cow::Owned(Rollout { held_until: Schedule::of(plan, now.wall_time).held_until(), ..record.clone() })
         }
-        None => Cow::Borrowed(record),
+        _ => Cow::Borrowed(record),
     }
 }
 

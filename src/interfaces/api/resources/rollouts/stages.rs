@@ -39,7 +39,7 @@ pub(super) fn of(record: &Rollout, soaks_until: Option<WallTime>) -> Vec<Rollout
             failed: counts.failed,
             unhealthy: counts.unhealthy,
             silent: counts.silent,
-            gates: progress.filter(|_| opened.is_some()).map(stage_gates),
+            gates: if opened.is_some() { progress.map(stage_gates) } else { None },
         }
     });
     stages.collect()

@@ -84,7 +84,9 @@ pub(super) async fn export(
     let batches = api.batches(&sample, |point| !point.is_exit()).await?;
     let mut file = SampleFile { group: Some(Arc::clone(&sample.group)), batches };
     let lines = run(move || {
-        file.batches.iter_mut().filter(|_| !raw).for_each(sensitive::disguise);
+        if !raw {
+            file.batches.iter_mut().for_each(sensitive::disguise);
+        }
         file.to_lines()
     });
     Ok(Json(SampleExport { lines: lines.await?, configs }))

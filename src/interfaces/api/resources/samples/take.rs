@@ -70,7 +70,9 @@ pub(super) async fn take(
         let sample = after.fleet.sample(&id).ok_or_else(|| Problem::new(Code::Internal, "the sample was not taken"))?;
         let shown = body(&api, &after.fleet, sample, Some(BTreeMap::new()));
         return Ok((StatusCode::OK, Json(rest::Sample { id: Arc::default(), ..shown })));
-    } else if let Some(price) = price.filter(|_| !request.allow_restarts) {
+    } else if !request.allow_restarts
+        && let Some(price) = price
+    {
         return Err(Problem::at(Code::RestartsNeeded, "/allow_restarts", price));
     }
     write.propose(&api, proposal).await?;
@@ -100,16 +102,18 @@ async fn choose_signal(api: &Api, fleet: &Fleet, group: &Group, named: Option<Si
     }
     // A part for some members may add the pipeline.
     let has_selectors = group.releases().flat_map(|release| release.parts()).any(|part| part.selector.is_some());
-    named
-        .filter(|signal| has_selectors || known.contains(signal))
-        .or(known.last().copied().filter(|_| named.is_none()))
-        .ok_or_else(|| {
-            let detail = match Vec::from_iter(known).as_slice() {
-                [] => format!("the files of {} spell out no pipeline that Ampora could tap", group.name),
-                signals => format!("{} has pipelines only for {}", group.name, enumerated(signals)),
-            };
-            Problem::new(Code::SampleUnavailable, detail)
-        })
+    let chosen = if named.is_some() {
+        named.filter(|signal| has_selectors || known.contains(signal))
+    } else {
+        known.last().copied()
+    };
+    chosen.ok_or_else(|| {
+        let detail = match Vec::from_iter(known).as_slice() {
+            [] => format!("the files of {} spell out no pipeline that Ampora could tap", group.name),
+            signals => format!("{} has pipelines only for {}", group.name, enumerated(signals)),
+        };
+        Problem::new(Code::SampleUnavailable, detail)
+    })
 }
 
 async fn choose_taps(

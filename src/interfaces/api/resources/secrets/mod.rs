@@ -186,8 +186,8 @@ fn users(fleet: &Fleet) -> Users<'_> {
     for (group, release) in fleet.releases_in_use() {
         let is_offered = fleet.quarantine(group, release.id).is_none();
         for (name, value) in release.secrets() {
-            let version =
-                value.filter(|_| is_offered).and_then(|id| fleet.secret_value(id)).map(|stored| stored.version);
+            let offered = if is_offered { value.and_then(|id| fleet.secret_value(id)) } else { None };
+            let version = offered.map(|stored| stored.version);
             users.entry((release.team.as_ref(), name)).or_default().entry(group).or_default().extend(version);
         }
     }

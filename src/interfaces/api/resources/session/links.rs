@@ -65,11 +65,10 @@ async fn create_link(
 ) -> Result<(StatusCode, Json<rest::LoginLink>), Problem> {
     let (code, expires_at) = issue_link(&api, &caller, request_id, client, None).await?;
     // The public URL may route to another node, so do not use it for a link that is stored only on this node.
-    let public_url = api.settings.public_url.as_ref().filter(|_| code.scope() == SessionScope::Cluster);
-    let url = match public_url {
-        Some(base) => format!("{base}/#{code}"),
-        None if url.is_https => format!("https://{}/#{code}", url.authority),
-        None => format!("http://{}/#{code}", url.authority),
+    let url = match &api.settings.public_url {
+        Some(base) if code.scope() == SessionScope::Cluster => format!("{base}/#{code}"),
+        _ if url.is_https => format!("https://{}/#{code}", url.authority),
+        _ => format!("http://{}/#{code}", url.authority),
     };
     Ok((StatusCode::CREATED, Json(rest::LoginLink { expires_at, url })))
 }

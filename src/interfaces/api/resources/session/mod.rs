@@ -135,11 +135,12 @@ async fn choose_team(
     let TeamChoice { team } = write.json()?;
     let bearer = auth::bearer_token(&headers);
     let ticket = bearer.map_or_else(|| Ticket::from_cookie(&api, &headers), Ticket::from_bearer_token);
-    let (Some(mut ticket), Credential::Session { left_ms, .. }, Some(_)) =
-        (ticket, write.caller.credential, &write.caller.person)
-    else {
-        return Err(Problem::new(Code::Forbidden, "only a person who has signed in can choose a team"));
-    };
+    let forbidden = || Problem::new(Code::Forbidden, "only a person who has signed in can choose a team");
+    let mut ticket = ticket.ok_or_else(forbidden)?;
+    let Credential::Session { left_ms, .. } = write.caller.credential else { return Err(forbidden()) };
+    if write.caller.person.is_none() {
+        return Err(forbidden());
+    }
     ticket.team = Some(team.unwrap_or_default());
     let caller = ticket
         .caller(&api)

@@ -39,9 +39,9 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
     let unreachable = api.backend.unreachable();
     // Without a quorum, the log cannot record that a node is down, so also treat unreachable nodes as down.
     let is_down = |id: &_| fleet.node(*id).is_none_or(|node| !node.live) || !status.quorum && unreachable.contains(id);
-    let backup_overdue = BackupAge::of(api).and_then(BackupAge::overdue).filter(|_| api.team().is_none());
+    let backup_overdue = if api.team().is_none() { BackupAge::of(api).and_then(BackupAge::overdue) } else { None };
     let paused_count = fleet.open_rollouts().filter(|rollout| rollout.state == RolloutState::Paused).count();
-    let leader = status.leader.filter(|_| status.quorum).and_then(|id| fleet.node(id));
+    let leader = if status.quorum { status.leader.and_then(|id| fleet.node(id)) } else { None };
     FleetSummary {
         agents: AgentTotals {
             total: index.total(),

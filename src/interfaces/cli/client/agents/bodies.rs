@@ -86,15 +86,20 @@ fn append_health(name: &str, health: &HealthTree, depth: usize, options: &Render
         text.push_str(&format!(": {lines}"));
     }
     text.push('\n');
-    for (name, health) in health.components.iter().take_while(|_| depth < DEPTH_MAX) {
+    if depth >= DEPTH_MAX {
+        return;
+    }
+    for (name, health) in &health.components {
         append_health(name, health, depth + 1, options, text);
     }
 }
 
 /// Appends an indented tree of names and values to `text`, skipping empty values.
 fn append_tree(value: &Value, depth: usize, text: &mut String) {
-    let fields = value.as_object().into_iter().flatten();
-    for (name, child) in fields.take_while(|_| depth < DEPTH_MAX) {
+    if depth >= DEPTH_MAX {
+        return;
+    }
+    for (name, child) in value.as_object().into_iter().flatten() {
         let indented_name = format!("{:1$}{2}", "", depth * 2, escape(name));
         match scalar(child) {
             Some(scalar) => text.push_str(&format!("{indented_name}: {scalar}\n")),

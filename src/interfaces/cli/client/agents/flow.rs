@@ -14,7 +14,7 @@ pub(super) const VIEW: Renderers<AgentFlow> = Renderers { text, names: |flow| ve
 
 /// Formats the state with its reason, for the overview of an agent.
 pub(super) fn state_text(flow: &AgentFlow) -> String {
-    let reason = flow.reason.as_ref().filter(|_| flow.state != FlowState::Off.into());
+    let reason = if flow.state == FlowState::Off.into() { None } else { flow.reason.as_ref() };
     spaced(&flow.state) + &reason.map(|reason| format!(": {}", cell(reason))).unwrap_or_default()
 }
 

@@ -42,7 +42,8 @@ fn table_text(Listing { agents, flow, hint, omits_left }: &Listing, options: &Re
         .column("VERSION", |agent| &agent.agent_version)
         .column("STATE", state_text)
         .column("HEALTH", |agent| {
-            optional(agent.health.as_ref().filter(|_| !agent.left).map(|health| health_text(health.healthy)))
+            let health = if agent.left { None } else { agent.health.as_ref() };
+            optional(health.map(|health| health_text(health.healthy)))
         })
         .column("CONFIG", |agent| config_state_text(&agent.config))
         .column("FLOW", |agent| optional(flow.get(&agent.instance_uid).map(spaced)))

@@ -77,7 +77,9 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
             warn_of_no_effect("--issuer", "opamp.auth is open");
         }
         reply.body.note.iter().for_each(|note| print_note(&cell(note)));
-        if let Some(install) = reply.body.steps.get(1).filter(|_| args.helm_values) {
+        if args.helm_values
+            && let Some(install) = reply.body.steps.get(1)
+        {
             print_note(&format!("Save the values as values.yaml, and run:\n{}", escape_lines(&install.text)));
         }
         // The reader of a pipe waits for the end of this command, so no agent could come.

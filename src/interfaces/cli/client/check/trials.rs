@@ -150,7 +150,7 @@ impl SourceFinding {
             finding.line = origin.line;
             finding.end_line = origin.line;
         }
-        let quoted = quoted.filter(|_| is_located);
+        let quoted = if is_located { quoted } else { None };
         Self { source: origin.source, text: finding_text(&finding, quoted.as_slice()), finding }
     }
 }

@@ -154,7 +154,9 @@ pub(super) async fn apply(
     let plan = context.client.call(APPLY.call().query(&query).body(request)).await;
     let is_new =
         plan.as_ref().map_or(shown.is_none(), |plan| shown.replace(plan.json.clone()).as_ref() != Some(&plan.json));
-    unused.iter().filter(|_| is_new).for_each(|(input, reason)| warn_of_no_effect(input, reason));
+    if is_new {
+        unused.iter().for_each(|(input, reason)| warn_of_no_effect(input, reason));
+    }
     let mut plan: Reply<ApplyResult> = plan.map_err(|error| with_source_paths(error, layout))?;
     let refusal = check_plan(&plan.body, layout, args).err();
     let is_applied = !args.effect.dry_run && refusal.is_none() && has_work(&plan.body);

@@ -137,9 +137,12 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -
 
 /// Returns the names of the group's variables that hold secrets for its version or for one of its parts.
 async fn secret_variables(context: &CommandContext, group: &Group) -> Result<BTreeSet<Arc<str>>, ClientError> {
+    if group.variables.is_empty() {
+        return Ok(BTreeSet::new());
+    }
     let own = group.configuration.iter().map(|assigned| (&*assigned.name, assigned.version));
     let parts = group.parts.iter().filter_map(|part| Some((part.name.as_str(), part.version?)));
-    let versions: BTreeSet<_> = own.chain(parts).filter(|_| !group.variables.is_empty()).collect();
+    let versions: BTreeSet<_> = own.chain(parts).collect();
     // Redaction would hide references such as that in `password: a${ampora:b}`.
     let mut names = BTreeSet::new();
     for (name, number) in versions {
@@ -156,9 +159,9 @@ impl Export<'_> {
 
     /// Returns the folder with the configurations and groups of a team.
     fn home_of(&self, team: Option<&Arc<str>>) -> Result<PathBuf, ClientError> {
-        Ok(match team.filter(|_| team != self.own_team.as_ref()) {
-            Some(team) => self.directory.join(TEAMS).join(self.validated_name(team)?),
-            None => self.directory.to_owned(),
+        Ok(match team {
+            Some(name) if team != self.own_team.as_ref() => self.directory.join(TEAMS).join(self.validated_name(name)?),
+            _ => self.directory.to_owned(),
         })
     }
 

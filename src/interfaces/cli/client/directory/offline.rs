@@ -100,7 +100,8 @@ pub(in crate::client) fn merged_files(
         if layout.groups.is_empty() { layout.configurations.keys().collect() } else { layout.groups.keys().collect() };
     let known =
         names.iter().find(|name| layout.groups.contains_key(**name) || layout.configurations.contains_key(**name));
-    let Some(name) = known.copied().or(all.first().filter(|_| all.len() == 1).map(|name| name.as_str())) else {
+    let only = if let [name] = all.as_slice() { Some(name.as_str()) } else { None };
+    let Some(name) = known.copied().or(only) else {
         return Ok(None);
     };
     let (group, path) = match layout.groups.get(name) {

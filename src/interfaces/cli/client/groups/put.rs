@@ -211,7 +211,9 @@ impl PutArgs {
 
 pub(super) async fn run(context: &CommandContext, mut args: PutArgs) -> Result<(), CliError> {
     let watch = WatchArgs { watch: args.watch };
-    if let Some(assign) = args.assign.take_if(|_| args.once) {
+    if args.once
+        && let Some(assign) = args.assign.take()
+    {
         let request = NewRollout {
             replaces: args.overrides.replaces(),
             expected_drop: args.drop.expected_drop(),
@@ -234,7 +236,8 @@ pub(super) async fn run(context: &CommandContext, mut args: PutArgs) -> Result<(
         _ if before.is_some_and(|before| is_unchanged(&before, &reply.body)) => UNCHANGED,
         _ => CHANGED,
     };
-    let Some(id) = reply.body.rollout.as_ref().filter(|_| args.watch) else {
+    let watched = if args.watch { reply.body.rollout.as_ref() } else { None };
+    let Some(id) = watched else {
         return context.show(&reply, renderers);
     };
     if context.output.is_human_readable() {

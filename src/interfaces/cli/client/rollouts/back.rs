@@ -60,9 +60,11 @@ pub(super) async fn run(
     // Of another cluster, only rollouts can be changed.
     if let (Some(name), None) = (&group, &context.client.region) {
         let seen = context.client.call(SHOW_GROUP.at([name])).await?.body;
-        let is_open = match seen.rollout.as_ref().filter(|_| back.may_ask()) {
-            Some(id) => context.client.call(SHOW_ROLLOUT.at([id])).await?.body.state != RolloutState::RollingBack,
-            None => false,
+        let is_open = match &seen.rollout {
+            Some(id) if back.may_ask() => {
+                context.client.call(SHOW_ROLLOUT.at([id])).await?.body.state != RolloutState::RollingBack
+            }
+            _ => false,
         };
         // If someone else goes back meanwhile, this request must not go back a second time.
         return revert(context, name, &back, !is_open, back.may_ask().then_some(seen.revision)).await;

@@ -32,14 +32,18 @@ pub(super) fn lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
 pub(super) fn hints(rollout: &Rollout) -> Vec<String> {
     let id = super::argument(&rollout.group, &rollout.id);
     let group = cell(&rollout.group);
-    let Some(data) = rollout.data.as_ref().filter(|_| rollout.gate == Some(Gate::Data)) else {
+    let data = if rollout.gate == Some(Gate::Data) { rollout.data.as_ref() } else { None };
+    let Some(data) = data else {
         let hint = format!(
             "if the revision is the cause: `ampora rollouts rollback {id}`; if not: `ampora rollouts resume {id}`"
         );
         return Vec::from_iter((rollout.state == RolloutState::Paused && rollout.gate.is_some()).then_some(hint));
     };
     let declare = |command| {
-        let signal = data.signal.filter(|_| data.may_be_intended)?;
+        if !data.may_be_intended {
+            return None;
+        }
+        let signal = data.signal?;
         Some(format!("if the drop is intended: `ampora {command} {group} --expect-drop {signal}=PERCENT`"))
     };
     match (&rollout.state, &data.verdict) {
@@ -83,7 +87,11 @@ pub(super) fn table(rollout: &Rollout, options: &RenderOptions) -> String {
     let mut sides = Vec::new();
     for (title, side) in [("new", new), ("old", old)].into_iter().filter(|(_, side)| side.agents > 0) {
         sides.push((title.to_owned(), side.signals));
-        sides.extend(side.before.filter(|_| options.is_wide).map(|before| (format!("{title}, before"), before)));
+        if options.is_wide
+            && let Some(before) = side.before
+        {
+            sides.push((format!("{title}, before"), before));
+        }
     }
     // A version that has no traffic of a signal still has its row, because that silence may be the loss.
     let has_traffic = |signal: &&Signal| {

@@ -123,7 +123,7 @@ pub(in crate::client) async fn run(
     let outcomes = vec![Outcome::Dropped, Outcome::Changed, Outcome::Added];
     let focus = ReplayFocus { outcomes, count: Some(args.limit), ..ReplayFocus::default() };
     let program = args.collector.clone();
-    let node = context.filter(|_| !is_file(&args.sample));
+    let node = if is_file(&args.sample) { None } else { context };
     let reply = match (program, node) {
         (None, None) => return Err(CliError::Usage("a sample in a file needs --collector")),
         (None, Some(context)) => {
@@ -199,8 +199,9 @@ async fn read_locally(context: Option<&CommandContext>, args: &ReplayArgs) -> Re
 }
 
 async fn read_config(context: Option<&CommandContext>, name: &str) -> Result<Subject, ClientError> {
-    let Some(context) = context.filter(|_| !is_file(name)) else {
-        return subject(name.to_owned(), [(String::new(), upload::read(Path::new(name))?)]);
+    let context = match context {
+        Some(context) if !is_file(name) => context,
+        _ => return subject(name.to_owned(), [(String::new(), upload::read(Path::new(name))?)]),
     };
     let named = parse_version_name(name).map_err(ClientError::Usage)?;
     let number = named.version.map_or_else(|| "newest".to_owned(), |number| number.to_string());
