@@ -113,8 +113,9 @@ pub(crate) fn request_body(
         edits,
         effect: effect.with_sentences(),
         decision: request.decision.as_ref().map(decided).or(expired),
-        rollouts: request.decision.iter().flat_map(|it| &it.rollouts).map(ToString::to_string).collect(),
-        cannot_approve: is_closed.or_else(|| approver(&fleet, request, caller).err().map(|it| it.detail().to_owned())),
+        rollouts: request.decision.iter().flat_map(|decision| &decision.rollouts).map(ToString::to_string).collect(),
+        cannot_approve: is_closed
+            .or_else(|| approver(&fleet, request, caller).err().map(|problem| problem.detail().to_owned())),
         can_withdraw: matches!(ending, None | Some(Ending::Rejected)) && may_withdraw(request, caller),
     })
 }
@@ -130,10 +131,13 @@ pub(crate) async fn reviewed_body(
 ) -> Result<rest::ChangeRequest, Problem> {
     let mut body = request_body(api, request, caller)?;
     let may_review = body.state == ChangeRequestState::Open && caller.role >= Role::Operator;
-    let Some(change) = request.change.as_ref().filter(|_| may_review) else { return Ok(body) };
+    if !may_review {
+        return Ok(body);
+    }
+    let Some(change) = &request.change else { return Ok(body) };
     match review(api, request, change, &body.effect).await {
         Ok(Description { consequences, groups, effect, .. }) => {
-            if let Some(denial) = effect.policies.iter().find(|it| it.denies) {
+            if let Some(denial) = effect.policies.iter().find(|violation| violation.denies) {
                 body.cannot_approve = Some(denial.to_string());
             }
             body.consequences = consequences;
@@ -148,7 +152,10 @@ pub(crate) async fn reviewed_body(
 /// Refuses a request that a policy denies now. Policies, and the agents that would move, may have changed since it was made.
 pub(crate) async fn check_policies(api: &Api, request: &ChangeRequest) -> Result<(), Problem> {
     let has_policies = api.backend.view().fleet.policies(None).next().is_some();
-    let Some(change) = request.change.as_ref().filter(|_| has_policies) else { return Ok(()) };
+    if !has_policies {
+        return Ok(());
+    }
+    let Some(change) = &request.change else { return Ok(()) };
     let mut violations = match review(api, request, change, &Effect::default()).await {
         // The decision finds the request outdated.
         Err(ChangeError::Rejected(_)) => Vec::new(),

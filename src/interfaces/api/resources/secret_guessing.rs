@@ -26,7 +26,10 @@ const RECORDS_PER_YIELD: usize = 64;
 /// agent with a pattern or a version. Returns 422 if a viewer's selector is invalid.
 pub(crate) async fn authorize(fleet: &Fleet, selector: Option<&str>, role: Role, pointer: &str) -> Result<(), Problem> {
     authorize_selector(selector, role)?;
-    let Some(text) = selector.filter(|_| role == Role::Viewer) else {
+    if role != Role::Viewer {
+        return Ok(());
+    }
+    let Some(text) = selector else {
         return Ok(());
     };
     let selector = parse_selector(text, pointer)?;
@@ -75,7 +78,8 @@ pub(crate) fn group_selectors<'a>(group: &'a PutGroup, pointer: &str) -> Vec<(St
     let stages = group.plan.as_ref().and_then(Option::as_ref).map_or(&[][..], |plan| &plan.stages);
     let mut selectors = stage_selectors(stages, &format!("{pointer}/plan"));
     selectors.extend(group.selector.as_deref().map(|text| (format!("{pointer}/selector"), text)));
-    let of_parts = group.parts.iter().flatten().enumerate().filter_map(|(at, it)| Some((at, it.selector.as_deref()?)));
+    let of_parts =
+        group.parts.iter().flatten().enumerate().filter_map(|(at, part)| Some((at, part.selector.as_deref()?)));
     selectors.extend(of_parts.map(|(index, text)| (format!("{pointer}/parts/{index}/selector"), text)));
     selectors
 }

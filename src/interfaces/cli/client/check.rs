@@ -98,7 +98,9 @@ pub(super) fn run(
     if let Some(path) = args.with.take() {
         return trials::run(path, args, connection, process);
     }
-    if let Some(directory) = args.policies.as_ref().filter(|_| args.files.is_empty()) {
+    if args.files.is_empty()
+        && let Some(directory) = &args.policies
+    {
         return report_judgment(offline::judge_groups(directory)?, output_settings(&connection, process));
     }
     let sources = (!args.parts.is_empty()).then(|| Source::local(&args.files, &args.parts)).transpose()?;
@@ -115,7 +117,9 @@ pub(super) fn run(
             report?
         }
     };
-    if let Some(directory) = args.policies.as_ref().filter(|_| !files.is_empty()) {
+    if !files.is_empty()
+        && let Some(directory) = &args.policies
+    {
         let files = to_files(&files)?;
         let Judgment { violations, not_checked, .. } = offline::judge_files(directory, &files)?;
         report.body.findings.extend(violations.iter().map(|violation| ampora_policy::finding(violation, &files, true)));
@@ -136,16 +140,19 @@ pub(super) fn run(
 /// Prints the violations of a directory's groups, and fails if one of them would deny a change.
 fn report_judgment(judgment: Judgment, output: Output) -> Result<(), CliError> {
     const TEXT: Renderers<Judgment> = Renderers {
-        text: |it, _| {
-            let lines =
-                it.violations.iter().zip(&it.lines).map(|(violation, line)| format!("{line} ({})\n", violation.mode));
-            let verdict = it.violations.is_empty().then(|| "no group breaks a policy\n".to_owned());
+        text: |judgment, _| {
+            let lines = judgment
+                .violations
+                .iter()
+                .zip(&judgment.lines)
+                .map(|(violation, line)| format!("{line} ({})\n", violation.mode));
+            let verdict = judgment.violations.is_empty().then(|| "no group breaks a policy\n".to_owned());
             lines
                 .chain(verdict)
-                .chain(it.not_checked.iter().map(|it| format!("not checked: {}\n", escape(it))))
+                .chain(judgment.not_checked.iter().map(|reason| format!("not checked: {}\n", escape(reason))))
                 .collect()
         },
-        names: |it| it.violations.iter().map(|violation| cell(&violation.name)).collect(),
+        names: |judgment| judgment.violations.iter().map(|violation| cell(&violation.name)).collect(),
     };
     let denials = judgment.violations.iter().filter(|violation| violation.denies).count();
     output.show(&judgment.into(), TEXT, WallTime::ZERO)?;

@@ -134,15 +134,21 @@ impl fmt::Display for Refusal {
         } else {
             write!(f, "{}: {}", escape(title), escape(&self.problem.detail))?;
         }
-        self.problem.policies.iter().skip(1).try_for_each(|it| write!(f, "\n{}", escape(&it.to_string())))?;
-        for error in self.problem.errors.iter().filter(|_| self.problem.policies.is_empty()) {
-            let location = location(error);
-            if location.is_empty() && error.detail == self.problem.detail {
-                continue;
-            }
-            write!(f, "\n  at {location}")?;
-            if error.detail != self.problem.detail && !error.detail.is_empty() {
-                write!(f, ": {}", escape(&error.detail))?;
+        self.problem
+            .policies
+            .iter()
+            .skip(1)
+            .try_for_each(|violation| write!(f, "\n{}", escape(&violation.to_string())))?;
+        if self.problem.policies.is_empty() {
+            for error in &self.problem.errors {
+                let location = location(error);
+                if location.is_empty() && error.detail == self.problem.detail {
+                    continue;
+                }
+                write!(f, "\n  at {location}")?;
+                if error.detail != self.problem.detail && !error.detail.is_empty() {
+                    write!(f, ": {}", escape(&error.detail))?;
+                }
             }
         }
         write!(f, "\ncode: {} (HTTP {}", escape(&self.problem.code), self.problem.status)?;

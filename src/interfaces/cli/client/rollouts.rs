@@ -227,7 +227,8 @@ async fn list(context: &CommandContext, args: ListArgs) -> Result<(), CliError> 
     }
     let is_local_table = context.output.is_human_readable() && client.region.is_none();
     // This is no error, because the rollouts of a deleted group can still be listed.
-    if let Some(group) = args.group.as_ref().filter(|_| is_local_table)
+    if is_local_table
+        && let Some(group) = &args.group
         && let Err(ClientError::Refused(refusal)) = client.call(SHOW_GROUP.at([group])).await
     {
         print_note(&format!("warning: {}", cell(&refusal.problem.detail)));
@@ -262,9 +263,11 @@ pub(super) async fn show(context: &CommandContext, id: &str, watch: WatchArgs) -
 pub(super) async fn follow(context: &CommandContext, id: &str) -> Result<Option<String>, CliError> {
     // Behind a load balancer, the call may reach a node that does not know the rollout yet.
     let fetch = async || context.client.call(SHOW_ROLLOUT.at([id]).consistent()).await;
-    let is_final = |it: &Rollout| {
-        let is_idle = it.counts.agents == 0 && it.reason.as_deref() == Some(NO_AGENT);
-        it.ended_at.is_some() || matches!(it.state, RolloutState::Paused | RolloutState::RollingBack) || is_idle
+    let is_final = |rollout: &Rollout| {
+        let is_idle = rollout.counts.agents == 0 && rollout.reason.as_deref() == Some(NO_AGENT);
+        rollout.ended_at.is_some()
+            || matches!(rollout.state, RolloutState::Paused | RolloutState::RollingBack)
+            || is_idle
     };
     let last = watch::show_until(context, DETAILS, fetch, is_final).await?;
     let last = last.ok_or_else(|| ClientError::Interrupted(": the rollouts go on".to_owned()))?;

@@ -37,14 +37,15 @@ async fn stream(
     let record = find_agent(&view, &uid)?;
     let opens = seconds > 0;
     let dry_run = query.dry_run.unwrap_or(false);
-    if let Some(obstacle) = obstacle(&record).filter(|_| opens) {
+    if opens && let Some(obstacle) = obstacle(&record) {
         return Err(Problem::new(Code::LacksCapability, obstacle));
     }
     let restarts = view.fleet.log_stream(record.uid, now.fleet_time).is_some() != opens;
     let mut until = now.wall_time + u64::from(seconds) * 1000;
     if !dry_run {
         write.propose(&api, StreamLogs { agent: record.uid, seconds }).await?;
-        until = api.backend.view().fleet.log_stream(record.uid, now.fleet_time).map_or(until, |it| it.until_wall);
+        until =
+            api.backend.view().fleet.log_stream(record.uid, now.fleet_time).map_or(until, |stream| stream.until_wall);
     }
     Ok(Json(LogStream { until: opens.then(|| rfc3339(until)), restarts, dry_run }))
 }

@@ -108,7 +108,9 @@ async fn apply(
         return Ok(Json(ApplyResult { dry_run: true, ..result }));
     }
     let mut notifications = declared.state.notifications.values();
-    if declared.secrets.is_some() || notifications.any(|it| it.url.is_some() || it.signing_secret.is_some()) {
+    if declared.secrets.is_some()
+        || notifications.any(|notification| notification.url.is_some() || notification.signing_secret.is_some())
+    {
         prepare_to_encrypt(&api, &mut write).await?;
         api.backend.read_barrier().await?;
         declared.leave_out_groups(&api, &write).await?;
@@ -140,7 +142,10 @@ impl Declared {
         let name = state.source.as_deref().map(|name| validate_name(name, "/source")).transpose()?;
         let body = (!state.secrets.is_empty()).then(|| PutSecrets { secrets: state.secrets.clone() });
         let mut secrets = body.map(|body| SecretRequest::several(body, query.clone())).transpose()?;
-        secrets.iter_mut().for_each(|secrets| (secrets.source, secrets.refuses_revoked) = (name.clone(), true));
+        if let Some(secrets) = &mut secrets {
+            secrets.source = name.clone();
+            secrets.refuses_revoked = true;
+        }
         let commit = query.commit.as_deref().map(str::trim).filter(|commit| !commit.is_empty()).map(Arc::from);
         let is_rebuild = fleet.scope().is_none() && fleet.groups(None).next().is_none();
         Ok(Self { source: name.map(|name| NamedSource { name, commit }), state, query, secrets, role, is_rebuild })

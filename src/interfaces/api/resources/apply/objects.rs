@@ -59,17 +59,24 @@ impl Steps<'_> {
             Vec::from_iter(state.enrollment_rules.keys()),
             Vec::from_iter(state.notifications.keys()),
         ];
-        let listed =
-            KINDS.into_iter().zip(names).flat_map(|(kind, names)| names.into_iter().map(move |it| kind.named(&**it)));
-        let (listed, source): (Vec<_>, _) = (listed.collect(), self.declared.source.as_ref());
-        let is_listed = |it: &Object| !KINDS.contains(&it.kind) || listed.contains(it);
-        for object in source.filter(|_| state.prune).into_iter().flat_map(|source| source.unlisted(&fleet, is_listed)) {
-            // A team can go only after all that it owns.
-            if (object.kind == ObjectKind::Team) == (phase == Phase::After) {
-                self.delete(object)?;
+        let listed: Vec<_> = KINDS
+            .into_iter()
+            .zip(names)
+            .flat_map(|(kind, names)| names.into_iter().map(move |name| kind.named(&**name)))
+            .collect();
+        let source = self.declared.source.as_ref();
+        let is_listed = |object: &Object| !KINDS.contains(&object.kind) || listed.contains(object);
+        if state.prune
+            && let Some(source) = source
+        {
+            for object in source.unlisted(&fleet, is_listed) {
+                // A team can go only after all that it owns.
+                if (object.kind == ObjectKind::Team) == (phase == Phase::After) {
+                    self.delete(object)?;
+                }
             }
         }
-        for object in listed.iter().filter(|it| self.declared.phase_of(it.kind) == phase) {
+        for object in listed.iter().filter(|object| self.declared.phase_of(object.kind) == phase) {
             let field = if object.kind == ObjectKind::Policy {
                 "policies".to_owned()
             } else {
@@ -79,7 +86,7 @@ impl Steps<'_> {
         }
         let claims = listed.into_iter().map(|object| (object, Claim::Matches, false)).collect();
         let declaration = source.map(|source| source.declare(&self.view.fleet, &KINDS, claims));
-        if let Some(declaration) = declaration.filter(|it| !it.claims.is_empty()) {
+        if let Some(declaration) = declaration.filter(|declaration| !declaration.claims.is_empty()) {
             self.try_proposal(Edit::Declare(declaration).into())?;
         }
         Ok(())
@@ -104,14 +111,21 @@ impl Steps<'_> {
         let key = &*object.name;
         let name = validate_name(key, "")?;
         let exists = fleet.declared_digest(None, object).is_some();
-        let proposal = if let Some(team) = state.teams.get(key).filter(|_| object.kind == ObjectKind::Team) {
+        let proposal = if object.kind == ObjectKind::Team
+            && let Some(team) = state.teams.get(key)
+        {
             Some(PutTeam { name, description: Some(team.description.clone().unwrap_or_default()) }.into())
-        } else if let Some(policy) = state.policies.get(key).filter(|_| object.kind == ObjectKind::Policy) {
+        } else if object.kind == ObjectKind::Policy
+            && let Some(policy) = state.policies.get(key)
+        {
             Some(PutPolicy { policy: policies::validate(name, policy.clone()).await? }.into())
-        } else if let Some(binding) = state.role_bindings.get(key).filter(|_| object.kind == ObjectKind::RoleBinding) {
+        } else if object.kind == ObjectKind::RoleBinding
+            && let Some(binding) = state.role_bindings.get(key)
+        {
             let binding = role_bindings::validate(name, binding.clone(), api.settings.relying_party.as_ref())?;
             Some(PutRoleBinding { binding }.into())
-        } else if let Some(rule) = state.enrollment_rules.get(key).filter(|_| object.kind == ObjectKind::EnrollmentRule)
+        } else if object.kind == ObjectKind::EnrollmentRule
+            && let Some(rule) = state.enrollment_rules.get(key)
         {
             Some(PutEnrollmentRule { rule: enrollment_rules::validate(fleet, name, rule.clone())? }.into())
         } else {
@@ -164,6 +178,7 @@ pub(super) fn needs_admin(change: &PlannedChange) -> bool {
 
 /// Returns the names of the policies that some changes save.
 pub(super) fn saved_policies(changes: &[PlannedChange]) -> BTreeSet<&Arc<str>> {
-    let saved = changes.iter().filter(|it| it.kind == PlannedKind::Policy && it.action != PlannedAction::Delete);
+    let saved =
+        changes.iter().filter(|change| change.kind == PlannedKind::Policy && change.action != PlannedAction::Delete);
     saved.map(|change| &change.name).collect()
 }

@@ -102,7 +102,7 @@ fn of_board(
             Some(group) => Subject::Edge(Arc::clone(group), Arc::clone(&name)),
         };
         let known: BTreeMap<_, _> =
-            archive.points(&subject, since, now).into_iter().map(|it| (it.at, it.signals)).collect();
+            archive.points(&subject, since, now).into_iter().map(|point| (point.at, point.signals)).collect();
         overview.trends.insert(name, points.iter().map(|point| known.get(&point.at).copied()).collect());
     }
     drop(archive);
@@ -117,7 +117,9 @@ async fn of_owners(mut overview: Overview, api: &Api, filter: AgentFilter) -> Re
         let mut owners = BTreeMap::<NodeId, Vec<_>>::new();
         for agent in index.unordered().filter(|agent| filter.matches(agent) && !agent.record.has_left()) {
             census.add(agent.assignment.group.as_ref(), agent.flow, 1);
-            if let Some(owner) = agent.owner().filter(|_| agent.flow.state() != FlowState::Off) {
+            if agent.flow.state() != FlowState::Off
+                && let Some(owner) = agent.owner()
+            {
                 owners.entry(owner).or_default().push(agent.uid());
             }
         }

@@ -53,7 +53,8 @@ pub(super) async fn show(
         notes.extend(starting.is_empty().then(|| off.to_owned()));
         return Ok(Json(Volume { measure: MEASURE.to_owned(), items: Vec::new(), omitted: 0, notes }));
     }
-    let (tallies, missing) = volume::gather(&fleet, &windows, now, |node, it| api.backend.ask_owner(node, it)).await;
+    let (tallies, missing) =
+        volume::gather(&fleet, &windows, now, |node, question| api.backend.ask_owner(node, question)).await;
     let mut rows = Rows::new();
     let mut unmeasured = BTreeSet::new();
     let mut counting = BTreeSet::new();
@@ -61,7 +62,7 @@ pub(super) async fn show(
         for (service, rate) in windows.get(group).into_iter().flat_map(|window| rates(services, *window)) {
             counting.insert(group);
             if query.signal.is_none_or(|wanted| wanted == signal_name(*signal)) {
-                let service = Some(service).filter(|_| query.by != Some(VolumeBy::Destination));
+                let service = if query.by == Some(VolumeBy::Destination) { None } else { Some(service) };
                 rows.entry((signal_name(*signal), destination, service)).or_default().push((group, rate));
                 unmeasured.extend(rate.bytes.is_none().then_some(group));
             }
@@ -108,7 +109,10 @@ fn table(rows: Rows<'_>) -> Vec<VolumeRow> {
     };
     for whole in items.chunk_by_mut(is_same_whole) {
         let has_bytes = whole.iter().all(|row| row.bytes_per_second.is_some());
-        let amount = |row: &VolumeRow| row.bytes_per_second.filter(|_| has_bytes).unwrap_or(row.records_per_second);
+        let amount = |row: &VolumeRow| match row.bytes_per_second {
+            Some(bytes) if has_bytes => bytes,
+            _ => row.records_per_second,
+        };
         let total: f64 = whole.iter().map(amount).sum();
         whole.iter_mut().for_each(|row| row.share = rounded(amount(row) / total));
     }
@@ -121,7 +125,7 @@ fn table(rows: Rows<'_>) -> Vec<VolumeRow> {
 /// because a loss is no saving.
 pub(crate) fn of_revision(fleet: &Fleet, noted: records::RevisionVolume) -> Option<RevisionVolume> {
     use records::RolloutState::{Paused, RolledBack, RollingBack};
-    if fleet.rollout(noted.rollout).is_some_and(|it| matches!(it.state, Paused | RollingBack | RolledBack)) {
+    if fleet.rollout(noted.rollout).is_some_and(|rollout| matches!(rollout.state, Paused | RollingBack | RolledBack)) {
         return None;
     }
     let rates = |figure: VolumeFigure| VolumeRates {
@@ -137,7 +141,7 @@ pub(crate) fn of_revision(fleet: &Fleet, noted: records::RevisionVolume) -> Opti
     };
     let bytes = before.bytes_per_second.zip(after.bytes_per_second).map(|both| change(both, "bytes"));
     let records = change((before.records_per_second, after.records_per_second), "records");
-    let summary =
-        bytes.map_or_else(|| format!("{records}; the bytes were not measured"), |it| format!("{it} and {records}"));
+    let summary = bytes
+        .map_or_else(|| format!("{records}; the bytes were not measured"), |bytes| format!("{bytes} and {records}"));
     Some(RevisionVolume { measure: MEASURE.to_owned(), summary, before, after })
 }

@@ -20,9 +20,9 @@ const LISTED_TOKENS_MAX: usize = 3;
 /// Returns the warnings about a group as `role` may see them, one sentence each.
 pub(super) async fn of(api: &Api, fleet: &Fleet, group: &Group, unable: UnableCounts, role: Role) -> Vec<String> {
     let unnamed_file_warning = named_files::warning(api, fleet, group).await;
-    let labels_warning = reported_labels_warning(fleet, group, role).filter(|_| api.settings.agents_enroll);
+    let labels_warning = if api.settings.agents_enroll { reported_labels_warning(fleet, group, role) } else { None };
     // The warning compares values, so a viewer's dry run could confirm a guess with it.
-    let variables_warning = older_values_warning(fleet, group).filter(|_| role > Role::Viewer);
+    let variables_warning = if role > Role::Viewer { older_values_warning(fleet, group) } else { None };
     let telemetry_warning = telemetry_warning(api, group).await;
     let others = [unnamed_file_warning, variables_warning, telemetry_warning, labels_warning];
     kinds::warnings(fleet, group, unable).into_iter().chain(others).flatten().collect()
@@ -44,7 +44,7 @@ async fn telemetry_warning(api: &Api, group: &Group) -> Option<String> {
     let conflict = heavy(move || {
         // Parts that are meant for different agents may conflict.
         let parts = versions.iter().skip(1).zip(&declared);
-        let parts = parts.map(|(files, it)| Part { name: "", files, overrides: it.overrides });
+        let parts = parts.map(|(files, part)| Part { name: "", files, overrides: part.overrides });
         let files = merge_leniently("", versions.first()?, &parts.collect::<Vec<_>>()).ok()?.files;
         let sources: Vec<_> = files.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
         own_metrics::conflict(&sources)
@@ -90,7 +90,7 @@ fn reported_labels_warning(fleet: &Fleet, group: &Group, role: Role) -> Option<S
     let mut listed: Vec<_> = permissive.by_ref().take(LISTED_TOKENS_MAX).collect();
     listed.sort_by_key(|token| token.name);
     let names: Vec<_> =
-        listed.iter().map(|it| format!("{}{}", it.name, if it.is_rule { " (a rule)" } else { "" })).collect();
+        listed.iter().map(|token| format!("{}{}", token.name, if token.is_rule { " (a rule)" } else { "" })).collect();
     let suffix = if permissive.next().is_some() { " and others" } else { "" };
     let which = match role {
         Role::Viewer => "at least one enrollment token".to_owned(),

@@ -46,7 +46,8 @@ pub(super) async fn list(
     let page = run(move || {
         let input = Input::new(batches);
         let later = input.records().filter(|record| record.number > after.unwrap_or(0));
-        let matching: Vec<_> = later.filter(|it| sensitive != Some(true) || !it.sensitive().is_empty()).collect();
+        let matching: Vec<_> =
+            later.filter(|record| sensitive != Some(true) || !record.sensitive().is_empty()).collect();
         RecordList { total: matching.len(), items: matching.into_iter().take(count).map(Record::shown).collect() }
     });
     Ok(Json(page.await?))
@@ -83,7 +84,9 @@ pub(super) async fn export(
     let batches = api.batches(&sample, |point| !point.is_exit()).await?;
     let mut file = SampleFile { group: Some(Arc::clone(&sample.group)), batches };
     let lines = run(move || {
-        file.batches.iter_mut().filter(|_| !raw).for_each(sensitive::disguise);
+        if !raw {
+            file.batches.iter_mut().for_each(sensitive::disguise);
+        }
         file.to_lines()
     });
     Ok(Json(SampleExport { lines: lines.await?, configs }))

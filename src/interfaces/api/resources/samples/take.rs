@@ -70,7 +70,9 @@ pub(super) async fn take(
         let sample = after.fleet.sample(&id).ok_or_else(|| Problem::new(Code::Internal, "the sample was not taken"))?;
         let shown = body(&api, &after.fleet, sample, Some(BTreeMap::new()));
         return Ok((StatusCode::OK, Json(rest::Sample { id: Arc::default(), ..shown })));
-    } else if let Some(price) = price.filter(|_| !request.allow_restarts) {
+    } else if !request.allow_restarts
+        && let Some(price) = price
+    {
         return Err(Problem::at(Code::RestartsNeeded, "/allow_restarts", price));
     }
     write.propose(&api, proposal).await?;
@@ -99,17 +101,19 @@ async fn choose_signal(api: &Api, fleet: &Fleet, group: &Group, named: Option<Si
         known = run(move || tapped_signals(&files)).await?;
     }
     // A part for some members may add the pipeline.
-    let has_selectors = group.releases().flat_map(|it| it.parts()).any(|part| part.selector.is_some());
-    named
-        .filter(|it| has_selectors || known.contains(it))
-        .or(known.last().copied().filter(|_| named.is_none()))
-        .ok_or_else(|| {
-            let detail = match Vec::from_iter(known).as_slice() {
-                [] => format!("the files of {} spell out no pipeline that Ampora could tap", group.name),
-                signals => format!("{} has pipelines only for {}", group.name, enumerated(signals)),
-            };
-            Problem::new(Code::SampleUnavailable, detail)
-        })
+    let has_selectors = group.releases().flat_map(|release| release.parts()).any(|part| part.selector.is_some());
+    let chosen = if named.is_some() {
+        named.filter(|signal| has_selectors || known.contains(signal))
+    } else {
+        known.last().copied()
+    };
+    chosen.ok_or_else(|| {
+        let detail = match Vec::from_iter(known).as_slice() {
+            [] => format!("the files of {} spell out no pipeline that Ampora could tap", group.name),
+            signals => format!("{} has pipelines only for {}", group.name, enumerated(signals)),
+        };
+        Problem::new(Code::SampleUnavailable, detail)
+    })
 }
 
 async fn choose_taps(
@@ -126,7 +130,7 @@ async fn choose_taps(
     taps.retain(|tap| is_wanted(tap.agent) && fleet.agent(tap.agent).is_some_and(|agent| fleet.session_valid(agent)));
     let has_none = |uid: &InstanceUid| taps.iter().all(|tap| tap.agent != *uid);
     let lacking =
-        if taps.is_empty() && named.is_empty() { TAPS_MAX } else { named.iter().filter(|it| has_none(it)).count() };
+        if taps.is_empty() && named.is_empty() { TAPS_MAX } else { named.iter().filter(|uid| has_none(uid)).count() };
     let temporary = search.find(Some(signal), lacking, |uid| is_wanted(uid) && has_none(&uid)).await;
     taps.extend(temporary);
     let needs = "is connected and healthy, runs its revision, and reports the components `batch` and `otlp_http`";

@@ -39,9 +39,9 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
     let unreachable = api.backend.unreachable();
     // Without a quorum, the log cannot record that a node is down, so also treat unreachable nodes as down.
     let is_down = |id: &_| fleet.node(*id).is_none_or(|node| !node.live) || !status.quorum && unreachable.contains(id);
-    let backup_overdue = BackupAge::of(api).and_then(BackupAge::overdue).filter(|_| api.team().is_none());
+    let backup_overdue = if api.team().is_none() { BackupAge::of(api).and_then(BackupAge::overdue) } else { None };
     let paused_count = fleet.open_rollouts().filter(|rollout| rollout.state == RolloutState::Paused).count();
-    let leader = status.leader.filter(|_| status.quorum).and_then(|id| fleet.node(id));
+    let leader = if status.quorum { status.leader.and_then(|id| fleet.node(id)) } else { None };
     FleetSummary {
         agents: AgentTotals {
             total: index.total(),
@@ -56,7 +56,10 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
             .iter()
             .map(|condition| (condition.to_string(), index.count_config(*condition)))
             .collect(),
-        config_states: ConfigState::ALL.iter().map(|it| (it.to_string(), index.count_config_state(*it))).collect(),
+        config_states: ConfigState::ALL
+            .iter()
+            .map(|state| (state.to_string(), index.count_config_state(*state)))
+            .collect(),
         rollouts: RolloutTotals { running: fleet.open_rollouts().count() - paused_count, paused: paused_count },
         change_requests: fleet.open_requests(fleet.deadline_time(api.backend.now().fleet_time)).count(),
         cluster: ClusterSummary {
