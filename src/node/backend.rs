@@ -391,6 +391,7 @@ impl Backend for NodeBackend {
             unreachable: &self.unreachable(),
             disk: self.parts.store.disk(),
             history_error: self.history.get().and_then(|history| history.last_error()),
+            postgres_address: self.history.get().and_then(|history| history.postgres_address()),
             lag_reason: self.parts.lag.reason(),
             listeners: missing_key.map_or_else(listeners, |key| health::without_key(key, &status)),
             started: self.started.load(Ordering::Acquire),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 
 use ampora_agents::ownership::capacity;
 use ampora_agents::server::AgentServer;
@@ -18,6 +19,7 @@ pub(super) struct Observations<'a> {
     pub(super) unreachable: &'a BTreeSet<NodeId>,
     pub(super) disk: io::Result<DiskState>,
     pub(super) history_error: Option<String>,
+    pub(super) postgres_address: Option<Arc<str>>,
     pub(super) lag_reason: Option<String>,
     pub(super) listeners: SubsystemHealth,
     pub(super) started: bool,
@@ -26,7 +28,17 @@ pub(super) struct Observations<'a> {
 
 /// Computes the node's health from the state of its parts.
 pub(super) fn of(observed: Observations<'_>) -> NodeHealth {
-    let Observations { status, unreachable, disk, history_error, lag_reason, listeners, started, draining } = observed;
+    let Observations {
+        status,
+        unreachable,
+        disk,
+        history_error,
+        postgres_address,
+        lag_reason,
+        listeners,
+        started,
+        draining,
+    } = observed;
     NodeHealth {
         started,
         // A node that is behind would offer outdated configurations.
@@ -43,6 +55,7 @@ pub(super) fn of(observed: Observations<'_>) -> NodeHealth {
             (false, _) => failed("the node is joining a cluster and catching up"),
             (true, true) => failed("the node is stopping"),
         },
+        postgres_address,
     }
 }
 

@@ -155,7 +155,10 @@ fn ops() -> Vec<SessionOp> {
             config: Some(ConfigReport { hash: vec![8; 32], status, error: "no".into() }),
             sent_hash: Some(hash(1)),
             sent_telemetry: Some(Some(crate::rows::telemetry_offer())),
-            unrenderable: Some(Unrenderable { hash: hash(4), reason: "conflict".into() }.into()),
+            unrenderable: Some(
+                Unrenderable { hash: hash(4), reason: "conflict".into(), cause: UnrenderableCause::MissingComponent }
+                    .into(),
+            ),
             effective: Some(BodyHash([2; 32])),
             pipelines: Some(synopsis().pipelines),
             components_hash: Some(vec![3; 8]),

@@ -51,6 +51,7 @@ pub(crate) fn agents() -> Vec<AgentRecord> {
             error: "no".into(),
             sent_hash: Some(hash(3)),
             pipelines: Some(synopsis().pipelines),
+            is_failure_retracted: n == 1,
         }),
         rollout_history: if n == 0 { Arc::default() } else { rollouts::rollout_history() },
         effective: Some(BodyHash([4; 32])),

@@ -416,6 +416,8 @@ pub struct Quarantine {
     pub parts: Vec<String>,
     /// A summary with the number of failures and that error.
     pub reason: String,
+    /// Whether `reason` quotes only a part of `message`.
+    pub reason_shortened: bool,
     /// The group's revision with this version, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -141,6 +141,8 @@ pub struct CreatedInvitation {
     pub token: Option<String>,
     /// A shell command that accepts the invitation in the other cluster. Null when the request is replayed.
     pub command: Option<String>,
+    /// The name of this cluster. If it has none, `command` has the placeholder `NAME`.
+    pub cluster_name: Option<Arc<str>>,
     /// The peer addresses to which the other cluster will connect.
     pub addresses: Vec<Arc<str>>,
     pub expires_at: String,

@@ -13,9 +13,6 @@ use crate::groups::GroupVersion;
 use crate::regions::MissingRegion;
 use crate::rollout_plans::{NewRollout, OnGate, RolloutGates, RolloutWindow, StageAdvance};
 
-/// The `reason` of a rollout that waits for any agent to connect.
-pub const NO_AGENT: &str = "no agent that can run the version is connected";
-
 endpoints! {
     /// List rollouts, newest first
     LIST_ROLLOUTS = GET "/api/v1/rollouts" query(RolloutListQuery) -> RolloutList;
@@ -157,6 +154,11 @@ pub struct Rollout {
     pub plan: RolloutPlan,
     /// The reason for the current state, if any.
     pub reason: Option<String>,
+    /// The cause of the pause. Null in every other state.
+    pub pause_cause: Option<PauseCause>,
+    /// Whether it cannot go on until any agent that can run the version connects. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waits_for_agent: bool,
     /// Planned stages; there are none in `slow-start` and `all-at-once`.
     pub stages: Vec<RolloutStage>,
     /// The index of the stage that opened last.
@@ -194,6 +196,20 @@ named_enum! {
         SlowStart = "slow-start",
         AllAtOnce = "all-at-once",
         Staged = "staged",
+    }
+}
+
+named_enum! {
+    /// The cause of a pause.
+    PauseCause {
+        /// An operator has paused the rollout.
+        Operator = "operator",
+        /// The gate in `gate` has paused it.
+        Gate = "gate",
+        /// The cluster was restored from a backup.
+        Restore = "restore",
+        /// Only agents with a stuck queue remain. A resume restarts them, which may discard that data.
+        StuckQueues = "stuck_queues",
     }
 }
 

@@ -237,6 +237,7 @@ impl Backend for MemoryBackend {
             storage: SubsystemHealth::ok(),
             history: SubsystemHealth::ok(),
             opamp: SubsystemHealth::ok(),
+            postgres_address: None,
         })
     }
 

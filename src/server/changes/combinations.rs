@@ -10,7 +10,9 @@ use ampora_collector::composition::{Composition, CompositionError, Layer};
 use ampora_collector::files::{check_files, holds_for_part};
 use ampora_collector::parts::{Located, MergeError, Origin};
 use ampora_fleet::proposal::Edit;
-use ampora_fleet::records::{FileRules, Group, Release, ReleaseRef, TemporaryPart, Unrenderable, UsedSecrets};
+use ampora_fleet::records::{
+    FileRules, Group, Release, ReleaseRef, TemporaryPart, Unrenderable, UnrenderableCause, UsedSecrets,
+};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
@@ -219,7 +221,8 @@ impl Check<'_, '_> {
                 let reason: Arc<str> =
                     CompositionError::ReportedEndpoint(origin.clone(), key.clone()).to_string().into();
                 first.get_or_insert_with(|| Arc::clone(&reason));
-                foreseen.foresee_unrenderable(agent.uid, Unrenderable { hash: agent.hash_of(to), reason });
+                let offer = Unrenderable { hash: agent.hash_of(to), reason, cause: UnrenderableCause::InvalidFiles };
+                foreseen.foresee_unrenderable(agent.uid, offer);
                 held += 1;
             }
         })

@@ -83,6 +83,11 @@ pub struct HistoryReader {
 }
 
 impl HistoryReader {
+    /// Returns the address by which [`Self::last_error`] names Postgres.
+    pub fn postgres_address(&self) -> Option<Arc<str>> {
+        self.postgres.as_ref().map(|postgres| Arc::clone(postgres.servers.primary_address()))
+    }
+
     /// Returns the current problem with writing history to Postgres, if any.
     pub fn last_error(&self) -> Option<String> {
         let postgres = self.postgres.as_ref();

@@ -32,9 +32,6 @@ const SINK_BYTES_MAX: usize = 48 * 1024 * 1024;
 /// The most connections that the sink serves at once. The collector has one exporter for each step.
 const SINK_CONNECTIONS_MAX: usize = 512;
 
-/// The reason of a failure that another start is unlikely to have.
-pub(crate) const CUT_OFF: &str = "the collector ended without flushing its processors";
-
 const PROTOBUF: &str = "application/x-protobuf";
 
 /// The bodies that the sink has got, each with its lane and the number of steps that it has passed.
@@ -84,7 +81,7 @@ pub(crate) async fn run(
     match sent {
         _ if log.is_out_of_memory || sink.room().is_none() => Err(ReplayError::TooLarge),
         _ if !log.is_ready => Err(ReplayError::Refused(name.to_owned(), log.refusal)),
-        _ if is_cut_off && plan.has_approximate_step() => Err(ReplayError::Failed(CUT_OFF.to_owned())),
+        _ if is_cut_off && plan.has_approximate_step() => Err(ReplayError::NotFlushed),
         _ if !status.success() && !is_cut_off => Err(ReplayError::Failed(format!("the collector ended with {status}"))),
         Err(error) => Err(ReplayError::Failed(error.to_string())),
         Ok(()) => Ok((sink.taken.into_inner().0, log.failures)),

@@ -47,6 +47,9 @@ pub enum ReplayError {
     /// The collector has exceeded its memory, or has sent too much.
     #[error("the replay was stopped, because it needs more than {} MiB", sandbox::MEMORY_BYTES >> 20)]
     TooLarge,
+    /// The collector was stopped before it handled signals. Another start is unlikely to have that problem.
+    #[error("the collector ended without flushing its processors")]
+    NotFlushed,
     /// Something else has gone wrong.
     #[error("the replay has failed: {0}")]
     Failed(String),
@@ -115,7 +118,7 @@ impl Collector {
             match tokio::time::timeout(TIME_LIMIT, exchange::run(self, &name, &plan, input)).await {
                 Ok(Err(ReplayError::Refused(_, why)))
                     if starts < STARTS_MAX && why.contains("address already in use") => {}
-                Ok(Err(ReplayError::Failed(why))) if starts < STARTS_MAX && why == exchange::CUT_OFF => {}
+                Ok(Err(ReplayError::NotFlushed)) if starts < STARTS_MAX => {}
                 ended => break ended.unwrap_or(Err(ReplayError::TooSlow))?,
             }
         };

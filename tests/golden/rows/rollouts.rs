@@ -15,6 +15,8 @@ use super::{hash, synopsis, uid};
 
 pub(crate) const ROLLOUT: RolloutId = RolloutId(300);
 pub(super) const ADMISSIONS: [Admission; 3] = [Admission::All, Admission::Natives, Admission::Restored];
+const PAUSE_CAUSES: [PauseCause; 4] =
+    [PauseCause::Operator, PauseCause::Gate, PauseCause::Restore, PauseCause::StuckQueues];
 const PER_GATE: PerGate = PerGate { failed: 7, unhealthy: 8, disconnected: 9 };
 
 const STATES: [RolloutState; 8] = [
@@ -161,7 +163,12 @@ pub(super) fn rollout_history() -> Arc<RolloutHistory> {
             sent: vec![hash(6)],
             tap: None,
         })),
-        unrenderable: [Unrenderable { hash: hash(4), reason: "conflict".into() }].into(),
+        unrenderable: [Unrenderable {
+            hash: hash(4),
+            reason: "conflict".into(),
+            cause: UnrenderableCause::InvalidFiles,
+        }]
+        .into(),
         ..RolloutHistory::default()
     })
 }
@@ -225,6 +232,7 @@ pub(crate) fn rollouts() -> impl Iterator<Item = Rollout> {
         progress: progress(obstacles.get(n).copied()),
         trace: (n == 0).then_some(TraceContext { trace_id: [15; 16], span_id: [16; 8] }),
         stopped_teams: Vec::new(),
+        pause_cause: PAUSE_CAUSES.get(n).copied(),
     })
 }
 

@@ -22,7 +22,9 @@ use serde::de::DeserializeOwned;
 
 /// Creates an invitation and returns its token.
 fn invite(host: &Cluster, invitation: &NewInvitation) -> String {
-    host[1].call(&INVITE_REGION.call().body(invitation)).token.unwrap()
+    let created = host[1].call(&INVITE_REGION.call().body(invitation));
+    assert_eq!(created.cluster_name.is_none(), created.command.unwrap().contains(" NAME "));
+    created.token.unwrap()
 }
 
 fn add_region(name: &str, token: &str) -> Call<Region, (), NewRegion> {

@@ -248,9 +248,18 @@ pub struct ConfigState {
     pub sent_hash: Option<ConfigHash>,
     /// The pipelines of the effective configuration; `None` if they are unknown or were reported before that offer.
     pub pipelines: Option<PipelineSet>,
+    /// Whether `failed_hash` counts as failed only because the agent was unhealthy when it retracted an earlier failure
+    /// of it. Its collector may still be starting.
+    pub is_failure_retracted: bool,
 }
 
 impl ConfigState {
+    pub(crate) fn clear_failure(&mut self) {
+        self.failed_hash = None;
+        self.error = Arc::default();
+        self.is_failure_retracted = false;
+    }
+
     /// Returns the reported hash, if it has the length of this server's hashes.
     pub fn reported(&self) -> Option<ConfigHash> {
         self.reported_hash.as_deref()?.try_into().ok().map(ConfigHash)

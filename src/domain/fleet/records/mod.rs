@@ -104,15 +104,14 @@ pub use package::{Collector, CollectorFile, Package, PackageAggregate, PackageFi
 pub use peer::Peer;
 pub use person::{Person, PersonName};
 pub use policy::{Policy, PolicyMode};
-pub use recipe::{LabelUse, Overlay, Part, Recipe, Source, TemporaryPart, Unrenderable};
+pub use recipe::{LabelUse, Overlay, Part, Recipe, Source, TemporaryPart, Unrenderable, UnrenderableCause};
 pub use region::{Grant, Invitation, Region, Regions, Roster};
-pub(crate) use release::LOST_MESSAGE;
-pub use release::{EXITED_MARKER, Quarantined, Quarantines, Release, ReleaseRef, Variables, release_id};
+pub use release::{EXITED_MARKER, NO_REASON, Quarantined, Quarantines, Release, ReleaseRef, Variables, release_id};
 pub use revision::{Explanation, Revision, RevisionName};
 pub use role_binding::{Claim, RoleBinding};
 pub use rollout::{
-    Obstacle, OpenedStage, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan, RolloutRules, RolloutState,
-    StageProgress, StageState, StoppedTeam,
+    Obstacle, OpenedStage, PauseCause, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan, RolloutRules,
+    RolloutState, StageProgress, StageState, StoppedTeam,
 };
 pub use rollout_history::{Attempt, BadHealth, Failure, RolloutHistory};
 pub use rollout_plan::{ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};

@@ -97,13 +97,24 @@ pub struct Overlay {
     pub tap: Option<Tap>,
 }
 
-/// An offer that the agent's node could not make, because its parts conflict or a value is refused.
+/// An offer that the agent's node could not make.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unrenderable {
     /// The hash of the offer.
     pub hash: ConfigHash,
     /// The reason, which contains no value. At most [`crate::state::limits::TEXT_BYTES_MAX`] bytes.
     pub reason: Arc<str>,
+    /// The kind of that reason.
+    pub cause: UnrenderableCause,
+}
+
+/// The cause of an [`Unrenderable`] offer. New variants must be added at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UnrenderableCause {
+    /// The agent's parts conflict, or one of its values is refused.
+    InvalidFiles,
+    /// The agent keeps its own collector, which lacks a component.
+    MissingComponent,
 }
 
 impl Source {
@@ -296,10 +307,10 @@ impl AgentRecord {
     }
 
     /// Returns the reason why the agent's node could not render a release for it.
-    pub fn render_error(&self, release: &ReleaseRef) -> Option<&Arc<str>> {
+    pub fn render_error(&self, release: &ReleaseRef) -> Option<&Unrenderable> {
         let known = Some(&self.rollout_history.unrenderable).filter(|known| !known.is_empty())?;
         let hash = self.hash_of(release);
-        known.iter().find(|it| it.hash == hash).map(|it| &it.reason)
+        known.iter().find(|offer| offer.hash == hash)
     }
 
     /// Returns `true` unless the files of a release are known to be impossible to make for the agent.

@@ -16,8 +16,8 @@ use super::{AgentRecord, ConfigKind, Gate, HashKey, Part, Recipe, Source, Synops
 /// Part of a supervisor's error when its collector has exited.
 pub const EXITED_MARKER: &str = "exited unexpectedly";
 
-/// The message of a quarantine for lost agents, if the step that caused it had no text.
-pub(crate) const LOST_MESSAGE: &str = "the agent disconnected and did not return";
+/// The message of a failure that the agent has not explained.
+pub const NO_REASON: &str = "no reason was reported";
 
 /// The maximum number of bytes of an error that a reason quotes.
 const QUOTED_BYTES_MAX: usize = 160;
@@ -201,17 +201,15 @@ impl Quarantined {
         let problem = match self.gate {
             Gate::Failed => "failed",
             Gate::Unhealthy => "became unhealthy for too long or too often",
-            Gate::Disconnected if *self.message == *LOST_MESSAGE => {
-                return format!("{agents} disconnected and did not return");
-            }
             Gate::Disconnected | Gate::Data => return self.message.to_string(),
         };
-        // The failure of an agent that gave no reason is recorded under the name of its gate.
-        if *self.message == *self.gate.as_str() {
-            format!("{agents} {problem}")
-        } else {
-            format!("{agents} {problem}: {}", gist(&self.message))
-        }
+        format!("{agents} {problem}: {}", gist(&self.message))
+    }
+
+    /// Returns `true` if [`Self::reason`] quotes only a part of the message.
+    pub fn is_reason_shortened(&self) -> bool {
+        let error = self.message.trim();
+        matches!(self.gate, Gate::Failed | Gate::Unhealthy) && (error.contains('\n') || error.len() > QUOTED_BYTES_MAX)
     }
 }
 

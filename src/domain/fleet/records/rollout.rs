@@ -84,6 +84,21 @@ pub struct Rollout {
     /// The teams that do not get `to`, or an earlier release that the group still has. The group's latest rollout
     /// decides, even after its end. At most [`crate::state::limits::STOPPED_TEAMS_MAX`] for each of three releases.
     pub stopped_teams: Vec<StoppedTeam>,
+    /// The cause of the pause; `None` in every other state.
+    pub pause_cause: Option<PauseCause>,
+}
+
+/// The cause of a pause. New variants must be added at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PauseCause {
+    /// An operator has paused the rollout.
+    Operator,
+    /// A gate has paused it, which [`Rollout::gate`] names.
+    Gate,
+    /// The cluster was restored from a backup.
+    Restore,
+    /// Only agents with a stuck queue remain, and a resume restarts them.
+    StuckQueues,
 }
 
 /// A team to which the offers of a release have ended, in a group of several teams.

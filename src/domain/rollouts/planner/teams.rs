@@ -5,7 +5,9 @@
 //! teams that have agents in the stage, and a team that keeps the others waiting is stopped.
 
 use ampora_fleet::proposal::Step;
-use ampora_fleet::records::{Gate, GateAction, Obstacle, Quarantined, RolloutState, StageState, StoppedTeam};
+use ampora_fleet::records::{
+    Gate, GateAction, NO_REASON, Obstacle, Quarantined, RolloutState, StageState, StoppedTeam,
+};
 use ampora_fleet::state::limits::{FAILED_STEP, STOPPED_TEAMS_MAX};
 use ampora_flow::Verdict;
 use ampora_time::{FleetTime, WallTime};
@@ -108,7 +110,7 @@ impl Planner<'_> {
             Step::Stop { gate, agents: failures } => {
                 let message = match self.data_gate.check().filter(|_| gate == Gate::Data) {
                     Some(check) => check.judgment.text.as_str(),
-                    None => self.census.failures.first().map_or(gate.as_str(), |failure| &failure.message),
+                    None => self.census.failures.first().map_or(NO_REASON, |failure| &failure.message),
                 };
                 let (release, message) = (self.rollout.to.clone(), message.into());
                 (

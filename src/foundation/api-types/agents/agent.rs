@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use uuid::Uuid;
 
-use super::{AgentCredential, AgentState, ConfigCondition, ConfigState, ConfigStatus, Transport};
+use super::{AgentCredential, AgentState, ConfigCondition, ConfigErrorCode, ConfigState, ConfigStatus, Transport};
 use crate::OrOther;
 use crate::changes::Effect;
 use crate::groups::write_version;
@@ -122,6 +122,10 @@ pub struct AgentConfig {
     pub status: OrOther<ConfigStatus>,
     /// The last error reported for the desired hash, or the reason why the files cannot be rendered.
     pub error: Arc<str>,
+    /// The kind of `error`. Omitted if there is no error, or if it is of another kind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub error_code: Option<ConfigErrorCode>,
     /// The hash of the body that `/effective-config` returns.
     pub effective_hash: Option<String>,
     /// Whether the agent accepts remote configuration but has not confirmed the desired hash, or has diverged from it.

@@ -100,6 +100,22 @@ impl ConfigCondition {
     }
 }
 
+named_enum! {
+    /// The kind of error that keeps an agent from running its configuration.
+    ConfigErrorCode {
+        /// The agent lacks a label that its files need.
+        MissingLabel = "missing_label",
+        /// The group's collector has no file for the platform of the agent.
+        NoFile = "no_file",
+        /// The agent keeps its own collector, which lacks a component.
+        MissingComponent = "missing_component",
+        /// The agent's parts conflict, or one of its values is refused.
+        InvalidFiles = "invalid_files",
+        /// The collector has exited or was not healthy in time, and only its log on the host says why.
+        SeeCollectorLog = "see_collector_log",
+    }
+}
+
 closed_enum! {
     /// The status of a configuration that an agent reports.
     ConfigStatus {

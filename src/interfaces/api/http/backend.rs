@@ -339,4 +339,6 @@ pub struct NodeHealth {
     pub history: SubsystemHealth,
     /// The OpAMP listener.
     pub opamp: SubsystemHealth,
+    /// The address of Postgres, which the reason of `history` may contain.
+    pub postgres_address: Option<Arc<str>>,
 }

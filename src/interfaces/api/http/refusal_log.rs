@@ -25,12 +25,15 @@ pub(crate) fn register_counters() {
 /// Counts and logs a response if it is a rejection. A 503 is never logged, and is counted only for paths under `/api/`.
 pub(crate) fn record(status: StatusCode, path: &str, client: Option<ClientAddr>) {
     let is_api = path.starts_with("/api/");
-    let reason = REASONS.iter().find(|(known, _)| *known == status);
-    let Some((_, reason)) = reason.filter(|(_, reason)| is_api || *reason != "overload") else {
+    let is_overload = status == StatusCode::SERVICE_UNAVAILABLE;
+    if is_overload && !is_api {
+        return;
+    }
+    let Some((_, reason)) = REASONS.iter().find(|(known, _)| *known == status) else {
         return;
     };
     metrics::counter!(names::ADMIN_REFUSED, "reason" => *reason).increment(1);
-    if *reason == "overload" {
+    if is_overload {
         return;
     }
     tracing::warn!(

@@ -76,25 +76,15 @@ fn health_for_caller(api: &Api, request: &Request) -> NodeHealth {
         request.headers().contains_key(header::AUTHORIZATION) && auth::identify(api, request).is_ok();
     if !is_authenticated {
         for subsystem in [&mut health.raft, &mut health.storage, &mut health.history, &mut health.opamp] {
-            subsystem.reason = anonymize(&subsystem.reason);
+            subsystem.reason = anonymize(&subsystem.reason, health.postgres_address.as_deref());
         }
     }
     health
 }
 
-/// The text that precedes the database address in a subsystem's `reason`.
-const ADDRESS_PREFIX: &str = "Postgres at ";
-
 /// Removes the database address and quoted names, such as user names, from a reason.
-fn anonymize(reason: &str) -> String {
-    let mut output = String::with_capacity(reason.len());
-    let mut rest = reason;
-    while let Some((before, after)) = rest.split_once(ADDRESS_PREFIX) {
-        output.push_str(before);
-        output.push_str("Postgres");
-        rest = after.find(' ').map_or("", |end| &after[end..]);
-    }
-    output.push_str(rest);
+fn anonymize(reason: &str, postgres_address: Option<&str>) -> String {
+    let output = postgres_address.map_or_else(|| reason.to_owned(), |address| reason.replace(address, "…"));
     // Every second part was between quotes.
     let parts = output.split('"').enumerate();
     let parts = parts.map(|(at, part)| if at % 2 == 0 { part } else { "\"…\"" });

@@ -285,6 +285,7 @@ async fn readiness_lists_subsystems_and_tolerates_degraded_ones() {
         storage: SubsystemHealth::ok(),
         history: SubsystemHealth { state: SubsystemState::Degraded, reason: "postgres is down".to_owned() },
         opamp: SubsystemHealth::ok(),
+        postgres_address: Some("db.internal:5432/ampora".into()),
     };
     app.set_health(health.clone());
     let ready = get("/health/ready").await.ok(200);
@@ -297,7 +298,7 @@ async fn readiness_lists_subsystems_and_tolerates_degraded_ones() {
     health.history.reason = full_reason.to_owned();
     app.set_health(health.clone());
     let ready = get("/health/ready").await.ok(200);
-    let anonymized = "Postgres rejected the login: no user \"…\"";
+    let anonymized = "Postgres at … rejected the login: no user \"…\"";
     assert_eq!(ready["parts"]["history"]["reason"], anonymized);
     let detailed = app.request(Method::GET, "/health/ready").role("viewer").send();
     let detailed = detailed.await.ok(200);

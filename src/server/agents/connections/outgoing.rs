@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_base::observability::{names, traces};
-use ampora_fleet::records::{AgentRecord, AgentUpdate, TelemetryOffer, Transport, Unrenderable};
+use ampora_fleet::records::{AgentRecord, AgentUpdate, TelemetryOffer, Transport, Unrenderable, UnrenderableCause};
 use ampora_fleet::state::limits::TEXT_BYTES_MAX;
 use ampora_fleet::state::{Basis, Fleet};
 use ampora_ids::{ConfigHash, InstanceUid};
@@ -106,7 +106,12 @@ async fn load_offer(server: &AgentServer, agent: &Agent, hash: [u8; 32]) -> Resu
 fn note_failed_offer(reports: &Reports, agent: &Agent, hash: [u8; 32], error: &OfferError) {
     if let OfferError::Unrenderable(_) | OfferError::Unsuited(_) = error {
         let reason = truncate_bytes(&error.to_string(), TEXT_BYTES_MAX).into();
-        let unrenderable = Some(Arc::new(Unrenderable { hash: ConfigHash(hash), reason }));
+        let cause = if matches!(error, OfferError::Unsuited(_)) {
+            UnrenderableCause::MissingComponent
+        } else {
+            UnrenderableCause::InvalidFiles
+        };
+        let unrenderable = Some(Arc::new(Unrenderable { hash: ConfigHash(hash), reason, cause }));
         let update = AgentUpdate { unrenderable, ..AgentUpdate::default() };
         let now = reports.node.clock.boot_time();
         let quota_key = agent.with(|state| state.quota_key(&reports.node, Some(agent.uid)));

@@ -375,6 +375,7 @@ mod tests {
                 sent_hash: Some(ConfigHash([1; 32])),
                 failed_hash: Some(ConfigHash([2; 32])),
                 pipelines: Some(PipelineSet::default()),
+                is_failure_retracted: true,
             }),
             rollout_history: Arc::default(),
             effective: update.effective,

@@ -115,6 +115,11 @@ impl Postgres {
         })
     }
 
+    /// Returns the address of the server to which history is written, as errors name it.
+    pub fn primary_address(&self) -> &Arc<str> {
+        &self.primary.connector.display_name
+    }
+
     /// Returns a connection to the server to which history is written.
     ///
     /// # Errors

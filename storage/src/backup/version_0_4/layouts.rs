@@ -7,8 +7,9 @@ use std::any::type_name;
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, AuditRecord, BadHealth, ChangeRequest, FileRules, Group, Health, Incident, LabelUse, Overlay,
-    PackageAggregate, Premises, Profile, Rollout, RolloutHistory, Source,
+    AgentRecord, AuditRecord, BadHealth, ChangeRequest, ConfigState, FileRules, Gate, Group, Health, Incident,
+    LabelUse, NO_REASON, Overlay, PackageAggregate, Premises, Profile, Quarantined, Rollout, RolloutHistory, Source,
+    Unrenderable, UnrenderableCause,
 };
 use ampora_time::{DeadlineTime, WallTime};
 use serde::Deserializer;
@@ -49,15 +50,18 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         AuditRecord => audit::record,
         BadHealth => bad_health,
         ChangeRequest => change_request,
+        ConfigState => config_state,
         Group => group,
         Health => health,
         Incident => incidents::incident,
         Overlay => overlay,
         PackageAggregate => package_aggregate,
         Premises => premises,
+        Quarantined => quarantined,
         Rollout => rollout,
         RolloutHistory => rollout_history,
         Source => source,
+        Unrenderable => unrenderable,
     }
     None
 }
@@ -127,6 +131,41 @@ fn health(input: &mut Input<'_>) -> Result<Health, CodecError> {
         body: input.read()?,
         components: flag.added(input)?,
     })
+}
+
+fn config_state(input: &mut Input<'_>) -> Result<ConfigState, CodecError> {
+    let mut config = ConfigState {
+        reported_hash: input.read()?,
+        status: input.read()?,
+        failed_hash: input.read()?,
+        error: input.read()?,
+        sent_hash: input.read()?,
+        pipelines: input.read()?,
+        is_failure_retracted: false,
+    };
+    config.is_failure_retracted = &*config.error == "the agent is still unhealthy";
+    Ok(config)
+}
+
+fn unrenderable(input: &mut Input<'_>) -> Result<Unrenderable, CodecError> {
+    let hash = input.read()?;
+    let reason: Arc<str> = input.read()?;
+    let cause = if reason.starts_with("the agent keeps its own collector") {
+        UnrenderableCause::MissingComponent
+    } else {
+        UnrenderableCause::InvalidFiles
+    };
+    Ok(Unrenderable { hash, reason, cause })
+}
+
+/// If the agents gave no reason, the message was the name of the gate.
+fn quarantined(input: &mut Input<'_>) -> Result<Quarantined, CodecError> {
+    let release = input.read()?;
+    let twin = input.read()?;
+    let gate: Gate = input.read()?;
+    let message: Arc<str> = input.read()?;
+    let message = if &*message == gate.as_str() { NO_REASON.into() } else { message };
+    Ok(Quarantined { release, twin, gate, message, failures: input.read()?, since: input.read()? })
 }
 
 fn bad_health(input: &mut Input<'_>) -> Result<BadHealth, CodecError> {
@@ -256,6 +295,8 @@ fn rollout(input: &mut Input<'_>) -> Result<Rollout, CodecError> {
         progress: input.read()?,
         trace: input.read()?,
         stopped_teams: flag.added(input)?,
+        // A backup with an open rollout is refused.
+        pause_cause: None,
     })
 }
 

@@ -22,9 +22,6 @@ use crate::state::limits::{GROUPS_MAX, ROLLBACK_TARGETS_MAX, TEXT_BYTES_MAX, UNR
 /// Part of a supervisor's error when its collector did not become healthy in time.
 const APPLY_TIMEOUT: &str = "apply timeout exceeded";
 
-/// The error of an agent that takes a failure back while it is unhealthy. Its collector may still be starting.
-pub(super) const STILL_UNHEALTHY: &str = "the agent is still unhealthy";
-
 impl Fleet {
     /// Notes that an agent has entered a group by itself, if its labels differ from those in `before` in such a way.
     pub fn note_own_move(&self, before: &AgentRecord, agent: &mut AgentRecord) {
@@ -76,9 +73,7 @@ impl Fleet {
             // An earlier failure of the same files must neither count against this offer nor keep it from being repeated.
             let fails_again = update.config.as_ref().is_some_and(|report| report.status == ConfigStatus::Failed);
             if is_new && !fails_again && update.sent_hash.is_some() && agent.config.failed_hash == update.sent_hash {
-                let config = Arc::make_mut(&mut agent.config);
-                config.failed_hash = None;
-                config.error = Arc::default();
+                Arc::make_mut(&mut agent.config).clear_failure();
             }
         }
         let keeps_files = update.sent_hash.is_none() || update.sent_hash == before.running_hash();
@@ -110,7 +105,7 @@ impl Fleet {
         let reason: Arc<str> = truncate_bytes(&new.reason, TEXT_BYTES_MAX).into();
         if is_current && !Self::blame_overlay(agent, Arc::clone(&reason)) {
             let known = &mut Arc::make_mut(&mut agent.rollout_history).unrenderable;
-            let newest_first = [Unrenderable { hash: new.hash, reason }].into_iter().chain(known.iter().cloned());
+            let newest_first = [Unrenderable { reason, ..*new }].into_iter().chain(known.iter().cloned());
             *known = newest_first.take(UNRENDERABLE_MAX).collect();
         }
     }
@@ -326,7 +321,7 @@ impl Fleet {
         }
         self.follow_health(&mut attempt.bad_health, now, update, [before, agent], is_confirmed);
         let has_failed = update.config.is_some() && config.failed_hash == Some(hash);
-        let may_recover = config.error.contains(APPLY_TIMEOUT) || *config.error == *STILL_UNHEALTHY;
+        let may_recover = config.error.contains(APPLY_TIMEOUT) || config.is_failure_retracted;
         if has_failed && config.reported() == Some(hash) && may_recover {
             attempt.timed_out_at = attempt.timed_out_at.or(Some(now)).filter(|_| is_unhealthy);
         } else if has_failed {

@@ -9,7 +9,8 @@ use ampora_ids::ConfigHash;
 use ampora_time::FleetTime;
 
 use crate::records::{
-    AgentRecord, AgentUpdate, Attempt, BadHealth, Condition, Failure, Gate, Health, ReleaseReason, Transport, pods,
+    AgentRecord, AgentUpdate, Attempt, BadHealth, Condition, Failure, Gate, Health, NO_REASON, ReleaseReason,
+    Transport, pods,
 };
 use crate::state::Fleet;
 use crate::state::limits::DEPARTURES_MAX;
@@ -196,7 +197,7 @@ impl Fleet {
         let explained = if gate == Gate::Unhealthy { agent.health.as_ref() } else { None };
         let message = (explained.and_then(|health| explain(health, attempt.bad_health)))
             .or_else(|| texts.find(|text| !text.is_empty()).cloned())
-            .unwrap_or_else(|| gate.as_str().into());
+            .unwrap_or_else(|| NO_REASON.into());
         attempt.failure.get_or_insert_with(|| Box::new(Failure { gate, hash, at: now, message }));
     }
 }

@@ -290,6 +290,7 @@ fn take_over_from(it: &Situation<'_>, open: &Rollout, new: &mut Rollout) {
         new.state = open.state;
         new.reason = Arc::clone(&open.reason);
         new.gate = open.gate;
+        new.pause_cause = open.pause_cause;
     }
     // Only a resume accepts the loss of stuck queues.
     if open.state == RolloutState::Paused && new.state != RolloutState::Paused {
@@ -378,5 +379,6 @@ fn new_rollout(
         progress: Progress::default(),
         trace: cx.trace.copied(),
         stopped_teams: Vec::new(),
+        pause_cause: None,
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Change;
 use crate::outcome::Rejection;
-use crate::records::{AuditAction, Gate, ReleaseRef, Rollout, RolloutPlan, RolloutState, StageState};
+use crate::records::{AuditAction, Gate, PauseCause, ReleaseRef, Rollout, RolloutPlan, RolloutState, StageState};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -80,7 +80,7 @@ impl Fleet {
     fn pause(&mut self, cx: &mut Context<'_>, rollout: Rollout) {
         audit_rollout(self, cx, AuditAction::RolloutPause, &rollout);
         let reason = format!("paused by {}", cx.actor);
-        self.set_rollout_state(cx, rollout, RolloutState::Paused, &reason);
+        self.set_paused(cx, rollout, PauseCause::Operator, &reason);
     }
 
     pub(super) fn pause_all(&mut self, cx: &mut Context<'_>) {

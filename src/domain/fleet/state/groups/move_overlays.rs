@@ -132,9 +132,7 @@ impl Fleet {
         // An earlier failure with the same parts must not count against this attempt.
         if agent.has_active_overlay() && self.desired(&agent).version.is_some_and(|release| agent.has_refused(&release))
         {
-            let config = Arc::make_mut(&mut agent.config);
-            config.failed_hash = None;
-            config.error = Arc::default();
+            Arc::make_mut(&mut agent.config).clear_failure();
         }
         self.follow_overlay(&mut agent);
         self.put_followed_agent(cx, &before, agent);

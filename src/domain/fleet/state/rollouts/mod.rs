@@ -18,7 +18,7 @@ use super::audit::{AuditedChange, Json};
 use super::context::Context;
 use super::limits::{DETAIL_BYTES_MAX, ROLLOUT_KEPT_MS, ROLLOUTS_MAX};
 use crate::effect::Effect;
-use crate::records::{Admission, Attempt, AuditAction, AuditSubject, Group, Rollout, RolloutState};
+use crate::records::{Admission, Attempt, AuditAction, AuditSubject, Group, PauseCause, Rollout, RolloutState};
 
 /// The actor in audit records for events that no operator caused, such as the end of a rollout.
 pub(super) const ROLLOUT_ACTOR: &str = "rollout";
@@ -95,10 +95,17 @@ impl Fleet {
     /// Stores a rollout with a new state.
     pub(super) fn set_rollout_state(&mut self, cx: &mut Context<'_>, it: Rollout, state: RolloutState, reason: &str) {
         let reason = truncate_bytes(reason, DETAIL_BYTES_MAX).into();
+        let pause_cause = if state == RolloutState::Paused { it.pause_cause } else { None };
         self.put_rollout(
             cx,
-            Rollout { state, reason, changed_at: cx.wall_time, changed_at_fleet: cx.fleet_time, ..it },
+            Rollout { state, reason, pause_cause, changed_at: cx.wall_time, changed_at_fleet: cx.fleet_time, ..it },
         );
+    }
+
+    /// Stores a rollout as paused.
+    pub(super) fn set_paused(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, cause: PauseCause, reason: &str) {
+        rollout.pause_cause = Some(cause);
+        self.set_rollout_state(cx, rollout, RolloutState::Paused, reason);
     }
 
     /// Stores a rollout under a new revision. That invalidates the steps which were planned before, and makes every
@@ -131,7 +138,7 @@ impl Fleet {
         let running = self.open_rollouts().filter(|open| open.state == RolloutState::Running);
         for rollout in running.cloned().collect::<Vec<_>>() {
             let reason = "paused by a restore, because it is unknown how the rollout went on after the backup";
-            self.set_rollout_state(cx, Arc::unwrap_or_clone(rollout), RolloutState::Paused, reason);
+            self.set_paused(cx, Arc::unwrap_or_clone(rollout), PauseCause::Restore, reason);
         }
         for group in self.groups.values().cloned().collect::<Vec<_>>() {
             self.put_group_record(cx, Group { admission: Admission::Restored, ..Arc::unwrap_or_clone(group) });

@@ -12,7 +12,7 @@ use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
-    AuditAction, Gate, GateAction, LOST_MESSAGE, OpenedStage, Progress, Quarantined, Rollout, RolloutPlan,
+    AuditAction, Gate, GateAction, NO_REASON, OpenedStage, PauseCause, Progress, Quarantined, Rollout, RolloutPlan,
     RolloutState, StageState, StoppedTeam,
 };
 use crate::state::Fleet;
@@ -171,7 +171,7 @@ impl Fleet {
             }
             Step::AskToRestart(ref reason) if rollout.state == RolloutState::Running => {
                 rollout.loss_accepted_at.get_or_insert(FleetTime::ZERO);
-                return self.pause_for(cx, rollout, truncate_bytes(reason, DETAIL_BYTES_MAX));
+                return self.pause_for(cx, rollout, PauseCause::StuckQueues, truncate_bytes(reason, DETAIL_BYTES_MAX));
             }
             Step::StopTeam(ref stop) => return self.stop_team(cx, rollout, stop),
             Step::MarkFailed(ref agents) => return agents.iter().for_each(|uid| self.fail_if_due(cx, *uid)),
@@ -225,10 +225,10 @@ impl Fleet {
         self.set_rollout_state(cx, rollout, state, &reason);
     }
 
-    fn pause_for(&mut self, cx: &mut Context<'_>, rollout: Rollout, reason: &str) {
+    fn pause_for(&mut self, cx: &mut Context<'_>, rollout: Rollout, cause: PauseCause, reason: &str) {
         let detail = ("reason", Json::Text(reason.to_owned()));
         self.record_rollout_event(cx, AuditAction::RolloutGatePaused, &rollout, detail);
-        self.set_rollout_state(cx, rollout, RolloutState::Paused, reason);
+        self.set_paused(cx, rollout, cause, reason);
     }
 
     fn stop_at_gate(
@@ -246,7 +246,7 @@ impl Fleet {
         let reason = if failures == 0 { quarantine.message.to_string() } else { quarantine.reason() };
         rollout.gate = Some(gate);
         if !rolls_back {
-            return self.pause_for(cx, rollout, &reason);
+            return self.pause_for(cx, rollout, PauseCause::Gate, &reason);
         }
         let before = Json::or_null(self.groups.get(&rollout.group).map(|group| &**group));
         let revision = self.revision_of(&rollout.group, rollout.to.id).map(|it| ("revision_name", Json::text(it)));
@@ -285,7 +285,7 @@ fn explain_stop(progress: &Progress, gate: Gate) -> String {
         }
         (Gate::Data, Some(check), _) => check.judgment.text.clone(),
         (Gate::Failed | Gate::Unhealthy, _, Some(most_frequent)) => most_frequent.message.to_string(),
-        _ => LOST_MESSAGE.to_owned(),
+        _ => NO_REASON.to_owned(),
     }
 }
 

@@ -33,7 +33,8 @@ async fn show(State(api): State<Api>, PathParams(uid): PathParams<String>) -> Re
     let view = api.backend.view();
     let record = find_agent(&view, &uid)?;
     let desired = view.fleet.desired(&record);
-    let mut body = DesiredConfig { error: failure::render_error(&record, &desired), ..DesiredConfig::default() };
+    let error = failure::render_error(&record, &desired).map(|error| error.message);
+    let mut body = DesiredConfig { error, ..DesiredConfig::default() };
     let Some((stored, reference)) = desired.version.and_then(|it| Some((view.fleet.release(it.id)?, it))) else {
         return Ok(Json(body));
     };

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use ampora_api_types::agents::ConfigCondition;
-use ampora_fleet::records::{AgentRecord, EXITED_MARKER, Gate};
+use ampora_api_types::agents::{ConfigCondition, ConfigErrorCode};
+use ampora_fleet::records::{AgentRecord, EXITED_MARKER, Gate, UnrenderableCause};
 use ampora_fleet::state::{Desired, Reason, SIGNAL_MARKER, SIGNAL_TEXT};
 use ampora_ids::InstanceUid;
 use ampora_index::collector::remedy;
@@ -39,12 +39,12 @@ pub(super) fn health_hint(uid: InstanceUid, error: &str) -> String {
 fn failure_hint(record: &AgentRecord, desired: &Desired, error: &str) -> String {
     let uid = record.uid;
     let attempt = record.attempt().filter(|_| desired.has_failed());
+    let is_unexplained = record.config.error.is_empty() && !needs_collector_log(error);
     let cause = match attempt.and_then(|attempt| attempt.failure.as_ref()) {
         Some(failure) if failure.gate == Gate::Unhealthy => {
             "the agent was unhealthy for too long or too often with this configuration".to_owned()
         }
-        // The failure of an agent that gave no reason is recorded under the name of its gate.
-        Some(failure) if *failure.message == *failure.gate.as_str() => config_hint(uid, ""),
+        Some(failure) if record.config.failed_hash == Some(failure.hash) && is_unexplained => config_hint(uid, ""),
         Some(_) | None => config_hint(uid, error),
     };
     let rollback_target = match attempt.zip(desired.version.as_ref()) {
@@ -77,14 +77,41 @@ fn config_hint(uid: InstanceUid, error: &str) -> String {
     }
 }
 
-/// Returns the redacted reason why the release of an agent's group cannot be rendered for the agent.
-pub(super) fn render_error(record: &AgentRecord, desired: &Desired) -> Option<String> {
+/// Returns `true` if a supervisor's error says that its collector did not work, but not why.
+fn needs_collector_log(error: &str) -> bool {
+    let has_log = error.contains(CUT) || error.contains(LOG_TAIL_MARKER);
+    !has_log && (error.contains(EXITED_MARKER) || error.contains(TIMEOUT_MARKER))
+}
+
+/// Returns the code for the error of a configuration that failed on an agent.
+pub(super) fn failure_code(record: &AgentRecord, desired: &Desired, error: &str) -> Option<ConfigErrorCode> {
+    let failure = record.attempt().and_then(|attempt| attempt.failure.as_ref());
+    let was_unhealthy = desired.has_failed() && failure.is_some_and(|failure| failure.gate == Gate::Unhealthy);
+    (!was_unhealthy && needs_collector_log(error)).then_some(ConfigErrorCode::SeeCollectorLog)
+}
+
+/// The reason why the release of an agent's group cannot be rendered for the agent.
+pub(super) struct RenderError {
+    pub(super) code: ConfigErrorCode,
+    /// The reason in words, redacted.
+    pub(super) message: String,
+}
+
+pub(super) fn render_error(record: &AgentRecord, desired: &Desired) -> Option<RenderError> {
     let assigned = desired.assigned()?;
-    let missing = record.missing_label(assigned).map(|key| format!("the agent lacks the label {key}"));
-    let no_file = || Fault::NoFile.message("the collector has no file for the platform of the agent");
-    let missing = missing.or_else(|| record.lacks_file_in(assigned).then(no_file));
-    let reason = missing.or_else(|| Some(record.render_error(assigned)?.to_string()))?;
-    Some(ampora_redact::text(&reason).into_owned())
+    let (code, message) = if let Some(key) = record.missing_label(assigned) {
+        (ConfigErrorCode::MissingLabel, format!("the agent lacks the label {key}"))
+    } else if record.lacks_file_in(assigned) {
+        (ConfigErrorCode::NoFile, Fault::NoFile.message("the collector has no file for the platform of the agent"))
+    } else {
+        let offer = record.render_error(assigned)?;
+        let code = match offer.cause {
+            UnrenderableCause::InvalidFiles => ConfigErrorCode::InvalidFiles,
+            UnrenderableCause::MissingComponent => ConfigErrorCode::MissingComponent,
+        };
+        (code, offer.reason.to_string())
+    };
+    Some(RenderError { code, message: ampora_redact::text(&message).into_owned() })
 }
 
 /// Returns a suggested action, given the agent's redacted error.
@@ -93,8 +120,9 @@ pub(super) fn hint(
     record: &AgentRecord,
     desired: &Desired,
     error: &str,
+    code: Option<&ConfigErrorCode>,
 ) -> Cow<'static, str> {
-    let hint = condition_hint(condition, record, desired, error);
+    let hint = condition_hint(condition, record, desired, error, code);
     if !keeps_ended_part(record, desired) {
         return hint;
     }
@@ -112,16 +140,18 @@ fn condition_hint(
     record: &AgentRecord,
     desired: &Desired,
     error: &str,
+    code: Option<&ConfigErrorCode>,
 ) -> Cow<'static, str> {
     let group = desired.group.as_ref().map_or("", |group| &*group.name);
     let fault = Fault::of_message(error).map(|(fault, _)| fault);
     let text = match condition {
-        ConfigCondition::Failed | ConfigCondition::CannotRender
+        ConfigCondition::Failed
             if let Some(fault) = fault.filter(|it| !matches!(it, Fault::Refused | Fault::Exited)) =>
         {
             remedy(fault)
         }
-        ConfigCondition::CannotRender if error.contains("keeps its own collector") => {
+        ConfigCondition::CannotRender if code == Some(&ConfigErrorCode::NoFile) => remedy(Fault::NoFile),
+        ConfigCondition::CannotRender if code == Some(&ConfigErrorCode::MissingComponent) => {
             "upgrade the host's collector and restart its supervisor, or give the agent a group of its own"
         }
         ConfigCondition::Downloading => "the agent keeps what it runs until it has stored the new collector",
@@ -200,6 +230,17 @@ mod tests {
         assert!(timeout_hint.contains("config_apply_timeout") && !timeout_hint.contains("refused"), "{timeout_hint}");
         let health = health_hint(UID, "Agent process PID=7 exited unexpectedly, exit code=1.");
         assert!(health.contains("agent.log"), "{health}");
+    }
+
+    #[test]
+    fn the_log_is_needed_whenever_the_hint_names_it() {
+        let truncated = format!("Agent exited unexpectedly\n{CUT}");
+        let with_log = "Agent exited unexpectedly\nCollector log tail:\nno";
+        for error in
+            ["", "no", "Agent exited unexpectedly", "Config apply timeout exceeded", with_log, truncated.as_str()]
+        {
+            assert_eq!(needs_collector_log(error), config_hint(UID, error).contains("agent.log"), "{error}");
+        }
     }
 
     #[test]

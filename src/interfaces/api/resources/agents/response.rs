@@ -158,9 +158,17 @@ impl<'a> AgentPresenter<'a> {
         let desired = self.view.fleet.desired(record);
         let version = desired.version.as_ref();
         let why = config_condition(record, &desired, state);
-        let render_error = failure::render_error(record, &desired).filter(|_| why == ConfigCondition::CannotRender);
-        let error = render_error
-            .map_or_else(|| ampora_redact::shared(config_error(record, version, desired.has_failed())), Arc::from);
+        let render_error =
+            if why == ConfigCondition::CannotRender { failure::render_error(record, &desired) } else { None };
+        let error: Arc<str> = match &render_error {
+            Some(error) => error.message.as_str().into(),
+            None => ampora_redact::shared(config_error(record, version, desired.has_failed())),
+        };
+        let error_code = if why == ConfigCondition::Failed {
+            failure::failure_code(record, &desired, &error)
+        } else {
+            render_error.map(|error| error.code)
+        };
         let is_error_current = why == ConfigCondition::CannotRender
             || desired.has_failed()
             || version.is_none_or(|version| record.has_refused(version) || record.download_error(version).is_some());
@@ -195,8 +203,9 @@ impl<'a> AgentPresenter<'a> {
             hint: if why == ConfigCondition::Applying && version.is_some_and(lacks_key) {
                 failure::KEY_MISSING.into()
             } else {
-                failure::hint(why, record, &desired, &error)
+                failure::hint(why, record, &desired, &error, error_code.as_ref())
             },
+            error_code: if is_error_current { error_code } else { None },
         }
     }
 }

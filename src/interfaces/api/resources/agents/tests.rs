@@ -209,6 +209,7 @@ async fn agents_of_the_previous_epoch_are_stale_during_startup() {
             storage: SubsystemHealth::ok(),
             history: SubsystemHealth::ok(),
             opamp: SubsystemHealth::ok(),
+            postgres_address: None,
         });
         let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
         assert_eq!(agent["state"], state);

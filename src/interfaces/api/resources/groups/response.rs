@@ -118,6 +118,7 @@ fn quarantine_body(quarantine: &Quarantined, version: GroupVersion) -> Quarantin
         name: version.name,
         parts: version.parts,
         reason: ampora_redact::text(&quarantine.reason()).into_owned(),
+        reason_shortened: quarantine.is_reason_shortened(),
         revision_number: version.revision_number,
         since: rfc3339(quarantine.since),
         version: version.version,

@@ -79,12 +79,13 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCo
     let stored = fleet.regions().invitations.get(&*form.name);
     let token_text = stored.filter(|stored| stored.hash == hash).map(|_| token.encode_invitation());
     let remaining_ms = stored.map_or(0, |stored| stored.expires_at.ms_since(fleet.deadline_time(now.fleet_time)));
-    let own_name = own_name.as_deref().unwrap_or("NAME");
+    let name_argument = own_name.as_deref().unwrap_or("NAME");
     let body = CreatedInvitation {
         // `printf` is a shell builtin, so the token appears in no process's arguments.
         command: token_text
             .as_ref()
-            .map(|text| format!("printf %s {text} | ampora cluster regions add {own_name} --token-file -")),
+            .map(|text| format!("printf %s {text} | ampora cluster regions add {name_argument} --token-file -")),
+        cluster_name: own_name,
         token: token_text,
         addresses: token.addresses,
         expires_at: rfc3339(now.wall_time + remaining_ms),

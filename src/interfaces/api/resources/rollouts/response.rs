@@ -9,8 +9,8 @@ use ampora_api_types::rollout_plans::{
 use ampora_api_types::rollouts as rest;
 use ampora_changes::groups::{group_revision, plan_name};
 use ampora_fleet::records::{
-    ChangeWindow, GateAction, Gates, Obstacle, Rollout, RolloutFailure, RolloutState, StageState, StagedPlan,
-    StoppedTeam,
+    ChangeWindow, GateAction, Gates, Obstacle, PauseCause, Rollout, RolloutFailure, RolloutState, StageState,
+    StagedPlan, StoppedTeam,
 };
 use ampora_fleet::state::Fleet;
 use ampora_rollouts::phase;
@@ -60,6 +60,8 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
         id: record.id.to_string(),
         plan: plan_name(&record.plan),
         reason: reasons.reduce(|all, next| format!("{all}; {next}")),
+        pause_cause: record.pause_cause.map(pause_cause_body),
+        waits_for_agent: waits_for_agent(record),
         stages: stages::of(record, future_wall_time(phase::soaks_until(record), now)),
         stage: record.current_stage.try_into().ok(),
         gates: plan.map(|plan| gates_body(plan.gates)),
@@ -109,6 +111,15 @@ fn on_gate_body(action: GateAction) -> OnGate {
     match action {
         GateAction::RollBack => OnGate::Rollback,
         GateAction::Pause => OnGate::Pause,
+    }
+}
+
+fn pause_cause_body(cause: PauseCause) -> rest::PauseCause {
+    match cause {
+        PauseCause::Operator => rest::PauseCause::Operator,
+        PauseCause::Gate => rest::PauseCause::Gate,
+        PauseCause::Restore => rest::PauseCause::Restore,
+        PauseCause::StuckQueues => rest::PauseCause::StuckQueues,
     }
 }
 
@@ -193,11 +204,20 @@ fn explain_state(fleet: &Fleet, record: &Rollout, now: Now) -> (String, Option<W
     (reason.to_owned(), until)
 }
 
+/// Returns `true` from the first stage of an operator's plan until the release settles.
+fn is_in_planned_stage(record: &Rollout) -> bool {
+    record.staged_plan().is_some() && !record.stages.is_empty() && record.settled_at.is_none()
+}
+
+fn waits_for_agent(record: &Rollout) -> bool {
+    record.may_offer() && record.progress.obstacle == Some(Obstacle::NoAgent) && !is_in_planned_stage(record)
+}
+
 fn explain_obstacle(record: &Rollout, obstacle: Obstacle) -> &'static str {
-    let is_in_stage = record.staged_plan().is_some() && !record.stages.is_empty() && record.settled_at.is_none();
+    let is_in_stage = is_in_planned_stage(record);
     match obstacle {
         Obstacle::NoAgent if is_in_stage => "no agent of the stage is connected",
-        Obstacle::NoAgent => rest::NO_AGENT,
+        Obstacle::NoAgent => "no agent that can run the version is connected",
         Obstacle::CannotRender => "the version cannot be rendered for the agents that are next (config=cannot_render)",
         Obstacle::NoWorkingAgent if is_in_stage => "no agent of the stage runs the version in good health",
         Obstacle::NoWorkingAgent => "no agent runs the version in good health",

@@ -11,7 +11,6 @@ use super::Owner;
 use crate::outcome::OpOutcome;
 use crate::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Health, Profile};
 use crate::state::Fleet;
-use crate::state::agents::attempts::STILL_UNHEALTHY;
 use crate::state::context::Context;
 use crate::state::limits::{DETAIL_BYTES_MAX, OPAQUE_HASH_BYTES_MAX, TELEMETRY_URL_BYTES_MAX};
 use crate::state::sizes::record_bytes;
@@ -144,7 +143,7 @@ fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhea
             if config.failed_hash == Some(hash) {
                 return;
             }
-            STILL_UNHEALTHY.into()
+            "the agent is still unhealthy".into()
         }
         // The agent returned to its previous configuration without reporting a result for the newest offer.
         ConfigStatus::Applied
@@ -154,12 +153,14 @@ fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhea
         {
             config.failed_hash = previous_hash;
             config.error = "the agent went back to another configuration".into();
+            config.is_failure_retracted = false;
             return;
         }
         ConfigStatus::Applied | ConfigStatus::Applying | ConfigStatus::Unset => return,
     };
     config.failed_hash = Some(hash);
     config.error = error;
+    config.is_failure_retracted = report.status == ConfigStatus::Applied;
 }
 
 /// Clears a failure once the agent has reported both APPLIED for the failed hash and good health, in either order.
@@ -167,8 +168,7 @@ fn clear_resolved_failure(config: &mut ConfigState, is_unhealthy: bool) {
     let running_hash = config.reported();
     let is_applied = config.status == ConfigStatus::Applied && running_hash == config.failed_hash;
     if is_applied && running_hash.is_some() && !is_unhealthy {
-        config.failed_hash = None;
-        config.error = Arc::default();
+        config.clear_failure();
     }
 }
 

@@ -46,12 +46,12 @@ fn a_reason_is_one_line_that_names_the_problem() {
         (Gate::Failed, "refused:\n  no route", "2 agents failed: refused: no route"),
         (Gate::Failed, &"é".repeat(81), &format!("2 agents failed: {}…", "é".repeat(80))),
         (Gate::Unhealthy, killed, &format!("{unhealthy}: PID=7 exited unexpectedly")),
-        (Gate::Unhealthy, "unhealthy", unhealthy),
-        (Gate::Disconnected, crate::records::LOST_MESSAGE, "2 agents disconnected and did not return"),
+        (Gate::Unhealthy, crate::records::NO_REASON, &format!("{unhealthy}: no reason was reported")),
         (Gate::Disconnected, "There were 7 departures.", "There were 7 departures."),
     ] {
         let (release, message, since) = (release.clone(), error.into(), WallTime::ZERO);
         let quarantine = crate::records::Quarantined { release, twin: None, gate, message, failures: 2, since };
         assert_eq!(quarantine.reason(), expected);
+        assert_eq!(quarantine.is_reason_shortened(), !expected.ends_with(error), "{error}");
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of the parts of groups, and of values from labels.
 
-use ampora_fleet::records::{AgentUpdate, ConfigStatus, Unrenderable};
+use ampora_fleet::records::{AgentUpdate, ConfigStatus, Unrenderable, UnrenderableCause};
 use ampora_ids::InstanceUid;
 use ampora_rollouts::phase::SOAK_MIN_MS;
 use http::Method;
@@ -149,6 +149,7 @@ async fn an_agent_without_a_label_keeps_what_it_runs_until_it_gets_one() {
     assert!(effect["notes"].to_string().contains("the label zone is missing on 1 agent of prod"), "{effect}");
     let held = config(&app, unzoned).await;
     assert_eq!([&held["why"], &held["error"]], ["cannot_render", "the agent lacks the label zone"]);
+    assert_eq!(held["error_code"], "missing_label");
     assert!(held["desired_hash"].is_null());
     let warnings = app.get("/groups/prod").await.ok(200)["warnings"].to_string();
     assert!(warnings.contains("edge@1+export@2 cannot be rendered for 1 member"), "{warnings}");
@@ -183,10 +184,13 @@ async fn an_agent_whose_offer_cannot_be_rendered_takes_no_part_in_the_rollout() 
     put_parts(&app, json!([{"name": "export"}])).await.ok(200);
     let fleet = app.memory.view().fleet;
     let hash = fleet.agent(nginx).unwrap().hash_of(&fleet.open_rollout("prod").unwrap().to);
-    let unrenderable = Some(Unrenderable { hash, reason: "a conflict".into() }.into());
+    let cause = UnrenderableCause::MissingComponent;
+    let unrenderable = Some(Unrenderable { hash, reason: "no kafka".into(), cause }.into());
     app.report(nginx, AgentUpdate { unrenderable, ..AgentUpdate::default() });
     let held = config(&app, nginx).await;
-    assert_eq!([&held["why"], &held["error"]], ["cannot_render", "a conflict"]);
+    assert_eq!([&held["why"], &held["error"]], ["cannot_render", "no kafka"]);
+    assert_eq!(held["error_code"], "missing_component");
+    assert!(held["hint"].as_str().unwrap().starts_with("upgrade the host's collector"), "{held}");
     app.plan_rollouts();
     assert_eq!(app.memory.view().fleet.open_rollout("prod").unwrap().progress.counts.agents, 2);
     put_parts(&app, json!([])).await.ok(200);

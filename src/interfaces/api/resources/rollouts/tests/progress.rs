@@ -29,6 +29,25 @@ async fn a_rollout_shows_its_gates_and_says_what_it_waits_for() {
     app.plan_rollouts();
     let rollout = &app.get("/rollouts").await.ok(200)["items"][0];
     assert_eq!(rollout["reason"], "no agent that can run the version is connected");
+    assert_eq!(rollout["waits_for_agent"], true);
+}
+
+#[tokio::test]
+async fn a_rollout_names_the_cause_of_its_pause_until_it_is_resumed() {
+    let (app, _) = app().await;
+    let id = assign_version(&app, 1, "slow-start").await["rollout"].as_str().unwrap().to_owned();
+    let path = format!("/rollouts/{id}");
+    let steer = async |command: &str| send_command(&app, &id, command).await.ok(200);
+    app.take_step("prod", Step::AskToRestart("queues".into()));
+    assert_eq!(app.get(&path).await.ok(200)["pause_cause"], "stuck_queues");
+    assert_eq!(steer("resume").await["pause_cause"], Value::Null);
+    assert_eq!(steer("pause").await["pause_cause"], "operator");
+    steer("resume").await;
+    app.take_step(
+        "prod",
+        Step::Halt { gate: Gate::Unhealthy, agents: 0, reason: "an outage".into(), may_roll_back: false },
+    );
+    assert_eq!(app.get(&path).await.ok(200)["pause_cause"], "gate");
 }
 
 #[tokio::test]
