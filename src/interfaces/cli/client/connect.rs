@@ -12,7 +12,7 @@ use ampora_storage::store;
 use url::Url;
 
 use super::contexts::file::{Context, Contexts};
-use super::error::ClientError;
+use super::error::{ClientError, MissingToken};
 use super::output::warn_of_no_effect;
 use crate::args::{ClientArgs, ConnectionArgs, SourceArgs};
 use crate::{CliError, ProcessContext, sources};
@@ -22,9 +22,6 @@ const TOKEN_FILE_BYTES_MAX: u64 = 4096;
 
 /// The data directory of the system service, as in `deploy/systemd/ampora.service`.
 const SYSTEM_DATA_DIR: &str = "/var/lib/ampora";
-
-/// The start of the text that names a context as the source of a token.
-pub(super) const CONTEXT_SOURCE: &str = "the context ";
 
 /// The address of a node and the credentials for it.
 #[derive(Debug, Clone)]
@@ -46,14 +43,29 @@ pub(super) enum TokenLookup {
     Found {
         /// The secret.
         text: Secret<String>,
-        /// The option, environment variable or file that the token came from.
-        from: String,
+        from: TokenSource,
     },
     /// No token was found.
     Missing {
         /// One message for each source that was tried.
         searched: Vec<String>,
+        cause: MissingToken,
     },
+}
+
+/// The place where a token was found.
+#[derive(Debug, Clone)]
+pub(super) struct TokenSource {
+    /// Names the option, environment variable, file or context.
+    pub(super) name: String,
+    pub(super) is_context: bool,
+}
+
+impl TokenSource {
+    /// Returns an option, an environment variable or a file as a source.
+    pub(super) fn named(name: &str) -> Self {
+        Self { name: name.to_owned(), is_context: false }
+    }
 }
 
 /// Determines the node's URL, the API token and the TLS settings.
@@ -89,11 +101,13 @@ fn find_settings(connection: ConnectionArgs, process: &ProcessContext) -> Result
 
 /// Returns the settings of a context. Options override its token and its files.
 pub(super) fn from_context(name: &str, context: &Context, options: ClientArgs) -> Result<ClientSettings, ClientError> {
-    let from = format!("{CONTEXT_SOURCE}{name}");
+    let from = format!("the context {name}");
     let token = match (&options.token, &context.token) {
-        (Some(text), _) => parse_token(text, "--token")?,
-        (None, Some(text)) => parse_token(text, &from)?,
-        (None, None) => TokenLookup::Missing { searched: vec![format!("{from} is signed out")] },
+        (Some(text), _) => parse_token(text, TokenSource::named("--token"))?,
+        (None, Some(text)) => parse_token(text, TokenSource { name: from.clone(), is_context: true })?,
+        (None, None) => {
+            TokenLookup::Missing { searched: vec![format!("{from} is signed out")], cause: MissingToken::SignedOut }
+        }
     };
     Ok(ClientSettings {
         url: parse_url(&context.url, &from)?,
@@ -115,8 +129,8 @@ fn find_without_context(connection: ConnectionArgs, process: &ProcessContext) ->
         (None, None) => None,
     };
     let token = match (connection.client.token, env_var("AMPORA_TOKEN")) {
-        (Some(text), _) => Some(parse_token(&text, "--token")?),
-        (None, Some(text)) => Some(parse_token(&text, "AMPORA_TOKEN")?),
+        (Some(text), _) => Some(parse_token(&text, TokenSource::named("--token"))?),
+        (None, Some(text)) => Some(parse_token(&text, TokenSource::named("AMPORA_TOKEN"))?),
         (None, None) => None,
     };
     let path_or_env = |path: Option<PathBuf>, name| path.or_else(|| env_var(name).map(PathBuf::from));
@@ -251,12 +265,12 @@ pub(super) fn parse_url(text: &str, from: &str) -> Result<Url, ClientError> {
 }
 
 /// Checks that `text` can be sent in a header, and returns it as a token found in the source `from`.
-fn parse_token(text: &str, from: &str) -> Result<TokenLookup, ClientError> {
+fn parse_token(text: &str, from: TokenSource) -> Result<TokenLookup, ClientError> {
     let is_valid = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
     if !is_valid {
-        return Err(ClientError::Usage(format!("{from}: a token must be printable ASCII without spaces")));
+        return Err(ClientError::Usage(format!("{}: a token must be printable ASCII without spaces", from.name)));
     }
-    Ok(TokenLookup::Found { text: Secret::new(text.to_owned()), from: from.to_owned() })
+    Ok(TokenLookup::Found { text: Secret::new(text.to_owned()), from })
 }
 
 /// Reads the local node's admin token, as the last source to try. `path` is `None` for a remote node.
@@ -264,21 +278,23 @@ fn read_token_file(path: Option<&Path>) -> TokenLookup {
     let mut searched = vec!["--token was not given".to_owned(), "AMPORA_TOKEN is not set".to_owned()];
     let Some(path) = path else {
         searched.push("the token of this machine is only sent to loopback addresses".to_owned());
-        return TokenLookup::Missing { searched };
-    };
-    let read = || -> Result<String, String> {
-        let file = File::open(path).map_err(|error| error.to_string())?;
-        let text = ampora_files::read_text(file, TOKEN_FILE_BYTES_MAX).map_err(|error| error.to_string())?;
-        Ok(text.trim_end().to_owned())
+        return TokenLookup::Missing { searched, cause: MissingToken::NotGiven };
     };
     let from = path.display().to_string();
-    match read().and_then(|text| parse_token(&text, &from).map_err(|_| "it does not hold a token".to_owned())) {
-        Ok(token) => token,
-        Err(reason) => {
-            searched.push(format!("{from}: {reason}"));
-            TokenLookup::Missing { searched }
-        }
-    }
+    let file = File::open(path);
+    let is_denied = file.as_ref().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
+    let cause = if is_denied { MissingToken::FileDenied } else { MissingToken::NotGiven };
+    let text = match file {
+        Ok(file) => ampora_files::read_text(file, TOKEN_FILE_BYTES_MAX).map_err(|error| error.to_string()),
+        Err(error) => Err(error.to_string()),
+    };
+    let reason = match text.map(|text| parse_token(text.trim_end(), TokenSource::named(&from))) {
+        Ok(Ok(token)) => return token,
+        Ok(Err(_)) => "it does not hold a token".to_owned(),
+        Err(reason) => reason,
+    };
+    searched.push(format!("{from}: {reason}"));
+    TokenLookup::Missing { searched, cause }
 }
 
 #[cfg(test)]

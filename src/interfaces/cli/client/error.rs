@@ -6,7 +6,6 @@ use ampora_api_types::client::CallError;
 use ampora_api_types::problem::Code;
 use ampora_base::net::trust::TrustError;
 
-use super::connect::CONTEXT_SOURCE;
 use super::problem::Refusal;
 
 /// The failure of a client command.
@@ -64,13 +63,15 @@ pub enum ClientError {
     #[error(
         "{url} requires a token, but none was found:\n  {}\n\
          hint: {}",
-        searched.join("\n  "), token_hint(searched)
+        searched.join("\n  "), cause.hint()
     )]
     NoToken {
         /// The base URL of the node.
         url: String,
         /// One message for each source that was tried.
         searched: Vec<String>,
+        /// The cause, which decides the hint.
+        cause: MissingToken,
     },
     /// A name matches no object, or more than one.
     #[error("{0}")]
@@ -103,20 +104,31 @@ pub enum ClientError {
     Yaml(String),
 }
 
-/// Returns the hint for a missing token.
-fn token_hint(searched: &[String]) -> &'static str {
-    if searched.iter().any(|message| message.ends_with(PERMISSION_DENIED_SUFFIX)) {
-        "run this as root or as the user of the node, or give a token with --token or AMPORA_TOKEN"
-    } else if searched.iter().any(|message| message.starts_with(CONTEXT_SOURCE)) {
-        "sign in with `ampora login`"
-    } else {
-        "name the data directory of the node, such as --data-dir /var/lib/ampora, or give a token with --token or \
-         AMPORA_TOKEN; `ampora login URL` signs in at a remote cluster"
-    }
+/// The reason why no token was found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MissingToken {
+    /// No option, variable or file has one.
+    NotGiven,
+    /// The user may not read the token file of the local node.
+    FileDenied,
+    /// The context has no token.
+    SignedOut,
 }
 
-/// The end of the error message for a file that the user may not read.
-const PERMISSION_DENIED_SUFFIX: &str = "Permission denied (os error 13)";
+impl MissingToken {
+    fn hint(self) -> &'static str {
+        match self {
+            Self::NotGiven => {
+                "name the data directory of the node, such as --data-dir /var/lib/ampora, or give a token with --token \
+                 or AMPORA_TOKEN; `ampora login URL` signs in at a remote cluster"
+            }
+            Self::FileDenied => {
+                "run this as root or as the user of the node, or give a token with --token or AMPORA_TOKEN"
+            }
+            Self::SignedOut => "sign in with `ampora login`",
+        }
+    }
+}
 
 fn call_hint(error: &CallError) -> &'static str {
     match error {

@@ -171,7 +171,11 @@ fn with_progress(table: Table<'_, Group>) -> Table<'_, Group> {
 
 /// Formats a revision for the column `REVISION`, such as `7: added part cut`.
 pub(super) fn revision_cell(revision: &GroupVersion) -> String {
-    revision.full_name().trim_start_matches("revision ").to_owned()
+    match (revision.revision_number, &revision.revision_summary) {
+        (Some(number), Some(summary)) => format!("{number}: {summary}"),
+        (Some(number), None) => number.to_string(),
+        (None, _) => revision.full_name(),
+    }
 }
 
 /// Formats the assigned version without its parts.
@@ -213,8 +217,7 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
             GroupVersion { hash, name, parts, version, revision_number, revision_summary: None, collector: None };
         lines.push(("blocked", format!("{}: {}", cell(revision.short_name()), cell(&quarantine.reason))));
         let error = quarantine.message.trim_end();
-        let is_shortened = error.contains('\n') || quarantine.reason.ends_with('…');
-        lines.extend(is_shortened.then(|| ("error", escape_lines(error))));
+        lines.extend(quarantine.reason_shortened.then(|| ("error", escape_lines(error))));
     }
     if let Some(window) = &group.window {
         let agents = agents_text(window.agents as usize);

@@ -111,8 +111,10 @@ impl Client {
     /// Adds to a refusal where the token came from, or where none was found.
     fn explain(&self, error: CallError) -> ClientError {
         match (error, &self.token) {
-            (CallError::Refused(problem), TokenLookup::Missing { searched }) if problem.is(Code::Unauthenticated) => {
-                ClientError::NoToken { url: self.base_url().to_owned(), searched: searched.clone() }
+            (CallError::Refused(problem), TokenLookup::Missing { searched, cause })
+                if problem.is(Code::Unauthenticated) =>
+            {
+                ClientError::NoToken { url: self.base_url().to_owned(), searched: searched.clone(), cause: *cause }
             }
             (CallError::Refused(problem), TokenLookup::Found { from, .. }) => {
                 ClientError::Refused(Refusal { problem, token_from: Some(from.clone()) })
@@ -128,6 +130,8 @@ mod tests {
     use ampora_base::config::Secret;
 
     use super::*;
+    use crate::client::connect::TokenSource;
+    use crate::client::error::MissingToken;
 
     fn explained(token: TokenLookup, error: CallError) -> String {
         let url = "http://127.0.0.1:1".parse().unwrap();
@@ -136,7 +140,7 @@ mod tests {
     }
 
     fn missing() -> TokenLookup {
-        TokenLookup::Missing { searched: vec!["AMPORA_TOKEN is not set".to_owned()] }
+        TokenLookup::Missing { searched: vec!["AMPORA_TOKEN is not set".to_owned()], cause: MissingToken::NotGiven }
     }
 
     #[test]
@@ -144,7 +148,7 @@ mod tests {
         let code = Code::Unauthenticated.as_str().to_owned();
         let refused = || CallError::Refused(Box::new(ProblemBody { code: code.clone(), ..ProblemBody::default() }));
         assert!(explained(missing(), refused()).contains("none was found:\n  AMPORA_TOKEN is not set"));
-        let found = TokenLookup::Found { text: Secret::new("amp_x".to_owned()), from: "--token".to_owned() };
+        let found = TokenLookup::Found { text: Secret::new("amp_x".to_owned()), from: TokenSource::named("--token") };
         assert!(explained(found, refused()).contains("the token from --token"));
     }
 

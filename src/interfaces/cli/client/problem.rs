@@ -4,7 +4,7 @@ use std::fmt;
 
 use ampora_api_types::problem::{Code, ProblemBody, ProblemDetail};
 
-use super::connect::CONTEXT_SOURCE;
+use super::connect::TokenSource;
 use super::text::escape;
 
 /// A node's refusal of a request.
@@ -12,10 +12,16 @@ use super::text::escape;
 pub struct Refusal {
     pub(super) problem: Box<ProblemBody>,
     /// Where the client got its API token, such as `AMPORA_TOKEN`. Shown in the hint for an authentication error.
-    pub(super) token_from: Option<String>,
+    pub(super) token_from: Option<TokenSource>,
 }
 
 impl Refusal {
+    /// Returns the text without the request id, which differs each time that a request is repeated.
+    pub(super) fn text_without_request_id(&self) -> String {
+        let problem = Box::new(ProblemBody { request_id: String::new(), ..ProblemBody::clone(&self.problem) });
+        Self { problem, token_from: None }.to_string()
+    }
+
     /// Returns whether the detail makes the title redundant.
     fn is_title_redundant(&self) -> bool {
         self.problem.code.ends_with("_not_found")
@@ -58,9 +64,9 @@ impl Refusal {
     fn hint(&self) -> Option<String> {
         let advice = match self.problem.known_code() {
             Some(Code::Unauthenticated) => {
-                let from = self.token_from.as_deref()?;
-                let advice = if from.starts_with(CONTEXT_SOURCE) { "; `ampora login` signs in again" } else { "" };
-                return Some(format!("the token from {from} is not known to this node, or has expired{advice}"));
+                let from = self.token_from.as_ref()?;
+                let advice = if from.is_context { "; `ampora login` signs in again" } else { "" };
+                return Some(format!("the token from {} is not known to this node, or has expired{advice}", from.name));
             }
             Some(Code::Forbidden) => "use a token of a higher role, or one without a team",
             Some(Code::PersonRequired) => {
@@ -227,8 +233,16 @@ mod tests {
     #[test]
     fn rejected_token_is_identified_by_its_source() {
         let mut problem = problem(json!({"title": "a valid token is needed", "code": "unauthenticated"}));
-        problem.token_from = Some("AMPORA_TOKEN".to_owned());
+        problem.token_from = Some(TokenSource::named("AMPORA_TOKEN"));
         assert!(problem.to_string().contains("the token from AMPORA_TOKEN is not known"));
+        problem.token_from = Some(TokenSource { name: "the context prod".to_owned(), is_context: true });
+        assert!(problem.to_string().ends_with("`ampora login` signs in again"));
+    }
+
+    #[test]
+    fn repeated_refusals_differ_only_in_their_request_ids() {
+        let text = |id: &str| problem(json!({"title": "t", "code": "c", "request_id": id})).text_without_request_id();
+        assert_eq!(text("1"), text("2"));
     }
 
     #[test]

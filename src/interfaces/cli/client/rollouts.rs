@@ -12,7 +12,7 @@ use ampora_api_types::client::Reply;
 use ampora_api_types::endpoint::Endpoint;
 use ampora_api_types::groups::{GroupVersion, LIFT_QUARANTINE, Lift, SHOW_GROUP};
 use ampora_api_types::rollouts::{
-    LIST_ROLLOUTS, NO_AGENT, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutCounts, RolloutList,
+    LIST_ROLLOUTS, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutCounts, RolloutList,
     RolloutListQuery, RolloutState, SHOW_ROLLOUT,
 };
 use clap::Subcommand;
@@ -263,7 +263,7 @@ pub(super) async fn follow(context: &CommandContext, id: &str) -> Result<Option<
     // Behind a load balancer, the call may reach a node that does not know the rollout yet.
     let fetch = async || context.client.call(SHOW_ROLLOUT.at([id]).consistent()).await;
     let is_final = |it: &Rollout| {
-        let is_idle = it.counts.agents == 0 && it.reason.as_deref() == Some(NO_AGENT);
+        let is_idle = it.counts.agents == 0 && it.waits_for_agent;
         it.ended_at.is_some() || matches!(it.state, RolloutState::Paused | RolloutState::RollingBack) || is_idle
     };
     let last = watch::show_until(context, DETAILS, fetch, is_final).await?;
@@ -275,7 +275,8 @@ pub(super) async fn follow(context: &CommandContext, id: &str) -> Result<Option<
     } else if last.state == RolloutState::RollingBack {
         return Ok(Some(format!("{} is being rolled back", title(&last))));
     }
-    print_note(&format!("warning: {} has not been tried, because {NO_AGENT}", title(&last)));
+    let reason = "no agent that can run the version is connected";
+    print_note(&format!("warning: {} has not been tried, because {reason}", title(&last)));
     Ok(None)
 }
 

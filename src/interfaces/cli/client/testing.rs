@@ -62,6 +62,7 @@ pub(super) fn agent(uid: u128, name: &str) -> Agent {
             reported_hash: None,
             status: ConfigStatus::Unset.into(),
             error: "".into(),
+            error_code: None,
             effective_hash: None,
             drifted: false,
             why: ConfigCondition::Unmanaged.into(),

@@ -31,15 +31,15 @@ fn connection_args(url: Option<&str>, token: Option<&str>, data_dir: &Path, set:
 
 fn found_token(settings: &ClientSettings) -> (&str, &str) {
     match &settings.token {
-        TokenLookup::Found { text, from } => (text.expose(), from),
-        TokenLookup::Missing { searched } => panic!("{searched:?}"),
+        TokenLookup::Found { text, from } => (text.expose(), &from.name),
+        TokenLookup::Missing { searched, .. } => panic!("{searched:?}"),
     }
 }
 
 fn searched_sources(settings: &ClientSettings) -> &[String] {
     match &settings.token {
-        TokenLookup::Missing { searched } => searched,
-        TokenLookup::Found { from, .. } => panic!("a token from {from}"),
+        TokenLookup::Missing { searched, .. } => searched,
+        TokenLookup::Found { from, .. } => panic!("a token from {from:?}"),
     }
 }
 
@@ -188,7 +188,7 @@ fn invalid_urls_and_tokens_are_rejected() {
     assert!(!parse_url("http://:secret@h", "--url").unwrap_err().to_string().contains("secret"));
     assert!(parse_url("http://h:1/behind/a/proxy/", "--url").is_ok());
     for bad in ["", "a b", "a\nb", "tokén"] {
-        assert!(parse_token(bad, "--token").is_err_and(|error| error.is_usage()), "{bad:?}");
+        assert!(parse_token(bad, TokenSource::named("--token")).is_err_and(|error| error.is_usage()), "{bad:?}");
     }
 }
 
@@ -220,4 +220,15 @@ fn a_context_applies_unless_a_node_or_a_token_is_named() {
     assert!(!local.is_ok_and(|settings| is_remote(&settings.url)), "a local token must not go to a context");
     let local = find(connection_args(None, None, dir.path(), &[]), &process(&[home])).unwrap();
     assert_eq!(found_token(&local).0, "amp_file");
+}
+
+#[test]
+fn a_context_is_recorded_as_the_source_of_its_token_or_as_signed_out() {
+    let lookup = |token: Option<&str>| {
+        let url = "https://prod.example".to_owned();
+        let context = Context { url, token: token.map(str::to_owned), ..Context::default() };
+        from_context("prod", &context, ClientArgs::default()).unwrap().token
+    };
+    assert!(matches!(lookup(Some("amp_x")), TokenLookup::Found { from, .. } if from.is_context));
+    assert!(matches!(lookup(None), TokenLookup::Missing { cause: MissingToken::SignedOut, .. }));
 }

@@ -87,9 +87,13 @@ async fn repeat(
             Ok(pause) => pause,
             Err(error @ CliError::Output(_)) => return Err(error),
             Err(error) => {
-                // The id of the request differs in each round.
+                let refusal = if let CliError::Client(ClientError::Refused(refusal)) = &error {
+                    Some(refusal.text_without_request_id())
+                } else {
+                    None
+                };
                 let text = format!("{:#}", anyhow::Error::from(error));
-                let cause = text.split("\ncode: ").next().map(str::to_owned);
+                let cause = Some(refusal.unwrap_or_else(|| text.clone()));
                 if std::mem::replace(&mut last_error, cause.clone()) != cause {
                     print_note(&text);
                 }

@@ -253,6 +253,7 @@ fn quarantined_versions_and_offline_agents_are_marked() {
         name: "edge".into(),
         parts: vec!["export@2".to_owned()],
         reason: "1 agent failed: invalid keys: timeuot".to_owned(),
+        reason_shortened: true,
         since: A_MINUTE_AGO.to_owned(),
         revision_number: Some(7),
         version: 3,

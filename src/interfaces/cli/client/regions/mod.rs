@@ -88,7 +88,8 @@ const INVITED: Renderers<CreatedInvitation> = Renderers {
     text: |invitation, _| {
         let expiry = cell(&invitation.expires_at);
         let command = optional(invitation.command.as_ref());
-        let name_hint = if command.contains(" NAME ") { "\nReplace NAME with a name for this cluster.\n" } else { "" };
+        let lacks_name = invitation.command.is_some() && invitation.cluster_name.is_none();
+        let name_hint = if lacks_name { "\nReplace NAME with a name for this cluster.\n" } else { "" };
         format!("Run this in the other cluster. It works once, until {expiry}.\n\n{command}\n{name_hint}")
     },
     names: |invitation| vec![optional(invitation.token.as_ref())],

@@ -19,7 +19,9 @@ pub(super) fn lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
         lines.push(("expected drop", joined(drops, ", ")));
     }
     if let Some(RolloutData { verdict, text, new, old, .. }) = &rollout.data {
-        let is_reason = rollout.reason.as_ref().is_some_and(|reason| reason.ends_with(text));
+        // While the gate upholds its objection, the reason of the rollout explains the verdict.
+        let objects = matches!(verdict, DataVerdict::Suspect | DataVerdict::Backend | DataVerdict::Losing);
+        let is_reason = objects && rollout.gate == Some(Gate::Data) && rollout.reason.is_some();
         let explanation = if is_reason { String::new() } else { format!(": {}", cell(text)) };
         lines.push(("data", format!("{}{explanation}", spaced(verdict))));
         let sides = [("new revision", new), ("old revision", old)].into_iter().filter(|(_, side)| side.agents > 0);

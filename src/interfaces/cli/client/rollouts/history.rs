@@ -39,7 +39,10 @@ const LIST: Renderers<RevisionList> = Renderers {
         let notes = list.items.iter().flat_map(|it| {
             let note = |what, reason: &String| format!("revision {} {what}: {}\n", it.number, cell(reason));
             let blocked = it.blocked.as_ref().map(|reason| note("is blocked", reason));
-            let volume = it.volume.as_ref().map(|volume| note("sends", &volume_text(volume)).replacen(": ", " ", 1));
+            let volume = it
+                .volume
+                .as_ref()
+                .map(|volume| format!("revision {} sends {}\n", it.number, cell(volume_text(volume))));
             blocked
                 .into_iter()
                 .chain(it.unavailable.as_ref().map(|reason| note("is not available", reason)))

@@ -37,6 +37,8 @@ fn rollout() -> Rollout {
         id: "42".to_owned(),
         plan: RolloutPlan::SlowStart,
         reason: Some("3 agents failed".to_owned()),
+        pause_cause: None,
+        waits_for_agent: false,
         stages: Vec::new(),
         stage: None,
         gates: None,
@@ -83,6 +85,10 @@ fn details_compare_the_data_of_both_versions() {
     let counts = RolloutCounts { failed: 0, unhealthy: 0, ..rollout().counts };
     let rollout = Rollout { data: Some(data), expected_drop, counts, failures: Vec::new(), reason: None, ..rollout() };
     assert_snapshot!(rendered(DETAILS, &rollout));
+
+    let stopped =
+        Rollout { gate: Some(ampora_api_types::rollouts::Gate::Data), reason: Some("why".into()), ..rollout.clone() };
+    assert!(data::lines(&stopped).contains(&("data", "losing".to_owned())));
 
     let hints =
         |state| data::hints(&Rollout { state, gate: Some(ampora_api_types::rollouts::Gate::Data), ..rollout.clone() });
