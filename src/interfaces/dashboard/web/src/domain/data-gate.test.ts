@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
-import type { Agent, Rates } from '~/api/types'
-import { dropToDeclare, hasReached, isHeld, sentencesOf } from './data-gate'
+import type { Agent, Rates, Rollout } from '~/api/types'
+import { asksToRestart, dropToDeclare, hasReached, isHeld } from './data-gate'
 import { evidence, paused, signals, version } from './flow-samples'
 
 it('holds a rollout only while the gate stops it and still objects', () => {
@@ -11,12 +11,11 @@ it('holds a rollout only while the gate stops it and still objects', () => {
   expect([...held({ state: 'rolling_back' }), ...held({ state: 'replaced' })]).toEqual([])
 })
 
-it('takes the first sentence as the finding', () => {
-  const text = 'Exporter `otlp` fails to send logs to `example.com:443`. The old version works. Check it.'
-  expect(sentencesOf({ ...evidence('losing'), text })).toEqual({
-    finding: 'Exporter `otlp` fails to send logs to `example.com:443`.',
-    rest: 'The old version works. Check it.',
-  })
+it('knows by the cause of a pause that a resume discards queues', () => {
+  const reason = 'paused by stuck queue'
+  const asks = (pause_cause: Rollout['pause_cause']) =>
+    asksToRestart(paused(evidence('ok'), { gate: null, reason, pause_cause }))
+  expect([asks('stuck_queues'), asks('operator')]).toEqual([true, false])
 })
 
 it('tells the canaries from the agents that wait, and from other groups', () => {

@@ -25,17 +25,10 @@ const VERDICTS: Record<RolloutData['verdict'], Judgement> = {
 export const verdictView = ({ verdict }: RolloutData): Judgement =>
   VERDICTS[verdict] ?? { label: `Data: ${verdict}`, tone: 'off' }
 
-/** Splits the text of a verdict into its first sentence, which is the finding, and the rest. */
-export function sentencesOf({ text }: { text: string }) {
-  const [finding = '', ...rest] = text.split(/(?<=\.) (?=[A-Z])/)
-  return { finding, rest: rest.join(' ') }
-}
-
 export const isPausedByData = ({ state, gate }: Rollout) => state === 'paused' && gate === 'data'
 
 /** Whether a rollout has paused before it restarts agents with a stuck queue. Its reason then says what a resume costs. */
-export const asksToRestart = ({ state, gate, reason }: Rollout) =>
-  state === 'paused' && !gate && Boolean(reason?.includes('stuck queue'))
+export const asksToRestart = ({ pause_cause }: Rollout) => pause_cause === 'stuck_queues'
 
 export type HeldRollout = Rollout & { data: RolloutData }
 

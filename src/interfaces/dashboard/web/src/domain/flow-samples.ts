@@ -81,6 +81,7 @@ export const paused = (data: RolloutData, parts: Partial<Rollout> = {}) =>
     to: version(2),
     state: 'paused',
     gate: 'data',
+    pause_cause: 'gate',
     ...parts,
     data,
   }) as HeldRollout

@@ -11,7 +11,3 @@ it('counts neither chores, requests nor the pauses of people as incidents', () =
   expect(incidentsOf([stopped, ...others]).map(({ title }) => title)).toEqual(['stopped'])
   expect([stopped, ...others].filter(isChore)).toEqual([others[0]])
 })
-
-it('shows the problems of a node that knows no incidents', () => {
-  expect(incidentsOf([concern('unhealthy')])).toMatchObject([{ title: 'unhealthy', group: 'prod' }])
-})

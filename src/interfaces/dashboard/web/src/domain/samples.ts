@@ -46,8 +46,9 @@ export function deedsText(counts: OutcomeCounts) {
   const deeds = [dropped && `drops ${some(dropped)}`, changed && `changes ${some(changed)}`].filter(
     (deed) => deed !== 0,
   )
+  const concernsAll = (dropped || changed) === countBefore(counts)
   const clauses = [
-    ...(deeds.length ? [`${listed(deeds)}${deeds[0]!.endsWith('all') ? '' : ' of'} ${all}`] : []),
+    ...(deeds.length ? [`${listed(deeds)}${concernsAll ? '' : ' of'} ${all}`] : []),
     ...(added ? [`adds ${records(added)}`] : []),
   ]
   if (!clauses.length) return `changes none of ${all}`

@@ -1,6 +1,6 @@
 import { useInfiniteQuery } from '@tanstack/react-query'
 import { rolloutsQuery } from '~/api/rollouts'
-import { isHeld, isPausedByData, sentencesOf, verdictView, type HeldRollout } from '~/domain/data-gate'
+import { isHeld, isPausedByData, verdictView, type HeldRollout } from '~/domain/data-gate'
 import { rolloutName } from '~/domain/rollout'
 import { ClusterLink } from '~/regions/ClusterLink'
 import { Coded } from '~/ui/Coded'
@@ -19,9 +19,10 @@ export const useHeldRollouts = () => useOpenRollouts()?.filter(isHeld)
 export function GateNote({ rollout }: { rollout: HeldRollout }) {
   const { id, region, data } = rollout
   return (
-    <Note tone={verdictView(data).tone} title={<Coded text={sentencesOf(data).finding} />}>
+    <Note tone={verdictView(data).tone} title={verdictView(data).label}>
       <p>
-        The data gate {isPausedByData(rollout) ? 'has paused' : 'holds'} {rolloutName(rollout)}.
+        <Coded text={data.text} /> The data gate {isPausedByData(rollout) ? 'has paused' : 'holds'}{' '}
+        {rolloutName(rollout)}.
       </p>
       <p>
         <ClusterLink region={region} className="link" to="/rollouts/$id" params={{ id }}>

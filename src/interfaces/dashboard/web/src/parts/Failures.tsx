@@ -9,10 +9,10 @@ import { Note } from '~/ui/Note'
 import { Clock } from '~/ui/Time'
 import { Toned } from '~/ui/Toned'
 
-/** Returns one line for each version, with the groups in which it has failed. */
-const linesOf = (failures: VersionFailure[]) =>
+/** Returns one line for each version, with the groups in which it has failed. `isNamed` leaves out the version. */
+const linesOf = (failures: VersionFailure[], isNamed = false) =>
   [...groupBy(failures, ({ configuration, version }) => `${configuration}@${version}`)].map(
-    ([name, same]) => `${name} failed in ${listed(same.map(({ group }) => group))}`,
+    ([name, same]) => `${isNamed ? 'Failed' : `${name} failed`} in ${listed(same.map(({ group }) => group))}`,
   )
 
 export const failuresOf = (failures: VersionFailure[] = [], version?: number) =>
@@ -20,9 +20,9 @@ export const failuresOf = (failures: VersionFailure[] = [], version?: number) =>
 
 /** One mark for each version. `isNamed` says that the version stands beside it already. */
 export const FailureMarks = ({ failures = [], isNamed }: { failures?: VersionFailure[]; isNamed?: boolean }) =>
-  linesOf(failures).map((line) => (
-    <div key={line}>
-      <Toned tone="bad">{isNamed ? line.replace(/^\S+ f/, 'F') : line}</Toned>
+  linesOf(failures, isNamed).map((line, index) => (
+    <div key={index}>
+      <Toned tone="bad">{line}</Toned>
     </div>
   ))
 

@@ -14,12 +14,11 @@ import { useQuery, type UseInfiniteQueryResult } from '@tanstack/react-query'
 import { Link } from '@tanstack/react-router'
 import { Fragment, useState, type ReactNode } from 'react'
 import { groupsQuery } from '~/api/groups'
-import type { TimelineEvent } from '~/api/types'
+import type { Incident, TimelineEvent } from '~/api/types'
 import { clock } from '~/domain/figures'
 import { dayOf, exactTime } from '~/domain/format'
-import { severityTone } from '~/domain/incidents'
-import { parseSource } from '~/domain/parts'
 import type { Tone } from '~/domain/tones'
+import { useIncidents } from '~/fleet/incidents'
 import { RevisionDiff } from '~/parts/RevisionDiff'
 import { VersionDiff } from '~/parts/VersionDiff'
 import { Coded } from '~/ui/Coded'
@@ -31,6 +30,7 @@ import classes from './Events.module.css'
 /** Events by the clock, newest first. Each day but today has a heading. */
 export function Events({ query, empty }: { query: UseInfiniteQueryResult<TimelineEvent[]>; empty: ReactNode }) {
   const today = dayOf(useNow())
+  const open = useIncidents()
   return (
     <Loaded query={query} rows={8}>
       {(events) => (
@@ -41,7 +41,7 @@ export function Events({ query, empty }: { query: UseInfiniteQueryResult<Timelin
                 {dayOf(event.at) !== (index ? dayOf(events[index - 1]!.at) : today) && (
                   <li className={classes.day}>{dayOf(event.at)}</li>
                 )}
-                <Row event={event} />
+                <Row event={event} ongoing={isOngoing(event, open)} />
               </Fragment>
             ))}
           </ol>
@@ -65,34 +65,22 @@ const ICONS: Record<string, Icon> = {
   access: IconEye,
 }
 
-/** The actions that get a colour. */
-const TONES: Record<string, Tone> = {
-  'change.policies': 'warn',
-  'group.quarantined': 'warn',
-  'incident.closed': 'ok',
-  'node.down': 'bad',
-  'part.failed': 'warn',
-  'rollout.failed': 'bad',
-  'rollout.gate_paused': 'warn',
-  'rollout.rolled_back': 'warn',
-  'rollout.stage_opened': 'busy',
-  'rollout.team_stopped': 'warn',
+const TONES: Record<NonNullable<TimelineEvent['severity']>, Tone> = {
+  error: 'bad',
+  warning: 'warn',
+  progress: 'busy',
+  resolved: 'ok',
 }
 
-/** Finds the words that say what happened. The name of a revision may stand before them, and details after them. */
-function partsOf(text: string): [before: string, head: string, rest: string] {
-  const [, before = '', head = text, rest = ''] =
-    /^(\S+ revision \d+: .+?\. )?(.+?)(?:(?<=[:.]) (.+))?$/s.exec(text) ?? []
-  return [before, head, rest]
-}
+/** Whether an event began an incident that is still open. The event has the incident only as it was then. */
+const isOngoing = ({ incident }: TimelineEvent, open: Incident[]) =>
+  incident !== null && !incident.until && open.some(({ id }) => id === incident.id)
 
-function Row({ event }: { event: TimelineEvent }) {
-  const { at, kind, action, group, text, by, comment, incident, change_request } = event
+function Row({ event, ongoing }: { event: TimelineEvent; ongoing: boolean }) {
+  const { at, kind, group, title, detail, severity, by, comment, incident, change_request } = event
   const [isOpen, setOpen] = useState(false)
-  const begins = action === 'incident.opened' && incident
-  const tone = begins ? severityTone(begins) : TONES[action]
+  const tone = severity && TONES[severity]
   const KindIcon = change_request ? IconGitPullRequest : (ICONS[kind] ?? IconCircleDashed)
-  const [before, head, rest] = begins ? ['', begins.title, begins.detail] : partsOf(text)
   return (
     <li data-tone={tone ?? 'off'}>
       <details onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
@@ -107,13 +95,12 @@ function Row({ event }: { event: TimelineEvent }) {
           <span className={classes.text}>
             <span className={classes.line}>
               <span className={classes.sentence}>
-                <Coded text={before} />
                 <b>
-                  <Coded text={head} />
+                  <Coded text={detail && !incident ? `${title}:` : title} />
                 </b>{' '}
-                <Coded text={rest} />
+                <Coded text={detail ?? ''} />
               </span>{' '}
-              {begins && !begins.until && <em>ongoing</em>}
+              {ongoing && <em>ongoing</em>}
             </span>
             {comment && <q>{comment}</q>}
           </span>
@@ -128,9 +115,8 @@ function Row({ event }: { event: TimelineEvent }) {
 
 /** The diff of an event, and the links to everything that it concerns. */
 function Details({ event }: { event: TimelineEvent }) {
-  const { at, kind, action, text, group, by, revision_number, rollout, change_request, incident } = event
+  const { at, kind, group, by, revision_number, rollout, change_request, incident, version: saved } = event
   const exists = useQuery(groupsQuery()).data?.some(({ name }) => name === group)
-  const saved = action === 'version.create' ? parseSource(/\S+@\d+/.exec(text)?.[0] ?? '') : undefined
   return (
     <div className={classes.details}>
       <p>

@@ -4,7 +4,7 @@ import { agentFlowQuery } from '~/api/flow'
 import { rolloutQuery } from '~/api/rollouts'
 import { SCOPE } from '~/api/scope'
 import type { Agent, AgentFlow } from '~/api/types'
-import { hasReached, sentencesOf } from '~/domain/data-gate'
+import { hasReached } from '~/domain/data-gate'
 import { revisionName } from '~/domain/format'
 import { useHeldRollouts } from '~/flow/GateNote'
 import { useCanOpenGroup } from '~/session/team'
@@ -19,10 +19,9 @@ export function FlowNote({ agent }: { agent: Agent }) {
   const flow = useQuery(agentFlowQuery(agent.instance_uid)).data
   if (flow?.state === 'losing') return <Loss agent={agent} flow={flow} />
   if (flow?.state === 'cannot_be_judged') {
-    const { finding, rest } = sentencesOf({ text: flow.reason ?? '' })
     return (
-      <Note tone="off" title={<Coded text={finding} />}>
-        <Coded text={rest} />
+      <Note tone="off" title="Its data cannot be judged">
+        <Coded text={flow.reason ?? ''} />
       </Note>
     )
   }

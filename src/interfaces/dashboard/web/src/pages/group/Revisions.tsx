@@ -112,7 +112,7 @@ function Row({ revision, group, rollout, onCompare, onGoBack }: RowProps) {
   const state = tone ? (
     <Toned tone={tone}>{label}</Toned>
   ) : (
-    <span className={label === 'In use' ? undefined : 'quiet'}>{label}</span>
+    <span className={group.settled?.hash === configuration.hash ? undefined : 'quiet'}>{label}</span>
   )
   const agents = group.running.find(({ hash }) => hash === configuration.hash)?.agents
   return (

@@ -4,7 +4,7 @@ import { useEffect, useState } from 'react'
 import { useRefresh } from '~/api/refresh'
 import { rolloutQuery, steerRollout, type RolloutCommand } from '~/api/rollouts'
 import type { Rollout } from '~/api/types'
-import { asksToRestart, isHeld, sentencesOf, verdictView } from '~/domain/data-gate'
+import { asksToRestart, isHeld, verdictView } from '~/domain/data-gate'
 import { agents, revisionName } from '~/domain/format'
 import { progressText, stageCoverage, stageName } from '~/domain/rollout'
 import { Coded } from '~/ui/Coded'
@@ -84,11 +84,13 @@ export function SteerDialog({ rollout, command, onClose }: Props) {
     <Dialog onClose={onClose} title={title} size={460}>
       <div className={dialog.dialog}>
         {objection && (
-          <Note tone={verdictView(objection).tone} title={<Coded text={sentencesOf(objection).finding} />}>
-            If you go on, the remaining agents get {revisionName(rollout.to)} too.{' '}
-            {objection.verdict === 'backend'
-              ? 'They restart, and drop the data that they have queued.'
-              : 'Expect them to lose the same data.'}
+          <Note tone={verdictView(objection).tone} title={verdictView(objection).label}>
+            <p>
+              <Coded text={objection.text} /> If you go on, the remaining agents get {revisionName(rollout.to)} too.{' '}
+              {objection.verdict === 'backend'
+                ? 'They restart, and drop the data that they have queued.'
+                : 'Expect them to lose the same data.'}
+            </p>
           </Note>
         )}
         <p>{isOutdated ? 'The next stage has opened in the meantime.' : effect(rollout)}</p>

@@ -1,7 +1,7 @@
 import { Link } from '@tanstack/react-router'
 import { SCOPE } from '~/api/scope'
 import type { Rollout, RolloutData } from '~/api/types'
-import { isPausedByData, sentencesOf, verdictView } from '~/domain/data-gate'
+import { isPausedByData, verdictView } from '~/domain/data-gate'
 import { dropText } from '~/domain/effect'
 import { revisionName, versionName } from '~/domain/format'
 import { isOpen } from '~/domain/rollout'
@@ -35,7 +35,7 @@ const reachedBy = ({ group, to }: Rollout): Term[] => [
 
 /** The verdict of the data gate. A pass is one line. */
 export function Verdict({ rollout, data }: { rollout: Rollout; data: RolloutData }) {
-  const { tone } = verdictView(data)
+  const { tone, label } = verdictView(data)
   const drops = dropText(rollout.expected_drop)
   const declared = drops ? ` The change is meant to drop ${drops}.` : ''
   if (tone === 'ok') {
@@ -48,13 +48,12 @@ export function Verdict({ rollout, data }: { rollout: Rollout; data: RolloutData
       <Toned tone="ok">{text}</Toned>
     )
   }
-  const { finding, rest } = sentencesOf(data)
   const [uid] = data.new.examples
   const isCurrent = isOpen(rollout) && rollout.state !== 'rolling_back' && data.new.losing > 0
   return (
-    <Note tone={tone} title={<Coded text={finding} />} actions={!SCOPE && <DeclareDrop rollout={rollout} />}>
+    <Note tone={tone} title={label} actions={!SCOPE && <DeclareDrop rollout={rollout} />}>
       <p>
-        <Coded text={rest} /> {consequenceOf(rollout, data)}
+        <Coded text={data.text} /> {consequenceOf(rollout, data)}
         {declared}
       </p>
       <p className={classes.links}>
