@@ -361,7 +361,7 @@ pub struct CombinedVersion {
     pub name: String,
     /// Whether its values replace different earlier ones.
     pub r#override: bool,
-    /// The edition of the rules by which it is merged and filled in. Absent for the first, that of version 0.3.0.
+    /// The edition of the rules by which its values are filled in. Absent for the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub rules: Option<u8>,
@@ -416,6 +416,8 @@ pub struct Quarantine {
     pub parts: Vec<String>,
     /// A summary with the number of failures and that error.
     pub reason: String,
+    /// Whether `reason` quotes only a part of `message`.
+    pub reason_shortened: bool,
     /// The group's revision with this version, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

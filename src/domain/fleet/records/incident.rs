@@ -16,7 +16,8 @@ use crate::state::limits::NOTICE_GROUPS_MAX;
 pub struct Incident {
     /// The id, which is higher than that of every earlier incident.
     pub id: u64,
-    /// The alert when it was last recorded, with the start of the first and the groups of all.
+    /// The alert when it was last recorded, with the start of the first, and with all groups that have been affected
+    /// since the incident last opened.
     pub alert: Alert,
     /// Wall time of the end; `None` while it is open.
     pub until: Option<WallTime>,
@@ -26,6 +27,8 @@ pub struct Incident {
     pub relapses: u32,
     /// The code of the alert with which it last opened. Whoever was told of the start is told of the end in the same way.
     pub opened_as: AlertCode,
+    /// The groups that were affected before a relapse, sorted. Their timelines keep the incident.
+    pub earlier_groups: Vec<Arc<str>>,
     /// Each time that it opened or closed, oldest first. These are its rows in the timeline, and never change.
     pub events: Vec<Arc<IncidentEvent>>,
 }
@@ -54,8 +57,16 @@ impl Incident {
     /// Returns an incident that `alert` has just opened.
     pub fn opened(id: u64, alert: Alert, now: FleetTime) -> Self {
         let since = alert.since;
-        let mut incident =
-            Self { id, opened_as: alert.code, alert, until: None, changed_at: now, relapses: 0, events: Vec::new() };
+        let mut incident = Self {
+            id,
+            opened_as: alert.code,
+            alert,
+            until: None,
+            changed_at: now,
+            relapses: 0,
+            earlier_groups: Vec::new(),
+            events: Vec::new(),
+        };
         incident.add_event(Transition::Opened, since);
         incident
     }

@@ -146,14 +146,16 @@ impl Fleet {
             return;
         };
         let mut new = Incident::clone(&old);
-        new.alert = Alert { since: old.alert.since, groups: all_groups(&old.alert, alert), ..alert.clone() };
+        new.alert = Alert { since: old.alert.since, ..alert.clone() };
         if old.until.is_some() {
             if old.relapses >= RELAPSES_MAX {
                 return self.open_incident(cx, alert);
             }
+            new.earlier_groups = all_groups(&old.earlier_groups, &old.alert.groups);
             new.reopen(alert.since, cx.fleet_time);
             self.announce_incident(cx, &new, None);
         } else {
+            new.alert.groups = all_groups(&old.alert.groups, &alert.groups);
             if old.is_loss() && !new.is_loss() {
                 // Those who were told of the loss must be told of its end.
                 new.alert.signals.clone_from(&old.alert.signals);
@@ -193,14 +195,17 @@ impl Fleet {
 
     fn incident_notice(&self, cx: &Context<'_>, kind: NoticeKind, incident: &Incident) -> Notice {
         let alert = &incident.alert;
-        let subject = Subject::Incident(Arc::new(Incident { events: Vec::new(), ..incident.clone() }));
+        let subject = Subject::Incident(Arc::new(Incident {
+            earlier_groups: Vec::new(),
+            events: Vec::new(),
+            ..incident.clone()
+        }));
         self.next_notice(cx, kind, alert.team.clone(), alert.only_group().cloned(), subject)
     }
 }
 
-/// Returns the groups that an incident has affected so far. If there have been more than can exist at a time, it keeps
-/// those of the new alert.
-fn all_groups(old: &Alert, new: &Alert) -> Vec<Arc<str>> {
-    let all: BTreeSet<_> = old.groups.iter().chain(&new.groups).collect();
-    if all.len() > GROUPS_MAX { new.groups.clone() } else { all.into_iter().cloned().collect() }
+/// Returns the sorted union of two lists of groups. If these are more than can exist at a time, it keeps the new ones.
+fn all_groups(old: &[Arc<str>], new: &[Arc<str>]) -> Vec<Arc<str>> {
+    let all: BTreeSet<_> = old.iter().chain(new).collect();
+    if all.len() > GROUPS_MAX { new.to_vec() } else { all.into_iter().cloned().collect() }
 }

@@ -12,7 +12,7 @@ use ampora_api_types::client::Reply;
 use ampora_api_types::endpoint::Endpoint;
 use ampora_api_types::groups::{GroupVersion, LIFT_QUARANTINE, Lift, SHOW_GROUP};
 use ampora_api_types::rollouts::{
-    LIST_ROLLOUTS, NO_AGENT, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutCounts, RolloutList,
+    LIST_ROLLOUTS, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutCounts, RolloutList,
     RolloutListQuery, RolloutState, SHOW_ROLLOUT,
 };
 use clap::Subcommand;
@@ -264,7 +264,7 @@ pub(super) async fn follow(context: &CommandContext, id: &str) -> Result<Option<
     // Behind a load balancer, the call may reach a node that does not know the rollout yet.
     let fetch = async || context.client.call(SHOW_ROLLOUT.at([id]).consistent()).await;
     let is_final = |rollout: &Rollout| {
-        let is_idle = rollout.counts.agents == 0 && rollout.reason.as_deref() == Some(NO_AGENT);
+        let is_idle = rollout.counts.agents == 0 && rollout.waits_for_agent;
         rollout.ended_at.is_some()
             || matches!(rollout.state, RolloutState::Paused | RolloutState::RollingBack)
             || is_idle
@@ -278,7 +278,8 @@ pub(super) async fn follow(context: &CommandContext, id: &str) -> Result<Option<
     } else if last.state == RolloutState::RollingBack {
         return Ok(Some(format!("{} is being rolled back", title(&last))));
     }
-    print_note(&format!("warning: {} has not been tried, because {NO_AGENT}", title(&last)));
+    let reason = "no agent that can run the version is connected";
+    print_note(&format!("warning: {} has not been tried, because {reason}", title(&last)));
     Ok(None)
 }
 

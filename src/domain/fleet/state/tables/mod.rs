@@ -119,7 +119,7 @@ declare::tables! {
     /// A revision of a group, under [`Revision::key`].
     64 revisions: Keyless<Revision> as Revision(key: Arc<str>), parts: 8;
     /// An incident.
-    65 incidents: Table<Incident> as Incident(id: u64), parts: 110;
+    65 incidents: Table<Incident> as Incident(id: u64), parts: 140;
     /// A policy.
     66 policies: Table<Policy> as Policy(name: Arc<str>), parts: 3, user_data: "policies";
     /// A source, under [`ApplySource::key`].

@@ -39,7 +39,10 @@ pub(super) fn routes() -> [Route; 2] {
 pub(crate) fn require_known_group(fleet: &Fleet, name: &str) -> Result<(), Problem> {
     let has_remains = || {
         fleet.rollouts(None).any(|rollout| *rollout.group == *name)
-            || fleet.incidents().flat_map(|incident| &incident.alert.groups).any(|group| **group == *name)
+            || fleet
+                .incidents()
+                .flat_map(|incident| incident.alert.groups.iter().chain(&incident.earlier_groups))
+                .any(|group| **group == *name)
     };
     if fleet.group(name).is_some() || has_remains() { Ok(()) } else { find_group(fleet, name).map(drop) }
 }

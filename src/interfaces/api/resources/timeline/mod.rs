@@ -181,7 +181,10 @@ async fn other_events<'a>(
 ) -> Result<OtherEvents<'a>, Problem> {
     let mut events = Vec::new();
     if filter.kinds.contains(&EventKind::Incident) {
-        for incident in fleet.incidents().filter(|incident| filter.covers(&incident.alert.groups, None)) {
+        for incident in fleet.incidents() {
+            if !filter.covers(&incident.alert.groups, None) && !filter.covers(&incident.earlier_groups, None) {
+                continue;
+            }
             for (index, event) in incident.events.iter().enumerate() {
                 let position = Position { at: event.at, tie: incident.id * INCIDENT_EVENTS_MAX + index as u64 };
                 events.push((position, OtherEvent::Incident(incident, index)));

@@ -39,8 +39,10 @@ const LIST: Renderers<RevisionList> = Renderers {
         let notes = list.items.iter().flat_map(|revision| {
             let note = |what, reason: &String| format!("revision {} {what}: {}\n", revision.number, cell(reason));
             let blocked = revision.blocked.as_ref().map(|reason| note("is blocked", reason));
-            let volume =
-                revision.volume.as_ref().map(|volume| note("sends", &volume_text(volume)).replacen(": ", " ", 1));
+            let volume = revision
+                .volume
+                .as_ref()
+                .map(|volume| format!("revision {} sends {}\n", revision.number, cell(volume_text(volume))));
             blocked
                 .into_iter()
                 .chain(revision.unavailable.as_ref().map(|reason| note("is not available", reason)))
