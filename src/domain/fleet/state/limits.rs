@@ -22,6 +22,12 @@ pub const AUDIT_ROWS: usize = 3;
 /// The maximum number of operations in one batch from a node. Each operation changes the row of one agent.
 pub const OPS_MAX: usize = ROWS_MAX - ROWS_RESERVED;
 
+/// The rows that a batch must have for the rename of an agent without queued deliveries.
+///
+/// These are its record and its enrollment under both uids, what the old uid leaves behind, and the removal of an older
+/// such row.
+pub const RENAME_ROWS: usize = 6;
+
 /// The maximum size of one entry, as counted by [`super::sizes`]. It is far below the 4 MiB of a replication request.
 pub const ENTRY_BYTES_MAX: usize = 256 * 1024;
 
@@ -285,7 +291,7 @@ pub const IDEMPOTENCY_MAX: usize = 65_536;
 
 /// The maximum number of stored audit records. Above the limit, the oldest is removed.
 ///
-/// This is enough for 2 700 changes a day for one year, and takes at most 4 GiB.
+/// This is enough for 2 700 changes a day for one year, and takes at most 6 GiB.
 pub const AUDIT_RECORDS_MAX: u64 = 1_000_000;
 
 /// The maximum number of audit records that one entry can remove.
@@ -418,7 +424,8 @@ pub const REQUEST_OPEN_MS: u64 = 604_800_000;
 /// How long a change request is kept beyond that time: 83 days, which makes 90 in all.
 pub const REQUEST_KEPT_MS: u64 = 7_171_200_000;
 
-/// The number of groups that the notice of a change request names, apart from those that notifications ask for.
+/// The number of groups that an event of an incident names. So does the notice of a change request, apart from those
+/// that notifications ask for.
 pub const NOTICE_GROUPS_MAX: usize = 32;
 
 /// The number of revisions that a group keeps, apart from older ones that it runs or can return to.

@@ -9,7 +9,7 @@ use crate::records::Synopsis;
 use crate::rows::RowKey;
 use crate::state::limits::{
     BODY_PART_BYTES_MAX, BODY_PARTS_MAX, ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES, IDEMPOTENCY_MAX, MARKS_MAX, OPS_MAX,
-    ROWS_MAX, SELECTOR_BYTES_MAX, STAGED_BODIES_MAX,
+    RENAME_ROWS, ROWS_MAX, SELECTOR_BYTES_MAX, STAGED_BODIES_MAX,
 };
 use crate::state::sizes::encoded_bytes;
 
@@ -34,12 +34,18 @@ fn full_batches_stay_within_the_row_limit() {
     let renames: Vec<_> = (0..op_count).map(|n| SessionOp::Rename { from: uid(n), to: uid(n + 10_000) }).collect();
     let applied = log.apply(batch(NODE, log.epoch(), 2, renames.clone()));
     assert!(row_count(&applied) <= ROWS_MAX, "{}", row_count(&applied));
-    let half = renames.into_iter().take(OPS_MAX / 2 - 1).collect();
-    let applied = log.apply(batch(NODE, log.epoch(), 3, half));
     let Outcome::Batch(outcomes) = applied.outcome else {
         panic!("refused");
     };
-    assert!(outcomes.iter().all(|outcome| *outcome == OpOutcome::Done));
+    for (n, outcome) in (0..).zip(outcomes) {
+        let uids_in_use = [n, n + 10_000].map(|n| log.fleet.agent_record(uid(n)).is_some());
+        let is_renamed = outcome == OpOutcome::Done;
+        assert!(is_renamed || outcome == OpOutcome::TooLarge, "{outcome:?}");
+        assert_eq!(uids_in_use, [!is_renamed, is_renamed]);
+    }
+    log.last_batch = 2;
+    let fitting: Vec<_> = renames.into_iter().take(OPS_MAX / RENAME_ROWS).collect();
+    assert_eq!(log.apply_batch(fitting), vec![OpOutcome::Done; OPS_MAX / RENAME_ROWS]);
     let oversized = batch(NODE, log.epoch(), 4, vec![claim(1, None); OPS_MAX + 1]);
     assert!(matches!(log.outcome(oversized), Outcome::Rejected(Rejection::TooLarge(_))));
 }

@@ -20,7 +20,7 @@ use ampora_base::observability::names;
 use ampora_fleet::outcome::OpOutcome;
 use ampora_fleet::proposal::SessionOp;
 use ampora_fleet::records::{AgentRecord, AgentUpdate, Principal, ReleaseReason, Transport};
-use ampora_fleet::state::limits::{ENTRY_BYTES_MAX, OPS_PROPOSED_MAX};
+use ampora_fleet::state::limits::{ENTRY_BYTES_MAX, OPS_PROPOSED_MAX, RENAME_ROWS};
 use ampora_fleet::state::sizes::encoded_bytes;
 use ampora_ids::{Epoch, Fence, InstanceUid};
 use ampora_raft::Consensus;
@@ -38,8 +38,8 @@ use super::report_limiter::ReportLimiter;
 /// The size at which a batch is closed. One more operation still fits into a log entry.
 const BATCH_BYTES_MAX: usize = ENTRY_BYTES_MAX - 2 * AgentRecord::BYTES_MAX;
 
-/// The maximum number of rows that one operation touches: a rename moves a record and its enrollment.
-const ROWS_PER_OP_MAX: usize = 4;
+/// The maximum number of rows that one operation needs.
+const ROWS_PER_OP_MAX: usize = RENAME_ROWS;
 
 /// The size at which the rate limits of the number and the bytes of reports are about equally strict.
 const ORDINARY_OP_BYTES: usize = 512;
@@ -428,7 +428,8 @@ fn rows_of(op: &SessionOp) -> usize {
     match op {
         SessionOp::Claim { .. } | SessionOp::Release { .. } | SessionOp::Report { .. } => 1,
         SessionOp::Enroll { principal: Principal::Token(_), .. } => 2,
-        SessionOp::Rename { .. } | SessionOp::Enroll { .. } => ROWS_PER_OP_MAX,
+        SessionOp::Enroll { principal: Principal::Agent(_), .. } => 4,
+        SessionOp::Rename { .. } => RENAME_ROWS,
     }
 }
 

@@ -19,7 +19,7 @@ use crate::proposal::{Command, ProposerKind};
 use crate::records::{AgentRecord, AgentUpdate, Principal, ReleaseReason, Transport};
 use crate::state::Fleet;
 use crate::state::context::Context;
-use crate::state::limits::{ENTRY_BYTES_MAX, OPS_MAX};
+use crate::state::limits::{ENTRY_BYTES_MAX, OPS_MAX, RENAME_ROWS};
 use crate::state::sizes::encoded_bytes;
 
 /// Claims, releases and reports of one node, in order.
@@ -157,11 +157,11 @@ impl Owner {
     }
 }
 
-/// Returns the number of rows that an operation changes if no deliveries are queued for its agent.
+/// Returns the number of rows that an operation needs if no deliveries are queued for its agent.
 fn min_rows(op: &SessionOp) -> usize {
     match op {
         SessionOp::Claim { .. } | SessionOp::Release { .. } | SessionOp::Report { .. } => 1,
-        SessionOp::Rename { .. } => rename::RENAME_ROWS,
+        SessionOp::Rename { .. } => RENAME_ROWS,
         SessionOp::Enroll { principal: Principal::Token(_), .. } => enroll::ENROLL_ROWS,
         SessionOp::Enroll { principal: Principal::Agent(_), .. } => enroll::CREDENTIAL_ROWS,
     }

@@ -11,12 +11,15 @@ use crate::records::{Delivery, DeliveryError, DeliveryState};
 use crate::state::Fleet;
 use crate::state::agents::forgotten::REMEMBER_ROWS;
 use crate::state::context::Context;
+use crate::state::limits::RENAME_ROWS;
 
 /// The minimum number of rows that a rename changes: the agent's record under the old and the new uid.
-pub(super) const RENAME_ROWS: usize = 2;
+const RECORD_ROWS: usize = 2;
 
 /// The additional rows for an enrolled agent: its enrollment under the old and the new uid.
 const ENROLLMENT_ROWS: usize = 2;
+
+const _: () = assert!(RENAME_ROWS == RECORD_ROWS + ENROLLMENT_ROWS + REMEMBER_ROWS);
 
 impl Fleet {
     /// Moves an agent's record, session and queued deliveries from the uid `from` to the uid `to`.
@@ -41,7 +44,7 @@ impl Fleet {
         }
         let mut agent = (**agent).clone();
         let enrollment_rows = self.enrollments.get(&from).map_or(0, |_| ENROLLMENT_ROWS);
-        let Some(spare_rows) = cx.rows_left().checked_sub(RENAME_ROWS + enrollment_rows + REMEMBER_ROWS) else {
+        let Some(spare_rows) = cx.rows_left().checked_sub(RECORD_ROWS + enrollment_rows + REMEMBER_ROWS) else {
             return OpOutcome::TooLarge;
         };
         // Three rows are budgeted per delivery: its old row, its new row and, if it cannot be moved, its dispatch.

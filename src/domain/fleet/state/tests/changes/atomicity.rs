@@ -3,7 +3,7 @@
 use super::*;
 use crate::proposal::{ExpandDispatch, StageEdits};
 use crate::records::DispatchState;
-use crate::state::limits::{CHANGE_PARTS_MAX, EDITS_MAX, ENTRY_BYTES_MAX, GROUPS_MAX, OPS_MAX, ROWS_MAX};
+use crate::state::limits::{CHANGE_PARTS_MAX, EDITS_MAX, ENTRY_BYTES_MAX, GROUPS_MAX, OPS_MAX, RENAME_ROWS, ROWS_MAX};
 use crate::state::sizes::encoded_bytes;
 
 #[test]
@@ -110,6 +110,16 @@ fn a_batch_of_failures_in_many_rollouts_stays_within_the_row_limit() {
         let seen: u64 = log.fleet.open_rollouts().map(|open| u64::from(open.failures_seen)).sum();
         assert_eq!(seen == count, is_complete);
     }
+}
+
+/// Nobody repeats a rename, so the reports before it must not use its rows for their rollouts.
+#[test]
+fn a_batch_of_failures_leaves_room_for_a_rename() {
+    let count = (OPS_MAX - RENAME_ROWS - 1) as u64;
+    let mut log = many_rollouts(count, 100);
+    let mut ops: Vec<_> = (10..10 + count).map(failure_of).collect();
+    ops.push(SessionOp::Rename { from: uid(1), to: uid(5) });
+    assert_eq!(log.apply_batch(ops).last(), Some(&OpOutcome::Done));
 }
 
 #[test]
