@@ -154,15 +154,20 @@ impl Fleet {
             new.reopen(alert.since, cx.fleet_time);
             self.announce_incident(cx, &new, None);
         } else {
+            let becomes_loss = !old.is_loss() && new.is_loss();
             if old.is_loss() && !new.is_loss() {
                 // Those who were told of the loss must be told of its end.
                 new.alert.signals.clone_from(&old.alert.signals);
-            } else if !old.is_loss() && new.is_loss() {
+            } else if becomes_loss {
                 let notice = self.incident_notice(cx, NoticeKind::DataLoss, &new);
                 self.record_notice(cx, notice);
             }
             let reached: Vec<_> = alert.groups.iter().filter(|group| !old.alert.affects(group)).cloned().collect();
-            if !reached.is_empty() {
+            if !reached.is_empty() && becomes_loss {
+                // The notice of the loss goes to the new groups too.
+                let notice = self.incident_notice(cx, NoticeKind::IncidentOpened, &new);
+                self.record_notice(cx, Notice { only_for_groups: Some(reached), ..notice });
+            } else if !reached.is_empty() {
                 self.announce_incident(cx, &new, Some(&reached));
             }
         }
