@@ -6,7 +6,7 @@ use super::labels::set_labels;
 use super::*;
 use crate::outcome::Rejection;
 use crate::proposal::{ForgetAgent, Initialize, NoteRead, PutToken, RawBody, TrimAudit};
-use crate::records::{AuditHead, AuditRecord, Role, Token};
+use crate::records::{AuditHead, AuditRecord, AuditSubject, Role, Token};
 use crate::rows::{Row, RowKey};
 use crate::state::LoadError;
 use crate::state::limits::{AUDIT_RECORDS_MAX, TEXT_BYTES_MAX};
@@ -62,6 +62,7 @@ fn a_record_contains_actor_address_action_and_both_states() {
         previous: created.hash,
         hash: [0; 32],
         team: None,
+        subject: AuditSubject::group(&"edge".into()),
     };
     expected.hash = expected.digest();
     assert_eq!(*changed, expected);
@@ -111,6 +112,7 @@ fn the_digest_of_a_record_never_changes() {
         previous: [7; 32],
         hash: [0; 32],
         team: None,
+        subject: AuditSubject::group(&"édge".into()),
     };
     let digest = ampora_ids::BodyHash(record.digest());
     assert_eq!(digest.to_string(), "0e6e44814a471e4469fdfd05bf9c9c49072feb4f2c75f4c449094206cf7a175c");

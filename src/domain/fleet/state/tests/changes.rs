@@ -5,6 +5,7 @@
 mod approval;
 mod atomicity;
 mod attempts;
+mod audited_groups;
 mod invited;
 mod moves;
 mod parts;

@@ -320,10 +320,8 @@ fn a_team_with_many_tokens_displaces_only_its_own_unused_credentials_and_enrollm
         log.try_enroll(agent + 10, token);
         log.accept(ForgetAgent { agent: uid(agent + 10), fence: None });
     }
-    let displaced = |fleet: &Fleet| [fleet.most_dispensable_credential(), fleet.evictable_enrollment()];
-    assert_eq!(displaced(&log.fleet), [1, 11].map(|n| Some(uid(n))), "older nodes have to agree");
-    log.accept(Proposal::from(crate::proposal::SetFeatureLevel { level: 2 }).by_operator("".into()));
-    assert_eq!(displaced(&log.fleet), [5, 15].map(|n| Some(uid(n))));
+    let displaced = [log.fleet.most_dispensable_credential(), log.fleet.evictable_enrollment()];
+    assert_eq!(displaced, [5, 15].map(|n| Some(uid(n))));
 }
 
 /// Creates a fleet with the tokens `a` and `limited` and the rule `r` for the claim `identity`, which all forget their
@@ -331,7 +329,6 @@ fn a_team_with_many_tokens_displaces_only_its_own_unused_credentials_and_enrollm
 fn with_short_lived_agents(identity: &str) -> Log {
     let labels = labels(&[(FORGET_AFTER_LABEL, "60")]);
     let mut log = Log::with_enrollment_token(EnrollmentToken { labels: labels.clone(), ..token("a", None, None) });
-    log.accept(Proposal::from(crate::proposal::SetFeatureLevel { level: 2 }).by_operator("".into()));
     log.add_enrollment_token(EnrollmentToken { labels: labels.clone(), ..token("limited", Some(9), None) });
     let (issuer, audience, identity) = ("i".into(), "a".into(), identity.into());
     let attestation = Attestation::Jwt { issuer, audience, claims: Vec::new(), identity, keys: None };

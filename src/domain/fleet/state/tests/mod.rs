@@ -15,6 +15,7 @@ mod downtime;
 mod enrollment;
 mod generate;
 mod group_index;
+mod incidents;
 mod labels;
 pub(crate) mod levels;
 mod limits;
@@ -67,6 +68,11 @@ fn hash(n: u8) -> ConfigHash {
 
 fn selector(text: &str) -> Selector {
     Selector::parse(text).unwrap()
+}
+
+/// Returns sorted names of the greatest length that the API allows.
+fn long_names(count: usize) -> Vec<Arc<str>> {
+    (0..count).map(|number| format!("{number:063}").into()).collect()
 }
 
 const NODE: NodeId = NodeId(1);

@@ -15,8 +15,8 @@ use self::aims::{aim_at_changes, aim_batch, aim_expansion, aim_marks};
 use super::*;
 use crate::effect::Effect;
 use crate::proposal::{
-    ByOperator, EndedPart, ExpandDispatch, ForgetAgent, MoveDispatch, ProposerKind, SetMemberRole, TransferLeader,
-    TrimAudit, UnderLease,
+    ByOperator, EndedPart, ExpandDispatch, ForgetAgent, IncidentStep, MoveDispatch, ProposerKind, SetMemberRole,
+    TransferLeader, TrimAudit, UnderLease,
 };
 use crate::records::{AgentRecord, Delivery};
 use crate::rows::{Row, RowKey};
@@ -300,6 +300,13 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         Proposal::PutNotification(put) => put.replaces = fleet.notification(&put.name).map(|stored| stored.revision),
         Proposal::NoteAttempt(note) => {
             note.revision = fleet.notification(&note.notification).map_or(0, |it| it.revision)
+        }
+        Proposal::NoteIncidents(note) => {
+            for (step, incident) in note.steps.iter_mut().zip(fleet.incidents()) {
+                if let IncidentStep::Continue(id, _) | IncidentStep::Close(id, _) = step {
+                    *id = incident.id;
+                }
+            }
         }
         Proposal::ForgetAgent(ForgetAgent { agent, fence }) => *fence = fence.and(fence_of(*agent)),
         Proposal::Retention(Retention::RetireDispatches { dispatches }) => {

@@ -1,17 +1,17 @@
 //! Tests which events become notices, and how long the notices stay.
 
-use ampora_flow::Signal;
 use ampora_ids::KeyId;
 
 use super::changes::canary_plan;
+use super::incidents::loss;
 use super::*;
 use crate::outcome::Rejection;
 use crate::proposal::{
-    DeleteNotification, DrainNode, DropNotices, IncidentStep, LeaveNode, NoteAttempt, NoteIncidents, NoteLosses,
-    PutKeyring, PutNotification, RolloutCommand, SetFeatureLevel, Start, Step, Tick,
+    DeleteNotification, DrainNode, DropNotices, LeaveNode, NoteAttempt, PutKeyring, PutNotification, RolloutCommand,
+    Start, Step, Tick,
 };
-use crate::records::{Alert, Gate, GateAction, GroupLoss, MessageFormat, NoticeKind, NotificationSettings, Sealed};
-use crate::state::limits::{LOSSES_STEP, NOTICE_KEPT_MS, NOTICES_MAX};
+use crate::records::{Gate, GateAction, MessageFormat, NotificationSettings, Sealed};
+use crate::state::limits::{NOTICE_KEPT_MS, NOTICES_MAX};
 
 const KEY: KeyId = KeyId([0; 16]);
 
@@ -31,7 +31,7 @@ pub(super) fn settings(kinds: &str, group: Option<&str>) -> NotificationSettings
 
 impl Log {
     /// Returns [`Log::settled`] with the notification `all`.
-    fn notifying() -> Self {
+    pub(super) fn notifying() -> Self {
         let mut log = Self::settled();
         log.outcome(first_keyring()).check().unwrap();
         log.subscribe("all", "*", None);
@@ -46,10 +46,6 @@ impl Log {
 
     pub(super) fn backlog(&self, name: &str) -> Vec<&'static str> {
         self.fleet.backlog(self.fleet.notification(name).unwrap()).map(|notice| notice.kind.as_str()).collect()
-    }
-
-    fn note_loss(&mut self, group: &str, loss: Option<GroupLoss>) {
-        self.outcome(NoteLosses { groups: vec![(group.into(), loss)] }.into()).check().unwrap();
     }
 
     fn next_attempt(&self, name: &str, error: Option<&str>) -> Proposal {
@@ -100,14 +96,13 @@ fn a_lost_node_is_announced_and_an_orderly_shutdown_is_not() {
 #[test]
 fn a_notification_gets_only_later_notices_of_its_kinds_and_group() {
     let mut log = Log::notifying();
-    log.note_loss("early", Some(GroupLoss::default()));
+    let early = log.open_incident(loss("early"));
     log.subscribe("starts", "data_loss,rollout.started", None);
     log.subscribe("group", "data_loss.*", Some("g"));
-    for (group, loss) in
-        [("g", Some(GroupLoss::default())), ("g", Some(GroupLoss::default())), ("early", None), ("g", None)]
-    {
-        log.note_loss(group, loss);
-    }
+    let later = log.open_incident(loss("g"));
+    assert_eq!(log.open_incident(loss("g")), later);
+    log.close_incident(early);
+    log.close_incident(later);
     log.assign(2, Pace::SlowStart);
     assert_eq!(log.backlog("starts"), ["data_loss", "rollout.started"]);
     assert_eq!(log.backlog("group"), ["data_loss", "data_loss.ended"]);
@@ -117,38 +112,14 @@ fn a_notification_gets_only_later_notices_of_its_kinds_and_group() {
 }
 
 #[test]
-fn a_loss_behind_a_paused_rollout_reaches_every_receiver_once() {
-    let paused = Alert { twin: Some(NoticeKind::RolloutPaused), ..Alert::default() };
-    let losing = Alert { signals: [Signal::Logs].into(), ..paused.clone() };
-    let blocked = Alert { twin: Some(NoticeKind::RolloutRollingBack), ..Alert::default() };
-    for (first, second) in [(losing.clone(), blocked), (paused, losing)] {
-        let mut log = Log::notifying();
-        log.outcome(SetFeatureLevel { level: 2 }.into()).check().unwrap();
-        log.subscribe("losses", "data_loss.*", None);
-        log.subscribe("both", "data_loss.*,incident.*", None);
-        let note = |log: &mut Log, step| log.outcome(NoteIncidents { steps: vec![step] }.into()).check().unwrap();
-        let starts_as_loss = first.is_loss();
-        note(&mut log, IncidentStep::Open(Box::new(first)));
-        let id = log.fleet.incidents().next().unwrap().id;
-        note(&mut log, IncidentStep::Continue(id, Box::new(second)));
-        note(&mut log, IncidentStep::Close(id, WallTime::ZERO));
-        assert_eq!(log.backlog("losses"), ["data_loss", "data_loss.ended"]);
-        let told = ["incident.opened", "data_loss", "data_loss.ended"];
-        assert_eq!(log.backlog("both"), told[usize::from(starts_as_loss)..]);
-        // This receiver hears of the pause from the rollout.
-        assert!(log.backlog("all").is_empty());
-    }
-}
-
-#[test]
 fn a_notice_stays_until_every_receiver_has_it_or_a_day_has_passed() {
     let mut log = Log::notifying();
     log.subscribe("down", "*", None);
-    log.note_loss("g", Some(GroupLoss::default()));
+    let incident = log.open_incident(loss("g"));
     log.apply(log.next_attempt("all", None));
     log.apply(log.next_attempt("down", Some("refused")));
     log.fleet_time += NOTICE_KEPT_MS - 1;
-    log.note_loss("g", None);
+    log.close_incident(incident);
     assert_eq!((log.sweep(), log.backlog("down").len(), log.backlog("all").len()), (2, 2, 1));
 
     log.fleet_time += 1;
@@ -162,7 +133,7 @@ fn a_notice_stays_until_every_receiver_has_it_or_a_day_has_passed() {
 #[test]
 fn a_message_to_the_former_url_is_sent_again() {
     let mut log = Log::notifying();
-    log.note_loss("g", Some(GroupLoss::default()));
+    log.open_incident(loss("g"));
     let late = log.next_attempt("all", None);
     log.subscribe("all", "data_loss", None);
     log.apply(late);
@@ -172,12 +143,14 @@ fn a_message_to_the_former_url_is_sent_again() {
 #[test]
 fn a_full_outbox_gives_up_its_oldest_notices_and_counts_them() {
     let mut log = Log { is_checked: false, ..Log::notifying() };
-    let losses: Vec<_> = (0..)
-        .map(|agents| ("g".into(), Some(GroupLoss { agents, ..GroupLoss::default() })))
-        .take(NOTICES_MAX + 3)
-        .collect();
-    for groups in losses.chunks(LOSSES_STEP) {
-        log.outcome(NoteLosses { groups: groups.to_vec() }.into()).check().unwrap();
+    log.open_incident(loss("g"));
+    for _ in 1..NOTICES_MAX + 3 {
+        let newest = log.newest_incident();
+        if newest.until.is_none() {
+            log.close_incident(newest.id);
+        } else {
+            log.continue_incident(newest.id, loss("g"));
+        }
     }
     assert_eq!((log.backlog("all").len(), log.fleet.outbox().dropped["all"]), (NOTICES_MAX, 3));
     assert_eq!(log.fleet.notices(0).next().unwrap().seq, 4);

@@ -78,9 +78,8 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
             ..PutGroup::default()
         })));
     }
-    let samples = Edit::Observe(crate::proposal::Observe { group: text.clone(), volume: None, samples: Some(true) });
-    let edits = vec![samples, Edit::PutGroup(PutGroup { name: text.clone(), ..PutGroup::default() })];
-    proposals.push(crate::proposal::Change { edits, ..Default::default() }.into());
+    let samples = PutGroup { name: text.clone(), samples: Some(true), ..PutGroup::default() };
+    proposals.push(Edit::PutGroup(samples).into());
     if has_failure {
         let config = ConfigReport { hash: hash(2).0.to_vec(), status: ConfigStatus::Failed, error: text };
         let update = AgentUpdate { config: Some(config), sent_hash: Some(hash(2)), ..AgentUpdate::default() };

@@ -3,7 +3,7 @@
 use ampora_ids::{KeyId, ValueId};
 
 use super::*;
-use crate::proposal::{Change, PutKeyring, PutSecret, PutTeam, SetFeatureLevel};
+use crate::proposal::{Change, PutKeyring, PutSecret, PutTeam};
 use crate::records::{EncryptedValue, Sealed};
 use crate::state::limits::{DATA_KEYS_MAX, SECRET_VALUES_KEPT};
 
@@ -31,7 +31,6 @@ fn put(log: &mut Log, team: &str, numbers: std::ops::Range<u128>) {
 
 fn log() -> Log {
     let mut log = Log { is_checked: false, ..Log::with_node() };
-    log.outcome(SetFeatureLevel { level: 2 }.into()).check().unwrap();
     for name in ["busy", "quiet"] {
         log.outcome(PutTeam { name: name.into(), description: None }.into()).check().unwrap();
     }

@@ -180,9 +180,12 @@ fn a_timeout_of_the_supervisor_counts_only_if_the_agent_stays_unhealthy() {
 }
 
 /// An offer of telemetry repairs a collector whose files had failed. Its supervisor confirms them before it is healthy.
+/// An agent that stays as ill as it was before the offer is no evidence against the release.
 #[test]
 fn an_agent_that_takes_an_earlier_failure_back_has_time_to_become_healthy() {
-    for (recovers, expected) in [(true, None), (false, Some(Gate::Failed))] {
+    for (error, recovers, expected) in
+        [("the port is in use", true, None), ("the port is in use", false, Some(Gate::Failed)), ("exited", false, None)]
+    {
         let mut log = Log::offering();
         log.report_health(1, false);
         log.fail_offer(1, 2);
@@ -190,10 +193,14 @@ fn an_agent_that_takes_an_earlier_failure_back_has_time_to_become_healthy() {
         log.change(lift()).unwrap();
         log.step(OPEN);
         log.record_offer(1, 2);
+        let health = Health { healthy: false, last_error: error.into(), ..Health::default() };
+        log.update(1, AgentUpdate { health: Some(health), ..AgentUpdate::default() });
         log.report_status(1, 2, ConfigStatus::Applied);
         assert_eq!(failure_after(&mut log, 29_999), None);
-        log.report_health(1, recovers);
-        assert_eq!(failure_after(&mut log, 1), expected);
+        if recovers {
+            log.report_health(1, true);
+        }
+        assert_eq!(failure_after(&mut log, 1), expected, "{error}");
     }
 }
 

@@ -4,7 +4,7 @@ use ampora_time::DeadlineTime;
 
 use super::*;
 use crate::outcome::RegionRejection;
-use crate::proposal::{ChangeRegion, RegionStep, SetFeatureLevel};
+use crate::proposal::{ChangeRegion, RegionStep};
 use crate::records::{Grant, Invitation, StagedPlan, StoppedTeam};
 
 fn change_region(log: &mut Log, step: RegionStep) {
@@ -102,7 +102,6 @@ fn an_invited_cluster_cannot_overrule_a_gate_of_the_standing_plan() {
 #[test]
 fn a_pause_by_an_invited_cluster_leaves_the_gates_their_evidence() {
     let mut log = invited(Grant::Rollouts);
-    log.outcome(SetFeatureLevel { level: 2 }.into()).check().unwrap();
     log.change(by_us(Edit::PutGroup(start(2, Some(canary_plan(GateAction::RollBack)))))).unwrap();
     let (rollout, release, at) = (log.newest().id, log.newest().to.id, log.newest().counted_since);
     let stop = StoppedTeam { team: None, release, gate: None, reason: "".into(), is_returned: false, at, kept: None };

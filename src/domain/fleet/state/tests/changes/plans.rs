@@ -84,7 +84,6 @@ fn a_newer_release_replaces_the_one_being_rolled_out() {
 #[test]
 fn a_clock_that_goes_back_does_not_make_old_agents_new() {
     let mut log = Log::with_node();
-    log.outcome(crate::proposal::SetFeatureLevel { level: 2 }.into()).check().unwrap();
     let add = |log: &mut Log, n| {
         log.add_agent(n, "prod");
         log.report_status(n, 9, ConfigStatus::Applied);

@@ -86,7 +86,9 @@ fn the_restarts_of_a_log_stream_are_not_bad_health() {
 
 #[test]
 fn clean_restarts_are_not_flapping_unless_the_agent_names_an_error() {
-    for (reason, error, fails) in [(Goodbye, "", false), (Goodbye, "exited", true), (Lost, "", true)] {
+    for (reason, error, fails) in
+        [(Goodbye, "", false), (Goodbye, "exited", true), (Lost, "", false), (Lost, "exited", true)]
+    {
         let mut log = Log::switching();
         for _ in 0..4 {
             let (status, last_error) = ("StatusStopping".into(), error.into());
@@ -98,6 +100,25 @@ fn clean_restarts_are_not_flapping_unless_the_agent_names_an_error() {
             log.report_health(1, true);
         }
         assert_eq!(log.agent(1).attempt().unwrap().failure.is_some(), fails, "{reason:?} {error}");
+    }
+}
+
+/// The first message of a process has its description.
+#[test]
+fn the_third_start_without_a_goodbye_is_a_failure() {
+    for (reason, expected) in [(Goodbye, None), (Lost, Some(Gate::Unhealthy))] {
+        let mut log = Log::switching();
+        for _ in 0..3 {
+            assert_eq!(log.agent(1).attempt().unwrap().failure, None);
+            let fence = log.agent(1).session.unwrap().fence;
+            log.apply_batch(vec![SessionOp::Release { uid: uid(1), fence, reason, last_sequence: None }]);
+            log.claim(1);
+            let starting = Health { healthy: false, status: "StatusStarting".into(), ..Health::default() };
+            log.update(1, AgentUpdate { health: Some(starting), ..env_update("canary") });
+            log.report_health(1, true);
+        }
+        let failure = log.agent(1).attempt().unwrap().failure.as_ref();
+        assert_eq!(failure.map(|failure| failure.gate), expected, "{reason:?}");
     }
 }
 

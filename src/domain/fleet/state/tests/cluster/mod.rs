@@ -12,7 +12,7 @@ use super::*;
 use crate::outcome::Rejection;
 use crate::proposal::{AcquireLease, Tick};
 use crate::records::{JoinToken, Peer};
-use crate::state::FEATURE_LEVEL;
+use crate::state::Feature;
 
 /// The duration of a liveness lease, in milliseconds.
 const TTL_MS: u64 = 10_000;
@@ -81,5 +81,5 @@ fn token(id: &str, uses: u32, expires_ms: u64) -> JoinToken {
 
 /// Builds a peer whose key repeats the byte `key`. In a join request, the id 0 lets the cluster choose the id.
 fn peer(id: u64, key: u8) -> Peer {
-    Peer { id: NodeId(id), key: [key; 32], address: "host:4322".into(), level: FEATURE_LEVEL }
+    Peer { id: NodeId(id), key: [key; 32], address: "host:4322".into(), level: Feature::newest_level() }
 }

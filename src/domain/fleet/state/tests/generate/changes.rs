@@ -6,7 +6,7 @@ use ampora_ids::ChangeRequestId;
 
 use super::*;
 use crate::proposal::{
-    Answer, Arrival, Change, DecideRequest, DeleteConfiguration, EndedPart, MoveOverlays, MoveRollouts, Observe,
+    Answer, Arrival, Change, DecideRequest, DeleteConfiguration, EndedPart, MoveOverlays, MoveRollouts,
     PutRolloutRules, Rendered, RequestChange, RolloutCommand, RolloutMove, StageEdits, Start, Step,
 };
 use crate::records::{
@@ -100,6 +100,10 @@ fn put_group() -> impl Strategy<Value = PutGroup> {
                 team: None,
                 teams: None,
                 approval: None,
+                volume: None,
+                samples: None,
+                silence_seconds: None,
+                collector: None,
             }
         })
         .boxed()
@@ -121,11 +125,17 @@ fn edit() -> impl Strategy<Value = Edit> {
         2 => (name(), revision()).prop_map(|(name, revision)| Edit::Lift { name, revision }),
         3 => (number(), command).prop_map(|(id, command)| Edit::Steer { rollout: RolloutId(id), command }),
         1 => Just(Edit::PauseAll),
-        2 => (name(), any::<[Option<bool>; 2]>()).prop_map(|(group, [volume, samples])| Edit::Observe(Observe { group, volume, samples })),
-        1 => (name(), any::<u32>()).prop_map(|(group, seconds)| Edit::SetSilence { group, seconds }),
+        2 => (name(), any::<[Option<bool>; 2]>()).prop_map(|(name, [volume, samples])| {
+            Edit::PutGroup(PutGroup { name, volume, samples, ..PutGroup::default() })
+        }),
+        1 => (name(), any::<u32>()).prop_map(|(name, seconds)| {
+            Edit::PutGroup(PutGroup { name, silence_seconds: Some(seconds), ..PutGroup::default() })
+        }),
         1 => text().prop_map(|comment| Edit::Explain(crate::records::Explanation { comment, commit: None })),
         1 => super::policies::declaration(),
-        2 => (name(), super::packages::collector()).prop_map(|(group, collector)| Edit::SetCollector { group, collector }),
+        2 => (name(), super::packages::collector()).prop_map(|(name, collector)| {
+            Edit::PutGroup(PutGroup { name, collector: Some(collector), ..PutGroup::default() })
+        }),
         1 => vec((name(), text()), 0..3).prop_map(Edit::NoteViolations),
         2 => arrival.prop_map(Edit::Arrive),
     ].boxed()

@@ -11,6 +11,7 @@ use crate::proposal::{
     PutPeer, RedeemJoinToken, ReleaseLease, RemoveNode, SetFeatureLevel, SetMemberRole, Tick, TransferLeader,
 };
 use crate::records::{JoinToken, MemberRole, Peer};
+use crate::state::Feature;
 
 fn node() -> impl Strategy<Value = NodeId> {
     (1..5_u64).prop_map(NodeId)
@@ -28,9 +29,13 @@ fn name() -> impl Strategy<Value = Arc<str>> {
     "[pq]".prop_map(Arc::from)
 }
 
+fn level() -> impl Strategy<Value = u16> {
+    prop_oneof![1 => Just(0_u16), 3 => Just(Feature::Base.level()), 2 => Just(Feature::TestOnly.level())]
+}
+
 fn peer() -> impl Strategy<Value = Peer> {
     let id = prop_oneof![3 => 0..5_u64, 1 => number()];
-    (id, 0..5_u8, 0..4_u16).prop_map(|(id, key, level)| Peer {
+    (id, 0..5_u8, level()).prop_map(|(id, key, level)| Peer {
         id: NodeId(id),
         key: [key; 32],
         address: "a:1".into(),
@@ -90,7 +95,7 @@ pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
         2 => create_join_token(),
         4 => redeem,
         1 => node().prop_map(|node| Proposal::RemoveNode(RemoveNode { node })),
-        1 => (0..5_u16).prop_map(|level| Proposal::SetFeatureLevel(SetFeatureLevel { level })),
+        1 => level().prop_map(|level| Proposal::SetFeatureLevel(SetFeatureLevel { level })),
         1 => "[jk]".prop_map(|id| Proposal::DeleteJoinToken(DeleteJoinToken { id: id.into() })),
         2 => (node(), role(), role())
             .prop_map(|(node, before, role)| Proposal::SetMemberRole(SetMemberRole { node, before, role })),
